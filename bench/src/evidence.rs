@@ -7,10 +7,10 @@ use attestation::{Document, EvidenceKind, ParsedEvidence, Trail, Verifier, Verif
 use serde_json::json;
 use suites::{Result, repository};
 
-const TIME: Duration = Duration::from_secs(2);
+const CASE_DURATION: Duration = Duration::from_secs(2);
 
 /// Verification throughput for one kind of evidence.
-pub struct Evidence {
+pub struct EvidenceThroughput {
     pub name: &'static str,
     /// Verifications per second without caches.
     pub anew: f64,
@@ -21,7 +21,7 @@ pub struct Evidence {
 
 /// Repeatedly verifies each kind of evidence, using genuine evidence for AMD CPUs and simulated evidence for other
 /// platforms.
-pub fn measure() -> Result<Vec<Evidence>> {
+pub fn measure() -> Result<Vec<EvidenceThroughput>> {
     let container = read("caci/encryption/attestation.json")?;
     let mut alone = container.clone();
     if let Document::Caci(evidence) = &mut alone {
@@ -35,16 +35,16 @@ pub fn measure() -> Result<Vec<Evidence>> {
     ];
     let genuine = genuine.into_iter().map(|(name, document)| {
         let evidence = document.evidence();
-        Ok(Evidence {
+        Ok(EvidenceThroughput {
             name,
-            anew: rate(0, evidence)?,
-            remembered: Some(rate(1, evidence)?),
+            anew: measure_rate(0, evidence)?,
+            remembered: Some(measure_rate(1, evidence)?),
         })
     });
-    let simulated = simulated()?.into_iter().map(|(name, evidence)| {
-        Ok(Evidence {
+    let simulated = simulate_evidence()?.into_iter().map(|(name, evidence)| {
+        Ok(EvidenceThroughput {
             name,
-            anew: rate(0, &*evidence)?,
+            anew: measure_rate(0, &*evidence)?,
             remembered: None,
         })
     });
@@ -52,7 +52,7 @@ pub fn measure() -> Result<Vec<Evidence>> {
 }
 
 /// Generates simulated evidence with the same signatures and sizes as genuine evidence.
-fn simulated() -> Result<Vec<(&'static str, Box<dyn ParsedEvidence>)>> {
+fn simulate_evidence() -> Result<Vec<(&'static str, Box<dyn ParsedEvidence>)>> {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
     let now = i64::try_from(now.as_secs())?;
     let machine = TdxMachine::new(now)?;
@@ -88,12 +88,12 @@ fn read(name: &str) -> Result<Document> {
 }
 
 /// Returns the verifications per second with a cache that holds `capacity` certificate chains and endorsements.
-fn rate(capacity: usize, evidence: &dyn ParsedEvidence) -> Result<f64> {
+fn measure_rate(capacity: usize, evidence: &dyn ParsedEvidence) -> Result<f64> {
     let mut verifier = Verifier::new(capacity);
     evidence.verify(&mut verifier, &mut Trail::new())?;
     let started = Instant::now();
     let mut count = 0_u32;
-    while started.elapsed() < TIME {
+    while started.elapsed() < CASE_DURATION {
         evidence.verify(&mut verifier, &mut Trail::new())?;
         count += 1;
     }

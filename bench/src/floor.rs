@@ -7,14 +7,14 @@ use std::process::{Child, Command, Stdio};
 use suites::{Result, run};
 
 /// A running baseline server that appends durable writes to a file. The process is killed on drop.
-pub struct Floor {
+pub struct BaselineServer {
     child: Child,
     pub url: String,
     /// The TLS certificate that clients must trust.
     pub certificate: PathBuf,
 }
 
-impl Floor {
+impl BaselineServer {
     /// Starts a baseline server whose response bodies are `answer` bytes long, to match the node's responses.
     pub fn start(directory: &Path, answer: usize) -> Result<Self> {
         std::fs::create_dir_all(directory)?;
@@ -41,7 +41,7 @@ impl Floor {
     }
 }
 
-impl Drop for Floor {
+impl Drop for BaselineServer {
     fn drop(&mut self) {
         if self.child.kill().and_then(|()| self.child.wait()).is_err() {
             eprintln!("the baseline server may still be running");
@@ -72,6 +72,6 @@ fn make_certificate(directory: &Path) -> Result<()> {
         "-out",
         "cert.pem",
     ]);
-    run(&mut command)?.succeeded("openssl req")?;
+    run(&mut command)?.expect_success("openssl req")?;
     Ok(())
 }

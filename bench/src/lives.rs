@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use suites::{Consortium, KeyFolder, Node, Result, Settings, cgs_binary, run};
 
-use crate::load::{Case, Target, median};
+use crate::load::{LoadCase, Target, median};
 
-const TIMES: usize = 5;
+const ROUNDS: usize = 5;
 const TRANSACTIONS: u32 = 10_000;
 
 /// Median startup times, in seconds.
-pub struct Lives {
+pub struct StartupTimes {
     /// Time from process start until `/node/network` responds.
     pub answering: f64,
     /// Time from the first response until the service is open and the application is ready. Includes three
@@ -27,22 +27,22 @@ pub struct Lives {
 }
 
 /// Measures each startup time over several rounds.
-pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<Lives> {
+pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<StartupTimes> {
     let mut answering = Vec::new();
     let mut open = Vec::new();
-    for number in 0..TIMES {
-        let (first, second) = birth(&directory.join(format!("life-{number}")), keys).await?;
+    for number in 0..ROUNDS {
+        let (first, second) = measure_first_start(&directory.join(format!("life-{number}")), keys).await?;
         answering.push(first);
         open.push(second);
     }
-    let back = comeback(&directory.join("comeback"), keys).await?;
+    let back = measure_restarts(&directory.join("comeback"), keys).await?;
     let mut demo = Vec::new();
     for _ in 0..3 {
         let started = Instant::now();
-        run(Command::new(cgs_binary()).arg("demo"))?.succeeded("cgs demo")?;
+        run(Command::new(cgs_binary()).arg("demo"))?.expect_success("cgs demo")?;
         demo.push(started.elapsed().as_secs_f64());
     }
-    Ok(Lives {
+    Ok(StartupTimes {
         answering: median(answering),
         open: median(open),
         back: median(back),
@@ -50,30 +50,30 @@ pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<Lives> {
     })
 }
 
-async fn birth(directory: &Path, keys: &KeyFolder) -> Result<(f64, f64)> {
-    let consortium = Consortium::of(keys)?;
+async fn measure_first_start(directory: &Path, keys: &KeyFolder) -> Result<(f64, f64)> {
+    let consortium = Consortium::from_keys(keys)?;
     let mut node = Node::prepare(directory, keys.path(), Settings::on_free_port()?)?;
     let started = Instant::now();
     node.start().await?;
     let answering = started.elapsed();
-    consortium.bring_to_life(&node).await?;
+    consortium.activate_and_open(&node).await?;
     let open = started.elapsed();
     node.stop().await?;
     Ok((answering.as_secs_f64(), open.as_secs_f64()))
 }
 
-async fn comeback(directory: &Path, keys: &KeyFolder) -> Result<Vec<f64>> {
-    let consortium = Consortium::of(keys)?;
+async fn measure_restarts(directory: &Path, keys: &KeyFolder) -> Result<Vec<f64>> {
+    let consortium = Consortium::from_keys(keys)?;
     let mut node = Node::prepare(directory, keys.path(), Settings::on_free_port()?)?;
     node.start().await?;
-    consortium.bring_to_life(&node).await?;
-    let body = json!({"data": {"text": "x".repeat(crate::TEXT)}});
+    consortium.activate_and_open(&node).await?;
+    let body = json!({"data": {"text": "x".repeat(crate::CONTRACT_TEXT_LENGTH)}});
     let api = node.api(Some(consortium.first()))?;
     api.put("/app/contracts/bench", &body).await?.expect_status(200)?;
-    let case = Case::fill(64);
+    let case = LoadCase::fill(64);
     Target::node(&node, consortium.first()).write_many(case, TRANSACTIONS, &body.to_string())?;
     let mut times = Vec::new();
-    for _ in 0..TIMES {
+    for _ in 0..ROUNDS {
         node.kill()?;
         let started = Instant::now();
         node.start().await?;

@@ -6,10 +6,10 @@ use std::process::Command;
 use serde_json::Value;
 use suites::{Member, Node, Result, run};
 
-use crate::floor::Floor;
+use crate::floor::BaselineServer;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum RequestKind {
     /// Reads one contract.
     Read,
     /// Reads one contract over a new connection, with a full TLS handshake for each request.
@@ -31,21 +31,21 @@ pub enum Goal {
 
 /// A benchmark scenario: the request type, the concurrency and the performance target.
 #[derive(Clone, Copy)]
-pub struct Case {
+pub struct LoadCase {
     /// The label in the results table.
     pub name: &'static str,
-    pub kind: Kind,
+    pub kind: RequestKind,
     /// Number of connections, each with one request in flight.
     pub connections: u32,
     pub goal: Goal,
 }
 
-impl Case {
+impl LoadCase {
     /// Returns a case that fills the service with writes and is not measured.
     pub fn fill(connections: u32) -> Self {
         Self {
             name: "fill",
-            kind: Kind::Write,
+            kind: RequestKind::Write,
             connections,
             goal: Goal::None,
         }
@@ -54,7 +54,7 @@ impl Case {
 
 /// Throughput and latency of one load run.
 #[derive(Clone, Copy)]
-pub struct Measured {
+pub struct LoadSample {
     /// Responses per second.
     pub rate: f64,
     /// Median latency in milliseconds.
@@ -64,13 +64,13 @@ pub struct Measured {
 }
 
 /// The node and baseline measurements from every round of one benchmark case.
-pub struct Figure {
-    pub case: Case,
-    rounds: Vec<(Measured, Measured)>,
+pub struct CaseResults {
+    pub case: LoadCase,
+    rounds: Vec<(LoadSample, LoadSample)>,
 }
 
-impl Figure {
-    pub fn of(case: Case) -> Self {
+impl CaseResults {
+    pub fn new(case: LoadCase) -> Self {
         Self {
             case,
             rounds: Vec::new(),
@@ -78,12 +78,12 @@ impl Figure {
     }
 
     /// Records the measurements of one round.
-    pub fn add(&mut self, node: Measured, floor: Measured) {
+    pub fn add(&mut self, node: LoadSample, floor: LoadSample) {
         self.rounds.push((node, floor));
     }
 
     /// Returns the median of the value that `pick` extracts from each round.
-    pub fn median(&self, pick: impl Fn(&(Measured, Measured)) -> f64) -> f64 {
+    pub fn median(&self, pick: impl Fn(&(LoadSample, LoadSample)) -> f64) -> f64 {
         median(self.rounds.iter().map(pick).collect())
     }
 
@@ -143,7 +143,7 @@ impl Target {
     }
 
     /// Targets the baseline server, authenticating as `member`.
-    pub fn floor(floor: &Floor, member: &Member) -> Self {
+    pub fn baseline(floor: &BaselineServer, member: &Member) -> Self {
         let identity = Some((member.certificate_file.clone(), member.key_file.clone()));
         Self {
             url: floor.url.clone(),
@@ -160,13 +160,13 @@ impl Target {
 
     /// Runs `case` for the given number of seconds. Any non-2xx response is an error, because rejections are cheap and
     /// would inflate the result.
-    pub fn load(&self, case: Case, seconds: u64, body: &str) -> Result<Measured> {
-        let request = self.usual(case, body);
-        self.ask(case, seconds, &request)
+    pub fn load(&self, case: LoadCase, seconds: u64, body: &str) -> Result<LoadSample> {
+        let request = self.default_request(case, body);
+        self.load_with(case, seconds, &request)
     }
 
     /// Like [`Self::load`], but sends `request` instead of the case's default request.
-    pub fn ask(&self, case: Case, seconds: u64, request: &Request<'_>) -> Result<Measured> {
+    pub fn load_with(&self, case: LoadCase, seconds: u64, request: &Request<'_>) -> Result<LoadSample> {
         let result = self.generate(case, request, &["--seconds", &seconds.to_string(), "--warmup", "1"])?;
         let number = |path: &str| {
             result
@@ -174,7 +174,7 @@ impl Target {
                 .and_then(Value::as_f64)
                 .ok_or("a figure is missing from the load generator's report")
         };
-        Ok(Measured {
+        Ok(LoadSample {
             rate: number("/rps")?,
             p50: number("/latency_ms/p50")?,
             p99: number("/latency_ms/p99")?,
@@ -182,12 +182,12 @@ impl Target {
     }
 
     /// Creates exactly `count` new contracts.
-    pub fn write_many(&self, case: Case, count: u32, body: &str) -> Result<()> {
-        self.ask_many(case, count, &self.usual(case, body))
+    pub fn write_many(&self, case: LoadCase, count: u32, body: &str) -> Result<()> {
+        self.send_many(case, count, &self.default_request(case, body))
     }
 
     /// Sends `request` exactly `count` times.
-    pub fn ask_many(&self, case: Case, count: u32, request: &Request<'_>) -> Result<()> {
+    pub fn send_many(&self, case: LoadCase, count: u32, request: &Request<'_>) -> Result<()> {
         let result = self.generate(
             case,
             request,
@@ -204,14 +204,14 @@ impl Target {
         }
     }
 
-    fn usual<'a>(&self, case: Case, body: &'a str) -> Request<'a> {
+    fn default_request<'a>(&self, case: LoadCase, body: &'a str) -> Request<'a> {
         match case.kind {
-            Kind::Write => Request {
+            RequestKind::Write => Request {
                 method: "PUT",
                 path: "/app/contracts/b-{r}-{n}",
                 body,
             },
-            Kind::Read | Kind::FreshRead => Request {
+            RequestKind::Read | RequestKind::FreshRead => Request {
                 method: "POST",
                 path: self.read_path,
                 body,
@@ -219,7 +219,7 @@ impl Target {
         }
     }
 
-    fn generate(&self, case: Case, request: &Request<'_>, options: &[&str]) -> Result<Value> {
+    fn generate(&self, case: LoadCase, request: &Request<'_>, options: &[&str]) -> Result<Value> {
         let mut command = Command::new(crate::tool("loadgen")?);
         let connections = case.connections.to_string();
         command
@@ -230,7 +230,7 @@ impl Target {
         if let Some((certificate, key)) = &self.identity {
             command.arg("--cert").arg(certificate).arg("--key").arg(key);
         }
-        if case.kind == Kind::FreshRead {
+        if case.kind == RequestKind::FreshRead {
             command.arg("--no-keepalive");
         }
         if !request.body.is_empty() {
@@ -242,7 +242,7 @@ impl Target {
             "--url",
             &format!("{}{}", self.url, request.path),
         ]);
-        let result: Value = serde_json::from_str(&run(&mut command)?.succeeded("loadgen")?)?;
+        let result: Value = serde_json::from_str(&run(&mut command)?.expect_success("loadgen")?)?;
         if result["non_2xx"] != 0 || result["errors"] != 0 {
             return Err(format!("{}: some requests failed: {result}", case.name).into());
         }

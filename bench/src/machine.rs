@@ -10,17 +10,17 @@ use suites::Result;
 /// Number of synced appends in the disk probe.
 const APPENDS: u64 = 300;
 /// Size of each append in bytes, matching a transaction of about 1 KiB plus its signature.
-const APPENDED: usize = 1536;
+const APPEND_SIZE: usize = 1536;
 
 /// A snapshot of the machine's load and disk latency.
-pub struct Moment {
+pub struct MachineConditions {
     /// The one-minute load average.
     load: String,
     /// The p50 and p90 latency of an append with `fdatasync` to a preallocated file, in milliseconds.
     sync: (f64, f64),
 }
 
-impl Moment {
+impl MachineConditions {
     /// Reads the load average and probes the disk that the benchmarked services write to.
     pub fn now(directory: &Path) -> Result<Self> {
         let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
@@ -43,14 +43,14 @@ impl Moment {
 
 fn probe(path: &Path) -> Result<(f64, f64)> {
     let file = File::create(path)?;
-    let bytes = [7_u8; APPENDED];
+    let bytes = [7_u8; APPEND_SIZE];
     // Preallocate the file by writing to it, to match Raft log segments.
-    file.write_all_at(&vec![0; APPENDED * usize::try_from(APPENDS)?], 0)?;
+    file.write_all_at(&vec![0; APPEND_SIZE * usize::try_from(APPENDS)?], 0)?;
     file.sync_all()?;
     let mut times = Vec::new();
     for number in 0..APPENDS {
         let started = Instant::now();
-        file.write_all_at(&bytes, number * APPENDED as u64)?;
+        file.write_all_at(&bytes, number * APPEND_SIZE as u64)?;
         file.sync_data()?;
         times.push(started.elapsed().as_secs_f64() * 1000.0);
     }
@@ -61,7 +61,7 @@ fn probe(path: &Path) -> Result<(f64, f64)> {
 }
 
 /// Returns the CPU count and model name for the benchmark report.
-pub fn processors() -> String {
+pub fn describe_cpus() -> String {
     let processor = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let name = processor
         .lines()

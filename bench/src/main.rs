@@ -21,22 +21,22 @@ mod turns;
 
 use std::path::PathBuf;
 
-use machine::Moment;
+use machine::MachineConditions;
 use options::Options;
 use suites::{KeyFolder, Result, scratch};
-use table::Figures;
+use table::BenchmarkResults;
 
 /// Text length that results in a contract of about 1 KiB.
-const TEXT: usize = 960;
+const CONTRACT_TEXT_LENGTH: usize = 960;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let options = Options::parse()?;
     let directory = scratch("bench")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
-    let before = Moment::now(&directory)?;
+    let before = MachineConditions::now(&directory)?;
     println!("before: {}", before.describe());
-    let mut figures = Figures::default();
+    let mut figures = BenchmarkResults::default();
     if options.wants("load") {
         figures.load = turns::measure(&options, &directory, &keys).await?;
     }
@@ -76,7 +76,7 @@ async fn main() -> Result<()> {
     if options.wants("evidence") {
         figures.evidence = evidence::measure()?;
     }
-    let conditions = table::conditions(&options, &before, &Moment::now(&directory)?);
+    let conditions = table::conditions(&options, &before, &MachineConditions::now(&directory)?);
     let text = format!("{conditions}{}", figures.render());
     println!("\n{text}");
     if options.write {

@@ -5,13 +5,13 @@ use std::path::Path;
 use serde_json::json;
 use suites::{Consortium, KeyFolder, Node, Result, Settings};
 
-use crate::load::{Case, Target};
+use crate::load::{LoadCase, Target};
 
 /// Number of contracts to write, each about 1 KiB.
 const WRITES: u32 = 50_000;
 
 /// Memory use of the node process as reported by the operating system, in MiB.
-pub struct Memory {
+pub struct MemoryUsage {
     /// Number of writes before the measurement.
     pub writes: u32,
     /// Current resident set size.
@@ -21,19 +21,19 @@ pub struct Memory {
 }
 
 /// Writes contracts to a new node, then measures its memory use.
-pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<Memory> {
-    let consortium = Consortium::of(keys)?;
+pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<MemoryUsage> {
+    let consortium = Consortium::from_keys(keys)?;
     let mut node = Node::prepare(&directory.join("memory"), keys.path(), Settings::on_free_port()?)?;
     node.start().await?;
-    consortium.bring_to_life(&node).await?;
-    let body = json!({"data": {"text": "x".repeat(crate::TEXT)}}).to_string();
-    let case = Case::fill(64);
+    consortium.activate_and_open(&node).await?;
+    let body = json!({"data": {"text": "x".repeat(crate::CONTRACT_TEXT_LENGTH)}}).to_string();
+    let case = LoadCase::fill(64);
     Target::node(&node, consortium.first()).write_many(case, WRITES, &body)?;
     let pid = node.pid().ok_or("the node has exited")?;
-    let memory = Memory {
+    let memory = MemoryUsage {
         writes: WRITES,
-        resident: mebibytes(pid, "VmRSS:")?,
-        peak: mebibytes(pid, "VmHWM:")?,
+        resident: read_status_mebibytes(pid, "VmRSS:")?,
+        peak: read_status_mebibytes(pid, "VmHWM:")?,
     };
     println!(
         "{:.0} MiB resident after {WRITES} writes, peak {:.0} MiB",
@@ -44,7 +44,7 @@ pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<Memory> {
 }
 
 /// Reads the field `name` from `/proc/PID/status` and converts it to MiB.
-pub fn mebibytes(pid: u32, name: &str) -> Result<f64> {
+pub fn read_status_mebibytes(pid: u32, name: &str) -> Result<f64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = status
         .lines()

@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use suites::{Group, KeyFolder, Node, Result};
 
-use crate::load::{Case, Goal, Kind, Target, median};
+use crate::load::{Goal, LoadCase, RequestKind, Target, median};
 use crate::options::Options;
 use crate::{memory, recovery};
 
-const NODES: usize = 3;
-const WRITES: Case = Case {
+const CLUSTER_SIZE: usize = 3;
+const WRITES: LoadCase = LoadCase {
     name: "Durable write",
-    kind: Kind::Write,
+    kind: RequestKind::Write,
     connections: 64,
     goal: Goal::None,
 };
@@ -25,12 +25,12 @@ const TRANSACTIONS_PER_POWER_CUT: u32 = 20_000;
 /// Scales the state size so that one million transactions correspond to 1024 MiB.
 const TRANSACTIONS_PER_MEBIBYTE: u32 = 977;
 /// Timeout for each write attempt after a node is killed. A write that times out is retried.
-const ATTEMPT: Duration = Duration::from_millis(500);
+const WRITE_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum time to wait for the first successful write after a node is killed.
-const OUTAGE_LIMIT: Duration = Duration::from_secs(60);
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Results of the three-node cluster benchmark.
-pub struct Nodes {
+pub struct ClusterResults {
     /// Writes per second with one node and with three nodes, for each round.
     writes: Vec<(f64, f64)>,
     /// Seconds from killing the leader until a write succeeds.
@@ -60,7 +60,7 @@ impl Outages {
     }
 }
 
-impl Nodes {
+impl ClusterResults {
     /// Returns the median write throughput with one node and with three nodes.
     pub fn rates(&self) -> (f64, f64) {
         let rate = |pick: fn(&(f64, f64)) -> f64| median(self.writes.iter().map(pick).collect());
@@ -76,7 +76,7 @@ impl Nodes {
 /// Simulates power cuts by killing all nodes together, and measures the seconds from restarting them until a write
 /// succeeds.
 pub async fn power_cuts(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<Outages> {
-    let mut group = of_three(&directory.join("nodes-cut"), keys).await?;
+    let mut group = create_cluster(&directory.join("nodes-cut"), keys).await?;
     let mut seconds = Vec::new();
     for cut in 1..=(options.transactions / TRANSACTIONS_PER_POWER_CUT).max(1) {
         let outage = power_cut(&mut group, cut).await?;
@@ -86,19 +86,19 @@ pub async fn power_cuts(options: &Options, directory: &Path, keys: &KeyFolder) -
     Ok(Outages::new(seconds))
 }
 
-async fn of_three(directory: &Path, keys: &KeyFolder) -> Result<Group> {
+async fn create_cluster(directory: &Path, keys: &KeyFolder) -> Result<Group> {
     let mut group = Group::create(directory, keys).await?;
-    while group.nodes.len() < NODES {
+    while group.nodes.len() < CLUSTER_SIZE {
         group.join().await?;
     }
     Ok(group)
 }
 
 /// Measures the cluster's write throughput, failover time and join time.
-pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<Nodes> {
+pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<ClusterResults> {
     let single = Group::create(&directory.join("nodes-1"), keys).await?;
-    let mut group = of_three(&directory.join("nodes-3"), keys).await?;
-    let writes = writes(options, &single, &group).await?;
+    let mut group = create_cluster(&directory.join("nodes-3"), keys).await?;
+    let writes = measure_writes(options, &single, &group).await?;
     drop(single);
     let mut failovers = Vec::new();
     for kill in 1..=(options.transactions / TRANSACTIONS_PER_KILL).max(1) {
@@ -114,9 +114,9 @@ pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> R
     let mebibytes = options.transactions.div_ceil(TRANSACTIONS_PER_MEBIBYTE);
     recovery::fill_state(&large.nodes[0].1, &large.consortium, mebibytes << 10).await?;
     let join = large.join().await?.as_secs_f64();
-    let peak = memory::mebibytes(large.nodes[1].1.pid().ok_or("the node has exited")?, "VmHWM:")?;
+    let peak = memory::read_status_mebibytes(large.nodes[1].1.pid().ok_or("the node has exited")?, "VmHWM:")?;
     println!("joined with {mebibytes} MiB of state in {join:.1} s, peak {peak:.0} MiB");
-    Ok(Nodes {
+    Ok(ClusterResults {
         writes,
         failovers,
         mebibytes,
@@ -126,8 +126,8 @@ pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> R
 }
 
 /// Alternates write load between the single node and the cluster, so that both run under similar machine conditions.
-async fn writes(options: &Options, single: &Group, group: &Group) -> Result<Vec<(f64, f64)>> {
-    let body = json!({"data": {"text": "x".repeat(crate::TEXT)}}).to_string();
+async fn measure_writes(options: &Options, single: &Group, group: &Group) -> Result<Vec<(f64, f64)>> {
+    let body = json!({"data": {"text": "x".repeat(crate::CONTRACT_TEXT_LENGTH)}}).to_string();
     let leader = group.primary().await?;
     let targets = [&single.nodes[0].1, &group.nodes[leader].1].map(|node| Target::node(node, group.consortium.first()));
     let mut rounds = Vec::new();
@@ -136,7 +136,7 @@ async fn writes(options: &Options, single: &Group, group: &Group) -> Result<Vec<
         let one = one?.rate;
         let three = three?.rate;
         println!(
-            "round {round}, durable writes on 64 connections: {one:.0}/s with one node, {three:.0}/s with {NODES}"
+            "round {round}, durable writes on 64 connections: {one:.0}/s with one node, {three:.0}/s with {CLUSTER_SIZE}"
         );
         rounds.push((one, three));
     }
@@ -151,7 +151,7 @@ async fn failover(group: &mut Group) -> Result<f64> {
     let killed = Instant::now();
     let lost = group.kill(leader)?;
     let seconds = first_write(group, &group.nodes[..1], killed, &lost).await?;
-    group.forget(&lost).await?;
+    group.remove_node(&lost).await?;
     group.join().await?;
     Ok(seconds)
 }
@@ -168,7 +168,7 @@ async fn power_cut(group: &mut Group, cut: u32) -> Result<f64> {
     }
     let seconds = first_write(group, &group.nodes, started, &format!("power-cut-{cut}")).await?;
     for (_, node) in &mut group.nodes {
-        node.wait_until_answering().await?;
+        node.wait_until_responding().await?;
     }
     Ok(seconds)
 }
@@ -181,14 +181,14 @@ async fn first_write(group: &Group, nodes: &[(String, Node)], since: Instant, na
         .collect::<Result<_>>()?;
     for (attempt, api) in apis.iter().cycle().enumerate() {
         let path = format!("/app/contracts/after-{name}-{attempt}");
-        let answer = tokio::time::timeout(ATTEMPT, api.put(&path, &json!({"data": attempt}))).await;
+        let answer = tokio::time::timeout(WRITE_ATTEMPT_TIMEOUT, api.put(&path, &json!({"data": attempt}))).await;
         if answer.is_ok_and(|answer| answer.is_ok_and(|answer| answer.status == 200)) {
             return Ok(since.elapsed().as_secs_f64());
         }
-        if since.elapsed() > OUTAGE_LIMIT {
+        if since.elapsed() > OUTAGE_TIMEOUT {
             break;
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    Err(format!("no write succeeded within {OUTAGE_LIMIT:?} of the kill").into())
+    Err(format!("no write succeeded within {OUTAGE_TIMEOUT:?} of the kill").into())
 }

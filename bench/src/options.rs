@@ -40,10 +40,10 @@ pub struct Options {
 impl Options {
     /// Parses the process's command-line arguments.
     pub fn parse() -> Result<Self> {
-        Self::from_words(std::env::args().skip(1))
+        Self::from_args(std::env::args().skip(1))
     }
 
-    fn from_words(mut words: impl Iterator<Item = String>) -> Result<Self> {
+    fn from_args(mut words: impl Iterator<Item = String>) -> Result<Self> {
         let mut options = Self {
             rounds: 5,
             seconds: 3,
@@ -60,7 +60,7 @@ impl Options {
                 "--transactions" => options.transactions = value()?.parse::<u32>()?.max(1),
                 "--minutes" => options.minutes = value()?.parse::<u64>()?.max(1),
                 "--quick" => (options.rounds, options.seconds, options.transactions) = (1, 1, 20_000),
-                "--only" => options.only = steps(&value()?)?,
+                "--only" => options.only = parse_steps(&value()?)?,
                 "--write" => options.write = true,
                 other => return Err(format!("unknown option {other}: {USAGE}").into()),
             }
@@ -85,7 +85,7 @@ impl Options {
     }
 }
 
-fn steps(text: &str) -> Result<Vec<String>> {
+fn parse_steps(text: &str) -> Result<Vec<String>> {
     let steps: Vec<String> = text.split(',').map(str::to_owned).collect();
     match steps.iter().find(|step| !STEPS.contains(&step.as_str())) {
         Some(unknown) => Err(format!("unknown step {unknown}: {USAGE}").into()),
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     fn parse(words: &str) -> Result<Options> {
-        Options::from_words(words.split_whitespace().map(str::to_owned))
+        Options::from_args(words.split_whitespace().map(str::to_owned))
     }
 
     #[test]

@@ -7,7 +7,7 @@ use serde_json::Value;
 use suites::{Result, run};
 
 /// Results of the history pagination benchmark.
-pub struct Pages {
+pub struct PaginationResults {
     /// Number of states in the short history and in the long history.
     pub states: (u64, u64),
     /// Median time to read a page of 100 states from each history, in milliseconds.
@@ -16,7 +16,7 @@ pub struct Pages {
 
 /// Runs the replication crate's `pages` example, which writes two histories and reads pages from them. The long history
 /// contains `states` states.
-pub fn measure(states: u32) -> Result<Option<Pages>> {
+pub fn measure(states: u32) -> Result<Option<PaginationResults>> {
     let Some(program) = std::env::var_os("CGS_PAGES")
         .map(PathBuf::from)
         .filter(|program| program.exists())
@@ -24,7 +24,7 @@ pub fn measure(states: u32) -> Result<Option<Pages>> {
         println!("skipping history queries: run `cargo xtask bench` to include them");
         return Ok(None);
     };
-    let said = run(Command::new(program).arg(states.to_string()))?.succeeded("pages")?;
+    let said = run(Command::new(program).arg(states.to_string()))?.expect_success("pages")?;
     print!("{said}");
     let line = said
         .lines()
@@ -42,7 +42,7 @@ pub fn measure(states: u32) -> Result<Option<Pages>> {
             .as_u64()
             .ok_or_else(|| format!("pages: {name} is missing from {line}"))
     };
-    Ok(Some(Pages {
+    Ok(Some(PaginationResults {
         states: (count("short_states")?, count("long_states")?),
         milliseconds: (of("short_ms")?, of("long_ms")?),
     }))

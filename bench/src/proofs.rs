@@ -7,16 +7,16 @@ use std::time::Instant;
 use serde_json::{Value, json};
 use suites::{Consortium, KeyFolder, Node, Result, Settings, cgs_binary, python, repository, run};
 
-use crate::load::{Case, Target, median};
+use crate::load::{LoadCase, Target, median};
 
 /// The ledgers to verify, as (writes, connections). With many connections, writes share a signature per batch. With one
 /// connection, every write is followed by a signature.
 const SHAPES: [(u32, u32); 2] = [(20_000, 64), (3_000, 1)];
 /// Number of rounds. The two verifiers alternate, so that both run under similar machine conditions.
-const TIMES: usize = 3;
+const ROUNDS: usize = 3;
 
 /// Verification times for one ledger.
-pub struct Proof {
+pub struct VerificationResults {
     /// Total number of transactions, including signature transactions.
     pub transactions: u64,
     /// Number of node signatures. The ledger contains the same number of service signatures.
@@ -27,7 +27,7 @@ pub struct Proof {
     theirs: Vec<f64>,
 }
 
-impl Proof {
+impl VerificationResults {
     /// Returns the median run time of `cgs ledger verify`, in seconds.
     pub fn seconds(&self) -> f64 {
         median(self.ours.clone())
@@ -51,7 +51,7 @@ impl Proof {
 }
 
 /// Writes a ledger for each entry in `SHAPES` and times both verifiers on it.
-pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<Vec<Proof>> {
+pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<Vec<VerificationResults>> {
     let mut proofs = Vec::new();
     for (writes, connections) in SHAPES {
         let directory = directory.join(format!("proof-{connections}"));
@@ -63,32 +63,32 @@ pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<Vec<Proof>> {
 
 /// Writes a ledger, stops the node and returns the ledger's path.
 async fn write(directory: &Path, keys: &KeyFolder, writes: u32, connections: u32) -> Result<std::path::PathBuf> {
-    let consortium = Consortium::of(keys)?;
+    let consortium = Consortium::from_keys(keys)?;
     let mut node = Node::prepare(directory, keys.path(), Settings::on_free_port()?)?;
     node.start().await?;
-    consortium.bring_to_life(&node).await?;
-    let body = json!({"data": {"text": "x".repeat(crate::TEXT)}}).to_string();
-    let case = Case::fill(connections);
+    consortium.activate_and_open(&node).await?;
+    let body = json!({"data": {"text": "x".repeat(crate::CONTRACT_TEXT_LENGTH)}}).to_string();
+    let case = LoadCase::fill(connections);
     Target::node(&node, consortium.first()).write_many(case, writes, &body)?;
     let ledger = node.ledger();
     node.stop().await?;
     Ok(ledger)
 }
 
-fn verify(ledger: &Path) -> Result<Proof> {
+fn verify(ledger: &Path) -> Result<VerificationResults> {
     let script = repository().join("tests/interop/ledger.py");
     let mut ours = Vec::new();
     let mut theirs = Vec::new();
     let mut report = Value::Null;
-    for _ in 0..TIMES {
+    for _ in 0..ROUNDS {
         let started = Instant::now();
         let said = run(Command::new(cgs_binary())
             .args(["--output", "json", "ledger", "verify"])
             .arg(ledger))?;
         ours.push(started.elapsed().as_secs_f64());
-        report = serde_json::from_str(&said.succeeded("cgs ledger verify")?)?;
+        report = serde_json::from_str(&said.expect_success("cgs ledger verify")?)?;
         let started = Instant::now();
-        run(Command::new(python()).arg(&script).arg(ledger))?.succeeded("Python ccf")?;
+        run(Command::new(python()).arg(&script).arg(ledger))?.expect_success("Python ccf")?;
         theirs.push(started.elapsed().as_secs_f64());
     }
     let last = report["last"]
@@ -101,7 +101,7 @@ fn verify(ledger: &Path) -> Result<Proof> {
         .zip(signatures)
         .ok_or("a figure is missing from the verification report")?;
     println!("{transactions} transactions: {ours:.2?} s, Python {theirs:.2?} s");
-    Ok(Proof {
+    Ok(VerificationResults {
         transactions,
         signatures,
         ours,

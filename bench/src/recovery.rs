@@ -7,23 +7,23 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use suites::{Consortium, KeyFolder, Node, Result, Settings, cgs_binary, run};
 
-use crate::load::{Case, Request, Target, median};
+use crate::load::{LoadCase, Request, Target, median};
 use crate::{memory, restart};
 
 /// Number of rounds. Verification and recovery alternate, so that both run under similar machine conditions.
-const TIMES: usize = 3;
+const ROUNDS: usize = 3;
 /// Timeout for each of the two recovery phases.
-const PHASE_LIMIT: Duration = Duration::from_secs(600);
+const PHASE_TIMEOUT: Duration = Duration::from_secs(600);
 /// Scales the state size so that one million transactions correspond to 1024 MiB.
 const TRANSACTIONS_PER_MEBIBYTE: u32 = 977;
 /// Size in bytes of each contract in the large-state ledger. Contracts are stored in public tables.
-const CONTRACT: u32 = 60_000;
+const CONTRACT_SIZE: u32 = 60_000;
 /// Size in bytes of each secret in the large-state ledger. Secrets are stored in private tables.
-const SECRET: u32 = 20_000;
+const SECRET_SIZE: u32 = 20_000;
 const CONNECTIONS: u32 = 16;
 
 /// Recovery benchmark results for one ledger.
-pub struct Recovery {
+pub struct RecoveryResults {
     /// A label that describes the ledger's content.
     pub name: String,
     /// Ledger size in MiB.
@@ -34,7 +34,7 @@ pub struct Recovery {
     rounds: Vec<[f64; 3]>,
 }
 
-impl Recovery {
+impl RecoveryResults {
     /// Returns the median duration of each of the following, in seconds:
     ///
     /// - `cgs ledger verify`.
@@ -57,7 +57,7 @@ impl Recovery {
 
 /// Benchmarks the recovery of two ledgers: one with `transactions` transactions, and one with a large state (1 GiB per
 /// million `transactions`).
-pub async fn measure(directory: &Path, keys: &KeyFolder, transactions: u32) -> Result<Vec<Recovery>> {
+pub async fn measure(directory: &Path, keys: &KeyFolder, transactions: u32) -> Result<Vec<RecoveryResults>> {
     let many = directory.join("recovery-many");
     let fill = async |node: &Node, consortium: &Consortium| {
         restart::fill(node, consortium.first(), transactions).await.map(drop)
@@ -80,10 +80,10 @@ async fn write(
     keys: &KeyFolder,
     fill: impl AsyncFnOnce(&Node, &Consortium) -> Result<()>,
 ) -> Result<Node> {
-    let consortium = Consortium::of(keys)?;
+    let consortium = Consortium::from_keys(keys)?;
     let mut node = Node::prepare(directory, keys.path(), Settings::on_free_port()?)?;
     node.start().await?;
-    consortium.bring_to_life(&node).await?;
+    consortium.activate_and_open(&node).await?;
     fill(&node, &consortium).await?;
     node.stop().await?;
     Ok(node)
@@ -98,50 +98,61 @@ pub async fn fill_state(node: &Node, consortium: &Consortium, kibibytes: u32) ->
         .await?
         .expect_status(200)?;
     let target = Target::node(node, consortium.first());
-    let contract = json!({"data": {"text": body(CONTRACT)}}).to_string();
-    target.write_many(Case::fill(CONNECTIONS), (half / (CONTRACT >> 10)).max(1), &contract)?;
-    let value = json!({"value": body(SECRET)}).to_string();
+    let contract = json!({"data": {"text": body(CONTRACT_SIZE)}}).to_string();
+    target.write_many(
+        LoadCase::fill(CONNECTIONS),
+        (half / (CONTRACT_SIZE >> 10)).max(1),
+        &contract,
+    )?;
+    let value = json!({"value": body(SECRET_SIZE)}).to_string();
     let request = Request {
         method: "PUT",
         path: "/app/contracts/bench/secrets/key-{n}",
         body: &value,
     };
-    target.ask_many(Case::fill(CONNECTIONS), (half / (SECRET >> 10)).max(1), &request)
+    target.send_many(
+        LoadCase::fill(CONNECTIONS),
+        (half / (SECRET_SIZE >> 10)).max(1),
+        &request,
+    )
 }
 
-async fn recover(keys: &KeyFolder, lost: &Node, name: String) -> Result<Recovery> {
+async fn recover(keys: &KeyFolder, lost: &Node, name: String) -> Result<RecoveryResults> {
     let ledger = lost.ledger();
     let mut rounds = Vec::new();
     let mut peak = 0_f64;
-    for _ in 0..TIMES {
+    for _ in 0..ROUNDS {
         let started = Instant::now();
-        run(Command::new(cgs_binary()).args(["ledger", "verify"]).arg(&ledger))?.succeeded("cgs ledger verify")?;
+        run(Command::new(cgs_binary()).args(["ledger", "verify"]).arg(&ledger))?.expect_success("cgs ledger verify")?;
         let verified = started.elapsed().as_secs_f64();
         let copy = lost.directory().join("copy");
-        let mut node = Node::recovering(&copy, &ledger, &lost.identity()?, Settings::on_free_port()?)?;
-        let (public, private) = phases(&mut node, keys, &lost.identity()?).await?;
-        peak = peak.max(memory::mebibytes(node.pid().ok_or("the node has exited")?, "VmHWM:")?);
+        let mut node = Node::for_recovery(&copy, &ledger, &lost.identity()?, Settings::on_free_port()?)?;
+        let (public, private) = measure_phases(&mut node, keys, &lost.identity()?).await?;
+        peak = peak.max(memory::read_status_mebibytes(
+            node.pid().ok_or("the node has exited")?,
+            "VmHWM:",
+        )?);
         node.kill()?;
         std::fs::remove_dir_all(copy)?;
         rounds.push([verified, public, private]);
     }
     println!("{name}: verification, public tables and private tables took {rounds:.2?} s, peak {peak:.0} MiB");
-    Ok(Recovery {
+    Ok(RecoveryResults {
         name,
-        mebibytes: bytes(&ledger)? >> 20,
+        mebibytes: ledger_size(&ledger)? >> 20,
         peak,
         rounds,
     })
 }
 
 /// Times the two recovery phases in which the node reads the ledger. The members' vote between the phases is not timed.
-async fn phases(node: &mut Node, keys: &KeyFolder, earlier: &str) -> Result<(f64, f64)> {
-    let consortium = Consortium::of(keys)?;
+async fn measure_phases(node: &mut Node, keys: &KeyFolder, earlier: &str) -> Result<(f64, f64)> {
+    let consortium = Consortium::from_keys(keys)?;
     let started = Instant::now();
     node.spawn()?;
     wait_for(node, "/node/network", 200).await?;
     let public = started.elapsed().as_secs_f64();
-    consortium.consent(node, earlier).await?;
+    consortium.approve_recovery(node, earlier).await?;
     let api = node.api(None)?;
     let share = consortium.share(&api, keys, 0).await?;
     let started = Instant::now();
@@ -152,9 +163,9 @@ async fn phases(node: &mut Node, keys: &KeyFolder, earlier: &str) -> Result<(f64
 
 async fn wait_for(node: &mut Node, path: &str, status: u16) -> Result<()> {
     let started = Instant::now();
-    while started.elapsed() < PHASE_LIMIT {
-        if node.has_ended()? {
-            return Err(format!("the node exited:\n{}", node.log_end()).into());
+    while started.elapsed() < PHASE_TIMEOUT {
+        if node.has_exited()? {
+            return Err(format!("the node exited:\n{}", node.log_tail()).into());
         }
         // Errors are expected until the node has written its certificate and is listening.
         if let Ok(api) = node.api(None)
@@ -165,13 +176,13 @@ async fn wait_for(node: &mut Node, path: &str, status: u16) -> Result<()> {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     Err(format!(
-        "{path} did not return {status} within {PHASE_LIMIT:?}:\n{}",
-        node.log_end()
+        "{path} did not return {status} within {PHASE_TIMEOUT:?}:\n{}",
+        node.log_tail()
     )
     .into())
 }
 
-fn bytes(ledger: &Path) -> Result<u64> {
+fn ledger_size(ledger: &Path) -> Result<u64> {
     let sizes = std::fs::read_dir(ledger)?.map(|entry| Ok(entry?.metadata()?.len()));
     sizes.sum::<Result<u64>>()
 }

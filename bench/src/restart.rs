@@ -6,19 +6,19 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use suites::{Consortium, KeyFolder, Member, Node, Result, Settings, action};
 
-use crate::load::{Case, Request, Target, median};
+use crate::load::{LoadCase, Request, Target, median};
 
 /// Number of consecutive restarts. The median is reported.
-const TIMES: usize = 3;
+const RESTARTS: usize = 3;
 /// One in this many writes creates a contract. The other writes overwrite a single secret.
 const WRITES_PER_CONTRACT: u32 = 10;
 /// Number of connections used to fill the ledger before the measurement.
 const CONNECTIONS: u32 = 128;
 /// Maximum time to wait for a snapshot file to be renamed as committed.
-const SNAPSHOT_LIMIT: Duration = Duration::from_secs(60);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Results of the restart benchmark.
-pub struct Restart {
+pub struct RestartResults {
     /// Number of writes, each about 1 KiB.
     pub transactions: u32,
     /// Number of writes that created a contract.
@@ -30,25 +30,25 @@ pub struct Restart {
 }
 
 /// Fills a service, triggers a snapshot, then repeatedly kills and restarts the node.
-pub async fn measure(directory: &Path, keys: &KeyFolder, transactions: u32) -> Result<Restart> {
-    let consortium = Consortium::of(keys)?;
+pub async fn measure(directory: &Path, keys: &KeyFolder, transactions: u32) -> Result<RestartResults> {
+    let consortium = Consortium::from_keys(keys)?;
     let mut node = Node::prepare(&directory.join("restart"), keys.path(), Settings::on_free_port()?)?;
     node.start().await?;
-    consortium.bring_to_life(&node).await?;
+    consortium.activate_and_open(&node).await?;
     let contracts = fill(&node, consortium.first(), transactions).await?;
     let before = snapshots(&node).0;
     consortium
         .pass(&node.api(None)?, &[action("trigger_snapshot", &json!(null))])
         .await?;
-    let snapshot_bytes = snapshot_behind(&node, before).await?;
+    let snapshot_bytes = wait_for_new_snapshot(&node, before).await?;
     let mut times = Vec::new();
-    for _ in 0..TIMES {
+    for _ in 0..RESTARTS {
         node.kill()?;
-        times.push(come_back(&mut node, consortium.first()).await?);
+        times.push(time_restart(&mut node, consortium.first()).await?);
     }
     println!("{transactions} transactions: restarted in {times:.2?} s, {snapshot_bytes} bytes of snapshots");
     node.stop().await?;
-    Ok(Restart {
+    Ok(RestartResults {
         transactions,
         contracts,
         with_snapshot: (snapshot_bytes > 0).then(|| median(times)),
@@ -58,28 +58,28 @@ pub async fn measure(directory: &Path, keys: &KeyFolder, transactions: u32) -> R
 
 /// Fills the ledger with new contracts and secret updates, and returns the number of contracts.
 pub async fn fill(node: &Node, member: &Member, transactions: u32) -> Result<u32> {
-    let body = json!({"data": {"text": "x".repeat(crate::TEXT)}});
+    let body = json!({"data": {"text": "x".repeat(crate::CONTRACT_TEXT_LENGTH)}});
     let api = node.api(Some(member))?;
     api.put("/app/contracts/bench", &body).await?.expect_status(200)?;
     let contracts = transactions / WRITES_PER_CONTRACT;
     let target = Target::node(node, member);
-    target.write_many(Case::fill(CONNECTIONS), contracts, &body.to_string())?;
-    let value = json!({"value": "x".repeat(crate::TEXT)}).to_string();
+    target.write_many(LoadCase::fill(CONNECTIONS), contracts, &body.to_string())?;
+    let value = json!({"value": "x".repeat(crate::CONTRACT_TEXT_LENGTH)}).to_string();
     let request = Request {
         method: "PUT",
         path: "/app/contracts/bench/secrets/key",
         body: &value,
     };
-    target.ask_many(Case::fill(CONNECTIONS), transactions - contracts, &request)?;
+    target.send_many(LoadCase::fill(CONNECTIONS), transactions - contracts, &request)?;
     Ok(contracts)
 }
 
-async fn come_back(node: &mut Node, member: &Member) -> Result<f64> {
+async fn time_restart(node: &mut Node, member: &Member) -> Result<f64> {
     let started = Instant::now();
     node.spawn()?;
     loop {
-        if node.has_ended()? {
-            return Err(format!("the node exited during startup:\n{}", node.log_end()).into());
+        if node.has_exited()? {
+            return Err(format!("the node exited during startup:\n{}", node.log_tail()).into());
         }
         let api = node.api(Some(member))?;
         if api
@@ -94,16 +94,16 @@ async fn come_back(node: &mut Node, member: &Member) -> Result<f64> {
 }
 
 /// Waits until there are more than `before` committed snapshots and returns their total size in bytes, or 0 on timeout.
-async fn snapshot_behind(node: &Node, before: usize) -> Result<u64> {
+async fn wait_for_new_snapshot(node: &Node, before: usize) -> Result<u64> {
     let asked = Instant::now();
-    while asked.elapsed() < SNAPSHOT_LIMIT {
+    while asked.elapsed() < SNAPSHOT_TIMEOUT {
         let (count, bytes) = snapshots(node);
         if count > before {
             return Ok(bytes);
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    println!("the node did not write a snapshot within {SNAPSHOT_LIMIT:?}");
+    println!("the node did not write a snapshot within {SNAPSHOT_TIMEOUT:?}");
     Ok(0)
 }
 

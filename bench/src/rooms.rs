@@ -6,8 +6,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::json;
 use suites::{CleanRoom, Consortium, KeyFolder, Node, Result, Settings, action};
 
-use crate::floor::Floor;
-use crate::load::{Case, Figure, Goal, Kind, Request, Target};
+use crate::floor::BaselineServer;
+use crate::load::{CaseResults, Goal, LoadCase, Request, RequestKind, Target};
 use crate::options::Options;
 
 const CONTRACT: &str = "joint";
@@ -16,10 +16,10 @@ const SECRET: &str = "the key to the data";
 const WRITES_PER_EVENT: u32 = 20;
 
 /// A request to benchmark, with its performance target.
-struct Question {
+struct BenchmarkRequest {
     name: &'static str,
     /// The equivalent request to the baseline server: either a durable write of the same body or a read.
-    kind: Kind,
+    kind: RequestKind,
     method: &'static str,
     path: String,
     body: String,
@@ -30,8 +30,8 @@ struct Question {
 }
 
 /// Benchmarks each request with many connections and with one, alternating between the node and the baseline server.
-pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<Vec<Figure>> {
-    let consortium = Consortium::of(keys)?;
+pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<Vec<CaseResults>> {
+    let consortium = Consortium::from_keys(keys)?;
     let settings = Settings {
         releases_per_second: Some(u32::MAX),
         ..Settings::on_free_port()?
@@ -44,36 +44,42 @@ pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> R
     for question in &questions {
         let server = Target::node(&node, member);
         let server = if question.is_member { server } else { server.anonymous() };
-        let floor = Floor::start(
+        let floor = BaselineServer::start(
             &directory.join(format!("floor-{}", figures.len())),
-            answer(&node, &consortium, question).await?,
+            response_size(&node, &consortium, question).await?,
         )?;
-        let ground = Target::floor(&floor, member);
+        let ground = Target::baseline(&floor, member);
         for (connections, goal) in [(64, question.goal), (1, Goal::None)] {
-            let case = Case {
+            let case = LoadCase {
                 name: question.name,
                 kind: question.kind,
                 connections,
                 goal,
             };
-            figures.push(in_turn(options, case, question, &server, &ground)?);
+            figures.push(run_alternating_rounds(options, case, question, &server, &ground)?);
         }
     }
     node.stop().await?;
     Ok(figures)
 }
 
-fn in_turn(options: &Options, case: Case, question: &Question, server: &Target, ground: &Target) -> Result<Figure> {
-    let mut figure = Figure::of(case);
+fn run_alternating_rounds(
+    options: &Options,
+    case: LoadCase,
+    question: &BenchmarkRequest,
+    server: &Target,
+    ground: &Target,
+) -> Result<CaseResults> {
+    let mut figure = CaseResults::new(case);
     let request = Request {
         method: question.method,
         path: &question.path,
         body: &question.body,
     };
     for round in 1..=options.rounds {
-        let measured = server.ask(case, options.seconds, &request)?;
+        let measured = server.load_with(case, options.seconds, &request)?;
         let lowest = ground.load(case, options.seconds, &question.body)?;
-        let Case { name, connections, .. } = case;
+        let LoadCase { name, connections, .. } = case;
         println!(
             "round {round}, {name}, {connections} connection(s): {:.0}/s, baseline {:.0}/s",
             measured.rate, lowest.rate
@@ -84,7 +90,7 @@ fn in_turn(options: &Options, case: Case, question: &Question, server: &Target, 
 }
 
 /// Returns the size of the node's response in bytes, so that the baseline server can match it.
-async fn answer(node: &Node, consortium: &Consortium, question: &Question) -> Result<usize> {
+async fn response_size(node: &Node, consortium: &Consortium, question: &BenchmarkRequest) -> Result<usize> {
     let api = node.api(question.is_member.then(|| consortium.first()))?;
     let body = question.body.clone().into_bytes();
     let answer = api
@@ -98,10 +104,10 @@ async fn answer(node: &Node, consortium: &Consortium, question: &Question) -> Re
 
 /// Sets up a contract with everything that clean rooms can request, plus an event history. Returns the requests to
 /// benchmark.
-async fn prepare(node: &Node, consortium: &Consortium, events: u32) -> Result<Vec<Question>> {
-    consortium.bring_to_life(node).await?;
+async fn prepare(node: &Node, consortium: &Consortium, events: u32) -> Result<Vec<BenchmarkRequest>> {
+    consortium.activate_and_open(node).await?;
     let room = CleanRoom::genuine()?;
-    room.is_admitted(consortium, node, CONTRACT).await?;
+    room.admit(consortium, node, CONTRACT).await?;
     let issuer = json!({"issuer_url": format!("{}/app/oidc", node.url())});
     let actions = [
         action("enable_oidc_issuer", &json!({"kid": "key"})),
@@ -118,7 +124,7 @@ async fn prepare(node: &Node, consortium: &Consortium, events: u32) -> Result<Ve
         .json()?;
     let secret = put["secretId"].as_str().ok_or("the response contains no secret ID")?;
 
-    let mut questions = of_rooms(&room, secret)?;
+    let mut questions = clean_room_requests(&room, secret)?;
     let event = questions.last().ok_or("no clean room requests are defined")?;
     let request = Request {
         method: event.method,
@@ -127,13 +133,13 @@ async fn prepare(node: &Node, consortium: &Consortium, events: u32) -> Result<Ve
     };
     Target::node(node, consortium.first())
         .anonymous()
-        .ask_many(Case::fill(64), events.max(200), &request)?;
-    questions.push(page(&api, events.max(200)).await?);
+        .send_many(LoadCase::fill(64), events.max(200), &request)?;
+    questions.push(event_page_request(&api, events.max(200)).await?);
     Ok(questions)
 }
 
 /// Builds the requests that clean rooms send. The last request records an event.
-fn of_rooms(room: &CleanRoom, secret: &str) -> Result<Vec<Question>> {
+fn clean_room_requests(room: &CleanRoom, secret: &str) -> Result<Vec<BenchmarkRequest>> {
     let asks = room.request().to_string();
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
     let token = format!(
@@ -145,7 +151,7 @@ fn of_rooms(room: &CleanRoom, secret: &str) -> Result<Vec<Question>> {
     event["timestamp"] = now.as_millis().to_string().into();
     let question = |name, kind, method, path: String, body, share| {
         let path = format!("/app/contracts/{CONTRACT}/{path}");
-        Question {
+        BenchmarkRequest {
             name,
             kind,
             method,
@@ -158,7 +164,7 @@ fn of_rooms(room: &CleanRoom, secret: &str) -> Result<Vec<Question>> {
     Ok(vec![
         question(
             "Secret release",
-            Kind::Write,
+            RequestKind::Write,
             "POST",
             format!("secrets/{secret}"),
             asks.clone(),
@@ -166,7 +172,7 @@ fn of_rooms(room: &CleanRoom, secret: &str) -> Result<Vec<Question>> {
         ),
         question(
             "Token issuance",
-            Kind::Write,
+            RequestKind::Write,
             "POST",
             format!("oauth/token?{token}"),
             asks.clone(),
@@ -174,7 +180,7 @@ fn of_rooms(room: &CleanRoom, secret: &str) -> Result<Vec<Question>> {
         ),
         question(
             "Consent check",
-            Kind::Read,
+            RequestKind::Read,
             "POST",
             "runtimeoptions/execution/status".into(),
             asks,
@@ -182,7 +188,7 @@ fn of_rooms(room: &CleanRoom, secret: &str) -> Result<Vec<Question>> {
         ),
         question(
             "Event write",
-            Kind::Write,
+            RequestKind::Write,
             "PUT",
             "events".into(),
             event.to_string(),
@@ -192,7 +198,7 @@ fn of_rooms(room: &CleanRoom, secret: &str) -> Result<Vec<Question>> {
 }
 
 /// Builds a request for a page of 100 events from the middle of a history of `events` events.
-async fn page(api: &suites::Api, events: u32) -> Result<Question> {
+async fn event_page_request(api: &suites::Api, events: u32) -> Result<BenchmarkRequest> {
     let path = format!("/app/contracts/{CONTRACT}/events");
     let last = api.get(&path).await?.expect_status(200)?.json()?;
     let last = last["value"][0]["seqno"].as_u64().ok_or("no event was recorded")?;
@@ -200,9 +206,9 @@ async fn page(api: &suites::Api, events: u32) -> Result<Question> {
         "{path}?from_seqno={}&to_seqno={last}&max_seqno_per_page=100",
         last - u64::from(events) / 2
     );
-    Ok(Question {
+    Ok(BenchmarkRequest {
         name: "Page of 100 events",
-        kind: Kind::Read,
+        kind: RequestKind::Read,
         method: "GET",
         path,
         body: String::new(),

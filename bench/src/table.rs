@@ -2,19 +2,19 @@
 
 use suites::{Result, repository};
 
-use crate::decisions::Decisions;
-use crate::evidence::Evidence;
-use crate::lives::Lives;
-use crate::load::{Figure, Goal};
-use crate::machine::{self, Moment};
-use crate::memory::Memory;
-use crate::nodes::{Nodes, Outages};
+use crate::decisions::DecisionResults;
+use crate::evidence::EvidenceThroughput;
+use crate::lives::StartupTimes;
+use crate::load::{CaseResults, Goal};
+use crate::machine::{self, MachineConditions};
+use crate::memory::MemoryUsage;
+use crate::nodes::{ClusterResults, Outages};
 use crate::options::Options;
-use crate::pages::Pages;
-use crate::proofs::Proof;
-use crate::recovery::Recovery;
-use crate::restart::Restart;
-use crate::steady::Steady;
+use crate::pages::PaginationResults;
+use crate::proofs::VerificationResults;
+use crate::recovery::RecoveryResults;
+use crate::restart::RestartResults;
+use crate::steady::SustainedLoadResults;
 
 const BEGIN: &str = "<!-- figures: written by `cargo xtask bench --write` -->";
 const END: &str = "<!-- end of figures -->";
@@ -54,63 +54,63 @@ const EVIDENCE: [&str; 3] = ["Evidence", "Without caches", "With cached chain an
 
 /// Results from all benchmark steps.
 #[derive(Default)]
-pub struct Figures {
+pub struct BenchmarkResults {
     /// Throughput and latency compared with the baseline server.
-    pub load: Vec<Figure>,
+    pub load: Vec<CaseResults>,
     /// Startup times.
-    pub lives: Option<Lives>,
-    pub memory: Option<Memory>,
+    pub lives: Option<StartupTimes>,
+    pub memory: Option<MemoryUsage>,
     /// Restart time with a long history.
-    pub restart: Option<Restart>,
+    pub restart: Option<RestartResults>,
     /// Disaster recovery times.
-    pub recoveries: Vec<Recovery>,
+    pub recoveries: Vec<RecoveryResults>,
     /// Results for a three-node cluster.
-    pub nodes: Option<Nodes>,
+    pub nodes: Option<ClusterResults>,
     /// Time for a three-node cluster to resume after a power cut.
     pub power_cuts: Option<Outages>,
     /// Memory use of a three-node cluster under sustained load.
-    pub steady: Option<Steady>,
+    pub steady: Option<SustainedLoadResults>,
     /// CPU cost of governance decisions.
-    pub decisions: Option<Decisions>,
+    pub decisions: Option<DecisionResults>,
     /// Time to read a page of past events.
-    pub pages: Option<Pages>,
+    pub pages: Option<PaginationResults>,
     /// Ledger verification times.
-    pub proofs: Vec<Proof>,
+    pub proofs: Vec<VerificationResults>,
     /// Evidence verification throughput.
-    pub evidence: Vec<Evidence>,
+    pub evidence: Vec<EvidenceThroughput>,
 }
 
 /// Formats the machine and run conditions as a Markdown list.
-pub fn conditions(options: &Options, before: &Moment, after: &Moment) -> String {
+pub fn conditions(options: &Options, before: &MachineConditions, after: &MachineConditions) -> String {
     format!(
         "- **Machine:** {}.\n- **Rounds:** {}.\n- **Before the run:** {}.\n- **After the run:** {}.\n",
-        machine::processors(),
+        machine::describe_cpus(),
         options.describe(),
         before.describe(),
         after.describe()
     )
 }
 
-impl Figures {
+impl BenchmarkResults {
     /// Formats the results as Markdown. Each result appears once, next to its goal.
     pub fn render(&self) -> String {
         let cluster = self
             .nodes
             .iter()
-            .flat_map(of_nodes)
-            .chain(self.power_cuts.iter().flat_map(of_power_cuts))
-            .chain(self.steady.iter().flat_map(of_steady));
+            .flat_map(cluster_rows)
+            .chain(self.power_cuts.iter().flat_map(power_cut_rows))
+            .chain(self.steady.iter().flat_map(sustained_load_rows));
         let startup = self
             .lives
             .iter()
-            .flat_map(of_lives)
-            .chain(self.restart.iter().filter_map(of_restart))
-            .chain(self.memory.iter().flat_map(of_memory));
+            .flat_map(startup_rows)
+            .chain(self.restart.iter().filter_map(restart_row))
+            .chain(self.memory.iter().flat_map(memory_rows));
         [
             table("Requests", &REQUESTS, self.load.iter().map(figure_row)),
             table("Startup and memory", &RESULTS, startup),
-            table("Governance", &RESULTS, self.decisions.iter().flat_map(of_decisions)),
-            table("History queries", &RESULTS, self.pages.iter().flat_map(of_pages)),
+            table("Governance", &RESULTS, self.decisions.iter().flat_map(decision_rows)),
+            table("History queries", &RESULTS, self.pages.iter().flat_map(pagination_rows)),
             table("Three nodes", &RESULTS, cluster),
             table(
                 "Disaster recovery",
@@ -162,7 +162,7 @@ fn verdict(is_met: bool) -> &'static str {
     if is_met { "met" } else { "**missed**" }
 }
 
-fn of_lives(lives: &Lives) -> [String; 4] {
+fn startup_rows(lives: &StartupTimes) -> [String; 4] {
     let open = "Time until the service is open, after 3 acknowledgements, a proposal and 3 votes (s)";
     [
         row("Time until `/node/network` responds (s)", lives.answering, 3, ""),
@@ -172,7 +172,7 @@ fn of_lives(lives: &Lives) -> [String; 4] {
     ]
 }
 
-fn of_restart(restart: &Restart) -> Option<String> {
+fn restart_row(restart: &RestartResults) -> Option<String> {
     let name = format!(
         "Restart with {} transactions, {} contracts and {} MiB of snapshots (s)",
         restart.transactions,
@@ -182,7 +182,7 @@ fn of_restart(restart: &Restart) -> Option<String> {
     Some(row_with_limit(&name, restart.with_snapshot?, 2, 3.0))
 }
 
-fn of_memory(memory: &Memory) -> [String; 2] {
+fn memory_rows(memory: &MemoryUsage) -> [String; 2] {
     let name = format!("Resident memory after {} writes of 1 KiB (MiB)", memory.writes);
     [
         row_with_limit(&name, memory.resident, 0, 100.0),
@@ -190,7 +190,7 @@ fn of_memory(memory: &Memory) -> [String; 2] {
     ]
 }
 
-fn of_decisions(decisions: &Decisions) -> [String; 4] {
+fn decision_rows(decisions: &DecisionResults) -> [String; 4] {
     let activation = "Time to activate a member with 1000 open proposals (s)";
     [
         row_with_limit("CPU time per decision with 3 members (ms)", decisions.of_three, 0, 15.0),
@@ -210,7 +210,7 @@ fn of_decisions(decisions: &Decisions) -> [String; 4] {
     ]
 }
 
-fn of_pages(pages: &Pages) -> [String; 2] {
+fn pagination_rows(pages: &PaginationResults) -> [String; 2] {
     let (few, many) = pages.states;
     let (short, long) = pages.milliseconds;
     [
@@ -229,7 +229,7 @@ fn of_pages(pages: &Pages) -> [String; 2] {
     ]
 }
 
-fn of_nodes(nodes: &Nodes) -> [String; 7] {
+fn cluster_rows(nodes: &ClusterResults) -> [String; 7] {
     let (one, three) = nodes.rates();
     let ratio = nodes.ratio();
     let (kills, median, p99) = nodes.failovers.spread();
@@ -256,7 +256,7 @@ fn of_nodes(nodes: &Nodes) -> [String; 7] {
     ]
 }
 
-fn of_power_cuts(outages: &Outages) -> [String; 2] {
+fn power_cut_rows(outages: &Outages) -> [String; 2] {
     let (cuts, median, p99) = outages.spread();
     let name = |statistic: &str| format!("Time to resume after a power cut, {statistic} of {cuts} (s)");
     [
@@ -265,7 +265,7 @@ fn of_power_cuts(outages: &Outages) -> [String; 2] {
     ]
 }
 
-fn of_steady(steady: &Steady) -> [String; 3] {
+fn sustained_load_rows(steady: &SustainedLoadResults) -> [String; 3] {
     let per_node = |part: &str, memory: &[f64]| {
         let values: Vec<String> = memory.iter().map(|mebibytes| format!("{mebibytes:.0}")).collect();
         format!(
@@ -285,7 +285,7 @@ fn of_steady(steady: &Steady) -> [String; 3] {
     ]
 }
 
-fn figure_row(figure: &Figure) -> String {
+fn figure_row(figure: &CaseResults) -> String {
     let (low, high) = figure.range();
     let (rate, p50) = figure.ratios();
     let goal = match figure.case.goal {
@@ -304,9 +304,9 @@ fn figure_row(figure: &Figure) -> String {
     )
 }
 
-fn recovery_row(recovery: &Recovery) -> String {
+fn recovery_row(recovery: &RecoveryResults) -> String {
     let [verified, public, private] = recovery.seconds();
-    let Recovery {
+    let RecoveryResults {
         name, mebibytes, peak, ..
     } = recovery;
     let ratio = recovery.ratio();
@@ -314,7 +314,7 @@ fn recovery_row(recovery: &Recovery) -> String {
     format!("| {name} | {mebibytes} | {public:.1} | {private:.1} | {peak:.0} | {verified:.1} | {ratio:.2} | {goal} |")
 }
 
-fn proof_row(proof: &Proof) -> String {
+fn proof_row(proof: &VerificationResults) -> String {
     let ratio = proof.ratio();
     format!(
         "| {} | {} | {:.2} | {:.2} | {ratio:.1} | {} |",
@@ -326,7 +326,7 @@ fn proof_row(proof: &Proof) -> String {
     )
 }
 
-fn evidence_row(Evidence { name, anew, remembered }: &Evidence) -> String {
+fn evidence_row(EvidenceThroughput { name, anew, remembered }: &EvidenceThroughput) -> String {
     let remembered = remembered.map(|rate| format!("{rate:.0}/s")).unwrap_or_default();
     format!("| {name} | {anew:.0}/s | {remembered} |")
 }

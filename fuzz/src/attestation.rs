@@ -45,21 +45,21 @@ fn file(name: &str) -> Vec<u8> {
     fs::read(&data).unwrap_or_else(|why| panic!("{}: {why}", data.display()))
 }
 
-fn container() -> &'static Caci {
+fn container_evidence() -> &'static Caci {
     match &GENUINE[0] {
         Document::Caci(evidence) => evidence,
         other => panic!("{other:?}"),
     }
 }
 
-fn machine() -> &'static Cvm {
+fn cvm_evidence() -> &'static Cvm {
     match &GENUINE[1] {
         Document::Cvm(evidence) => evidence,
         other => panic!("{other:?}"),
     }
 }
 
-fn bare() -> &'static Caci {
+fn bare_report_evidence() -> &'static Caci {
     match &GENUINE[2] {
         Document::Caci(evidence) => evidence,
         other => panic!("{other:?}"),

@@ -35,7 +35,7 @@ pub fn run(data: &[u8]) {
         bundle(text);
         keys(text);
         request(text);
-        stored(text);
+        check_stored_certificate(text);
     }
 }
 
@@ -108,7 +108,7 @@ fn check_end_entity(made: &Certificate) {
 
 /// Checks that authenticating a member's request fails with an error response, rather than a panic, whatever
 /// certificate is stored for the member.
-fn stored(text: &str) {
+fn check_stored_certificate(text: &str) {
     let mut tx = Tx::new(member::state());
     tx.put(tables::MEMBERS_CERTS, ID, text.to_owned());
     let message: Bytes = sign_governance(key(), ID, "proposal", 1, None, b"{}")

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs, path::Path, sync::OnceLock};
 use bytes::Bytes;
 use coset::cbor::{Value, de::from_reader, ser::into_writer};
 use crypto::cose::Sign1;
-use governance::envelope::{CONTENT_TYPE, MAX_HEADER_BYTES, MessageType, Policy, Signed, authenticate};
+use governance::envelope::{CONTENT_TYPE, MAX_HEADER_BYTES, MessageType, Policy, SignedRequest, authenticate};
 use handler::ApiError;
 use kv::Tx;
 
@@ -27,7 +27,7 @@ pub fn run(data: &[u8]) {
     if let Some(signed) = check(data) {
         assert_eq!(signed.member_id, GENUINE, "only this member signed a request");
         assert!(
-            genuine().contains(&signed.payload[..]),
+            genuine_payloads().contains(&signed.payload[..]),
             "the member did not sign this payload"
         );
     }
@@ -48,7 +48,7 @@ pub fn run(data: &[u8]) {
 }
 
 /// Tries to authenticate a request as each message type. At most one type may succeed.
-fn check(message: &[u8]) -> Option<Signed> {
+fn check(message: &[u8]) -> Option<SignedRequest> {
     let _ = Sign1::from_bytes(message).map(|message| (message.x5chain().is_some(), message.algorithm()));
     let body = Bytes::copy_from_slice(message);
     let mut taken = None;
@@ -70,7 +70,7 @@ fn check(message: &[u8]) -> Option<Signed> {
     taken
 }
 
-fn check_signed(signed: &Signed, body: &Bytes, kind: MessageType) {
+fn check_signed(signed: &SignedRequest, body: &Bytes, kind: MessageType) {
     assert_eq!((&signed.raw, signed.msg_type), (body, kind));
     assert!(signed.created_at >= 0 && signed.payload.len() <= kind.max_payload_bytes());
     let read = Sign1::from_bytes(body).expect("it was taken");
@@ -102,7 +102,7 @@ fn check_error(error: &ApiError, bytes: usize) {
 }
 
 /// Checks that an authenticated request matches its protected header, as decoded by a generic CBOR parser.
-fn check_header(header: &[u8], signed: &Signed) {
+fn check_header(header: &[u8], signed: &SignedRequest) {
     assert!(header.len() <= MAX_HEADER_BYTES);
     let Ok(Value::Map(fields)) = from_reader(header) else {
         panic!("no map was taken")
@@ -142,7 +142,7 @@ fn sign(protected: &[u8], unprotected: &[u8], payload: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the signed payloads of the genuine messages in the corpus.
-fn genuine() -> &'static BTreeSet<Vec<u8>> {
+fn genuine_payloads() -> &'static BTreeSet<Vec<u8>> {
     static PAYLOADS: OnceLock<BTreeSet<Vec<u8>>> = OnceLock::new();
     PAYLOADS.get_or_init(|| {
         let payload = |name: &&str| {

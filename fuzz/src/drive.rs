@@ -14,7 +14,7 @@ const EXECUTIONS: u64 = 1500;
 /// # Panics
 /// Panics if there is no corpus, or if the target panics. In that case the failing input is saved first.
 pub fn drive(name: &str, run: fn(&[u8])) {
-    drive_some(name, run, EXECUTIONS);
+    drive_with_executions(name, run, EXECUTIONS);
 }
 
 /// Like [`drive`], but with a custom default number of mutations, for slow targets. `FUZZ_EXECUTIONS` overrides the
@@ -22,20 +22,20 @@ pub fn drive(name: &str, run: fn(&[u8])) {
 ///
 /// # Panics
 /// See [`drive`].
-pub fn drive_some(name: &str, run: fn(&[u8]), executions: u64) {
+pub fn drive_with_executions(name: &str, run: fn(&[u8]), executions: u64) {
     let corpus = corpus(name);
     for input in &corpus {
         execute(name, run, input);
     }
-    let mut mutator = Mutator::new(number("FUZZ_SEED").unwrap_or(1));
-    for _ in 0..number("FUZZ_EXECUTIONS").unwrap_or(executions) {
+    let mut mutator = Mutator::new(env_number("FUZZ_SEED").unwrap_or(1));
+    for _ in 0..env_number("FUZZ_EXECUTIONS").unwrap_or(executions) {
         execute(name, run, &mutator.input(&corpus));
     }
 }
 
 /// Returns the files of a corpus, sorted by name.
 fn corpus(name: &str) -> Vec<Vec<u8>> {
-    let directory = here().join("corpus").join(name);
+    let directory = manifest_dir().join("corpus").join(name);
     let entries = fs::read_dir(&directory).unwrap_or_else(|why| panic!("{}: {why}", directory.display()));
     let mut files: Vec<PathBuf> = entries
         .map(|entry| entry.expect("a file of the corpus").path())
@@ -52,7 +52,8 @@ fn execute(name: &str, run: fn(&[u8]), input: &[u8]) {
     let Err(panic) = catch_unwind(|| run(input)) else {
         return;
     };
-    let directory = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| here().join("../target"), PathBuf::from);
+    let directory =
+        std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| manifest_dir().join("../target"), PathBuf::from);
     let file = directory.join("fuzz").join(format!("{name}-{}", short_digest(input)));
     // Ignore errors from saving the input, so that they do not mask the original panic.
     let _ = fs::create_dir_all(directory.join("fuzz")).and_then(|()| fs::write(&file, input));
@@ -72,7 +73,7 @@ fn short_digest(input: &[u8]) -> String {
         .collect()
 }
 
-fn number(variable: &str) -> Option<u64> {
+fn env_number(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok()?;
     Some(
         text.parse()
@@ -80,7 +81,7 @@ fn number(variable: &str) -> Option<u64> {
     )
 }
 
-fn here() -> &'static Path {
+fn manifest_dir() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 

@@ -26,4 +26,4 @@ pub mod segment;
 pub mod snapshot;
 pub mod yaml;
 
-pub use drive::{drive, drive_some};
+pub use drive::{drive, drive_with_executions};

@@ -37,10 +37,10 @@ pub(crate) fn key() -> &'static SigningKey {
 /// Returns a copy of the fixture state.
 pub(crate) fn state() -> State {
     static STATE: OnceLock<State> = OnceLock::new();
-    STATE.get_or_init(found).clone()
+    STATE.get_or_init(build_state).clone()
 }
 
-fn found() -> State {
+fn build_state() -> State {
     let own = issue::self_signed(key(), "CN=fuzz", &[], VALIDITY)
         .expect("a certificate")
         .to_pem();
@@ -95,7 +95,10 @@ impl Issuer for NoScripts {
 }
 
 /// Calls `run` with the script engine and mock service context that governance handlers need.
-pub(crate) fn deciding<T>(engine: &dyn Engine, run: impl FnOnce(&mut Scripts<'_>, &ServiceContext<'_>) -> T) -> T {
+pub(crate) fn with_governance_context<T>(
+    engine: &dyn Engine,
+    run: impl FnOnce(&mut Scripts<'_>, &ServiceContext<'_>) -> T,
+) -> T {
     let secret = |byte| AesKey::from_bytes([byte; 32]).expect("a key");
     let context = ServiceContext {
         ledger_secret: &Secret::new(1, secret(1)),

@@ -7,7 +7,7 @@ const MAX_CHANGES: u64 = 6;
 
 /// Byte strings that are typical edge cases for parsers: extreme numbers, brackets, incomplete characters and encoded
 /// lengths.
-const PIECES: [&[u8]; 32] = [
+const EDGE_CASE_TOKENS: [&[u8]; 32] = [
     b"0",
     b"-1",
     b"1e999",
@@ -92,7 +92,7 @@ impl Mutator {
             0 => self.flip(input),
             1 => self.overwrite(input),
             2 => {
-                let piece = PIECES[self.below(PIECES.len())].to_vec();
+                let piece = EDGE_CASE_TOKENS[self.below(EDGE_CASE_TOKENS.len())].to_vec();
                 self.insert(input, &piece, 1);
             }
             3 => {
@@ -105,7 +105,7 @@ impl Mutator {
                 self.insert(input, &piece, 1);
             }
             5 => {
-                let piece = PIECES[self.below(PIECES.len())].to_vec();
+                let piece = EDGE_CASE_TOKENS[self.below(EDGE_CASE_TOKENS.len())].to_vec();
                 let times = 1 << (self.next() % 13);
                 self.insert(input, &piece, times);
             }

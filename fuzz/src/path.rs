@@ -22,7 +22,7 @@ const VERBS: [Option<RouteMethod>; 6] = [
 /// Panics if a path does not match the route it resolves to, or if different methods resolve to different resources.
 pub fn run(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
-    let (actor, path) = Actor::of(&text);
+    let (actor, path) = Actor::split_path(&text);
     assert!(text.ends_with(path) && (path.len() == text.len() || path.starts_with('/')));
     let mut resources = Vec::new();
     for verb in VERBS {
@@ -31,7 +31,7 @@ pub fn run(data: &[u8]) {
                 // Every GET route also handles HEAD.
                 let is_head = verb == Some(RouteMethod::Head) && route.verb == RouteMethod::Get;
                 assert!(Some(route.verb) == verb || is_head, "{verb:?} {}", route.path);
-                assert_eq!(filled(route.path, &params), path);
+                assert_eq!(fill_route(route.path, &params), path);
                 resources.push(Some(route.path));
             }
             RouteMatch::OtherMethods(resource) => {
@@ -46,7 +46,7 @@ pub fn run(data: &[u8]) {
 }
 
 /// Substitutes the parameters, in order, into a route's path template.
-fn filled(route: &str, params: &[(&'static str, String)]) -> String {
+fn fill_route(route: &str, params: &[(&'static str, String)]) -> String {
     let mut params = params.iter();
     let segments: Vec<String> = route.split('/').map(|segment| fill(segment, &mut params)).collect();
     assert!(params.next().is_none(), "more parameters than {route} has");

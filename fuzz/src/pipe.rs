@@ -12,7 +12,7 @@ pub fn run(data: &[u8]) {
         Some((_, said)) => (Context::ReadOnly, said),
         None => (Context::ReadOnly, data),
     };
-    let Ok(outcome) = run_recorded(&call(context), said, &mut Shown) else {
+    let Ok(outcome) = run_recorded(&call(context), said, &mut AccessCheckingTables) else {
         return;
     };
     if context == Context::ReadOnly {
@@ -32,9 +32,9 @@ pub fn run(data: &[u8]) {
 }
 
 /// Mock tables that assert that the script host requests only readable tables.
-struct Shown;
+struct AccessCheckingTables;
 
-impl Shown {
+impl AccessCheckingTables {
     fn check(table: &str) {
         assert!(
             table.starts_with("public:ccf.gov.") || table.starts_with("public:ccf.internal."),
@@ -43,7 +43,7 @@ impl Shown {
     }
 }
 
-impl Tables for Shown {
+impl Tables for AccessCheckingTables {
     fn get(&mut self, table: &str, _: &[u8]) -> Option<Vec<u8>> {
         Self::check(table);
         Some(b"value".to_vec())
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn corpus_outputs_are_accepted_or_rejected_as_expected() {
-        let taken = |context, said: &[u8]| run_recorded(&call(context), &said[1..], &mut Shown);
+        let taken = |context, said: &[u8]| run_recorded(&call(context), &said[1..], &mut AccessCheckingTables);
         let applied = taken(Context::Apply, include_bytes!("../corpus/pipe/apply")).expect("a good answer");
         assert_eq!(applied.writes.len(), 2);
         assert!(taken(Context::ReadOnly, include_bytes!("../corpus/pipe/resolve")).is_ok());

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use governance::{
-    envelope::{MessageType, Signed},
+    envelope::{MessageType, SignedRequest},
     member_keys::SigningRole,
     proposals, state_digests,
 };
@@ -12,7 +12,7 @@ use ledger::tables;
 use sandbox::Engine;
 use serde_json::Value;
 
-use crate::member::{self, GENUINE, ID, NoScripts, OPEN, ROOT, deciding};
+use crate::member::{self, GENUINE, ID, NoScripts, OPEN, ROOT, with_governance_context};
 
 /// Uses the input as each kind of governance payload, without running scripts.
 ///
@@ -44,10 +44,10 @@ pub fn run(data: &[u8]) {
 pub fn create(engine: &dyn Engine, data: &[u8]) -> Result<(), ApiError> {
     let mut tx = Tx::new(member::state());
     let signed = signed(MessageType::Proposal, data);
-    let checked = deciding(engine, |scripts, _| proposals::validate(&mut tx, &signed, scripts));
+    let checked = with_governance_context(engine, |scripts, _| proposals::validate(&mut tx, &signed, scripts));
     assert!(tx.is_read_only(), "validation writes nothing");
     let validated = checked.inspect_err(check_error)?;
-    let placed = deciding(&NoScripts, |scripts, context| {
+    let placed = with_governance_context(&NoScripts, |scripts, context| {
         proposals::create(&mut tx, &signed, &validated, &[7; 32], scripts, context)
     });
     let Body::Json(answer) = placed.inspect_err(check_error)?.output.body else {
@@ -62,8 +62,8 @@ pub fn create(engine: &dyn Engine, data: &[u8]) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn signed(msg_type: MessageType, payload: &[u8]) -> Signed {
-    Signed {
+fn signed(msg_type: MessageType, payload: &[u8]) -> SignedRequest {
+    SignedRequest {
         member_id: ID.into(),
         signed_by: SigningRole::Certificate,
         msg_type,
@@ -87,7 +87,7 @@ fn check_error(error: &ApiError) {
 fn ballot(data: &[u8]) {
     let mut tx = Tx::new(member::state());
     let signed = signed(MessageType::Ballot, data);
-    let taken = deciding(&NoScripts, |scripts, context| {
+    let taken = with_governance_context(&NoScripts, |scripts, context| {
         proposals::submit_ballot(&mut tx, &signed, OPEN, ID, scripts, context)
     });
     match taken {
@@ -105,7 +105,7 @@ fn ballot(data: &[u8]) {
 fn acknowledgement(data: &[u8]) {
     let mut tx = Tx::new(member::state());
     let signed = signed(MessageType::Ack, data);
-    match deciding(&NoScripts, |_, context| {
+    match with_governance_context(&NoScripts, |_, context| {
         state_digests::acknowledge(&mut tx, &signed, ID, context)
     }) {
         Ok(_) => {
@@ -123,14 +123,18 @@ fn acknowledgement(data: &[u8]) {
 /// duplicates.
 fn read(data: &[u8]) -> Value {
     let read: Value = serde_json::from_slice(data).expect("everybody can read it");
-    assert_eq!(members(&read), colons(data), "a member that is named twice was taken");
+    assert_eq!(
+        count_keys(&read),
+        colons(data),
+        "a member that is named twice was taken"
+    );
     read
 }
 
-fn members(value: &Value) -> usize {
+fn count_keys(value: &Value) -> usize {
     match value {
-        Value::Array(items) => items.iter().map(members).sum(),
-        Value::Object(object) => object.len() + object.values().map(members).sum::<usize>(),
+        Value::Array(items) => items.iter().map(count_keys).sum(),
+        Value::Object(object) => object.len() + object.values().map(count_keys).sum::<usize>(),
         _ => 0,
     }
 }
@@ -159,7 +163,10 @@ mod tests {
     #[test]
     fn object_keys_are_counted() {
         let text = br#"{"a:":{"\\":[{"b":":"},{"\"":1}]},"c":{}}"#;
-        assert_eq!((colons(text), members(&serde_json::from_slice(text).unwrap())), (5, 5));
+        assert_eq!(
+            (colons(text), count_keys(&serde_json::from_slice(text).unwrap())),
+            (5, 5)
+        );
     }
 
     #[test]

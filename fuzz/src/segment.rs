@@ -34,14 +34,14 @@ pub fn run(data: &[u8]) {
     changed[at] ^= 1 << (at % 8);
     if let Ok(after) = open_twice(&changed) {
         assert!(
-            torn_off(&frames).any(|entries| entries == after),
+            truncated_logs(&frames).any(|entries| entries == after),
             "a changed frame was taken, at {at}"
         );
     }
 }
 
 /// Returns the log contents that remain when frames are cut off the end, one at a time.
-fn torn_off(frames: &[Vec<u8>]) -> impl Iterator<Item = Vec<LogEntry>> {
+fn truncated_logs(frames: &[Vec<u8>]) -> impl Iterator<Item = Vec<LogEntry>> {
     (1..=frames.len())
         .rev()
         .filter_map(|count| open_twice(&frames[..count].concat()).ok())

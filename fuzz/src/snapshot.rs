@@ -26,13 +26,13 @@ pub fn run(data: &[u8]) {
         committed,
     };
     if Snapshot::read(name(true), data).is_ok() {
-        let (body, receipt) = data.split_at(length(data));
+        let (body, receipt) = data.split_at(entry_length(data));
         let claimed: String = crypto::sha256(body).iter().map(|byte| format!("{byte:02x}")).collect();
         let receipt: serde_json::Value = serde_json::from_slice(receipt).expect("a receipt follows");
         assert_eq!(receipt["leaf_components"]["claims_digest"], claimed.as_str());
     }
     if Snapshot::read(name(false), data).is_ok() {
-        assert_eq!(length(data), data.len(), "nothing follows");
+        assert_eq!(entry_length(data), data.len(), "nothing follows");
     }
     if let Ok(restored) = restore_own(data) {
         assert!(
@@ -49,7 +49,7 @@ fn restore_own(data: &[u8]) -> Result<Restored, ledger::LedgerError> {
 }
 
 /// Returns the length of the snapshot's ledger entry, according to its header.
-fn length(data: &[u8]) -> usize {
+fn entry_length(data: &[u8]) -> usize {
     let mut size = [0; 8];
     size[..6].copy_from_slice(&data[2..8]);
     usize::try_from(u64::from_le_bytes(size)).expect("it was read") + 8

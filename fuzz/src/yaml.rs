@@ -14,7 +14,7 @@ const MAX_VALUES: usize = 250_000;
 pub fn run(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let is_structured = yaml::check(&text);
-    for value in [yaml::read(&text), yaml::texts(&text)].iter().flatten() {
+    for value in [yaml::read(&text), yaml::read_as_strings(&text)].iter().flatten() {
         assert!(height(value) <= MAX_NESTING, "{} levels", height(value));
         assert!(count(value) <= MAX_VALUES, "{} values", count(value));
         if let Ok(is_structured) = is_structured {

@@ -3,7 +3,7 @@
 
 use std::{process::ExitCode, sync::OnceLock};
 
-use fuzz::{drive_some, proposal};
+use fuzz::{drive_with_executions, proposal};
 use sandbox::{Pool, PoolOptions};
 
 const SCRIPT_HOST: &str = "script-host";
@@ -17,14 +17,14 @@ fn main() -> ExitCode {
     if std::env::args().any(|argument| argument == "--bench") {
         return ExitCode::SUCCESS;
     }
-    drive_some("proposal", judge, EXECUTIONS);
+    drive_with_executions("proposal", validate_proposal, EXECUTIONS);
     println!("test proposals_are_judged ... ok");
     println!("test result: ok. 1 passed; 0 failed");
     ExitCode::SUCCESS
 }
 
 /// Checks that any proposal is either valid or rejected with a reason.
-fn judge(data: &[u8]) {
+fn validate_proposal(data: &[u8]) {
     let _ = proposal::create(pool(), data);
 }
 

@@ -12,7 +12,7 @@ use crate::report::Report;
 
 /// The names and versions of the tools that build the manual. conda-forge and crates.io use the same package names.
 const TOOLS: [(&str, &str); 2] = [("mdbook", "0.5.2"), ("mdbook-mermaid", "0.17.0")];
-const AGAIN: &str = "cargo xtask book";
+const RERUN_COMMAND: &str = "cargo xtask book";
 
 /// Builds and checks the book. Returns whether both steps succeeded.
 pub(crate) fn run() -> Result<bool> {
@@ -26,9 +26,9 @@ pub(crate) fn run() -> Result<bool> {
 pub(crate) fn check(report: &mut Report) -> Result<()> {
     report.complaints(
         "Book: build the manual and check its links",
-        AGAIN,
+        RERUN_COMMAND,
         || match install_tools().and_then(|tools| build(&tools)) {
-            Ok(()) => links::broken(&output()),
+            Ok(()) => links::find_broken(&output()),
             Err(why) => Ok(vec![why.to_string()]),
         },
     )

@@ -9,11 +9,11 @@ use crate::places::{cargo, package_directory, repository};
 use crate::report::Report;
 use crate::{Result, seeds, tidy};
 
-const AGAIN: &str = "cargo xtask check";
+const RERUN_COMMAND: &str = "cargo xtask check";
 /// Selects the packages that have no library. With `--lib`, they add no build target but still enable their features.
 /// Dependencies are therefore compiled as they are for `--workspace`, and both builds share `target/`. `bench` depends
 /// on the remaining crates (see its manifest).
-const FEATURES: [&str; 4] = ["-p", "cgs", "-p", "bench"];
+const FEATURE_PACKAGES: [&str; 4] = ["-p", "cgs", "-p", "bench"];
 const BINARIES: [&str; 3] = ["bench", "cgs", "xtask"];
 
 /// Checks the packages that have unpushed changes. Returns `true` if all checks pass.
@@ -23,13 +23,13 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
         [] => changed_files()?
             .iter()
             .filter_map(|file| package(file))
-            .filter_map(|name| known(name).ok())
+            .filter_map(|name| validate_package(name).ok())
             .collect(),
-        names => names.iter().map(|name| known(name)).collect::<Result<_>>()?,
+        names => names.iter().map(|name| validate_package(name)).collect::<Result<_>>()?,
     };
     let mut report = Report::default();
     report.check("rustfmt", "cargo fmt --all", cargo().args(["fmt", "--all", "--check"]))?;
-    report.complaints("tidy: the project's own rules", AGAIN, tidy::complaints)?;
+    report.complaints("tidy: the project's own rules", RERUN_COMMAND, tidy::complaints)?;
     let (binaries, libraries): (Vec<&str>, Vec<&str>) = changed
         .iter()
         .map(String::as_str)
@@ -40,7 +40,7 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
         // The `test` profile makes clippy check the unit tests as well.
         report.check(
             &format!("clippy: {names}"),
-            AGAIN,
+            RERUN_COMMAND,
             clippy.args(["--profile", "test"]).args(CLIPPY),
         )?;
         let mut tests = select_libraries("test", &libraries);
@@ -48,19 +48,23 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
         tests
             .arg("--")
             .args(seeds::among_unit_tests().flat_map(|simulation| ["--skip", simulation]));
-        report.tests(&format!("Unit tests without simulations: {names}"), AGAIN, &mut tests)?;
+        report.tests(
+            &format!("Unit tests without simulations: {names}"),
+            RERUN_COMMAND,
+            &mut tests,
+        )?;
     }
     if !binaries.is_empty() {
         let names = binaries.join(", ");
         let mut clippy = select_binaries("clippy", &binaries);
         report.check(
             &format!("clippy: {names}"),
-            AGAIN,
+            RERUN_COMMAND,
             clippy.args(["--profile", "test"]).args(CLIPPY),
         )?;
         report.tests(
             &format!("Unit tests: {names}"),
-            AGAIN,
+            RERUN_COMMAND,
             &mut select_binaries("test", &binaries),
         )?;
     }
@@ -69,7 +73,7 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
 
 fn select_libraries(task: &str, packages: &[&str]) -> Command {
     let mut command = cargo();
-    command.args([task, "--offline", "--lib"]).args(FEATURES);
+    command.args([task, "--offline", "--lib"]).args(FEATURE_PACKAGES);
     command.args(packages.iter().flat_map(|package| ["-p", package]));
     command
 }
@@ -120,7 +124,7 @@ fn package(file: &str) -> Option<&str> {
     }
 }
 
-fn known(name: &str) -> Result<String> {
+fn validate_package(name: &str) -> Result<String> {
     if package_directory(name).is_some() {
         return Ok(name.to_owned());
     }
@@ -131,7 +135,7 @@ fn known(name: &str) -> Result<String> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::{FEATURES, known, package};
+    use super::{FEATURE_PACKAGES, package, validate_package};
     use crate::places::cargo;
 
     #[test]
@@ -144,7 +148,12 @@ mod tests {
         assert_eq!(package("bench/loadgen/src/main.rs"), None);
         assert_eq!(package("docs/tutorials/three-organisations.md"), None);
         assert_eq!(package("README.md"), None);
-        assert!(known("node").is_ok() && known("suites").is_ok() && known("fuzz").is_ok() && known("nothing").is_err());
+        assert!(
+            validate_package("node").is_ok()
+                && validate_package("suites").is_ok()
+                && validate_package("fuzz").is_ok()
+                && validate_package("nothing").is_err()
+        );
     }
 
     /// Returns every package in the dependency tree of `selection`, with its version and enabled features.
@@ -175,7 +184,7 @@ mod tests {
     #[test]
     fn dependency_features_match_workspace_build() {
         let all = features(&["--workspace"]);
-        let selected = features(&FEATURES);
+        let selected = features(&FEATURE_PACKAGES);
         let other: Vec<&String> = selected.difference(&all).collect();
         assert!(other.is_empty(), "other features than with --workspace: {other:#?}");
     }

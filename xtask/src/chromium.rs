@@ -44,12 +44,12 @@ pub(crate) fn program() -> Result<PathBuf> {
     }
     std::fs::write(&launcher, LAUNCHER)?;
     std::fs::set_permissions(&launcher, std::fs::Permissions::from_mode(0o755))?;
-    starts(&launcher).inspect_err(|_| drop(std::fs::remove_file(&launcher)))?;
+    check_starts(&launcher).inspect_err(|_| drop(std::fs::remove_file(&launcher)))?;
     Ok(launcher)
 }
 
 /// Installs the screenshot font if it is missing. Installation requires root.
-pub(crate) fn font() -> Result<()> {
+pub(crate) fn ensure_font() -> Result<()> {
     let found = Command::new("fc-list")
         .arg(FONT.0)
         .output()
@@ -73,7 +73,7 @@ fn on_path() -> Option<PathBuf> {
 
 /// Checks that Chromium works by rendering an empty page, which needs all its libraries and the permissions for its
 /// sandbox.
-fn starts(program: &Path) -> Result<()> {
+fn check_starts(program: &Path) -> Result<()> {
     let output = Command::new(program)
         .args(["--headless", "--disable-gpu", "--dump-dom", "about:blank"])
         .output()?;

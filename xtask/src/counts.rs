@@ -10,7 +10,7 @@ use crate::Result;
 use crate::places::{LAYERS, repository};
 
 /// A file with fewer lines of code than this counts as small.
-const SMALL: usize = 50;
+const SMALL_FILE_LINES: usize = 50;
 
 /// Totals over a crate's files, excluding tests, comments and blank lines.
 #[derive(Default)]
@@ -29,7 +29,7 @@ impl Counts {
     fn add(&mut self, text: &str) {
         let (lines, tokens) = measure(text);
         self.files += 1;
-        self.small += usize::from(lines < SMALL);
+        self.small += usize::from(lines < SMALL_FILE_LINES);
         self.lines += lines;
         self.tokens += tokens;
         self.squares += lines * lines;
@@ -149,12 +149,12 @@ fn measure(text: &str) -> (usize, usize) {
             continue;
         }
         lines += 1;
-        tokens += tokens_of(code);
+        tokens += count_tokens(code);
     }
     (lines, tokens)
 }
 
-fn tokens_of(code: &str) -> usize {
+fn count_tokens(code: &str) -> usize {
     let mut count = 0;
     let mut letters = code.chars().peekable();
     while let Some(letter) = letters.next() {
@@ -185,12 +185,12 @@ fn tokens_of(code: &str) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::{measure, tokens_of};
+    use super::{count_tokens, measure};
 
     #[test]
     fn token_count_covers_identifiers_strings_and_operators() {
-        assert_eq!(tokens_of(r#"let a = crate::b("x \" y", 1.5)?;"#), 15);
-        assert_eq!(tokens_of("fn f() -> T {"), 7);
+        assert_eq!(count_tokens(r#"let a = crate::b("x \" y", 1.5)?;"#), 15);
+        assert_eq!(count_tokens("fn f() -> T {"), 7);
     }
 
     #[test]

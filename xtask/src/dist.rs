@@ -29,31 +29,31 @@ use image::Image;
 use json::Json;
 
 /// Name of the file that lists the SHA-256 digest of every package, for `sha256sum --check`.
-const DIGESTS: &str = "SHA256SUMS";
+const DIGESTS_FILE: &str = "SHA256SUMS";
 
 /// File name suffix of container image archives.
-const IMAGE: &str = ".oci.tar";
+const IMAGE_SUFFIX: &str = ".oci.tar";
 
 /// Builds the packages. With `--check`, builds them twice in different directories and compares the results. Returns
 /// `true` if the build succeeds and any comparison matches.
 pub(crate) fn run(options: &[&str]) -> Result<bool> {
     match options {
-        [] => once(&build::build(&repository(), &target().join("dist"))?),
-        ["--binary", binary] => once(&std::path::absolute(binary)?),
-        ["--only", "answers"] => only_answers(),
-        ["--check"] => twice(&target().join("dist-check")),
-        ["--check", "--in", directory] => twice(&std::path::absolute(directory)?),
+        [] => package_once(&build::build(&repository(), &target().join("dist"))?),
+        ["--binary", binary] => package_once(&std::path::absolute(binary)?),
+        ["--only", "answers"] => build_query_engine_image(),
+        ["--check"] => check_reproducible(&target().join("dist-check")),
+        ["--check", "--in", directory] => check_reproducible(&std::path::absolute(directory)?),
         _ => Err(crate::USAGE.into()),
     }
 }
 
-fn once(binary: &Path) -> Result<bool> {
+fn package_once(binary: &Path) -> Result<bool> {
     let directory = target().join("dist/packages");
-    let release = Release::of_working_tree()?;
+    let release = Release::from_working_tree()?;
     let packages = pack(binary, &directory, &release)?;
     println!("{}:", directory.display());
-    print!("{}", std::fs::read_to_string(directory.join(DIGESTS))?);
-    let is_image = |package: &&PathBuf| package.to_string_lossy().ends_with(IMAGE);
+    print!("{}", std::fs::read_to_string(directory.join(DIGESTS_FILE))?);
+    let is_image = |package: &&PathBuf| package.to_string_lossy().ends_with(IMAGE_SUFFIX);
     if release.is_for_clean_rooms() {
         for image in packages.iter().filter(is_image) {
             println!("{}", image::describe(binary, image, "table")?);
@@ -66,8 +66,8 @@ fn once(binary: &Path) -> Result<bool> {
 }
 
 /// Builds only the query engine image, which contains no binary from this repository.
-fn only_answers() -> Result<bool> {
-    let release = Release::of_working_tree()?;
+fn build_query_engine_image() -> Result<bool> {
+    let release = Release::from_working_tree()?;
     let Some(image) = image::answers::image()? else {
         return Ok(false);
     };
@@ -81,8 +81,8 @@ fn only_answers() -> Result<bool> {
 
 /// Builds the packages from the last commit in two directories whose paths differ in length and depth, and compares
 /// their digests.
-fn twice(directory: &Path) -> Result<bool> {
-    let release = Release::of_last_commit()?;
+fn check_reproducible(directory: &Path) -> Result<bool> {
+    let release = Release::from_last_commit()?;
     let mut results = Vec::new();
     for place in ["first", "second/one-that-lies-deeper"] {
         let place = directory.join(place);
@@ -92,7 +92,7 @@ fn twice(directory: &Path) -> Result<bool> {
         build::export(&place)?;
         let packages = place.join("packages");
         pack(&build::build(&place, &place.join("target"))?, &packages, &release)?;
-        let digests = std::fs::read_to_string(packages.join(DIGESTS))?;
+        let digests = std::fs::read_to_string(packages.join(DIGESTS_FILE))?;
         println!("{}:\n{digests}", packages.display());
         results.push(digests);
     }
@@ -163,7 +163,7 @@ fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>
         let name = package.file_name().unwrap_or_default().display();
         sums += &format!("{}  {name}\n", digest(package)?);
     }
-    std::fs::write(directory.join(DIGESTS), sums)?;
+    std::fs::write(directory.join(DIGESTS_FILE), sums)?;
     Ok(packages)
 }
 
@@ -183,12 +183,12 @@ fn measure(binary: &Path, images: &[Image], files: &[PathBuf], release: &Release
 }
 
 fn digest(file: &Path) -> Result<String> {
-    let line = said(Command::new("sha256sum").arg("--").arg(file))?;
+    let line = command_output(Command::new("sha256sum").arg("--").arg(file))?;
     Ok(line.split(' ').next().unwrap_or_default().to_owned())
 }
 
 /// Runs a command that must succeed, and returns its standard output.
-fn said(command: &mut Command) -> Result<String> {
+fn command_output(command: &mut Command) -> Result<String> {
     let output = command
         .output()
         .map_err(|why| format!("{}: {why}", command.get_program().display()))?;
@@ -215,11 +215,11 @@ struct Release {
 
 impl Release {
     /// Describes the last commit, adding `.modified` to the version if the working tree has changes.
-    fn of_working_tree() -> Result<Self> {
+    fn from_working_tree() -> Result<Self> {
         Self::new(&["--dirty=.modified"])
     }
 
-    fn of_last_commit() -> Result<Self> {
+    fn from_last_commit() -> Result<Self> {
         Self::new(&[])
     }
 
@@ -262,7 +262,7 @@ fn architecture(name: &str) -> Result<&'static str> {
 }
 
 fn git(words: &[&str]) -> Result<String> {
-    said(
+    command_output(
         Command::new("git")
             .current_dir(repository())
             .args(words)

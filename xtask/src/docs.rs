@@ -32,15 +32,15 @@ pub(crate) fn run() -> Result<bool> {
         return Ok(false);
     }
     println!("written: docs/reference/packages.md");
-    if !checklist()? {
+    if !write_checklist()? {
         return Ok(false);
     }
     println!("written: the checklist in docs/operate/audit.md");
-    pictures()
+    take_screenshots()
 }
 
 /// Regenerates the ledger checklist by running the test that normally checks it, with `CGS_WRITE_DOCS` set.
-fn checklist() -> Result<bool> {
+fn write_checklist() -> Result<bool> {
     let test = ["checklist::checklist_commands_find_their_ledger_entries", "--exact"];
     let mut command = cargo();
     command.args(["test", "--quiet", "-p", "cgs", "--test", "command_line", "--"]);
@@ -48,8 +48,8 @@ fn checklist() -> Result<bool> {
 }
 
 /// Takes screenshots of a `cgs demo` service. Returns `true` if all were taken, or if no browser is available.
-fn pictures() -> Result<bool> {
-    let browser = match chromium::font().and_then(|()| chromium::program()) {
+fn take_screenshots() -> Result<bool> {
+    let browser = match chromium::ensure_font().and_then(|()| chromium::program()) {
         Ok(browser) => browser,
         Err(why) => {
             println!("skipped: the pictures in {PICTURES}, which need Chromium and its font: {why}");

@@ -60,7 +60,7 @@ pub(crate) fn run(busy: Vec<Step>, waiting: Vec<Step>, report: &mut Report) -> R
                 while let Some(mut step) = take(lane) {
                     println!("(beside it: {})", step.title);
                     let mut output = Vec::new();
-                    let outcome = Outcome::of(&mut step.command, |line| output.push(line.to_owned()));
+                    let outcome = Outcome::from_command(&mut step.command, |line| output.push(line.to_owned()));
                     if finished
                         .send((step, outcome.map_err(|why| why.to_string()), output))
                         .is_err()
@@ -74,12 +74,12 @@ pub(crate) fn run(busy: Vec<Step>, waiting: Vec<Step>, report: &mut Report) -> R
         while let Some(mut step) = next {
             report.tests(&step.title, &step.again, &mut step.command)?;
             for (step, outcome, output) in results.try_iter() {
-                report.finished(&step.title, &step.again, outcome?, &output);
+                report.record_finished(&step.title, &step.again, outcome?, &output);
             }
             next = take(Lane::Front);
         }
         for (step, outcome, output) in results {
-            report.finished(&step.title, &step.again, outcome?, &output);
+            report.record_finished(&step.title, &step.again, outcome?, &output);
         }
         Ok(())
     })

@@ -9,10 +9,10 @@ use crate::report::Report;
 use crate::{Result, binaries, book, packages, python, tidy};
 
 pub(crate) const CLIPPY: [&str; 3] = ["--", "-D", "warnings"];
-const AGAIN: &str = "cargo xtask lint";
+const RERUN_COMMAND: &str = "cargo xtask lint";
 /// Flags for rustdoc. Links to private items are allowed, because the documentation is built with private items. Bare
 /// URLs are allowed, because doc comments on commands double as CLI help.
-const RUSTDOC: &str = "-D warnings -A rustdoc::private-intra-doc-links -A rustdoc::bare_urls";
+const RUSTDOC_FLAGS: &str = "-D warnings -A rustdoc::private-intra-doc-links -A rustdoc::bare_urls";
 
 /// Runs all lint checks. Returns `true` if they all pass.
 pub(crate) fn run() -> Result<bool> {
@@ -21,27 +21,31 @@ pub(crate) fn run() -> Result<bool> {
     let python = std::thread::spawn(|| python::environment().map_err(|why| why.to_string()));
     report.check("rustfmt", "cargo fmt --all", cargo().args(["fmt", "--all", "--check"]))?;
     let loadgen = ["fmt", "--manifest-path", "bench/loadgen/Cargo.toml", "--check"];
-    report.check("rustfmt of the load generator", AGAIN, cargo().args(loadgen))?;
+    report.check("rustfmt of the load generator", RERUN_COMMAND, cargo().args(loadgen))?;
     if clippy_builds() {
         // Clippy has already checked the code while `cargo xtask test` compiled it.
         report.skip("rustdoc", "needs a separate build: run `cargo xtask lint`");
     } else {
         compilers(&mut report)?;
     }
-    report.complaints("tidy: the project's own rules", AGAIN, tidy::complaints)?;
-    report.complaints("dependencies of cgs-node and cgs-sidecar", AGAIN, binaries::complaints)?;
+    report.complaints("tidy: the project's own rules", RERUN_COMMAND, tidy::complaints)?;
+    report.complaints(
+        "dependencies of cgs-node and cgs-sidecar",
+        RERUN_COMMAND,
+        binaries::complaints,
+    )?;
     book::check(&mut report)?;
     match python
         .join()
         .map_err(|_| "the thread that installs Python's packages panicked")?
     {
         Ok(python) => {
-            scripts(&mut report, &python)?;
+            check_scripts(&mut report, &python)?;
             packages::check(&mut report, &python)?;
-            manifests(&mut report, &python)?;
+            check_manifests(&mut report, &python)?;
         }
         Err(err) => {
-            report.missing_tool("Python packages", &err, AGAIN);
+            report.missing_tool("Python packages", &err, RERUN_COMMAND);
             report.skip("ruff, mypy, tsc and kubernetes-validate", "needs Python packages");
         }
     }
@@ -57,8 +61,8 @@ pub(crate) fn clippy_builds() -> bool {
 fn compilers(report: &mut Report) -> Result<()> {
     let mut clippy = cargo();
     clippy.args(["clippy", "--workspace", "--all-targets"]).args(CLIPPY);
-    report.check("clippy", AGAIN, &mut clippy)?;
-    report.check("clippy of the suites", AGAIN, &mut clippy_of_the_suites())?;
+    report.check("clippy", RERUN_COMMAND, &mut clippy)?;
+    report.check("clippy of the suites", RERUN_COMMAND, &mut clippy_for_suites())?;
     let mut doc = cargo();
     // Include the examples, as clippy does, so that Cargo selects the same features and reuses the checked
     // dependencies.
@@ -71,18 +75,26 @@ fn compilers(report: &mut Report) -> Result<()> {
         "--bins",
         "--examples",
     ]);
-    doc.env("RUSTDOCFLAGS", RUSTDOC);
-    report.check("rustdoc", AGAIN, &mut doc)
+    doc.env("RUSTDOCFLAGS", RUSTDOC_FLAGS);
+    report.check("rustdoc", RERUN_COMMAND, &mut doc)
 }
 
 /// Runs format, lint and type checks on the Python scripts in `tests/alarms`, `tests/browser` and `tests/cluster`.
-fn scripts(report: &mut Report, python: &Path) -> Result<()> {
+fn check_scripts(report: &mut Report, python: &Path) -> Result<()> {
     for folder in ["tests/alarms", "tests/browser", "tests/cluster"] {
         let tool = |words: &[&str]| python::tool(python, &repository().join(folder), words);
         let format = format!("ruff format {folder}");
         report.check(&format, &format, &mut tool(&["ruff", "format", "--check", "."]))?;
-        report.check(&format!("ruff {folder}"), AGAIN, &mut tool(&["ruff", "check", "."]))?;
-        report.check(&format!("mypy {folder}"), AGAIN, &mut tool(&["mypy", "--strict", "."]))?;
+        report.check(
+            &format!("ruff {folder}"),
+            RERUN_COMMAND,
+            &mut tool(&["ruff", "check", "."]),
+        )?;
+        report.check(
+            &format!("mypy {folder}"),
+            RERUN_COMMAND,
+            &mut tool(&["mypy", "--strict", "."]),
+        )?;
     }
     // Check only `entra.py`, because the other scripts in this directory do not follow the lint rules.
     let tool = |words: &[&str]| python::tool(python, &repository().join("tests/interop"), words);
@@ -91,11 +103,11 @@ fn scripts(report: &mut Report, python: &Path) -> Result<()> {
     let mut format = tool(&["ruff", "format", "--check"]);
     report.check("ruff format tests/interop/entra.py", again, format.args(rules))?;
     let mut check = tool(&["ruff", "check"]);
-    report.check("ruff tests/interop/entra.py", AGAIN, check.args(rules))
+    report.check("ruff tests/interop/entra.py", RERUN_COMMAND, check.args(rules))
 }
 
 /// Validates the manifests in `deploy/kubernetes` against the Kubernetes schemas.
-fn manifests(report: &mut Report, python: &Path) -> Result<()> {
+fn check_manifests(report: &mut Report, python: &Path) -> Result<()> {
     let mut command = Command::new(python.with_file_name("kubernetes-validate"));
     command
         .current_dir(repository().join("deploy/kubernetes"))
@@ -109,11 +121,11 @@ fn manifests(report: &mut Report, python: &Path) -> Result<()> {
             }
         }
     }
-    report.check("kubernetes-validate", AGAIN, &mut command)
+    report.check("kubernetes-validate", RERUN_COMMAND, &mut command)
 }
 
 /// Returns the clippy command for the test suites. `--all-targets` omits them, because they set `test = false`.
-fn clippy_of_the_suites() -> std::process::Command {
+fn clippy_for_suites() -> std::process::Command {
     let mut command = cargo();
     command.args(["clippy", "--workspace", "--test", "*"]).args(CLIPPY);
     command

@@ -9,15 +9,15 @@ use crate::places::{repository, target};
 use crate::report::Report;
 
 /// The script that builds all packages.
-const BUILD: &str = "packages/build_packages.py";
+const BUILD_SCRIPT: &str = "packages/build_packages.py";
 /// Exit code of the build script when a registry is unreachable.
 const NOT_FETCHED: i32 = 75;
-const AGAIN: &str = "cargo xtask lint";
+const RERUN_COMMAND: &str = "cargo xtask lint";
 /// The script that writes the packages' API reference page. With `--check`, it verifies that the page is up to date.
-const REFERENCE: &str = "packages/reference.py";
+const REFERENCE_SCRIPT: &str = "packages/reference.py";
 
 /// The mypy runs, as (working directory, arguments, directory of additional modules to import).
-const TYPED: [(&str, &[&str], &str); 7] = [
+const MYPY_TARGETS: [(&str, &[&str], &str); 7] = [
     ("packages/python", &["src"], ""),
     // Ignore missing imports, because the dependencies of the query engine and the examples are not installed in this
     // environment.
@@ -57,7 +57,7 @@ pub(crate) fn build(directory: &Path, version: &str) -> Result<Vec<PathBuf>> {
         return Ok(Vec::new());
     }
     if !built.status.success() {
-        return Err(format!("{BUILD}: {}", String::from_utf8_lossy(&built.stderr).trim()).into());
+        return Err(format!("{BUILD_SCRIPT}: {}", String::from_utf8_lossy(&built.stderr).trim()).into());
     }
     let paths = String::from_utf8(built.stdout)?;
     Ok(paths.lines().map(PathBuf::from).collect())
@@ -69,14 +69,18 @@ pub(crate) fn check(report: &mut Report, python: &Path) -> Result<()> {
     let tool = |words: &[&str]| crate::python::tool(python, &repository(), words);
     let format = format!("ruff format {}", folders.join(" "));
     report.check(&format, &format, tool(&["ruff", "format", "--check"]).args(folders))?;
-    report.check("ruff of the packages", AGAIN, tool(&["ruff", "check"]).args(folders))?;
-    for (folder, arguments, imported) in TYPED {
+    report.check(
+        "ruff of the packages",
+        RERUN_COMMAND,
+        tool(&["ruff", "check"]).args(folders),
+    )?;
+    for (folder, arguments, imported) in MYPY_TARGETS {
         let mut command = tool(&["mypy", "--strict"]);
         command.current_dir(repository().join(folder)).args(arguments);
         if !imported.is_empty() {
             command.env("MYPYPATH", repository().join(imported));
         }
-        report.check(&format!("mypy {folder}"), AGAIN, &mut command)?;
+        report.check(&format!("mypy {folder}"), RERUN_COMMAND, &mut command)?;
     }
     report.check(
         "the page of the packages' methods",
@@ -87,7 +91,7 @@ pub(crate) fn check(report: &mut Report, python: &Path) -> Result<()> {
     let compiled = run(&["--only", "typescript"], &scratch, "0.0.0")?;
     let said = String::from_utf8_lossy(&compiled.stderr).trim().to_owned();
     if compiled.status.code() == Some(NOT_FETCHED) {
-        report.missing_tool("tsc", &said, AGAIN);
+        report.missing_tool("tsc", &said, RERUN_COMMAND);
         report.skip("tsc --strict packages/typescript", "needs tsc");
         return Ok(());
     }
@@ -96,19 +100,21 @@ pub(crate) fn check(report: &mut Report, python: &Path) -> Result<()> {
     } else {
         vec![said]
     };
-    report.complaints("tsc --strict packages/typescript", AGAIN, || Ok(faults))
+    report.complaints("tsc --strict packages/typescript", RERUN_COMMAND, || Ok(faults))
 }
 
 /// Returns the command that writes the packages' API reference page.
 pub(crate) fn reference() -> Command {
     let mut command = Command::new("python3");
-    command.current_dir(repository()).arg(REFERENCE);
+    command.current_dir(repository()).arg(REFERENCE_SCRIPT);
     command
 }
 
 fn run(options: &[&str], directory: &Path, version: &str) -> Result<Output> {
     let mut command = Command::new("python3");
-    command.current_dir(repository()).arg(BUILD).args(options);
+    command.current_dir(repository()).arg(BUILD_SCRIPT).args(options);
     command.arg("--to").arg(directory).args(["--version", version]);
-    command.output().map_err(|why| format!("python3 {BUILD}: {why}").into())
+    command
+        .output()
+        .map_err(|why| format!("python3 {BUILD_SCRIPT}: {why}").into())
 }

@@ -21,7 +21,7 @@ struct Reference {
 }
 
 /// Words that look like error codes but are not.
-const NO_ERROR_CODES: [&str; 17] = [
+const NOT_ERROR_CODES: [&str; 17] = [
     "AttestedContext",
     "AzureLogin",
     "FromAuthHeader",
@@ -86,29 +86,29 @@ fn is_error_code(word: &str) -> bool {
     let is_compound = pairs
         .any(|pair| matches!(pair, [before, letter] if before.is_ascii_lowercase() && letter.is_ascii_uppercase()));
     let is_capital = word.starts_with(|letter: char| letter.is_ascii_uppercase());
-    is_capital && is_compound && word.bytes().all(|byte| byte.is_ascii_alphabetic()) && !NO_ERROR_CODES.contains(&word)
+    is_capital && is_compound && word.bytes().all(|byte| byte.is_ascii_alphabetic()) && !NOT_ERROR_CODES.contains(&word)
 }
 
 /// Returns one line for each problem in the documentation. `files` maps each repository path to its contents, and
 /// `tests` contains the names of all functions.
 pub(crate) fn complaints(files: &BTreeMap<String, String>, tests: &BTreeSet<String>) -> Vec<String> {
     let mut found = Vec::new();
-    let commands = commands(files.get(COMMANDS_PAGE).map_or("", String::as_str));
+    let commands = parse_commands(files.get(COMMANDS_PAGE).map_or("", String::as_str));
     for (name, text) in files.iter().filter(|(name, _)| name.ends_with(".md")) {
-        named_tests(name, text, tests, &mut found);
-        named_commands(name, text, &commands, &mut found);
+        check_test_references(name, text, tests, &mut found);
+        check_inline_commands(name, text, &commands, &mut found);
         if guides::is_guide(name) {
-            untyped_commands(name, text, &mut found);
+            check_command_blocks(name, text, &mut found);
             guides::prerequisites_and_actors(name, text, &mut found);
         }
-        guides::listed(name, files, &mut found);
-        links(name, text, files, &mut found);
+        guides::check_listed(name, files, &mut found);
+        check_links(name, text, files, &mut found);
     }
-    decisions(files.get(DECISIONS_PAGE).map_or("", String::as_str), tests, &mut found);
+    check_decisions(files.get(DECISIONS_PAGE).map_or("", String::as_str), tests, &mut found);
     for reference in &REFERENCES {
-        names(reference, files, &mut found);
+        check_reference_names(reference, files, &mut found);
     }
-    variables(files, &mut found);
+    check_variables(files, &mut found);
     found
 }
 
@@ -117,7 +117,7 @@ pub(crate) fn complaints(files: &BTreeMap<String, String>, tests: &BTreeSet<Stri
 type Commands<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
 /// Parses the generated command reference page.
-fn commands(page: &str) -> Commands<'_> {
+fn parse_commands(page: &str) -> Commands<'_> {
     let mut commands = Commands::new();
     let mut command = "cgs";
     for line in page.lines() {
@@ -140,7 +140,7 @@ fn option_name(text: &str) -> &str {
 
 /// Checks that the commands and options mentioned in inline code exist. Commands in code blocks are skipped, because a
 /// test runs them.
-fn named_commands(page: &str, text: &str, commands: &Commands<'_>, found: &mut Vec<String>) {
+fn check_inline_commands(page: &str, text: &str, commands: &Commands<'_>, found: &mut Vec<String>) {
     let mut is_block = false;
     for (number, line) in text.lines().enumerate() {
         is_block ^= line.trim_start().starts_with("```");
@@ -193,7 +193,7 @@ fn unknown_word<'a>(line: &'a str, commands: &Commands<'_>) -> Option<&'a str> {
 
 /// Checks that the settings page documents every environment variable that a CLI option reads, as in
 /// `env = "CGS_PROFILE"`.
-fn variables(files: &BTreeMap<String, String>, found: &mut Vec<String>) {
+fn check_variables(files: &BTreeMap<String, String>, found: &mut Vec<String>) {
     let page = files.get(SETTINGS_PAGE).map_or("", String::as_str);
     let commands = ["crates/cgs/src/", "crates/cgs-sidecar/src/", "service/cgs-node/src/"];
     let sources = files
@@ -216,7 +216,7 @@ fn variable_name(value: &str) -> Option<&str> {
 }
 
 /// Checks that each `` `test:NAME` `` refers to an existing test.
-fn named_tests(page: &str, text: &str, tests: &BTreeSet<String>, found: &mut Vec<String>) {
+fn check_test_references(page: &str, text: &str, tests: &BTreeSet<String>, found: &mut Vec<String>) {
     for named in text.split("`test:").skip(1).filter_map(|rest| rest.split('`').next()) {
         let is_name = !named.is_empty() && named.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
         if is_name && named != "NAME" && !tests.contains(named) {
@@ -227,7 +227,7 @@ fn named_tests(page: &str, text: &str, tests: &BTreeSet<String>, found: &mut Vec
 
 /// Checks that each command in the manual is in a code block that specifies who runs it, or why it is not run. A test
 /// runs these blocks (`crates/cgs/tests/command_line/manual`).
-fn untyped_commands(page: &str, text: &str, found: &mut Vec<String>) {
+fn check_command_blocks(page: &str, text: &str, found: &mut Vec<String>) {
     let mut is_block = false;
     for (number, line) in text.lines().enumerate() {
         let info = line.trim_start().strip_prefix("```");
@@ -249,7 +249,7 @@ fn untyped_commands(page: &str, text: &str, found: &mut Vec<String>) {
 
 /// Checks that each decision has a table row, and that each implemented decision has a test whose name starts with its
 /// number.
-fn decisions(page: &str, tests: &BTreeSet<String>, found: &mut Vec<String>) {
+fn check_decisions(page: &str, tests: &BTreeSet<String>, found: &mut Vec<String>) {
     for number in 1..=DECISIONS {
         let start = format!("| D{number} |");
         let Some(line) = page.lines().find(|line| line.starts_with(&start)) else {
@@ -268,7 +268,7 @@ fn decisions(page: &str, tests: &BTreeSet<String>, found: &mut Vec<String>) {
 
 /// Checks that each relative link points to an existing file or directory in the repository, and that its fragment
 /// matches a heading.
-fn links(page: &str, text: &str, files: &BTreeMap<String, String>, found: &mut Vec<String>) {
+fn check_links(page: &str, text: &str, files: &BTreeMap<String, String>, found: &mut Vec<String>) {
     for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
         if link.contains("://") || link.starts_with("mailto:") {
             continue;
@@ -322,7 +322,7 @@ fn anchors(text: &str) -> impl Iterator<Item = String> {
 }
 
 /// Checks that a reference page mentions every relevant name from its source files.
-fn names(reference: &Reference, files: &BTreeMap<String, String>, found: &mut Vec<String>) {
+fn check_reference_names(reference: &Reference, files: &BTreeMap<String, String>, found: &mut Vec<String>) {
     let Reference { page, sources, is_name } = reference;
     let is_test = |name: &str| name.ends_with("tests.rs") || name.contains("/tests/") || name.ends_with("testing.rs");
     let is_source = |name: &str| sources.iter().any(|source| name.starts_with(source)) && !is_test(name);
@@ -402,7 +402,7 @@ mod tests {
     fn unknown_tests_are_reported() {
         let tests = BTreeSet::from(["there".to_owned()]);
         let mut found = Vec::new();
-        named_tests(
+        check_test_references(
             "a.md",
             "| `test:there` | `test:gone` | `test:NAME` |",
             &tests,
@@ -414,7 +414,7 @@ mod tests {
     #[test]
     fn manual_commands_must_be_in_blocks_with_actor() {
         let mut found = Vec::new();
-        untyped_commands(
+        check_command_blocks(
             "a.md",
             "```sh ada\n    cgs a\n```\n```sh\ncgs b\n```\n\n    cgs c\n",
             &mut found,
@@ -430,7 +430,7 @@ mod tests {
     fn inline_commands_and_options_must_exist() {
         let page = "## Options of every command\n- `--profile NAME`: a\n## cgs log\n- `--since TIME`: a\n## cgs node\n\
                     - `--config FILE`: a\n### cgs node list\n";
-        let commands = commands(page);
+        let commands = parse_commands(page);
         let unknown = |line| unknown_word(line, &commands);
         let good = [
             "cgs log --since 7d",
@@ -447,7 +447,7 @@ mod tests {
         assert_eq!(unknown("cgs node show"), Some("show"));
         assert_eq!(unknown("cgs log --until 7d"), Some("--until"));
         let mut found = Vec::new();
-        named_commands(
+        check_inline_commands(
             "a.md",
             "`cgs log`\n```sh\ncgs `cgs logs`\n```\nas `cgs logs` says",
             &commands,
@@ -461,7 +461,7 @@ mod tests {
         let source = "#[arg(long, env = \"CGS_A\")]\n#[arg(env = unless_empty(\"CGS_B\"), long)]\n";
         let files = files(&[("crates/cgs/src/a.rs", source), (SETTINGS_PAGE, "| `CGS_A` |")]);
         let mut found = Vec::new();
-        variables(&files, &mut found);
+        check_variables(&files, &mut found);
         assert_eq!(found, ["docs/reference/configuration.md: CGS_B is missing"]);
     }
 
@@ -487,16 +487,16 @@ mod tests {
                 .collect::<String>()
         };
         let mut found = Vec::new();
-        decisions(&table("no"), &BTreeSet::new(), &mut found);
+        check_decisions(&table("no"), &BTreeSet::new(), &mut found);
         assert!(found.is_empty());
-        decisions(
+        check_decisions(
             &table("yes, all of it"),
             &BTreeSet::from(["d07_quorum".to_owned()]),
             &mut found,
         );
         assert_eq!(found.len(), DECISIONS - 1);
         found.clear();
-        decisions("", &BTreeSet::new(), &mut found);
+        check_decisions("", &BTreeSet::new(), &mut found);
         assert_eq!(found.len(), DECISIONS);
     }
 
@@ -509,9 +509,9 @@ mod tests {
         ]);
         let mut found = Vec::new();
         let good = "[](../a.md) [](../a.md#one-cgs-x-two) [](../../README.md) [](../in) [](https://example.org)";
-        links("docs/in/b.md", good, &files, &mut found);
+        check_links("docs/in/b.md", good, &files, &mut found);
         assert_eq!(found, [""; 0]);
-        links("docs/in/b.md", "[](a.md) [](../a.md#three)", &files, &mut found);
+        check_links("docs/in/b.md", "[](a.md) [](../a.md#three)", &files, &mut found);
         assert_eq!(
             found,
             [
@@ -539,7 +539,7 @@ mod tests {
             ("docs/reference/metrics.md", "| `cgs_view{a}` | `cgs_errors_total` |"),
         ]);
         let mut found = Vec::new();
-        names(&REFERENCES[1], &files, &mut found);
+        check_reference_names(&REFERENCES[1], &files, &mut found);
         assert_eq!(found, ["docs/reference/metrics.md: cgs_new is missing"]);
     }
 }

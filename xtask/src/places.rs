@@ -45,13 +45,13 @@ pub(crate) fn succeed(command: &mut Command) -> Result<()> {
 }
 
 /// Free disk space in KiB below which builds or tests fail for lack of space.
-const LITTLE_SPACE: u64 = 2 << 20;
+const MIN_FREE_SPACE_KIB: u64 = 2 << 20;
 
 /// Returns a warning with the remaining disk space if it is too little for a build and its tests.
-pub(crate) fn lack_of_space() -> Option<String> {
+pub(crate) fn low_disk_space_warning() -> Option<String> {
     let measured = Command::new("df").arg("-Pk").arg(repository()).output().ok()?;
     let free = free_space(&String::from_utf8_lossy(&measured.stdout))?;
-    (free < LITTLE_SPACE).then(|| {
+    (free < MIN_FREE_SPACE_KIB).then(|| {
         format!(
             "only {} MiB are free on this disk, and tests fail without any: `cargo clean` frees what earlier builds left",
             free >> 10

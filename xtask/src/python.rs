@@ -46,7 +46,7 @@ const NEWER_CCF: &str = "ccf==7.0.22";
 
 /// pyscitt, Microsoft's client for registering and verifying signed statements, and its dependencies that are not in
 /// `PACKAGES`. It declares that it requires Python 3.12, but runs on 3.11.
-const STATEMENTS: [&str; 7] = [
+const SCITT_PACKAGES: [&str; 7] = [
     "pyscitt==0.15.0",
     "azure-confidentialledger==1.1.1",
     "h11==0.16.0",
@@ -107,16 +107,16 @@ pub(crate) fn environment() -> Result<PathBuf> {
         apart.args(["--ignore-requires-python", NEWER_CCF, "--target"]);
         succeed(apart.arg(directory.join("ccf7")))
     })?;
-    add_statements(&python, &directory.join("pyscitt"))?;
+    install_scitt_packages(&python, &directory.join("pyscitt"))?;
     Ok(python)
 }
 
 /// Adds the packages for signed statements in a folder of their own.
-fn add_statements(python: &Path, folder: &Path) -> Result<()> {
-    install_once(folder, &STATEMENTS.join("\n"), || {
+fn install_scitt_packages(python: &Path, folder: &Path) -> Result<()> {
+    install_once(folder, &SCITT_PACKAGES.join("\n"), || {
         let mut install = pip_install(python);
         install.args(["--upgrade", "--no-deps", "--ignore-requires-python"]);
-        succeed(install.args(STATEMENTS).arg("--target").arg(folder))
+        succeed(install.args(SCITT_PACKAGES).arg("--target").arg(folder))
     })
 }
 

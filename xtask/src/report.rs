@@ -4,10 +4,10 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::{Result, places::lack_of_space};
+use crate::{Result, places::low_disk_space_warning};
 
 /// A test binary that runs for at least this long gets its own line in the summary.
-const SLOW: Duration = Duration::from_secs(10);
+const SLOW_THRESHOLD: Duration = Duration::from_secs(10);
 
 /// If this variable is set, as it is in `.ci/run`, a tool that cannot be installed is a failure.
 const REQUIRE_TOOLS: &str = "CGS_REQUIRE_TOOLS";
@@ -57,13 +57,13 @@ impl Report {
     /// Runs `cargo test` and counts its tests. Of several test programs, a slow one has its own line in the summary.
     pub(crate) fn tests(&mut self, title: &str, again: &str, command: &mut Command) -> Result<()> {
         headline(title);
-        let outcome = Outcome::of(command, |line| println!("{line}"))?;
+        let outcome = Outcome::from_command(command, |line| println!("{line}"))?;
         self.outcome(title, again, outcome);
         Ok(())
     }
 
     /// Adds tests that have run beside others, with their output.
-    pub(crate) fn finished(&mut self, title: &str, again: &str, outcome: Outcome, output: &[String]) {
+    pub(crate) fn record_finished(&mut self, title: &str, again: &str, outcome: Outcome, output: &[String]) {
         headline(title);
         output.iter().for_each(|line| println!("{line}"));
         self.outcome(title, again, outcome);
@@ -148,7 +148,7 @@ impl Report {
         for (title, again) in &self.failures {
             println!("{title} failed; to run it again: {again}");
         }
-        if let Some(lack) = lack_of_space().filter(|_| self.failed > 0) {
+        if let Some(lack) = low_disk_space_warning().filter(|_| self.failed > 0) {
             println!("{lack}");
         }
         for (name, reason) in &self.skipped {
@@ -173,7 +173,7 @@ pub(crate) struct Outcome {
 
 impl Outcome {
     /// Runs `cargo test`, and passes each output line to `show` except for the lines that report passed tests.
-    pub(crate) fn of(command: &mut Command, mut show: impl FnMut(&str)) -> Result<Self> {
+    pub(crate) fn from_command(command: &mut Command, mut show: impl FnMut(&str)) -> Result<Self> {
         let started = Instant::now();
         // Merge stdout and stderr, because Cargo prints the test binary's name on one stream and the binary reports
         // results on the other.
@@ -191,13 +191,13 @@ impl Outcome {
             if !line.ends_with(" ... ok") {
                 show(&line);
             }
-            if let Some(name) = running(&line) {
+            if let Some(name) = parse_test_binary(&line) {
                 programs.begin(name);
             }
             if let Some((name, reason)) = parse_ignored(&line) {
                 ignored.push((name.to_owned(), reason.unwrap_or("no reason given").to_owned()));
             }
-            if let Some((good, bad)) = counted(&line) {
+            if let Some((good, bad)) = parse_counts(&line) {
                 passed += good;
                 failed += bad;
                 programs.failed(bad);
@@ -260,7 +260,7 @@ impl Programs {
         if self.0.len() == 1 {
             self.0.clear();
         }
-        self.0.retain(|program| program.took >= SLOW);
+        self.0.retain(|program| program.took >= SLOW_THRESHOLD);
         self.0
     }
 }
@@ -280,7 +280,7 @@ fn has_warnings(line: &str) -> bool {
 
 /// Extracts the test binary's name from a line such as `     Running tests/cluster/main.rs
 /// (target/debug/deps/cluster-0a1b2c)`.
-fn running(line: &str) -> Option<&str> {
+fn parse_test_binary(line: &str) -> Option<&str> {
     if line.starts_with("   Doc-tests ") {
         return Some("examples in the documentation");
     }
@@ -297,7 +297,7 @@ pub(crate) fn parse_ignored(line: &str) -> Option<(&str, Option<&str>)> {
 }
 
 /// Extracts the passed and failed counts from a line such as `test result: ok. 12 passed; 0 failed; 0 ignored; …`.
-fn counted(line: &str) -> Option<(u64, u64)> {
+fn parse_counts(line: &str) -> Option<(u64, u64)> {
     let (_, counts) = line.strip_prefix("test result: ")?.split_once(". ")?;
     let number = |unit: &str| {
         let part = counts.split("; ").find_map(|part| part.strip_suffix(unit))?;
@@ -310,7 +310,7 @@ fn counted(line: &str) -> Option<(u64, u64)> {
 mod tests {
     use std::process::Command;
 
-    use super::{Report, counted, has_warnings, running};
+    use super::{Report, has_warnings, parse_counts, parse_test_binary};
 
     #[test]
     fn warning_summary_line_is_recognised() {
@@ -323,12 +323,12 @@ mod tests {
     #[test]
     fn counts_are_parsed_from_test_result_line() {
         let line = "test result: FAILED. 3 passed; 2 failed; 0 ignored; 0 measured; 7 filtered out; finished in 0.04s";
-        assert_eq!(counted(line), Some((3, 2)));
-        assert_eq!(counted("running 3 tests"), None);
+        assert_eq!(parse_counts(line), Some((3, 2)));
+        assert_eq!(parse_counts("running 3 tests"), None);
     }
 
     /// Returns a command that imitates a test binary by printing `text` and exiting with `exit`.
-    fn prints(text: &str, exit: u8) -> Command {
+    fn fake_test_binary(text: &str, exit: u8) -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", &format!("printf '%s' \"$0\"; exit {exit}"), text]);
         command
@@ -338,7 +338,9 @@ mod tests {
     fn failed_tests_fail_the_report() {
         let output = "test result: FAILED. 3 passed; 2 failed; 0 ignored\n";
         let mut report = Report::default();
-        report.tests("unit", "again", &mut prints(output, 101)).unwrap();
+        report
+            .tests("unit", "again", &mut fake_test_binary(output, 101))
+            .unwrap();
         assert_eq!(report.counts(), (3, 2));
         assert!(!report.finish());
     }
@@ -347,7 +349,7 @@ mod tests {
     fn ignored_tests_are_skipped_and_never_passed() {
         let output = "test a::b ... ignored, needs root\ntest result: ok. 0 passed; 0 failed; 1 ignored\n";
         let mut report = Report::default();
-        report.tests("unit", "again", &mut prints(output, 0)).unwrap();
+        report.tests("unit", "again", &mut fake_test_binary(output, 0)).unwrap();
         assert_eq!(report.counts(), (0, 0));
         assert_eq!(report.skipped, [("a::b".to_owned(), "needs root".to_owned())]);
     }
@@ -356,15 +358,18 @@ mod tests {
     fn test_binary_name_is_parsed_from_running_line() {
         let path = "target/debug/deps/power_loss-0123456789abcdef";
         assert_eq!(
-            running(&format!("     Running tests/power_loss/main.rs ({path})")),
+            parse_test_binary(&format!("     Running tests/power_loss/main.rs ({path})")),
             Some("power_loss")
         );
         assert_eq!(
-            running(&format!("     Running unittests src/lib.rs ({path})")),
+            parse_test_binary(&format!("     Running unittests src/lib.rs ({path})")),
             Some("power_loss")
         );
-        assert_eq!(running("   Doc-tests api"), Some("examples in the documentation"));
-        assert_eq!(running("Running away (from it)"), None);
-        assert_eq!(running("running 3 tests"), None);
+        assert_eq!(
+            parse_test_binary("   Doc-tests api"),
+            Some("examples in the documentation")
+        );
+        assert_eq!(parse_test_binary("Running away (from it)"), None);
+        assert_eq!(parse_test_binary("running 3 tests"), None);
     }
 }

@@ -196,7 +196,7 @@ impl Options {
             match *word {
                 "--count" => options.count = Some(number()?),
                 "--from" => options.from = number()?,
-                "--only" => options.only = Some(known(value)?),
+                "--only" => options.only = Some(validate_name(value)?),
                 other => return Err(format!("unknown option {other}\n{}", crate::USAGE).into()),
             }
         }
@@ -210,7 +210,7 @@ impl Options {
     }
 }
 
-fn known(name: &str) -> Result<String> {
+fn validate_name(name: &str) -> Result<String> {
     if SIMULATIONS
         .iter()
         .any(|simulation| simulation.suite == name || simulation.test == name)

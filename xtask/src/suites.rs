@@ -12,7 +12,7 @@ pub(crate) struct Suite {
 }
 
 /// The suite that measures timings, and must therefore run on its own.
-pub(crate) const ALONE: &str = "load";
+pub(crate) const EXCLUSIVE_SUITE: &str = "load";
 
 /// Suites that leave the CPU mostly idle, because they wait for nodes to start, elect a leader or detect a lost node.
 pub(crate) const WAITING: [&str; 5] = ["nodes", "packages", "audit", "drill", "fork"];

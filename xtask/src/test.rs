@@ -5,10 +5,10 @@ use std::process::Command;
 
 use crate::lanes::{self, Step};
 use crate::lint::clippy_builds;
-use crate::places::{cargo, lack_of_space, target};
+use crate::places::{cargo, low_disk_space_warning, target};
 use crate::prerequisites::Availability;
 use crate::report::Report;
-use crate::suites::{ALONE, SUITES, Suite, WAITING};
+use crate::suites::{EXCLUSIVE_SUITE, SUITES, Suite, WAITING};
 use crate::test_plan::TestPlan;
 use crate::tools::{SYSTEM_PROGRAMS, TOOLS};
 use crate::{Result, chromium, python};
@@ -65,7 +65,7 @@ fn step(name: &str) -> Result<String> {
 pub(crate) fn run(words: &[&str]) -> Result<bool> {
     let options = Options::parse(words)?;
     let mut report = Report::default();
-    if let Some(lack) = lack_of_space() {
+    if let Some(lack) = low_disk_space_warning() {
         println!("{lack}");
     }
     // Install the external tools while the compiler runs.
@@ -118,7 +118,7 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
     }
     if is_built {
         for (variable, binary) in BINARIES {
-            settings.push((variable, keep_binary(binary)?));
+            settings.push((variable, copy_tested_binary(binary)?));
         }
         run_steps(&options, &settings, &mut availability, &mut report)?;
     }
@@ -143,7 +143,7 @@ fn run_steps(
         let plan = TestPlan::from_command(tests(&["--test", "suites"]), availability)?;
         for suite in SUITES.iter().filter(|suite| options.includes(suite.name)) {
             let steps = match suite.name {
-                ALONE => &mut last,
+                EXCLUSIVE_SUITE => &mut last,
                 name if WAITING.contains(&name) => &mut waiting,
                 _ => &mut busy,
             };
@@ -208,7 +208,7 @@ fn tests(words: &[&str]) -> Command {
 }
 
 /// Copies the binary, so that a concurrent build cannot change the binary under test.
-fn keep_binary(name: &str) -> Result<PathBuf> {
+fn copy_tested_binary(name: &str) -> Result<PathBuf> {
     let kept = target().join("tested").join(name);
     std::fs::create_dir_all(target().join("tested"))?;
     // Remove the old copy first, because the executable of a running process cannot be overwritten.

@@ -37,12 +37,12 @@ pub(crate) fn complaints() -> Result<Vec<String>> {
         .collect();
     for (name, text) in files.iter().filter(|(name, _)| is_checked(name)) {
         if name.ends_with(".rs") {
-            length(name, text, &mut found);
+            check_length(name, text, &mut found);
             tests.extend(functions(text, "fn "));
         } else if name.ends_with(".py") {
             tests.extend(functions(text, "def "));
         }
-        leftovers(name, text, &mut found);
+        check_leftovers(name, text, &mut found);
         skips::check(name, text, &mut found);
     }
     sentences::complaints(&files, &mut found);
@@ -69,7 +69,7 @@ fn is_checked(name: &str) -> bool {
         .any(|other| name.starts_with(other) || name.ends_with(other))
 }
 
-fn length(name: &str, text: &str, found: &mut Vec<String>) {
+fn check_length(name: &str, text: &str, found: &mut Vec<String>) {
     let lines = text.lines().count();
     if lines > MAX_LINES {
         found.push(format!(
@@ -78,7 +78,7 @@ fn length(name: &str, text: &str, found: &mut Vec<String>) {
     }
 }
 
-fn leftovers(name: &str, text: &str, found: &mut Vec<String>) {
+fn check_leftovers(name: &str, text: &str, found: &mut Vec<String>) {
     for (number, line) in text.lines().enumerate() {
         for word in LEFTOVERS.iter().filter(|word| line.contains(**word)) {
             found.push(format!("{name}:{}: left over: {word}", number + 1));

@@ -23,7 +23,7 @@ use crate::{
     upstream::{Session, Upstream},
     watcher::{
         pending::{EndedSignature, HeldSignatures},
-        receivers::Reminding,
+        receivers::Notifier,
         reminders::Reminders,
     },
     workspace::{Workspace, set_identity},
@@ -34,7 +34,7 @@ const TOKEN_CACHE: &str = "/app/token_cache";
 /// Default interval between checks of the service.
 const WATCH_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum time that a page waits for news from the service.
-const NEWS_PATIENCE: Duration = Duration::from_secs(1);
+const NEWS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Minimum length of the remote access token, in characters.
 const MIN_TOKEN_CHARS: usize = 16;
 
@@ -92,7 +92,7 @@ impl Settings {
     }
 
     /// Serves only the web UI, and only to browsers that have opened a login link from
-    /// [`page_address`](crate::page_address). Other users of this machine are rejected, provided that the operating
+    /// [`login_link`](crate::login_link). Other users of this machine are rejected, provided that the operating
     /// system can identify them.
     pub fn for_pages_only(mut self) -> Self {
         self.guard = self.guard.for_pages_only();
@@ -205,7 +205,7 @@ pub(crate) struct Inner {
     pub(crate) token_cache: PathBuf,
     pub(crate) guard: Guard,
     pub(crate) metrics: Metrics,
-    pub(crate) reminding: Reminding,
+    pub(crate) reminding: Notifier,
     pub(crate) news: NewsReader,
     pub(crate) openings: Openings,
     /// The most recently fetched news, shown when a new fetch fails or times out.
@@ -214,7 +214,7 @@ pub(crate) struct Inner {
     pub(crate) held_signatures: OnceLock<Arc<dyn HeldSignatures>>,
     pub(crate) watch_interval: Duration,
     pub(crate) data_store: Option<PathBuf>,
-    pub(crate) watched: Watched,
+    pub(crate) watched: WatchStatus,
     pub(crate) restarts: Restarts,
     /// When the agent last signed an acknowledgement of the service state.
     pub(crate) last_signature: LastSignature,
@@ -231,7 +231,7 @@ impl Agent {
     /// # Errors
     /// See [`AgentError`].
     pub async fn open(settings: Settings) -> Result<Self> {
-        let reminding = Reminding::new(settings.reminders, settings.webhook.as_deref(), settings.page)?;
+        let reminding = Notifier::new(settings.reminders, settings.webhook.as_deref(), settings.page)?;
         if let Some((profiles, name)) = &settings.profile {
             // Load the profile first, because the agent's directory, created next, may be inside the profile's
             // directory.
@@ -253,7 +253,7 @@ impl Agent {
             held_signatures: OnceLock::new(),
             watch_interval: settings.watch_interval,
             data_store: settings.data_store,
-            watched: Watched::default(),
+            watched: WatchStatus::default(),
             restarts: Restarts::default(),
             last_signature: LastSignature::default(),
             reconfigured: Notify::new(),
@@ -261,8 +261,8 @@ impl Agent {
             configuring: tokio::sync::Mutex::default(),
         };
         let workspace = match &settings.profile {
-            Some((profiles, name)) => Workspace::of_profile(profiles, name).await?,
-            None => inner.stored().await?,
+            Some((profiles, name)) => Workspace::from_profile(profiles, name).await?,
+            None => inner.restore_workspace().await?,
         };
         inner.replace(workspace);
         Ok(Self(Arc::new(inner)))
@@ -324,7 +324,7 @@ impl Agent {
             agent.0.latest_news.lock().clone_from(&news);
             Ok::<_, Failure>(news)
         });
-        match tokio::time::timeout(NEWS_PATIENCE, reading).await {
+        match tokio::time::timeout(NEWS_TIMEOUT, reading).await {
             Ok(Ok(Ok(news))) => return news,
             Ok(Ok(Err(why))) => tracing::warn!(why = why.message(), "updates are temporarily unavailable"),
             Ok(Err(why)) => tracing::error!(%why, "failed to read updates"),
@@ -340,7 +340,7 @@ impl Agent {
 
     /// Registers a source of signatures awaiting dual approval, so that notifications include them. Only the first call
     /// has an effect.
-    pub fn tell_of(&self, held: Arc<dyn HeldSignatures>) {
+    pub fn set_held_signatures(&self, held: Arc<dyn HeldSignatures>) {
         let _ = self.0.held_signatures.set(held);
     }
 
@@ -382,7 +382,7 @@ impl Inner {
 
     /// Restores the workspace from the last `POST /configure`. If its key cannot be read, for example because a reboot
     /// lost the passphrase, the agent starts unconfigured.
-    async fn stored(&self) -> Result<Workspace> {
+    async fn restore_workspace(&self) -> Result<Workspace> {
         let Some(stored) = self.home.workspace()? else {
             return Ok(Workspace::default());
         };
@@ -400,7 +400,7 @@ impl Inner {
                 Err(why) => return Ok(not_restored(&why)),
             },
             StoredCaller::Own { certificate, key } => {
-                return Workspace::of_own_key(certificate, key)
+                return Workspace::from_own_key(certificate, key)
                     .await
                     .or_else(|why| Ok(not_restored(&why.to_string())));
             }
@@ -408,7 +408,7 @@ impl Inner {
                 let Some(newcomer) = &self.newcomer else {
                     return Ok(not_restored("the stored identity belongs to a profile"));
                 };
-                return Workspace::of_profile(&newcomer.profiles, &name)
+                return Workspace::from_profile(&newcomer.profiles, &name)
                     .await
                     .or_else(|why| Ok(not_restored(&why.to_string())));
             }
@@ -460,9 +460,9 @@ impl Inner {
 
 /// Outcome of the last check of the service.
 #[derive(Debug, Default)]
-pub(crate) struct Watched(Mutex<Option<String>>);
+pub(crate) struct WatchStatus(Mutex<Option<String>>);
 
-impl Watched {
+impl WatchStatus {
     /// Returns the problem found by the last check of the service, if any.
     pub(crate) fn problem(&self) -> Option<String> {
         self.0.lock().clone()

@@ -20,11 +20,11 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode
 use supervisor::Mutex;
 
 /// Path of one-time login links. The same-site retry after a cross-site link also uses this path.
-pub(crate) const OPEN: &str = "/ui/open";
+pub(crate) const OPEN_PATH: &str = "/ui/open";
 /// Maximum number of unused login links. A further link evicts the oldest.
-const MAX_ADDRESSES: usize = 16;
+const MAX_LOGIN_LINKS: usize = 16;
 /// Time after which an unused login link expires.
-const MAX_ADDRESS_AGE: Duration = Duration::from_secs(24 * 3600);
+const MAX_LOGIN_LINK_AGE: Duration = Duration::from_secs(24 * 3600);
 /// Maximum number of signed-in browsers.
 const MAX_BROWSERS: usize = 64;
 
@@ -43,9 +43,9 @@ struct BrowserState {
     browsers: VecDeque<Digest>,
 }
 
-/// Outcome of a request to [`OPEN`].
+/// Outcome of a request to [`OPEN_PATH`].
 #[derive(Debug)]
-pub(crate) enum Opened {
+pub(crate) enum LoginOutcome {
     /// The browser has just signed in, or was already signed in.
     Known(Response<Body>),
     /// The login link is invalid, has expired or was already used.
@@ -64,23 +64,23 @@ impl Browsers {
     ///
     /// # Errors
     /// Fails if the system's random number generator fails.
-    pub(crate) fn new_address(&self) -> crypto::Result<Zeroizing<String>> {
+    pub(crate) fn new_login_link(&self) -> crypto::Result<Zeroizing<String>> {
         let key = secret()?;
         let mut state = self.state.lock();
-        if state.addresses.len() >= MAX_ADDRESSES {
+        if state.addresses.len() >= MAX_LOGIN_LINKS {
             state.addresses.pop_front();
         }
         state.addresses.push_back((sha256(key.as_bytes()), Instant::now()));
         // Avoid `localhost`, which can resolve to ::1, where another user may be listening.
         Ok(Zeroizing::new(format!(
-            "http://127.0.0.1:{}{OPEN}?key={}",
+            "http://127.0.0.1:{}{OPEN_PATH}?key={}",
             self.port, *key
         )))
     }
 
     /// Returns `true` if the request carries the cookie of a signed-in browser.
-    pub(crate) fn knows(&self, headers: &HeaderMap) -> bool {
-        let name = format!("{}=", self.cookie());
+    pub(crate) fn is_signed_in(&self, headers: &HeaderMap) -> bool {
+        let name = format!("{}=", self.cookie_name());
         let cookies = headers
             .get_all(header::COOKIE)
             .iter()
@@ -91,7 +91,7 @@ impl Browsers {
         values.any(|value| self.state.lock().browsers.contains(&sha256(value.as_bytes())))
     }
 
-    fn cookie(&self) -> String {
+    fn cookie_name(&self) -> String {
         format!("cgs-{}", self.port)
     }
 
@@ -100,7 +100,7 @@ impl Browsers {
     ///
     /// # Errors
     /// Fails if the system's random number generator fails.
-    pub(crate) fn open(&self, headers: &HeaderMap, query: &str) -> crypto::Result<Opened> {
+    pub(crate) fn open(&self, headers: &HeaderMap, query: &str) -> crypto::Result<LoginOutcome> {
         let field = |name: &str| {
             query
                 .split('&')
@@ -112,11 +112,11 @@ impl Browsers {
             .filter(|to| is_page(to))
             .and_then(|to| HeaderValue::from_str(to).ok());
         let target = target.unwrap_or(HeaderValue::from_static("/ui"));
-        if self.knows(headers) {
-            return Ok(Opened::Known(see_other(target)));
+        if self.is_signed_in(headers) {
+            return Ok(LoginOutcome::Known(see_other(target)));
         }
         if !field("key").is_some_and(|key| self.take(key)) {
-            return Ok(Opened::Unknown);
+            return Ok(LoginOutcome::Unknown);
         }
         let secret = secret()?;
         let mut state = self.state.lock();
@@ -124,13 +124,13 @@ impl Browsers {
             state.browsers.pop_front();
         }
         state.browsers.push_back(sha256(secret.as_bytes()));
-        let cookie = format!("{}={}; Path=/; HttpOnly; SameSite=Strict", self.cookie(), *secret);
+        let cookie = format!("{}={}; Path=/; HttpOnly; SameSite=Strict", self.cookie_name(), *secret);
         let mut response = see_other(target);
         if let Ok(mut cookie) = HeaderValue::from_str(&cookie) {
             cookie.set_sensitive(true);
             response.headers_mut().insert(header::SET_COOKIE, cookie);
         }
-        Ok(Opened::Known(response))
+        Ok(LoginOutcome::Known(response))
     }
 
     /// Consumes a login link, and returns whether it was valid.
@@ -139,7 +139,7 @@ impl Browsers {
         let digest = sha256(key.as_bytes());
         let found = state.addresses.iter().position(|(address, _)| *address == digest);
         let taken = found.and_then(|at| state.addresses.remove(at));
-        taken.is_some_and(|(_, since)| since.elapsed() < MAX_ADDRESS_AGE)
+        taken.is_some_and(|(_, since)| since.elapsed() < MAX_LOGIN_LINK_AGE)
     }
 }
 
@@ -159,9 +159,9 @@ fn see_other(target: HeaderValue) -> Response<Body> {
 
 /// Returns a page that redirects back to the requested page. A link from another site carries no `SameSite=Strict`
 /// cookie, but the second request originates from this site and does carry it.
-pub(crate) fn ask_again(uri: &Uri) -> Response<Body> {
+pub(crate) fn same_site_redirect(uri: &Uri) -> Response<Body> {
     let target = uri.path_and_query().map_or("/ui", |target| target.as_str());
-    let address = format!("{OPEN}?to={}", utf8_percent_encode(target, NON_ALPHANUMERIC));
+    let address = format!("{OPEN_PATH}?to={}", utf8_percent_encode(target, NON_ALPHANUMERIC));
     let page = format!(
         "<!doctype html><html lang=\"en-GB\"><meta charset=\"utf-8\"><title>One moment</title>\
          <meta http-equiv=\"refresh\" content=\"0; url={address}\"><p><a href=\"{address}\">Continue</a></p></html>"
@@ -180,8 +180,8 @@ mod tests {
 
     fn opened(browsers: &Browsers, headers: &HeaderMap, query: &str) -> Option<Response<Body>> {
         match browsers.open(headers, query).unwrap() {
-            Opened::Known(response) => Some(response),
-            Opened::Unknown => None,
+            LoginOutcome::Known(response) => Some(response),
+            LoginOutcome::Unknown => None,
         }
     }
 
@@ -192,14 +192,14 @@ mod tests {
     #[test]
     fn login_link_signs_in_one_browser() {
         let browsers = Browsers::new(7);
-        let address = browsers.new_address().unwrap();
+        let address = browsers.new_login_link().unwrap();
         let query = address.strip_prefix("http://127.0.0.1:7/ui/open?").unwrap();
         let response = opened(&browsers, &HeaderMap::new(), query).unwrap();
         assert_eq!(header_of(&response, header::LOCATION), "/ui");
         let cookie = header_of(&response, header::SET_COOKIE);
         assert!(cookie.ends_with("; Path=/; HttpOnly; SameSite=Strict"), "{cookie}");
         let cookie = cookie.split(';').next().unwrap();
-        assert!(browsers.knows(&with_cookie(&format!("other=1; {cookie}"))));
+        assert!(browsers.is_signed_in(&with_cookie(&format!("other=1; {cookie}"))));
         assert!(
             opened(&browsers, &HeaderMap::new(), query).is_none(),
             "a second browser"
@@ -214,14 +214,14 @@ mod tests {
             "cgs-7=".into(),
             String::new(),
         ] {
-            assert!(!browsers.knows(&with_cookie(&other)), "{other}");
+            assert!(!browsers.is_signed_in(&with_cookie(&other)), "{other}");
         }
     }
 
     #[test]
     fn same_site_retry_redirects_only_to_ui_paths() {
         let browsers = Browsers::new(7);
-        let address = browsers.new_address().unwrap();
+        let address = browsers.new_login_link().unwrap();
         let response = opened(&browsers, &HeaderMap::new(), address.split('?').nth(1).unwrap()).unwrap();
         let cookie = header_of(&response, header::SET_COOKIE);
         let known = with_cookie(cookie.split(';').next().unwrap());
@@ -248,7 +248,7 @@ mod tests {
 
     #[tokio::test]
     async fn same_site_redirect_encodes_requested_url() {
-        let response = ask_again(&"/ui/contracts/a%22%3E?b='&url=//evil.example".parse().unwrap());
+        let response = same_site_redirect(&"/ui/contracts/a%22%3E?b='&url=//evil.example".parse().unwrap());
         let page = axum::body::to_bytes(response.into_body(), 1 << 10).await.unwrap();
         let page = std::str::from_utf8(&page).unwrap();
         let address = "/ui/open?to=%2Fui%2Fcontracts%2Fa%2522%253E%3Fb%3D%27%26url%3D%2F%2Fevil%2Eexample\"";
@@ -258,7 +258,9 @@ mod tests {
     #[test]
     fn unused_login_links_are_bounded() {
         let browsers = Browsers::new(7);
-        let addresses: Vec<_> = (0..=MAX_ADDRESSES).map(|_| browsers.new_address().unwrap()).collect();
+        let addresses: Vec<_> = (0..=MAX_LOGIN_LINKS)
+            .map(|_| browsers.new_login_link().unwrap())
+            .collect();
         let opens = |address: &str| opened(&browsers, &HeaderMap::new(), address.split('?').nth(1).unwrap()).is_some();
         assert!(!opens(&addresses[0]) && opens(&addresses[1]));
     }

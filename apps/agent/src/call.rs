@@ -9,11 +9,11 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, header};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
-use strict_input::json::from_kept_json;
+use strict_input::json::from_storable_json;
 
 use crate::{agent::Inner, reply::Failure, upstream::Upstream};
 
-const FORM: &str = "multipart/form-data";
+const MULTIPART_MEDIA_TYPE: &str = "multipart/form-data";
 
 /// A parsed request to an agent endpoint.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl CallContent {
         let content_type = headers.get(header::CONTENT_TYPE);
         let is_form = |kind: &&HeaderValue| {
             kind.to_str()
-                .is_ok_and(|kind| kind.to_ascii_lowercase().starts_with(FORM))
+                .is_ok_and(|kind| kind.to_ascii_lowercase().starts_with(MULTIPART_MEDIA_TYPE))
         };
         if let Some(content_type) = content_type.filter(is_form) {
             return Ok(Self::Form(Form {
@@ -64,7 +64,7 @@ impl CallContent {
         if bytes.is_empty() {
             return Ok(Self::Json(Value::Null));
         }
-        let json = from_kept_json(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes));
+        let json = from_storable_json(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes));
         json.map(Self::Json)
             .map_err(|why| Failure::invalid("InvalidInput", format!("The request body must be JSON: {why}.")))
     }
@@ -124,7 +124,7 @@ impl Call {
 
     /// Attaches the agent, for endpoints that operate on the agent itself.
     #[must_use]
-    pub(crate) fn of(self, agent: Arc<Inner>) -> Self {
+    pub(crate) fn with_agent(self, agent: Arc<Inner>) -> Self {
         Self {
             agent: Some(agent),
             ..self

@@ -18,7 +18,7 @@ pub(crate) use microsoft_login::{MsLogin, parse_identity};
 /// OAuth scope of Azure Resource Manager, which is the audience of the tokens that cgs-client sends.
 const AZURE_SCOPE: &str = "https://management.azure.com/.default";
 
-const OF_MICROSOFT_ACCOUNTS: [&str; 5] = ["oid", "preferred_username", "name", "sub", "tid"];
+const MICROSOFT_ACCOUNT_CLAIMS: [&str; 5] = ["oid", "preferred_username", "name", "sub", "tid"];
 
 /// The identity that the agent acts as.
 #[derive(Debug)]
@@ -71,7 +71,7 @@ impl Member {
     }
 
     /// Returns `true` if the key is in a hardware token, which may block waiting for a touch while unattended.
-    pub(crate) fn has_token(&self) -> bool {
+    pub(crate) fn uses_hardware_token(&self) -> bool {
         matches!(KeyReference::parse(&self.key_file), Some(Ok(KeyReference::Token(_))))
     }
 }
@@ -88,7 +88,7 @@ pub(crate) enum AuthMode {
 }
 
 impl AuthMode {
-    pub(crate) fn named(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         [Self::AzureLogin, Self::MsLogin, Self::LocalIdp]
             .into_iter()
             .find(|mode| mode.name() == name)
@@ -176,7 +176,7 @@ impl Caller {
 }
 
 /// Token claims that `GET /show` reports for work accounts. Microsoft accounts have a separate list.
-const OF_WORK_ACCOUNTS: [&str; 9] = [
+const WORK_ACCOUNT_CLAIMS: [&str; 9] = [
     "oid",
     "unique_name",
     "name",
@@ -199,9 +199,9 @@ pub(crate) fn claims(token: &str, mode: Option<AuthMode>) -> Value {
         .and_then(|bytes| serde_json::from_slice(&bytes).ok())
         .unwrap_or_default();
     let names = if mode == Some(AuthMode::MsLogin) {
-        &OF_MICROSOFT_ACCOUNTS[..]
+        &MICROSOFT_ACCOUNT_CLAIMS[..]
     } else {
-        &OF_WORK_ACCOUNTS[..]
+        &WORK_ACCOUNT_CLAIMS[..]
     };
     names
         .iter()

@@ -18,7 +18,7 @@ use crate::{
     call::Form,
     caller::{AuthMode, Caller, Member, parse_identity},
     discovery::Discovery,
-    home::{Stored, StoredCaller, passphrase_for_new_key, passphrase_of_upload},
+    home::{StoredCaller, StoredWorkspace, passphrase_for_new_key, passphrase_of_upload},
     link::{Owner, ServiceLink},
     private_files,
     reply::Failure,
@@ -87,7 +87,7 @@ impl ConfigureFields {
             (false, Some(_), None) => Err(Failure::text(
                 "SigningCertId must be a certificate in Azure Key Vault: https://NAME.vault.azure.net/certificates/CERTIFICATE",
             )),
-            (false, None, Some(mode)) => match AuthMode::named(&mode) {
+            (false, None, Some(mode)) => match AuthMode::from_name(&mode) {
                 Some(mode) => Ok(GivenIdentity::User(mode)),
                 None => Err(Failure::text(format!("Invalid AuthMode value '{mode}'."))),
             },
@@ -213,7 +213,7 @@ impl Inner {
                     400 => Failure::text(format!("Invalid ccfEndpoint value '{}': {}", target.url, why.message())),
                     _ => why,
                 };
-                target.remember(&self.home.services()).await.map_err(invalid)?;
+                target.ensure_profile(&self.home.services()).await.map_err(invalid)?;
                 (Some(target.name()?), target.discovery)
             }
         };
@@ -227,7 +227,7 @@ impl Inner {
             StoredCaller::Member { signing_cert_id, .. } => signing_cert_id.clone(),
             _ => None,
         };
-        self.home.keep_workspace(&Stored {
+        self.home.save_workspace(&StoredWorkspace {
             caller: stored,
             service,
             discovery: discovery.clone(),
@@ -269,9 +269,9 @@ impl Inner {
             let encrypted = key
                 .to_encrypted_pem(&passphrase)
                 .map_err(|why| AgentError::Client(why.into()))?;
-            private_files::create_file(&key_file, encrypted.as_bytes()).map_err(crate::home::failed(&key_file))?;
+            private_files::create_file(&key_file, encrypted.as_bytes()).map_err(crate::home::file_error(&key_file))?;
             private_files::create_file(&certificate_file, certificate.to_pem().as_bytes())
-                .map_err(crate::home::failed(&certificate_file))?;
+                .map_err(crate::home::file_error(&certificate_file))?;
             client::keep_passphrase(&key_file, passphrase);
             Ok::<_, AgentError>(())
         };

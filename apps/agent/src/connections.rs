@@ -30,7 +30,7 @@ use tokio::{
 /// Maximum lifetime of a connection.
 const MAX_DURATION: Duration = Duration::from_secs(3600);
 /// Minimum transfer rate of a request body, in bytes per second. At this rate, a 256 MB table takes half an hour.
-const SLOWEST_BODY: u64 = 128 << 10;
+const MIN_BODY_RATE: u64 = 128 << 10;
 /// Delay before retrying after `accept` fails, for example because file descriptors ran out.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -100,7 +100,7 @@ impl Connections {
 
     /// Closes every connection once its in-flight request completes. Connections that outlast the grace period are
     /// dropped.
-    pub async fn end(mut self) {
+    pub async fn shut_down(mut self) {
         self.stopping.send_replace(true);
         let grace = self.limits.grace;
         let ended = async { while self.open.join_next().await.is_some() {} };
@@ -129,7 +129,7 @@ impl Connection {
     {
         let service = service_fn(move |request: Request<Incoming>| {
             let answering = answer(request.map(Body::new));
-            async move { Ok::<_, Infallible>(protected(answering.await)) }
+            async move { Ok::<_, Infallible>(with_security_headers(answering.await)) }
         });
         let mut http = http1::Builder::new();
         http.timer(TokioTimer::new()).header_read_timeout(self.limits.headers);
@@ -155,7 +155,7 @@ impl Connection {
 
 /// Runs a request handler with a timeout of `limit`, extended in proportion to the body bytes received, because large
 /// files arrive slowly. Returns `None` on timeout.
-pub async fn answer_within<F: Future>(
+pub async fn respond_within<F: Future>(
     limit: Duration,
     request: Request<Body>,
     answer: impl FnOnce(Request<Body>) -> F,
@@ -177,14 +177,14 @@ pub async fn answer_within<F: Future>(
         if let Ok(answer) = tokio::time::timeout(left, answering.as_mut()).await {
             return Some(answer);
         }
-        end = limit + Duration::from_millis(received.load(Ordering::Relaxed).saturating_mul(1000) / SLOWEST_BODY);
+        end = limit + Duration::from_millis(received.load(Ordering::Relaxed).saturating_mul(1000) / MIN_BODY_RATE);
         if end <= began.elapsed() {
             return None;
         }
     }
 }
 
-fn protected(mut response: Response) -> Response {
+fn with_security_headers(mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers
         .entry(header::CACHE_CONTROL)
@@ -203,7 +203,7 @@ mod tests {
         let pause = Duration::from_millis(100);
         let answer = |length: usize| {
             let request = Request::new(Body::from(vec![0; length]));
-            answer_within(pause / 5, request, move |request| async move {
+            respond_within(pause / 5, request, move |request| async move {
                 let read = request.into_body().collect().await.unwrap().to_bytes();
                 tokio::time::sleep(pause).await;
                 read.len()

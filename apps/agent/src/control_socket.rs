@@ -21,7 +21,7 @@ const SOCKET: &str = "page.sock";
 /// Maximum length of a socket path that all systems accept, in bytes.
 const MAX_PATH_BYTES: usize = 100;
 
-const MAX_ADDRESS_BYTES: u64 = 1024;
+const MAX_LINK_BYTES: u64 = 1024;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -30,19 +30,19 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// The listening socket in an agent's directory. The socket file is deleted on drop.
 #[derive(Debug)]
-pub(crate) struct Entrance {
+pub(crate) struct LoginSocket {
     listener: UnixListener,
     file: PathBuf,
 }
 
-impl Drop for Entrance {
+impl Drop for LoginSocket {
     fn drop(&mut self) {
         // The file may already have been deleted along with its directory.
         let _ = fs::remove_file(&self.file);
     }
 }
 
-impl Entrance {
+impl LoginSocket {
     /// Binds the socket in an agent's directory. The caller must hold the directory's lock, so any existing socket is
     /// left over from a previous agent.
     pub(crate) fn open(directory: &Path) -> io::Result<Self> {
@@ -51,7 +51,7 @@ impl Entrance {
             Err(why) if why.kind() != io::ErrorKind::NotFound => return Err(why),
             _ => {}
         }
-        let (_open, path) = short(directory)?;
+        let (_open, path) = short_socket_path(directory)?;
         Ok(Self {
             listener: UnixListener::bind(path)?,
             file,
@@ -59,7 +59,7 @@ impl Entrance {
     }
 
     /// Sends a new login link to each client that runs as the same OS user. Never returns.
-    pub(crate) async fn answer(&self, browsers: &Browsers) {
+    pub(crate) async fn serve_links(&self, browsers: &Browsers) {
         let user = rustix::process::geteuid().as_raw();
         loop {
             let Ok((mut stream, _)) = self.listener.accept().await else {
@@ -69,7 +69,9 @@ impl Entrance {
             if !stream.peer_cred().is_ok_and(|peer| peer.uid() == user) {
                 continue;
             }
-            let Ok(address) = browsers.new_address() else { continue };
+            let Ok(address) = browsers.new_login_link() else {
+                continue;
+            };
             // Ignore write errors, since a client that has disconnected needs no link.
             let _ = tokio::time::timeout(TIMEOUT, stream.write_all(address.as_bytes())).await;
         }
@@ -81,8 +83,8 @@ impl Entrance {
 ///
 /// # Errors
 /// Fails on socket I/O errors.
-pub async fn page_address(directory: &Path) -> io::Result<Option<String>> {
-    let connected = match short(directory) {
+pub async fn login_link(directory: &Path) -> io::Result<Option<String>> {
+    let connected = match short_socket_path(directory) {
         Ok((_open, path)) => UnixStream::connect(path).await,
         Err(why) => Err(why),
     };
@@ -93,7 +95,7 @@ pub async fn page_address(directory: &Path) -> io::Result<Option<String>> {
         stream => stream?,
     };
     let mut address = String::new();
-    tokio::time::timeout(TIMEOUT, stream.take(MAX_ADDRESS_BYTES).read_to_string(&mut address)).await??;
+    tokio::time::timeout(TIMEOUT, stream.take(MAX_LINK_BYTES).read_to_string(&mut address)).await??;
     if address.is_empty() {
         Err(io::ErrorKind::UnexpectedEof.into())
     } else {
@@ -103,7 +105,7 @@ pub async fn page_address(directory: &Path) -> io::Result<Option<String>> {
 
 /// Returns a path to the socket that fits the length limit. If a directory handle is also returned, the path is valid
 /// only while that handle is open.
-fn short(directory: &Path) -> io::Result<(Option<File>, PathBuf)> {
+fn short_socket_path(directory: &Path) -> io::Result<(Option<File>, PathBuf)> {
     let path = directory.join(SOCKET);
     if path.as_os_str().as_bytes().len() <= MAX_PATH_BYTES {
         return Ok((None, path));
@@ -123,14 +125,14 @@ mod tests {
         let base = tempfile::tempdir().unwrap();
         for name in ["short", &"long".repeat(30)] {
             let directory = base.path().join(name);
-            assert_eq!(page_address(&directory).await.unwrap(), None, "no directory");
+            assert_eq!(login_link(&directory).await.unwrap(), None, "no directory");
             fs::create_dir(&directory).unwrap();
             fs::write(directory.join(SOCKET), "").unwrap();
-            let entrance = Entrance::open(&directory).unwrap();
+            let entrance = LoginSocket::open(&directory).unwrap();
             let browsers = Browsers::new(7);
-            let ask = async { [page_address(&directory).await, page_address(&directory).await] };
+            let ask = async { [login_link(&directory).await, login_link(&directory).await] };
             let [one, other] = tokio::select! {
-                () = entrance.answer(&browsers) => unreachable!(),
+                () = entrance.serve_links(&browsers) => unreachable!(),
                 addresses = ask => addresses.map(|address| address.unwrap().unwrap()),
             };
             assert!(
@@ -138,7 +140,7 @@ mod tests {
                 "{one}"
             );
             drop(entrance);
-            assert_eq!(page_address(&directory).await.unwrap(), None, "no agent");
+            assert_eq!(login_link(&directory).await.unwrap(), None, "no agent");
         }
     }
 }

@@ -38,7 +38,7 @@ impl LastSignature {
 pub(crate) async fn sign(last: &LastSignature, member: &Member, service: &Service, inbox: &[InboxItem]) -> bool {
     // A signature would accept a membership or cancel a removal, and only a person may decide either.
     let is_personal = |item: &InboxItem| matches!(item.kind, InboxKind::Membership | InboxKind::OwnRemoval);
-    if member.has_token() || inbox.iter().any(is_personal) {
+    if member.uses_hardware_token() || inbox.iter().any(is_personal) {
         return false;
     }
     let waits = inbox

@@ -53,8 +53,8 @@ impl Discovery {
             ));
         }
         let digests = [
-            ("constitutionDigest", given(self.constitution_digest.as_ref())),
-            ("jsAppBundleDigest", given(self.js_app_bundle_digest.as_ref())),
+            ("constitutionDigest", non_empty(self.constitution_digest.as_ref())),
+            ("jsAppBundleDigest", non_empty(self.js_app_bundle_digest.as_ref())),
         ];
         for (name, digest) in digests {
             match (self.skip_digest_check, digest) {
@@ -80,7 +80,7 @@ impl Discovery {
     /// # Errors
     /// Returns 502, identifying the check that failed.
     pub(crate) async fn certificate(&self) -> Result<Certificate, Failure> {
-        let digests = given(self.constitution_digest.as_ref()).zip(given(self.js_app_bundle_digest.as_ref()));
+        let digests = non_empty(self.constitution_digest.as_ref()).zip(non_empty(self.js_app_bundle_digest.as_ref()));
         let discovery = sidecar::Discovery {
             url: self.certificate_discovery_endpoint.clone().unwrap_or_default(),
             host_data: String::new(),
@@ -99,7 +99,7 @@ impl Discovery {
     }
 
     /// Returns the settings in the JSON format of `GET /show`.
-    pub(crate) fn shown(&self) -> Value {
+    pub(crate) fn to_show_json(&self) -> Value {
         json!({
             "certificateDiscoveryEndpoint": self.certificate_discovery_endpoint,
             "hostData": self.host_data,
@@ -110,7 +110,7 @@ impl Discovery {
     }
 }
 
-fn given(text: Option<&String>) -> Option<&String> {
+fn non_empty(text: Option<&String>) -> Option<&String> {
     text.filter(|text| !text.is_empty())
 }
 

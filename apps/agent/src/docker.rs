@@ -96,7 +96,7 @@ impl DockerApi {
             port: self.port,
             image: OnceCell::new(),
         });
-        let app = Router::new().fallback(answer).with_state(state);
+        let app = Router::new().fallback(handle_request).with_state(state);
         match self.listener {
             Listener::Tcp(listener) => axum::serve(listener, app).with_graceful_shutdown(stop).await,
             Listener::Unix(listener, _file) => axum::serve(listener, app).with_graceful_shutdown(stop).await,
@@ -121,7 +121,7 @@ async fn remove_stale(path: &PathBuf) -> io::Result<()> {
 }
 
 /// Builds a response with a JSON body.
-fn document(value: &Value) -> impl IntoResponse {
+fn json_response(value: &Value) -> impl IntoResponse {
     ([(header::CONTENT_TYPE, "application/json")], value.to_string())
 }
 
@@ -151,11 +151,11 @@ struct Refusal(StatusCode, String);
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
-        (self.0, document(&json!({ "message": self.1 }))).into_response()
+        (self.0, json_response(&json!({ "message": self.1 }))).into_response()
     }
 }
 
-async fn answer(State(engine): State<Arc<Engine>>, method: Method, uri: Uri, headers: HeaderMap) -> Response {
+async fn handle_request(State(engine): State<Arc<Engine>>, method: Method, uri: Uri, headers: HeaderMap) -> Response {
     if headers.contains_key(header::ORIGIN) {
         return Refusal(StatusCode::FORBIDDEN, "requests from web pages are not allowed".into()).into_response();
     }
@@ -177,24 +177,24 @@ async fn answer(State(engine): State<Arc<Engine>>, method: Method, uri: Uri, hea
 
 async fn respond(engine: &Engine, method: &Method, path: &str) -> Result<Response, Refusal> {
     if !matches!(*method, Method::GET | Method::HEAD) {
-        return Err(unknown());
+        return Err(unsupported_endpoint());
     }
     let path = without_version(path).strip_prefix('/').unwrap_or_default();
     let segments: Vec<&str> = path.split('/').collect();
     match segments.as_slice() {
         ["_ping"] => Ok("OK".into_response()),
-        ["version"] => Ok(document(&version(API_VERSION)).into_response()),
+        ["version"] => Ok(json_response(&version(API_VERSION)).into_response()),
         ["containers", name, "json"] if is_container_name(name) => {
-            Ok(document(&container(name, engine.image().await?, engine.port)).into_response())
+            Ok(json_response(&container(name, engine.image().await?, engine.port)).into_response())
         }
         ["images", id, "json"] => {
             let served = engine.image().await?;
             if !served.is(id) {
                 return Err(Refusal(StatusCode::NOT_FOUND, format!("No such image: {id}")));
             }
-            Ok(document(&image(served)).into_response())
+            Ok(json_response(&image(served)).into_response())
         }
-        _ => Err(unknown()),
+        _ => Err(unsupported_endpoint()),
     }
 }
 
@@ -212,7 +212,7 @@ fn without_version(path: &str) -> &str {
     }
 }
 
-fn unknown() -> Refusal {
+fn unsupported_endpoint() -> Refusal {
     let message = "this is a cgs member agent, which cannot run containers: it supports only /version, /_ping, \
          /containers/NAME/json and /images/ID/json";
     Refusal(StatusCode::NOT_FOUND, message.into())

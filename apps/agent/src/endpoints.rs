@@ -18,7 +18,7 @@ mod workspace;
 
 use http::Method;
 
-use crate::routes::{self, Found, Route};
+use crate::routes::{self, Route, RouteMatch};
 
 fn all() -> impl Iterator<Item = &'static Route> {
     let files = [
@@ -41,7 +41,7 @@ fn all() -> impl Iterator<Item = &'static Route> {
 
 /// Finds the route for a request. On failure, returns the methods that the path allows, which is an empty list for an
 /// unknown path.
-pub(crate) fn find<'a>(method: &Method, path: &'a str) -> Result<Found<'a>, Vec<&'static str>> {
+pub(crate) fn find<'a>(method: &Method, path: &'a str) -> Result<RouteMatch<'a>, Vec<&'static str>> {
     routes::find(all(), method, path)
 }
 

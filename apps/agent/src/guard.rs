@@ -106,10 +106,10 @@ impl Guard {
             return Err(token_missing());
         }
         let host = own_host(uri, headers)?;
-        if is_of_own_page(&host, headers) {
+        if is_first_party(&host, headers) {
             Ok(())
         } else {
-            Err(other_site())
+            Err(cross_site_error())
         }
     }
 
@@ -131,7 +131,7 @@ impl Guard {
             return Err(token_missing());
         }
         let host = own_host(uri, headers)?;
-        if is_of_own_page(&host, headers) {
+        if is_first_party(&host, headers) {
             return Ok(Origin::Own);
         }
         let is = |name: &str, expected: &str| headers.get(name).is_some_and(|value| value == expected);
@@ -139,7 +139,11 @@ impl Guard {
             && !headers.contains_key(header::ORIGIN)
             && is(FETCH_MODE, "navigate")
             && is(FETCH_DEST, "document");
-        if is_link { Ok(Origin::Link) } else { Err(other_site()) }
+        if is_link {
+            Ok(Origin::Link)
+        } else {
+            Err(cross_site_error())
+        }
     }
 
     fn is_authenticated(&self, headers: &HeaderMap) -> bool {
@@ -180,7 +184,7 @@ fn own_host(uri: &Uri, headers: &HeaderMap) -> Result<Authority, Failure> {
 
 /// Returns `true` if the request comes from a non-browser program, from direct navigation, or from one of the agent's
 /// own pages.
-fn is_of_own_page(host: &Authority, headers: &HeaderMap) -> bool {
+fn is_first_party(host: &Authority, headers: &HeaderMap) -> bool {
     let text = |name: &str| {
         headers
             .get(name)
@@ -191,7 +195,7 @@ fn is_of_own_page(host: &Authority, headers: &HeaderMap) -> bool {
     text("origin").is_none_or(is_same_origin) && text(FETCH_SITE).is_none_or(is_own_page)
 }
 
-fn other_site() -> Failure {
+fn cross_site_error() -> Failure {
     let message =
         "The agent does not accept cross-site requests from browsers (see the Origin and Sec-Fetch-Site headers).";
     Failure::new(403, "OriginNotAllowed", message)

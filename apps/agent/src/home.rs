@@ -33,7 +33,7 @@ const LOCK: &str = "lock";
 /// The persisted settings from the last `POST /configure`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Stored {
+pub(crate) struct StoredWorkspace {
     pub(crate) caller: StoredCaller,
     /// Profile name of the configured service.
     pub(crate) service: Option<String>,
@@ -81,7 +81,7 @@ pub fn busy_profile(directory: &Path) -> Option<String> {
     if !matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
         return None;
     }
-    let stored: Stored = serde_json::from_slice(&fs::read(directory.join(WORKSPACE)).ok()?).ok()?;
+    let stored: StoredWorkspace = serde_json::from_slice(&fs::read(directory.join(WORKSPACE)).ok()?).ok()?;
     match stored.caller {
         StoredCaller::Profile { name } => Some(name),
         _ => None,
@@ -91,7 +91,7 @@ pub fn busy_profile(directory: &Path) -> Option<String> {
 impl Home {
     /// Creates the directory if it does not exist, and locks it.
     pub(crate) fn open(directory: PathBuf) -> Result<Self> {
-        create_directory(&directory).map_err(failed(&directory))?;
+        create_directory(&directory).map_err(file_error(&directory))?;
         let path = directory.join(LOCK);
         let lock = OpenOptions::new()
             .write(true)
@@ -99,11 +99,11 @@ impl Home {
             .truncate(false)
             .mode(0o600)
             .open(&path);
-        let lock = lock.map_err(failed(&path))?;
+        let lock = lock.map_err(file_error(&path))?;
         match lock.try_lock() {
             Ok(()) => Ok(Self { directory, _lock: lock }),
             Err(TryLockError::WouldBlock) => Err(AgentError::InUse { directory }),
-            Err(TryLockError::Error(why)) => Err(failed(&path)(why)),
+            Err(TryLockError::Error(why)) => Err(file_error(&path)(why)),
         }
     }
 
@@ -117,12 +117,12 @@ impl Home {
     }
 
     /// Reads the persisted workspace, if there is one.
-    pub(crate) fn workspace(&self) -> Result<Option<Stored>> {
+    pub(crate) fn workspace(&self) -> Result<Option<StoredWorkspace>> {
         self.read(WORKSPACE)
     }
 
     /// Persists the workspace and deletes any identities that it does not use.
-    pub(crate) fn keep_workspace(&self, stored: &Stored) -> Result<()> {
+    pub(crate) fn save_workspace(&self, stored: &StoredWorkspace) -> Result<()> {
         self.write(WORKSPACE, stored)?;
         let used = match &stored.caller {
             StoredCaller::Member { key, .. } => key.parent(),
@@ -135,7 +135,7 @@ impl Home {
         {
             if Some(entry.path().as_path()) != used {
                 let removed = fs::remove_dir_all(entry.path());
-                removed.map_err(failed(&entry.path()))?;
+                removed.map_err(file_error(&entry.path()))?;
             }
         }
         Ok(())
@@ -144,26 +144,26 @@ impl Home {
     /// Reads a JSON file from the agent's directory, or returns `None` if it does not exist.
     pub(crate) fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
         let path = self.directory.join(name);
-        let Some(bytes) = read_file(&path).map_err(failed(&path))? else {
+        let Some(bytes) = read_file(&path).map_err(file_error(&path))? else {
             return Ok(None);
         };
         serde_json::from_slice(&bytes)
             .map(Some)
-            .map_err(|why| failed(&path)(why.into()))
+            .map_err(|why| file_error(&path)(why.into()))
     }
 
     /// Writes a JSON file in the agent's directory, replacing any existing file.
     pub(crate) fn write<T: Serialize>(&self, name: &str, value: &T) -> Result<()> {
         let path = self.directory.join(name);
-        let text = serde_json::to_vec_pretty(value).map_err(|why| failed(&path)(why.into()))?;
-        strict_input::text::replace(&path, &text, Access::Owner).map_err(failed(&path))
+        let text = serde_json::to_vec_pretty(value).map_err(|why| file_error(&path)(why.into()))?;
+        strict_input::text::replace(&path, &text, Access::Owner).map_err(file_error(&path))
     }
 
     /// Creates a directory for a new identity, and returns the paths of its files, which do not exist yet.
     pub(crate) fn new_identity(&self) -> Result<IdentityFiles> {
         let random: [u8; 8] = random_bytes().map_err(|why| AgentError::Client(why.into()))?;
         let directory = self.directory.join(IDENTITIES).join(hex::encode(random));
-        create_directory(&directory).map_err(failed(&directory))?;
+        create_directory(&directory).map_err(file_error(&directory))?;
         Ok(IdentityFiles {
             certificate: directory.join("certificate.pem"),
             key: directory.join("key.pem"),
@@ -177,7 +177,7 @@ pub(crate) fn service_name(url: &str, anchor: &[u8]) -> String {
     hex::encode(digest.get(..16).unwrap_or_default())
 }
 
-pub(crate) fn failed(path: &Path) -> impl Fn(std::io::Error) -> AgentError {
+pub(crate) fn file_error(path: &Path) -> impl Fn(std::io::Error) -> AgentError {
     move |source| AgentError::File {
         path: path.to_path_buf(),
         source,
@@ -212,12 +212,12 @@ mod tests {
             key: later.key.clone(),
             signing_cert_id: None,
         };
-        let stored = Stored {
+        let stored = StoredWorkspace {
             caller,
             service: None,
             discovery: None,
         };
-        home.keep_workspace(&stored).unwrap();
+        home.save_workspace(&stored).unwrap();
         assert_eq!(home.workspace().unwrap(), Some(stored));
         assert!(!earlier.key.exists() && later.key.exists());
     }

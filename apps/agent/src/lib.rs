@@ -16,7 +16,7 @@
 //! machines are rejected.
 //!
 //! [`serve_with_pages`] additionally serves a web UI from another crate, which shares the agent's [`Session`].
-//! [`page_address`] creates a login link for one browser, which a [web-UI-only](Settings::for_pages_only) agent
+//! [`login_link`] creates a login link for one browser, which a [web-UI-only](Settings::for_pages_only) agent
 //! requires.
 //!
 //! The agent also monitors the service. It updates the pinned receipts, counts the items that await a decision, and can
@@ -53,12 +53,12 @@ mod watcher;
 mod workspace;
 
 pub use agent::{Agent, Settings};
-pub use connections::{Connection, ConnectionLimits, Connections, answer_within};
-pub use control_socket::page_address;
+pub use connections::{Connection, ConnectionLimits, Connections, respond_within};
+pub use control_socket::login_link;
 pub use docker::{DockerAddress, DockerApi};
 pub use error::{AgentError, Result};
 pub use home::busy_profile;
-pub use link::Pinned;
+pub use link::PinCheck;
 pub use onboarding::MemberKey;
 pub use pages::{item_page, news_page};
 pub use reply::Failure;

@@ -13,7 +13,7 @@ use supervisor::Mutex;
 use crate::{discovery::Discovery, reply::Failure};
 
 /// Name of the profile file that holds the pinned receipt.
-const PIN: &str = "pin.json";
+const PIN_FILE: &str = "pin.json";
 
 /// Indicates who manages a profile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub(crate) enum Owner {
 /// A successful check that the service's ledger contains every transaction that this agent has seen.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Pinned {
+pub struct PinCheck {
     /// ID of the last transaction that the check covers.
     pub transaction: String,
     /// Time of the check, in seconds since the Unix epoch.
@@ -38,7 +38,7 @@ pub struct Pinned {
 /// that the service's history extends the pinned receipt.
 #[derive(Debug)]
 pub(crate) struct ServiceLink {
-    live: LiveService<ProfileOfAgent>,
+    live: LiveService<AgentProfile>,
     /// Caches the open service together with an unauthenticated copy of it, which is used for requests that carry a
     /// token.
     anonymous: Mutex<Option<(Arc<Service>, Arc<Service>)>>,
@@ -55,7 +55,7 @@ impl ServiceLink {
         owner: Owner,
         discovery: Option<Discovery>,
     ) -> client::Result<Self> {
-        let live = LiveService::new(ProfileOfAgent {
+        let live = LiveService::new(AgentProfile {
             url: profiles.load(name)?.url,
             profiles: profiles.clone(),
             name: name.to_owned(),
@@ -142,7 +142,7 @@ impl ServiceLink {
     }
 
     /// Returns the last successful check of the pinned receipt.
-    pub(crate) fn pinned(&self) -> Option<Pinned> {
+    pub(crate) fn pinned(&self) -> Option<PinCheck> {
         self.live.source().pinned.lock().clone()
     }
 
@@ -184,17 +184,17 @@ impl ServiceLink {
 
 /// The profile that an agent acts for, from which connections to the service are opened.
 #[derive(Debug)]
-struct ProfileOfAgent {
+struct AgentProfile {
     profiles: Profiles,
     name: String,
     url: String,
     owner: Owner,
     discovery: Option<Discovery>,
     /// The last successful check of the pinned receipt.
-    pinned: Mutex<Option<Pinned>>,
+    pinned: Mutex<Option<PinCheck>>,
 }
 
-impl ServiceSource for ProfileOfAgent {
+impl ServiceSource for AgentProfile {
     type Error = ClientError;
 
     async fn open(&self, _: Option<Arc<Service>>) -> client::Result<Service> {
@@ -207,8 +207,8 @@ impl ServiceSource for ProfileOfAgent {
 
     async fn keep_pin(&self, service: &Service) -> client::Result<()> {
         service.keep_pin().await?;
-        let pin: Option<Pin> = self.profiles.recall(&self.name, PIN).ok().flatten();
-        *self.pinned.lock() = pin.map(|pin| Pinned {
+        let pin: Option<Pin> = self.profiles.recall(&self.name, PIN_FILE).ok().flatten();
+        *self.pinned.lock() = pin.map(|pin| PinCheck {
             transaction: pin.transaction_id,
             at: client::now(),
         });
@@ -216,15 +216,15 @@ impl ServiceSource for ProfileOfAgent {
     }
 }
 
-impl ProfileOfAgent {
+impl AgentProfile {
     fn profile(&self) -> client::Result<Profile> {
         self.profiles.load(&self.name)
     }
 
     async fn open_pinned(&self) -> client::Result<Service> {
-        let is_new = self.owner == Owner::Agent && self.profiles.recall::<Value>(&self.name, PIN)?.is_none();
+        let is_new = self.owner == Owner::Agent && self.profiles.recall::<Value>(&self.name, PIN_FILE)?.is_none();
         if is_new {
-            self.meet().await?;
+            self.record_node_policy().await?;
         }
         let service = match self.open_profile().await {
             Err(why @ ClientError::ServiceChanged { .. }) if is_new => {
@@ -253,7 +253,7 @@ impl ProfileOfAgent {
     }
 
     /// Records the node policy of a service that this agent is contacting for the first time (trust on first use).
-    async fn meet(&self) -> client::Result<()> {
+    async fn record_node_policy(&self) -> client::Result<()> {
         let profile = self.profile()?;
         if profile.nodes.is_some() {
             return Ok(());

@@ -36,24 +36,24 @@ impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::default();
         Self {
-            requests: registered(&mut registry, "cgs_agent_requests", "API requests, by route and status"),
-            webhook: registered(
+            requests: register_metric(&mut registry, "cgs_agent_requests", "API requests, by route and status"),
+            webhook: register_metric(
                 &mut registry,
                 "cgs_agent_webhook_messages",
                 "Webhook messages, by outcome",
             ),
-            mail: registered(&mut registry, "cgs_agent_mails", "Notification emails, by outcome"),
-            confirmations: registered(
+            mail: register_metric(&mut registry, "cgs_agent_mails", "Notification emails, by outcome"),
+            confirmations: register_metric(
                 &mut registry,
                 "cgs_agent_confirmations",
                 "Attempts to confirm a service restart, by outcome",
             ),
-            service_up: registered(
+            service_up: register_metric(
                 &mut registry,
                 "cgs_agent_service_up",
                 "Whether the service responded to the last check and its ledger still contains the pinned receipt",
             ),
-            inbox: registered(
+            inbox: register_metric(
                 &mut registry,
                 "cgs_agent_inbox_items",
                 "Inbox items awaiting the caller's decision",
@@ -64,7 +64,7 @@ impl Default for Metrics {
 }
 
 /// Creates a metric and adds it to `registry`.
-fn registered<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
+fn register_metric<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
     let metric = M::default();
     registry.register(name, help, metric.clone());
     metric

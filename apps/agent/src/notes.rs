@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{Agent, home::failed, private_files::create_directory, reply::Failure};
+use crate::{Agent, home::file_error, private_files::create_directory, reply::Failure};
 
 /// Subdirectory for the web UI's encrypted files.
 const FILES: &str = "page-files";
@@ -15,15 +15,15 @@ impl Agent {
     /// an extension.
     #[must_use]
     pub fn note<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
-        self.0.home.read(&file(name)).ok().flatten()
+        self.0.home.read(&note_file_name(name)).ok().flatten()
     }
 
     /// Writes a note, replacing any existing note with this name.
     ///
     /// # Errors
     /// Fails if the file cannot be written.
-    pub fn keep_note<T: Serialize>(&self, name: &str, note: &T) -> Result<(), Failure> {
-        Ok(self.0.home.write(&file(name), note)?)
+    pub fn save_note<T: Serialize>(&self, name: &str, note: &T) -> Result<(), Failure> {
+        Ok(self.0.home.write(&note_file_name(name), note)?)
     }
 
     /// Returns the directory for the web UI's encrypted files. Only the agent's owner can read it.
@@ -32,7 +32,7 @@ impl Agent {
     /// Fails if the directory cannot be created.
     pub fn page_files(&self) -> Result<PathBuf, Failure> {
         let directory = self.0.home.directory().join(FILES);
-        create_directory(&directory).map_err(failed(&directory))?;
+        create_directory(&directory).map_err(file_error(&directory))?;
         Ok(directory)
     }
 
@@ -44,6 +44,6 @@ impl Agent {
 }
 
 /// Returns a note's file name. The prefix prevents collisions with the agent's own files.
-fn file(name: &str) -> String {
+fn note_file_name(name: &str) -> String {
     format!("page-{name}.json")
 }

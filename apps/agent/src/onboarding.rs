@@ -18,7 +18,7 @@ use crate::{
     agent::{Agent, Newcomer},
     caller::{Caller, Member, parse_identity},
     error::Result,
-    home::{Stored, StoredCaller, failed},
+    home::{StoredCaller, StoredWorkspace, file_error},
     private_files,
     reply::Failure,
     workspace::Workspace,
@@ -26,12 +26,12 @@ use crate::{
 
 /// Name of the key directory inside the profile store. It is not a valid profile name, so removing a profile never
 /// deletes a key.
-const KEYS: &str = ".keys";
+const KEYS_DIR: &str = ".keys";
 /// Validity period of a member certificate, in days. It matches `cgs member keygen`.
-const DAYS: u32 = 365;
+const CERTIFICATE_VALIDITY_DAYS: u32 = 365;
 const MAX_NAME_CHARS: usize = 64;
 /// Maximum number of keys or profiles that can share a base name, distinguished by a numeric suffix.
-const MAX_SAME: usize = 100;
+const MAX_NAME_SUFFIX: usize = 100;
 
 /// The public part of a member's key, which the consortium needs in order to add the member.
 #[derive(Debug, Clone)]
@@ -71,10 +71,12 @@ impl Agent {
             return Err(Failure::new(409, "NotLocked", "There is no locked key to unlock."));
         };
         client::keep_passphrase(&key, passphrase);
-        let workspace = Workspace::of_own_key(certificate, key).await.map_err(|why| match why {
-            ClientError::Passphrase { .. } => Failure::invalid("WrongPassphrase", "The passphrase is incorrect."),
-            why => Failure::invalid("KeyUnreadable", why.to_string()),
-        })?;
+        let workspace = Workspace::from_own_key(certificate, key)
+            .await
+            .map_err(|why| match why {
+                ClientError::Passphrase { .. } => Failure::invalid("WrongPassphrase", "The passphrase is incorrect."),
+                why => Failure::invalid("KeyUnreadable", why.to_string()),
+            })?;
         self.0.replace(workspace);
         Ok(())
     }
@@ -105,7 +107,7 @@ impl Agent {
         let share = share.and_then(|base| fs::read_to_string(format!("{base}_enc_pubk.pem")).ok());
         Some(MemberKey {
             id: member.id.clone(),
-            name: name_in(certificate.subject()),
+            name: common_name(certificate.subject()),
             public: member.certificate.clone() + &share.unwrap_or_default(),
             file: member.key_file.clone(),
         })
@@ -127,7 +129,7 @@ impl Agent {
                 &[],
                 Validity {
                     from: client::now() - 3600,
-                    days: DAYS,
+                    days: CERTIFICATE_VALIDITY_DAYS,
                 },
             )?;
             Ok((certificate, key, Some(wrap::generate_rsa_pair()?)))
@@ -141,7 +143,12 @@ impl Agent {
     /// # Errors
     /// Returns 400 if the passphrase is empty or the files are not a member's certificate and key. Returns 409 if the
     /// agent already has an identity.
-    pub async fn take_key(&self, certificate: &[u8], key: &[u8], passphrase: Zeroizing<String>) -> Result<(), Failure> {
+    pub async fn import_key(
+        &self,
+        certificate: &[u8],
+        key: &[u8],
+        passphrase: Zeroizing<String>,
+    ) -> Result<(), Failure> {
         if passphrase.is_empty() {
             let message =
                 "Enter the key's passphrase. If the key has none, choose a passphrase to encrypt the stored copy.";
@@ -170,7 +177,7 @@ impl Agent {
         let store = move || {
             let (certificate, key, share) = make().map_err(ClientError::from)?;
             store_key(
-                &newcomer.profiles.directory().join(KEYS),
+                &newcomer.profiles.directory().join(KEYS_DIR),
                 &certificate,
                 &key,
                 share,
@@ -181,7 +188,7 @@ impl Agent {
         let member = Member::read(certificate.clone(), key.clone()).await?;
         tracing::info!(member = member.id, "set up the agent's key");
         let caller = StoredCaller::Own { certificate, key };
-        self.0.home.keep_workspace(&Stored {
+        self.0.home.save_workspace(&StoredWorkspace {
             caller,
             service: None,
             discovery: None,
@@ -242,9 +249,9 @@ impl Agent {
             // Saving a profile also selects it. Restore the previous selection so that the CLI is unaffected.
             profiles.save(&selected, &profiles.load(&selected)?)?;
         }
-        let joined = Workspace::of_profile(profiles, &name).await?;
+        let joined = Workspace::from_profile(profiles, &name).await?;
         let caller = StoredCaller::Profile { name: name.clone() };
-        self.0.home.keep_workspace(&Stored {
+        self.0.home.save_workspace(&StoredWorkspace {
             caller,
             service: None,
             discovery: None,
@@ -266,10 +273,10 @@ fn store_key(
     share: Option<SharePair>,
     passphrase: &Zeroizing<String>,
 ) -> Result<(PathBuf, PathBuf)> {
-    private_files::create_directory(directory).map_err(failed(directory))?;
+    private_files::create_directory(directory).map_err(file_error(directory))?;
     // These paths are stored in the profile, so they must not depend on the working directory.
-    let directory = &std::path::absolute(directory).map_err(failed(directory))?;
-    let name = name_in(certificate.subject());
+    let directory = &std::path::absolute(directory).map_err(file_error(directory))?;
+    let name = common_name(certificate.subject());
     let is_free = |name: &str| {
         !["cert", "privk"]
             .iter()
@@ -284,7 +291,7 @@ fn store_key(
     let write = |kind: &str, text: &str| {
         let file = file(kind);
         private_files::create_file(&file, text.as_bytes())
-            .map_err(failed(&file))
+            .map_err(file_error(&file))
             .map(|()| file)
     };
     let key_file = write("privk", &sealed(key.to_pem().map_err(ClientError::from)?)?)?;
@@ -340,7 +347,7 @@ fn check_name(name: &str) -> Result<&str, Failure> {
 
 /// Returns the common name from a certificate subject, or the whole subject if it has none. Company names can contain
 /// commas, so the name ends only where the next attribute begins.
-fn name_in(subject: &str) -> String {
+fn common_name(subject: &str) -> String {
     let Some((_, rest)) = subject
         .split_once("CN=")
         .filter(|(before, _)| before.is_empty() || before.ends_with(", "))
@@ -374,11 +381,11 @@ fn free_name(name: &str, is_free: impl Fn(&str) -> bool) -> Result<String> {
         "" => "member",
         plain => plain,
     };
-    let numbered = (2..=MAX_SAME).map(|number| format!("{plain}-{number}"));
+    let numbered = (2..=MAX_NAME_SUFFIX).map(|number| format!("{plain}-{number}"));
     let free = std::iter::once(plain.to_owned())
         .chain(numbered)
         .find(|name| is_free(name));
-    free.ok_or_else(|| failed(Path::new(plain))(io::ErrorKind::AlreadyExists.into()))
+    free.ok_or_else(|| file_error(Path::new(plain))(io::ErrorKind::AlreadyExists.into()))
 }
 
 #[cfg(test)]
@@ -450,13 +457,13 @@ mod tests {
         let secret = || Zeroizing::new("secret".to_owned());
         for (key, passphrase) in [(&other, secret()), (&both.clone().into(), Zeroizing::default())] {
             let refused = agent
-                .take_key(both.as_bytes(), key.as_bytes(), passphrase)
+                .import_key(both.as_bytes(), key.as_bytes(), passphrase)
                 .await
                 .unwrap_err();
             assert_eq!(refused.status(), 400);
         }
         agent
-            .take_key(both.as_bytes(), both.as_bytes(), secret())
+            .import_key(both.as_bytes(), both.as_bytes(), secret())
             .await
             .unwrap();
         let key = agent.member_key().unwrap();
@@ -472,9 +479,12 @@ mod tests {
             ["ada-hospital", "ada-2", "mstshfa", "x"]
         );
         assert!(free_name("a", |_| false).is_err());
-        assert_eq!([name_in("CN=Ada Hospital"), name_in("O=x")], ["Ada Hospital", "O=x"]);
         assert_eq!(
-            name_in("C=CH, CN=Helio Insights, Inc., O=Helio"),
+            [common_name("CN=Ada Hospital"), common_name("O=x")],
+            ["Ada Hospital", "O=x"]
+        );
+        assert_eq!(
+            common_name("C=CH, CN=Helio Insights, Inc., O=Helio"),
             "Helio Insights, Inc."
         );
     }

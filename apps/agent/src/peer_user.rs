@@ -7,7 +7,7 @@ use std::{
 };
 
 /// The kernel's TCP socket tables, in the format described in proc(5).
-const LISTS: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
+const SOCKET_TABLES: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
 
 /// TCP state code of an open connection. Closed sockets no longer have an owner, and are listed as belonging to root.
 const ESTABLISHED: &str = "01";
@@ -22,21 +22,24 @@ const ROOT: u32 = 0;
 pub(crate) async fn is_own_user(client: SocketAddr, server: SocketAddr) -> bool {
     let user = rustix::process::geteuid().as_raw();
     let look = move || {
-        if !LISTS.iter().any(|list| File::open(list).is_ok()) {
+        if !SOCKET_TABLES.iter().any(|list| File::open(list).is_ok()) {
             return true;
         }
         let found = (0..ATTEMPTS).find_map(|_| {
-            LISTS
+            SOCKET_TABLES
                 .iter()
-                .find_map(|list| user_of(&File::open(list).ok()?, client, server))
+                .find_map(|list| socket_owner(&File::open(list).ok()?, client, server))
         });
         found.is_some_and(|owner| owner == user || owner == ROOT)
     };
     tokio::task::spawn_blocking(look).await.unwrap_or(false)
 }
 
-fn user_of(list: &File, client: SocketAddr, server: SocketAddr) -> Option<u32> {
-    let forms = [(listed(client), listed(server)), (mapped(client), mapped(server))];
+fn socket_owner(list: &File, client: SocketAddr, server: SocketAddr) -> Option<u32> {
+    let forms = [
+        (kernel_format(client), kernel_format(server)),
+        (kernel_format_mapped(client), kernel_format_mapped(server)),
+    ];
     BufReader::new(list).lines().map_while(Result::ok).find_map(|line| {
         let fields: Vec<&str> = line.split_whitespace().take(8).collect();
         let [_, local, remote, state, _, _, _, user] = fields.as_slice() else {
@@ -52,7 +55,7 @@ fn user_of(list: &File, client: SocketAddr, server: SocketAddr) -> Option<u32> {
 }
 
 /// Formats a socket address as in the kernel's socket tables: 32-bit words in native byte order.
-fn listed(address: SocketAddr) -> String {
+fn kernel_format(address: SocketAddr) -> String {
     let bytes = match address.ip() {
         IpAddr::V4(ip) => ip.octets().to_vec(),
         IpAddr::V6(ip) => ip.octets().to_vec(),
@@ -64,11 +67,11 @@ fn listed(address: SocketAddr) -> String {
     format!("{words}:{:04X}", address.port())
 }
 
-/// Like [`listed`], but maps an IPv4 address to IPv6, for a client that uses an IPv6 socket.
-fn mapped(address: SocketAddr) -> String {
+/// Like [`kernel_format`], but maps an IPv4 address to IPv6, for a client that uses an IPv6 socket.
+fn kernel_format_mapped(address: SocketAddr) -> String {
     match address.ip() {
-        IpAddr::V4(ip) => listed(SocketAddr::new(ip.to_ipv6_mapped().into(), address.port())),
-        IpAddr::V6(_) => listed(address),
+        IpAddr::V4(ip) => kernel_format(SocketAddr::new(ip.to_ipv6_mapped().into(), address.port())),
+        IpAddr::V6(_) => kernel_format(address),
     }
 }
 
@@ -85,9 +88,9 @@ mod tests {
         let client = TcpStream::connect(server).await.unwrap();
         let (_accepted, peer) = listener.accept().await.unwrap();
         assert!(is_own_user(peer, server).await);
-        let user = LISTS
+        let user = SOCKET_TABLES
             .iter()
-            .find_map(|list| user_of(&File::open(list).ok()?, peer, server));
+            .find_map(|list| socket_owner(&File::open(list).ok()?, peer, server));
         assert_eq!(user, Some(rustix::process::geteuid().as_raw()));
         drop(client);
         let unknown = SocketAddr::new(peer.ip(), 1);
@@ -97,13 +100,13 @@ mod tests {
     #[test]
     #[cfg(target_endian = "little")]
     fn addresses_match_kernel_socket_table_format() {
-        assert_eq!(listed("127.0.0.1:8080".parse().unwrap()), "0100007F:1F90");
+        assert_eq!(kernel_format("127.0.0.1:8080".parse().unwrap()), "0100007F:1F90");
         assert_eq!(
-            listed("[::1]:80".parse().unwrap()),
+            kernel_format("[::1]:80".parse().unwrap()),
             "00000000000000000000000001000000:0050"
         );
         assert_eq!(
-            mapped("127.0.0.1:80".parse().unwrap()),
+            kernel_format_mapped("127.0.0.1:80".parse().unwrap()),
             "0000000000000000FFFF00000100007F:0050"
         );
     }

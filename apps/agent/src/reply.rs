@@ -28,7 +28,7 @@ pub(crate) struct Reply {
     tx_id: Option<TxId>,
 }
 
-pub(crate) type Replied = Result<Reply, Failure>;
+pub(crate) type EndpointResult = Result<Reply, Failure>;
 
 impl Reply {
     /// Creates a reply with an empty body and the transaction ID of the service's response.
@@ -122,7 +122,7 @@ impl Failure {
     pub fn new(status: u16, code: &str, message: impl AsRef<str>) -> Self {
         let body = json!({ "error": { "code": code, "message": message.as_ref() } });
         Self {
-            status: status_of(status),
+            status: error_status(status),
             kind: JSON,
             body: body.to_string().into(),
             retry_after: None,
@@ -167,10 +167,10 @@ impl Failure {
     }
 
     /// Relays the status and body of an error response from the service.
-    pub(crate) fn of(answer: &Answer) -> Self {
+    pub(crate) fn from_service_response(answer: &Answer) -> Self {
         let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(&answer.body).is_ok();
         Self {
-            status: status_of(answer.status),
+            status: error_status(answer.status),
             kind: if is_json { JSON } else { TEXT },
             body: answer.body.clone(),
             retry_after: answer.retry_after,
@@ -224,7 +224,7 @@ impl Failure {
 
 /// Converts a number to an error status. Anything other than 4xx or 5xx becomes 502, so that the caller cannot mistake
 /// it for success.
-fn status_of(status: u16) -> StatusCode {
+fn error_status(status: u16) -> StatusCode {
     let status = StatusCode::from_u16(status).ok();
     status
         .filter(|status| status.is_client_error() || status.is_server_error())

@@ -11,7 +11,7 @@ use std::{
 use client::{CleanRoomResult, Service};
 use crypto::{Zeroizing, random_bytes, streaming_aead::Decryption};
 use supervisor::Mutex;
-use workflows::results::note_read;
+use workflows::results::record_review;
 
 use crate::reply::Failure;
 
@@ -19,7 +19,7 @@ use crate::reply::Failure;
 const MAX_OPENINGS: usize = 32;
 
 /// Time without a new chunk after which an open file is closed.
-const IDLE: Duration = Duration::from_secs(600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The result files that are being decrypted, keyed by opening ID.
 #[derive(Debug, Default)]
@@ -52,14 +52,14 @@ impl fmt::Debug for OpenFile {
 impl Openings {
     /// Closes idle files and discards their keys.
     pub(crate) fn forget_idle(&self) {
-        self.0.lock().retain(|_, file| file.used.elapsed() < IDLE);
+        self.0.lock().retain(|_, file| file.used.elapsed() < IDLE_TIMEOUT);
     }
 
     /// Checks that another file can be opened.
     ///
     /// # Errors
     /// Returns 503 `TooManyRequests` if too many files are already open.
-    pub(crate) fn check_room(&self) -> Result<(), Failure> {
+    pub(crate) fn check_capacity(&self) -> Result<(), Failure> {
         self.forget_idle();
         if self.0.lock().len() < MAX_OPENINGS {
             return Ok(());
@@ -74,9 +74,9 @@ impl Openings {
     /// Registers an open file and returns its unguessable ID.
     ///
     /// # Errors
-    /// Fails if [`Self::check_room`] does. Returns 500 if the random number generator fails.
+    /// Fails if [`Self::check_capacity`] does. Returns 500 if the random number generator fails.
     pub(crate) fn add(&self, file: OpenFile) -> Result<String, Failure> {
-        self.check_room()?;
+        self.check_capacity()?;
         let id = random_bytes::<16>().map_err(client::ClientError::from)?;
         let id = hex::encode(id);
         self.0.lock().insert(id.clone(), file);
@@ -134,7 +134,7 @@ impl OpenFile {
         }
         let decryption = self.decryption.as_mut().filter(|_| number == self.next);
         let content = decryption.ok_or_else(not_open)?.open(piece, is_last);
-        let content = content.map_err(|_| self.other_file())?;
+        let content = content.map_err(|_| self.mismatch_error())?;
         if is_last {
             self.finish()?;
         }
@@ -147,12 +147,12 @@ impl OpenFile {
     /// it.
     fn finish(&mut self) -> Result<(), Failure> {
         match self.decryption.take().map(Decryption::finish) {
-            Some(read) if note_read(&self.service, &self.contract, &self.result, &read)? => Ok(()),
-            _ => Err(self.other_file()),
+            Some(read) if record_review(&self.service, &self.contract, &self.result, &read)? => Ok(()),
+            _ => Err(self.mismatch_error()),
         }
     }
 
-    fn other_file(&self) -> Failure {
+    fn mismatch_error(&self) -> Failure {
         let name = self.result.name.as_deref().unwrap_or(&self.result.id);
         let message = format!(
             "This file is damaged, incomplete or not the one that the clean room submitted as {name:?}. Discard any \
@@ -250,7 +250,7 @@ mod tests {
         }
         assert_eq!(openings.add(open).unwrap_err().status(), 503);
         openings.0.lock().values_mut().for_each(|file| {
-            file.used = Instant::now().checked_sub(IDLE).unwrap();
+            file.used = Instant::now().checked_sub(IDLE_TIMEOUT).unwrap();
         });
         openings.forget_idle();
         assert!(openings.0.lock().is_empty());

@@ -13,9 +13,9 @@ use crate::{
 };
 
 /// Interval between polls for a restart, on services whose members must confirm restarts.
-const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of extra service checks that one restart can trigger.
-const MAX_NOTICES: u32 = 3;
+const MAX_EXTRA_CHECKS: u32 = 3;
 const WITNESSED: &str = "witnessed";
 
 /// Tracks the most recent service restart that the agent has noticed.
@@ -34,7 +34,7 @@ impl Restarts {
     fn notice(&self, nonce: &str) -> bool {
         self.with(nonce, |restart| {
             restart.notices += 1;
-            restart.notices <= MAX_NOTICES
+            restart.notices <= MAX_EXTRA_CHECKS
         })
     }
 
@@ -69,7 +69,7 @@ pub(crate) async fn confirm(
     let outcome = sign(restarts, member, service).await;
     let (counted, problem) = match outcome {
         Ok(None) => return Ok(None),
-        Ok(Some(Signed { transaction, awaited })) => {
+        Ok(Some(RestartConfirmation { transaction, awaited })) => {
             tracing::info!(
                 transaction,
                 awaited,
@@ -91,24 +91,24 @@ pub(crate) async fn confirm(
     Ok(problem)
 }
 
-struct Signed {
+struct RestartConfirmation {
     transaction: String,
     /// Number of members who have not confirmed the restart yet.
     awaited: usize,
 }
 
-async fn sign(restarts: &Restarts, member: &Member, service: &Service) -> client::Result<Option<Signed>> {
+async fn sign(restarts: &Restarts, member: &Member, service: &Service) -> client::Result<Option<RestartConfirmation>> {
     let Some(checked) = service.check_resume(PinPolicy::Enforce).await? else {
         return Ok(None);
     };
     let statement = &checked.status.statement;
-    if member.has_token() && !restarts.may_ask(&statement.nonce) {
+    if member.uses_hardware_token() && !restarts.may_ask(&statement.nonce) {
         return Err(ClientError::NotYet {
             what: "a signature from the hardware token (run `cgs member confirm-restart` to request it again)".into(),
         });
     }
     let signatures = service.witness_resume(&checked).await?;
-    Ok(Some(Signed {
+    Ok(Some(RestartConfirmation {
         transaction: statement.transaction_id.clone(),
         awaited: signatures.awaited.len(),
     }))
@@ -117,13 +117,13 @@ async fn sign(restarts: &Restarts, member: &Member, service: &Service) -> client
 /// Waits until the service has restarted and needs this member's confirmation. Polls without the member's key, because
 /// a hardware token may need a touch for each connection. Never returns if the service does not require members to
 /// confirm restarts.
-pub(crate) async fn awaited(restarts: &Restarts, workspace: &Workspace) {
+pub(crate) async fn wait_for_restart(restarts: &Restarts, workspace: &Workspace) {
     let (Some(member), Some(link)) = (workspace.member(), &workspace.service) else {
         return std::future::pending().await;
     };
     let mut is_witnessed = None;
     loop {
-        tokio::time::sleep(LOOK_INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         if is_witnessed.is_none() {
             is_witnessed = mode(link).await.map(|mode| mode == WITNESSED);
         }

@@ -4,12 +4,12 @@ use std::pin::Pin;
 
 use http::Method;
 
-use crate::{call::Call, reply::Replied};
+use crate::{call::Call, reply::EndpointResult};
 
 /// The boxed future that an endpoint handler returns.
-pub(crate) type Answering = Pin<Box<dyn Future<Output = Replied> + Send>>;
+pub(crate) type EndpointFuture = Pin<Box<dyn Future<Output = EndpointResult> + Send>>;
 /// An endpoint's handler function.
-pub(crate) type Endpoint = fn(Call) -> Answering;
+pub(crate) type Endpoint = fn(Call) -> EndpointFuture;
 
 /// Default maximum size of a request body, in bytes. It matches the service's own limit.
 const MAX_BODY_BYTES: usize = 1 << 20;
@@ -85,7 +85,7 @@ fn segments(path: &str) -> impl Iterator<Item = &str> {
 
 /// A matched route and the request's path parameters.
 #[derive(Debug)]
-pub(crate) struct Found<'a> {
+pub(crate) struct RouteMatch<'a> {
     pub(crate) route: &'static Route,
     pub(crate) params: Vec<(&'static str, &'a str)>,
 }
@@ -96,9 +96,9 @@ pub(crate) fn find<'a>(
     routes: impl Iterator<Item = &'static Route>,
     method: &Method,
     path: &'a str,
-) -> Result<Found<'a>, Vec<&'static str>> {
+) -> Result<RouteMatch<'a>, Vec<&'static str>> {
     let matching = routes.filter_map(|route| {
-        Some(Found {
+        Some(RouteMatch {
             route,
             params: route.matches(path)?,
         })
@@ -120,13 +120,13 @@ mod tests {
         PUT "/contracts/{id}" => nothing;
     };
 
-    async fn nothing(_: Call) -> Replied {
+    async fn nothing(_: Call) -> EndpointResult {
         Ok(Reply::text(""))
     }
 
-    type Matched<'a> = (&'static str, Vec<(&'static str, &'a str)>);
+    type PathAndParams<'a> = (&'static str, Vec<(&'static str, &'a str)>);
 
-    fn found(method: Method, path: &str) -> Result<Matched<'_>, Vec<&'static str>> {
+    fn found(method: Method, path: &str) -> Result<PathAndParams<'_>, Vec<&'static str>> {
         find(ROUTES.iter(), &method, path).map(|found| (found.route.path, found.params))
     }
 

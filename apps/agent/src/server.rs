@@ -21,10 +21,10 @@ use tower::ServiceExt as _;
 
 use crate::{
     agent::{Agent, Inner},
-    browser_sessions::{self, Browsers, Opened},
+    browser_sessions::{self, Browsers, LoginOutcome},
     call::{Call, CallContent},
-    connections::{Connection, ConnectionLimits, Connections, answer_within},
-    control_socket::Entrance,
+    connections::{Connection, ConnectionLimits, Connections, respond_within},
+    control_socket::LoginSocket,
     endpoints,
     guard::Origin,
     peer_user,
@@ -109,12 +109,12 @@ pub async fn serve_with_pages(
     let serve = |stream, client, connection| serve_connection(stream, client, connection, server.clone());
     tokio::select! {
         () = connections.accept(&listener, serve) => {}
-        () = give_addresses(entrance.as_ref(), &server.browsers) => {}
+        () = serve_login_links(entrance.as_ref(), &server.browsers) => {}
         () = agent.watch() => {}
         () = stop => {}
     }
     drop(listener);
-    connections.end().await;
+    connections.shut_down().await;
     if tokio::time::timeout(PIN_TIMEOUT, agent.keep_pins()).await.is_err() {
         tracing::warn!("failed to pin a receipt for the latest transactions within {PIN_TIMEOUT:?}");
     }
@@ -122,17 +122,17 @@ pub async fn serve_with_pages(
 }
 
 /// Opens the socket from which `cgs ui` obtains login links. If this fails, the agent runs without it.
-fn open_entrance(agent: &Agent) -> Option<Entrance> {
-    let entrance = Entrance::open(agent.0.home.directory());
+fn open_entrance(agent: &Agent) -> Option<LoginSocket> {
+    let entrance = LoginSocket::open(agent.0.home.directory());
     entrance
         .inspect_err(|why| tracing::warn!(%why, "`cgs ui` will not be able to open this agent's web UI"))
         .ok()
 }
 
 /// Serves login links to `cgs ui`. Never returns.
-async fn give_addresses(entrance: Option<&Entrance>, browsers: &Browsers) {
+async fn serve_login_links(entrance: Option<&LoginSocket>, browsers: &Browsers) {
     match entrance {
-        Some(entrance) => entrance.answer(browsers).await,
+        Some(entrance) => entrance.serve_links(browsers).await,
         None => std::future::pending().await,
     }
 }
@@ -161,19 +161,19 @@ async fn respond(server: &Server, peer: Peer, request: Request<Body>) -> Respons
     let outcome = match server.limiter.admit() {
         Ok(_permit) => {
             let noted = &mut route;
-            let answering = answer_within(REQUEST_TIMEOUT, request, move |request| async move {
+            let answering = respond_within(REQUEST_TIMEOUT, request, move |request| async move {
                 if peer.is_refused {
                     tracing::warn!(
                         "rejected a connection that could not be verified as coming from the current user. To use a \
                          Windows browser with WSL, run `cgs ui --any-user`"
                     );
-                    return another_user(request.uri().path());
+                    return reject_other_user(request.uri().path());
                 }
                 if is_page(request.uri().path()) {
                     *noted = PAGES;
                     return page(server, peer.ip, request).await;
                 }
-                answer(agent, peer.ip, request, noted)
+                handle_api_request(agent, peer.ip, request, noted)
                     .await
                     .map(IntoResponse::into_response)
             });
@@ -199,7 +199,7 @@ async fn respond(server: &Server, peer: Peer, request: Request<Body>) -> Respons
 }
 
 /// Rejects a request from another OS user, with an HTML page for web UI paths and an API error otherwise.
-fn another_user(path: &str) -> Result<Response, Failure> {
+fn reject_other_user(path: &str) -> Result<Response, Failure> {
     let message = "This agent accepts requests only from the user who started it.";
     if !is_page(path) {
         return Err(Failure::new(403, "AnotherUser", message));
@@ -226,21 +226,21 @@ async fn page(server: &Server, peer: IpAddr, mut request: Request<Body>) -> Resu
     let uri = request.uri();
     let headers = request.headers();
     let origin = guard.check_page(peer, request.method(), uri, headers)?;
-    if uri.path() == browser_sessions::OPEN && *request.method() == Method::GET {
+    if uri.path() == browser_sessions::OPEN_PATH && *request.method() == Method::GET {
         match browsers
             .open(headers, uri.query().unwrap_or_default())
             .map_err(ClientError::from)?
         {
-            Opened::Known(response) => return Ok(response),
-            Opened::Unknown => request = locked(),
+            LoginOutcome::Known(response) => return Ok(response),
+            LoginOutcome::Unknown => request = locked(),
         }
     } else if guard.needs_known_browser()
         && origin != Origin::Token
         && !uri.path().starts_with(PUBLIC_PAGES)
-        && !browsers.knows(headers)
+        && !browsers.is_signed_in(headers)
     {
         if origin == Origin::Link {
-            return Ok(browser_sessions::ask_again(uri));
+            return Ok(browser_sessions::same_site_redirect(uri));
         }
         request = locked();
     }
@@ -263,7 +263,7 @@ fn locked() -> Request<Body> {
     request
 }
 
-async fn answer(
+async fn handle_api_request(
     agent: &Arc<Inner>,
     peer: IpAddr,
     request: Request<Body>,
@@ -276,7 +276,7 @@ async fn answer(
     let content = CallContent::parse(&parts.headers, read(&parts.headers, body, found.route.max_body).await?)?;
     let upstream = agent.upstream(&parts.headers).await?.for_method(&parts.method);
     let query = parts.uri.query().unwrap_or_default().to_owned();
-    let call = Call::new(Arc::new(upstream), content, query, found.params)?.of(agent.clone());
+    let call = Call::new(Arc::new(upstream), content, query, found.params)?.with_agent(agent.clone());
     (found.route.endpoint)(call).await
 }
 

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::{
     caller::Caller,
-    link::{Pinned, ServiceLink},
+    link::{PinCheck, ServiceLink},
     reply::Failure,
 };
 
@@ -95,7 +95,7 @@ impl Upstream {
             Body::Empty if self.is_read => link.read(method, &path, token).await?,
             body => link.send(method, &path, body, token).await?,
         };
-        accepted(answer)
+        error_for_status(answer)
     }
 
     /// Sends a request that gives consent or stores a secret under a contract, conditional on the current state (D56).
@@ -117,7 +117,7 @@ impl Upstream {
         let status = format!("/app/contracts/{contract}/runtimeoptions/execution/status");
         let read = self.link()?.read(Method::POST, &status, token).await?;
         if read.status >= 500 {
-            return Err(Failure::of(&read));
+            return Err(Failure::from_service_response(&read));
         }
         // If the read is refused, the write will report its own error.
         let precondition = Precondition::from(read.tx_id.unwrap_or_default());
@@ -138,7 +138,7 @@ impl Upstream {
     /// # Errors
     /// See [`Self::app`].
     pub(crate) async fn get(&self, path: &str) -> Result<Answer, Failure> {
-        accepted(self.link()?.send(Method::GET, path, Body::Empty, None).await?)
+        error_for_status(self.link()?.send(Method::GET, path, Body::Empty, None).await?)
     }
 
     /// Signs and submits a member request, and returns the service's response unchanged.
@@ -151,7 +151,7 @@ impl Upstream {
         self.signed(|service| async move {
             // Sign only once, so that the service recognises a retry as the same request.
             let (path, body) = service.sign(request).await?;
-            accepted(link.send(Method::POST, &path, body, None).await?)
+            error_for_status(link.send(Method::POST, &path, body, None).await?)
         })
         .await
     }
@@ -238,11 +238,11 @@ impl Upstream {
 }
 
 /// Converts a response with an error status into a `Failure`.
-fn accepted(answer: Answer) -> Result<Answer, Failure> {
+fn error_for_status(answer: Answer) -> Result<Answer, Failure> {
     if answer.status < 400 {
         return Ok(answer);
     }
-    let failure = Failure::of(&answer);
+    let failure = Failure::from_service_response(&answer);
     match answer.success() {
         Err(why) if why.is_outcome_unknown() => Err(why.into()),
         _ => Err(failure),
@@ -337,7 +337,7 @@ impl Session {
 
     /// Returns the last successful check of the service's history against the pinned receipt.
     #[must_use]
-    pub fn pinned(&self) -> Option<Pinned> {
+    pub fn pinned(&self) -> Option<PinCheck> {
         self.upstream.link().ok()?.pinned()
     }
 }

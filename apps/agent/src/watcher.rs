@@ -28,7 +28,7 @@ use crate::{
     upstream::Upstream,
     workspace::Workspace,
 };
-use pending::{Awaited, Report, Seen};
+use pending::{InboxSnapshot, PendingItem, Report};
 
 impl Agent {
     /// Monitors the service. This is for programs that serve the web UI themselves, since [`serve`](crate::serve)
@@ -46,7 +46,7 @@ impl Agent {
 }
 
 /// Checks the services periodically, after each reconfiguration, and after a restart that the member must confirm.
-async fn inspect(agent: &Inner, inboxes: &Sender<Option<Arc<Seen>>>) {
+async fn inspect(agent: &Inner, inboxes: &Sender<Option<Arc<InboxSnapshot>>>) {
     loop {
         let workspace = agent.workspace();
         match &workspace.service {
@@ -59,20 +59,20 @@ async fn inspect(agent: &Inner, inboxes: &Sender<Option<Arc<Seen>>>) {
             () = tokio::time::sleep(agent.watch_interval) => {}
             () = agent.reconfigured.notified() => {}
             // With an interactive agent, the user confirms restarts in the web UI.
-            () = resume::awaited(&agent.restarts, &workspace), if !agent.guard.is_for_own_user() => {}
+            () = resume::wait_for_restart(&agent.restarts, &workspace), if !agent.guard.is_for_own_user() => {}
         }
     }
 }
 
 /// Sends notifications for the latest inbox. This runs again after every check, so failed deliveries are retried.
-async fn remind(agent: &Inner, mut latest: Receiver<Option<Arc<Seen>>>) {
+async fn remind(agent: &Inner, mut latest: Receiver<Option<Arc<InboxSnapshot>>>) {
     if !agent.reminding.has_receivers() {
         return;
     }
     while latest.changed().await.is_ok() {
         let seen = latest.borrow_and_update().clone();
         if let Some(seen) = seen {
-            agent.reminding.tell(&agent.home, &agent.metrics, &seen).await;
+            agent.reminding.notify(&agent.home, &agent.metrics, &seen).await;
         }
     }
 }
@@ -90,7 +90,12 @@ async fn keep_pins(workspace: &Workspace) {
     }
 }
 
-async fn check(agent: &Inner, workspace: &Workspace, service: &Arc<ServiceLink>, inboxes: &Sender<Option<Arc<Seen>>>) {
+async fn check(
+    agent: &Inner,
+    workspace: &Workspace,
+    service: &Arc<ServiceLink>,
+    inboxes: &Sender<Option<Arc<InboxSnapshot>>>,
+) {
     let upstream = Upstream::new(Some(service.clone()), workspace.caller.clone(), None);
     let watched = inbox(agent, workspace, &upstream, service).await;
     agent.metrics.set_service_up(watched.is_ok());
@@ -99,14 +104,14 @@ async fn check(agent: &Inner, workspace: &Workspace, service: &Arc<ServiceLink>,
             agent.metrics.set_inbox(items.len());
             let held = agent.held_signatures.get().map(|held| held.all()).unwrap_or_default();
             let items = items.into_iter().filter(|item| !item.awaits_others());
-            let items: Vec<Awaited> = held
+            let items: Vec<PendingItem> = held
                 .into_iter()
-                .map(Awaited::Signature)
-                .chain(items.map(Awaited::Item))
+                .map(PendingItem::Signature)
+                .chain(items.map(PendingItem::Item))
                 .collect();
             agent.reminding.read_ends(&opened, &items).await;
             let from = opened.connection().highest_seen();
-            let seen = Seen {
+            let seen = InboxSnapshot {
                 reports: reports(agent, &opened).await,
                 from: from.map_or(0, |from| from.seqno),
                 url: service.url().to_owned(),
@@ -114,7 +119,7 @@ async fn check(agent: &Inner, workspace: &Workspace, service: &Arc<ServiceLink>,
                 service: opened,
                 items,
             };
-            agent.reminding.note(&agent.home, &seen, client::now());
+            agent.reminding.sync_items(&agent.home, &seen, client::now());
             inboxes.send_replace(Some(Arc::new(seen)));
             problem
         }

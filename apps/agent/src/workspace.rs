@@ -49,7 +49,7 @@ impl Workspace {
     }
 
     /// Loads a workspace from a profile created by `cgs login`.
-    pub(crate) async fn of_profile(profiles: &Profiles, name: &str) -> crate::Result<Self> {
+    pub(crate) async fn from_profile(profiles: &Profiles, name: &str) -> crate::Result<Self> {
         let profile = profiles.load(name)?;
         let caller = match (
             profile.token_file,
@@ -69,7 +69,7 @@ impl Workspace {
     }
 
     /// Creates a workspace without a service, from a key that the user manages outside the agent's directory.
-    pub(crate) async fn of_own_key(certificate: PathBuf, key: PathBuf) -> client::Result<Self> {
+    pub(crate) async fn from_own_key(certificate: PathBuf, key: PathBuf) -> client::Result<Self> {
         let member = Member::read(certificate, key).await?;
         Ok(Self::new(Arc::new(Caller::Member(member)), None, None))
     }
@@ -102,7 +102,7 @@ impl Workspace {
         if let Some(link) = self.others.lock().get(&name) {
             return Ok(link.clone());
         }
-        target.remember(services).await?;
+        target.ensure_profile(services).await?;
         set_identity(services, &name, self.caller.as_deref())?;
         let link = Arc::new(ServiceLink::new(services, &name, Owner::Agent, target.discovery)?);
         let mut others = self.others.lock();
@@ -124,7 +124,7 @@ impl Target {
             let message = "The service certificate is missing, so the service cannot be authenticated.";
             return Err(Failure::invalid("ServiceCertMissing", message));
         };
-        Ok(service_name(&self.url, discovery.shown().to_string().as_bytes()))
+        Ok(service_name(&self.url, discovery.to_show_json().to_string().as_bytes()))
     }
 
     /// Creates a profile for this service, without an identity. An existing profile keeps its current certificate and
@@ -132,7 +132,7 @@ impl Target {
     ///
     /// # Errors
     /// Returns 400 for an invalid URL and 500 for file errors. Also fails if certificate discovery fails.
-    pub(crate) async fn remember(&self, services: &Profiles) -> Result<(), Failure> {
+    pub(crate) async fn ensure_profile(&self, services: &Profiles) -> Result<(), Failure> {
         let name = self.name()?;
         match services.load(&name) {
             Err(client::ClientError::NoProfile { .. }) => Ok(services.save(&name, &self.new_profile(services).await?)?),

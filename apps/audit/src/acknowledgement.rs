@@ -16,11 +16,11 @@ use ledger::{entry::Entry, tables};
 
 use crate::{
     compare::{Difference, differences, key_text},
-    decision::{self, Base},
+    decision::{self, ReplayBase},
     narrative::{Members, signed_at},
-    records::{json, only_written, text},
+    records::{json, single_write, text},
     report::{Fact, Kind},
-    request::Request,
+    request::RecordedRequest,
     timeline::Description,
 };
 
@@ -29,9 +29,9 @@ const MAX_ROOTS: usize = 1 << 16;
 
 /// Recently signed Merkle roots (hex), each with the seqno of the last transaction that it covers.
 #[derive(Debug, Default)]
-pub(crate) struct Roots(VecDeque<(String, u64)>);
+pub(crate) struct SignedRoots(VecDeque<(String, u64)>);
 
-impl Roots {
+impl SignedRoots {
     pub(crate) fn push(&mut self, root: String, last: u64) {
         if self.0.len() == MAX_ROOTS {
             self.0.pop_front();
@@ -50,7 +50,7 @@ impl Roots {
 
 /// A member's acknowledgement of the service state, as recorded in the ledger.
 pub(crate) struct Acknowledgement {
-    pub(crate) request: Request,
+    pub(crate) request: RecordedRequest,
     /// The acknowledged Merkle root, hex-encoded.
     pub(crate) root: String,
     /// Seqno of the last transaction that the acknowledged root covers, or `None` if the service never signed that
@@ -79,8 +79,12 @@ impl Acknowledgement {
 
 /// Audits a transaction that writes to the acknowledgements table. Returns the acknowledgement, if any, and the
 /// discrepancies found.
-pub(crate) fn check(base: Base<'_>, entry: &Entry<'_>, roots: &Roots) -> (Option<Acknowledgement>, Vec<Difference>) {
-    let Some((member, value)) = only_written(entry, tables::MEMBERS_ACKS) else {
+pub(crate) fn check(
+    base: ReplayBase<'_>,
+    entry: &Entry<'_>,
+    roots: &SignedRoots,
+) -> (Option<Acknowledgement>, Vec<Difference>) {
+    let Some((member, value)) = single_write(entry, tables::MEMBERS_ACKS) else {
         let found = Difference::new(tables::MEMBERS_ACKS, "a single member's record", "other writes");
         return (None, vec![found]);
     };
@@ -98,21 +102,24 @@ pub(crate) fn check(base: Base<'_>, entry: &Entry<'_>, roots: &Roots) -> (Option
             None,
             unknown_root
                 .into_iter()
-                .chain(differences(&only(member, value), &entry.public))
+                .chain(differences(&digest_request_writes(member, value), &entry.public))
                 .collect(),
         );
     }
-    match Request::read(member, &signed) {
+    match RecordedRequest::read(member, &signed) {
         Err(difference) => (None, vec![difference]),
         Ok(request) => {
-            let found = unknown_root.into_iter().chain(repeat(base, entry, &request)).collect();
+            let found = unknown_root
+                .into_iter()
+                .chain(replay_acknowledgement(base, entry, &request))
+                .collect();
             (Some(Acknowledgement { request, root, up_to }), found)
         }
     }
 }
 
 /// Returns whether a transaction that is not a governance decision changes a member's keys.
-pub(crate) fn is_change(entry: &Entry<'_>) -> bool {
+pub(crate) fn is_key_change(entry: &Entry<'_>) -> bool {
     entry.public.map(MEMBER_KEYS).is_some()
 }
 
@@ -121,12 +128,12 @@ pub(crate) fn is_change(entry: &Entry<'_>) -> bool {
 ///
 /// # Errors
 /// Fails if the transaction contains no readable request.
-pub(crate) fn describe(base: Base<'_>, entry: &Entry<'_>, members: &Members) -> Result<Description, Difference> {
-    let one = only_written(entry, MEMBER_KEYS);
+pub(crate) fn describe(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Members) -> Result<Description, Difference> {
+    let one = single_write(entry, MEMBER_KEYS);
     let one = one.and_then(|(member, record)| Some((member, serde_json::from_slice::<KeyChange>(record).ok()?)));
     let (member, record) =
         one.ok_or_else(|| Difference::new(MEMBER_KEYS, "a single member's signed key change", "other writes"))?;
-    let request = Request::read(member, &record.request)?;
+    let request = RecordedRequest::read(member, &record.request)?;
     let who = members.display_name(&request.member);
     let title = match request.kind {
         MessageType::SpareKey => format!("{who} registered a spare key."),
@@ -143,10 +150,11 @@ pub(crate) fn describe(base: Base<'_>, entry: &Entry<'_>, members: &Members) -> 
         description.fact("Recovery", "new recovery key; shares were reissued to all holders");
     }
     description.facts.extend(signed_at(&request));
-    description.differences = decision::repeat(base, entry, &request, |tx, signed, context| match request.kind {
-        MessageType::Certificate => member_keys::renew(tx, signed, &request.member, context),
-        _ => member_keys::name_spare(tx, signed, &request.member),
-    });
+    description.differences =
+        decision::replay_request(base, entry, &request, |tx, signed, context| match request.kind {
+            MessageType::Certificate => member_keys::renew(tx, signed, &request.member, context),
+            _ => member_keys::set_spare_key(tx, signed, &request.member),
+        });
     if description.differences.is_empty() {
         description.confirm("The request is signed by both the member and the new key.");
     }
@@ -154,14 +162,14 @@ pub(crate) fn describe(base: Base<'_>, entry: &Entry<'_>, members: &Members) -> 
 }
 
 /// Returns the only write that a member's request for a state digest may produce.
-fn only(member: &Bytes, value: &Bytes) -> WriteSet {
+fn digest_request_writes(member: &Bytes, value: &Bytes) -> WriteSet {
     let mut writes = WriteSet::default();
     writes.set(tables::MEMBERS_ACKS, member.clone(), Some(value.clone()));
     writes
 }
 
 /// Replays an acknowledgement and returns any differences from the recorded transaction.
-fn repeat(base: Base<'_>, entry: &Entry<'_>, request: &Request) -> Vec<Difference> {
+fn replay_acknowledgement(base: ReplayBase<'_>, entry: &Entry<'_>, request: &RecordedRequest) -> Vec<Difference> {
     if request.kind != MessageType::Ack {
         return vec![Difference::new(
             "signed request",
@@ -169,7 +177,7 @@ fn repeat(base: Base<'_>, entry: &Entry<'_>, request: &Request) -> Vec<Differenc
             request.kind.as_str(),
         )];
     }
-    decision::repeat(base, entry, request, |tx, signed, context| {
+    decision::replay_request(base, entry, request, |tx, signed, context| {
         state_digests::acknowledge(tx, signed, &request.member, context)
     })
 }

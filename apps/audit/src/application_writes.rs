@@ -17,22 +17,27 @@ use crate::{
     attested_records::{check_digest, date_of_evidence},
     charges,
     compare::key_text,
-    decision::Base,
-    formatting::{changed, quoted, readable, readable_bytes, shown, utc},
+    decision::ReplayBase,
+    formatting::{display_time, format_diff, quoted, readable, readable_bytes, utc},
     narrative::Members,
     questions,
-    records::{AUTHORS, DELEGATES, DOCUMENTS, EVENTS, EXECUTION, Scope, contract_of, digest, json, text},
+    records::{AUTHORS, AuditScope, DELEGATES, DOCUMENTS, EVENTS, EXECUTION, contract_of, digest, json, text},
     report::{Detail, Fact, Kind},
     result_steps, resumes, statements,
     timeline::Description,
 };
 
 /// Describes the writes of a transaction that is not a governance decision. Only contracts in `scope` are included.
-pub(crate) fn describe(base: Base<'_>, entry: &Entry<'_>, scope: Scope<'_>, members: &Members) -> Vec<Description> {
+pub(crate) fn describe(
+    base: ReplayBase<'_>,
+    entry: &Entry<'_>,
+    scope: AuditScope<'_>,
+    members: &Members,
+) -> Vec<Description> {
     let mut descriptions = Vec::new();
     for (table, writes) in entry.public.maps() {
         let of_results = table.strip_prefix(RESULTS).filter(|contract| scope.has(contract));
-        descriptions.extend(of_results.and_then(|contract| result_steps::unexplained(entry, contract)));
+        descriptions.extend(of_results.and_then(|contract| result_steps::check_unrecorded_change(entry, contract)));
         let of_questions = table.strip_prefix(QUESTIONS).filter(|contract| scope.has(contract));
         for (key, value) in writes {
             if let Some(contract) = of_questions {
@@ -46,10 +51,10 @@ pub(crate) fn describe(base: Base<'_>, entry: &Entry<'_>, scope: Scope<'_>, memb
                 continue;
             }
             if let Some(contract) = table.strip_prefix(DELEGATES).filter(|contract| scope.has(contract)) {
-                descriptions.push(delegation(contract, base.record(table, key), value.as_ref()));
+                descriptions.push(describe_delegation(contract, base.record(table, key), value.as_ref()));
             }
             let Some(value) = value else {
-                descriptions.extend(removed_draft(base, entry, scope, members, (table, key)));
+                descriptions.extend(describe_draft_removal(base, entry, scope, members, (table, key)));
                 continue;
             };
             descriptions.extend(describe_record(base, entry, scope, members, (table, key, value)));
@@ -64,7 +69,7 @@ pub(crate) fn describe(base: Base<'_>, entry: &Entry<'_>, scope: Scope<'_>, memb
             .filter_map(|(table, _)| table.strip_prefix(RESULTS).map(str::to_owned)),
     );
     for contract in concerned.iter().filter(|contract| scope.has(contract)) {
-        descriptions.extend(questions::without_question(base, entry, contract));
+        descriptions.extend(questions::check_orphaned_records(base, entry, contract));
     }
     descriptions
 }
@@ -81,15 +86,15 @@ pub(crate) fn author(entry: &Entry<'_>, authors: &str, id: &str) -> Option<(Stri
 }
 
 /// Returns the display name of a draft's author.
-fn name_of(author: Option<&(String, String)>, members: &Members) -> String {
+fn author_name(author: Option<&(String, String)>, members: &Members) -> String {
     author.map_or_else(|| "An unknown author".into(), |(id, _)| members.display_name(id))
 }
 
 /// Describes the removal of a contract or document draft. Returns `None` for writes to other tables.
-pub(crate) fn removed_draft(
-    base: Base<'_>,
+pub(crate) fn describe_draft_removal(
+    base: ReplayBase<'_>,
     entry: &Entry<'_>,
-    scope: Scope<'_>,
+    scope: AuditScope<'_>,
     members: &Members,
     (table, key): (&str, &Bytes),
 ) -> Option<Description> {
@@ -105,7 +110,7 @@ pub(crate) fn removed_draft(
         None => return None,
     };
     let author = author(entry, authors, &id);
-    let who = name_of(author.as_ref(), members);
+    let who = author_name(author.as_ref(), members);
     let mut description = Description::new(Kind::Draft, format!("{who} removed the draft of {what}."));
     if table != CONTRACTS {
         return Some(description);
@@ -133,7 +138,12 @@ pub(crate) fn removed_draft(
 }
 
 /// Describes the deletion of a secret, and checks that its owner deleted it. A secret's ID starts with its owner's ID.
-pub(crate) fn secret(base: Base<'_>, members: &Members, contract: &str, value: &[u8]) -> Description {
+pub(crate) fn describe_secret_deletion(
+    base: ReplayBase<'_>,
+    members: &Members,
+    contract: &str,
+    value: &[u8],
+) -> Description {
     let record = json(value);
     let secret = text(&record, "secretId");
     let owner = text(&record, "id");
@@ -155,9 +165,9 @@ pub(crate) fn secret(base: Base<'_>, members: &Members, contract: &str, value: &
 }
 
 fn describe_record(
-    base: Base<'_>,
+    base: ReplayBase<'_>,
     entry: &Entry<'_>,
-    scope: Scope<'_>,
+    scope: AuditScope<'_>,
     members: &Members,
     (table, key, value): (&str, &Bytes, &Bytes),
 ) -> Option<Description> {
@@ -165,28 +175,34 @@ fn describe_record(
     let events_of = EVENTS.iter().find_map(|prefix| table.strip_prefix(prefix));
     let document = DOCUMENTS.iter().find(|(documents, _)| *documents == table);
     match table {
-        RESUMES => Some(resumes::restart(base, entry, key, value)),
-        CONTRACTS if scope.has(&id) => Some(draft(base, entry, members, &id, value)),
-        EXECUTION if scope.has(&id) => Some(consent(base, members, &id, value)),
-        RELEASES if scope.has(&id) => Some(release(base, entry, &id, value)),
+        RESUMES => Some(resumes::describe_restart(base, entry, key, value)),
+        CONTRACTS if scope.has(&id) => Some(describe_contract_draft(base, entry, members, &id, value)),
+        EXECUTION if scope.has(&id) => Some(describe_consent(base, members, &id, value)),
+        RELEASES if scope.has(&id) => Some(describe_release(base, entry, &id, value)),
         CHARGES if scope.has(&id) => Some(charges::describe(base, entry, &id, value)),
         STATEMENTS => statements::describe(scope, members, &id, &json(value)),
-        DELETED_SECRETS if scope.has(&id) => Some(secret(base, members, &id, value)),
+        DELETED_SECRETS if scope.has(&id) => Some(describe_secret_deletion(base, members, &id, value)),
         RESULT_STEPS if scope.has(&id) => Some(result_steps::describe(base, entry, members, &id, value)),
         _ if events_of.is_some_and(|contract| scope.has(contract)) => {
-            Some(event(entry, events_of.unwrap_or_default(), key, value))
+            Some(describe_event(entry, events_of.unwrap_or_default(), key, value))
         }
-        _ => document.and_then(|tables| document_draft(base, entry, scope, members, (*tables, &id), value)),
+        _ => document.and_then(|tables| describe_document_draft(base, entry, scope, members, (*tables, &id), value)),
     }
 }
 
-fn draft(base: Base<'_>, entry: &Entry<'_>, members: &Members, id: &str, value: &[u8]) -> Description {
+fn describe_contract_draft(
+    base: ReplayBase<'_>,
+    entry: &Entry<'_>,
+    members: &Members,
+    id: &str,
+    value: &[u8],
+) -> Description {
     let author = author(entry, AUTHORS, id);
-    let who = name_of(author.as_ref(), members);
+    let who = author_name(author.as_ref(), members);
     let data = json(value).get("data").cloned().unwrap_or_default();
     let mut description = Description::new(Kind::Draft, format!("{who} wrote a draft of contract {}.", quoted(id)));
     description.facts = vec![Fact::new("SHA-256 of the text", digest(&data))];
-    description.details = vec![text_of(
+    description.details = vec![draft_detail(
         ["Draft", "Changes to the draft"],
         base.state.get(CONTRACTS, id.as_bytes()),
         &data,
@@ -205,18 +221,18 @@ fn draft(base: Base<'_>, entry: &Entry<'_>, members: &Members, id: &str, value: 
 
 /// Returns the full text of a first draft, or the diff for a revision. `names` holds the labels for those two cases, in
 /// that order.
-fn text_of(names: [&str; 2], before: Option<&Versioned>, after: &Value) -> Detail {
+fn draft_detail(names: [&str; 2], before: Option<&Versioned>, after: &Value) -> Detail {
     let before = before.and_then(|stored| json(&stored.value).get_mut("data").map(Value::take));
     match before {
         None => Detail::new(names[0], readable(after)),
-        Some(before) => Detail::new(names[1], changed(&before, after)),
+        Some(before) => Detail::new(names[1], format_diff(&before, after)),
     }
 }
 
-fn document_draft(
-    base: Base<'_>,
+fn describe_document_draft(
+    base: ReplayBase<'_>,
     entry: &Entry<'_>,
-    scope: Scope<'_>,
+    scope: AuditScope<'_>,
     members: &Members,
     ((drafts, authors), id): ((&str, &str), &str),
     value: &[u8],
@@ -226,7 +242,7 @@ fn document_draft(
     if !scope.has(contract) {
         return None;
     }
-    let who = name_of(author(entry, authors, id).as_ref(), members);
+    let who = author_name(author(entry, authors, id).as_ref(), members);
     let title = format!(
         "{who} wrote a draft of document {} for contract {}.",
         quoted(id),
@@ -235,20 +251,20 @@ fn document_draft(
     let mut description = Description::new(Kind::Draft, title);
     let before = base.state.get(drafts, id.as_bytes());
     let data = record.get("data").unwrap_or(&Value::Null);
-    description.details = vec![text_of(["Document", "Changes to the document"], before, data)];
+    description.details = vec![draft_detail(["Document", "Changes to the document"], before, data)];
     Some(description)
 }
 
 /// Parses a consent record into pairs of a member ID and its status, `enabled` or `disabled`.
-pub(crate) fn switches(record: &[u8]) -> Vec<Value> {
+pub(crate) fn parse_consent_statuses(record: &[u8]) -> Vec<Value> {
     serde_json::from_str(text(&json(record), "serializedMemberToStatusMap")).unwrap_or_default()
 }
 
 /// Describes a consent change. The member who made it is identified by comparing the old and new consent records.
-fn consent(base: Base<'_>, members: &Members, id: &str, value: &[u8]) -> Description {
+fn describe_consent(base: ReplayBase<'_>, members: &Members, id: &str, value: &[u8]) -> Description {
     let before = base.record(EXECUTION, id.as_bytes());
-    let before = before.map_or_else(Vec::new, |record| switches(record));
-    let after = switches(value);
+    let before = before.map_or_else(Vec::new, |record| parse_consent_statuses(record));
+    let after = parse_consent_statuses(value);
     let mut changed = after.iter().filter(|switch| !before.contains(switch));
     let (Some(switch), None) = (changed.next(), changed.next()) else {
         let title = format!("Consent to execute contract {} did not change.", quoted(id));
@@ -274,7 +290,7 @@ fn consent(base: Base<'_>, members: &Members, id: &str, value: &[u8]) -> Descrip
     description
 }
 
-fn release(base: Base<'_>, entry: &Entry<'_>, contract: &str, value: &[u8]) -> Description {
+fn describe_release(base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str, value: &[u8]) -> Description {
     let record = json(value);
     let item = quoted(text(&record, "item"));
     let what = match text(&record, "kind") {
@@ -316,7 +332,7 @@ fn release(base: Base<'_>, entry: &Entry<'_>, contract: &str, value: &[u8]) -> D
     check_digest(&mut description, entry, value, "key release record");
     let mut tx = Tx::new(base.state.clone());
     let found = release::inconsistency(&mut tx, contract, &record);
-    if !description.agrees("release", "a key release that was allowed at that time", found) {
+    if !description.record_check("release", "a key release that was allowed at that time", found) {
         return description;
     }
     if tx.writes().map(BUDGETS) == entry.public.map(BUDGETS) {
@@ -336,7 +352,7 @@ fn release(base: Base<'_>, entry: &Entry<'_>, contract: &str, value: &[u8]) -> D
 }
 
 /// Describes a clean room granting or revoking access for a delegate.
-fn delegation(contract: &str, before: Option<&Bytes>, after: Option<&Bytes>) -> Description {
+fn describe_delegation(contract: &str, before: Option<&Bytes>, after: Option<&Bytes>) -> Description {
     let record = after.or(before).map(|value| json(value)).unwrap_or_default();
     let what = quoted(&format!(
         "{}/{}",
@@ -357,7 +373,7 @@ fn delegation(contract: &str, before: Option<&Bytes>, after: Option<&Bytes>) -> 
     description
 }
 
-fn event(entry: &Entry<'_>, contract: &str, key: &[u8], value: &[u8]) -> Description {
+fn describe_event(entry: &Entry<'_>, contract: &str, key: &[u8], value: &[u8]) -> Description {
     let record = json(value);
     let mut description = Description::new(
         Kind::Event,
@@ -368,7 +384,7 @@ fn event(entry: &Entry<'_>, contract: &str, key: &[u8], value: &[u8]) -> Descrip
     }
     let millis = text(&record, "timestamp").parse::<i64>().ok();
     let time = millis.and_then(|millis| utc(millis / 1000)).unwrap_or_default();
-    description.fact("Time (clean room’s clock)", shown(&time));
+    description.fact("Time (clean room’s clock)", display_time(&time));
     let is_private = record.get("sealed").is_some();
     if is_private {
         description.fact(
@@ -395,13 +411,13 @@ mod tests {
 
     use crate::{
         Verdict,
-        testing::{Rules, World},
+        testing::{MockConstitution, TestConsortium},
     };
 
     /// Audits a ledger that contains a draft, followed by a transaction filled in by `change`. Returns the title of the
     /// last timeline entry and the number of contradictions.
-    fn report(change: impl Fn(&mut WriteSet, &str)) -> (String, usize) {
-        let mut world = World::active();
+    fn audit_after_change(change: impl Fn(&mut WriteSet, &str)) -> (String, usize) {
+        let mut world = TestConsortium::active();
         let member = world.member_id();
         let author = format!(r#"{{"draftId":"c","id":"{member}","idType":"member"}}"#);
         let mut draft = WriteSet::default();
@@ -412,7 +428,7 @@ mod tests {
         removal.put(super::AUTHORS, UNIT_KEY.to_vec(), author);
         change(&mut removal, &member);
         world.write_application(&removal);
-        let report = world.audit(&Rules::default());
+        let report = world.audit(&MockConstitution::default());
         assert_eq!(report.verdict == Verdict::Agrees, report.contradictions.is_empty());
         (
             report.timeline.last().unwrap().title.clone(),
@@ -422,7 +438,7 @@ mod tests {
 
     #[test]
     fn draft_removal_appears_in_report() {
-        let (title, contradictions) = report(|writes, _| writes.remove(super::CONTRACTS, "c"));
+        let (title, contradictions) = audit_after_change(|writes, _| writes.remove(super::CONTRACTS, "c"));
         assert!(
             title.ends_with(" removed the draft of contract “c”.") && contradictions == 0,
             "{title}"
@@ -435,7 +451,7 @@ mod tests {
                 r#"{"draftId":"c","id":"x","idType":"member"}"#,
             );
         };
-        assert_eq!(report(stranger).1, 1, "by a stranger");
+        assert_eq!(audit_after_change(stranger).1, 1, "by a stranger");
     }
 
     #[test]
@@ -444,8 +460,11 @@ mod tests {
             let record = format!(r#"{{"secretId":"{owner}_key","id":"{member}","idType":"member"}}"#);
             writes.put(application::DELETED_SECRETS, "c", record);
         };
-        let (title, contradictions) = report(|writes, member| deleted(member, writes, member));
+        let (title, contradictions) = audit_after_change(|writes, member| deleted(member, writes, member));
         assert!(title.contains(" deleted the secret ") && contradictions == 0, "{title}");
-        assert_eq!(report(|writes, member| deleted("other", writes, member)).1, 1);
+        assert_eq!(
+            audit_after_change(|writes, member| deleted("other", writes, member)).1,
+            1
+        );
     }
 }

@@ -6,7 +6,7 @@ use ledger::entry::Entry;
 
 use crate::{
     attested_records::{check_digest, date_of_evidence},
-    decision::Base,
+    decision::ReplayBase,
     formatting::{quoted, readable},
     records::{json, text},
     report::{Detail, Kind},
@@ -18,9 +18,9 @@ const SUMS: &str = "budget totals";
 
 /// Describes a budget charge, and checks it against the contract's terms, the approved analysis and the previous
 /// totals.
-pub(crate) fn describe(base: Base<'_>, entry: &Entry<'_>, contract: &str, value: &[u8]) -> Description {
+pub(crate) fn describe(base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str, value: &[u8]) -> Description {
     let record = json(value);
-    let amounts = quoted(&charges::amounts_in_words(&record));
+    let amounts = quoted(&charges::format_amounts(&record));
     let analysis = text(&record, "analysis");
     let by = if analysis.is_empty() {
         String::new()
@@ -48,7 +48,7 @@ pub(crate) fn describe(base: Base<'_>, entry: &Entry<'_>, contract: &str, value:
     check_digest(&mut description, entry, value, "charge record");
     let mut tx = Tx::new(base.state.clone());
     let found = charges::inconsistency(&mut tx, contract, &record);
-    if !description.agrees(SUMS, "a charge that the terms allow, given the previous charges", found) {
+    if !description.record_check(SUMS, "a charge that the terms allow, given the previous charges", found) {
         return description;
     }
     if tx.writes().map(BUDGETS) == entry.public.map(BUDGETS) {

@@ -11,14 +11,14 @@ use strict_input::json::from_unique_json;
 use time::{Duration, OffsetDateTime, format_description::well_known::Rfc3339};
 
 use crate::{
-    checklist_answers::{AnsweredRow, Answers},
-    facts::{Evidence, counted},
-    findings::{Answer, CommandNames, Finding},
+    checklist_answers::{AnsweredRow, ChecklistAnswers},
+    facts::{ChecklistEvidence, pluralise},
+    findings::{ChecklistAnswer, ChecklistFinding, CommandPaths},
     report::{Report, Verdict},
 };
 
 /// The built-in checklists, as pairs of name and JSON source.
-const SHIPPED: [(&str, &str); 3] = [
+const BUILT_IN: [(&str, &str); 3] = [
     ("ehds", include_str!("../checklists/ehds.json")),
     ("c5", include_str!("../checklists/c5.json")),
     ("part11", include_str!("../checklists/part11.json")),
@@ -28,7 +28,7 @@ const SHIPPED: [(&str, &str); 3] = [
 pub const MAX_BYTES: u64 = 4 << 20;
 /// Maximum number of rows in a checklist.
 const MAX_ROWS: usize = 2000;
-const SECONDS_A_DAY: i64 = 86_400;
+const SECONDS_PER_DAY: i64 = 86_400;
 
 /// The requirements of a standard or regulation, with the evidence needed for each.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -55,7 +55,7 @@ struct Row {
     asks: String,
     /// The facts that the ledger must show to satisfy the requirement.
     #[serde(default)]
-    facts: Vec<Fact>,
+    facts: Vec<ChecklistFact>,
     /// A feature that cgs lacks for this requirement. If set, the answer is "not shown".
     gap: Option<String>,
     /// Statements that a person must attest manually, keyed by that person's role.
@@ -66,7 +66,7 @@ struct Row {
 /// A property of the ledger that a checklist can require.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
-enum Fact {
+enum ChecklistFact {
     /// The ledger is complete, unmodified and signed up to its last transaction.
     Whole,
     /// The ledger covers at least this many days.
@@ -105,13 +105,13 @@ pub struct ChecklistError(String);
 impl Checklist {
     /// Returns the names of the built-in checklists.
     pub fn names() -> impl Iterator<Item = &'static str> {
-        SHIPPED.iter().map(|(name, _)| *name)
+        BUILT_IN.iter().map(|(name, _)| *name)
     }
 
     /// Returns the built-in checklist called `name`, if there is one.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
-        let (_, text) = SHIPPED.iter().find(|(known, _)| *known == name)?;
+        let (_, text) = BUILT_IN.iter().find(|(known, _)| *known == name)?;
         Self::parse(text.as_bytes()).ok()
     }
 
@@ -154,9 +154,14 @@ impl Checklist {
     }
 
     /// Answers every requirement. If the audit found a contradiction, no fact counts as shown.
-    pub(crate) fn answer(&self, evidence: &Evidence, report: &Report, names: CommandNames<'_>) -> Answers {
+    pub(crate) fn answer(
+        &self,
+        evidence: &ChecklistEvidence,
+        report: &Report,
+        names: CommandPaths<'_>,
+    ) -> ChecklistAnswers {
         let rows = self.rows.iter().map(|row| row.answer(evidence, report, names));
-        Answers {
+        ChecklistAnswers {
             title: self.title.clone(),
             source: self.source.clone(),
             date: self.date.clone(),
@@ -167,20 +172,20 @@ impl Checklist {
 }
 
 impl Row {
-    fn answer(&self, evidence: &Evidence, report: &Report, names: CommandNames<'_>) -> AnsweredRow {
+    fn answer(&self, evidence: &ChecklistEvidence, report: &Report, names: CommandPaths<'_>) -> AnsweredRow {
         let mut answers = Vec::new();
         let mut findings = Vec::new();
         for fact in &self.facts {
             let found = fact.findings(evidence, report, names);
-            answers.push((*fact, Answer::of_findings(&found)));
+            answers.push((*fact, ChecklistAnswer::from_findings(&found)));
             findings.extend(found);
         }
         let answer = if self.gap.is_some() {
-            Answer::NotShown
+            ChecklistAnswer::NotShown
         } else if self.facts.is_empty() {
-            Answer::ByHand
+            ChecklistAnswer::ByHand
         } else {
-            Fact::together(&answers)
+            ChecklistFact::combine_answers(&answers)
         };
         AnsweredRow {
             number: self.number.clone(),
@@ -193,20 +198,21 @@ impl Row {
     }
 }
 
-impl Fact {
+impl ChecklistFact {
     /// Combines the answers for all the facts that one requirement needs.
     ///
     /// The requirement is not reported as shown while one of its facts has had no occasion to occur. For example, nodes
     /// in a TEE prove little if no workload has ever run.
-    fn together(facts: &[(Self, Answer)]) -> Answer {
-        let has = |answer: Answer| facts.iter().any(|(_, one)| *one == answer);
-        let is_waiting = |(fact, answer): &(Self, Answer)| *answer == Answer::NoCase && !fact.may_never_happen();
-        if has(Answer::NotShown) {
-            Answer::NotShown
-        } else if has(Answer::Shown) && !facts.iter().any(is_waiting) {
-            Answer::Shown
+    fn combine_answers(facts: &[(Self, ChecklistAnswer)]) -> ChecklistAnswer {
+        let has = |answer: ChecklistAnswer| facts.iter().any(|(_, one)| *one == answer);
+        let is_waiting =
+            |(fact, answer): &(Self, ChecklistAnswer)| *answer == ChecklistAnswer::NoCase && !fact.may_never_happen();
+        if has(ChecklistAnswer::NotShown) {
+            ChecklistAnswer::NotShown
+        } else if has(ChecklistAnswer::Shown) && !facts.iter().any(is_waiting) {
+            ChecklistAnswer::Shown
         } else {
-            Answer::NoCase
+            ChecklistAnswer::NoCase
         }
     }
 
@@ -237,7 +243,7 @@ impl Fact {
     }
 
     /// Explains which event would have shown this fact but has not occurred.
-    fn no_case(self) -> &'static str {
+    fn no_case_reason(self) -> &'static str {
         match self {
             Self::Program | Self::Fresh | Self::Proven | Self::Released | Self::Reported => {
                 "nothing has been released to a clean room yet"
@@ -253,15 +259,15 @@ impl Fact {
     }
 
     /// Returns the ledger's evidence for or against this fact.
-    fn findings(self, evidence: &Evidence, report: &Report, names: CommandNames<'_>) -> Vec<Finding> {
-        let finding = |answer, text: String, command| Finding {
+    fn findings(self, evidence: &ChecklistEvidence, report: &Report, names: CommandPaths<'_>) -> Vec<ChecklistFinding> {
+        let finding = |answer, text: String, command| ChecklistFinding {
             fact: self.name(),
             answer,
             text,
             transaction: None,
             command: Some(command),
         };
-        let without_command = |answer, text: String| Finding {
+        let without_command = |answer, text: String| ChecklistFinding {
             command: None,
             ..finding(answer, text, String::new())
         };
@@ -270,55 +276,55 @@ impl Fact {
             let text =
                 "the ledger contains inconsistencies, so it cannot be used as evidence. See the top of this report"
                     .to_owned();
-            return vec![Finding {
+            return vec![ChecklistFinding {
                 transaction: first.and_then(|first| first.transaction.clone()),
-                ..finding(Answer::NotShown, text, names.verify())
+                ..finding(ChecklistAnswer::NotShown, text, names.verify())
             }];
         }
         let found = match self {
             Self::Whole => {
-                let (answer, text) = whole(report);
+                let (answer, text) = check_completeness(report);
                 vec![finding(answer, text, names.verify())]
             }
             Self::Kept(days) => {
-                let (answer, text) = kept(evidence, days);
+                let (answer, text) = check_retention(evidence, days);
                 vec![finding(answer, text, names.verify())]
             }
             Self::Proven => {
-                let (answer, text) = proven(report);
+                let (answer, text) = check_evidence_verified(report);
                 match report.evidence {
-                    Some(_) => vec![finding(answer, text, names.prove())],
+                    Some(_) => vec![finding(answer, text, names.verify_evidence())],
                     None => vec![without_command(answer, text)],
                 }
             }
             Self::People => evidence.people.clone().unwrap_or_else(|| {
                 let text = "the ledger only identifies organisations. To identify individuals, pass each team portal's \
                      audit log with --record";
-                vec![without_command(Answer::NotShown, text.into())]
+                vec![without_command(ChecklistAnswer::NotShown, text.into())]
             }),
             Self::Rehearsed(days) => {
-                let last = evidence.kept.as_ref().and_then(|[_, last]| time(last));
-                let since = last.map_or(0, |last| last.unix_timestamp()) - i64::from(days) * SECONDS_A_DAY;
+                let last = evidence.kept.as_ref().and_then(|[_, last]| parse_time(last));
+                let since = last.map_or(0, |last| last.unix_timestamp()) - i64::from(days) * SECONDS_PER_DAY;
                 let shares = evidence.shares.iter();
                 shares.map(|share| share.finding(since, names)).collect()
             }
             _ => evidence.found.get(self.name()).cloned().unwrap_or_default(),
         };
         if found.is_empty() {
-            return vec![without_command(Answer::NoCase, self.no_case().into())];
+            return vec![without_command(ChecklistAnswer::NoCase, self.no_case_reason().into())];
         }
         found
     }
 }
 
-fn whole(report: &Report) -> (Answer, String) {
+fn check_completeness(report: &Report) -> (ChecklistAnswer, String) {
     let uncovered = report.ledger.uncovered;
     if uncovered > 0 {
         let text = format!(
             "{} not covered by a valid service signature",
-            counted(uncovered, "transaction is", "transactions are")
+            pluralise(uncovered, "transaction is", "transactions are")
         );
-        return (Answer::NotShown, text);
+        return (ChecklistAnswer::NotShown, text);
     }
     let vouched = match report.vouched() {
         0 => "no member has signed any part of the ledger".to_owned(),
@@ -328,57 +334,60 @@ fn whole(report: &Report) -> (Answer, String) {
         "transactions 1 to {} are complete, unchanged and signed by the service; {vouched}",
         report.transactions()
     );
-    (Answer::Shown, text)
+    (ChecklistAnswer::Shown, text)
 }
 
-fn kept(evidence: &Evidence, days: u32) -> (Answer, String) {
+fn check_retention(evidence: &ChecklistEvidence, days: u32) -> (ChecklistAnswer, String) {
     let Some([first, last]) = &evidence.kept else {
-        return (Answer::NotShown, "none of the signatures has a timestamp".into());
+        return (
+            ChecklistAnswer::NotShown,
+            "none of the signatures has a timestamp".into(),
+        );
     };
-    let passed = time(first)
-        .zip(time(last))
+    let passed = parse_time(first)
+        .zip(parse_time(last))
         .map_or(Duration::ZERO, |(first, last)| last - first);
     let covered = passed.whole_days();
     let answer = if covered >= i64::from(days) {
-        Answer::Shown
+        ChecklistAnswer::Shown
     } else {
-        Answer::NotShown
+        ChecklistAnswer::NotShown
     };
     let day = |time: &str| time.split('T').next().unwrap_or_default().to_owned();
     let text = format!(
         "the ledger covers {}, from {} to {}, and the requirement is {days} days",
-        counted(covered.unsigned_abs(), "day", "days"),
+        pluralise(covered.unsigned_abs(), "day", "days"),
         day(first),
         day(last)
     );
     (answer, text)
 }
 
-fn proven(report: &Report) -> (Answer, String) {
-    let none = Fact::Proven.no_case();
+fn check_evidence_verified(report: &Report) -> (ChecklistAnswer, String) {
+    let none = ChecklistFact::Proven.no_case_reason();
     match report.evidence {
-        None if report.recomputed.releases + report.recomputed.charges == 0 => (Answer::NoCase, none.into()),
+        None if report.recomputed.releases + report.recomputed.charges == 0 => (ChecklistAnswer::NoCase, none.into()),
         None => {
             let text = "no clean room evidence was provided. A party can save it with cgs contract evidence, and you \
                  can then verify it with --evidence";
-            (Answer::NotShown, text.into())
+            (ChecklistAnswer::NotShown, text.into())
         }
         Some(evidence) if evidence.without > 0 => {
-            let of = counted(evidence.without, "key release or charge", "key releases and charges");
-            (Answer::NotShown, format!("no evidence was provided for {of}"))
+            let of = pluralise(evidence.without, "key release or charge", "key releases and charges");
+            (ChecklistAnswer::NotShown, format!("no evidence was provided for {of}"))
         }
-        Some(evidence) if evidence.records == 0 => (Answer::NoCase, none.into()),
+        Some(evidence) if evidence.records == 0 => (ChecklistAnswer::NoCase, none.into()),
         Some(evidence) => {
             let text = format!(
                 "the evidence for {} is valid and met the policy in force at the time",
-                counted(evidence.records, "key release or charge", "key releases and charges")
+                pluralise(evidence.records, "key release or charge", "key releases and charges")
             );
-            (Answer::Shown, text)
+            (ChecklistAnswer::Shown, text)
         }
     }
 }
 
-fn time(text: &str) -> Option<OffsetDateTime> {
+fn parse_time(text: &str) -> Option<OffsetDateTime> {
     OffsetDateTime::parse(text, &Rfc3339).ok()
 }
 

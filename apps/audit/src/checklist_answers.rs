@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::findings::{Answer, Finding};
+use crate::findings::{ChecklistAnswer, ChecklistFinding};
 
 /// A checklist with the ledger's answer to each requirement.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Answers {
+pub struct ChecklistAnswers {
     /// Title of the standard or regulation.
     pub title: String,
     /// URL or citation of the standard.
@@ -32,9 +32,9 @@ pub struct AnsweredRow {
     /// A short summary of the requirement.
     pub asks: String,
     /// Whether the ledger shows that the requirement is met.
-    pub answer: Answer,
+    pub answer: ChecklistAnswer,
     /// The evidence from the ledger, with unfavourable findings first.
-    pub findings: Vec<Finding>,
+    pub findings: Vec<ChecklistFinding>,
     /// A feature that cgs lacks for this requirement.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gap: Option<String>,
@@ -43,10 +43,10 @@ pub struct AnsweredRow {
     pub by_hand: BTreeMap<String, String>,
 }
 
-impl Answers {
+impl ChecklistAnswers {
     /// Returns the number of rows that have the given answer.
     #[must_use]
-    pub fn count(&self, answer: &Answer) -> usize {
+    pub fn count(&self, answer: &ChecklistAnswer) -> usize {
         self.rows.iter().filter(|row| row.answer == *answer).count()
     }
 }

@@ -13,7 +13,7 @@ use kv::WriteSet;
 use ledger::tables;
 use serde_json::Value;
 
-use crate::{formatting::shortened, records::utf8};
+use crate::{formatting::truncate_value, records::utf8};
 
 /// A difference between expected and recorded content.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,7 +47,7 @@ impl Difference {
         };
         let part = |text: &str| {
             let dots = if from > 0 { "…" } else { "" };
-            format!("{dots}{}", shortened(text.get(from..).unwrap_or_default()))
+            format!("{dots}{}", truncate_value(text.get(from..).unwrap_or_default()))
         };
         Self::new(what, part(expected), part(found))
     }
@@ -83,7 +83,7 @@ pub(crate) fn differences(expected: &WriteSet, recorded: &WriteSet) -> Vec<Diffe
         if is_same(table, wanted, found) {
             Vec::new()
         } else {
-            described(table, key, wanted, found)
+            describe_differences(table, key, wanted, found)
         }
     };
     all.iter().flat_map(difference).collect()
@@ -102,9 +102,9 @@ fn is_same(table: &str, wanted: Write<'_>, found: Write<'_>) -> bool {
         return is_detached_from(wanted, found);
     }
     let simplify: fn(&mut Value) = match table {
-        tables::PROPOSALS_INFO => without_variable_texts,
-        tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT => without_signature,
-        table if ENCRYPTED.contains(&table) => without_secrets,
+        tables::PROPOSALS_INFO => strip_version_dependent_text,
+        tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT => strip_signature,
+        table if ENCRYPTED.contains(&table) => strip_secrets,
         _ => return false,
     };
     let parsed = |bytes: &Bytes| {
@@ -139,7 +139,7 @@ const LIBRARY_ERRORS: [&str; 8] = [
 ];
 
 /// Strips the text that depends on the software version: stack traces, and library error messages in failure reasons.
-fn without_variable_texts(value: &mut Value) {
+fn strip_version_dependent_text(value: &mut Value) {
     match value {
         Value::Object(members) => {
             members.remove("trace");
@@ -151,35 +151,35 @@ fn without_variable_texts(value: &mut Value) {
                     reason.truncate(end);
                 }
             }
-            members.values_mut().for_each(without_variable_texts);
+            members.values_mut().for_each(strip_version_dependent_text);
         }
-        Value::Array(items) => items.iter_mut().for_each(without_variable_texts),
+        Value::Array(items) => items.iter_mut().for_each(strip_version_dependent_text),
         _ => {}
     }
 }
 
 /// Strips encrypted values, leaving only recipients and references. Secret versions are also removed, because verifying
 /// the secret chain covers them.
-fn without_secrets(value: &mut Value) {
+fn strip_secrets(value: &mut Value) {
     match value {
         Value::Object(members) => {
             members.remove("version");
-            members.values_mut().for_each(without_secrets);
+            members.values_mut().for_each(strip_secrets);
         }
-        Value::Array(items) => items.iter_mut().for_each(without_secrets),
+        Value::Array(items) => items.iter_mut().for_each(strip_secrets),
         Value::String(text) => text.clear(),
         _ => {}
     }
 }
 
 /// Strips an endorsement's signature and endorsing key, which are verified along with the service's ledger signatures.
-fn without_signature(value: &mut Value) {
+fn strip_signature(value: &mut Value) {
     if let Value::Object(members) = value {
         members.retain(|name, _| !["endorsement", "endorsing_key"].contains(&name.as_str()));
     }
 }
 
-fn described(table: &str, key: &Bytes, wanted: Write<'_>, found: Write<'_>) -> Vec<Difference> {
+fn describe_differences(table: &str, key: &Bytes, wanted: Write<'_>, found: Write<'_>) -> Vec<Difference> {
     let key = key_text(key);
     let parsed = |write: Write<'_>| write.flatten().and_then(|bytes| serde_json::from_slice(bytes).ok());
     if let (tables::PROPOSALS_INFO, Some(Value::Object(wanted)), Some(Value::Object(found))) =
@@ -188,7 +188,7 @@ fn described(table: &str, key: &Bytes, wanted: Write<'_>, found: Write<'_>) -> V
         let names: BTreeSet<&String> = wanted.keys().chain(found.keys()).collect();
         let differing = names.into_iter().filter(|name| wanted.get(*name) != found.get(*name));
         let text =
-            |value: Option<&Value>| value.map_or_else(|| "nothing".into(), |value| shortened(&value.to_string()));
+            |value: Option<&Value>| value.map_or_else(|| "nothing".into(), |value| truncate_value(&value.to_string()));
         let one = |name: &String| {
             let what = format!("{name} of proposal {key}");
             Difference::new(what, text(wanted.get(name)), text(found.get(name)))
@@ -197,12 +197,12 @@ fn described(table: &str, key: &Bytes, wanted: Write<'_>, found: Write<'_>) -> V
     }
     vec![Difference::between(
         format!("{table}[{key}]"),
-        &shown(wanted),
-        &shown(found),
+        &format_write(wanted),
+        &format_write(found),
     )]
 }
 
-fn shown(write: Write<'_>) -> String {
+fn format_write(write: Write<'_>) -> String {
     match write {
         None => "nothing".into(),
         Some(None) => "a removal".into(),
@@ -231,7 +231,7 @@ mod tests {
         writes
     }
 
-    fn compared(table: &str, wanted: &str, found: &str) -> Vec<String> {
+    fn differing_fields(table: &str, wanted: &str, found: &str) -> Vec<String> {
         differences(&write(table, wanted), &write(table, found))
             .into_iter()
             .map(|difference| difference.what)
@@ -240,8 +240,8 @@ mod tests {
 
     #[test]
     fn writes_are_compared_byte_for_byte() {
-        assert!(compared("public:t", "a", "a").is_empty());
-        assert_eq!(compared("public:t", "a", "b"), ["public:t[k]"]);
+        assert!(differing_fields("public:t", "a", "a").is_empty());
+        assert_eq!(differing_fields("public:t", "a", "b"), ["public:t[k]"]);
         assert_eq!(
             differences(&write("a", "x"), &write("b", "x")).len(),
             2,
@@ -267,25 +267,25 @@ mod tests {
         let wanted =
             r#"{"final_votes":{"m":true},"state":"Accepted","vote_failures":{"n":{"reason":"x","trace":"1"}}}"#;
         let traced = wanted.replace(r#""trace":"1""#, r#""trace":"2""#);
-        assert!(compared(tables::PROPOSALS_INFO, wanted, &traced).is_empty());
+        assert!(differing_fields(tables::PROPOSALS_INFO, wanted, &traced).is_empty());
         for reason in [
             "Error: public:t does not hold what it must: ",
             "Failed to apply(): Error: Failed to make a certificate: ",
         ] {
             let failed = |text: &str| format!(r#"{{"failure":{{"reason":"{reason}{text}"}},"state":"Failed"}}"#);
             assert!(
-                compared(tables::PROPOSALS_INFO, &failed("old text"), &failed("new text")).is_empty(),
+                differing_fields(tables::PROPOSALS_INFO, &failed("old text"), &failed("new text")).is_empty(),
                 "{reason}"
             );
         }
         let thrown = |text: &str| format!(r#"{{"failure":{{"reason":"Error: {text}"}},"state":"Failed"}}"#);
         assert_eq!(
-            compared(tables::PROPOSALS_INFO, &thrown("a"), &thrown("b")),
+            differing_fields(tables::PROPOSALS_INFO, &thrown("a"), &thrown("b")),
             ["failure of proposal k"]
         );
         let forged = wanted.replace("true", "false");
         assert_eq!(
-            compared(tables::PROPOSALS_INFO, wanted, &forged),
+            differing_fields(tables::PROPOSALS_INFO, wanted, &forged),
             ["final_votes of proposal k"]
         );
     }
@@ -293,13 +293,16 @@ mod tests {
     #[test]
     fn encrypted_shares_are_compared_by_holder() {
         let wanted = r#"{"encrypted_shares":{"m":"aa"},"wrapped_latest_ledger_secret":"x"}"#;
-        assert!(compared(tables::RECOVERY_SHARES, wanted, &wanted.replace("aa", "bb")).is_empty());
+        assert!(differing_fields(tables::RECOVERY_SHARES, wanted, &wanted.replace("aa", "bb")).is_empty());
         assert_eq!(
-            compared(tables::RECOVERY_SHARES, wanted, &wanted.replace("\"m\"", "\"n\"")).len(),
+            differing_fields(tables::RECOVERY_SHARES, wanted, &wanted.replace("\"m\"", "\"n\"")).len(),
             1
         );
-        assert!(compared(SHARE_DIGESTS, r#"{"m":"aa"}"#, r#"{"m":"bb"}"#).is_empty());
-        assert_eq!(compared(SHARE_DIGESTS, r#"{"m":"aa"}"#, r#"{"n":"aa"}"#).len(), 1);
+        assert!(differing_fields(SHARE_DIGESTS, r#"{"m":"aa"}"#, r#"{"m":"bb"}"#).is_empty());
+        assert_eq!(
+            differing_fields(SHARE_DIGESTS, r#"{"m":"aa"}"#, r#"{"n":"aa"}"#).len(),
+            1
+        );
         assert!(
             differences(&write(SHARE_DIGESTS, "{}"), &WriteSet::default()).is_empty(),
             "of an earlier version"

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crypto::{AesKey, Digest};
 use governance::{
     Scripts, ServiceContext,
-    envelope::{MessageType, Signed},
+    envelope::{MessageType, SignedRequest},
     proposals::{self, ProposalInfo, ProposalState, Wait},
 };
 use handler::{ApiError, Body, Output};
@@ -17,9 +17,9 @@ use sandbox::{Budget, Engine};
 
 use crate::{
     compare::{Difference, differences},
-    records::{json, text, utf8, written},
-    replay::{Notes, RecordedCertificates, ReplayEngine},
-    request::{Request, refusal},
+    records::{json, table_writes, text, utf8},
+    replay::{RecordedCertificates, ReplayEngine, ReplayNotes},
+    request::{RecordedRequest, refusal},
 };
 
 /// CPU time limit for the scripts of one request. Scripts that exceeded the service's own limit are not replayed, so
@@ -35,7 +35,7 @@ const RETRY_DELAYS: [Duration; 3] = [
 
 /// The context in which a transaction is replayed: the state immediately before it, and a script engine.
 #[derive(Clone, Copy)]
-pub(crate) struct Base<'a> {
+pub(crate) struct ReplayBase<'a> {
     /// The key-value state before the transaction.
     pub(crate) state: &'a State,
     /// The Merkle root before the transaction.
@@ -44,7 +44,7 @@ pub(crate) struct Base<'a> {
     pub(crate) engine: &'a dyn Engine,
 }
 
-impl<'a> Base<'a> {
+impl<'a> ReplayBase<'a> {
     /// Returns a key's value before the transaction.
     pub(crate) fn record(self, table: &str, key: &[u8]) -> Option<&'a Bytes> {
         self.state.get(table, key).map(|stored| &stored.value)
@@ -53,7 +53,7 @@ impl<'a> Base<'a> {
 
 /// How a signed request led to a decision on a proposal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reason {
+pub(crate) enum DecisionTrigger {
     /// The request asked for the decision directly.
     Requested,
     /// The request activated a member whose vote was outstanding (D20).
@@ -65,15 +65,15 @@ pub(crate) enum Reason {
 /// The outcome of replaying a governance decision.
 pub(crate) struct Decision {
     /// The signed request recorded with the decision.
-    pub(crate) request: Request,
+    pub(crate) request: RecordedRequest,
     /// How the request led to this decision.
-    pub(crate) reason: Reason,
+    pub(crate) reason: DecisionTrigger,
     /// Whether the request is validly signed by a member who was entitled to make it.
     pub(crate) is_signed: bool,
     /// ID of the proposal that was decided.
     pub(crate) proposal: String,
     /// Observations collected while the scripts ran.
-    pub(crate) notes: Notes,
+    pub(crate) notes: ReplayNotes,
     /// Differences from the recorded decision.
     pub(crate) differences: Vec<Difference>,
 }
@@ -109,14 +109,14 @@ impl Decision {
 ///
 /// # Errors
 /// Fails if the transaction does not record a valid request.
-pub(crate) fn recompute(base: Base<'_>, entry: &Entry<'_>) -> Result<Decision, Difference> {
-    let request = Request::of_decision(entry, base.state)?;
+pub(crate) fn recompute(base: ReplayBase<'_>, entry: &Entry<'_>) -> Result<Decision, Difference> {
+    let request = RecordedRequest::from_decision(entry, base.state)?;
     let first = if request.kind == MessageType::Ack {
-        Reason::Activated
+        DecisionTrigger::Activated
     } else {
-        Reason::Requested
+        DecisionTrigger::Requested
     };
-    let again = request.is_recorded(base.state).then_some(Reason::Changed);
+    let again = request.is_recorded(base.state).then_some(DecisionTrigger::Changed);
     let mut best: Option<Decision> = None;
     for reason in std::iter::once(first).chain(again) {
         for explanation in explanations(base, entry, &request, reason) {
@@ -137,16 +137,16 @@ pub(crate) fn recompute(base: Base<'_>, entry: &Entry<'_>) -> Result<Decision, D
 /// Replays each decision that could explain the transaction for the given `reason`: either the proposal that the
 /// request refers to, or each open proposal that the transaction updates.
 fn explanations(
-    base: Base<'_>,
+    base: ReplayBase<'_>,
     entry: &Entry<'_>,
-    request: &Request,
-    reason: Reason,
+    request: &RecordedRequest,
+    reason: DecisionTrigger,
 ) -> impl Iterator<Item = Decision> {
-    let is_named = reason == Reason::Requested;
+    let is_named = reason == DecisionTrigger::Requested;
     let subjects = if is_named {
         vec![String::new()]
     } else {
-        open_and_written(base, entry)
+        updated_open_proposals(base, entry)
     };
     subjects.into_iter().map(move |id| {
         let run = |tx: &mut Tx, scripts: &mut Scripts<'_>, context: &ServiceContext<'_>| {
@@ -155,7 +155,7 @@ fn explanations(
             }
             // Verify only an activating request. An already recorded request may have removed its own signer, so it can
             // no longer be verified.
-            if reason == Reason::Activated {
+            if reason == DecisionTrigger::Activated {
                 request.verify(tx)?;
             }
             proposals::resolve_again(tx, &id, &request.member, request.signed_at, scripts, context)?;
@@ -166,7 +166,7 @@ fn explanations(
 }
 
 /// Returns the IDs of the proposals that were open before the transaction and that it updates.
-fn open_and_written(base: Base<'_>, entry: &Entry<'_>) -> Vec<String> {
+fn updated_open_proposals(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<String> {
     let state = |id: &str| {
         ProposalInfo::read(&mut Tx::new(base.state.clone()), id)
             .ok()
@@ -181,14 +181,14 @@ fn open_and_written(base: Base<'_>, entry: &Entry<'_>) -> Vec<String> {
 
 /// Returns the IDs of the proposals whose records the transaction writes.
 pub(crate) fn written_proposals(entry: &Entry<'_>) -> Vec<String> {
-    let records = written(entry, tables::PROPOSALS_INFO);
+    let records = table_writes(entry, tables::PROPOSALS_INFO);
     records.map(|(id, _)| utf8(id)).collect()
 }
 
 /// Processes a signed governance request and returns the ID of its proposal.
 fn decide(
-    base: Base<'_>,
-    request: &Request,
+    base: ReplayBase<'_>,
+    request: &RecordedRequest,
     tx: &mut Tx,
     scripts: &mut Scripts<'_>,
     context: &ServiceContext<'_>,
@@ -199,7 +199,7 @@ fn decide(
         MessageType::Proposal => {
             let validated = proposals::validate(&mut Tx::new(base.state.clone()), &signed, scripts)?;
             let decided = proposals::create(tx, &signed, &validated, base.root, scripts, context)?;
-            return Ok(id_in(&decided.output));
+            return Ok(proposal_id_from_output(&decided.output));
         }
         MessageType::Ballot => {
             proposals::submit_ballot(tx, &signed, &proposal, &request.member, scripts, context)?;
@@ -211,7 +211,7 @@ fn decide(
     Ok(proposal)
 }
 
-fn id_in(output: &Output) -> String {
+fn proposal_id_from_output(output: &Output) -> String {
     let Body::Json(answer) = &output.body else {
         return String::new();
     };
@@ -219,7 +219,12 @@ fn id_in(output: &Output) -> String {
 }
 
 /// Replays a decision, retrying if the auditor's machine is too busy to run the scripts.
-fn attempt(base: Base<'_>, entry: &Entry<'_>, request: (&Request, Reason), decide: Decider<'_>) -> Decision {
+fn attempt(
+    base: ReplayBase<'_>,
+    entry: &Entry<'_>,
+    request: (&RecordedRequest, DecisionTrigger),
+    decide: Decider<'_>,
+) -> Decision {
     let mut decision = attempt_once(base, entry, request, decide);
     for delay in RETRY_DELAYS {
         if decision.notes.unable.is_none() {
@@ -236,9 +241,9 @@ type Decider<'a> = &'a dyn Fn(&mut Tx, &mut Scripts<'_>, &ServiceContext<'_>) ->
 
 /// Runs `decide` as a node would, taking any results that cannot be reproduced from the ledger.
 fn attempt_once(
-    base: Base<'_>,
+    base: ReplayBase<'_>,
     entry: &Entry<'_>,
-    (request, reason): (&Request, Reason),
+    (request, reason): (&RecordedRequest, DecisionTrigger),
     decide: Decider<'_>,
 ) -> Decision {
     let engine = ReplayEngine::new(base.engine, entry);
@@ -254,7 +259,7 @@ fn attempt_once(
         )
     });
     // A successful decision has verified its request. An already recorded request was verified at its first decision.
-    let is_verified = reason == Reason::Changed || decided.is_ok();
+    let is_verified = reason == DecisionTrigger::Changed || decided.is_ok();
     let is_signed = is_verified || request.verify(&mut Tx::new(base.state.clone())).is_ok();
     let recorded = written_proposals(entry).into_iter().next().unwrap_or_default();
     let notes = engine.into_notes();
@@ -277,8 +282,8 @@ fn attempt_once(
     }
 }
 
-fn is_new_proposal(request: &Request, reason: Reason) -> bool {
-    request.kind == MessageType::Proposal && reason == Reason::Requested
+fn is_new_proposal(request: &RecordedRequest, reason: DecisionTrigger) -> bool {
+    request.kind == MessageType::Proposal && reason == DecisionTrigger::Requested
 }
 
 fn has_proposal(entry: &Entry<'_>, id: &str) -> bool {
@@ -313,17 +318,17 @@ pub(crate) fn with_context<T>(
         next_secret: &no_secret()?,
         share_seed: &[1; 32],
         identity_endorsement: endorsement.map_or(&[], |value| value.as_ref()),
-        issuer: &RecordedCertificates::of(entry),
-        now: clock_of(entry),
+        issuer: &RecordedCertificates::from_entry(entry),
+        now: decision_time(entry),
     })
 }
 
 /// Replays a request with `process`, and returns the differences from the recorded writes.
-pub(crate) fn repeat<T>(
-    base: Base<'_>,
+pub(crate) fn replay_request<T>(
+    base: ReplayBase<'_>,
     entry: &Entry<'_>,
-    request: &Request,
-    process: impl FnOnce(&mut Tx, &Signed, &ServiceContext<'_>) -> Result<T, ApiError>,
+    request: &RecordedRequest,
+    process: impl FnOnce(&mut Tx, &SignedRequest, &ServiceContext<'_>) -> Result<T, ApiError>,
 ) -> Vec<Difference> {
     let mut tx = Tx::new(base.state.clone());
     let processed = with_context(entry, |context| {
@@ -338,7 +343,7 @@ pub(crate) fn repeat<T>(
 
 /// Returns the node's clock reading at the time of a decision. The ledger records it whenever the decision depends on
 /// it.
-fn clock_of(entry: &Entry<'_>) -> i64 {
+fn decision_time(entry: &Entry<'_>) -> i64 {
     let waits = entry
         .public
         .map(proposals::WAITS)

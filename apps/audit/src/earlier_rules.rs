@@ -8,30 +8,30 @@ use kv::Tx;
 use ledger::entry::Entry;
 
 use crate::{
-    decision::Base,
-    evidence::Evidence,
+    decision::ReplayBase,
+    evidence::EvidenceChecker,
     formatting::quoted,
-    records::{Scope, json, text, utf8, written},
+    records::{AuditScope, json, table_writes, text, utf8},
 };
 
 /// Tracks the remarks about older attestation rules, so that each is reported only once, at the first key release that
 /// it affects.
 #[derive(Default)]
-pub(crate) struct EarlierRules {
+pub(crate) struct LegacyRuleRemarks {
     reported: BTreeSet<String>,
 }
 
-impl EarlierRules {
+impl LegacyRuleRemarks {
     /// Returns any new remarks about the key releases and budget charges in a transaction.
     pub(crate) fn remarks(
         &mut self,
-        base: Base<'_>,
+        base: ReplayBase<'_>,
         entry: &Entry<'_>,
-        scope: Scope<'_>,
-        mut evidence: Option<&mut Evidence<'_>>,
+        scope: AuditScope<'_>,
+        mut evidence: Option<&mut EvidenceChecker<'_>>,
     ) -> Vec<String> {
         let mut remarks = Vec::new();
-        for (contract, record) in written(entry, RELEASES).chain(written(entry, CHARGES)) {
+        for (contract, record) in table_writes(entry, RELEASES).chain(table_writes(entry, CHARGES)) {
             let contract = utf8(contract);
             let record = record.as_ref().filter(|_| scope.has(&contract));
             let Some(record) = record

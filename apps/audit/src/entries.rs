@@ -13,7 +13,7 @@ use crate::report::{Contradiction, Kind, Signature, TimelineEntry};
 
 /// Writes timeline entries to a JSON Lines file once a signature covers them.
 #[derive(Debug)]
-pub(crate) struct EntryLines {
+pub(crate) struct TimelineExport {
     file: BufWriter<File>,
     /// Entries since the last signature, not yet written.
     pending: Vec<TimelineEntry>,
@@ -21,7 +21,7 @@ pub(crate) struct EntryLines {
     failure: Option<io::Error>,
 }
 
-impl EntryLines {
+impl TimelineExport {
     /// Creates the output file, replacing any existing file.
     ///
     /// # Errors
@@ -54,12 +54,12 @@ impl EntryLines {
     }
 
     /// Writes the pending entries, marked as covered by `signature`. Pass `None` for entries that no signature covers.
-    pub(crate) fn sign(&mut self, signature: Option<&Signature>) {
+    pub(crate) fn write_pending(&mut self, signature: Option<&Signature>) {
         for mut entry in std::mem::take(&mut self.pending) {
             entry.time = signature.and_then(|signature| signature.time.clone());
             let good = signature.filter(|signature| signature.good);
             entry.covered_by = good.map(|signature| signature.transaction.clone());
-            let written = line(&entry).and_then(|line| writeln!(self.file, "{line}"));
+            let written = to_json_line(&entry).and_then(|line| writeln!(self.file, "{line}"));
             if let Err(why) = written {
                 self.failure.get_or_insert(why);
             }
@@ -71,7 +71,7 @@ impl EntryLines {
     /// # Errors
     /// Returns the first write error since the file was created.
     pub(crate) fn finish(mut self) -> io::Result<()> {
-        self.sign(None);
+        self.write_pending(None);
         match self.failure {
             Some(why) => Err(why),
             None => self.file.flush(),
@@ -79,7 +79,7 @@ impl EntryLines {
     }
 }
 
-fn line(entry: &TimelineEntry) -> io::Result<String> {
+fn to_json_line(entry: &TimelineEntry) -> io::Result<String> {
     let json = serde_json::to_string(entry)?;
     Ok(visible_in_json(&json).into_owned())
 }

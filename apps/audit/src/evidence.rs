@@ -10,50 +10,50 @@ use ledger::entry::Entry;
 
 use crate::{
     compare::Difference,
-    decision::Base,
-    records::{Scope, json, text, written},
-    report::EvidenceChecked,
+    decision::ReplayBase,
+    records::{AuditScope, json, table_writes, text},
+    report::EvidenceCounts,
 };
 
 /// Verifies the exported evidence files in a directory, caching the result by digest.
-pub(crate) struct Evidence<'a> {
+pub(crate) struct EvidenceChecker<'a> {
     directory: &'a Path,
     verifier: Verifier,
-    known: BTreeMap<String, Option<Result<Proven, String>>>,
-    checked: EvidenceChecked,
+    known: BTreeMap<String, Option<Result<VerifiedClaims, String>>>,
+    checked: EvidenceCounts,
 }
 
-type Proven = (&'static EvidenceKind, Claims);
+type VerifiedClaims = (&'static EvidenceKind, Claims);
 
 /// Number of endorsements and certificate chains that the verifier caches.
-const CACHED: usize = 64;
+const CACHE_CAPACITY: usize = 64;
 
-impl<'a> Evidence<'a> {
+impl<'a> EvidenceChecker<'a> {
     pub(crate) fn new(directory: &'a Path) -> Self {
         Self {
             directory,
-            verifier: Verifier::new(CACHED),
+            verifier: Verifier::new(CACHE_CAPACITY),
             known: BTreeMap::new(),
-            checked: EvidenceChecked::default(),
+            checked: EvidenceCounts::default(),
         }
     }
 
-    pub(crate) fn into_checked(self) -> EvidenceChecked {
+    pub(crate) fn into_checked(self) -> EvidenceCounts {
         self.checked
     }
 
     /// Checks the evidence that a transaction's key releases and charges refer to.
-    pub(crate) fn check(&mut self, base: Base<'_>, entry: &Entry<'_>, scope: Scope<'_>) -> Vec<Difference> {
+    pub(crate) fn check(&mut self, base: ReplayBase<'_>, entry: &Entry<'_>, scope: AuditScope<'_>) -> Vec<Difference> {
         let mut found = Vec::new();
         for table in [RELEASES, CHARGES] {
-            for (contract, record) in written(entry, table) {
+            for (contract, record) in table_writes(entry, table) {
                 let contract = String::from_utf8_lossy(contract);
                 let Some(record) = record.as_ref().filter(|_| scope.has(&contract)) else {
                     continue;
                 };
                 let record = json(record);
                 let digest = text(&record, "evidenceDigest");
-                let fault = match self.proven(digest) {
+                let fault = match self.verified_claims(digest) {
                     None => {
                         self.checked.without += 1;
                         continue;
@@ -76,12 +76,12 @@ impl<'a> Evidence<'a> {
     /// Returns the claims of the evidence with the given digest, or `None` if its file is missing or fails
     /// verification.
     pub(crate) fn claims(&mut self, digest: &str) -> Option<Claims> {
-        self.proven(digest)?.ok().map(|(_, claims)| claims)
+        self.verified_claims(digest)?.ok().map(|(_, claims)| claims)
     }
 
     /// Returns the cached or newly computed verification result for the evidence with the given digest, or `None` if it
     /// has no file.
-    fn proven(&mut self, digest: &str) -> Option<Result<Proven, String>> {
+    fn verified_claims(&mut self, digest: &str) -> Option<Result<VerifiedClaims, String>> {
         if let Some(known) = self.known.get(digest) {
             return known.clone();
         }
@@ -93,7 +93,7 @@ impl<'a> Evidence<'a> {
         proven
     }
 
-    fn verify(&mut self, digest: &str, content: &[u8]) -> Result<Proven, String> {
+    fn verify(&mut self, digest: &str, content: &[u8]) -> Result<VerifiedClaims, String> {
         let wrong = |why: &dyn std::fmt::Display| format!("an evidence file that failed verification: {why}");
         let exported: Exported = serde_json::from_slice(content).map_err(|why| wrong(&why))?;
         let kind = EvidenceKind::named(&exported.kind).ok_or_else(|| wrong(&"the kind of evidence is unknown"))?;

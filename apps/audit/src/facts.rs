@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use application::{QUESTIONS, RELEASES, RESULT_STEPS, terms::InForce};
+use application::{QUESTIONS, RELEASES, RESULT_STEPS, terms::EffectiveTerms};
 use governance::proposals::{ProposalInfo, ProposalState};
 use kv::{State, Tx, TxId, UNIT_KEY};
 use ledger::{entry::Entry, tables};
@@ -15,69 +15,69 @@ use serde_json::Value;
 
 use crate::{
     AuditInput,
-    application_writes::switches,
-    decision::{Base, Decision},
-    findings::{Answer, CommandNames, Finding, Findings, InTable, Many},
-    formatting::{quoted, shown, utc},
-    narrative::{Actions, Members, text_of},
-    people::People,
-    protection::Protection,
-    records::{EVENTS, Scope, json, text, utf8, written},
+    application_writes::parse_consent_statuses,
+    decision::{Decision, ReplayBase},
+    findings::{ChecklistAnswer, ChecklistFinding, CommandPaths, FindingList, TableFinding, TransactionTally},
+    formatting::{display_time, quoted, utc},
+    narrative::{ActionSummary, Members, proposal_text},
+    people::SignerAttribution,
+    protection::AttestationFindings,
+    records::{AuditScope, EVENTS, json, table_writes, text, utf8},
     report::Signature,
 };
 
 /// Table names in the form that `cgs ledger show --table` accepts.
-const OF_RELEASES: &str = "cgs.releases";
-const OF_CONSENT: &str = "contracts_execution_status";
-const OF_EVENTS: &str = "events-";
-const OF_RESULTS: &str = "cgs.result_steps";
-const OF_QUESTIONS: &str = "cgs.questions-";
-const OF_PROPOSALS: &str = "proposals_info";
-const OF_REQUESTS: &str = "cose_history";
-const OF_REHEARSALS: &str = "cgs.recovery_rehearsals";
-const OF_SHARES: &str = "recovery_shares";
+const RELEASES_TABLE_ARG: &str = "cgs.releases";
+const CONSENT_TABLE_ARG: &str = "contracts_execution_status";
+const EVENTS_TABLE_ARG: &str = "events-";
+const RESULTS_TABLE_ARG: &str = "cgs.result_steps";
+const QUESTIONS_TABLE_ARG: &str = "cgs.questions-";
+const PROPOSALS_TABLE_ARG: &str = "proposals_info";
+const REQUESTS_TABLE_ARG: &str = "cose_history";
+const DRILLS_TABLE_ARG: &str = "cgs.recovery_rehearsals";
+const SHARES_TABLE_ARG: &str = "recovery_shares";
 
 /// Identifies a released item by contract, kind and item name.
-type Released = (String, String, String);
+type ReleaseKey = (String, String, String);
 
 /// Accumulates checklist facts over the transactions read so far.
 #[derive(Debug, Default)]
-pub(crate) struct Facts<'a> {
-    protection: Protection,
-    people: People<'a>,
+pub(crate) struct FactCollector<'a> {
+    protection: AttestationFindings,
+    people: SignerAttribution<'a>,
     /// Contracts with at least one key release to a clean room.
     ran: BTreeSet<String>,
     /// Key releases, counted by contract, kind and item.
-    released: BTreeMap<Released, Many>,
+    released: BTreeMap<ReleaseKey, TransactionTally>,
     /// Clean room events, counted by contract.
-    reported: BTreeMap<String, Many>,
-    stopped: Findings,
-    decided: Findings,
+    reported: BTreeMap<String, TransactionTally>,
+    stopped: FindingList,
+    decided: FindingList,
     /// Number of approvals for each result that is still pending, by contract and result ID.
     approvals: BTreeMap<(String, String), usize>,
-    announced: Many,
-    reviewed: Findings,
-    answered: Many,
+    announced: TransactionTally,
+    reviewed: FindingList,
+    answered: TransactionTally,
     /// Timestamps of the first and last valid signatures.
     kept: Option<[String; 2]>,
 }
 
-impl<'a> Facts<'a> {
+impl<'a> FactCollector<'a> {
     pub(crate) fn new(input: &AuditInput<'a>) -> Self {
         Self {
-            people: People::new(input.desk_records),
+            people: SignerAttribution::new(input.desk_records),
             ..Self::default()
         }
     }
 
     /// Returns the tracker that attributes member signatures to team portal users.
-    pub(crate) fn people(&self) -> &People<'a> {
+    pub(crate) fn people(&self) -> &SignerAttribution<'a> {
         &self.people
     }
 
     /// Records a service signature, which covers all transactions since the previous signature.
-    pub(crate) fn signature(&mut self, signature: &Signature, members: &Members) {
-        self.people.until(signature.time.as_deref(), members);
+    pub(crate) fn record_signature(&mut self, signature: &Signature, members: &Members) {
+        self.people.resolve_pending(signature.time.as_deref(), members);
         let Some(time) = signature.time.as_ref().filter(|_| signature.good) else {
             return;
         };
@@ -88,25 +88,31 @@ impl<'a> Facts<'a> {
     }
 
     /// Records the next transaction, which must not be a signature transaction.
-    pub(crate) fn take(&mut self, base: Base<'_>, entry: &Entry<'_>, scope: Scope<'_>, members: &Members) {
-        self.protection.take(base, entry, scope);
+    pub(crate) fn record_transaction(
+        &mut self,
+        base: ReplayBase<'_>,
+        entry: &Entry<'_>,
+        scope: AuditScope<'_>,
+        members: &Members,
+    ) {
+        self.protection.record_transaction(base, entry, scope);
         let at = entry.tx_id;
-        for (contract, record) in written(entry, EXECUTION_CONSENT) {
+        for (contract, record) in table_writes(entry, EXECUTION_CONSENT) {
             let contract = utf8(contract);
             if let Some(record) = record.as_ref().filter(|_| scope.has(&contract)) {
-                self.consent(base, at, &contract, record, members);
+                self.record_consent(base, at, &contract, record, members);
             }
         }
-        for (contract, record) in written(entry, RELEASES) {
+        for (contract, record) in table_writes(entry, RELEASES) {
             let contract = utf8(contract);
             if let Some(record) = record.as_ref().filter(|_| scope.has(&contract)) {
-                self.release(base, at, &contract, &json(record));
+                self.record_release(base, at, &contract, &json(record));
             }
         }
-        for (contract, record) in written(entry, RESULT_STEPS) {
+        for (contract, record) in table_writes(entry, RESULT_STEPS) {
             let contract = utf8(contract);
             if let Some(record) = record.as_ref().filter(|_| scope.has(&contract)) {
-                self.result_step(base, at, &contract, &json(record), members);
+                self.record_result_step(base, at, &contract, &json(record), members);
             }
         }
         for (table, writes) in entry.public.maps() {
@@ -119,7 +125,7 @@ impl<'a> Facts<'a> {
             for question in writes.values().flatten().filter(|_| of_questions.is_some()) {
                 let question = json(question);
                 match text(&question, "state") {
-                    "Asked" => self.people.signed(text(&question, "by"), at, OF_QUESTIONS),
+                    "Asked" => self.people.signed(text(&question, "by"), at, QUESTIONS_TABLE_ARG),
                     "Answered" => self.answered.note(at),
                     _ => {}
                 }
@@ -128,7 +134,13 @@ impl<'a> Facts<'a> {
     }
 
     /// Records a governance decision, or a step towards one, that is within the audit's scope.
-    pub(crate) fn decision(&mut self, base: Base<'_>, entry: &Entry<'_>, decision: &Decision, members: &Members) {
+    pub(crate) fn record_decision(
+        &mut self,
+        base: ReplayBase<'_>,
+        entry: &Entry<'_>,
+        decision: &Decision,
+        members: &Members,
+    ) {
         let at = entry.tx_id;
         let record = entry
             .public
@@ -138,7 +150,7 @@ impl<'a> Facts<'a> {
         let Some(record) = record.filter(|record| record.state == ProposalState::Accepted) else {
             return;
         };
-        let words = Actions::of(&text_of(base, entry, &decision.proposal), members).words;
+        let words = ActionSummary::from_proposal(&proposal_text(base, entry, &decision.proposal), members).words;
         let votes = record.final_votes.iter().flatten();
         let names: Vec<String> = votes
             .filter(|(_, vote)| **vote)
@@ -150,25 +162,26 @@ impl<'a> Facts<'a> {
             format!("was signed by {}", names.join(", "))
         };
         let (answer, text) = if decision.is_confirmed() && decision.notes.limits.is_empty() {
-            (Answer::Shown, format!("the decision to {words} {signed}"))
+            (ChecklistAnswer::Shown, format!("the decision to {words} {signed}"))
         } else {
             (
-                Answer::NotShown,
+                ChecklistAnswer::NotShown,
                 format!("the decision to {words} {signed}, but could only be partly verified"),
             )
         };
-        self.decided.add(InTable::new(answer, text, OF_PROPOSALS, at));
+        self.decided
+            .add(TableFinding::new(answer, text, PROPOSALS_TABLE_ARG, at));
     }
 
     /// Records that a member signed a proposal, ballot or withdrawal.
-    pub(crate) fn signed(&mut self, member: &str, at: TxId) {
-        self.people.signed(member, at, OF_REQUESTS);
+    pub(crate) fn record_signed_request(&mut self, member: &str, at: TxId) {
+        self.people.signed(member, at, REQUESTS_TABLE_ARG);
     }
 
-    fn consent(&mut self, base: Base<'_>, at: TxId, contract: &str, record: &[u8], members: &Members) {
+    fn record_consent(&mut self, base: ReplayBase<'_>, at: TxId, contract: &str, record: &[u8], members: &Members) {
         let before = base.record(EXECUTION_CONSENT, contract.as_bytes());
-        let before = before.map_or_else(Vec::new, |record| switches(record));
-        for switch in switches(record) {
+        let before = before.map_or_else(Vec::new, |record| parse_consent_statuses(record));
+        for switch in parse_consent_statuses(record) {
             let part = |at: usize| switch.get(at).and_then(Value::as_str).unwrap_or_default();
             if part(1) == "disabled" && !before.contains(&switch) {
                 let who = members.display_name(part(0));
@@ -176,22 +189,28 @@ impl<'a> Facts<'a> {
                     "{who} withdrew its consent to {}, and nothing was released until every party had consented again",
                     quoted(contract)
                 );
-                self.stopped.add(InTable::new(Answer::Shown, text, OF_CONSENT, at));
+                self.stopped
+                    .add(TableFinding::new(ChecklistAnswer::Shown, text, CONSENT_TABLE_ARG, at));
             }
             if !before.contains(&switch) {
-                self.people.signed(part(0), at, OF_CONSENT);
+                self.people.signed(part(0), at, CONSENT_TABLE_ARG);
             }
         }
     }
 
-    fn release(&mut self, base: Base<'_>, at: TxId, contract: &str, record: &Value) {
+    fn record_release(&mut self, base: ReplayBase<'_>, at: TxId, contract: &str, record: &Value) {
         let is_first = self.ran.insert(contract.to_owned());
-        if is_first && terms_of(base.state, contract).is_some_and(|terms| terms.terms.results.is_none()) {
+        if is_first && terms_in_force(base.state, contract).is_some_and(|terms| terms.terms.results.is_none()) {
             let text = format!(
                 "the terms of {} do not require results to be reviewed",
                 quoted(contract)
             );
-            self.reviewed.add(InTable::new(Answer::NotShown, text, OF_RELEASES, at));
+            self.reviewed.add(TableFinding::new(
+                ChecklistAnswer::NotShown,
+                text,
+                RELEASES_TABLE_ARG,
+                at,
+            ));
         }
         let kind = text(record, "kind");
         // Group only secrets and documents by name. Other kinds of item have a different name in every release.
@@ -206,7 +225,14 @@ impl<'a> Facts<'a> {
 
     /// Records a step in a result's review. Counts the approvals, and flags recipients who opened the result before it
     /// was approved.
-    fn result_step(&mut self, base: Base<'_>, at: TxId, contract: &str, record: &Value, members: &Members) {
+    fn record_result_step(
+        &mut self,
+        base: ReplayBase<'_>,
+        at: TxId,
+        contract: &str,
+        record: &Value,
+        members: &Members,
+    ) {
         let result = (contract.to_owned(), text(record, "resultId").to_owned());
         let by = record
             .get("by")
@@ -215,7 +241,7 @@ impl<'a> Facts<'a> {
             "announced" => self.announced.note(at),
             step @ ("approved" | "rejected") => {
                 if let Some(by) = &by {
-                    self.people.signed(&by.id, at, OF_RESULTS);
+                    self.people.signed(&by.id, at, RESULTS_TABLE_ARG);
                 }
                 if step == "approved" && text(record, "state") == "Pending" {
                     *self.approvals.entry(result).or_default() += 1;
@@ -224,7 +250,7 @@ impl<'a> Facts<'a> {
                 }
             }
             "opened" | "reviewed" if text(record, "state") == "Pending" => {
-                let terms = terms_of(base.state, contract).and_then(|terms| terms.terms.results);
+                let terms = terms_in_force(base.state, contract).and_then(|terms| terms.terms.results);
                 let (Some(terms), Some(by)) = (terms, by) else { return };
                 let approvals = self.approvals.get(&result).copied().unwrap_or_default();
                 if terms.recipients.contains(&by) && approvals + 1 < terms.needed() {
@@ -235,7 +261,12 @@ impl<'a> Facts<'a> {
                         quoted(&result.1),
                         quoted(contract)
                     );
-                    self.reviewed.add(InTable::new(Answer::NotShown, text, OF_RESULTS, at));
+                    self.reviewed.add(TableFinding::new(
+                        ChecklistAnswer::NotShown,
+                        text,
+                        RESULTS_TABLE_ARG,
+                        at,
+                    ));
                 }
             }
             _ => {}
@@ -243,27 +274,37 @@ impl<'a> Facts<'a> {
     }
 
     /// Finishes the pass and returns the collected findings. `state` is the state after the last transaction.
-    pub(crate) fn into_evidence(self, state: &State, members: &Members, names: CommandNames<'_>) -> Evidence {
-        let released = released(&self.released, members);
-        let reported = reported(&self.released, &self.reported);
+    pub(crate) fn into_evidence(self, state: &State, members: &Members, names: CommandPaths<'_>) -> ChecklistEvidence {
+        let released = release_findings(&self.released, members);
+        let reported = event_findings(&self.released, &self.reported);
         let mut reviewed = self.reviewed;
         let announced = self.announced;
         if announced.count > 0 {
             let text = format!(
                 "{} announced, and recipients had no access before approval",
-                counted(announced.count, "result was", "results were")
+                pluralise(announced.count, "result was", "results were")
             );
-            reviewed.add(InTable::many(Answer::Shown, text, OF_RESULTS, announced));
+            reviewed.add(TableFinding::for_tally(
+                ChecklistAnswer::Shown,
+                text,
+                RESULTS_TABLE_ARG,
+                announced,
+            ));
         }
-        let mut questions = Findings::default();
+        let mut questions = FindingList::default();
         let answered = self.answered;
         if answered.count > 0 {
             let text = format!(
                 "{} answered. Each was signed by the requester, used an approved analysis and was charged before any \
                  rows were read",
-                counted(answered.count, "question was", "questions were")
+                pluralise(answered.count, "question was", "questions were")
             );
-            questions.add(InTable::many(Answer::Shown, text, OF_QUESTIONS, answered));
+            questions.add(TableFinding::for_tally(
+                ChecklistAnswer::Shown,
+                text,
+                QUESTIONS_TABLE_ARG,
+                answered,
+            ));
         }
         let mut found = BTreeMap::new();
         let protection = self.protection;
@@ -282,31 +323,31 @@ impl<'a> Facts<'a> {
         }
         let people = self.people.into_findings(members);
         let people = people.map(|people| people.into_findings("people", names));
-        Evidence {
+        ChecklistEvidence {
             found,
             people,
             kept: self.kept,
-            shares: shares(state, members),
+            shares: share_holders(state, members),
         }
     }
 }
 
 /// The checklist findings collected from a whole ledger.
 #[derive(Debug, Default)]
-pub(crate) struct Evidence {
+pub(crate) struct ChecklistEvidence {
     /// Findings by fact name.
-    pub(crate) found: BTreeMap<&'static str, Vec<Finding>>,
+    pub(crate) found: BTreeMap<&'static str, Vec<ChecklistFinding>>,
     /// Findings about which users signed for members, or `None` if no team portal audit log was supplied.
-    pub(crate) people: Option<Vec<Finding>>,
+    pub(crate) people: Option<Vec<ChecklistFinding>>,
     /// RFC 3339 timestamps of the first and last valid signatures.
     pub(crate) kept: Option<[String; 2]>,
     /// The members that hold a recovery share.
-    pub(crate) shares: Vec<Share>,
+    pub(crate) shares: Vec<ShareHolder>,
 }
 
 /// A member that holds a recovery share.
 #[derive(Debug)]
-pub(crate) struct Share {
+pub(crate) struct ShareHolder {
     /// The member's display name.
     who: String,
     /// Time and transaction of the member's last recovery drill with its current key.
@@ -315,27 +356,31 @@ pub(crate) struct Share {
     issued: TxId,
 }
 
-impl Share {
+impl ShareHolder {
     /// Returns a finding on whether the member has completed a recovery drill since the Unix time `since`, in seconds.
-    pub(crate) fn finding(&self, since: i64, names: CommandNames<'_>) -> Finding {
+    pub(crate) fn finding(&self, since: i64, names: CommandPaths<'_>) -> ChecklistFinding {
         let who = &self.who;
         let one = match self.rehearsed {
             Some((time, at)) => {
-                let date = utc(time).map(|time| shown(&time)).unwrap_or_default();
-                let answer = if time >= since { Answer::Shown } else { Answer::NotShown };
+                let date = utc(time).map(|time| display_time(&time)).unwrap_or_default();
+                let answer = if time >= since {
+                    ChecklistAnswer::Shown
+                } else {
+                    ChecklistAnswer::NotShown
+                };
                 let text = format!("{who} last proved on {date} that it can decrypt its recovery share");
-                InTable::new(answer, text, OF_REHEARSALS, at)
+                TableFinding::new(answer, text, DRILLS_TABLE_ARG, at)
             }
             None => {
                 let text = format!("{who} has never proved that its current key can decrypt its recovery share");
-                InTable::new(Answer::NotShown, text, OF_SHARES, self.issued)
+                TableFinding::new(ChecklistAnswer::NotShown, text, SHARES_TABLE_ARG, self.issued)
             }
         };
-        one.finding("rehearsed", names)
+        one.into_finding("rehearsed", names)
     }
 }
 
-fn shares(state: &State, members: &Members) -> Vec<Share> {
+fn share_holders(state: &State, members: &Members) -> Vec<ShareHolder> {
     let Some(issued) = state.get(tables::RECOVERY_SHARES, &UNIT_KEY) else {
         return Vec::new();
     };
@@ -344,7 +389,7 @@ fn shares(state: &State, members: &Members) -> Vec<Share> {
     let share = |member: &String| {
         let rehearsal = governance::recovery::valid_rehearsal(&mut Tx::new(state.clone()), member);
         let record = state.get(governance::recovery::REHEARSALS, member.as_bytes());
-        Share {
+        ShareHolder {
             who: members.display_name(member),
             rehearsed: rehearsal
                 .ok()
@@ -361,16 +406,16 @@ fn shares(state: &State, members: &Members) -> Vec<Share> {
         .collect()
 }
 
-fn terms_of(state: &State, contract: &str) -> Option<InForce> {
-    InForce::read(&mut Tx::new(state.clone()), contract).ok()
+fn terms_in_force(state: &State, contract: &str) -> Option<EffectiveTerms> {
+    EffectiveTerms::read(&mut Tx::new(state.clone()), contract).ok()
 }
 
 /// Summarises each contract's key releases. Secrets and documents are listed by name, and all other kinds are combined
 /// into one finding.
-fn released(released: &BTreeMap<Released, Many>, members: &Members) -> Findings {
+fn release_findings(released: &BTreeMap<ReleaseKey, TransactionTally>, members: &Members) -> FindingList {
     const ALLOWED: &str = "as permitted by the policy, consent and terms in force at the time";
-    let mut findings = Findings::default();
-    let mut others: BTreeMap<&String, Many> = BTreeMap::new();
+    let mut findings = FindingList::default();
+    let mut others: BTreeMap<&String, TransactionTally> = BTreeMap::new();
     for ((contract, kind, item), many) in released {
         let what = match (kind.as_str(), item.split_once('_')) {
             ("secret", Some((owner, name))) => {
@@ -378,7 +423,7 @@ fn released(released: &BTreeMap<Released, Many>, members: &Members) -> Findings 
             }
             ("secret" | "document", _) => format!("the {kind} {}", quoted(item)),
             _ => {
-                others.entry(contract).or_default().add(*many);
+                others.entry(contract).or_default().merge(*many);
                 continue;
             }
         };
@@ -390,22 +435,35 @@ fn released(released: &BTreeMap<Released, Many>, members: &Members) -> Findings 
             "clean rooms under {} received {what} {often}, {ALLOWED}",
             quoted(contract)
         );
-        findings.add(InTable::many(Answer::Shown, text, OF_RELEASES, *many));
+        findings.add(TableFinding::for_tally(
+            ChecklistAnswer::Shown,
+            text,
+            RELEASES_TABLE_ARG,
+            *many,
+        ));
     }
     for (contract, many) in others {
         let text = format!(
             "clean rooms under {} received {} containing no data, such as tokens and consent checks, {ALLOWED}",
             quoted(contract),
-            counted(many.count, "release", "releases")
+            pluralise(many.count, "release", "releases")
         );
-        findings.add(InTable::many(Answer::Shown, text, OF_RELEASES, many));
+        findings.add(TableFinding::for_tally(
+            ChecklistAnswer::Shown,
+            text,
+            RELEASES_TABLE_ARG,
+            many,
+        ));
     }
     findings
 }
 
 /// For each contract with a key release, returns a finding on whether its clean rooms reported any events.
-fn reported(released: &BTreeMap<Released, Many>, reported: &BTreeMap<String, Many>) -> Findings {
-    let mut findings = Findings::default();
+fn event_findings(
+    released: &BTreeMap<ReleaseKey, TransactionTally>,
+    reported: &BTreeMap<String, TransactionTally>,
+) -> FindingList {
+    let mut findings = FindingList::default();
     let mut seen = BTreeSet::new();
     for ((contract, ..), first) in released {
         if !seen.insert(contract) {
@@ -416,13 +474,13 @@ fn reported(released: &BTreeMap<Released, Many>, reported: &BTreeMap<String, Man
             Some(many) => {
                 let text = format!(
                     "clean rooms under {name} reported {}",
-                    counted(many.count, "event", "events")
+                    pluralise(many.count, "event", "events")
                 );
-                InTable::many(Answer::Shown, text, OF_EVENTS, many)
+                TableFinding::for_tally(ChecklistAnswer::Shown, text, EVENTS_TABLE_ARG, many)
             }
             None => {
                 let text = format!("clean rooms under {name} received key releases but reported no events");
-                InTable::new(Answer::NotShown, text, OF_RELEASES, first.first)
+                TableFinding::new(ChecklistAnswer::NotShown, text, RELEASES_TABLE_ARG, first.first)
             }
         });
     }
@@ -430,7 +488,7 @@ fn reported(released: &BTreeMap<Released, Many>, reported: &BTreeMap<String, Man
 }
 
 /// Formats a count followed by the singular or plural noun.
-pub(crate) fn counted(count: u64, one: &str, many: &str) -> String {
+pub(crate) fn pluralise(count: u64, one: &str, many: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { many })
 }
 

@@ -10,7 +10,7 @@ const MAX_LISTED: usize = 12;
 /// Whether the ledger shows that a requirement is met. The auditor decides whether that evidence is sufficient.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Answer {
+pub enum ChecklistAnswer {
     /// The ledger shows that the requirement is met.
     Shown,
     /// The ledger does not show that the requirement is met, or shows that it is not.
@@ -21,9 +21,9 @@ pub enum Answer {
     ByHand,
 }
 
-impl Answer {
+impl ChecklistAnswer {
     /// Combines the findings for one fact. A single unfavourable finding outweighs all the others.
-    pub(crate) fn of_findings(findings: &[Finding]) -> Self {
+    pub(crate) fn from_findings(findings: &[ChecklistFinding]) -> Self {
         let has = |answer: Self| findings.iter().any(|finding| finding.answer == answer);
         if has(Self::NotShown) {
             Self::NotShown
@@ -36,7 +36,7 @@ impl Answer {
 
     /// Returns the label that the report displays for this answer.
     #[must_use]
-    pub fn words(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Shown => "shown",
             Self::NotShown => "not shown",
@@ -49,11 +49,11 @@ impl Answer {
 /// One item of evidence for or against a checklist fact.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Finding {
+pub struct ChecklistFinding {
     /// The fact's name, as used in checklist files.
     pub fact: &'static str,
     /// Whether this finding supports the fact.
-    pub answer: Answer,
+    pub answer: ChecklistAnswer,
     /// The finding as a sentence, without final punctuation.
     pub text: String,
     /// ID of the transaction that contains the evidence, if there is one.
@@ -66,7 +66,7 @@ pub struct Finding {
 
 /// The paths to use in the commands that a report suggests, ready for use in a shell.
 #[derive(Debug, Clone, Copy)]
-pub struct CommandNames<'a> {
+pub struct CommandPaths<'a> {
     /// Path of the ledger directory.
     pub ledger: &'a str,
     /// Path of the service certificate.
@@ -75,7 +75,7 @@ pub struct CommandNames<'a> {
     pub evidence: &'a str,
 }
 
-impl Default for CommandNames<'_> {
+impl Default for CommandPaths<'_> {
     fn default() -> Self {
         Self {
             ledger: "LEDGER",
@@ -85,7 +85,7 @@ impl Default for CommandNames<'_> {
     }
 }
 
-impl CommandNames<'_> {
+impl CommandPaths<'_> {
     /// Returns the command that shows the writes to `table` between seqnos `from` and `to`.
     pub(crate) fn show(&self, table: &str, from: u64, to: u64) -> String {
         let seqnos = if from == to {
@@ -102,7 +102,7 @@ impl CommandNames<'_> {
     }
 
     /// Returns the command that verifies the clean rooms' attestation evidence.
-    pub(crate) fn prove(&self) -> String {
+    pub(crate) fn verify_evidence(&self) -> String {
         format!(
             "cgs audit report {} --service-cert {} --evidence {}",
             self.ledger, self.service_cert, self.evidence
@@ -112,17 +112,17 @@ impl CommandNames<'_> {
 
 /// A finding whose evidence is a range of writes to one ledger table.
 #[derive(Debug, Clone)]
-pub(crate) struct InTable {
-    answer: Answer,
+pub(crate) struct TableFinding {
+    answer: ChecklistAnswer,
     text: String,
     table: &'static str,
     first: TxId,
     last: u64,
 }
 
-impl InTable {
+impl TableFinding {
     /// Creates a finding about one transaction.
-    pub(crate) fn new(answer: Answer, text: impl Into<String>, table: &'static str, at: TxId) -> Self {
+    pub(crate) fn new(answer: ChecklistAnswer, text: impl Into<String>, table: &'static str, at: TxId) -> Self {
         Self {
             answer,
             text: text.into(),
@@ -133,7 +133,12 @@ impl InTable {
     }
 
     /// Creates a finding that spans all the transactions counted in `many`.
-    pub(crate) fn many(answer: Answer, text: impl Into<String>, table: &'static str, many: Many) -> Self {
+    pub(crate) fn for_tally(
+        answer: ChecklistAnswer,
+        text: impl Into<String>,
+        table: &'static str,
+        many: TransactionTally,
+    ) -> Self {
         Self {
             last: many.last,
             ..Self::new(answer, text, table, many.first)
@@ -141,8 +146,8 @@ impl InTable {
     }
 
     /// Converts this into a report finding, adding the command that shows the evidence.
-    pub(crate) fn finding(self, fact: &'static str, names: CommandNames<'_>) -> Finding {
-        Finding {
+    pub(crate) fn into_finding(self, fact: &'static str, names: CommandPaths<'_>) -> ChecklistFinding {
+        ChecklistFinding {
             fact,
             answer: self.answer,
             text: self.text,
@@ -154,14 +159,14 @@ impl InTable {
 
 /// Collects the findings for one fact, with a size limit because a long ledger can produce any number of them.
 #[derive(Debug, Default)]
-pub(crate) struct Findings {
-    listed: Vec<InTable>,
+pub(crate) struct FindingList {
+    listed: Vec<TableFinding>,
     /// For each answer, the first finding over the limit and the number of unlisted findings.
-    more: Vec<(InTable, u64)>,
+    more: Vec<(TableFinding, u64)>,
 }
 
-impl Findings {
-    pub(crate) fn add(&mut self, one: InTable) {
+impl FindingList {
+    pub(crate) fn add(&mut self, one: TableFinding) {
         let same = self.listed.iter().filter(|known| known.answer == one.answer).count();
         if same < MAX_LISTED {
             self.listed.push(one);
@@ -177,30 +182,30 @@ impl Findings {
     }
 
     /// Returns the findings, with unfavourable findings first.
-    pub(crate) fn into_findings(self, fact: &'static str, names: CommandNames<'_>) -> Vec<Finding> {
-        let more = self.more.into_iter().map(|(more, count)| InTable {
+    pub(crate) fn into_findings(self, fact: &'static str, names: CommandPaths<'_>) -> Vec<ChecklistFinding> {
+        let more = self.more.into_iter().map(|(more, count)| TableFinding {
             text: format!("{count} more are not listed in this report"),
             ..more
         });
-        let mut all: Vec<InTable> = self.listed.into_iter().chain(more).collect();
-        all.sort_by_key(|table_finding| table_finding.answer != Answer::NotShown);
+        let mut all: Vec<TableFinding> = self.listed.into_iter().chain(more).collect();
+        all.sort_by_key(|table_finding| table_finding.answer != ChecklistAnswer::NotShown);
         all.into_iter()
-            .map(|table_finding| table_finding.finding(fact, names))
+            .map(|table_finding| table_finding.into_finding(fact, names))
             .collect()
     }
 }
 
 /// A count of transactions, with the first and last of them.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Many {
+pub(crate) struct TransactionTally {
     pub(crate) count: u64,
     pub(crate) first: TxId,
     pub(crate) last: u64,
 }
 
-impl Many {
+impl TransactionTally {
     /// Merges another tally, whose transactions may precede this tally's.
-    pub(crate) fn add(&mut self, other: Self) {
+    pub(crate) fn merge(&mut self, other: Self) {
         if self.count == 0 || other.first < self.first {
             self.first = other.first;
         }

@@ -6,7 +6,7 @@ use protocol::terms::TermsDocument;
 use workflows::Phrase;
 
 use crate::{
-    formatting::{in_words, short_id},
+    formatting::{format_phrase, short_id},
     narrative::{BALLOT_REASON, PROPOSAL_ID, SIGNED_AT},
     people::PERSON,
     report::{ContractSummary, ContractVote, Fact, Kind, Member, Report, TimelineEntry, VoteChoice},
@@ -17,7 +17,7 @@ const MAX_NAME_CHARS: usize = 40;
 
 /// A member's signed vote on the contract.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Signed {
+pub(crate) struct ContractSignature {
     /// The member's name, followed by a prefix of its ID.
     pub(crate) name: String,
     pub(crate) approved: bool,
@@ -29,7 +29,7 @@ pub(crate) struct Signed {
 }
 
 /// Returns the signed votes on a contract, in ledger order.
-pub(crate) fn signatures(report: &Report, contract: &ContractSummary) -> Vec<Signed> {
+pub(crate) fn signatures(report: &Report, contract: &ContractSummary) -> Vec<ContractSignature> {
     let fact = |entry: &TimelineEntry, name: &str| {
         let found = entry.facts.iter().find(|fact| fact.name == name);
         found.map(|fact| fact.value.clone())
@@ -39,7 +39,7 @@ pub(crate) fn signatures(report: &Report, contract: &ContractSummary) -> Vec<Sig
         let mut votes = report.timeline.iter().filter(is_on_it);
         let entry = votes.find(|entry| entry.voter.as_ref() == Some(&vote.name));
         let fact = |name: &str| entry.and_then(|entry| fact(entry, name));
-        let signed = Signed {
+        let signed = ContractSignature {
             name: vote.name.clone(),
             approved: vote.value == VoteChoice::For,
             person: fact(PERSON),
@@ -49,7 +49,7 @@ pub(crate) fn signatures(report: &Report, contract: &ContractSummary) -> Vec<Sig
         // Votes that were omitted from a long timeline sort last.
         (entry.map_or(u64::MAX, |entry| entry.seqno), signed)
     };
-    let mut all: Vec<(u64, Signed)> = contract.votes.iter().map(signed).collect();
+    let mut all: Vec<(u64, ContractSignature)> = contract.votes.iter().map(signed).collect();
     all.sort_by_key(|(seqno, _)| *seqno);
     all.into_iter().map(|(_, signed)| signed).collect()
 }
@@ -65,7 +65,7 @@ pub(crate) fn terms(report: &Report, contract: &ContractSummary) -> Vec<Fact> {
 }
 
 fn facts(terms: &TermsDocument, members: &[Member]) -> Vec<Fact> {
-    let names = members.iter().map(|member| (member.id.clone(), name(member)));
+    let names = members.iter().map(|member| (member.id.clone(), member_label(member)));
     let names = Names::chosen(names.collect());
     let facts = workflows::terms::facts(terms, None, &names).into_iter();
     let fact = facts.map(|fact| {
@@ -77,7 +77,7 @@ fn facts(terms: &TermsDocument, members: &[Member]) -> Vec<Fact> {
 }
 
 /// Returns a member's name followed by a prefix of its ID, which, unlike the name, cannot be chosen freely.
-fn name(member: &Member) -> String {
+fn member_label(member: &Member) -> String {
     let short = short_id(&member.id);
     let Some(name) = &member.name else { return short };
     let beginning: String = name.chars().take(MAX_NAME_CHARS).collect();
@@ -87,7 +87,7 @@ fn name(member: &Member) -> String {
 
 /// Formats a phrase as a capitalised sentence with a full stop.
 fn sentence(phrase: Phrase) -> String {
-    in_words(&phrase.capitalized()) + "."
+    format_phrase(&phrase.capitalized()) + "."
 }
 
 #[cfg(test)]

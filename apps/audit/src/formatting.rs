@@ -27,13 +27,13 @@ pub(crate) fn utc(seconds: i64) -> Option<String> {
 }
 
 /// Converts an RFC 3339 time to the form `2026-11-30 00:53:20 UTC`.
-pub(crate) fn shown(time: &str) -> String {
+pub(crate) fn display_time(time: &str) -> String {
     time.replace('T', " ").replace('Z', " UTC")
 }
 
 /// Truncates a value to `MAX_VALUE` bytes.
-pub(crate) fn shortened(text: &str) -> String {
-    cut(text, MAX_VALUE)
+pub(crate) fn truncate_value(text: &str) -> String {
+    truncate_to(text, MAX_VALUE)
 }
 
 /// Truncates a text block to `MAX_EXCERPT` bytes, for use in a long timeline.
@@ -46,14 +46,14 @@ pub(crate) fn excerpt(text: &str) -> String {
 
 /// Formats a document for display. Strings are shown unchanged, and other values as indented JSON.
 pub(crate) fn readable(value: &Value) -> String {
-    cut(&text_diff::lines(value), MAX_TEXT)
+    truncate_to(&text_diff::lines(value), MAX_TEXT)
 }
 
 /// Returns a line-by-line diff of two versions of a document.
-pub(crate) fn changed(before: &Value, after: &Value) -> String {
+pub(crate) fn format_diff(before: &Value, after: &Value) -> String {
     match text_diff::changes_within(DIFF_TIMEOUT, Some(before), Some(after)) {
         same if same.is_empty() => "no changes".into(),
-        changes => cut(&changes, MAX_TEXT),
+        changes => truncate_to(&changes, MAX_TEXT),
     }
 }
 
@@ -61,12 +61,12 @@ pub(crate) fn changed(before: &Value, after: &Value) -> String {
 pub(crate) fn readable_bytes(bytes: &[u8]) -> String {
     match serde_json::from_slice(bytes) {
         Ok(value) => readable(&value),
-        Err(_) => cut(&String::from_utf8_lossy(bytes), MAX_TEXT),
+        Err(_) => truncate_to(&String::from_utf8_lossy(bytes), MAX_TEXT),
     }
 }
 
 /// Formats a phrase as plain text. Names are quoted, so that a name containing a comma is not mistaken for two members.
-pub(crate) fn in_words(phrase: &Phrase) -> String {
+pub(crate) fn format_phrase(phrase: &Phrase) -> String {
     let part = |part: &Part| match part {
         Part::Text(text) => text.clone(),
         Part::Name(name) => quoted(name),
@@ -92,7 +92,7 @@ pub(crate) fn quoted_up_to(text: &str, most: usize) -> String {
             c => line.push(c),
         }
     }
-    format!("“{}”", cut(&line, most))
+    format!("“{}”", truncate_to(&line, most))
 }
 
 /// Shortens an ID for use in a sentence. An invalid ID is escaped with [`quoted`].
@@ -105,7 +105,7 @@ pub(crate) fn short_id(id: &str) -> String {
     }
 }
 
-fn cut(text: &str, most: usize) -> String {
+fn truncate_to(text: &str, most: usize) -> String {
     match text.get(..text.floor_char_boundary(most)) {
         Some(begin) if begin.len() < text.len() => format!("{begin}… ({} bytes in total)", text.len()),
         _ => text.to_owned(),
@@ -134,8 +134,8 @@ mod tests {
 
     #[test]
     fn long_strings_are_truncated_visibly() {
-        assert_eq!(shortened("short"), "short");
-        let long = shortened(&"ö".repeat(500));
+        assert_eq!(truncate_value("short"), "short");
+        let long = truncate_value(&"ö".repeat(500));
         assert!(long.ends_with("ö… (1000 bytes in total)"), "{long}");
         assert_eq!(quoted("a\nb"), "“a b”");
     }
@@ -145,8 +145,8 @@ mod tests {
         let proposal = br#"{"actions":[{"args":{"contract":{"data":"one\ntwo\n"}}}]}"#;
         assert!(readable_bytes(proposal).contains("\"data\": |\n            | one\n            | two\n"));
         let [before, after] = ["one\ntwo\n", "one\n2\n"].map(Value::from);
-        assert!(changed(&before, &after).ends_with(" one\n-two\n+2\n"));
-        assert_eq!(changed(&before, &before), "no changes");
+        assert!(format_diff(&before, &after).ends_with(" one\n-two\n+2\n"));
+        assert_eq!(format_diff(&before, &before), "no changes");
     }
 
     #[test]
@@ -168,6 +168,6 @@ mod tests {
     fn times_are_shown_in_utc() {
         assert_eq!(utc(1_796_000_000).as_deref(), Some("2026-11-30T00:53:20Z"));
         assert_eq!(utc(i64::MAX), None);
-        assert_eq!(shown("2026-11-30T00:53:20Z"), "2026-11-30 00:53:20 UTC");
+        assert_eq!(display_time("2026-11-30T00:53:20Z"), "2026-11-30 00:53:20 UTC");
     }
 }

@@ -21,7 +21,7 @@ use crate::{
     compare::{Difference, differences, key_text},
     formatting::{quoted, readable},
     narrative::Members,
-    records::{utf8, written},
+    records::{table_writes, utf8},
     report::{Detail, Fact, Kind},
     timeline::Description,
 };
@@ -90,15 +90,15 @@ pub(crate) fn describe(entry: &Entry<'_>, members: &Members) -> Description {
         "Constitution (the rules that govern all decisions)",
         readable(&constitution),
     )];
-    description.differences = certificates(entry);
+    description.differences = check_member_ids(entry);
     if description.differences.is_empty() {
-        description.differences = additions(entry);
+        description.differences = unexpected_writes(entry);
     }
     description
 }
 
 pub(crate) fn single<T: DeserializeOwned>(entry: &Entry<'_>, table: &'static str) -> Result<T, &'static str> {
-    parsed(table, entry.public.get(table, &UNIT_KEY).flatten())
+    parse_table_value(table, entry.public.get(table, &UNIT_KEY).flatten())
 }
 
 /// The tables that make up the node join policy.
@@ -120,12 +120,12 @@ pub(crate) fn node(entry: &Entry<'_>) -> Result<GenesisNode, &'static str> {
         .find(|(_, record)| record.is_some())
         .ok_or(tables::NODES_INFO)?;
     let policy = JOIN_POLICY.into_iter().flat_map(|table| {
-        let records = written(entry, table);
+        let records = table_writes(entry, table);
         records.filter_map(move |(key, value)| Some((table, key.to_vec(), value.as_ref()?.to_vec())))
     });
     Ok(GenesisNode {
         id: utf8(id),
-        info: parsed(tables::NODES_INFO, record.as_ref())?,
+        info: parse_table_value(tables::NODES_INFO, record.as_ref())?,
         endorsed_certificate: text(entry, tables::NODES_ENDORSED_CERTIFICATES, id)
             .ok_or(tables::NODES_ENDORSED_CERTIFICATES)?,
         join_policy: policy.collect(),
@@ -133,8 +133,8 @@ pub(crate) fn node(entry: &Entry<'_>) -> Result<GenesisNode, &'static str> {
 }
 
 /// Checks that each member's ID is the digest of its certificate.
-fn certificates(entry: &Entry<'_>) -> Vec<Difference> {
-    let certificates = written(entry, tables::MEMBERS_CERTS);
+fn check_member_ids(entry: &Entry<'_>) -> Vec<Difference> {
+    let certificates = table_writes(entry, tables::MEMBERS_CERTS);
     let wrong = certificates.filter_map(|(id, pem)| {
         let pem = String::from_utf8_lossy(pem.as_ref()?);
         let digest = Certificate::from_pem(&pem).map_or_else(|why| why.to_string(), |certificate| certificate.id());
@@ -145,7 +145,7 @@ fn certificates(entry: &Entry<'_>) -> Vec<Difference> {
 }
 
 /// Returns the differences between the first transaction and the writes that creating a service produces.
-fn additions(entry: &Entry<'_>) -> Vec<Difference> {
+fn unexpected_writes(entry: &Entry<'_>) -> Vec<Difference> {
     let invalid = |why: String| {
         vec![Difference::new(
             "the service's first transaction",
@@ -167,7 +167,7 @@ fn additions(entry: &Entry<'_>) -> Vec<Difference> {
 /// record is missing or invalid.
 fn genesis_input(entry: &Entry<'_>) -> Result<GenesisInput, &'static str> {
     let service: ServiceInfo = single(entry, tables::SERVICE_INFO)?;
-    let members = written(entry, tables::MEMBERS_INFO);
+    let members = table_writes(entry, tables::MEMBERS_INFO);
     let mut configuration: ServiceConfiguration = single(entry, tables::SERVICE_CONFIG)?;
     if entry.public.map(THRESHOLD_FOLLOWS).is_some() {
         configuration.recovery_threshold = 0;
@@ -188,7 +188,7 @@ fn genesis_input(entry: &Entry<'_>) -> Result<GenesisInput, &'static str> {
     })
 }
 
-fn parsed<T: DeserializeOwned>(table: &'static str, value: Option<&Bytes>) -> Result<T, &'static str> {
+fn parse_table_value<T: DeserializeOwned>(table: &'static str, value: Option<&Bytes>) -> Result<T, &'static str> {
     value.and_then(|value| serde_json::from_slice(value).ok()).ok_or(table)
 }
 
@@ -197,7 +197,7 @@ fn text(entry: &Entry<'_>, table: &str, key: &[u8]) -> Option<String> {
 }
 
 fn member(entry: &Entry<'_>, id: &Bytes, record: Option<&Bytes>) -> Result<GenesisMember, &'static str> {
-    let record: Value = parsed(tables::MEMBERS_INFO, record)?;
+    let record: Value = parse_table_value(tables::MEMBERS_INFO, record)?;
     let role = record
         .get("recovery_role")
         .cloned()

@@ -73,18 +73,18 @@ use ledger::{
 };
 use sandbox::Engine;
 
-use walk::Walk;
+use walk::AuditWalk;
 
 pub use checklist::{Checklist, ChecklistError, MAX_BYTES as MAX_CHECKLIST_BYTES};
-pub use checklist_answers::{AnsweredRow, Answers};
-pub use findings::{Answer, CommandNames, Finding};
+pub use checklist_answers::{AnsweredRow, ChecklistAnswers};
+pub use findings::{ChecklistAnswer, ChecklistFinding, CommandPaths};
 pub use page::{TimeZone, UnknownTimeZone, page};
-pub use people::{DeskRecord, Signer};
+pub use people::{PortalAuditLog, PortalSigner};
 pub use report::{
-    Budget, ContractSummary, ContractVote, Contradiction, Detail, EvidenceChecked, Fact, Kind, LedgerCoverage, Member,
-    Recomputed, Remark, Report, Service, Signature, Signatures, Spender, TimelineEntry, Verdict, VoteChoice, Witness,
+    Budget, ContractSummary, ContractVote, Contradiction, Detail, EvidenceCounts, Fact, Kind, LedgerCoverage, Member,
+    Remark, ReplayCounts, Report, Service, Signature, Signatures, Spender, TimelineEntry, Verdict, VoteChoice, Witness,
 };
-pub use vouched::Vouched;
+pub use vouched::AcknowledgedHistory;
 
 /// The ledger and contract to audit.
 #[derive(Debug, Clone, Copy)]
@@ -99,11 +99,11 @@ pub struct AuditInput<'a> {
     /// The compliance checklists to answer in the report.
     pub checklists: &'a [Checklist],
     /// Audit logs from the members' team portals, which identify the user behind each signature.
-    pub desk_records: &'a [DeskRecord],
+    pub desk_records: &'a [PortalAuditLog],
     /// A file to receive the full timeline as JSON Lines. An existing file is replaced.
     pub entries: Option<&'a Path>,
     /// The paths to use in the commands that the report suggests.
-    pub names: CommandNames<'a>,
+    pub names: CommandPaths<'a>,
 }
 
 impl<'a> AuditInput<'a> {
@@ -118,7 +118,7 @@ impl<'a> AuditInput<'a> {
             checklists: &[],
             desk_records: &[],
             entries: None,
-            names: CommandNames::default(),
+            names: CommandPaths::default(),
         }
     }
 }
@@ -132,7 +132,7 @@ pub enum AuditError {
     #[error("cannot read the ledger: {0}")]
     Unreadable(#[from] LedgerError),
     /// The requested contract is not in the ledger.
-    #[error("contract {id:?} was not found in this ledger. {}", listed(known))]
+    #[error("contract {id:?} was not found in this ledger. {}", describe_known_contracts(known))]
     UnknownContract {
         /// The requested contract ID.
         id: String,
@@ -165,7 +165,7 @@ pub enum AuditError {
     WrongService(#[from] WrongService),
 }
 
-fn listed(known: &[String]) -> String {
+fn describe_known_contracts(known: &[String]) -> String {
     if known.is_empty() {
         "The ledger contains no contracts".into()
     } else {
@@ -191,7 +191,7 @@ pub fn audit(input: &AuditInput<'_>, engine: &dyn Engine, progress: &mut dyn FnM
         incomplete_tail: true,
         ..Options::default()
     };
-    let mut walk = Walk::new(input, engine, None)?;
+    let mut walk = AuditWalk::new(input, engine, None)?;
     let verified = verify_and_read(input.directory, options, &mut |entries| walk.take(entries, progress));
     let verified = match verified.and_then(|report| report.check_signers().map(|()| report)) {
         Ok(verified) => verified,
@@ -202,7 +202,7 @@ pub fn audit(input: &AuditInput<'_>, engine: &dyn Engine, progress: &mut dyn FnM
         Err(fault) => {
             // The ledger will be read again, so free the results of the first pass.
             drop(walk);
-            return walk::with_fault(input, fault, engine, progress);
+            return walk::audit_unverified(input, fault, engine, progress);
         }
     };
     let mut report = walk.finish(input, verified.incomplete_tail)?;

@@ -14,11 +14,11 @@ use serde_json::Value;
 
 use crate::{
     compare::key_text,
-    decision::{Base, Decision, Reason},
-    formatting::{ID_DIGITS, in_words, quoted, quoted_up_to, readable_bytes, short_id, shown, utc},
+    decision::{Decision, DecisionTrigger, ReplayBase},
+    formatting::{ID_DIGITS, display_time, format_phrase, quoted, quoted_up_to, readable_bytes, short_id, utc},
     records::{json, text, utf8},
     report::{Detail, Fact, Kind, Member, Witness},
-    request::Request,
+    request::RecordedRequest,
     timeline::Description,
 };
 
@@ -38,7 +38,7 @@ pub(crate) const BALLOT_REASON: &str = "Reason";
 pub(crate) const SIGNED_AT: &str = "Signed (signer’s clock)";
 
 /// Tables that the service writes with every decision.
-const WITH_DECISIONS: [&str; 7] = [
+const DECISION_TABLES: [&str; 7] = [
     tables::COSE_HISTORY,
     tables::COSE_RECENT_PROPOSALS,
     tables::PROPOSALS,
@@ -49,16 +49,21 @@ const WITH_DECISIONS: [&str; 7] = [
 ];
 
 /// Returns a proposal's raw text, from the transaction if it is written there, and otherwise from the preceding state.
-pub(crate) fn text_of(base: Base<'_>, entry: &Entry<'_>, proposal: &str) -> Vec<u8> {
+pub(crate) fn proposal_text(base: ReplayBase<'_>, entry: &Entry<'_>, proposal: &str) -> Vec<u8> {
     let here = entry.public.get(tables::PROPOSALS, proposal.as_bytes()).flatten();
     here.or_else(|| base.record(tables::PROPOSALS, proposal.as_bytes()))
         .map(|text| text.to_vec())
         .unwrap_or_default()
 }
 
-pub(crate) fn decision(base: Base<'_>, entry: &Entry<'_>, decision: &Decision, members: &Members) -> Description {
-    let text = text_of(base, entry, &decision.proposal);
-    let actions = Actions::of(&text, members).words;
+pub(crate) fn describe_decision(
+    base: ReplayBase<'_>,
+    entry: &Entry<'_>,
+    decision: &Decision,
+    members: &Members,
+) -> Description {
+    let text = proposal_text(base, entry, &decision.proposal);
+    let actions = ActionSummary::from_proposal(&text, members).words;
     let record = entry
         .public
         .get(tables::PROPOSALS_INFO, decision.proposal.as_bytes())
@@ -90,20 +95,20 @@ pub(crate) fn decision(base: Base<'_>, entry: &Entry<'_>, decision: &Decision, m
             .details
             .push(Detail::new("Ballot (a script that returns the vote)", ballot.clone()));
     }
-    description.checked = checked(decision, kind);
+    description.checked = passed_checks(decision, kind);
     description.unchecked = decision.unchecked();
     description.differences.clone_from(&decision.differences);
     description
 }
 
-pub(crate) fn signed_at(request: &Request) -> Option<Fact> {
-    utc(request.signed_at).map(|time| Fact::new(SIGNED_AT, shown(&time)))
+pub(crate) fn signed_at(request: &RecordedRequest) -> Option<Fact> {
+    utc(request.signed_at).map(|time| Fact::new(SIGNED_AT, display_time(&time)))
 }
 
-fn headline(base: Base<'_>, decision: &Decision, actions: &str, members: &Members) -> (Kind, String) {
+fn headline(base: ReplayBase<'_>, decision: &Decision, actions: &str, members: &Members) -> (Kind, String) {
     let who = members.display_name(&decision.request.member);
-    if decision.reason == Reason::Changed {
-        let after = earlier_request(base, &decision.request, members);
+    if decision.reason == DecisionTrigger::Changed {
+        let after = describe_earlier_request(base, &decision.request, members);
         return (
             Kind::Proposal,
             format!("The proposal to {actions} was re-evaluated after {who} {after}."),
@@ -132,14 +137,17 @@ fn headline(base: Base<'_>, decision: &Decision, actions: &str, members: &Member
 }
 
 /// Describes a request that was recorded by a previous transaction.
-fn earlier_request(base: Base<'_>, request: &Request, members: &Members) -> String {
+fn describe_earlier_request(base: ReplayBase<'_>, request: &RecordedRequest, members: &Members) -> String {
     let named = || {
         let text = base.record(tables::PROPOSALS, request.proposal()?.as_bytes())?;
-        Some(Actions::of(text, members).words)
+        Some(ActionSummary::from_proposal(text, members).words)
     };
     let named = || named().unwrap_or_else(|| "perform actions that could not be read".into());
     match request.kind {
-        MessageType::Proposal => format!("proposed to {}", Actions::of(&request.payload(), members).words),
+        MessageType::Proposal => format!(
+            "proposed to {}",
+            ActionSummary::from_proposal(&request.payload(), members).words
+        ),
         MessageType::Ballot => format!("voted on the proposal to {}", named()),
         MessageType::Withdrawal => format!("withdrew the proposal to {}", named()),
         _ => "acknowledged the service state".into(),
@@ -192,7 +200,7 @@ fn changes(entry: &Entry<'_>) -> Option<Fact> {
     let tables = entry
         .public
         .maps()
-        .filter(|(name, _)| !WITH_DECISIONS.contains(name) && !name.contains(".internal."));
+        .filter(|(name, _)| !DECISION_TABLES.contains(name) && !name.contains(".internal."));
     let changed: Vec<String> = tables
         .flat_map(|(name, writes)| writes.keys().map(move |key| (name, key)))
         .map(|(name, key)| match name.trim_start_matches("public:ccf.gov.") {
@@ -208,9 +216,9 @@ fn changes(entry: &Entry<'_>) -> Option<Fact> {
     (!listed.is_empty()).then(|| Fact::new("Changed records", listed))
 }
 
-fn checked(decision: &Decision, kind: Kind) -> Vec<String> {
+fn passed_checks(decision: &Decision, kind: Kind) -> Vec<String> {
     let mut checked = Vec::new();
-    if decision.reason == Reason::Changed {
+    if decision.reason == DecisionTrigger::Changed {
         checked.push(
             "This decision follows from a previous request, which was verified in its own transaction.".to_owned(),
         );
@@ -232,19 +240,19 @@ fn checked(decision: &Decision, kind: Kind) -> Vec<String> {
 
 /// A plain-language summary of a proposal's actions, and the contracts that they concern.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub(crate) struct Actions {
+pub(crate) struct ActionSummary {
     /// The actions as a verb phrase, such as `agree on the contract “trial” and open the service`.
     pub(crate) words: String,
     /// The contract that each action concerns, or `None` if the action concerns the whole consortium.
     pub(crate) contracts: Vec<Option<String>>,
 }
 
-impl Actions {
+impl ActionSummary {
     /// Summarises a proposal from its raw JSON text.
-    pub(crate) fn of(proposal: &[u8], members: &Members) -> Self {
+    pub(crate) fn from_proposal(proposal: &[u8], members: &Members) -> Self {
         let proposal: Value = serde_json::from_slice(proposal).unwrap_or_default();
         let actions = proposal.get("actions").and_then(Value::as_array);
-        let actions: Vec<Action> = actions.into_iter().flatten().map(action).collect();
+        let actions: Vec<Action> = actions.into_iter().flatten().map(parse_action).collect();
         if actions.is_empty() {
             return Self {
                 words: "perform actions that could not be read".into(),
@@ -253,17 +261,17 @@ impl Actions {
         }
         let request = workflows::request_with(&actions, &|id| members.plain_name(id));
         Self {
-            words: in_words(&request),
+            words: format_phrase(&request),
             contracts: actions
                 .iter()
-                .map(|action| contract(action).map(str::to_owned))
+                .map(|action| contract_id_of(action).map(str::to_owned))
                 .collect(),
         }
     }
 }
 
 /// Parses an action leniently, since a custom constitution can accept any shape.
-fn action(action: &Value) -> Action {
+fn parse_action(action: &Value) -> Action {
     Action {
         name: text(action, "name").to_owned(),
         args: action.get("args").cloned(),
@@ -271,7 +279,7 @@ fn action(action: &Value) -> Action {
 }
 
 /// Returns the contract ID in an action's arguments. This also works for actions defined by a custom constitution.
-fn contract(action: &Action) -> Option<&str> {
+fn contract_id_of(action: &Action) -> Option<&str> {
     let args = action.args.as_ref()?;
     args.get("contractId")
         .or_else(|| args.get("document")?.get("contractId"))?
@@ -363,7 +371,7 @@ mod tests {
 
     #[test]
     fn actions_are_described_in_one_sentence() {
-        let actions = |text: &str| Actions::of(text.as_bytes(), &Members::default());
+        let actions = |text: &str| ActionSummary::from_proposal(text.as_bytes(), &Members::default());
         let one = actions(r#"{"actions":[{"name":"set_contract","args":{"contractId":"t","contract":{}}}]}"#);
         assert_eq!(
             (one.words.as_str(), one.contracts),
@@ -385,7 +393,7 @@ mod tests {
     fn action_names_cannot_forge_quotation_marks() {
         let named = r#"{"actions":[{"name":"open the service”, and “Bob” agreed, to “x"}]}"#;
         assert_eq!(
-            Actions::of(named.as_bytes(), &Members::default()).words,
+            ActionSummary::from_proposal(named.as_bytes(), &Members::default()).words,
             "run the action “open the service’, and ’Bob’ agreed, to ’x”"
         );
     }

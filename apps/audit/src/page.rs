@@ -3,10 +3,10 @@
 use askama::Template;
 
 use crate::{
-    checklist_answers::{AnsweredRow, Answers},
-    findings::{Answer, Finding},
-    first_page::{self, Signed},
-    formatting::shown,
+    checklist_answers::{AnsweredRow, ChecklistAnswers},
+    findings::{ChecklistAnswer, ChecklistFinding},
+    first_page::{self, ContractSignature},
+    formatting::display_time,
     report::{ContractSummary, Detail, Fact, Kind, Report, TimelineEntry},
 };
 
@@ -114,7 +114,7 @@ impl Detail {
 
 /// The findings for one fact in a checklist row.
 struct FactEvidence<'a> {
-    findings: &'a [Finding],
+    findings: &'a [ChecklistFinding],
     /// If findings were omitted as repeats, their count and the number of the previous row that lists them.
     others: Option<(usize, &'a str)>,
 }
@@ -131,7 +131,7 @@ impl Page<'_> {
     }
 
     /// Returns the members who signed a contract, with the time and reason for each signature.
-    fn signatures(&self, contract: &ContractSummary) -> Vec<Signed> {
+    fn signatures(&self, contract: &ContractSummary) -> Vec<ContractSignature> {
         first_page::signatures(self.report, contract)
     }
 
@@ -140,7 +140,7 @@ impl Page<'_> {
         let time = time.as_deref();
         time.map_or_else(
             || "time unknown".into(),
-            |time| self.zone.shown(time).unwrap_or_else(|| shown(time)),
+            |time| self.zone.shown(time).unwrap_or_else(|| display_time(time)),
         )
     }
 
@@ -151,30 +151,35 @@ impl Page<'_> {
 
     /// Returns whether a team portal audit log identifies the user behind any of the signatures.
     #[expect(clippy::unused_self, reason = "templates call methods")]
-    fn has_people(&self, signatures: &[Signed]) -> bool {
+    fn has_people(&self, signatures: &[ContractSignature]) -> bool {
         signatures.iter().any(|signed| signed.person.is_some())
     }
 
     /// Returns every possible answer to a checklist row.
     #[expect(clippy::unused_self, reason = "templates call methods")]
-    fn answers(&self) -> [Answer; 4] {
-        [Answer::Shown, Answer::NotShown, Answer::NoCase, Answer::ByHand]
+    fn answers(&self) -> [ChecklistAnswer; 4] {
+        [
+            ChecklistAnswer::Shown,
+            ChecklistAnswer::NotShown,
+            ChecklistAnswer::NoCase,
+            ChecklistAnswer::ByHand,
+        ]
     }
 
     /// Returns the CSS class for a checklist answer.
     #[expect(clippy::unused_self, reason = "templates call methods")]
-    fn style(&self, answer: &Answer) -> &'static str {
+    fn style(&self, answer: &ChecklistAnswer) -> &'static str {
         match answer {
-            Answer::Shown => "shown",
-            Answer::NotShown => "lacking",
-            Answer::NoCase | Answer::ByHand => "open",
+            ChecklistAnswer::Shown => "shown",
+            ChecklistAnswer::NotShown => "lacking",
+            ChecklistAnswer::NoCase | ChecklistAnswer::ByHand => "open",
         }
     }
 
     /// Groups a checklist row's findings by fact, abbreviating any that a previous row already lists.
     #[expect(clippy::unused_self, reason = "templates call methods")]
-    fn evidence<'a>(&self, list: &'a Answers, row: &'a AnsweredRow) -> Vec<FactEvidence<'a>> {
-        let evidence = |found: &'a [Finding]| {
+    fn evidence<'a>(&self, list: &'a ChecklistAnswers, row: &'a AnsweredRow) -> Vec<FactEvidence<'a>> {
+        let evidence = |found: &'a [ChecklistFinding]| {
             let mut earlier = list.rows.iter().take_while(|other_row| !std::ptr::eq(*other_row, row));
             let same = earlier.find(|other_row| other_row.findings.windows(found.len()).any(|other| other == found));
             match (same, found) {
@@ -194,7 +199,7 @@ impl Page<'_> {
 
     /// Capitalises the first letter of `text`, so that it can start a sentence.
     #[expect(clippy::unused_self, reason = "templates call methods")]
-    fn begun(&self, text: &str) -> String {
+    fn capitalise(&self, text: &str) -> String {
         let mut letters = text.chars();
         let first = letters.next().into_iter().flat_map(char::to_uppercase);
         first.chain(letters).collect()
@@ -211,7 +216,7 @@ impl Page<'_> {
 mod tests {
     use super::*;
     use crate::report::{
-        Budget, Contradiction, EvidenceChecked, LedgerCoverage, Member, Recomputed, Remark, Service, Signature,
+        Budget, Contradiction, EvidenceCounts, LedgerCoverage, Member, Remark, ReplayCounts, Service, Signature,
         Signatures, Spender, Verdict, Witness,
     };
 
@@ -225,10 +230,10 @@ mod tests {
         }
     }
 
-    fn checklist() -> Answers {
-        let finding = |text: &str| Finding {
+    fn checklist() -> ChecklistAnswers {
+        let finding = |text: &str| ChecklistFinding {
             fact: "decided",
-            answer: Answer::NotShown,
+            answer: ChecklistAnswer::NotShown,
             text: text.into(),
             transaction: Some("2.7".into()),
             command: Some("cgs ledger show copy --table proposals --seqno 7".into()),
@@ -236,7 +241,7 @@ mod tests {
         let row = |number: &str, by_hand: &[(&str, &str)]| AnsweredRow {
             number: number.into(),
             asks: "Signed".into(),
-            answer: Answer::NotShown,
+            answer: ChecklistAnswer::NotShown,
             findings: vec![
                 finding("the first"),
                 finding("“Ada” has not signed"),
@@ -248,7 +253,7 @@ mod tests {
                 .map(|(role, attests)| ((*role).into(), (*attests).into()))
                 .collect(),
         };
-        Answers {
+        ChecklistAnswers {
             title: "Our <controls>".into(),
             source: "handbook".into(),
             date: "2027".into(),
@@ -310,7 +315,7 @@ mod tests {
             contradictions: Vec::new(),
             more_contradictions: 0,
             contract: Some(contract),
-            evidence: Some(EvidenceChecked {
+            evidence: Some(EvidenceCounts {
                 verified: 1,
                 records: 3,
                 without: 2,
@@ -343,10 +348,10 @@ mod tests {
                 uncovered: 1,
             },
             members: vec![member("01", Some("Ada"), witness), member("23", None, None)],
-            recomputed: Recomputed {
+            recomputed: ReplayCounts {
                 proposals: 1,
                 ballots: 1,
-                ..Recomputed::default()
+                ..ReplayCounts::default()
             },
             timeline: vec![entry(1, Kind::Founding, "The service was created."), vote],
             left_out: 0,

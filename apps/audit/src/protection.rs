@@ -12,26 +12,26 @@ use serde_json::{Map, Value, json};
 use workflows::policy_lint;
 
 use crate::{
-    decision::Base,
-    findings::{Answer, Findings, InTable},
+    decision::ReplayBase,
+    findings::{ChecklistAnswer, FindingList, TableFinding},
     formatting::{quoted, short_id},
-    records::{Scope, json, text, utf8, written},
+    records::{AuditScope, json, table_writes, text, utf8},
 };
 
 /// Number of certificate chains and endorsements to cache while verifying nodes.
-const CACHED: usize = 16;
+const CACHE_CAPACITY: usize = 16;
 
 /// The quote format recorded for nodes that run on SEV-SNP.
 const SEV_SNP: &str = "AMD_SEV_SNP_v1";
 
 /// Table names in the form that `cgs ledger show --table` accepts.
-const NODES: &str = "nodes.info";
-const RELEASED: &str = "cgs.releases";
-const OF_POLICIES: &str = "policies.cleanroom";
+const NODES_TABLE_ARG: &str = "nodes.info";
+const RELEASES_TABLE_ARG: &str = "cgs.releases";
+const POLICIES_TABLE_ARG: &str = "policies.cleanroom";
 
 /// Collects checklist findings about node attestation and attestation policies.
 #[derive(Debug)]
-pub(crate) struct Protection {
+pub(crate) struct AttestationFindings {
     verifier: Verifier,
     /// IDs of all nodes that have ever been trusted.
     nodes: BTreeSet<String>,
@@ -39,68 +39,72 @@ pub(crate) struct Protection {
     /// attestation rules applied.
     policies: BTreeSet<([String; 3], bool)>,
     /// Findings for the `protected` fact: whether each node attested to running in a TEE.
-    pub(crate) protected: Findings,
+    pub(crate) protected: FindingList,
     /// Findings for the `program` fact: whether each policy identifies the workload and the software beneath it.
-    pub(crate) program: Findings,
+    pub(crate) program: FindingList,
     /// Findings for the `fresh` fact: whether each policy requires a nonce.
-    pub(crate) fresh: Findings,
+    pub(crate) fresh: FindingList,
 }
 
-impl Default for Protection {
+impl Default for AttestationFindings {
     fn default() -> Self {
         Self {
-            verifier: Verifier::new(CACHED),
+            verifier: Verifier::new(CACHE_CAPACITY),
             nodes: BTreeSet::new(),
             policies: BTreeSet::new(),
-            protected: Findings::default(),
-            program: Findings::default(),
-            fresh: Findings::default(),
+            protected: FindingList::default(),
+            program: FindingList::default(),
+            fresh: FindingList::default(),
         }
     }
 }
 
-impl Protection {
+impl AttestationFindings {
     /// Records the findings from the next transaction.
-    pub(crate) fn take(&mut self, base: Base<'_>, entry: &Entry<'_>, scope: Scope<'_>) {
-        for (id, record) in written(entry, tables::NODES_INFO) {
+    pub(crate) fn record_transaction(&mut self, base: ReplayBase<'_>, entry: &Entry<'_>, scope: AuditScope<'_>) {
+        for (id, record) in table_writes(entry, tables::NODES_INFO) {
             let record = record.as_ref().map(|record| json(record)).unwrap_or_default();
             let id = utf8(id);
             if text(&record, "status") == "Trusted" && self.nodes.insert(id.clone()) {
-                self.node(&id, &record, entry);
+                self.record_node(&id, &record, entry);
             }
         }
         for table in [RELEASES, CHARGES] {
-            for (contract, record) in written(entry, table) {
+            for (contract, record) in table_writes(entry, table) {
                 let contract = utf8(contract);
                 if let Some(record) = record.as_ref().filter(|_| scope.has(&contract)) {
-                    self.used(base, entry, &contract, &json(record));
+                    self.record_policy_use(base, entry, &contract, &json(record));
                 }
             }
         }
     }
 
-    fn node(&mut self, id: &str, record: &Value, entry: &Entry<'_>) {
+    fn record_node(&mut self, id: &str, record: &Value, entry: &Entry<'_>) {
         let node = format!("node {}", short_id(id));
-        let (answer, text) = match self.processor(id, record) {
-            None => (Answer::NotShown, format!("{node} runs on a machine without a TEE")),
+        let (answer, text) = match self.verify_node_evidence(id, record) {
+            None => (
+                ChecklistAnswer::NotShown,
+                format!("{node} runs on a machine without a TEE"),
+            ),
             Some(Ok(())) => (
-                Answer::Shown,
+                ChecklistAnswer::Shown,
                 format!(
                     "{node} has attested that it runs on SEV-SNP. This does not prove which software it runs, \
                      because a launch measurement only covers cgs in a measured image or an endorsed utility VM"
                 ),
             ),
             Some(Err(why)) => (
-                Answer::NotShown,
+                ChecklistAnswer::NotShown,
                 format!("{node} claims to run on SEV-SNP, but its evidence does not prove this: {why}"),
             ),
         };
-        self.protected.add(InTable::new(answer, text, NODES, entry.tx_id));
+        self.protected
+            .add(TableFinding::new(answer, text, NODES_TABLE_ARG, entry.tx_id));
     }
 
     /// Verifies a node's attestation evidence and checks that it binds the node's key. Returns `None` if the node has
     /// no SEV-SNP evidence.
-    fn processor(&mut self, id: &str, record: &Value) -> Option<Result<(), String>> {
+    fn verify_node_evidence(&mut self, id: &str, record: &Value) -> Option<Result<(), String>> {
         let quote = record.get("quote_info");
         let quote = quote.filter(|quote| text(quote, "format") == SEV_SNP)?;
         let evidence = json!({
@@ -120,7 +124,7 @@ impl Protection {
     }
 
     /// Assesses the policy behind a key release or charge, the first time that the policy is used.
-    fn used(&mut self, base: Base<'_>, entry: &Entry<'_>, contract: &str, record: &Value) {
+    fn record_policy_use(&mut self, base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str, record: &Value) {
         let name = text(record, "policy");
         let used = [contract, name, text(record, "policyVersion")].map(str::to_owned);
         if !self.policies.insert((used, release::is_under_earlier_rules(record))) {
@@ -140,43 +144,43 @@ impl Protection {
             .find_map(|claim| base.state.get(&table, claim.as_bytes()))
             .filter(|_| name == "contract");
         let (table, at) = match voted {
-            Some(voted) => (OF_POLICIES, voted.written),
-            None => (RELEASED, entry.tx_id),
+            Some(voted) => (POLICIES_TABLE_ARG, voted.written),
+            None => (RELEASES_TABLE_ARG, entry.tx_id),
         };
-        let gaps = gaps(&policy);
+        let gaps = policy_gaps(&policy);
         let (answer, text) = if gaps.is_empty() {
             let text = format!(
                 "{whose} identifies the workload and the software beneath it, and rejects evidence from machines \
                      in debug mode"
             );
-            (Answer::Shown, text)
+            (ChecklistAnswer::Shown, text)
         } else {
-            (Answer::NotShown, format!("{whose}: {}", gaps.join("; ")))
+            (ChecklistAnswer::NotShown, format!("{whose}: {}", gaps.join("; ")))
         };
-        self.program.add(InTable::new(answer, text, table, at));
-        let (answer, text) = if demands_nonce(kind, &policy) {
+        self.program.add(TableFinding::new(answer, text, table, at));
+        let (answer, text) = if requires_nonce(kind, &policy) {
             (
-                Answer::Shown,
+                ChecklistAnswer::Shown,
                 format!("{whose} requires fresh evidence for the request"),
             )
         } else {
             (
-                Answer::NotShown,
+                ChecklistAnswer::NotShown,
                 format!("{whose} does not require a nonce, so evidence can be replayed"),
             )
         };
-        self.fresh.add(InTable::new(answer, text, table, at));
+        self.fresh.add(TableFinding::new(answer, text, table, at));
     }
 }
 
 /// Returns one sentence for each way in which software other than the agreed workload could satisfy the policy.
-fn gaps(policy: &Map<String, Value>) -> Vec<String> {
+fn policy_gaps(policy: &Map<String, Value>) -> Vec<String> {
     let machine = policy_lint::unendorsed_machine(policy).map(str::to_owned);
     policy_lint::check_policy(policy).into_iter().chain(machine).collect()
 }
 
 /// Returns whether a policy accepts only evidence that binds a nonce from the service.
-fn demands_nonce(kind: &EvidenceKind, policy: &Map<String, Value>) -> bool {
+fn requires_nonce(kind: &EvidenceKind, policy: &Map<String, Value>) -> bool {
     let fresh = kind.with_nonce(&attestation::Claims::new());
     fresh.keys().any(|claim| policy.contains_key(claim))
 }
@@ -184,10 +188,10 @@ fn demands_nonce(kind: &EvidenceKind, policy: &Map<String, Value>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::findings::CommandNames;
+    use crate::findings::CommandPaths;
 
-    fn answers(findings: Findings) -> Vec<Answer> {
-        let findings = findings.into_findings("protected", CommandNames::default());
+    fn answers(findings: FindingList) -> Vec<ChecklistAnswer> {
+        let findings = findings.into_findings("protected", CommandPaths::default());
         findings.into_iter().map(|finding| finding.answer).collect()
     }
 
@@ -206,11 +210,19 @@ mod tests {
                 "endorsed_tcb": of_request["endorsed_tcb"]});
             json!({ "quote_info": quote })
         };
-        let mut protection = Protection::default();
+        let mut protection = AttestationFindings::default();
         let genuine = record(SEV_SNP);
-        assert_eq!(protection.processor(&digits[..64], &genuine), Some(Ok(())));
-        assert!(protection.processor(&"ab".repeat(32), &genuine).unwrap().is_err());
-        assert_eq!(protection.processor(&digits[..64], &record("Insecure_Virtual")), None);
+        assert_eq!(protection.verify_node_evidence(&digits[..64], &genuine), Some(Ok(())));
+        assert!(
+            protection
+                .verify_node_evidence(&"ab".repeat(32), &genuine)
+                .unwrap()
+                .is_err()
+        );
+        assert_eq!(
+            protection.verify_node_evidence(&digits[..64], &record("Insecure_Virtual")),
+            None
+        );
         assert!(answers(protection.protected).is_empty());
     }
 
@@ -222,8 +234,11 @@ mod tests {
             "container-nonce-bound": [true],
         }));
         let container = EvidenceKind::of_unnamed();
-        assert_eq!((gaps(&whole), demands_nonce(container, &whole)), (Vec::new(), true));
+        assert_eq!(
+            (policy_gaps(&whole), requires_nonce(container, &whole)),
+            (Vec::new(), true)
+        );
         let open = policy(json!({"x-ms-sevsnpvm-hostdata": ["ab".repeat(32)]}));
-        assert_eq!((gaps(&open).len(), demands_nonce(container, &open)), (1, false));
+        assert_eq!((policy_gaps(&open).len(), requires_nonce(container, &open)), (1, false));
     }
 }

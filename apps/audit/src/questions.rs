@@ -11,7 +11,7 @@ use ledger::entry::Entry;
 
 use crate::{
     compare::key_text,
-    decision::Base,
+    decision::ReplayBase,
     formatting::{quoted, readable},
     narrative::Members,
     records::{json, text},
@@ -22,7 +22,7 @@ use crate::{
 /// Describes one step of a question, and checks it against the asker's signature, the approved analysis, the charge and
 /// the answer.
 pub(crate) fn describe(
-    base: Base<'_>,
+    base: ReplayBase<'_>,
     entry: &Entry<'_>,
     members: &Members,
     contract: &str,
@@ -63,7 +63,7 @@ pub(crate) fn describe(
     };
     let mut tx = Tx::new(base.state.clone());
     let found = inconsistency(&mut tx, step);
-    if description.agrees(
+    if description.record_check(
         &format!("question {name}"),
         "a step that the question's analysis allows",
         found,
@@ -77,7 +77,7 @@ pub(crate) fn describe(
 
 /// Reports a transaction that charges for a question without starting it, or announces an answer without marking the
 /// question as answered.
-pub(crate) fn without_question(base: Base<'_>, entry: &Entry<'_>, contract: &str) -> Vec<Description> {
+pub(crate) fn check_orphaned_records(base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str) -> Vec<Description> {
     let questions = format!("{QUESTIONS}{contract}");
     let state_of = |id: &[u8]| {
         let written = entry.public.get(&questions, id).flatten();
@@ -87,7 +87,7 @@ pub(crate) fn without_question(base: Base<'_>, entry: &Entry<'_>, contract: &str
     let charge = entry.public.get(CHARGES, contract.as_bytes()).flatten();
     let charged = charge.map(|charge| text(&json(charge), "question").to_owned());
     if let Some(id) = charged.filter(|id| !id.is_empty() && state_of(id.as_bytes()).as_deref() != Some("Begun")) {
-        descriptions.push(contradicted(
+        descriptions.push(inconsistent_question(
             &id,
             contract,
             "charge for a question",
@@ -100,7 +100,7 @@ pub(crate) fn without_question(base: Base<'_>, entry: &Entry<'_>, contract: &str
         let is_question = base.state.get(&questions, id).is_some();
         if is_new && is_question && state_of(id).as_deref() != Some("Answered") {
             let id = key_text(id);
-            descriptions.push(contradicted(
+            descriptions.push(inconsistent_question(
                 &id,
                 contract,
                 "answer to a question",
@@ -111,7 +111,7 @@ pub(crate) fn without_question(base: Base<'_>, entry: &Entry<'_>, contract: &str
     descriptions
 }
 
-fn contradicted(id: &str, contract: &str, what: &str, expected: &str) -> Description {
+fn inconsistent_question(id: &str, contract: &str, what: &str, expected: &str) -> Description {
     let title = format!(
         "The records of question {} under contract {} are inconsistent.",
         quoted(id),
@@ -127,12 +127,12 @@ mod tests {
     use application::{CHARGES, QUESTIONS, RESULTS};
     use kv::WriteSet;
 
-    use crate::testing::{Rules, World};
+    use crate::testing::{MockConstitution, TestConsortium};
 
     /// Audits a ledger whose last transaction writes `records`, and returns the subjects of that transaction's
     /// contradictions.
-    fn contradicted(records: &[(&str, &str, &str)]) -> Vec<String> {
-        let mut world = World::active();
+    fn contradiction_subjects(records: &[(&str, &str, &str)]) -> Vec<String> {
+        let mut world = TestConsortium::active();
         let mut asked = WriteSet::default();
         asked.put(&format!("{QUESTIONS}c"), "q", r#"{"state":"Asked"}"#);
         world.write_application(&asked);
@@ -142,7 +142,7 @@ mod tests {
         }
         let seqno = world.last().seqno + 1;
         world.write_application(&last);
-        let contradictions = world.audit(&Rules::default()).contradictions;
+        let contradictions = world.audit(&MockConstitution::default()).contradictions;
         let of_last = contradictions
             .into_iter()
             .filter(|contradiction| contradiction.seqno == Some(seqno));
@@ -156,16 +156,16 @@ mod tests {
             "q",
             r#"{"state":"Pending","commitment":"","decisions":[]}"#,
         );
-        let found = contradicted(&[answer]);
+        let found = contradiction_subjects(&[answer]);
         assert!(found.iter().any(|what| what == "answer to a question"), "{found:?}");
         let begun = (&*format!("{QUESTIONS}c"), "q", r#"{"state":"Begun"}"#);
-        assert!(!contradicted(&[begun]).is_empty(), "without a charge");
+        assert!(!contradiction_subjects(&[begun]).is_empty(), "without a charge");
     }
 
     #[test]
     fn charge_for_unstarted_question_is_reported() {
         let charge = (CHARGES, "c", r#"{"question":"q","amounts":{"privacy":1}}"#);
-        let found = contradicted(&[charge]);
+        let found = contradiction_subjects(&[charge]);
         assert!(found.iter().any(|what| what == "charge for a question"), "{found:?}");
     }
 }

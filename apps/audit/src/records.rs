@@ -32,28 +32,28 @@ pub(crate) const DOCUMENTS: [(&str, &str); 2] = [
 
 /// The contract that an audit covers, or `None` for all contracts.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Scope<'a>(pub(crate) Option<&'a str>);
+pub(crate) struct AuditScope<'a>(pub(crate) Option<&'a str>);
 
 /// Tables in which a contract's records also apply to the contracts that replace it.
-const OF_LINEAGE: [&str; 2] = [EXECUTION, CURRENT];
+const LINEAGE_TABLES: [&str; 2] = [EXECUTION, CURRENT];
 
 /// Tables needed to check key releases against a contract's terms.
-const OF_TERMS: [&str; 4] = [BUDGETS, SIGNED_TIME, RECOVERIES, CONFIRMATIONS];
+const TERMS_TABLES: [&str; 4] = [BUDGETS, SIGNED_TIME, RECOVERIES, CONFIRMATIONS];
 
 /// Tables needed to check restarts and their confirmations.
-const OF_RESTARTS: [&str; 3] = [RESUME_MODE, RESUMES, RESUME_WITNESSES];
+const RESTART_TABLES: [&str; 3] = [RESUME_MODE, RESUMES, RESUME_WITNESSES];
 
 /// Tables needed to verify the signatures of members that have renewed their certificates.
-const OF_KEYS: [&str; 2] = [MEMBER_CERTIFICATES, MEMBER_KEYS];
+const MEMBER_KEY_TABLES: [&str; 2] = [MEMBER_CERTIFICATES, MEMBER_KEYS];
 
 /// Additional tables on which governance decisions and recovery drills depend.
-const OF_DECISIONS: [&str; 5] = [WAITS, RUNNING_TIME, DOCUMENT_CONSENT, REHEARSALS, SHARE_PROOFS];
+const DECISION_INPUT_TABLES: [&str; 5] = [WAITS, RUNNING_TIME, DOCUMENT_CONSENT, REHEARSALS, SHARE_PROOFS];
 
 /// Large tables in signature transactions that no later check needs. The node signature table is needed, because
 /// members acknowledge the last signed root.
 const UNUSED: [&str; 2] = [tables::COSE_SIGNATURES, tables::TREE];
 
-impl Scope<'_> {
+impl AuditScope<'_> {
     /// Returns whether the audit covers `contract`.
     pub(crate) fn has(self, contract: &str) -> bool {
         self.0.is_none_or(|own| own == contract)
@@ -70,7 +70,7 @@ impl Scope<'_> {
 
     /// Filters a write set down to the records needed to check later transactions: governance records and the audited
     /// contract's records.
-    pub(crate) fn kept(self, writes: &WriteSet) -> WriteSet {
+    pub(crate) fn retained_writes(self, writes: &WriteSet) -> WriteSet {
         let mut kept = WriteSet::default();
         for (table, entries) in writes.maps() {
             let is_governance = table.starts_with("public:ccf.") && !UNUSED.contains(&table);
@@ -79,9 +79,15 @@ impl Scope<'_> {
                 .iter()
                 .find_map(|prefix| table.strip_prefix(prefix))
                 .is_some_and(|contract| self.has(contract));
-            let of_service = [&OF_TERMS[..], &OF_RESTARTS, &OF_KEYS, &OF_LINEAGE, &OF_DECISIONS]
-                .iter()
-                .any(|tables| tables.contains(&table));
+            let of_service = [
+                &TERMS_TABLES[..],
+                &RESTART_TABLES,
+                &MEMBER_KEY_TABLES,
+                &LINEAGE_TABLES,
+                &DECISION_INPUT_TABLES,
+            ]
+            .iter()
+            .any(|tables| tables.contains(&table));
             let by_key = table == application::CONTRACTS;
             let by_value = table == ANALYSES || DOCUMENTS.iter().any(|(drafts, _)| *drafts == table);
             for (key, value) in entries {
@@ -97,8 +103,8 @@ impl Scope<'_> {
 }
 
 /// Returns whether a table is needed to verify members' signatures.
-pub(crate) fn is_of_member_keys(table: &str) -> bool {
-    [tables::MEMBERS_CERTS, tables::MEMBERS_INFO].contains(&table) || OF_KEYS.contains(&table)
+pub(crate) fn is_member_key_table(table: &str) -> bool {
+    [tables::MEMBERS_CERTS, tables::MEMBERS_INFO].contains(&table) || MEMBER_KEY_TABLES.contains(&table)
 }
 
 /// Parses a record as JSON, returning `null` if it is invalid.
@@ -117,13 +123,16 @@ pub(crate) fn utf8(bytes: &[u8]) -> String {
 }
 
 /// Iterates over a transaction's writes to one public table.
-pub(crate) fn written<'e>(entry: &'e Entry<'_>, table: &str) -> impl Iterator<Item = (&'e Bytes, &'e Option<Bytes>)> {
+pub(crate) fn table_writes<'e>(
+    entry: &'e Entry<'_>,
+    table: &str,
+) -> impl Iterator<Item = (&'e Bytes, &'e Option<Bytes>)> {
     entry.public.map(table).into_iter().flatten()
 }
 
 /// Returns the key and value if the transaction makes exactly one write to `table` and that write is not a removal.
-pub(crate) fn only_written<'e>(entry: &'e Entry<'_>, table: &str) -> Option<(&'e Bytes, &'e Bytes)> {
-    let mut written = written(entry, table);
+pub(crate) fn single_write<'e>(entry: &'e Entry<'_>, table: &str) -> Option<(&'e Bytes, &'e Bytes)> {
+    let mut written = table_writes(entry, table);
     match (written.next(), written.next()) {
         (Some((key, Some(value))), None) => Some((key, value)),
         _ => None,
@@ -149,9 +158,9 @@ mod tests {
     #[test]
     fn contract_scope_includes_general_governance() {
         let contracts = |names: &[Option<&str>]| names.iter().map(|name| name.map(str::to_owned)).collect::<Vec<_>>();
-        let scope = Scope(Some("c"));
+        let scope = AuditScope(Some("c"));
         assert!(scope.has_any(&contracts(&[None])) && scope.has_any(&contracts(&[Some("d"), Some("c")])));
-        assert!(!scope.has_any(&contracts(&[Some("d")])) && Scope(None).has_any(&contracts(&[Some("d")])));
+        assert!(!scope.has_any(&contracts(&[Some("d")])) && AuditScope(None).has_any(&contracts(&[Some("d")])));
     }
 
     #[test]
@@ -164,7 +173,7 @@ mod tests {
                 format!(r#"{{"contractId":"{contract}","data":1}}"#),
             );
         }
-        let kept = Scope(Some("c")).kept(&writes);
+        let kept = AuditScope(Some("c")).retained_writes(&writes);
         assert!(kept.get("public:documents", b"a").is_some() && kept.get("public:documents", b"b").is_none());
     }
 
@@ -181,7 +190,7 @@ mod tests {
             writes.put(table, "c", "x");
             writes.put(table, "d", "x");
         }
-        let kept = Scope(Some("c")).kept(&writes);
+        let kept = AuditScope(Some("c")).retained_writes(&writes);
         let count = |table: &str| kept.map(table).map_or(0, std::collections::BTreeMap::len);
         assert_eq!(
             (

@@ -17,10 +17,10 @@ use serde_json::Value;
 
 use crate::{
     compare::{Difference, differences, key_text},
-    decision::Base,
+    decision::ReplayBase,
     genesis,
     narrative::Members,
-    records::{json, text, utf8, written},
+    records::{json, table_writes, text, utf8},
     report::{Fact, Kind},
     timeline::Description,
 };
@@ -52,11 +52,11 @@ pub(crate) fn step(entry: &Entry<'_>) -> Option<RecoveryStep> {
     }
 }
 
-pub(crate) fn describe(base: Base<'_>, entry: &Entry<'_>, step: RecoveryStep, members: &Members) -> Description {
+pub(crate) fn describe(base: ReplayBase<'_>, entry: &Entry<'_>, step: RecoveryStep, members: &Members) -> Description {
     let mut description = match step {
-        RecoveryStep::Begin => begin(base, entry),
-        RecoveryStep::Share => share(base, entry, members),
-        RecoveryStep::End => end(base, entry, members),
+        RecoveryStep::Begin => describe_begin(base, entry),
+        RecoveryStep::Share => describe_share(base, entry, members),
+        RecoveryStep::End => describe_end(base, entry, members),
     };
     if !entry.private.is_empty() {
         description.contradict("private tables in a recovery step", "none", "some");
@@ -67,22 +67,22 @@ pub(crate) fn describe(base: Base<'_>, entry: &Entry<'_>, step: RecoveryStep, me
 
 /// Compares a transaction with the writes that the service should have made, which `write` produces.
 fn compare(
-    base: Base<'_>,
+    base: ReplayBase<'_>,
     entry: &Entry<'_>,
     write: impl FnOnce(&mut Tx) -> Result<(), GovernanceError>,
 ) -> Vec<Difference> {
     let mut tx = Tx::new(base.state.clone());
     match write(&mut tx) {
         Ok(()) => differences(tx.writes(), &entry.public),
-        Err(why) => vec![unlawful(&why.to_string())],
+        Err(why) => vec![disallowed_step(&why.to_string())],
     }
 }
 
-fn unlawful(why: &str) -> Difference {
+fn disallowed_step(why: &str) -> Difference {
     Difference::new("recovery step", "a step that the service allows at this point", why)
 }
 
-fn begin(base: Base<'_>, entry: &Entry<'_>) -> Description {
+fn describe_begin(base: ReplayBase<'_>, entry: &Entry<'_>) -> Description {
     let last = base.state.tx_id();
     let title =
         format!("The service was recovered from its ledger up to transaction {last}, with a new service identity.");
@@ -96,7 +96,7 @@ fn begin(base: Base<'_>, entry: &Entry<'_>) -> Description {
         Fact::new("Previous service identity", certificate_id(&earlier)),
         Fact::new("New service identity", certificate_id(&recorded)),
     ];
-    description.facts.extend(allowed(&entry.public));
+    description.facts.extend(join_policy_additions(&entry.public));
     description.differences = match (service, genesis::node(entry)) {
         (Some(info), Ok(node)) => {
             let service_certificate = info.cert;
@@ -109,8 +109,8 @@ fn begin(base: Base<'_>, entry: &Entry<'_>) -> Description {
             };
             compare(base, entry, |tx| recovery::begin(tx, &input))
         }
-        (None, _) => vec![unlawful("there is no valid service record")],
-        (_, Err(table)) => vec![unlawful(&format!("there is no valid record in {table}"))],
+        (None, _) => vec![disallowed_step("there is no valid service record")],
+        (_, Err(table)) => vec![disallowed_step(&format!("there is no valid record in {table}"))],
     };
     if description.differences.is_empty() {
         let text = "The recovery continues from the previous service's last signed transaction, and changed only the \
@@ -125,7 +125,7 @@ fn certificate_id(pem: &str) -> String {
 }
 
 /// Lists the claims that the recovering node added to the node join policy.
-fn allowed(writes: &WriteSet) -> Option<Fact> {
+fn join_policy_additions(writes: &WriteSet) -> Option<Fact> {
     let tables = genesis::JOIN_POLICY
         .into_iter()
         .filter_map(|table| Some((table, writes.map(table)?)));
@@ -137,13 +137,13 @@ fn allowed(writes: &WriteSet) -> Option<Fact> {
 }
 
 /// The recovery threshold and the members that were issued a share.
-struct Holders {
+struct ShareHolders {
     needed: u64,
     issued: Vec<String>,
 }
 
-impl Holders {
-    fn of(state: &State) -> Self {
+impl ShareHolders {
+    fn from_state(state: &State) -> Self {
         let mut tx = Tx::new(state.clone());
         let needed = service::configuration(&mut tx).map_or(0, |configuration| configuration.recovery_threshold);
         let issued = tx
@@ -171,11 +171,11 @@ fn submitters(state: &State) -> Vec<String> {
     state.iter(SUBMITTED).map(|(id, _)| utf8(id)).collect()
 }
 
-fn share(base: Base<'_>, entry: &Entry<'_>, members: &Members) -> Description {
+fn describe_share(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Members) -> Description {
     let mut tx = Tx::new(base.state.clone());
     let earlier = submitters(base.state);
-    let holders = Holders::of(base.state);
-    let written: Vec<_> = written(entry, SUBMITTED).collect();
+    let holders = ShareHolders::from_state(base.state);
+    let written: Vec<_> = table_writes(entry, SUBMITTED).collect();
     let mut description;
     if let [(id, Some(_))] = written[..] {
         let id = utf8(id);
@@ -212,7 +212,7 @@ fn share(base: Base<'_>, entry: &Entry<'_>, members: &Members) -> Description {
     if service::status(&mut tx) != Ok(ServiceStatus::WaitingForRecoveryShares) {
         description
             .differences
-            .push(unlawful("the service is not waiting for recovery shares"));
+            .push(disallowed_step("the service is not waiting for recovery shares"));
     }
     let others = entry.public.maps().filter(|(table, _)| *table != SUBMITTED);
     let others = others.map(|(table, _)| Difference::new(table, "no writes other than the recovery share", "a write"));
@@ -220,9 +220,9 @@ fn share(base: Base<'_>, entry: &Entry<'_>, members: &Members) -> Description {
     description
 }
 
-fn end(base: Base<'_>, entry: &Entry<'_>, members: &Members) -> Description {
+fn describe_end(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Members) -> Description {
     let submitters = submitters(base.state);
-    let holders = Holders::of(base.state);
+    let holders = ShareHolders::from_state(base.state);
     let names: Vec<String> = submitters.iter().map(|id| members.display_name(id)).collect();
     let title = format!(
         "The recovery was completed with shares from {}, and the service was opened.",
@@ -241,7 +241,9 @@ fn end(base: Base<'_>, entry: &Entry<'_>, members: &Members) -> Description {
             };
             compare(base, entry, |tx| recovery::complete(tx, &input))
         }
-        None => vec![unlawful("the previous ledger secret cannot be replaced at this point")],
+        None => vec![disallowed_step(
+            "the previous ledger secret cannot be replaced at this point",
+        )],
     };
     if !is_enough {
         let expected = format!("at least {}", holders.needed);

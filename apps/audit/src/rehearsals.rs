@@ -8,16 +8,16 @@ use ledger::entry::Entry;
 
 use crate::{
     compare::Difference,
-    decision::{self, Base},
+    decision::{self, ReplayBase},
     narrative::{Members, signed_at},
-    records::only_written,
+    records::single_write,
     report::Kind,
-    request::Request,
+    request::RecordedRequest,
     timeline::Description,
 };
 
 /// Returns whether a transaction records a recovery drill.
-pub(crate) fn is_rehearsal(entry: &Entry<'_>) -> bool {
+pub(crate) fn is_recovery_drill(entry: &Entry<'_>) -> bool {
     entry.public.map(REHEARSALS).is_some()
 }
 
@@ -25,12 +25,12 @@ pub(crate) fn is_rehearsal(entry: &Entry<'_>) -> bool {
 ///
 /// # Errors
 /// Fails if the transaction contains no readable request.
-pub(crate) fn describe(base: Base<'_>, entry: &Entry<'_>, members: &Members) -> Result<Description, Difference> {
-    let one = only_written(entry, REHEARSALS);
+pub(crate) fn describe(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Members) -> Result<Description, Difference> {
+    let one = single_write(entry, REHEARSALS);
     let one = one.and_then(|(member, record)| Some((member, serde_json::from_slice::<Rehearsal>(record).ok()?)));
     let (member, record) =
         one.ok_or_else(|| Difference::new(REHEARSALS, "a single member's record", "other writes"))?;
-    let request = Request::read(member, &record.request)?;
+    let request = RecordedRequest::read(member, &record.request)?;
     let who = members.display_name(&request.member);
     let title = if record.only_renewed {
         format!("{who} requested new recovery shares for a recovery drill.")
@@ -48,7 +48,7 @@ pub(crate) fn describe(base: Base<'_>, entry: &Entry<'_>, members: &Members) -> 
         )];
         return Ok(description);
     }
-    description.differences = decision::repeat(base, entry, &request, |tx, signed, context| {
+    description.differences = decision::replay_request(base, entry, &request, |tx, signed, context| {
         recovery::rehearse(tx, signed, &request.member, context)
     });
     if description.differences.is_empty() {

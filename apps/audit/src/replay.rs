@@ -6,12 +6,12 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use crate::records::{utf8, written};
+use crate::records::{table_writes, utf8};
 
 use bytes::Bytes;
 use crypto::{Certificate, certificates_from_pem, issue::Validity};
 use governance::{
-    Issuer, StandIn,
+    Issuer, PlaceholderIssuer,
     proposals::{ProposalInfo, ProposalState, ScriptFailure},
 };
 use handler::is_truthy;
@@ -24,7 +24,7 @@ const CRASHED: &str = "the script ended its interpreter: ";
 
 /// Observations collected while replaying the scripts of one decision.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Notes {
+pub(crate) struct ReplayNotes {
     /// Each member's vote, or `None` if its ballot script failed.
     pub(crate) votes: BTreeMap<String, Option<bool>>,
     /// Messages for the scripts that were skipped because the ledger records that they exceeded a limit.
@@ -42,12 +42,12 @@ pub(crate) struct ReplayEngine<'a> {
     caller: String,
     /// The proposal records that the transaction wrote, by proposal ID.
     proposals: BTreeMap<String, ProposalInfo>,
-    notes: Mutex<Notes>,
+    notes: Mutex<ReplayNotes>,
 }
 
 impl<'a> ReplayEngine<'a> {
     pub(crate) fn new(engine: &'a dyn Engine, entry: &Entry<'_>) -> Self {
-        let written = written(entry, tables::PROPOSALS_INFO);
+        let written = table_writes(entry, tables::PROPOSALS_INFO);
         let record =
             |(id, value): (&Bytes, &Option<Bytes>)| Some((utf8(id), serde_json::from_slice(value.as_ref()?).ok()?));
         Self {
@@ -58,7 +58,7 @@ impl<'a> ReplayEngine<'a> {
         }
     }
 
-    pub(crate) fn into_notes(self) -> Notes {
+    pub(crate) fn into_notes(self) -> ReplayNotes {
         let mut notes = self.notes.into_inner().unwrap_or_else(PoisonError::into_inner);
         for record in self.proposals.values() {
             for (member, ballot) in &record.ballots {
@@ -71,9 +71,9 @@ impl<'a> ReplayEngine<'a> {
     }
 
     /// Returns the limit failure that the ledger records for this script call, if any.
-    fn limit(&self, call: &Call) -> Option<ScriptError> {
-        if let Some((proposal, member)) = ballot_of(&call.module_name) {
-            return limit_of(self.proposals.get(proposal)?.limited_ballots.get(member)?, "");
+    fn recorded_limit(&self, call: &Call) -> Option<ScriptError> {
+        if let Some((proposal, member)) = parse_ballot_module(&call.module_name) {
+            return parse_limit_failure(self.proposals.get(proposal)?.limited_ballots.get(member)?, "");
         }
         let proposal = call
             .arguments
@@ -84,7 +84,7 @@ impl<'a> ReplayEngine<'a> {
             .proposals
             .get(proposal)
             .filter(|record| record.state == ProposalState::Failed)?;
-        limit_of(record.failure.as_ref()?, APPLY_FAILED)
+        parse_limit_failure(record.failure.as_ref()?, APPLY_FAILED)
     }
 
     /// For a call to the constitution's `resolve`, describes the ballots that gave no vote because they hit a limit, in
@@ -104,9 +104,9 @@ impl<'a> ReplayEngine<'a> {
     }
 }
 
-impl Notes {
-    fn take(&mut self, call: &Call, result: &Result<ScriptOutcome, ScriptError>) {
-        if let Some((_, member)) = ballot_of(&call.module_name) {
+impl ReplayNotes {
+    fn record_outcome(&mut self, call: &Call, result: &Result<ScriptOutcome, ScriptError>) {
+        if let Some((_, member)) = parse_ballot_module(&call.module_name) {
             self.votes.insert(
                 member.to_owned(),
                 result.as_ref().ok().map(|outcome| is_truthy(&outcome.value)),
@@ -128,7 +128,7 @@ impl Engine for ReplayEngine<'_> {
         tables: &mut dyn Tables,
         budget: &mut Budget,
     ) -> Result<ScriptOutcome, ScriptError> {
-        let limit = self.limit(call);
+        let limit = self.recorded_limit(call);
         let result = match &limit {
             Some(error) => Err(error.clone()),
             None => self.engine.run(&self.caller, call, tables, budget),
@@ -140,7 +140,7 @@ impl Engine for ReplayEngine<'_> {
                 .filter(|_| call.function == "apply")
                 .map(|error| format!("applying the proposal: {error}")),
         );
-        notes.take(call, &result);
+        notes.record_outcome(call, &result);
         result
     }
 }
@@ -148,16 +148,20 @@ impl Engine for ReplayEngine<'_> {
 /// A certificate issuer for replays. It returns a certificate from the audited transaction if that certificate matches
 /// the request and is signed by the service.
 ///
-/// Certificates issued for a proposal that later failed are not recorded, so a [`StandIn`] generates them. If the
+/// Certificates issued for a proposal that later failed are not recorded, so a [`PlaceholderIssuer`] generates them. If the
 /// transaction should have recorded such a certificate, the replayed writes will differ.
 pub(crate) struct RecordedCertificates(Vec<Certificate>);
 
 impl RecordedCertificates {
-    pub(crate) fn of(entry: &Entry<'_>) -> Self {
+    pub(crate) fn from_entry(entry: &Entry<'_>) -> Self {
         let values = entry.public.maps().flat_map(|(_, writes)| writes.values().flatten());
         let texts = values
-            .filter(|value| value.windows(BEGIN.len()).any(|part| part == BEGIN))
-            .flat_map(texts);
+            .filter(|value| {
+                value
+                    .windows(PEM_CERTIFICATE_HEADER.len())
+                    .any(|part| part == PEM_CERTIFICATE_HEADER)
+            })
+            .flat_map(record_strings);
         Self(
             texts
                 .flat_map(|text| certificates_from_pem(&text).unwrap_or_default())
@@ -168,7 +172,7 @@ impl RecordedCertificates {
     /// Returns the recorded, service-issued certificate with the key and subject of `model` and the given validity.
     /// Falls back to `model`.
     fn find(&self, model: Certificate, validity: Validity, service: &Certificate) -> Certificate {
-        let last = validity.from + i64::from(validity.days) * DAY - 1;
+        let last = validity.from + i64::from(validity.days) * SECONDS_PER_DAY - 1;
         let is_meant = |recorded: &&Certificate| {
             let is_for = (recorded.spki_der(), recorded.subject()) == (model.spki_der(), model.subject());
             is_for
@@ -181,23 +185,27 @@ impl RecordedCertificates {
 
 impl Issuer for RecordedCertificates {
     fn endorse(&self, request: &str, validity: Validity, service: &Certificate) -> crypto::Result<Certificate> {
-        Ok(self.find(StandIn::new()?.endorse(request, validity, service)?, validity, service))
+        Ok(self.find(
+            PlaceholderIssuer::new()?.endorse(request, validity, service)?,
+            validity,
+            service,
+        ))
     }
 
     fn renew(&self, service: &Certificate, validity: Validity) -> crypto::Result<Certificate> {
-        Ok(self.find(StandIn::new()?.renew(service, validity)?, validity, service))
+        Ok(self.find(PlaceholderIssuer::new()?.renew(service, validity)?, validity, service))
     }
 }
 
 /// Extracts the proposal ID and member ID from a ballot's module name.
-fn ballot_of(module: &str) -> Option<(&str, &str)> {
+fn parse_ballot_module(module: &str) -> Option<(&str, &str)> {
     let rest = module.strip_prefix(tables::PROPOSALS_INFO)?.strip_prefix('[')?;
     let (proposal, rest) = rest.split_once("].ballots[m[")?;
     Some((proposal, rest.strip_suffix("]]")?))
 }
 
 /// Converts a recorded script failure to the limit that it exceeded. Returns `None` for other failures.
-fn limit_of(failure: &ScriptFailure, prefix: &str) -> Option<ScriptError> {
+fn parse_limit_failure(failure: &ScriptFailure, prefix: &str) -> Option<ScriptError> {
     let reason = failure.reason.strip_prefix(prefix)?;
     if let Some(how) = reason.strip_prefix(CRASHED) {
         return Some(ScriptError::Crashed { how: how.to_owned() });
@@ -207,11 +215,11 @@ fn limit_of(failure: &ScriptFailure, prefix: &str) -> Option<ScriptError> {
         .find(|limit| limit.to_string() == reason)
 }
 
-const DAY: i64 = 86_400;
-const BEGIN: &[u8] = b"-----BEGIN CERTIFICATE-----";
+const SECONDS_PER_DAY: i64 = 86_400;
+const PEM_CERTIFICATE_HEADER: &[u8] = b"-----BEGIN CERTIFICATE-----";
 
 /// Returns the strings in a record: the string fields of a JSON object, or else the record itself.
-fn texts(value: &Bytes) -> Vec<String> {
+fn record_strings(value: &Bytes) -> Vec<String> {
     match serde_json::from_slice(value) {
         Ok(Value::Object(members)) => members.values().filter_map(Value::as_str).map(str::to_owned).collect(),
         Ok(Value::String(text)) => vec![text],
@@ -226,14 +234,14 @@ mod tests {
     #[test]
     fn failed_ballots_are_identified_by_their_module() {
         let module = format!("{}[p1].ballots[m[ada]]", tables::PROPOSALS_INFO);
-        assert_eq!(ballot_of(&module), Some(("p1", "ada")));
-        assert_eq!(ballot_of("public:ccf.gov.constitution[0]"), None);
+        assert_eq!(parse_ballot_module(&module), Some(("p1", "ada")));
+        assert_eq!(parse_ballot_module("public:ccf.gov.constitution[0]"), None);
     }
 
     #[test]
     fn limit_failures_are_recognised_by_their_text() {
         let limit = |reason: &str, prefix| {
-            limit_of(
+            parse_limit_failure(
                 &ScriptFailure {
                     reason: reason.into(),
                     trace: None,

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::checklist_answers::Answers;
+use crate::checklist_answers::ChecklistAnswers;
 
 /// The result of auditing a ledger.
 #[derive(Debug, Clone, Serialize)]
@@ -22,10 +22,10 @@ pub struct Report {
     pub budgets: Vec<Budget>,
     /// Statistics on the clean room attestation evidence, if any was supplied.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub evidence: Option<EvidenceChecked>,
+    pub evidence: Option<EvidenceCounts>,
     /// The requested checklists, with their answers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub checklists: Vec<Answers>,
+    pub checklists: Vec<ChecklistAnswers>,
     /// The service that the ledger belongs to.
     pub service: Service,
     /// The length of the ledger, and how much of it the service's signatures cover.
@@ -33,7 +33,7 @@ pub struct Report {
     /// Current and former members, in the order in which they joined.
     pub members: Vec<Member>,
     /// Counts of the replayed decisions, by kind.
-    pub recomputed: Recomputed,
+    pub recomputed: ReplayCounts,
     /// Timeline entries in ledger order. If one kind has many entries, only the first and last are included.
     pub timeline: Vec<TimelineEntry>,
     /// Number of entries omitted from the timeline.
@@ -48,10 +48,10 @@ pub struct Report {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Verdict {
-    /// No contradictions were found. [`Recomputed::limited`] counts any decisions that were only partly verified.
+    /// No contradictions were found. [`ReplayCounts::limited`] counts any decisions that were only partly verified.
     Agrees,
     /// No contradictions were found, but the auditor's machine could not replay some decisions (see
-    /// [`Recomputed::failed`]).
+    /// [`ReplayCounts::failed`]).
     NotFullyChecked,
     /// The ledger contains contradictions.
     Contradicts,
@@ -127,7 +127,7 @@ pub enum VoteChoice {
 /// Counts from verifying the clean rooms' attestation evidence.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct EvidenceChecked {
+pub struct EvidenceCounts {
     /// Number of evidence files that verified.
     pub verified: u64,
     /// Number of key releases and charges whose evidence was checked against the policy in force at the time.
@@ -227,7 +227,7 @@ pub struct Witness {
 /// Counts of the decisions and records that the audit replayed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Recomputed {
+pub struct ReplayCounts {
     pub proposals: u64,
     pub ballots: u64,
     /// Proposal withdrawals.

@@ -4,7 +4,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use crypto::cose::{REASON, Sign1};
 use governance::{
-    envelope::{self, MessageType, Policy, Signed},
+    envelope::{self, MessageType, Policy, SignedRequest},
     proposals::ProposalInfo,
 };
 use handler::ApiError;
@@ -14,12 +14,12 @@ use serde_json::Value;
 
 use crate::{
     compare::Difference,
-    records::{only_written, utf8, written},
+    records::{single_write, table_writes, utf8},
 };
 
 /// A member's signed request as recorded in the ledger, not yet verified.
 #[derive(Debug, Clone)]
-pub(crate) struct Request {
+pub(crate) struct RecordedRequest {
     /// ID of the member under which the request is recorded.
     pub(crate) member: String,
     /// The message type from the COSE header.
@@ -31,16 +31,16 @@ pub(crate) struct Request {
     recorded: Bytes,
 }
 
-impl Request {
+impl RecordedRequest {
     /// Returns the request recorded with a governance decision. `state` is the state before the transaction.
     ///
     /// # Errors
     /// Fails unless the transaction records exactly one valid request.
-    pub(crate) fn of_decision(entry: &Entry<'_>, state: &State) -> Result<Self, Difference> {
-        let (member, value) = only_written(entry, tables::COSE_HISTORY)
-            .ok_or_else(|| wrong("one recorded request", "none, or more than one"))?;
+    pub(crate) fn from_decision(entry: &Entry<'_>, state: &State) -> Result<Self, Difference> {
+        let (member, value) = single_write(entry, tables::COSE_HISTORY)
+            .ok_or_else(|| request_difference("one recorded request", "none, or more than one"))?;
         let text: Option<String> = serde_json::from_slice(value).ok();
-        Ok(Self::read(member, &text.unwrap_or_default())?.completed(entry, state))
+        Ok(Self::read(member, &text.unwrap_or_default())?.with_payload_restored(entry, state))
     }
 
     /// Decodes a base64-encoded request.
@@ -48,7 +48,7 @@ impl Request {
     /// # Errors
     /// Fails if the input is not a signed governance request.
     pub(crate) fn read(member: &[u8], base64: &str) -> Result<Self, Difference> {
-        let unreadable = || wrong("a signed request", "an unreadable record");
+        let unreadable = || request_difference("a signed request", "an unreadable record");
         let message = STANDARD.decode(base64).map_err(|_| unreadable())?;
         let parsed = Sign1::from_bytes(&message).map_err(|_| unreadable())?;
         let kind = parsed
@@ -70,7 +70,7 @@ impl Request {
     /// Reattaches the payload of a request that was recorded without it.
     ///
     /// The same transaction stores the payload's content. Each possible encoding is tried until the signature verifies.
-    fn completed(self, entry: &Entry<'_>, state: &State) -> Self {
+    fn with_payload_restored(self, entry: &Entry<'_>, state: &State) -> Self {
         let Ok(detached) = Sign1::from_bytes(&self.recorded) else {
             return self;
         };
@@ -124,7 +124,7 @@ impl Request {
     ///
     /// # Errors
     /// Returns the error with which the service would have rejected the request.
-    pub(crate) fn verify(&self, tx: &mut Tx) -> Result<Signed, ApiError> {
+    pub(crate) fn verify(&self, tx: &mut Tx) -> Result<SignedRequest, ApiError> {
         let policy = match self.kind {
             MessageType::Proposal
             | MessageType::Ballot
@@ -149,10 +149,10 @@ impl Request {
 
 /// Reconstructs the candidate payloads for a request from its transaction's records. CCF's tools sign ballots with a
 /// space after the colon, and cgs signs them without.
-fn possible_payloads(request: &Request, entry: &Entry<'_>) -> Vec<Vec<u8>> {
+fn possible_payloads(request: &RecordedRequest, entry: &Entry<'_>) -> Vec<Vec<u8>> {
     match request.kind {
         MessageType::Proposal => {
-            let proposals = written(entry, tables::PROPOSALS);
+            let proposals = table_writes(entry, tables::PROPOSALS);
             proposals
                 .filter_map(|(_, text)| text.as_ref().map(|text| text.to_vec()))
                 .collect()
@@ -185,7 +185,7 @@ fn kind_of(name: &str) -> Option<MessageType> {
     .find(|kind| kind.as_str() == name)
 }
 
-fn wrong(expected: &str, found: &str) -> Difference {
+fn request_difference(expected: &str, found: &str) -> Difference {
     Difference::new("signed request", expected, found)
 }
 

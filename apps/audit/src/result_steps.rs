@@ -6,7 +6,7 @@ use kv::Tx;
 use ledger::entry::Entry;
 
 use crate::{
-    decision::Base,
+    decision::ReplayBase,
     formatting::quoted,
     narrative::Members,
     records::{json, text},
@@ -17,7 +17,7 @@ use crate::{
 /// Describes one step of a result, and checks it against the contract's terms, the preceding state and the reviewer's
 /// signature.
 pub(crate) fn describe(
-    base: Base<'_>,
+    base: ReplayBase<'_>,
     entry: &Entry<'_>,
     members: &Members,
     contract: &str,
@@ -47,7 +47,7 @@ pub(crate) fn describe(
         .flatten();
     let mut tx = Tx::new(base.state.clone());
     let found = audit::inconsistency(&mut tx, contract, &record, written.map(|value| &**value));
-    if description.agrees(&format!("result {}", quoted(id)), "a step allowed by the terms", found) {
+    if description.record_check(&format!("result {}", quoted(id)), "a step allowed by the terms", found) {
         let signature = if matches!(step, "approved" | "rejected") {
             " The reviewer’s signature is valid."
         } else {
@@ -69,7 +69,7 @@ pub(crate) fn describe(
 }
 
 /// Returns a contradiction for a transaction that writes to a contract's results, unless it also records a result step.
-pub(crate) fn unexplained(entry: &Entry<'_>, contract: &str) -> Option<Description> {
+pub(crate) fn check_unrecorded_change(entry: &Entry<'_>, contract: &str) -> Option<Description> {
     if entry.public.get(RESULT_STEPS, contract.as_bytes()).flatten().is_some() {
         return None;
     }

@@ -11,17 +11,17 @@ use ledger::entry::Entry;
 
 use crate::{
     compare::{Difference, differences, key_text},
-    decision::{self, Base},
+    decision::{self, ReplayBase},
     narrative::{Members, signed_at},
-    records::{json, only_written, text, written},
+    records::{json, single_write, table_writes, text},
     report::{Fact, Kind},
-    request::Request,
+    request::RecordedRequest,
     timeline::Description,
 };
 
 /// A member's signed confirmation of a restart.
-pub(crate) struct Confirmation {
-    request: Request,
+pub(crate) struct RestartConfirmation {
+    request: RecordedRequest,
     /// The restart counter, which identifies the confirmed restart.
     counter: u64,
     /// The transaction that recorded the restart.
@@ -36,7 +36,7 @@ pub(crate) fn is_confirmation(entry: &Entry<'_>) -> bool {
 }
 
 /// If the transaction records a restart whose Merkle root matches the preceding ledger, returns the restart counter.
-pub(crate) fn verified(base: Base<'_>, entry: &Entry<'_>) -> Option<u64> {
+pub(crate) fn verified_restart_counter(base: ReplayBase<'_>, entry: &Entry<'_>) -> Option<u64> {
     let (counter, record) = entry.public.map(RESUMES)?.iter().next()?;
     let is_right = text(&json(record.as_ref()?), "previousRoot") == hex::encode(base.root);
     key_text(counter).parse().ok().filter(|_| is_right)
@@ -46,7 +46,7 @@ pub(crate) fn verified(base: Base<'_>, entry: &Entry<'_>) -> Option<u64> {
 ///
 /// The node records the Merkle root from which it continues, which reveals a truncated or replaced ledger. It also
 /// records the members that must confirm that nothing is missing.
-pub(crate) fn restart(base: Base<'_>, entry: &Entry<'_>, counter: &[u8], value: &[u8]) -> Description {
+pub(crate) fn describe_restart(base: ReplayBase<'_>, entry: &Entry<'_>, counter: &[u8], value: &[u8]) -> Description {
     let record = json(value);
     let continued = text(&record, "previousRoot");
     let root = hex::encode(base.root);
@@ -60,12 +60,14 @@ pub(crate) fn restart(base: Base<'_>, entry: &Entry<'_>, counter: &[u8], value: 
     } else {
         description.contradict("Merkle root recorded by the restarted node", root, continued);
     }
-    description.differences.extend(awaited(base, entry, &key_text(counter)));
+    description
+        .differences
+        .extend(check_required_witnesses(base, entry, &key_text(counter)));
     description
 }
 
 /// Checks that the members required to confirm a restart are exactly the voting members at the time.
-fn awaited(base: Base<'_>, entry: &Entry<'_>, counter: &str) -> Vec<Difference> {
+fn check_required_witnesses(base: ReplayBase<'_>, entry: &Entry<'_>, counter: &str) -> Vec<Difference> {
     let mut tx = Tx::new(base.state.clone());
     let mode = base.state.get(RESUME_MODE, &UNIT_KEY);
     if mode.and_then(|mode| serde_json::from_slice(&mode.value).ok()) == Some(ResumeMode::Witnessed) {
@@ -76,15 +78,15 @@ fn awaited(base: Base<'_>, entry: &Entry<'_>, counter: &str) -> Vec<Difference> 
         }
     }
     let mut recorded = WriteSet::default();
-    for (key, value) in written(entry, RESUME_WITNESSES) {
+    for (key, value) in table_writes(entry, RESUME_WITNESSES) {
         recorded.set(RESUME_WITNESSES, key.clone(), value.clone());
     }
     differences(tx.writes(), &recorded)
 }
 
 /// Checks a transaction that writes restart confirmations. It must contain exactly one member's signed confirmation.
-pub(crate) fn confirmation(base: Base<'_>, entry: &Entry<'_>) -> Result<Confirmation, Difference> {
-    let one = only_written(entry, RESUME_WITNESSES);
+pub(crate) fn check_confirmation(base: ReplayBase<'_>, entry: &Entry<'_>) -> Result<RestartConfirmation, Difference> {
+    let one = single_write(entry, RESUME_WITNESSES);
     let one = one.and_then(|(member, row)| Some((member, serde_json::from_slice::<Witness>(row).ok()?)));
     let Some((
         member,
@@ -100,13 +102,13 @@ pub(crate) fn confirmation(base: Base<'_>, entry: &Entry<'_>) -> Result<Confirma
             "other writes",
         ));
     };
-    let request = Request::read(member, &request)?;
+    let request = RecordedRequest::read(member, &request)?;
     let restart = base
         .state
         .get(RESUMES, counter.to_string().as_bytes())
         .map(|record| record.written);
-    let differences = repeat(base, entry, &request);
-    Ok(Confirmation {
+    let differences = replay_confirmation(base, entry, &request);
+    Ok(RestartConfirmation {
         request,
         counter,
         restart,
@@ -115,7 +117,7 @@ pub(crate) fn confirmation(base: Base<'_>, entry: &Entry<'_>) -> Result<Confirma
 }
 
 /// Replays a restart confirmation and returns any differences from the recorded transaction.
-fn repeat(base: Base<'_>, entry: &Entry<'_>, request: &Request) -> Vec<Difference> {
+fn replay_confirmation(base: ReplayBase<'_>, entry: &Entry<'_>, request: &RecordedRequest) -> Vec<Difference> {
     if request.kind != MessageType::Resume {
         return vec![Difference::new(
             "signed request",
@@ -123,13 +125,13 @@ fn repeat(base: Base<'_>, entry: &Entry<'_>, request: &Request) -> Vec<Differenc
             request.kind.as_str(),
         )];
     }
-    decision::repeat(base, entry, request, |tx, signed, _| {
+    decision::replay_request(base, entry, request, |tx, signed, _| {
         resume::witness(tx, signed, &request.member)
     })
 }
 
 /// Returns a difference if a key release at this point would precede the members' confirmation of a restart.
-pub(crate) fn early_release(base: Base<'_>) -> Option<Difference> {
+pub(crate) fn early_release(base: ReplayBase<'_>) -> Option<Difference> {
     let error = resume::check(&mut Tx::new(base.state.clone())).err()?;
     Some(Difference::new(
         "key release to a clean room",
@@ -138,7 +140,7 @@ pub(crate) fn early_release(base: Base<'_>) -> Option<Difference> {
     ))
 }
 
-impl Confirmation {
+impl RestartConfirmation {
     /// Returns the member and the last seqno that its signature confirms, which is the transaction before the restart.
     ///
     /// Returns `None` unless the confirmation is valid and the restart is in `verified`, the counters of the restarts

@@ -10,7 +10,7 @@ use strict_input::amount::Amount;
 
 use crate::{
     formatting::short_id,
-    records::{Scope, json, text, utf8, written},
+    records::{AuditScope, json, table_writes, text, utf8},
     report::{Budget, Spender},
 };
 
@@ -18,23 +18,23 @@ use crate::{
 const MAX_SPENDERS: usize = 200;
 
 /// Identifies a spender by its approved analysis, if any, and the software that ran.
-type Name = (Option<String>, String);
+type SpenderKey = (Option<String>, String);
 
 /// The total amount and number of charges for each spender, by contract and budget.
 #[derive(Debug, Default)]
-pub(crate) struct Spending(BTreeMap<(String, String), BTreeMap<Name, (Amount, u64)>>);
+pub(crate) struct BudgetSpending(BTreeMap<(String, String), BTreeMap<SpenderKey, (Amount, u64)>>);
 
-impl Spending {
+impl BudgetSpending {
     /// Adds a transaction's charges to the totals.
-    pub(crate) fn add(&mut self, entry: &Entry<'_>, scope: Scope<'_>) {
-        for (contract, record) in written(entry, application::CHARGES) {
+    pub(crate) fn add(&mut self, entry: &Entry<'_>, scope: AuditScope<'_>) {
+        for (contract, record) in table_writes(entry, application::CHARGES) {
             let contract = utf8(contract);
             let Some(record) = record.as_ref().filter(|_| scope.has(&contract)) else {
                 continue;
             };
             let record = json(record);
             let analysis = record.get("analysis").and_then(Value::as_str).map(str::to_owned);
-            let name = (analysis, program(&record));
+            let name = (analysis, describe_software(&record));
             for (budget, amount) in charges::exact_amounts(&record) {
                 let spenders = self.0.entry((contract.clone(), budget)).or_default();
                 let is_named = spenders.len() < MAX_SPENDERS || spenders.contains_key(&name);
@@ -51,14 +51,14 @@ impl Spending {
     }
 
     /// Returns each contract's budgets as of the end of the ledger.
-    pub(crate) fn into_budgets(mut self, state: &State, scope: Scope<'_>) -> Vec<Budget> {
+    pub(crate) fn into_budgets(mut self, state: &State, scope: AuditScope<'_>) -> Vec<Budget> {
         let mut tx = Tx::new(state.clone());
         let contracts = tx.entries(CONTRACT_TERMS);
         let contracts = contracts.iter().map(|(contract, _)| utf8(contract));
         let mut budgets = Vec::new();
         for contract in contracts.filter(|contract| scope.has(contract)) {
             // Skip unreadable terms, which are reported as a contradiction in the transaction that wrote them.
-            for (status, spent) in charges::sums(&mut tx, &contract).unwrap_or_default() {
+            for (status, spent) in charges::budget_totals(&mut tx, &contract).unwrap_or_default() {
                 let spenders = self.0.remove(&(contract.clone(), status.name.clone()));
                 budgets.push(budget(&contract, &status, spent, spenders.unwrap_or_default()));
             }
@@ -71,12 +71,12 @@ fn budget(
     contract: &str,
     status: &application::terms::RemainingBudget,
     spent: Amount,
-    spenders: BTreeMap<Name, (Amount, u64)>,
+    spenders: BTreeMap<SpenderKey, (Amount, u64)>,
 ) -> Budget {
     let here = spenders
         .values()
         .fold(Amount::default(), |sum, (amount, _)| sum.plus(*amount));
-    let spender = |((analysis, program), (amount, charges)): (Name, (Amount, u64))| Spender {
+    let spender = |((analysis, program), (amount, charges)): (SpenderKey, (Amount, u64))| Spender {
         analysis,
         program,
         spent: amount.to_string(),
@@ -98,7 +98,7 @@ fn budget(
 
 /// Describes the software that made a charge, from its attestation evidence if possible, and otherwise by the policy
 /// that it satisfied.
-fn program(record: &Value) -> String {
+fn describe_software(record: &Value) -> String {
     let software = record.get("software").unwrap_or(&Value::Null);
     let (feed, digest) = (text(software, "feed"), text(software, "digest"));
     match software.get("svn").and_then(Value::as_u64) {

@@ -3,7 +3,7 @@
 //! The issuer's signature must be valid, the claims digest must match the statement, and any statement that the service
 //! makes about a governance decision must agree with its tables.
 
-use application::statements::{REGISTERED_STATEMENT, STATEMENTS, check_record, decision};
+use application::statements::{REGISTERED_STATEMENT, STATEMENTS, check_record, compose_decision};
 use bytes::Bytes;
 use crypto::{cose::Sign1, sha256};
 use kv::{Tx, UNIT_KEY};
@@ -12,19 +12,19 @@ use serde_json::Value;
 
 use crate::{
     compare::{Difference, key_text},
-    decision::Base,
+    decision::ReplayBase,
     formatting::quoted,
     narrative::Members,
-    records::{Scope, json, only_written, text},
+    records::{AuditScope, json, single_write, text},
     report::{Fact, Kind},
     timeline::Description,
 };
 
 /// If a transaction writes to the statement tables, checks that it is a valid registration and returns any difference.
-pub(crate) fn check(base: Base<'_>, entry: &Entry<'_>) -> Option<Difference> {
+pub(crate) fn check(base: ReplayBase<'_>, entry: &Entry<'_>) -> Option<Difference> {
     let tables = [STATEMENTS, REGISTERED_STATEMENT];
     tables.iter().find(|table| entry.public.map(table).is_some())?;
-    let fault = fault(base, entry)?;
+    let fault = registration_error(base, entry)?;
     Some(Difference::new(
         STATEMENTS,
         "the registration of a signed statement",
@@ -34,7 +34,7 @@ pub(crate) fn check(base: Base<'_>, entry: &Entry<'_>) -> Option<Difference> {
 
 /// Describes a statement registration that [`check`] has already verified. A report on a single contract includes only
 /// statements about decisions on that contract.
-pub(crate) fn describe(scope: Scope<'_>, members: &Members, key: &str, record: &Value) -> Option<Description> {
+pub(crate) fn describe(scope: AuditScope<'_>, members: &Members, key: &str, record: &Value) -> Option<Description> {
     let subject = text(record, "subject");
     let is_decision = key != text(record, "digest");
     let contract = subject.strip_prefix("contracts/").filter(|_| is_decision);
@@ -64,7 +64,7 @@ pub(crate) fn describe(scope: Scope<'_>, members: &Members, key: &str, record: &
     Some(description)
 }
 
-fn fault(base: Base<'_>, entry: &Entry<'_>) -> Option<String> {
+fn registration_error(base: ReplayBase<'_>, entry: &Entry<'_>) -> Option<String> {
     let Some(statement) = entry.public.get(REGISTERED_STATEMENT, &UNIT_KEY).flatten() else {
         return Some("no statement".into());
     };
@@ -72,7 +72,7 @@ fn fault(base: Base<'_>, entry: &Entry<'_>) -> Option<String> {
     if entry.claims_digest != Some(digest) {
         return Some("a claims digest that does not match the statement".into());
     }
-    let Some((key, record)) = only_written(entry, STATEMENTS) else {
+    let Some((key, record)) = single_write(entry, STATEMENTS) else {
         return Some("no record of the statement, or more than one".into());
     };
     let record = json(record);
@@ -83,15 +83,15 @@ fn fault(base: Base<'_>, entry: &Entry<'_>) -> Option<String> {
     if key == text(&record, "digest") {
         return None;
     }
-    fault_of_decision(base, &key, statement)
+    decision_statement_error(base, &key, statement)
 }
 
 /// Rebuilds the statement about a decision from the preceding state, as the service did, and returns a message if the
 /// two differ.
-fn fault_of_decision(base: Base<'_>, proposal: &str, statement: &Bytes) -> Option<String> {
+fn decision_statement_error(base: ReplayBase<'_>, proposal: &str, statement: &Bytes) -> Option<String> {
     let message = Sign1::from_bytes(statement).ok();
     let stated = message.as_ref().and_then(Sign1::payload);
-    match decision(&mut Tx::new(base.state.clone()), proposal) {
+    match compose_decision(&mut Tx::new(base.state.clone()), proposal) {
         Ok(decision) if stated == Some(decision.payload.as_slice()) => None,
         Ok(_) => Some(format!("details of proposal {proposal} that do not match the tables")),
         Err(why) => Some(why.message),

@@ -24,8 +24,8 @@ use sandbox::Engine;
 
 use crate::{
     compare::Difference,
-    decision::{self, Base, Decision},
-    records::Scope,
+    decision::{self, Decision, ReplayBase},
+    records::AuditScope,
 };
 
 /// A transaction with the state before it.
@@ -43,12 +43,12 @@ pub(crate) struct WalkStep<'e> {
 pub(crate) type RecomputedDecision = Result<Decision, Difference>;
 
 impl WalkStep<'_> {
-    fn decides(&self) -> bool {
+    fn is_decision(&self) -> bool {
         !self.is_first && self.entry.public.map(tables::PROPOSALS_INFO).is_some()
     }
 
     fn recompute(&self, engine: &dyn Engine) -> RecomputedDecision {
-        let base = Base {
+        let base = ReplayBase {
             state: &self.state,
             root: &self.root,
             engine,
@@ -59,33 +59,33 @@ impl WalkStep<'_> {
 
 /// Replays the decisions in `steps` on all CPUs. Meanwhile, `take` is called for each transaction in order, with its
 /// replayed decision if it has one.
-pub(crate) fn decide(
+pub(crate) fn replay_decisions(
     steps: &[WalkStep<'_>],
     engine: &dyn Engine,
     mut take: impl FnMut(&WalkStep<'_>, Option<RecomputedDecision>),
 ) {
-    let deciding = steps.iter().filter(|step| step.decides());
-    on_all_processors(
+    let deciding = steps.iter().filter(|step| step.is_decision());
+    map_in_parallel(
         deciding,
         |step| step.recompute(engine),
         |decisions| {
             for step in steps {
-                take(step, if step.decides() { decisions.next() } else { None });
+                take(step, if step.is_decision() { decisions.next() } else { None });
             }
         },
     );
 }
 
 /// The key-value state and Merkle tree after the transactions read so far.
-pub(crate) struct History<'a> {
-    scope: Scope<'a>,
+pub(crate) struct ReplayState<'a> {
+    scope: AuditScope<'a>,
     state: State,
     tree: Tree,
     root: Digest,
 }
 
-impl<'a> History<'a> {
-    pub(crate) fn new(scope: Scope<'a>) -> Self {
+impl<'a> ReplayState<'a> {
+    pub(crate) fn new(scope: AuditScope<'a>) -> Self {
         let tree = Tree::new();
         Self {
             scope,
@@ -106,7 +106,8 @@ impl<'a> History<'a> {
         let is_first = self.tree.size() == 1;
         let state = self.state.clone();
         let root = self.root;
-        self.state.apply_decoded(entry.tx_id, self.scope.kept(&entry.public));
+        self.state
+            .apply_decoded(entry.tx_id, self.scope.retained_writes(&entry.public));
         self.tree.append(*leaf);
         self.root = self.tree.root();
         self.tree.forget(self.tree.size().saturating_sub(1));
@@ -164,7 +165,7 @@ const MAX_THREADS: usize = 16;
 /// Applies `each` to all items in parallel, while `take` consumes the results in the original order.
 ///
 /// Threads pull items from a shared queue, because some items take much longer than others.
-fn on_all_processors<T: Send, R: Send>(
+fn map_in_parallel<T: Send, R: Send>(
     items: impl Iterator<Item = T> + Send,
     each: impl Fn(T) -> R + Sync,
     take: impl FnOnce(&mut dyn Iterator<Item = R>),
@@ -211,7 +212,7 @@ mod tests {
                 }
                 item * 2
             };
-            on_all_processors(0..count, slow_first, |results| {
+            map_in_parallel(0..count, slow_first, |results| {
                 let expected: Vec<u64> = (0..count).map(|item| item * 2).collect();
                 assert_eq!(results.collect::<Vec<_>>(), expected);
             });

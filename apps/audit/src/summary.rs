@@ -10,12 +10,12 @@ use serde_json::Value;
 use crate::{
     AuditError, AuditInput,
     compare::Difference,
-    entries::EntryLines,
+    entries::TimelineExport,
     formatting::readable,
     narrative::Members,
     records::{digest, json},
     report::{
-        ContractSummary, ContractVote, Contradiction, Kind, LedgerCoverage, Recomputed, Remark, Report, Service,
+        ContractSummary, ContractVote, Contradiction, Kind, LedgerCoverage, Remark, ReplayCounts, Report, Service,
         Signature, Signatures, TimelineEntry, Verdict, VoteChoice,
     },
     timeline::{Description, Timeline},
@@ -47,11 +47,11 @@ pub(crate) struct ReportBuilder {
     /// Number of entries retained in the timeline because they are partly unverified.
     unchecked: usize,
     /// The JSON Lines export of the full timeline, if one was requested.
-    lines: Option<EntryLines>,
+    lines: Option<TimelineExport>,
 }
 
 impl ReportBuilder {
-    pub(crate) fn new(fault: Option<VerifyError>, lines: Option<EntryLines>) -> Self {
+    pub(crate) fn new(fault: Option<VerifyError>, lines: Option<TimelineExport>) -> Self {
         Self {
             fault,
             lines,
@@ -136,7 +136,7 @@ impl ReportBuilder {
 
     /// Adds a service signature, which covers all entries since the previous signature. `root` is the Merkle root
     /// computed from the ledger at this point.
-    pub(crate) fn signature(&mut self, signature: Signature, root: &str) {
+    pub(crate) fn add_signature(&mut self, signature: Signature, root: &str) {
         self.signatures.total += 1;
         self.signatures.good += u64::from(signature.good);
         if signature.good && signature.root != root {
@@ -145,7 +145,7 @@ impl ReportBuilder {
             self.add_contradiction(&signature.transaction, signature.seqno, found);
         }
         if let Some(lines) = &mut self.lines {
-            lines.sign(Some(&signature));
+            lines.write_pending(Some(&signature));
         }
         let covers = self.timeline.cover(&signature, self.signed);
         self.signed = signature.seqno;
@@ -174,7 +174,7 @@ impl ReportBuilder {
         state: &State,
         incomplete_tail: u64,
         members: Members,
-        recomputed: Recomputed,
+        recomputed: ReplayCounts,
         application: Option<String>,
     ) -> Result<Report, AuditError> {
         if let Some(lines) = self.lines.take() {
@@ -190,7 +190,7 @@ impl ReportBuilder {
         let contract = input
             .contract
             .and_then(|id| contract_summary(id, state, &members, &timeline));
-        let ledger = self.extent(state.tx_id());
+        let ledger = self.ledger_coverage(state.tx_id());
         self.add_final_remarks(&ledger, incomplete_tail);
         let service = Service {
             id: input.service.id(),
@@ -254,7 +254,7 @@ impl ReportBuilder {
         }
     }
 
-    fn extent(&self, last: TxId) -> LedgerCoverage {
+    fn ledger_coverage(&self, last: TxId) -> LedgerCoverage {
         let covered = self.covered.as_ref();
         LedgerCoverage {
             last: (last.seqno > 0).then(|| last.to_string()),

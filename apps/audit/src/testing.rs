@@ -16,7 +16,7 @@ use crypto::{
 };
 use governance::{
     Scripts, ServiceContext,
-    envelope::{self, MessageType, Policy, Signed},
+    envelope::{self, MessageType, Policy, SignedRequest},
     genesis::{Application, GenesisInput, GenesisMember, GenesisNode, ResumeMode, genesis},
     proposals,
     service::ServiceConfiguration,
@@ -36,7 +36,7 @@ use serde_json::{Value, json};
 
 pub(crate) use recovery::{Forge, GENUINE};
 
-use crate::{AuditInput, Checklist, DeskRecord, Report, audit, decision::with_context};
+use crate::{AuditInput, Checklist, PortalAuditLog, Report, audit, decision::with_context};
 
 const VALIDITY: Validity = Validity {
     from: 1_700_000_000,
@@ -46,12 +46,12 @@ const NOW: i64 = 1_700_000_100;
 
 /// A mock constitution that accepts every proposal on its first vote.
 #[derive(Default)]
-pub(crate) struct Rules {
+pub(crate) struct MockConstitution {
     /// Script failures to inject, each with the function that it applies to. They are consumed from the end.
     pub(crate) troubles: Mutex<Vec<(&'static str, ScriptError)>>,
 }
 
-impl Rules {
+impl MockConstitution {
     /// Returns a constitution whose `function` fails with `error` for the first `times` calls.
     pub(crate) fn failing(times: usize, function: &'static str, error: &ScriptError) -> Self {
         Self {
@@ -60,7 +60,7 @@ impl Rules {
     }
 }
 
-impl Engine for Rules {
+impl Engine for MockConstitution {
     fn run(&self, _: &str, call: &Call, _: &mut dyn Tables, _: &mut Budget) -> Result<ScriptOutcome, ScriptError> {
         let mut troubles = self.troubles.lock().unwrap();
         if troubles.last().is_some_and(|(function, _)| *function == call.function) {
@@ -115,17 +115,17 @@ fn encryption_keys() -> &'static (String, String) {
 
 /// The optional inputs to a test audit, in addition to the ledger.
 #[derive(Default)]
-pub(crate) struct Audited<'a> {
+pub(crate) struct AuditExtras<'a> {
     pub(crate) checklists: &'a [Checklist],
-    pub(crate) desk_records: &'a [DeskRecord],
+    pub(crate) desk_records: &'a [PortalAuditLog],
     pub(crate) entries: Option<&'a Path>,
 }
 
 /// A callback that tampers with the writes of the genesis transaction. Its second argument is the member ID.
-pub(crate) type Change<'a> = &'a dyn Fn(&mut WriteSet, &str);
+pub(crate) type GenesisChange<'a> = &'a dyn Fn(&mut WriteSet, &str);
 
 /// A test service with one node and one member.
-pub(crate) struct World {
+pub(crate) struct TestConsortium {
     service: SigningKey,
     pub(crate) certificate: Certificate,
     node: SigningKey,
@@ -144,9 +144,9 @@ pub(crate) struct World {
     pub(crate) detaches: bool,
 }
 
-impl World {
+impl TestConsortium {
     /// Creates a service, applying `change` to its first transaction before signing it.
-    pub(crate) fn created(change: Change<'_>) -> Self {
+    pub(crate) fn with_genesis(change: GenesisChange<'_>) -> Self {
         let [service, node, member] = [(); 3].map(|()| SigningKey::generate(Curve::P256).unwrap());
         let certificate = issue::service_certificate(&service, "CCF Service", VALIDITY).unwrap();
         let node_certificate =
@@ -168,7 +168,7 @@ impl World {
             entries: Vec::new(),
             detaches: false,
         };
-        let mut writes = genesis(&world.founding()).unwrap();
+        let mut writes = genesis(&world.genesis_input()).unwrap();
         change(&mut writes, &world.member_certificate.id());
         world.commit(&writes);
         world.sign(true);
@@ -177,13 +177,13 @@ impl World {
 
     /// Creates a service with an active member.
     pub(crate) fn active() -> Self {
-        Self::created(&|_, _| {}).activated()
+        Self::with_genesis(&|_, _| {}).activated()
     }
 
     /// Activates the member by acknowledging the service state.
     pub(crate) fn activated(mut self) -> Self {
         let update = self.request(MessageType::StateDigest, None, "");
-        let rules = Rules::default();
+        let rules = MockConstitution::default();
         let digest = self.decide(&rules, |tx, _, _| state_digests::update(tx, &update, &update.member_id));
         let ack = self.request(MessageType::Ack, None, &text(&digest));
         self.decide(&rules, |tx, _, context| {
@@ -192,7 +192,7 @@ impl World {
         self
     }
 
-    fn founding(&self) -> GenesisInput {
+    fn genesis_input(&self) -> GenesisInput {
         GenesisInput {
             constitution: "// closures".into(),
             members: vec![GenesisMember {
@@ -258,7 +258,7 @@ impl World {
         self.signed = tx_id.seqno;
     }
 
-    fn request(&self, kind: MessageType, proposal: Option<&str>, payload: &str) -> Signed {
+    fn request(&self, kind: MessageType, proposal: Option<&str>, payload: &str) -> SignedRequest {
         let id = self.member_certificate.id();
         let message =
             cose::sign_governance(&self.member, &id, kind.as_str(), NOW, proposal, payload.as_bytes()).unwrap();
@@ -276,7 +276,7 @@ impl World {
     /// Processes and commits a governance request as a node would.
     fn decide<T>(
         &mut self,
-        rules: &Rules,
+        rules: &MockConstitution,
         run: impl FnOnce(&mut Tx, &mut Scripts<'_>, &ServiceContext<'_>) -> Result<T, ApiError>,
     ) -> T {
         let mut tx = Tx::new(self.state.clone());
@@ -332,11 +332,11 @@ impl World {
     }
 
     /// Submits an empty proposal and returns its ID.
-    pub(crate) fn propose(&mut self, rules: &Rules) -> String {
+    pub(crate) fn propose(&mut self, rules: &MockConstitution) -> String {
         self.propose_text(rules, r#"{"actions":[]}"#)
     }
 
-    fn propose_text(&mut self, rules: &Rules, proposal: &str) -> String {
+    fn propose_text(&mut self, rules: &MockConstitution, proposal: &str) -> String {
         let signed = self.request(MessageType::Proposal, None, proposal);
         let root = self.tree.root();
         let decided = self.decide(rules, |tx, scripts, context| {
@@ -347,7 +347,7 @@ impl World {
         shown["proposalId"].as_str().unwrap().to_owned()
     }
 
-    pub(crate) fn vote(&mut self, rules: &Rules, proposal: &str) {
+    pub(crate) fn vote(&mut self, rules: &MockConstitution, proposal: &str) {
         let signed = self.request(MessageType::Ballot, Some(proposal), r#"{"ballot":"yes"}"#);
         self.decide(rules, |tx, scripts, context| {
             proposals::submit_ballot(tx, &signed, proposal, &signed.member_id, scripts, context)
@@ -364,11 +364,11 @@ impl World {
     }
 
     pub(crate) fn audit(&self, engine: &dyn Engine) -> Report {
-        self.audit_with(engine, Audited::default())
+        self.audit_with(engine, AuditExtras::default())
     }
 
     /// Like [`Self::audit`], but with additional inputs such as checklists.
-    pub(crate) fn audit_with(&self, engine: &dyn Engine, audited: Audited<'_>) -> Report {
+    pub(crate) fn audit_with(&self, engine: &dyn Engine, audited: AuditExtras<'_>) -> Report {
         let directory = tempfile::tempdir().unwrap();
         self.write(directory.path());
         let input = AuditInput {

@@ -11,26 +11,26 @@ use sandbox::{Budget, Call, Engine, ScriptError, ScriptOutcome, Tables};
 
 use crate::{
     Kind, Report, TimeZone, Verdict, page,
-    testing::{Change, Rules, World},
+    testing::{GenesisChange, MockConstitution, TestConsortium},
 };
 
 /// Returns a service with a proposal that was accepted by vote.
-fn decided(rules: &Rules) -> World {
-    let mut world = World::active();
-    let proposal = world.propose(&Rules::default());
+fn world_with_accepted_proposal(rules: &MockConstitution) -> TestConsortium {
+    let mut world = TestConsortium::active();
+    let proposal = world.propose(&MockConstitution::default());
     world.vote(rules, &proposal);
     world
 }
 
 /// Returns the passed checks and the unverified parts of the report's vote entry.
-fn vote(report: &Report) -> (String, String) {
+fn vote_checks(report: &Report) -> (String, String) {
     let vote = report.timeline.iter().find(|entry| entry.kind == Kind::Vote).unwrap();
     (vote.checked.join(" "), vote.unchecked.join(" "))
 }
 
 #[test]
 fn genuine_ledger_passes_audit() {
-    let report = decided(&Rules::default()).audit(&Rules::default());
+    let report = world_with_accepted_proposal(&MockConstitution::default()).audit(&MockConstitution::default());
     assert_eq!(
         (report.verdict, report.agrees),
         (Verdict::Agrees, true),
@@ -45,7 +45,7 @@ fn genuine_ledger_passes_audit() {
         ),
         (1, 1, 0)
     );
-    let (checked, unchecked) = vote(&report);
+    let (checked, unchecked) = vote_checks(&report);
     assert!(checked.contains("Replaying the decision under") && unchecked.is_empty());
     assert!(
         page(&report, "", &TimeZone::default())
@@ -56,8 +56,8 @@ fn genuine_ledger_passes_audit() {
 
 #[test]
 fn requests_recorded_without_payload_are_verified() {
-    let rules = Rules::default();
-    let mut world = World::active();
+    let rules = MockConstitution::default();
+    let mut world = TestConsortium::active();
     world.detaches = true;
     let proposal = world.propose(&rules);
     world.vote(&rules, &proposal);
@@ -76,7 +76,7 @@ fn requests_recorded_without_payload_are_verified() {
         ),
         (1, 1, 0)
     );
-    assert!(vote(&report).0.contains("Replaying the decision under"));
+    assert!(vote_checks(&report).0.contains("Replaying the decision under"));
 }
 
 /// Founding members review only the members and the constitution, so the first transaction must contain no other record
@@ -95,7 +95,7 @@ fn genesis_may_contain_only_members_and_rules() {
     let acknowledged = |writes: &mut WriteSet, member: &str| {
         writes.put(tables::MEMBERS_ACKS, member.to_owned(), r#"{"state_digest":"ab"}"#);
     };
-    let forgeries: [(&str, Change<'_>); 8] = [
+    let forgeries: [(&str, GenesisChange<'_>); 8] = [
         (application::ACCEPTED_CONTRACTS, &|writes, _| {
             writes.put(application::ACCEPTED_CONTRACTS, "trial", "{}")
         }),
@@ -116,14 +116,20 @@ fn genesis_may_contain_only_members_and_rules() {
         (tables::MEMBERS_ACKS, &acknowledged),
     ];
     for (says, forge) in forgeries {
-        let report = World::created(forge).audit(&Rules::default());
+        let report = TestConsortium::with_genesis(forge).audit(&MockConstitution::default());
         assert_eq!(report.verdict, Verdict::Contradicts, "{says}");
         let first = &report.contradictions[0];
         assert!(first.seqno == Some(1) && first.what.contains(says), "{says}: {first:?}");
     }
-    assert_eq!(World::created(&|_, _| {}).audit(&Rules::default()).contradictions, []);
-    let without_rules = World::created(&|writes, _| writes.put(tables::CONSTITUTION, UNIT_KEY.as_slice(), "{}"));
-    let report = without_rules.audit(&Rules::default());
+    assert_eq!(
+        TestConsortium::with_genesis(&|_, _| {})
+            .audit(&MockConstitution::default())
+            .contradictions,
+        []
+    );
+    let without_rules =
+        TestConsortium::with_genesis(&|writes, _| writes.put(tables::CONSTITUTION, UNIT_KEY.as_slice(), "{}"));
+    let report = without_rules.audit(&MockConstitution::default());
     assert!(
         report.contradictions[0].found.contains(tables::CONSTITUTION),
         "{:?}",
@@ -134,9 +140,9 @@ fn genesis_may_contain_only_members_and_rules() {
 /// Unlike in CCF, a node's signature alone is not sufficient.
 #[test]
 fn node_signature_without_service_signature_is_reported() {
-    let mut world = World::active();
+    let mut world = TestConsortium::active();
     world.sign(false);
-    let report = world.audit(&Rules::default());
+    let report = world.audit(&MockConstitution::default());
     assert_eq!(
         (report.contradictions.len(), report.contradictions[0].seqno),
         (1, Some(7))
@@ -146,15 +152,15 @@ fn node_signature_without_service_signature_is_reported() {
 
 #[test]
 fn starved_replay_is_retried_then_reported_as_unchecked() {
-    let world = decided(&Rules::default());
+    let world = world_with_accepted_proposal(&MockConstitution::default());
     let witness = |report: &Report| report.members[0].witness.clone().unwrap().by;
     for error in [ScriptError::Starved, ScriptError::Busy { limit: 1 }] {
-        let report = world.audit(&Rules::failing(2, "vote", &error));
+        let report = world.audit(&MockConstitution::failing(2, "vote", &error));
         assert_eq!((report.verdict, witness(&report).as_str()), (Verdict::Agrees, "2.9"));
     }
     // A vote confirms the history only if both the vote and its proposal's ID could be replayed.
     for function in ["vote", "validate"] {
-        let report = world.audit(&Rules::failing(4, function, &ScriptError::Starved));
+        let report = world.audit(&MockConstitution::failing(4, function, &ScriptError::Starved));
         assert_eq!((report.verdict, report.agrees), (Verdict::NotFullyChecked, false));
         assert_eq!(
             (report.recomputed.failed, witness(&report).as_str()),
@@ -175,15 +181,15 @@ fn starved_replay_is_retried_then_reported_as_unchecked() {
 /// Scripts with a recorded limit failure are not replayed, and the report must say so (D39, D41).
 #[test]
 fn recorded_limit_failures_are_reported_as_unverified() {
-    let world = decided(&Rules::failing(1, "vote", &ScriptError::TimeLimit));
-    let report = world.audit(&Rules::default());
+    let world = world_with_accepted_proposal(&MockConstitution::failing(1, "vote", &ScriptError::TimeLimit));
+    let report = world.audit(&MockConstitution::default());
     assert_eq!(
         (report.verdict, report.recomputed.limited),
         (Verdict::Agrees, 1),
         "{:?}",
         report.contradictions
     );
-    let (checked, unchecked) = vote(&report);
+    let (checked, unchecked) = vote_checks(&report);
     assert!(!checked.contains("Replaying the decision under"), "{checked}");
     assert!(
         unchecked.starts_with("Not verified, because the ledger records that a script exceeded"),
@@ -198,14 +204,14 @@ fn recorded_limit_failures_are_reported_as_unverified() {
 
 /// A script engine that blocks each script until two are running concurrently or a timeout passes.
 #[derive(Default)]
-struct Together {
-    rules: Rules,
+struct RendezvousEngine {
+    rules: MockConstitution,
     /// The number of scripts running now, and the peak so far.
     running: Mutex<(u32, u32)>,
     changed: Condvar,
 }
 
-impl Engine for Together {
+impl Engine for RendezvousEngine {
     fn run(
         &self,
         caller: &str,
@@ -228,8 +234,8 @@ impl Engine for Together {
 #[test]
 #[ignore = "needs two processors"]
 fn decisions_are_replayed_in_parallel() {
-    let engine = Together::default();
-    let report = decided(&Rules::default()).audit(&engine);
+    let engine = RendezvousEngine::default();
+    let report = world_with_accepted_proposal(&MockConstitution::default()).audit(&engine);
     assert!(report.agrees, "{:?}", report.contradictions);
     assert_eq!(engine.running.into_inner().unwrap(), (0, 2));
 }

@@ -15,7 +15,7 @@ use crate::{
 /// Number of entries of each kind to keep from each end of the ledger.
 const MAX_ENTRIES: usize = 250;
 /// Number of entries of each kind whose details are kept in full. Later entries have only excerpts.
-const COMPLETE: u64 = 50;
+const MAX_FULL_TEXT_ENTRIES: u64 = 50;
 
 /// A transaction's description for the timeline, with any contradictions found in it.
 #[derive(Default)]
@@ -70,7 +70,7 @@ impl Description {
 
     /// Records the outcome of a check as a contradiction if it found a problem or could not run. Returns whether the
     /// check passed.
-    pub(crate) fn agrees(&mut self, what: &str, expected: &str, found: Result<Option<String>, ApiError>) -> bool {
+    pub(crate) fn record_check(&mut self, what: &str, expected: &str, found: Result<Option<String>, ApiError>) -> bool {
         match found {
             Ok(None) => return true,
             Ok(Some(why)) => self.contradict(what, expected, why),
@@ -94,12 +94,12 @@ struct Entries {
     count: u64,
     first: Vec<TimelineEntry>,
     last: VecDeque<TimelineEntry>,
-    omitted: Option<Omitted>,
+    omitted: Option<OmittedEntries>,
 }
 
 /// A summary of the entries omitted between the first and last entries of one kind.
 #[derive(Debug)]
-struct Omitted {
+struct OmittedEntries {
     count: u64,
     /// Number of omitted entries that were only partly verified.
     unchecked: u64,
@@ -112,7 +112,7 @@ impl Timeline {
     /// Appends an entry, which must follow all existing entries. Important entries are never omitted.
     pub(crate) fn push(&mut self, mut entry: TimelineEntry, is_important: bool) {
         if is_important {
-            if self.important.len() as u64 >= COMPLETE {
+            if self.important.len() as u64 >= MAX_FULL_TEXT_ENTRIES {
                 shorten(&mut entry);
             }
             self.important.push(entry);
@@ -120,7 +120,7 @@ impl Timeline {
         }
         let entries = self.kinds.entry(entry.kind).or_default();
         entries.count += 1;
-        if entries.count > COMPLETE {
+        if entries.count > MAX_FULL_TEXT_ENTRIES {
             shorten(&mut entry);
         }
         if entries.first.len() < MAX_ENTRIES {
@@ -225,7 +225,7 @@ impl Entries {
                     covered_by,
                     ..TimelineEntry::new(transaction, seqno, kind, title)
                 };
-                self.omitted = Some(Omitted {
+                self.omitted = Some(OmittedEntries {
                     count: 1,
                     unchecked,
                     from,
@@ -238,14 +238,14 @@ impl Entries {
     fn into_entries(self) -> impl Iterator<Item = TimelineEntry> {
         self.first
             .into_iter()
-            .chain(self.omitted.map(Omitted::into_entry))
+            .chain(self.omitted.map(OmittedEntries::into_entry))
             .chain(self.last)
     }
 }
 
 const OTHERS: &str = "The rest passed the same checks as the listed transactions.";
 
-impl Omitted {
+impl OmittedEntries {
     fn into_entry(self) -> TimelineEntry {
         let Self {
             count,

@@ -31,8 +31,8 @@ use serde_json::Value;
 
 use crate::{
     compare::{Difference, key_text},
-    decision::Base,
-    records::{json, text, written},
+    decision::ReplayBase,
+    records::{json, table_writes, text},
     resumes, statements,
 };
 
@@ -52,10 +52,10 @@ const PROPOSAL_RECORDS: [&str; 9] = [
 ];
 /// Settings that never change after the first transaction.
 const SETTINGS: [&str; 2] = [APPLICATION, RESUME_MODE];
-const OF_NODES: [&str; 3] = [tables::NODES_INFO, tables::NODES_ENDORSED_CERTIFICATES, join::CLAIMS];
+const NODE_TABLES: [&str; 3] = [tables::NODES_INFO, tables::NODES_ENDORSED_CERTIFICATES, join::CLAIMS];
 
 /// Returns a difference for each write that would have required a governance decision.
-pub(crate) fn check(base: Base<'_>, entry: &Entry<'_>) -> Vec<Difference> {
+pub(crate) fn check(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> {
     let mut found = Vec::new();
     let is_recorded = [RELEASES, CHARGES]
         .iter()
@@ -67,13 +67,13 @@ pub(crate) fn check(base: Base<'_>, entry: &Entry<'_>) -> Vec<Difference> {
             "none",
         ));
     }
-    found.extend(running_time(base, entry));
+    found.extend(check_running_time(base, entry));
     found.extend(statements::check(base, entry));
-    found.extend(early_software(base, entry));
+    found.extend(check_unapproved_software(base, entry));
     if is_recorded {
         found.extend(resumes::early_release(base));
     }
-    for (node, record) in written(entry, tables::NODES_INFO) {
+    for (node, record) in table_writes(entry, tables::NODES_INFO) {
         if is_trusted(record.as_ref()) && !may_trust(base.state, entry, node) {
             let what = format!("{}[{}]", tables::NODES_INFO, key_text(node));
             found.push(Difference::new(
@@ -86,7 +86,7 @@ pub(crate) fn check(base: Base<'_>, entry: &Entry<'_>) -> Vec<Difference> {
     for (table, writes) in entry.public.maps() {
         let is_kept = PROPOSAL_RECORDS.contains(&table) || SETTINGS.contains(&table);
         let needs_decision = table.starts_with(GOVERNANCE) || is_kept;
-        if !needs_decision || OF_NODES.contains(&table) {
+        if !needs_decision || NODE_TABLES.contains(&table) {
             continue;
         }
         for (key, value) in writes {
@@ -102,9 +102,9 @@ pub(crate) fn check(base: Base<'_>, entry: &Entry<'_>) -> Vec<Difference> {
 
 /// Checks updates to the service's running time during a waiting period. Each update must apply to an existing counter
 /// and must not decrease it.
-fn running_time(base: Base<'_>, entry: &Entry<'_>) -> Vec<Difference> {
+fn check_running_time(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> {
     let ran = |value: &Bytes| serde_json::from_slice::<i64>(value).ok();
-    let written = written(entry, RUNNING_TIME);
+    let written = table_writes(entry, RUNNING_TIME);
     let wrong = written.filter(|(id, value)| {
         let before = base.state.get(RUNNING_TIME, id).and_then(|before| ran(&before.value));
         let step = match value {
@@ -126,9 +126,9 @@ fn running_time(base: Base<'_>, entry: &Entry<'_>) -> Vec<Difference> {
 }
 
 /// Reports software versions that became current while new versions required a vote.
-fn early_software(base: Base<'_>, entry: &Entry<'_>) -> Vec<Difference> {
+fn check_unapproved_software(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> {
     let mut before = Tx::new(base.state.clone());
-    let written = written(entry, software::CURRENT);
+    let written = table_writes(entry, software::CURRENT);
     let contracts = written.map(|(contract, _)| key_text(contract));
     let early = contracts.filter(|contract| software::is_held(&mut before, contract).unwrap_or(true));
     early

@@ -6,21 +6,21 @@ use ledger::{entry::Entry, signature::NodeSignature, tables, verify::EntrySeen};
 use serde_json::Value;
 
 use crate::{
-    acknowledgement::Roots,
-    records::{is_of_member_keys, written},
-    request::Request,
+    acknowledgement::SignedRoots,
+    records::{is_member_key_table, table_writes},
+    request::RecordedRequest,
 };
 
 /// Tracks how much of a ledger is confirmed by member acknowledgements, each of which signs a Merkle root.
 #[derive(Debug, Default)]
-pub struct Vouched {
+pub struct AcknowledgedHistory {
     state: State,
-    roots: Roots,
+    roots: SignedRoots,
     up_to: u64,
     last: u64,
 }
 
-impl Vouched {
+impl AcknowledgedHistory {
     /// Processes the next batch of transactions.
     pub fn take(&mut self, entries: &[EntrySeen<'_>]) {
         entries.iter().for_each(|seen| self.entry(&seen.entry));
@@ -34,8 +34,10 @@ impl Vouched {
 
     fn entry(&mut self, entry: &Entry<'_>) {
         self.last = entry.tx_id.seqno;
-        for (member, record) in written(entry, tables::MEMBERS_ACKS) {
-            let signed = record.as_ref().and_then(|record| self.acknowledged(member, record));
+        for (member, record) in table_writes(entry, tables::MEMBERS_ACKS) {
+            let signed = record
+                .as_ref()
+                .and_then(|record| self.acknowledged_seqno(member, record));
             self.up_to = self.up_to.max(signed.unwrap_or_default());
         }
         if let Some(signature) = entry.public.get(tables::SIGNATURES, &UNIT_KEY).flatten()
@@ -44,7 +46,7 @@ impl Vouched {
             self.roots.push(signature.root, self.last.saturating_sub(1));
         }
         let mut kept = WriteSet::default();
-        for (table, writes) in entry.public.maps().filter(|(table, _)| is_of_member_keys(table)) {
+        for (table, writes) in entry.public.maps().filter(|(table, _)| is_member_key_table(table)) {
             for (key, value) in writes {
                 kept.set(table, key.clone(), value.clone());
             }
@@ -53,9 +55,9 @@ impl Vouched {
     }
 
     /// Returns the last seqno that an acknowledgement covers, or `None` unless the member validly signed it.
-    fn acknowledged(&self, member: &[u8], record: &[u8]) -> Option<u64> {
+    fn acknowledged_seqno(&self, member: &[u8], record: &[u8]) -> Option<u64> {
         let record: Value = serde_json::from_slice(record).ok()?;
-        let request = Request::read(member, record.get("cose_sign1_req")?.as_str()?).ok()?;
+        let request = RecordedRequest::read(member, record.get("cose_sign1_req")?.as_str()?).ok()?;
         if request.kind != MessageType::Ack || request.verify(&mut Tx::new(self.state.clone())).is_err() {
             return None;
         }

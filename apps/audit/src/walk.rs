@@ -18,38 +18,38 @@ use sandbox::Engine;
 
 use crate::{
     AuditError, AuditInput,
-    acknowledgement::{self, Roots},
+    acknowledgement::{self, SignedRoots},
     application_writes,
     compare::Difference,
-    decision::{Base, Decision, Reason},
-    earlier_rules::EarlierRules,
-    entries::EntryLines,
-    evidence::Evidence,
-    facts::Facts,
+    decision::{Decision, DecisionTrigger, ReplayBase},
+    earlier_rules::LegacyRuleRemarks,
+    entries::TimelineExport,
+    evidence::EvidenceChecker,
+    facts::FactCollector,
     formatting::utc,
     genesis,
-    narrative::{self, Actions, Members},
-    records::{Scope, utf8},
+    narrative::{self, ActionSummary, Members},
+    records::{AuditScope, utf8},
     recovery::{self, RecoveryStep},
     rehearsals,
-    report::{Recomputed, Report, Signature},
-    resumes::{self, Confirmation},
-    spending::Spending,
-    steps::{self, BATCH_ENTRIES, History, WalkStep},
+    report::{ReplayCounts, Report, Signature},
+    resumes::{self, RestartConfirmation},
+    spending::BudgetSpending,
+    steps::{self, BATCH_ENTRIES, ReplayState, WalkStep},
     summary::ReportBuilder,
     timeline::Description,
     ungoverned_writes,
 };
 
 /// Audits a ledger's transactions, which must be supplied in order.
-pub(crate) struct Walk<'a> {
-    history: History<'a>,
-    audit: Audit<'a>,
+pub(crate) struct AuditWalk<'a> {
+    history: ReplayState<'a>,
+    audit: AuditState<'a>,
     /// Total size of the transactions processed so far, in bytes.
     bytes: u64,
 }
 
-impl<'a> Walk<'a> {
+impl<'a> AuditWalk<'a> {
     /// Starts an audit at the beginning of the ledger. `fault` is the error from a previous verification pass, if that
     /// pass failed.
     ///
@@ -60,15 +60,15 @@ impl<'a> Walk<'a> {
         engine: &'a dyn Engine,
         fault: Option<VerifyError>,
     ) -> Result<Self, AuditError> {
-        let scope = Scope(input.contract);
-        let lines = input.entries.map(EntryLines::create).transpose();
+        let scope = AuditScope(input.contract);
+        let lines = input.entries.map(TimelineExport::create).transpose();
         let lines = lines.map_err(AuditError::Entries)?;
         Ok(Self {
-            history: History::new(scope),
-            audit: Audit {
-                evidence: input.evidence.map(Evidence::new),
-                facts: Facts::new(input),
-                ..Audit::new(scope, engine, ReportBuilder::new(fault, lines))
+            history: ReplayState::new(scope),
+            audit: AuditState {
+                evidence: input.evidence.map(EvidenceChecker::new),
+                facts: FactCollector::new(input),
+                ..AuditState::new(scope, engine, ReportBuilder::new(fault, lines))
             },
             bytes: 0,
         })
@@ -78,7 +78,7 @@ impl<'a> Walk<'a> {
     pub(crate) fn take(&mut self, entries: &[EntrySeen<'_>], progress: &mut dyn FnMut(u64)) {
         for batch in entries.chunks(BATCH_ENTRIES) {
             let steps: Vec<WalkStep<'_>> = batch.iter().map(|seen| self.history.step(seen)).collect();
-            steps::decide(&steps, self.audit.engine, |step, decision| {
+            steps::replay_decisions(&steps, self.audit.engine, |step, decision| {
                 self.bytes += step.entry.bytes().len() as u64;
                 self.audit.take(step, decision);
                 progress(self.bytes);
@@ -94,13 +94,13 @@ impl<'a> Walk<'a> {
 }
 
 /// Audits as much as can be read of a ledger that failed verification.
-pub(crate) fn with_fault(
+pub(crate) fn audit_unverified(
     input: &AuditInput<'_>,
     fault: VerifyError,
     engine: &dyn Engine,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Report, AuditError> {
-    let mut walk = Walk::new(input, engine, Some(fault))?;
+    let mut walk = AuditWalk::new(input, engine, Some(fault))?;
     for name in files::chunks(input.directory, Selection::default())? {
         let mut reader = files::open(input.directory, name)?;
         loop {
@@ -121,12 +121,12 @@ pub(crate) fn with_fault(
 }
 
 /// The audit state accumulated over the transactions so far.
-struct Audit<'a> {
-    scope: Scope<'a>,
+struct AuditState<'a> {
+    scope: AuditScope<'a>,
     engine: &'a dyn Engine,
-    roots: Roots,
+    roots: SignedRoots,
     members: Members,
-    recomputed: Recomputed,
+    recomputed: ReplayCounts,
     /// IDs of all contracts seen so far.
     contracts: BTreeSet<String>,
     application: Option<String>,
@@ -136,30 +136,30 @@ struct Audit<'a> {
     verified_ids: BTreeSet<String>,
     /// Counters of the restarts whose recorded Merkle root matched the preceding ledger.
     restarts: Vec<u64>,
-    spending: Spending,
-    evidence: Option<Evidence<'a>>,
-    earlier_rules: EarlierRules,
-    facts: Facts<'a>,
+    spending: BudgetSpending,
+    evidence: Option<EvidenceChecker<'a>>,
+    earlier_rules: LegacyRuleRemarks,
+    facts: FactCollector<'a>,
     report: ReportBuilder,
 }
 
-impl<'a> Audit<'a> {
-    fn new(scope: Scope<'a>, engine: &'a dyn Engine, report: ReportBuilder) -> Self {
+impl<'a> AuditState<'a> {
+    fn new(scope: AuditScope<'a>, engine: &'a dyn Engine, report: ReportBuilder) -> Self {
         Self {
             scope,
             engine,
-            roots: Roots::default(),
+            roots: SignedRoots::default(),
             members: Members::default(),
-            recomputed: Recomputed::default(),
+            recomputed: ReplayCounts::default(),
             contracts: BTreeSet::new(),
             application: None,
             lacks_attestation: false,
             verified_ids: BTreeSet::new(),
             restarts: Vec::new(),
-            spending: Spending::default(),
+            spending: BudgetSpending::default(),
             evidence: None,
-            earlier_rules: EarlierRules::default(),
-            facts: Facts::default(),
+            earlier_rules: LegacyRuleRemarks::default(),
+            facts: FactCollector::default(),
             report,
         }
     }
@@ -172,13 +172,13 @@ impl<'a> Audit<'a> {
             self.contracts.extend(ids.map(|id| utf8(id)));
         }
         if entry.public.map(tables::SIGNATURES).is_some() {
-            self.signature(entry, &step.root);
+            self.audit_signature(entry, &step.root);
         } else {
-            self.transaction(step, decision);
+            self.audit_transaction(step, decision);
         }
     }
 
-    fn signature(&mut self, entry: &Entry<'_>, root: &Digest) {
+    fn audit_signature(&mut self, entry: &Entry<'_>, root: &Digest) {
         let value = |table: &str| entry.public.get(table, &UNIT_KEY).flatten();
         let signed = value(tables::SIGNATURES).and_then(|json| NodeSignature::from_json(json).ok());
         let signed = signed.map(|signature| signature.root).unwrap_or_default();
@@ -203,36 +203,37 @@ impl<'a> Audit<'a> {
             good,
             root: signed,
         };
-        self.facts.signature(&signature, &self.members);
-        self.report.signature(signature, &hex::encode(root));
+        self.facts.record_signature(&signature, &self.members);
+        self.report.add_signature(signature, &hex::encode(root));
     }
 
-    fn transaction(&mut self, step: &WalkStep<'_>, decision: Option<steps::RecomputedDecision>) {
+    fn audit_transaction(&mut self, step: &WalkStep<'_>, decision: Option<steps::RecomputedDecision>) {
         let entry = step.entry;
-        let base = Base {
+        let base = ReplayBase {
             state: &step.state,
             root: &step.root,
             engine: self.engine,
         };
-        self.facts.take(base, entry, self.scope, &self.members);
+        self.facts.record_transaction(base, entry, self.scope, &self.members);
         let descriptions = if step.is_first {
-            Ok(self.genesis(entry))
+            Ok(self.audit_genesis(entry))
         } else if let Some(decision) = decision {
-            decision.map(|decision| self.decision(base, entry, decision))
+            decision.map(|decision| self.audit_decision(base, entry, decision))
         } else if entry.public.map(tables::MEMBERS_ACKS).is_some() {
-            Ok(self.acknowledgement(base, entry))
+            Ok(self.audit_acknowledgement(base, entry))
         } else if let Some(step) = recovery::step(entry) {
-            Ok(self.recovery(base, entry, step))
-        } else if acknowledgement::is_change(entry) {
+            Ok(self.audit_recovery_step(base, entry, step))
+        } else if acknowledgement::is_key_change(entry) {
             acknowledgement::describe(base, entry, &self.members).map(|description| vec![description])
-        } else if rehearsals::is_rehearsal(entry) {
+        } else if rehearsals::is_recovery_drill(entry) {
             rehearsals::describe(base, entry, &self.members).map(|description| vec![description])
         } else if resumes::is_confirmation(entry) {
-            resumes::confirmation(base, entry).map(|confirmation| vec![self.confirmation(entry, confirmation)])
+            resumes::check_confirmation(base, entry)
+                .map(|confirmation| vec![self.audit_confirmation(entry, confirmation)])
         } else {
-            self.restarts.extend(resumes::verified(base, entry));
-            self.recomputed.releases += self.written(entry, RELEASES);
-            self.recomputed.charges += self.written(entry, CHARGES);
+            self.restarts.extend(resumes::verified_restart_counter(base, entry));
+            self.recomputed.releases += self.count_writes_in_scope(entry, RELEASES);
+            self.recomputed.charges += self.count_writes_in_scope(entry, CHARGES);
             self.spending.add(entry, self.scope);
             if let Some(evidence) = &mut self.evidence {
                 self.report
@@ -260,13 +261,13 @@ impl<'a> Audit<'a> {
     }
 
     /// Counts a transaction's writes to `table` that concern contracts in the audit's scope.
-    fn written(&self, entry: &Entry<'_>, table: &str) -> u64 {
+    fn count_writes_in_scope(&self, entry: &Entry<'_>, table: &str) -> u64 {
         let written = entry.public.map(table).into_iter().flat_map(|writes| writes.keys());
         let own = written.filter(|id| self.scope.has(&String::from_utf8_lossy(id)));
         own.count() as u64
     }
 
-    fn genesis(&mut self, entry: &Entry<'_>) -> Vec<Description> {
+    fn audit_genesis(&mut self, entry: &Entry<'_>) -> Vec<Description> {
         self.application = genesis::application(entry);
         self.lacks_attestation = genesis::lacks_attestation(entry);
         if self.lacks_attestation {
@@ -278,7 +279,7 @@ impl<'a> Audit<'a> {
         vec![genesis::describe(entry, &self.members)]
     }
 
-    fn recovery(&mut self, base: Base<'_>, entry: &Entry<'_>, step: RecoveryStep) -> Vec<Description> {
+    fn audit_recovery_step(&mut self, base: ReplayBase<'_>, entry: &Entry<'_>, step: RecoveryStep) -> Vec<Description> {
         if step == RecoveryStep::Begin && genesis::lacks_attestation(entry) && !self.lacks_attestation {
             self.lacks_attestation = true;
             let text = "The node that recovered the service has no hardware attestation, so its host could obtain the \
@@ -288,16 +289,20 @@ impl<'a> Audit<'a> {
         vec![recovery::describe(base, entry, step, &self.members)]
     }
 
-    fn decision(&mut self, base: Base<'_>, entry: &Entry<'_>, decision: Decision) -> Vec<Description> {
+    fn audit_decision(&mut self, base: ReplayBase<'_>, entry: &Entry<'_>, decision: Decision) -> Vec<Description> {
         self.count(base, entry, &decision);
-        let contracts = Actions::of(&narrative::text_of(base, entry, &decision.proposal), &self.members).contracts;
+        let contracts = ActionSummary::from_proposal(
+            &narrative::proposal_text(base, entry, &decision.proposal),
+            &self.members,
+        )
+        .contracts;
         if self.scope.has_any(&contracts) {
-            self.facts.decision(base, entry, &decision, &self.members);
+            self.facts.record_decision(base, entry, &decision, &self.members);
             let accepted = |id: &str| entry.public.get(ACCEPTED_CONTRACTS, id.as_bytes()).is_some();
             let is_important = self.scope.0.is_some_and(accepted);
             return vec![Description {
                 is_important,
-                ..narrative::decision(base, entry, &decision, &self.members)
+                ..narrative::describe_decision(base, entry, &decision, &self.members)
             }];
         }
         self.report.contradict(entry.tx_id, decision.differences);
@@ -305,7 +310,7 @@ impl<'a> Audit<'a> {
     }
 
     /// Adds a decision to the replay counts, and records its unverified parts and the history that it confirms.
-    fn count(&mut self, base: Base<'_>, entry: &Entry<'_>, decision: &Decision) {
+    fn count(&mut self, base: ReplayBase<'_>, entry: &Entry<'_>, decision: &Decision) {
         for text in decision.unchecked() {
             self.report.remark(Some(entry.tx_id), text);
         }
@@ -315,7 +320,7 @@ impl<'a> Audit<'a> {
             return;
         }
         recomputed.limited += u64::from(!decision.notes.limits.is_empty());
-        if decision.reason != Reason::Requested {
+        if decision.reason != DecisionTrigger::Requested {
             recomputed.reconsidered += 1;
             return;
         }
@@ -326,7 +331,7 @@ impl<'a> Audit<'a> {
             _ => return,
         };
         *count += 1;
-        self.facts.signed(&decision.request.member, entry.tx_id);
+        self.facts.record_signed_request(&decision.request.member, entry.tx_id);
         if decision.is_confirmed() {
             self.witness(base, entry, decision);
         }
@@ -334,7 +339,7 @@ impl<'a> Audit<'a> {
 
     /// Records the history that a ballot or withdrawal confirms. Its signature covers the proposal ID, which depends on
     /// all transactions before the proposal.
-    fn witness(&mut self, base: Base<'_>, entry: &Entry<'_>, decision: &Decision) {
+    fn witness(&mut self, base: ReplayBase<'_>, entry: &Entry<'_>, decision: &Decision) {
         if decision.request.kind == MessageType::Proposal {
             self.verified_ids.insert(decision.proposal.clone());
             return;
@@ -349,7 +354,7 @@ impl<'a> Audit<'a> {
         }
     }
 
-    fn acknowledgement(&mut self, base: Base<'_>, entry: &Entry<'_>) -> Vec<Description> {
+    fn audit_acknowledgement(&mut self, base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Description> {
         let (ack, differences) = acknowledgement::check(base, entry, &self.roots);
         let Some(ack) = ack else {
             self.report.contradict(entry.tx_id, differences);
@@ -365,7 +370,7 @@ impl<'a> Audit<'a> {
         vec![description]
     }
 
-    fn confirmation(&mut self, entry: &Entry<'_>, confirmation: Confirmation) -> Description {
+    fn audit_confirmation(&mut self, entry: &Entry<'_>, confirmation: RestartConfirmation) -> Description {
         self.recomputed.acknowledgements += 1;
         let covered = confirmation.covers(&self.restarts);
         if let Some((member, up_to)) = covered {
@@ -390,7 +395,7 @@ impl<'a> Audit<'a> {
         let shown = self.facts.into_evidence(state, &members, input.names);
         let application = self.application;
         let budgets = self.spending.into_budgets(state, self.scope);
-        let evidence = self.evidence.map(Evidence::into_checked);
+        let evidence = self.evidence.map(EvidenceChecker::into_checked);
         let report = self
             .report
             .into_report(input, state, incomplete_tail, members, self.recomputed, application)?;

@@ -7,20 +7,23 @@ mod images;
 use serde_json::{Value, json};
 
 pub use images::ReleaseImages;
-pub(crate) use images::{evidence as evidence_of, in_entry};
+pub(crate) use images::{evidence as evidence_of, image_from_policy_entry};
 
 use crate::{
     INFRASTRUCTURE_VERSION, Release, limits,
-    placeholders::{Values, filled},
-    request::{Generated, Order},
-    specification::{Specification, Unusable},
-    standalone::{Container, EVIDENCE, Images, References, SIDECAR, by_digest, evidence, policy_of, sidecar},
-    template::Group,
+    placeholders::{Values, render_template},
+    request::{GenerateInput, GeneratedDeployment},
+    specification::{Specification, SpecificationError},
+    standalone::{
+        CleanRoomSettings, Container, EVIDENCE, Images, SIDECAR, build_container_policy, evidence, require_digest,
+        sidecar,
+    },
+    template::ContainerGroup,
     text::to_base64,
 };
 
 /// Name of the query engine's container and image.
-pub(crate) const PROGRAM: &str = "cgs-answers";
+pub(crate) const QUERY_ENGINE: &str = "cgs-answers";
 
 /// The sidecar variable that locates the encrypted tables, and the template expression for its value: a storage URL
 /// with a read-only SAS token. Azure creates both the URL and the token when it deploys the template.
@@ -32,22 +35,22 @@ const DATA_URL: (&str, &str) = (
 
 /// Generates the query engine's deployment for Azure Container Instances. The cgs images are pulled from `registry`,
 /// such as `registry.example.com/cgs`, and the attestation agent comes from the Azure Clean Room `release`.
-/// [`Generated::policy_input`] is left empty.
+/// [`GeneratedDeployment::policy_input`] is left empty.
 ///
 /// # Errors
 /// Returns a message that explains why the contract or an image is unsuitable.
 pub fn generate(
-    order: &Order<'_>,
+    order: &GenerateInput<'_>,
     images: &ReleaseImages,
     registry: &str,
     release: &Release,
-) -> Result<Generated, String> {
+) -> Result<GeneratedDeployment, String> {
     check(order.data)?;
-    let program = images.program.at(registry, PROGRAM);
-    let sidecar = images.sidecar.at(registry, images.sidecar_name);
+    let program = images.program.in_registry(registry, QUERY_ENGINE);
+    let sidecar = images.sidecar.in_registry(registry, images.sidecar_name);
     let evidence = evidence_of(release)?;
     let certificate = to_base64(order.certificate);
-    let references = References {
+    let references = CleanRoomSettings {
         sidecar: &sidecar.reference,
         evidence: &evidence.reference,
         endpoint: order.endpoint,
@@ -60,29 +63,33 @@ pub fn generate(
         programs: &[program],
         infrastructure: INFRASTRUCTURE_VERSION,
     };
-    let policy = policy_of(&containers, &images)?;
+    let policy = build_container_policy(&containers, &images)?;
     let template = template(&containers, order.contract, &policy)?;
     limits::check(&template)?;
-    Ok(Generated::new(&template, policy))
+    Ok(GeneratedDeployment::new(&template, policy))
 }
 
 /// Rejects a contract that specifies its own clean room instead of the query engine.
 pub(crate) fn check(data: &Value) -> Result<(), String> {
     match Specification::read(data) {
-        Err(Unusable::Other) => Ok(()),
+        Err(SpecificationError::Other) => Ok(()),
         _ => Err("the contract specifies its own clean room instead of the query engine".into()),
     }
 }
 
 /// Returns whether the container group contains the query engine's three containers.
-pub(crate) fn is_room(group: &Group<'_>) -> bool {
-    [PROGRAM, SIDECAR, EVIDENCE]
+pub(crate) fn is_query_engine(group: &ContainerGroup<'_>) -> bool {
+    [QUERY_ENGINE, SIDECAR, EVIDENCE]
         .iter()
         .all(|name| group.containers.iter().any(|container| container.name == *name))
 }
 
 /// Builds the query engine's containers. `program` is the query engine's image reference.
-pub(crate) fn containers(program: &str, contract: &str, references: &References<'_>) -> Result<Vec<Container>, String> {
+pub(crate) fn containers(
+    program: &str,
+    contract: &str,
+    references: &CleanRoomSettings<'_>,
+) -> Result<Vec<Container>, String> {
     let chosen = json!({"requests": {"cpu": "[parameters('processors')]", "memoryInGB": "[parameters('memoryInGB')]"}});
     let mut sidecar = sidecar(contract, references)?;
     let (name, expression) = DATA_URL;
@@ -91,8 +98,8 @@ pub(crate) fn containers(program: &str, contract: &str, references: &References<
     sidecar.resources = json!({"requests": {"cpu": 1, "memoryInGB": 1}});
     Ok(vec![
         Container {
-            name: PROGRAM.into(),
-            image: by_digest("the query engine image", program)?,
+            name: QUERY_ENGINE.into(),
+            image: require_digest("the query engine image", program)?,
             resources: chosen,
             ..Container::default()
         },
@@ -103,7 +110,7 @@ pub(crate) fn containers(program: &str, contract: &str, references: &References<
 
 /// Builds the query engine's deployment template.
 pub(crate) fn template(containers: &[Container], contract: &str, policy: &str) -> Result<Value, String> {
-    filled(
+    render_template(
         include_str!("answers/template.json"),
         &Values::from([("contract", contract.to_owned())]),
         [

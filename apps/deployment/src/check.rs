@@ -12,18 +12,18 @@ use crypto::{Certificate, certificates_from_pem};
 use serde_json::{Map, Value};
 
 use crate::{
-    answers::{ReleaseImages, is_room},
-    finding::{Finding, Findings, TEMPLATE_PLACE, quote, quote_all, show},
-    limits::Needs,
+    answers::{ReleaseImages, is_query_engine},
+    finding::{DeploymentFinding, Findings, TEMPLATE_PLACE, quote, quote_all, show},
+    limits::ResourceRequests,
     release::Release,
     standalone::Images,
-    template::{Group, is_expression},
+    template::{ContainerGroup, is_expression},
     text::from_base64,
 };
 use difference::{differences, explain_difference};
 pub use policy::compare;
 
-const RESOURCE: [&str; 7] = [
+const KNOWN_RESOURCE_FIELDS: [&str; 7] = [
     "apiVersion",
     "dependsOn",
     "location",
@@ -66,7 +66,7 @@ pub struct Service<'a> {
 /// The findings cover everything that the template or its container policy allows beyond the contract, and the choices
 /// that they leave to the operator. Anything that cannot be checked is reported as unknown, never as a match.
 #[must_use]
-pub fn check(input: &CheckInput<'_>) -> Vec<Finding> {
+pub fn check(input: &CheckInput<'_>) -> Vec<DeploymentFinding> {
     check_with(input, None, ReleaseImages::installed())
 }
 
@@ -76,7 +76,7 @@ pub(crate) fn check_with(
     input: &CheckInput<'_>,
     images: Option<&Images<'_>>,
     release: Option<&ReleaseImages>,
-) -> Vec<Finding> {
+) -> Vec<DeploymentFinding> {
     let mut findings = Findings::default();
     if input.template.is_null() || input.template.as_object().is_some_and(Map::is_empty) {
         findings.unknown(
@@ -85,15 +85,15 @@ pub(crate) fn check_with(
         );
         return findings.finish();
     }
-    let group = Group::find(input.template);
+    let group = ContainerGroup::find(input.template);
     let policies = match &group {
-        Some(group) => policy::of_group(group, input.template, &mut findings),
+        Some(group) => policy::extract_from_group(group, input.template, &mut findings),
         None => policy::find(input.template),
     };
-    admission::judge(&policies, input.policy, input.accepted_policy, &mut findings);
+    admission::check_attestation_policy(&policies, input.policy, input.accepted_policy, &mut findings);
     let known: Vec<_> = policies
         .iter()
-        .filter_map(|text| policy::judge(text, &mut findings))
+        .filter_map(|text| policy::check_policy(text, &mut findings))
         .collect();
     let Some(group) = group else {
         findings.unknown(
@@ -103,24 +103,24 @@ pub(crate) fn check_with(
         );
         return findings.finish();
     };
-    judge_group(&group, &mut findings);
+    check_group(&group, &mut findings);
     let is_generated = match images {
-        _ if is_room(&group) => answers::judge(input, &group, &policies, release, &mut findings),
-        Some(images) => release::judge_images(input, &group, &policies, images, &mut findings),
-        None => release::judge(input, &group, &policies, &mut findings),
+        _ if is_query_engine(&group) => answers::check_query_engine(input, &group, &policies, release, &mut findings),
+        Some(images) => release::check_generated_from_images(input, &group, &policies, images, &mut findings),
+        None => release::check_release(input, &group, &policies, &mut findings),
     };
     if let [policy] = known.as_slice() {
-        entries::judge(&group, policy, is_generated, &mut findings);
-        policy::judge_freedom(&group, policy, &mut findings);
+        entries::check_entries(&group, policy, is_generated, &mut findings);
+        policy::report_operator_choices(&group, policy, &mut findings);
     }
-    contents::judge(input, &group, &mut findings);
+    contents::check_contents(input, &group, &mut findings);
     findings.finish()
 }
 
 // Checks that clean rooms contact this service and no other.
 
 /// Checks the service URL and certificate that the template passes to clean rooms.
-fn judge_service(
+fn check_service(
     endpoint: &str,
     certificate: &str,
     service: Option<Service<'_>>,
@@ -179,7 +179,7 @@ fn judge_service(
 // Checks for the confidential container group, which must be the template's only resource.
 
 /// Template fields that are either checked or have no effect on the clean room.
-const TEMPLATE: [&str; 7] = [
+const KNOWN_TEMPLATE_FIELDS: [&str; 7] = [
     "$schema",
     "contentVersion",
     "metadata",
@@ -189,7 +189,7 @@ const TEMPLATE: [&str; 7] = [
     "variables",
 ];
 
-const PROPERTIES: [&str; 9] = [
+const KNOWN_GROUP_PROPERTIES: [&str; 9] = [
     "confidentialComputeProperties",
     "containers",
     "imageRegistryCredentials",
@@ -201,7 +201,7 @@ const PROPERTIES: [&str; 9] = [
     "volumes",
 ];
 
-const CONTAINER: [&str; 7] = [
+const KNOWN_CONTAINER_FIELDS: [&str; 7] = [
     "command",
     "environmentVariables",
     "image",
@@ -211,9 +211,9 @@ const CONTAINER: [&str; 7] = [
     "volumeMounts",
 ];
 
-fn judge_group(group: &Group<'_>, findings: &mut Findings) {
+fn check_group(group: &ContainerGroup<'_>, findings: &mut Findings) {
     // The query engine's template has additional resources, which are covered by comparing the whole template.
-    if !group.others.is_empty() && !is_room(group) {
+    if !group.others.is_empty() && !is_query_engine(group) {
         findings.wrong(
             TEMPLATE_PLACE,
             format!(
@@ -241,14 +241,19 @@ fn judge_group(group: &Group<'_>, findings: &mut Findings) {
             "the template sends all container output to the operator's logs",
         );
     }
-    for why in Needs::of_group(group).exceeded() {
+    for why in ResourceRequests::from_group(group).exceeded() {
         findings.wrong(TEMPLATE_PLACE, format!("Azure would reject the template: {why}"));
     }
-    unread(group.template, &TEMPLATE, TEMPLATE_PLACE, findings);
-    unread(group.resource, &RESOURCE, TEMPLATE_PLACE, findings);
-    unread(group.properties, &PROPERTIES, TEMPLATE_PLACE, findings);
+    report_unchecked_fields(group.template, &KNOWN_TEMPLATE_FIELDS, TEMPLATE_PLACE, findings);
+    report_unchecked_fields(group.resource, &KNOWN_RESOURCE_FIELDS, TEMPLATE_PLACE, findings);
+    report_unchecked_fields(group.properties, &KNOWN_GROUP_PROPERTIES, TEMPLATE_PLACE, findings);
     for container in &group.containers {
-        unread(container.properties, &CONTAINER, &container.place(), findings);
+        report_unchecked_fields(
+            container.properties,
+            &KNOWN_CONTAINER_FIELDS,
+            &container.place(),
+            findings,
+        );
         for word in container.words().filter(|word| is_expression(word)) {
             findings.unknown(
                 container.place(),
@@ -315,7 +320,7 @@ fn judge_group(group: &Group<'_>, findings: &mut Findings) {
 
 /// Reports fields that are not in `known` as unchecked. Azure treats field names as case-insensitive, so a known field
 /// in different case is reported too.
-fn unread(members: &Map<String, Value>, known: &[&str], place: &str, findings: &mut Findings) {
+fn report_unchecked_fields(members: &Map<String, Value>, known: &[&str], place: &str, findings: &mut Findings) {
     for name in members
         .keys()
         .filter(|name| !known.contains(&name.as_str()) && *name != "diagnostics")
@@ -326,7 +331,7 @@ fn unread(members: &Map<String, Value>, known: &[&str], place: &str, findings: &
 
 /// Reports ports that the container group opens to the public although the contract does not allow it. `is_expected`
 /// decides whether a port entry in the template is allowed.
-fn judge_ports(group: &Group<'_>, is_expected: impl Fn(&Value) -> bool, findings: &mut Findings) {
+fn check_ports(group: &ContainerGroup<'_>, is_expected: impl Fn(&Value) -> bool, findings: &mut Findings) {
     let address = group.properties.get("ipAddress");
     let ports = address.and_then(|address| address.get("ports")?.as_array());
     for open in ports.into_iter().flatten().filter(|open| !is_expected(open)) {

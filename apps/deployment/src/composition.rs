@@ -5,15 +5,15 @@ use serde_json::{Value, json};
 use crate::{
     placeholders::Values,
     specification::{Specification, name_of},
-    template::Group,
-    text::{from_base64, spaced, to_base64},
+    template::ContainerGroup,
+    text::{from_base64, to_base64, to_spaced_json},
 };
 
 /// The directory in which containers share logs and other telemetry.
-pub(crate) const TELEMETRY: &str = "/mnt/telemetry";
+pub(crate) const TELEMETRY_PATH: &str = "/mnt/telemetry";
 
 /// The directory in which containers report whether data volumes are mounted.
-pub(crate) const VOLUME_STATUS: &str = "/mnt/volumestatus";
+pub(crate) const VOLUME_STATUS_PATH: &str = "/mnt/volumestatus";
 
 /// The port on which a workload's launcher listens.
 pub(crate) const LAUNCHER_PORT: u64 = 8200;
@@ -29,7 +29,7 @@ const IDENTITY_PORT: &str = "8290";
 
 /// Deployment settings that do not come from the specification.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Setting<'a> {
+pub(crate) struct DeploymentSettings<'a> {
     /// The contract ID.
     pub(crate) contract: &'a str,
     /// The service URL that is passed to clean rooms.
@@ -40,9 +40,9 @@ pub(crate) struct Setting<'a> {
     pub(crate) governance_bundle: &'a str,
 }
 
-impl<'a> Setting<'a> {
+impl<'a> DeploymentSettings<'a> {
     /// Reads the settings from an existing template's container group.
-    pub(crate) fn of_group(contract: &'a str, group: &Group<'a>) -> Self {
+    pub(crate) fn from_group(contract: &'a str, group: &ContainerGroup<'a>) -> Self {
         let variable = |container: &str, name: &str| {
             let container = group.container(container);
             container
@@ -60,7 +60,7 @@ impl<'a> Setting<'a> {
 
 /// One container to be instantiated from a sidecar definition in the Azure Clean Room release.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Part {
+pub(crate) struct SidecarInstance {
     /// The sidecar's name.
     pub(crate) sidecar: &'static str,
     /// Values for the placeholders in the sidecar definition.
@@ -71,11 +71,11 @@ pub(crate) struct Part {
     pub(crate) ports: Vec<u64>,
 }
 
-impl Part {
+impl SidecarInstance {
     fn new<const N: usize>(sidecar: &'static str, values: [(&'static str, &str); N]) -> Self {
         let common = [
-            ("telemetryMountPath", TELEMETRY),
-            ("volumeStatusMountPath", VOLUME_STATUS),
+            ("telemetryMountPath", TELEMETRY_PATH),
+            ("volumeStatusMountPath", VOLUME_STATUS_PATH),
         ];
         let values = common
             .into_iter()
@@ -89,7 +89,7 @@ impl Part {
         }
     }
 
-    fn with(mut self, arguments: impl IntoIterator<Item = String>) -> Self {
+    fn with_arguments(mut self, arguments: impl IntoIterator<Item = String>) -> Self {
         self.arguments.extend(arguments);
         self
     }
@@ -101,13 +101,16 @@ impl Part {
 }
 
 /// Returns all of the clean room's containers, in container policy order.
-pub(crate) fn parts(specification: &Specification, setting: &Setting<'_>) -> Result<Vec<Part>, String> {
+pub(crate) fn parts(
+    specification: &Specification,
+    setting: &DeploymentSettings<'_>,
+) -> Result<Vec<SidecarInstance>, String> {
     let mut parts = Vec::new();
     for application in &specification.applications {
         parts.push(launcher(application));
     }
-    let identities = to_base64(&spaced(&identities(specification, setting.contract)));
-    parts.push(Part::new(
+    let identities = to_base64(&to_spaced_json(&identities(specification, setting.contract)));
+    parts.push(SidecarInstance::new(
         "identity",
         [
             ("IdentitySidecarArgsBase64", &identities),
@@ -124,7 +127,7 @@ pub(crate) fn parts(specification: &Specification, setting: &Setting<'_>) -> Res
         }
     }
     let is_on = |traffic: Option<&Value>| if traffic.is_some() { "true" } else { "false" };
-    parts.push(Part::new(
+    parts.push(SidecarInstance::new(
         "ccr-proxy",
         [
             ("allowHttpInboundAccess", is_on(inbound)),
@@ -132,7 +135,7 @@ pub(crate) fn parts(specification: &Specification, setting: &Setting<'_>) -> Res
             ("allowTcpOutboundAccess", is_on(tcp)),
         ],
     ));
-    parts.push(Part::new(
+    parts.push(SidecarInstance::new(
         "ccr-proxy-ext-processor",
         [
             ("name", "gov"),
@@ -144,19 +147,19 @@ pub(crate) fn parts(specification: &Specification, setting: &Setting<'_>) -> Res
     for point in specification.access_points() {
         parts.extend(data_containers(point)?);
     }
-    parts.extend(services(setting));
-    parts.push(Part::new("ccr-init", []).with(init_arguments(network)));
+    parts.extend(common_sidecars(setting));
+    parts.push(SidecarInstance::new("ccr-init", []).with_arguments(init_arguments(network)));
     Ok(parts)
 }
 
 /// Returns the containers that are the same for every contract.
-fn services(setting: &Setting<'_>) -> [Part; 4] {
+fn common_sidecars(setting: &DeploymentSettings<'_>) -> [SidecarInstance; 4] {
     [
-        Part::new(
+        SidecarInstance::new(
             "otel-collector",
             [
                 ("telemetryCollectionEnabled", "true"),
-                ("telemetryPath", TELEMETRY),
+                ("telemetryPath", TELEMETRY_PATH),
                 ("prometheusEndpoint", ""),
                 ("lokiEndpoint", ""),
                 ("tempoEndpoint", ""),
@@ -164,7 +167,7 @@ fn services(setting: &Setting<'_>) -> [Part; 4] {
                 ("resourceAttributes", ""),
             ],
         ),
-        Part::new(
+        SidecarInstance::new(
             "ccr-governance",
             [
                 ("cgsEndpoint", setting.endpoint),
@@ -172,8 +175,8 @@ fn services(setting: &Setting<'_>) -> [Part; 4] {
                 ("serviceCertBase64", setting.certificate),
             ],
         ),
-        Part::new("skr", []),
-        Part::new(
+        SidecarInstance::new("skr", []),
+        SidecarInstance::new(
             "ccr-secrets",
             [("identityPort", IDENTITY_PORT), ("skrPort", KEY_RELEASE_PORT)],
         ),
@@ -182,12 +185,12 @@ fn services(setting: &Setting<'_>) -> [Part; 4] {
 
 /// Builds a workload's launcher container. The workload's whole description is passed as one argument, so that it is
 /// measured.
-fn launcher(application: &Value) -> Part {
+fn launcher(application: &Value) -> SidecarInstance {
     let requests = |name: &str| {
         let value = application.pointer(&format!("/runtimeSettings/resource/requests/{name}"));
         value.map(Value::to_string).unwrap_or_default()
     };
-    let mut part = Part::new(
+    let mut part = SidecarInstance::new(
         "code-launcher",
         [
             ("applicationName", name_of(application)),
@@ -196,7 +199,7 @@ fn launcher(application: &Value) -> Part {
         ],
     );
     part.ports = ports(application).collect();
-    part.with(["--application-base-64".into(), to_base64(&application.to_string())])
+    part.with_arguments(["--application-base-64".into(), to_base64(&application.to_string())])
 }
 
 /// Returns the workload ports that are open to the public.
@@ -246,7 +249,7 @@ fn identities(specification: &Specification, contract: &str) -> Value {
 }
 
 /// Builds the container that enforces the HTTP policy for one traffic direction.
-fn proxy_rules(name: &str, port: &str, traffic: &Value) -> Result<Part, String> {
+fn proxy_rules(name: &str, port: &str, traffic: &Value) -> Result<SidecarInstance, String> {
     let policy = traffic
         .pointer("/policy/privacyPolicy/policy")
         .filter(|policy| !policy.is_null());
@@ -258,7 +261,7 @@ fn proxy_rules(name: &str, port: &str, traffic: &Value) -> Result<Part, String> 
         }
     };
     let allows_all = if policy.is_none() { "true" } else { "false" };
-    Ok(Part::new(
+    Ok(SidecarInstance::new(
         "ccr-proxy-ext-processor",
         [
             ("name", name),
@@ -277,7 +280,7 @@ fn init_arguments(network: &Value) -> Vec<String> {
     }
     let allowed = network.pointer("/tcp/outbound/allowedIPs");
     if let Some(allowed) = allowed.filter(|allowed| allowed.as_array().is_some_and(|list| !list.is_empty())) {
-        arguments.extend(["--allowed-ips".into(), spaced(allowed)]);
+        arguments.extend(["--allowed-ips".into(), to_spaced_json(allowed)]);
     }
     arguments
 }
@@ -286,7 +289,7 @@ fn init_arguments(network: &Value) -> Vec<String> {
 
 /// Key vault settings for encrypted data. All fields are empty if the clean room needs no keys.
 #[derive(Debug, Default)]
-struct Keys {
+struct DataKeySettings {
     authority: String,
     key_vault: String,
     key: String,
@@ -296,13 +299,13 @@ struct Keys {
 
 /// Returns the containers that mount a data source or sink: two if the clean room decrypts the data itself, otherwise
 /// one.
-fn data_containers(point: &Value) -> Result<Vec<Part>, String> {
+fn data_containers(point: &Value) -> Result<Vec<SidecarInstance>, String> {
     let name = name_of(point);
     let failed = |why: &str| format!("data {name:?}: {why}");
-    let mode = configured(point.pointer("/protection/configuration"), "EncryptionMode")
+    let mode = read_encoded_setting(point.pointer("/protection/configuration"), "EncryptionMode")
         .ok_or_else(|| failed("protection.configuration must be the base64 encoding of {\"EncryptionMode\": …}"))?;
     match mode.as_str() {
-        "SSE" => Ok(vec![data_container(point, name, "SSE", &Keys::default())]),
+        "SSE" => Ok(vec![data_container(point, name, "SSE", &DataKeySettings::default())]),
         "CPK" => Ok(vec![data_container(
             point,
             name,
@@ -311,7 +314,7 @@ fn data_containers(point: &Value) -> Result<Vec<Part>, String> {
         )]),
         "CSE" => {
             let keys = data_keys(point).map_err(|why| failed(&why))?;
-            let plain = data_container(point, &format!("{name}-plain"), "SSE", &Keys::default());
+            let plain = data_container(point, &format!("{name}-plain"), "SSE", &DataKeySettings::default());
             Ok(vec![plain, data_container(point, name, "CSE", &keys)])
         }
         _ => Err(failed(&format!(
@@ -321,12 +324,12 @@ fn data_containers(point: &Value) -> Result<Vec<Part>, String> {
 }
 
 /// Reads the string field `member` from base64-encoded JSON settings.
-fn configured(settings: Option<&Value>, member: &str) -> Option<String> {
+fn read_encoded_setting(settings: Option<&Value>, member: &str) -> Option<String> {
     let settings: Value = serde_json::from_str(&from_base64(settings?.as_str()?)?).ok()?;
     settings.get(member)?.as_str().map(str::to_owned)
 }
 
-fn data_keys(point: &Value) -> Result<Keys, String> {
+fn data_keys(point: &Value) -> Result<DataKeySettings, String> {
     let part = |path: &str| {
         let value = point.pointer(&format!("/protection/encryptionSecrets/{path}"));
         value
@@ -334,9 +337,9 @@ fn data_keys(point: &Value) -> Result<Keys, String> {
             .ok_or_else(|| format!("encrypted data requires protection.encryptionSecrets.{path}"))
     };
     let authority = point.pointer("/protection/encryptionSecrets/kek/secret/backingResource/provider/configuration");
-    let authority = configured(authority, "authority")
+    let authority = read_encoded_setting(authority, "authority")
         .ok_or("the KEK's provider.configuration must be the base64 encoding of {\"authority\": …}")?;
-    Ok(Keys {
+    Ok(DataKeySettings {
         authority: host(&authority).into(),
         key_vault: host(part("kek/secret/backingResource/provider/url")?).into(),
         key: part("kek/secret/backingResource/name")?.into(),
@@ -346,22 +349,22 @@ fn data_keys(point: &Value) -> Result<Keys, String> {
 }
 
 /// Splits a URL into its host and path.
-fn split(url: &str) -> (&str, &str) {
+fn split_url(url: &str) -> (&str, &str) {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     rest.split_once('/').unwrap_or((rest, ""))
 }
 
 fn host(url: &str) -> &str {
-    split(url).0
+    split_url(url).0
 }
 
-fn data_container(point: &Value, name: &str, mode: &str, keys: &Keys) -> Part {
+fn data_container(point: &Value, name: &str, mode: &str, keys: &DataKeySettings) -> SidecarInstance {
     let text = |path: &str| point.pointer(path).and_then(Value::as_str).unwrap_or_default();
     let kind = text("/store/type");
     let url = text("/store/provider/url");
     let given = text("/subdirectory");
     let (account, endpoint, store, directory) = if kind == "Azure_OneLake" {
-        let (host, path) = split(url);
+        let (host, path) = split_url(url);
         let (first, rest) = path.split_once('/').unwrap_or((path, ""));
         ("onelake", host, first, if given.is_empty() { rest } else { given })
     } else {
@@ -374,7 +377,7 @@ fn data_container(point: &Value, name: &str, mode: &str, keys: &Keys) -> Part {
     };
     let is_read_only = text("/type") == "Volume_ReadOnly";
     let is_data_lake = matches!(kind, "Azure_OneLake" | "Azure_BlobStorage_DataLakeGen2");
-    let part = Part::new(
+    let part = SidecarInstance::new(
         "blobfuse-launcher",
         [
             ("datasetName", name),
@@ -397,5 +400,5 @@ fn data_container(point: &Value, name: &str, mode: &str, keys: &Keys) -> Part {
         ],
     );
     let directory = (!directory.is_empty()).then(|| ["--sub-directory".to_owned(), directory.to_owned()]);
-    part.with(directory.into_iter().flatten())
+    part.with_arguments(directory.into_iter().flatten())
 }

@@ -7,20 +7,20 @@ mod open;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use crate::{finding::quote, text::sorted};
-pub(crate) use entry::{ContainerEntry, Expressions, Mount, Rule, USUAL_CAPABILITIES};
+use crate::{finding::quote, text::to_sorted_json};
+pub(crate) use entry::{ContainerEntry, Mount, RegexCache, Rule, USUAL_CAPABILITIES};
 pub use open::allows_all;
 pub(crate) use open::{is_policy, is_same};
 
 /// Settings that expose the guest to its host when true.
-const DEBUGGING: [&str; 3] = [
+const DEBUG_SETTINGS: [&str; 3] = [
     "allow_dump_stacks",
     "allow_runtime_logging",
     "allow_unencrypted_scratch",
 ];
 
 /// Settings that are true in every policy.
-const USUAL: [&str; 3] = [
+const STANDARD_SETTINGS: [&str; 3] = [
     "allow_properties_access",
     "allow_environment_variable_dropping",
     "allow_capability_dropping",
@@ -54,7 +54,7 @@ const FRAGMENT_ISSUER: &str =
 const PAUSE_LAYER: &str = "16b514057a06ad665f92c02863aca074fd5976c755d26bff16365299169e8415";
 
 /// The minimum version of Azure's infrastructure fragment that Azure Clean Room 8.0.0 allows.
-pub(crate) const INFRASTRUCTURE_OF_RELEASE: u32 = 1;
+pub(crate) const RELEASE_INFRASTRUCTURE_VERSION: u32 = 1;
 
 /// The minimum version of Azure's infrastructure fragment that `az confcom` currently allows. The host can load any
 /// newer version.
@@ -78,7 +78,7 @@ pub(crate) struct ContainerPolicy {
 /// Writes a policy in the Azure Clean Room release's format, with `entries` in the given order. `infrastructure` is the
 /// minimum version of the Azure infrastructure containers that the host can add.
 pub(crate) fn write(entries: &[Value], infrastructure: u32) -> String {
-    let entries: String = entries.iter().map(|entry| sorted(entry) + ",").collect();
+    let entries: String = entries.iter().map(|entry| to_sorted_json(entry) + ",").collect();
     let frame = FRAME.trim_end().replace("$infrastructure", &infrastructure.to_string());
     frame.replace("$containers", &entries)
 }
@@ -93,7 +93,7 @@ impl ContainerPolicy {
                 return Err(format!("{name} is set twice"));
             }
             seen.push(name);
-            policy.take(name, term)?;
+            policy.apply_statement(name, term)?;
         }
         // The container list is optional, because without it the framework allows no containers.
         for name in ["create_container", "mount_overlay"] {
@@ -104,7 +104,7 @@ impl ContainerPolicy {
         Ok(policy)
     }
 
-    fn take(&mut self, name: &str, term: Term<'_>) -> Result<(), String> {
+    fn apply_statement(&mut self, name: &str, term: Term<'_>) -> Result<(), String> {
         let unknown = || Err(format!("{} is set to an unrecognised value", quote(name)));
         match (name, term) {
             ("api_version" | "api_svn" | "framework_version" | "framework_svn", Term::Json(Value::String(_))) => Ok(()),
@@ -120,16 +120,17 @@ impl ContainerPolicy {
             ("fragments", Term::Json(Value::Array(fragments))) => {
                 for fragment in &fragments {
                     check_fragment(fragment)?;
-                    self.infrastructure.extend(fragment.get("minimum_svn").map(minimum));
+                    self.infrastructure
+                        .extend(fragment.get("minimum_svn").map(version_to_string));
                 }
                 Ok(())
             }
-            (name, Term::Json(Value::Bool(value))) => match DEBUGGING.iter().find(|known| **known == name) {
+            (name, Term::Json(Value::Bool(value))) => match DEBUG_SETTINGS.iter().find(|known| **known == name) {
                 Some(known) => {
                     self.debugging.extend(value.then_some(*known));
                     Ok(())
                 }
-                None if USUAL.contains(&name) => Ok(()),
+                None if STANDARD_SETTINGS.contains(&name) => Ok(()),
                 None if LATER_SETTINGS.contains(&name) && !value => Ok(()),
                 None => unknown(),
             },
@@ -153,7 +154,7 @@ fn is_decision(name: &str) -> bool {
 }
 
 /// Returns a fragment's minimum version, which can be a JSON string or number, as a string.
-fn minimum(version: &Value) -> String {
+fn version_to_string(version: &Value) -> String {
     version.as_str().map_or_else(|| version.to_string(), str::to_owned)
 }
 
@@ -213,13 +214,13 @@ fn statements(text: &str) -> Result<Vec<(&str, Term<'_>)>, String> {
         if let Some(name) = rest.strip_prefix("import ") {
             let known = ["future.keywords.every", "future.keywords.in"];
             let after = known.iter().find_map(|known| name.strip_prefix(known));
-            rest = next_line(after.ok_or_else(|| unknown(rest))?)?;
+            rest = next_line(after.ok_or_else(|| unrecognised_statement(rest))?)?;
             continue;
         }
-        let (name, value) = rest.split_once(":=").ok_or_else(|| unknown(rest))?;
+        let (name, value) = rest.split_once(":=").ok_or_else(|| unrecognised_statement(rest))?;
         let name = name.trim_end_matches([' ', '\t']);
         if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
-            return Err(unknown(rest));
+            return Err(unrecognised_statement(rest));
         }
         let (term, after) = term(value.trim_start_matches([' ', '\t'])).map_err(|why| format!("{name}: {why}"))?;
         found.push((name, term));
@@ -227,7 +228,7 @@ fn statements(text: &str) -> Result<Vec<(&str, Term<'_>)>, String> {
     }
 }
 
-fn unknown(text: &str) -> String {
+fn unrecognised_statement(text: &str) -> String {
     format!(
         "unrecognised statement {}",
         quote(text.lines().next().unwrap_or_default())
@@ -240,7 +241,7 @@ fn next_line(text: &str) -> Result<&str, String> {
     if rest.is_empty() {
         Ok(rest)
     } else {
-        rest.strip_prefix('\n').ok_or_else(|| unknown(rest))
+        rest.strip_prefix('\n').ok_or_else(|| unrecognised_statement(rest))
     }
 }
 
@@ -258,11 +259,11 @@ fn term(text: &str) -> Result<(Term<'_>, &str), String> {
     }
     let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
     if !matches!(values.next(), Some(Ok(_))) {
-        return Err(unknown(text));
+        return Err(unrecognised_statement(text));
     }
     let (json, after) = text
         .split_at_checked(values.byte_offset())
-        .ok_or_else(|| unknown(text))?;
+        .ok_or_else(|| unrecognised_statement(text))?;
     let value = strict_input::json::from_unique_json(json.as_bytes()).map_err(|why| why.to_string())?;
     Ok((Term::Json(value), after))
 }
@@ -288,7 +289,10 @@ mod tests {
     fn written_policy_matches_azure_release() {
         for sample in ["small", "full"] {
             let text = samples::read(&format!("generated/{sample}/cleanroom-policy.rego"));
-            assert!(write(&entries(&text), INFRASTRUCTURE_OF_RELEASE) == text, "{sample}");
+            assert!(
+                write(&entries(&text), RELEASE_INFRASTRUCTURE_VERSION) == text,
+                "{sample}"
+            );
             let policy = ContainerPolicy::read(&text).unwrap();
             assert_eq!(policy.entries.len(), entries(&text).len());
             assert!(policy.always.is_empty() && policy.debugging.is_empty());
@@ -312,7 +316,7 @@ mod tests {
 
     #[test]
     fn unrecognised_statements_are_rejected() {
-        let text = write(&[], INFRASTRUCTURE_OF_RELEASE);
+        let text = write(&[], RELEASE_INFRASTRUCTURE_VERSION);
         assert!(ContainerPolicy::read(&text).is_ok());
         for (old, new, says) in [
             ("allow_dump_stacks := false\n", "", ""),

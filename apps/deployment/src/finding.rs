@@ -9,7 +9,7 @@ const MAX_SHOWN_CHARS: usize = 80;
 /// The result of checking one part of a deployment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Finding {
+pub struct DeploymentFinding {
     pub level: Level,
     /// The part of the deployment that was checked, such as `template, container "skr"`.
     pub place: String,
@@ -45,11 +45,11 @@ impl Level {
 
 /// Collects findings in the order in which they are reported.
 #[derive(Debug, Default)]
-pub(crate) struct Findings(Vec<Finding>);
+pub(crate) struct Findings(Vec<DeploymentFinding>);
 
 impl Findings {
     pub(crate) fn add(&mut self, level: Level, place: impl Into<String>, text: impl Into<String>) {
-        self.0.push(Finding {
+        self.0.push(DeploymentFinding {
             level,
             place: place.into(),
             text: text.into(),
@@ -73,12 +73,12 @@ impl Findings {
     }
 
     /// Returns the number of findings at [`Level::Wrong`] or [`Level::Unknown`].
-    pub(crate) fn doubts(&self) -> usize {
+    pub(crate) fn problem_count(&self) -> usize {
         self.0.iter().filter(|finding| finding.level <= Level::Unknown).count()
     }
 
     /// Returns the findings sorted by urgency, with consecutive duplicates removed.
-    pub(crate) fn finish(mut self) -> Vec<Finding> {
+    pub(crate) fn finish(mut self) -> Vec<DeploymentFinding> {
         let mut sorted = Vec::with_capacity(self.0.len());
         self.0.sort_by_key(|finding| finding.level);
         for finding in self.0 {
@@ -146,7 +146,7 @@ mod tests {
         ] {
             findings.add(level, TEMPLATE_PLACE, text);
         }
-        assert_eq!(findings.doubts(), 3);
+        assert_eq!(findings.problem_count(), 3);
         let texts: Vec<_> = findings.finish().into_iter().map(|finding| finding.text).collect();
         assert_eq!(texts, ["b", "c", "a"]);
     }

@@ -3,24 +3,24 @@
 use serde_json::{Value, json};
 
 use crate::{
-    composition::{self, LAUNCHER_PORT, Part, Setting, open_ports},
-    container_policy::{self, INFRASTRUCTURE_OF_RELEASE},
+    composition::{self, DeploymentSettings, LAUNCHER_PORT, SidecarInstance, open_ports},
+    container_policy::{self, RELEASE_INFRASTRUCTURE_VERSION},
     limits,
-    placeholders::{Values, fill_all, filled},
+    placeholders::{Values, fill_all, render_template},
     release::Release,
-    request::{Generated, Order},
-    specification::{Specification, Unusable},
-    text::{indented, to_base64},
+    request::{GenerateInput, GeneratedDeployment},
+    specification::{Specification, SpecificationError},
+    text::{to_base64, to_indented_json},
 };
 
 /// Generates a deployment for Azure Container Instances that is byte-for-byte identical to the output of Azure's tools.
 ///
 /// # Errors
 /// Returns a message that identifies the invalid contract field or release component.
-pub fn generate(order: &Order<'_>, release: &Release) -> Result<Generated, String> {
-    let specification = Specification::read(order.data).map_err(Unusable::explain)?;
+pub fn generate(order: &GenerateInput<'_>, release: &Release) -> Result<GeneratedDeployment, String> {
+    let specification = Specification::read(order.data).map_err(SpecificationError::explain)?;
     let certificate = to_base64(order.certificate);
-    let setting = Setting {
+    let setting = DeploymentSettings {
         contract: order.contract,
         endpoint: order.endpoint,
         certificate: &certificate,
@@ -34,26 +34,26 @@ pub fn generate(order: &Order<'_>, release: &Release) -> Result<Generated, Strin
 /// Like [`generate`], but takes the settings in the form in which they appear in a template.
 pub(crate) fn compose(
     specification: &Specification,
-    setting: &Setting<'_>,
+    setting: &DeploymentSettings<'_>,
     release: &Release,
-) -> Result<Generated, String> {
+) -> Result<GeneratedDeployment, String> {
     let mut containers = Vec::new();
     let mut first = Vec::new();
     let mut inputs = Vec::new();
     let mut entries = Vec::new();
     for part in composition::parts(specification, setting)? {
-        let filled = Filled::new(&part, release).map_err(|why| format!("{}: {why}", part.sidecar))?;
+        let filled = RenderedContainer::new(&part, release).map_err(|why| format!("{}: {why}", part.sidecar))?;
         if part.is_init() { &mut first } else { &mut containers }.push(filled.container);
         inputs.push(filled.input);
         entries.push(filled.entry);
     }
-    let container_policy = container_policy::write(&entries, INFRASTRUCTURE_OF_RELEASE);
+    let container_policy = container_policy::write(&entries, RELEASE_INFRASTRUCTURE_VERSION);
     let ports = std::iter::once(LAUNCHER_PORT).chain(open_ports(specification));
     let values = Values::from([
         ("contract", setting.contract.to_owned()),
         ("release", release.version.clone()),
     ]);
-    let template = filled(
+    let template = render_template(
         include_str!("generate/template.json"),
         &values,
         [
@@ -63,24 +63,24 @@ pub(crate) fn compose(
                 "confidentialComputeProperties/ccePolicy",
                 to_base64(&container_policy).into(),
             ),
-            ("ipAddress/ports", ports.map(open).collect()),
+            ("ipAddress/ports", ports.map(tcp_port).collect()),
         ],
     )?;
-    Ok(Generated {
-        policy_input: indented(&json!({"version": "1.0", "containers": inputs})),
-        ..Generated::new(&template, container_policy)
+    Ok(GeneratedDeployment {
+        policy_input: to_indented_json(&json!({"version": "1.0", "containers": inputs})),
+        ..GeneratedDeployment::new(&template, container_policy)
     })
 }
 
 /// One container rendered for each output document: the template, the policy input and the container policy.
-struct Filled {
+struct RenderedContainer {
     container: Value,
     input: Value,
     entry: Value,
 }
 
-impl Filled {
-    fn new(part: &Part, release: &Release) -> Result<Self, String> {
+impl RenderedContainer {
+    fn new(part: &SidecarInstance, release: &Release) -> Result<Self, String> {
         let sidecar = release.sidecar(part.sidecar)?;
         let mut values = part.values.clone();
         values.insert("containerRegistryUrl", release.registry.clone());
@@ -111,13 +111,13 @@ impl Filled {
                 .and_then(Value::as_array_mut);
             ports
                 .ok_or_else(missing)?
-                .extend(part.ports.iter().map(|port| open(*port)));
+                .extend(part.ports.iter().map(|port| tcp_port(*port)));
         }
         Ok(filled)
     }
 }
 
-fn open(port: u64) -> Value {
+fn tcp_port(port: u64) -> Value {
     json!({"port": port.to_string(), "protocol": "TCP"})
 }
 
@@ -147,7 +147,7 @@ mod tests {
                 certificate
             );
             let generated = generate(
-                &Order {
+                &GenerateInput {
                     contract: "trial",
                     data: &read("contract.yaml").into(),
                     endpoint: "https://cgs.example.com:8080",
@@ -187,7 +187,7 @@ mod tests {
     fn contract_without_specification_is_rejected() {
         let release = Release::read(&synthetic::generate_release(), None).unwrap();
         let of = |data: Value| {
-            let order = Order {
+            let order = GenerateInput {
                 contract: "trial",
                 data: &data,
                 endpoint: "https://x",

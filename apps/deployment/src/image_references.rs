@@ -3,16 +3,16 @@
 use serde_json::Value;
 
 use crate::{
-    answers::is_room,
+    answers::is_query_engine,
     standalone::{EVIDENCE, SIDECAR},
-    template::Group,
+    template::ContainerGroup,
 };
 
 /// Returns the sidecar and attestation agent image references in a template, or `None` if the template is not for a
 /// small clean room.
 #[must_use]
 pub fn references_in(template: &Value) -> Option<[String; 2]> {
-    let group = Group::find(template).filter(|group| !is_room(group))?;
+    let group = ContainerGroup::find(template).filter(|group| !is_query_engine(group))?;
     let image = |name: &str| group.container(name);
     Some([image(SIDECAR)?.image().to_owned(), image(EVIDENCE)?.image().to_owned()])
 }

@@ -10,7 +10,7 @@
 //! - [`generate()`] produces the same files as Azure's tools, so that members can compare them.
 //!
 //! The formats follow Azure Container Instances and Azure Clean Room 8.0.0. All functions are pure except [`plans`] and
-//! [`plans_of`], which query a service.
+//! [`plans_for_proposal`], which query a service.
 
 pub mod answers;
 mod check;
@@ -38,10 +38,10 @@ pub mod yaml;
 
 pub use check::{CheckInput, Service, check, compare};
 pub use container_policy::{INFRASTRUCTURE_VERSION, allows_all};
-pub use finding::{Finding, Level};
+pub use finding::{DeploymentFinding, Level};
 pub use generate::generate;
 pub use image_references::references_in;
 pub use lint::mistake;
-pub use plan::{Plan, change_policy, plans, plans_of};
+pub use plan::{Plan, change_policy, plans, plans_for_proposal};
 pub use release::{Artifact, Files, REGISTRY, Release, ReleaseError};
-pub use request::{Generated, Order};
+pub use request::{GenerateInput, GeneratedDeployment};

@@ -9,18 +9,18 @@ use serde_json::Value;
 use crate::{
     composition::{LAUNCHER_PORT, open_ports},
     specification::Specification,
-    template::Group,
+    template::ContainerGroup,
 };
 
 const MAX_CONTAINERS: usize = 60;
 const MAX_VOLUMES: usize = 20;
 const MAX_PORTS: usize = 5;
-const MAX_PROCESSORS: f64 = 31.0;
+const MAX_CPUS: f64 = 31.0;
 const MAX_MEMORY_IN_GB: f64 = 180.0;
 
 /// The resources that a container group requests.
 #[derive(Debug, Default)]
-pub(crate) struct Needs {
+pub(crate) struct ResourceRequests {
     containers: usize,
     volumes: usize,
     ports: BTreeSet<u64>,
@@ -28,9 +28,9 @@ pub(crate) struct Needs {
     memory: f64,
 }
 
-impl Needs {
+impl ResourceRequests {
     /// Totals the resources that a template requests. Values that are not known until deployment count as zero.
-    pub(crate) fn of_group(group: &Group<'_>) -> Self {
+    pub(crate) fn from_group(group: &ContainerGroup<'_>) -> Self {
         let list = |value: Option<&Value>| value.and_then(Value::as_array).cloned().unwrap_or_default();
         let address = group
             .properties
@@ -60,7 +60,7 @@ impl Needs {
     /// Totals the resource requests that can be determined from a contract. `azure_containers` is the container count
     /// for an Azure Clean Room deployment, or `None` for a small clean room, where only the contract's workloads are
     /// counted.
-    pub(crate) fn of_contract(specification: &Specification, azure_containers: Option<usize>) -> Self {
+    pub(crate) fn from_contract(specification: &Specification, azure_containers: Option<usize>) -> Self {
         let launcher = azure_containers.map(|_| LAUNCHER_PORT);
         let mut needs = Self {
             containers: azure_containers.unwrap_or(specification.applications.len()),
@@ -93,7 +93,7 @@ impl Needs {
             (count(self.containers), count(MAX_CONTAINERS), "containers"),
             (count(self.volumes), count(MAX_VOLUMES), "volumes"),
             (count(self.ports.len()), count(MAX_PORTS), "open ports"),
-            (self.processors, MAX_PROCESSORS, "processors"),
+            (self.processors, MAX_CPUS, "processors"),
             (self.memory, MAX_MEMORY_IN_GB, "GB of memory"),
         ];
         let rounded = |number: f64| (number * 100.0).round() / 100.0;
@@ -112,8 +112,8 @@ impl Needs {
 
 /// Rejects a template that exceeds Azure's limits.
 pub(crate) fn check(template: &Value) -> Result<(), String> {
-    let exceeded = Group::find(template)
-        .map(|group| Needs::of_group(&group).exceeded())
+    let exceeded = ContainerGroup::find(template)
+        .map(|group| ResourceRequests::from_group(&group).exceeded())
         .unwrap_or_default();
     if exceeded.is_empty() {
         Ok(())

@@ -3,9 +3,9 @@
 use serde_json::Value;
 
 use crate::{
-    composition::{self, Setting},
-    limits::Needs,
-    specification::{Specification, Unusable},
+    composition::{self, DeploymentSettings},
+    limits::ResourceRequests,
+    specification::{Specification, SpecificationError},
     standalone,
 };
 
@@ -15,10 +15,10 @@ use crate::{
 pub fn mistake(data: &Value) -> Option<String> {
     let specification = match Specification::read(data) {
         Ok(specification) => specification,
-        Err(Unusable::Other) => return None,
-        Err(Unusable::Mistake(why)) => return Some(why),
+        Err(SpecificationError::Other) => return None,
+        Err(SpecificationError::Mistake(why)) => return Some(why),
     };
-    let setting = Setting {
+    let setting = DeploymentSettings {
         contract: "",
         endpoint: "",
         certificate: "",
@@ -26,8 +26,11 @@ pub fn mistake(data: &Value) -> Option<String> {
     };
     match composition::parts(&specification, &setting) {
         Ok(parts) => standalone::mistake(&specification).or_else(|| {
-            let others = (!standalone::is_possible(&specification)).then_some(parts.len());
-            Needs::of_contract(&specification, others).exceeded().into_iter().next()
+            let others = (!standalone::is_supported(&specification)).then_some(parts.len());
+            ResourceRequests::from_contract(&specification, others)
+                .exceeded()
+                .into_iter()
+                .next()
         }),
         Err(why) => Some(why),
     }

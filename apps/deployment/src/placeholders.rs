@@ -56,7 +56,11 @@ pub(crate) fn fill_all(document: &Value, values: &Values) -> Result<Value, Strin
 
 /// Renders one of this crate's built-in templates. Substitutes its placeholders, then inserts each of `parts` at its
 /// path under the container group's `properties`.
-pub(crate) fn filled<const N: usize>(text: &str, values: &Values, parts: [(&str, Value); N]) -> Result<Value, String> {
+pub(crate) fn render_template<const N: usize>(
+    text: &str,
+    values: &Values,
+    parts: [(&str, Value); N],
+) -> Result<Value, String> {
     let template: Value = serde_json::from_str(text).map_err(|why| why.to_string())?;
     let mut template = fill_all(&template, values)?;
     for (path, part) in parts {

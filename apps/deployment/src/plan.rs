@@ -7,17 +7,17 @@ use crypto::Certificate;
 use serde_json::{Map, Value};
 
 use crate::{
-    Finding, Release,
-    answers::{ReleaseImages, is_room},
+    DeploymentFinding, Release,
+    answers::{ReleaseImages, is_query_engine},
     check::{self, CheckInput, check, check_with},
     standalone::Images,
-    template::Group,
+    template::ContainerGroup,
 };
 
 /// Maximum number of open proposals to combine.
 const MAX_PROPOSALS: usize = 16;
-const TEMPLATE: &str = "set_deployment_spec";
-const POLICY: &str = "set_clean_room_policy";
+const SET_TEMPLATE_ACTION: &str = "set_deployment_spec";
+const SET_POLICY_ACTION: &str = "set_clean_room_policy";
 
 /// A contract's deployment, either as currently accepted or as it would be if open proposals passed.
 #[derive(Debug, Clone)]
@@ -40,7 +40,7 @@ pub struct Plan {
 }
 
 /// An open proposal's ID and actions.
-type Open = (String, Vec<Action>);
+type OpenProposal = (String, Vec<Action>);
 
 /// Returns a contract's deployments: the accepted deployment, if any, and one for each proposed template combined with
 /// all proposed attestation policies.
@@ -60,9 +60,9 @@ pub async fn plans(service: &Service, contract: &str) -> client::Result<Vec<Plan
 ///
 /// # Errors
 /// See [`ClientError`].
-pub async fn plans_of(service: &Service, proposal: &str, actions: &[Action]) -> client::Result<Vec<Plan>> {
+pub async fn plans_for_proposal(service: &Service, proposal: &str, actions: &[Action]) -> client::Result<Vec<Plan>> {
     let mut plans = Vec::new();
-    for contract in contracts(actions) {
+    for contract in affected_contracts(actions) {
         let (accepted, open) = read(service, contract, Some(proposal)).await?;
         plans.extend(accepted.with_proposal(proposal, actions, &open));
     }
@@ -70,17 +70,17 @@ pub async fn plans_of(service: &Service, proposal: &str, actions: &[Action]) -> 
 }
 
 /// Returns the IDs of the contracts whose template or attestation policy `actions` would change.
-fn contracts(actions: &[Action]) -> BTreeSet<&str> {
+fn affected_contracts(actions: &[Action]) -> BTreeSet<&str> {
     let changes = actions
         .iter()
-        .filter(|action| action.name == TEMPLATE || action.name == POLICY);
+        .filter(|action| action.name == SET_TEMPLATE_ACTION || action.name == SET_POLICY_ACTION);
     changes
         .filter_map(|action| action.args.as_ref()?.get("contractId")?.as_str())
         .collect()
 }
 
 /// Reads a contract's accepted deployment and the open proposals that affect it, excluding the proposal `except`.
-async fn read(service: &Service, contract: &str, except: Option<&str>) -> client::Result<(Plan, Vec<Open>)> {
+async fn read(service: &Service, contract: &str, except: Option<&str>) -> client::Result<(Plan, Vec<OpenProposal>)> {
     let data = match service.contract(contract).await {
         Ok(contract) => contract.data,
         // A proposal can refer to a contract that does not exist.
@@ -115,14 +115,14 @@ async fn read(service: &Service, contract: &str, except: Option<&str>) -> client
 impl Plan {
     /// Checks the deployment against its contract. See [`check()`].
     #[must_use]
-    pub fn check(&self, release: Option<&Release>) -> Vec<Finding> {
+    pub fn check(&self, release: Option<&Release>) -> Vec<DeploymentFinding> {
         check(&self.input(release))
     }
 
     /// Like [`Self::check`], but expects the query engine to use `images` instead of the installed cgs version's
     /// images.
     #[must_use]
-    pub fn check_release(&self, release: Option<&Release>, images: &ReleaseImages) -> Vec<Finding> {
+    pub fn check_release(&self, release: Option<&Release>, images: &ReleaseImages) -> Vec<DeploymentFinding> {
         check_with(&self.input(release), None, Some(images))
     }
 
@@ -143,14 +143,14 @@ impl Plan {
 
     /// Like [`Self::check`], but expects a small clean room generated from `images`.
     #[must_use]
-    pub fn check_images(&self, images: &Images<'_>) -> Vec<Finding> {
+    pub fn check_images(&self, images: &Images<'_>) -> Vec<DeploymentFinding> {
         check_with(&self.input(None), Some(images), None)
     }
 
     /// Returns whether the template deploys the query engine.
     #[must_use]
     pub fn answers_questions(&self) -> bool {
-        Group::find(&self.template).is_some_and(|group| is_room(&group))
+        ContainerGroup::find(&self.template).is_some_and(|group| is_query_engine(&group))
     }
 
     /// Returns whether the deployment has neither a template nor an attestation policy.
@@ -159,15 +159,15 @@ impl Plan {
         self.template.as_object().is_none_or(Map::is_empty) && self.policy.is_empty()
     }
 
-    fn alternatives(self, open: &[Open]) -> Vec<Self> {
+    fn alternatives(self, open: &[OpenProposal]) -> Vec<Self> {
         let (templates, policies): (Vec<_>, Vec<_>) =
             open.iter().partition(|(_, actions)| self.changes_template(actions));
         let with_policies = policies
             .into_iter()
-            .fold(self.clone(), |plan, (id, actions)| plan.with(id, actions));
+            .fold(self.clone(), |plan, (id, actions)| plan.apply_proposal(id, actions));
         let mut plans: Vec<Self> = templates
             .into_iter()
-            .map(|(id, actions)| with_policies.clone().with(id, actions))
+            .map(|(id, actions)| with_policies.clone().apply_proposal(id, actions))
             .collect();
         if plans.is_empty() && !with_policies.proposals.is_empty() {
             plans.push(with_policies);
@@ -180,47 +180,47 @@ impl Plan {
 
     /// Returns the deployments that a proposal would produce. A proposed template is combined with all proposed
     /// attestation policies, and a proposed attestation policy with each proposed template in turn.
-    fn with_proposal(self, id: &str, actions: &[Action], open: &[Open]) -> Vec<Self> {
+    fn with_proposal(self, id: &str, actions: &[Action], open: &[OpenProposal]) -> Vec<Self> {
         let (templates, policies): (Vec<_>, Vec<_>) =
             open.iter().partition(|(_, actions)| self.changes_template(actions));
         if self.changes_template(actions) {
             let plan = policies
                 .into_iter()
-                .fold(self, |plan, (id, actions)| plan.with(id, actions));
-            return vec![plan.with(id, actions)];
+                .fold(self, |plan, (id, actions)| plan.apply_proposal(id, actions));
+            return vec![plan.apply_proposal(id, actions)];
         }
         if templates.is_empty() {
-            return vec![self.with(id, actions)];
+            return vec![self.apply_proposal(id, actions)];
         }
         templates
             .into_iter()
-            .map(|(other, template)| self.clone().with(other, template).with(id, actions))
+            .map(|(other, template)| self.clone().apply_proposal(other, template).apply_proposal(id, actions))
             .collect()
     }
 
     fn changes_template(&self, actions: &[Action]) -> bool {
         actions
             .iter()
-            .any(|action| action.name == TEMPLATE && self.is_about(action))
+            .any(|action| action.name == SET_TEMPLATE_ACTION && self.targets_contract(action))
     }
 
-    fn is_about(&self, action: &Action) -> bool {
+    fn targets_contract(&self, action: &Action) -> bool {
         let contract = action.args.as_ref().and_then(|args| args.get("contractId"));
         contract.is_some_and(|contract| *contract == self.contract)
     }
 
     /// Applies a proposal's actions to the deployment, as the constitution would.
-    fn with(mut self, id: &str, actions: &[Action]) -> Self {
+    fn apply_proposal(mut self, id: &str, actions: &[Action]) -> Self {
         self.proposals.push(id.to_owned());
         for action in actions {
-            let Some(args) = action.args.as_ref().filter(|_| self.is_about(action)) else {
+            let Some(args) = action.args.as_ref().filter(|_| self.targets_contract(action)) else {
                 continue;
             };
             let part = |path: &str| args.pointer(path).cloned().unwrap_or_default();
             match action.name.as_str() {
-                TEMPLATE => self.template = part("/spec/data"),
+                SET_TEMPLATE_ACTION => self.template = part("/spec/data"),
                 "set_contract" => self.data = part("/contract/data"),
-                POLICY => {
+                SET_POLICY_ACTION => {
                     let change = args.get("type").and_then(Value::as_str).unwrap_or_default();
                     if let Value::Object(claims) = part("/claims") {
                         change_policy(&mut self.policy, change, &claims);
@@ -283,17 +283,17 @@ mod tests {
         }
     }
 
-    fn template(id: &str, data: u32) -> Open {
+    fn template(id: &str, data: u32) -> OpenProposal {
         let args = json!({"contractId": "trial", "spec": {"data": {"x": data}}});
-        (id.into(), vec![Action::new(TEMPLATE, args)])
+        (id.into(), vec![Action::new(SET_TEMPLATE_ACTION, args)])
     }
 
-    fn policy(id: &str, change: &str, digest: &str) -> Open {
+    fn policy(id: &str, change: &str, digest: &str) -> OpenProposal {
         let args = json!({"contractId": "trial", "type": change, "claims": {"hostdata": [digest], "debug": false}});
-        (id.into(), vec![Action::new(POLICY, args)])
+        (id.into(), vec![Action::new(SET_POLICY_ACTION, args)])
     }
 
-    fn shown(plans: &[Plan]) -> Vec<String> {
+    fn describe_plans(plans: &[Plan]) -> Vec<String> {
         let plan = |plan: &Plan| {
             let digests = plan.policy.get("hostdata").cloned().unwrap_or_default();
             format!("{} {} {digests}", plan.proposals.join("+"), plan.template)
@@ -304,16 +304,16 @@ mod tests {
     #[test]
     fn each_proposed_template_is_combined_with_proposed_policies() {
         let new = || accepted(json!({}), json!({}));
-        assert_eq!(shown(&new().alternatives(&[])), [" {} null"]);
+        assert_eq!(describe_plans(&new().alternatives(&[])), [" {} null"]);
         let open = [template("a", 1), policy("b", "add", "ab"), template("c", 2)];
         assert_eq!(
-            shown(&new().alternatives(&open)),
+            describe_plans(&new().alternatives(&open)),
             [r#"b+a {"x":1} ["ab"]"#, r#"b+c {"x":2} ["ab"]"#]
         );
         let old = accepted(json!({"x": 0}), json!({"hostdata": ["cd"]}));
         let open = [policy("b", "add", "ab")];
         assert_eq!(
-            shown(&old.alternatives(&open)),
+            describe_plans(&old.alternatives(&open)),
             [r#" {"x":0} ["cd"]"#, r#"b {"x":0} ["cd","ab"]"#]
         );
     }
@@ -323,17 +323,17 @@ mod tests {
         let old = accepted(json!({"x": 0}), json!({"hostdata": ["cd"]}));
         let (id, actions) = policy("b", "replace", "ab");
         assert_eq!(
-            shown(&old.clone().with_proposal(&id, &actions, &[])),
+            describe_plans(&old.clone().with_proposal(&id, &actions, &[])),
             [r#"b {"x":0} ["ab"]"#]
         );
         let open = [template("a", 1), policy("other", "add", "ef")];
         assert_eq!(
-            shown(&old.clone().with_proposal(&id, &actions, &open)),
+            describe_plans(&old.clone().with_proposal(&id, &actions, &open)),
             [r#"a+b {"x":1} ["ab"]"#]
         );
         let (id, actions) = template("a", 1);
         assert_eq!(
-            shown(&old.with_proposal(&id, &actions, &open[1..])),
+            describe_plans(&old.with_proposal(&id, &actions, &open[1..])),
             [r#"other+a {"x":1} ["cd","ef"]"#]
         );
     }
@@ -341,11 +341,11 @@ mod tests {
     #[test]
     fn unrelated_actions_and_contracts_are_ignored() {
         let other = Action::new("set_member_data", json!({"contractId": "trial"}));
-        assert!(contracts(&[other]).is_empty());
-        assert_eq!(contracts(&template("a", 1).1), BTreeSet::from(["trial"]));
+        assert!(affected_contracts(&[other]).is_empty());
+        assert_eq!(affected_contracts(&template("a", 1).1), BTreeSet::from(["trial"]));
         let mut foreign = policy("b", "add", "ab").1;
         foreign[0].args.as_mut().unwrap()["contractId"] = json!("other");
-        let plan = accepted(json!({}), json!({})).with("b", &foreign);
+        let plan = accepted(json!({}), json!({})).apply_proposal("b", &foreign);
         assert!(plan.policy.is_empty());
     }
 

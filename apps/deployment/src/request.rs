@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use crate::text::indented;
+use crate::text::to_indented_json;
 
 /// The contract to generate a deployment for, and the service that holds it.
 #[derive(Debug, Clone, Copy)]
-pub struct Order<'a> {
+pub struct GenerateInput<'a> {
     /// The contract ID.
     pub contract: &'a str,
     /// The contract's `data` field.
@@ -20,7 +20,7 @@ pub struct Order<'a> {
 /// The generated files for deploying a clean room.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
-pub struct Generated {
+pub struct GeneratedDeployment {
     /// The Azure Resource Manager template, as JSON.
     pub template: String,
     pub container_policy: String,
@@ -32,15 +32,15 @@ pub struct Generated {
     pub host_data: String,
 }
 
-impl Generated {
+impl GeneratedDeployment {
     /// Creates the deployment, deriving an attestation policy that admits the template's clean room. The `az confcom`
     /// input is left empty.
     pub(crate) fn new(template: &Value, container_policy: String) -> Self {
         let host_data = hex::encode(crypto::sha256(container_policy.as_bytes()));
         Self {
-            template: indented(template),
+            template: to_indented_json(template),
             policy_input: String::new(),
-            attestation_policy: indented(&json!({
+            attestation_policy: to_indented_json(&json!({
                 "type": "add",
                 "policyType": "snp-caci",
                 "claims": {"x-ms-sevsnpvm-is-debuggable": false, "x-ms-sevsnpvm-hostdata": host_data},

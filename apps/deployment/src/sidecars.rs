@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use serde::Deserialize;
 
-use crate::composition::{TELEMETRY, VOLUME_STATUS};
+use crate::composition::{TELEMETRY_PATH, VOLUME_STATUS_PATH};
 
 /// The Azure Clean Room version that these definitions come from.
 pub(crate) const RELEASE: &str = "8.0.0";
@@ -27,8 +27,8 @@ pub(crate) struct Sidecar {
 pub(crate) fn mount_path(volume: &str) -> Option<&'static str> {
     Some(match volume {
         "remotemounts" => "/mnt/remote",
-        "telemetrymounts" => TELEMETRY,
-        "volumestatusmounts" => VOLUME_STATUS,
+        "telemetrymounts" => TELEMETRY_PATH,
+        "volumestatusmounts" => VOLUME_STATUS_PATH,
         _ => return None,
     })
 }

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use crate::yaml;
 
 /// The top-level fields that identify a document as a clean room specification.
-const LISTS: [&str; 4] = ["identities", "datasources", "datasinks", "applications"];
+const SPECIFICATION_FIELDS: [&str; 4] = ["identities", "datasources", "datasinks", "applications"];
 
 /// A clean room specification with defaults applied to all optional fields.
 #[derive(Debug, Clone, Deserialize)]
@@ -26,14 +26,14 @@ pub(crate) struct Specification {
 
 /// The reason why a contract's data cannot be used as a clean room specification.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Unusable {
+pub(crate) enum SpecificationError {
     /// The data is not a specification, for example because it is prose or another kind of terms.
     Other,
     /// The data is intended as a specification but is invalid.
     Mistake(String),
 }
 
-impl Unusable {
+impl SpecificationError {
     /// Returns the error message for a caller that requires a specification.
     pub(crate) fn explain(self) -> String {
         match self {
@@ -48,16 +48,16 @@ impl Unusable {
 
 impl Specification {
     /// Parses a contract's data, which is either a string containing YAML or the equivalent JSON value.
-    pub(crate) fn read(data: &Value) -> Result<Self, Unusable> {
+    pub(crate) fn read(data: &Value) -> Result<Self, SpecificationError> {
         let parsed;
         let document = match data {
             Value::String(text) => {
-                let is_meant = LISTS.iter().all(|name| text.contains(name));
+                let is_meant = SPECIFICATION_FIELDS.iter().all(|name| text.contains(name));
                 parsed = yaml::read(text).map_err(|why| {
                     if is_meant {
-                        Unusable::Mistake(why)
+                        SpecificationError::Mistake(why)
                     } else {
-                        Unusable::Other
+                        SpecificationError::Other
                     }
                 })?;
                 &parsed
@@ -65,15 +65,16 @@ impl Specification {
             other => other,
         };
         let Value::Object(members) = document else {
-            return Err(Unusable::Other);
+            return Err(SpecificationError::Other);
         };
-        if !LISTS.iter().any(|name| members.contains_key(*name)) || !members.contains_key("applications") {
-            return Err(Unusable::Other);
+        if !SPECIFICATION_FIELDS.iter().any(|name| members.contains_key(*name)) || !members.contains_key("applications")
+        {
+            return Err(SpecificationError::Other);
         }
-        Self::of(document).map_err(Unusable::Mistake)
+        Self::from_document(document).map_err(SpecificationError::Mistake)
     }
 
-    fn of(document: &Value) -> Result<Self, String> {
+    fn from_document(document: &Value) -> Result<Self, String> {
         let read = shapes::read("Specification", "", document)?;
         let specification: Self = serde_json::from_value(read).map_err(|why| why.to_string())?;
         specification.check_references()?;
@@ -150,7 +151,11 @@ mod tests {
             json!(null),
             json!({"sealed": "ab"}),
         ] {
-            assert_eq!(Specification::read(&data).unwrap_err(), Unusable::Other, "{data}");
+            assert_eq!(
+                Specification::read(&data).unwrap_err(),
+                SpecificationError::Other,
+                "{data}"
+            );
         }
     }
 
@@ -196,7 +201,8 @@ mod tests {
             ),
         ] {
             assert!(text.contains(old), "{old}");
-            let Unusable::Mistake(why) = Specification::read(&text.replacen(old, new, 1).into()).unwrap_err() else {
+            let SpecificationError::Mistake(why) = Specification::read(&text.replacen(old, new, 1).into()).unwrap_err()
+            else {
                 panic!("{new} is not recognised")
             };
             assert!(why.contains(says), "{new}: {why}");

@@ -10,14 +10,14 @@ mod entry;
 use serde_json::Value;
 
 pub(crate) use containers::{
-    Container, EVIDENCE, References, SIDECAR, by_digest, containers, evidence, is_own, sidecar,
+    CleanRoomSettings, Container, EVIDENCE, SIDECAR, containers, evidence, is_small_clean_room, require_digest, sidecar,
 };
 
 use crate::{
     container_policy, limits,
-    placeholders::{Values, filled},
-    request::{Generated, Order},
-    specification::{Specification, Unusable},
+    placeholders::{Values, render_template},
+    request::{GenerateInput, GeneratedDeployment},
+    specification::{Specification, SpecificationError},
     text::to_base64,
 };
 use entry::entry;
@@ -60,7 +60,7 @@ pub struct Images<'a> {
 /// # Errors
 /// Returns a message that identifies the invalid contract field.
 pub fn references(data: &Value) -> Result<Vec<String>, String> {
-    let specification = Specification::read(data).map_err(Unusable::explain)?;
+    let specification = Specification::read(data).map_err(SpecificationError::explain)?;
     Ok(specification
         .applications
         .iter()
@@ -68,28 +68,28 @@ pub fn references(data: &Value) -> Result<Vec<String>, String> {
         .collect())
 }
 
-/// Generates a small clean room for Azure Container Instances. [`Generated::policy_input`] is left empty.
+/// Generates a small clean room for Azure Container Instances. [`GeneratedDeployment::policy_input`] is left empty.
 ///
 /// # Errors
 /// Returns a message that identifies the unsupported contract field or the missing image.
-pub fn generate(order: &Order<'_>, images: &Images<'_>) -> Result<Generated, String> {
-    let specification = Specification::read(order.data).map_err(Unusable::explain)?;
+pub fn generate(order: &GenerateInput<'_>, images: &Images<'_>) -> Result<GeneratedDeployment, String> {
+    let specification = Specification::read(order.data).map_err(SpecificationError::explain)?;
     let certificate = to_base64(order.certificate);
-    let references = References {
+    let references = CleanRoomSettings {
         sidecar: &images.sidecar.reference,
         evidence: &images.evidence.reference,
         endpoint: order.endpoint,
         certificate: &certificate,
     };
     let containers = containers(&specification, order.contract, &references)?;
-    let container_policy = policy_of(&containers, images)?;
+    let container_policy = build_container_policy(&containers, images)?;
     let template = template(&containers, order.contract, &container_policy)?;
     limits::check(&template)?;
-    Ok(Generated::new(&template, container_policy))
+    Ok(GeneratedDeployment::new(&template, container_policy))
 }
 
 /// Returns a container policy that allows exactly these containers.
-pub(crate) fn policy_of(containers: &[Container], images: &Images<'_>) -> Result<String, String> {
+pub(crate) fn build_container_policy(containers: &[Container], images: &Images<'_>) -> Result<String, String> {
     let image = |reference: &str| {
         let known = images.programs.iter().chain([images.sidecar, images.evidence]);
         let mut known = known.filter(|image| image.reference == reference);
@@ -104,14 +104,14 @@ pub(crate) fn policy_of(containers: &[Container], images: &Images<'_>) -> Result
 
 /// Returns whether a small clean room can implement the contract, meaning that it needs no features specific to Azure
 /// Clean Room.
-pub(crate) fn is_possible(specification: &Specification) -> bool {
+pub(crate) fn is_supported(specification: &Specification) -> bool {
     containers::check(specification).is_ok()
 }
 
 /// Returns the reason why a small clean room would reject the contract's workloads, if any. Contracts that require an
 /// Azure Clean Room deployment are not checked.
 pub(crate) fn mistake(specification: &Specification) -> Option<String> {
-    const ANY: &str = "any@sha256:0000000000000000000000000000000000000000000000000000000000000000";
+    const PLACEHOLDER_IMAGE: &str = "any@sha256:0000000000000000000000000000000000000000000000000000000000000000";
     containers::check(specification).ok()?;
     let is_for_azure = |application: &Value| {
         let is_protected = application
@@ -122,9 +122,9 @@ pub(crate) fn mistake(specification: &Specification) -> Option<String> {
     if specification.applications.iter().any(is_for_azure) {
         return None;
     }
-    let references = References {
-        sidecar: ANY,
-        evidence: ANY,
+    let references = CleanRoomSettings {
+        sidecar: PLACEHOLDER_IMAGE,
+        evidence: PLACEHOLDER_IMAGE,
         endpoint: "",
         certificate: "",
     };
@@ -134,7 +134,7 @@ pub(crate) fn mistake(specification: &Specification) -> Option<String> {
 fn template(containers: &[Container], contract: &str, policy: &str) -> Result<Value, String> {
     let ports: Vec<Value> = containers.iter().flat_map(Container::ports).collect();
     let has_ports = !ports.is_empty();
-    let mut template = filled(
+    let mut template = render_template(
         include_str!("standalone/template.json"),
         &Values::from([("contract", contract.to_owned())]),
         [

@@ -3,11 +3,11 @@
 use serde_json::{Map, Value};
 
 /// The resource type of a container group. Compared case-insensitively.
-const GROUP: &str = "Microsoft.ContainerInstance/containerGroups";
+const CONTAINER_GROUP_TYPE: &str = "Microsoft.ContainerInstance/containerGroups";
 
 /// The container group in a template.
 #[derive(Debug)]
-pub(crate) struct Group<'a> {
+pub(crate) struct ContainerGroup<'a> {
     pub(crate) template: &'a Map<String, Value>,
     /// The container group's resource object, which includes its name and tags.
     pub(crate) resource: &'a Map<String, Value>,
@@ -26,7 +26,7 @@ pub(crate) struct Container<'a> {
     pub(crate) is_init: bool,
 }
 
-impl<'a> Group<'a> {
+impl<'a> ContainerGroup<'a> {
     /// Finds the container group in a template. Returns `None` unless the document is a template with exactly one
     /// group.
     pub(crate) fn find(document: &'a Value) -> Option<Self> {
@@ -35,7 +35,7 @@ impl<'a> Group<'a> {
         let kind = |resource: &'a Value| resource.get("type").and_then(Value::as_str).unwrap_or("unknown");
         let (groups, others): (Vec<_>, Vec<_>) = resources
             .iter()
-            .partition(|resource| kind(resource).eq_ignore_ascii_case(GROUP));
+            .partition(|resource| kind(resource).eq_ignore_ascii_case(CONTAINER_GROUP_TYPE));
         let [resource] = groups.as_slice() else { return None };
         let resource = resource.as_object()?;
         let properties = resource.get("properties")?.as_object()?;
@@ -59,16 +59,16 @@ impl<'a> Group<'a> {
     /// Returns the base64-encoded container policy. There can be several, because Azure treats field names as
     /// case-insensitive.
     pub(crate) fn policies(&self) -> Vec<&'a str> {
-        let parts = members(self.properties, "confidentialComputeProperties").filter_map(Value::as_object);
+        let parts = fields_ignoring_case(self.properties, "confidentialComputeProperties").filter_map(Value::as_object);
         parts
-            .flat_map(|part| members(part, "ccePolicy"))
+            .flat_map(|part| fields_ignoring_case(part, "ccePolicy"))
             .filter_map(Value::as_str)
             .collect()
     }
 }
 
 /// Returns the values of all fields that match `name` case-insensitively.
-fn members<'a>(object: &'a Map<String, Value>, name: &'static str) -> impl Iterator<Item = &'a Value> {
+fn fields_ignoring_case<'a>(object: &'a Map<String, Value>, name: &'static str) -> impl Iterator<Item = &'a Value> {
     object
         .iter()
         .filter(move |(other, _)| other.eq_ignore_ascii_case(name))

@@ -34,27 +34,27 @@ pub(crate) fn from_base64(digits: &str) -> Option<String> {
 }
 
 /// Serialises JSON on one line, with a space after each comma and colon.
-pub(crate) fn spaced(value: &Value) -> String {
+pub(crate) fn to_spaced_json(value: &Value) -> String {
     let mut bytes = Vec::new();
     // Writing a value to memory cannot fail.
-    let _ = value.serialize(&mut Serializer::with_formatter(&mut bytes, Spaced));
-    ascii(&String::from_utf8(bytes).unwrap_or_default())
+    let _ = value.serialize(&mut Serializer::with_formatter(&mut bytes, SpacedFormatter));
+    escape_non_ascii(&String::from_utf8(bytes).unwrap_or_default())
 }
 
 /// Serialises JSON with two-space indentation.
-pub(crate) fn indented(value: &Value) -> String {
-    ascii(&serde_json::to_string_pretty(value).unwrap_or_default())
+pub(crate) fn to_indented_json(value: &Value) -> String {
+    escape_non_ascii(&serde_json::to_string_pretty(value).unwrap_or_default())
 }
 
 /// Serialises JSON without whitespace, with all object keys in alphabetical order.
-pub(crate) fn sorted(value: &Value) -> String {
+pub(crate) fn to_sorted_json(value: &Value) -> String {
     let mut value = value.clone();
     value.sort_all_objects();
-    ascii(&value.to_string())
+    escape_non_ascii(&value.to_string())
 }
 
 /// Escapes characters outside printable ASCII in serialised JSON. Such characters only occur inside strings.
-fn ascii(json: &str) -> String {
+fn escape_non_ascii(json: &str) -> String {
     let mut text = String::with_capacity(json.len());
     for character in json.chars() {
         if character == '\n' || (' '..='~').contains(&character) {
@@ -69,9 +69,9 @@ fn ascii(json: &str) -> String {
     text
 }
 
-struct Spaced;
+struct SpacedFormatter;
 
-impl Formatter for Spaced {
+impl Formatter for SpacedFormatter {
     fn begin_array_value<W: ?Sized + Write>(&mut self, writer: &mut W, first: bool) -> io::Result<()> {
         if first { Ok(()) } else { writer.write_all(b", ") }
     }
@@ -103,13 +103,13 @@ mod tests {
     fn json_formatting_matches_azure_tools() {
         let value = json!({"b": [1, 4.0, "Größe 😀\u{7f}\n"], "a": {}});
         assert_eq!(
-            spaced(&value),
+            to_spaced_json(&value),
             r#"{"b": [1, 4.0, "Gr\u00f6\u00dfe \ud83d\ude00\u007f\n"], "a": {}}"#
         );
         assert_eq!(
-            sorted(&value),
+            to_sorted_json(&value),
             r#"{"a":{},"b":[1,4.0,"Gr\u00f6\u00dfe \ud83d\ude00\u007f\n"]}"#
         );
-        assert!(indented(&value).starts_with("{\n  \"b\": [\n    1,\n"));
+        assert!(to_indented_json(&value).starts_with("{\n  \"b\": [\n    1,\n"));
     }
 }

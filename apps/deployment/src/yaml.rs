@@ -27,14 +27,14 @@ const MAX_TEXT_BYTES: usize = 16 << 20;
 /// byte limit alone is not enough, because two bytes of YAML can take hundreds of bytes of memory.
 const MAX_VALUES: usize = 250_000;
 /// The YAML merge key, which includes the entries of other mappings.
-const MERGE: &str = "<<";
+const MERGE_KEY: &str = "<<";
 
 /// Parses a single YAML document into a JSON value.
 ///
 /// # Errors
 /// Returns a message that includes the line and column.
 pub fn read(text: &str) -> Result<Value, String> {
-    let document = Reader::new(text, Reading::Values).document()?;
+    let document = Reader::new(text, ParseMode::Values).document()?;
     document.ok_or_else(|| "the YAML document is empty".into())
 }
 
@@ -43,8 +43,8 @@ pub fn read(text: &str) -> Result<Value, String> {
 ///
 /// # Errors
 /// Returns a message that includes the line and column.
-pub fn texts(text: &str) -> Result<Value, String> {
-    let document = Reader::new(text, Reading::Texts).document()?;
+pub fn read_as_strings(text: &str) -> Result<Value, String> {
+    let document = Reader::new(text, ParseMode::Texts).document()?;
     document.ok_or_else(|| "the YAML document is empty".into())
 }
 
@@ -56,7 +56,7 @@ pub fn texts(text: &str) -> Result<Value, String> {
 /// # Errors
 /// Returns a message that includes the line and column.
 pub fn check(text: &str) -> Result<bool, String> {
-    let document = Reader::new(text, Reading::Check).document()?;
+    let document = Reader::new(text, ParseMode::Check).document()?;
     let content = document.filter(|content| content != "");
     content
         .map(|content| content.is_array())
@@ -65,7 +65,7 @@ pub fn check(text: &str) -> Result<bool, String> {
 
 /// Controls how a YAML document is converted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Reading {
+enum ParseMode {
     /// Scalars are converted to numbers, booleans or strings.
     Values,
     /// All scalars remain strings.
@@ -83,7 +83,7 @@ struct Size {
 
 impl Size {
     /// Returns the size of a single scalar with `text_bytes` bytes of text, or of an empty collection.
-    fn of_value(text_bytes: usize) -> Self {
+    fn for_value(text_bytes: usize) -> Self {
         Self {
             bytes: 1 + text_bytes,
             values: 1,
@@ -105,10 +105,10 @@ impl Size {
     }
 
     /// Describes the limit that this size exceeds, if any, as a fragment for an error message.
-    fn excess(self, reading: Reading) -> Option<String> {
+    fn excess(self, reading: ParseMode) -> Option<String> {
         let (max_bytes, max_values) = match reading {
-            Reading::Check => (MAX_TEXT_BYTES, usize::MAX),
-            Reading::Values | Reading::Texts => (MAX_VALUE_BYTES, MAX_VALUES),
+            ParseMode::Check => (MAX_TEXT_BYTES, usize::MAX),
+            ParseMode::Values | ParseMode::Texts => (MAX_VALUE_BYTES, MAX_VALUES),
         };
         if self.bytes > max_bytes {
             return Some(format!("more than {max_bytes} bytes"));
@@ -127,7 +127,7 @@ struct AnchoredNode {
 
 struct Reader<'a> {
     parser: Parser<'a, StrInput<'a>>,
-    reading: Reading,
+    reading: ParseMode,
     anchors: BTreeMap<usize, AnchoredNode>,
     /// Total size of the copies in `anchors`. Each nested anchor stores its own copy of the same content, even if no
     /// alias refers to it.
@@ -141,7 +141,7 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn new(text: &'a str, reading: Reading) -> Self {
+    fn new(text: &'a str, reading: ParseMode) -> Self {
         Self {
             parser: Parser::new_from_str(text),
             reading,
@@ -159,9 +159,9 @@ impl<'a> Reader<'a> {
             match self.next()? {
                 Event::StreamEnd => return Ok(document),
                 Event::DocumentStart(_) if document.is_some() => {
-                    return Err(
-                        self.failed("a second YAML document starts here, but many programs would read only the first")
-                    );
+                    return Err(self.error_at_position(
+                        "a second YAML document starts here, but many programs would read only the first",
+                    ));
                 }
                 Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd | Event::Nothing => {}
                 event => document = Some(self.node(event, 0)?),
@@ -179,23 +179,23 @@ impl<'a> Reader<'a> {
             }
             Some(Err(why)) => {
                 self.at = place(why.marker());
-                Err(self.failed(why.info()))
+                Err(self.error_at_position(why.info()))
             }
         }
     }
 
     fn is_check(&self) -> bool {
-        self.reading == Reading::Check
+        self.reading == ParseMode::Check
     }
 
-    fn failed(&self, why: &str) -> String {
+    fn error_at_position(&self, why: &str) -> String {
         format!("line {}, column {}: {why}", self.at.0, self.at.1)
     }
 
     fn grow(&mut self, by: Size) -> Result<(), String> {
         self.size = self.size.plus(by);
         match self.size.excess(self.reading) {
-            Some(excess) => Err(self.failed(&format!("after expanding aliases, the document has {excess}"))),
+            Some(excess) => Err(self.error_at_position(&format!("after expanding aliases, the document has {excess}"))),
             None => Ok(()),
         }
     }
@@ -204,7 +204,7 @@ impl<'a> Reader<'a> {
     fn nest(&mut self, levels: usize) -> Result<(), String> {
         self.deepest = self.deepest.max(levels);
         if levels > MAX_NESTING {
-            return Err(self.failed(&format!("nesting is deeper than {MAX_NESTING} levels")));
+            return Err(self.error_at_position(&format!("nesting is deeper than {MAX_NESTING} levels")));
         }
         Ok(())
     }
@@ -212,7 +212,7 @@ impl<'a> Reader<'a> {
     /// Returns a copy of an anchored node. The limits are checked before the copy is made.
     fn alias(&mut self, anchor: usize, depth: usize) -> Result<Value, String> {
         let Some(&AnchoredNode { size, height, .. }) = self.anchors.get(&anchor) else {
-            return Err(self.failed("the alias refers to a node that contains it"));
+            return Err(self.error_at_position("the alias refers to a node that contains it"));
         };
         self.grow(size)?;
         self.nest(depth + height)?;
@@ -230,7 +230,7 @@ impl<'a> Reader<'a> {
             self.anchored_size = self.anchored_size.plus(size);
         }
         if let Some(excess) = self.anchored_size.excess(self.reading) {
-            return Err(self.failed(&format!(
+            return Err(self.error_at_position(&format!(
                 "the anchored nodes have {excess} in total. Remove unused anchors"
             )));
         }
@@ -245,14 +245,14 @@ impl<'a> Reader<'a> {
         let (anchor, value) = match event {
             Event::Alias(anchor) => (0, self.alias(anchor, depth)?),
             Event::Scalar(text, style, anchor, tag) => {
-                self.grow(Size::of_value(text.len()))?;
+                self.grow(Size::for_value(text.len()))?;
                 let value = match self.reading {
-                    Reading::Check => Ok(text.into()),
+                    ParseMode::Check => Ok(text.into()),
                     // Treat the scalar as if it were quoted.
-                    Reading::Texts => scalar(&text, ScalarStyle::DoubleQuoted, tag.as_deref()),
-                    Reading::Values => scalar(&text, style, tag.as_deref()),
+                    ParseMode::Texts => scalar(&text, ScalarStyle::DoubleQuoted, tag.as_deref()),
+                    ParseMode::Values => scalar(&text, style, tag.as_deref()),
                 };
-                (anchor, value.map_err(|why| self.failed(&why))?)
+                (anchor, value.map_err(|why| self.error_at_position(&why))?)
             }
             Event::SequenceStart(anchor, tag) => {
                 self.begin(depth, tag.as_deref())?;
@@ -262,7 +262,7 @@ impl<'a> Reader<'a> {
                 self.begin(depth, tag.as_deref())?;
                 (anchor, self.mapping(depth)?)
             }
-            _ => return Err(self.failed("a value is missing here")),
+            _ => return Err(self.error_at_position("a value is missing here")),
         };
         let value = if self.is_check() && !value.is_string() {
             Value::Array(Vec::new())
@@ -281,9 +281,9 @@ impl<'a> Reader<'a> {
         self.nest(depth + 1)?;
         match tag {
             Some(tag) if !self.is_check() => {
-                Err(self.failed(&format!("the tag {} is not supported", quote(&tag.suffix))))
+                Err(self.error_at_position(&format!("the tag {} is not supported", quote(&tag.suffix))))
             }
-            _ => self.grow(Size::of_value(0)),
+            _ => self.grow(Size::for_value(0)),
         }
     }
 
@@ -308,22 +308,22 @@ impl<'a> Reader<'a> {
                 return Ok(merged.into());
             }
             if matches!(event, Event::MappingStart(..) | Event::SequenceStart(..)) {
-                return Err(self.failed(
+                return Err(self.error_at_position(
                     "a list or mapping cannot be used as a key. If this is a string that contains braces, enclose it \
                      in quotation marks",
                 ));
             }
-            let is_merge = matches!(&event, Event::Scalar(text, ScalarStyle::Plain, ..) if text == MERGE);
+            let is_merge = matches!(&event, Event::Scalar(text, ScalarStyle::Plain, ..) if text == MERGE_KEY);
             let Value::String(key) = self.node(event, depth + 1)? else {
-                return Err(self.failed("a key must be a string. Enclose it in quotation marks"));
+                return Err(self.error_at_position("a key must be a string. Enclose it in quotation marks"));
             };
             if own.contains_key(&key) {
-                let hint = if key == MERGE {
+                let hint = if key == MERGE_KEY {
                     ". To merge several mappings, use a list"
                 } else {
                     ""
                 };
-                return Err(self.failed(&format!("duplicate key {}{hint}", quote(&key))));
+                return Err(self.error_at_position(&format!("duplicate key {}{hint}", quote(&key))));
             }
             let event = self.next()?;
             let value = self.node(event, depth + 1)?;
@@ -345,7 +345,7 @@ impl<'a> Reader<'a> {
         let mut merged = Map::new();
         for value in list.into_iter().rev() {
             let Value::Object(members) = value else {
-                return Err(self.failed("only mappings can be merged"));
+                return Err(self.error_at_position("only mappings can be merged"));
             };
             merged.extend(members);
         }
@@ -450,13 +450,13 @@ mod tests {
     fn string_mode_preserves_scalars_as_written() {
         let text = "NO: [no, 1.20, 2027-06-30, ~, 'a']\nb: {c: 017, d: }\n";
         let expected = json!({"NO": ["no", "1.20", "2027-06-30", "~", "a"], "b": {"c": "017", "d": ""}});
-        assert_eq!(texts(text), Ok(expected));
+        assert_eq!(read_as_strings(text), Ok(expected));
         assert!(
-            texts("a: 1\na: 2\n")
+            read_as_strings("a: 1\na: 2\n")
                 .unwrap_err()
                 .contains("line 2, column 1: duplicate key")
         );
-        assert!(texts("a: !!int 1\n").unwrap_err().contains("tag"));
+        assert!(read_as_strings("a: !!int 1\n").unwrap_err().contains("tag"));
     }
 
     #[test]
@@ -518,7 +518,10 @@ mod tests {
             format!("x: {anchors}{}{}\n", "x,".repeat(10_000), "]".repeat(levels))
         };
         assert!(read(&nested(3)).is_ok());
-        for why in [read(&nested(120)).unwrap_err(), texts(&nested(120)).unwrap_err()] {
+        for why in [
+            read(&nested(120)).unwrap_err(),
+            read_as_strings(&nested(120)).unwrap_err(),
+        ] {
             assert!(why.contains("anchored nodes have more than 250000 values"), "{why}");
         }
     }
@@ -541,7 +544,7 @@ mod tests {
         let text = chain(MAX_NESTING);
         for why in [
             read(&text).unwrap_err(),
-            texts(&text).unwrap_err(),
+            read_as_strings(&text).unwrap_err(),
             check(&text).unwrap_err(),
         ] {
             assert!(why.contains("deeper than 128 levels"), "{why}");

@@ -10,14 +10,14 @@ use roxmltree::Node;
 
 use super::{
     FileText, attribute, formula, inner, is, is_long, named,
-    numbering::{Counters, Lists, Numbering},
+    numbering::{Counters, Lists, ParagraphNumberer},
     package::{DAMAGED, MAX_PART_BYTES, Package, TOO_LONG},
     parse,
-    remarks::FoundParts,
+    remarks::ImportFindings,
     roles::Role,
     styles::{Styles, switch},
     symbols, value,
-    words::{NOTE, Words},
+    words::{NOTE, ParagraphBuilder},
 };
 use fields::{Field, is_contents, is_page_number};
 
@@ -25,7 +25,7 @@ use fields::{Field, is_contents, is_page_number};
 const MAX_HEADERS: usize = 20;
 
 /// Placeholder for a page break within a run. This character cannot occur in XML.
-const PAGE: char = '\u{c}';
+const PAGE_BREAK: char = '\u{c}';
 
 /// Extracts the text from a `.docx` file.
 ///
@@ -37,15 +37,15 @@ pub(super) fn read(content: &[u8]) -> Result<FileText, String> {
     let body = package.body(&main)?;
     let mut one = |kind: &str| {
         package
-            .named(&main, kind, 1)
+            .related_parts(&main, kind, 1)
             .map(|mut parts| parts.pop().unwrap_or_default())
     };
     let styles = Styles::read(&one("styles")?);
     let lists = Lists::read(&one("numbering")?, &styles);
     let notes = [("footnote", one("footnotes")?), ("endnote", one("endnotes")?)];
     let comments = one("comments")?;
-    let mut headers = package.named(&main, "header", MAX_HEADERS)?;
-    headers.extend(package.named(&main, "footer", MAX_HEADERS)?);
+    let mut headers = package.related_parts(&main, "header", MAX_HEADERS)?;
+    headers.extend(package.related_parts(&main, "footer", MAX_HEADERS)?);
     let properties = package.properties()?;
 
     let problem = if is_long(&body) { TOO_LONG } else { DAMAGED };
@@ -59,7 +59,7 @@ pub(super) fn read(content: &[u8]) -> Result<FileText, String> {
         }
         _ => return Err(DAMAGED.into()),
     }
-    let numbering = Numbering {
+    let numbering = ParagraphNumberer {
         lists: &lists,
         styles: &styles,
     };
@@ -94,11 +94,11 @@ pub(super) fn read(content: &[u8]) -> Result<FileText, String> {
         let mark = named(properties.descendants(), "identifier").next()?;
         mark.text().map(str::to_owned)
     });
-    let headers = headers_of(&headers, &numbering);
+    let headers = read_headers(&headers, &numbering);
     Ok(FileText {
         text,
         mark: mark.unwrap_or_default(),
-        remarks: reader.found.remarks(&said_in(&comments, &numbering), &headers),
+        remarks: reader.found.remarks(&read_comments(&comments, &numbering), &headers),
     })
 }
 
@@ -107,7 +107,7 @@ type NoteId = (&'static str, String);
 
 /// Extracts the text of paragraphs in document order.
 struct Reader<'d> {
-    numbering: &'d Numbering<'d>,
+    numbering: &'d ParagraphNumberer<'d>,
     counters: Counters,
     /// Style of the current paragraph.
     style: Option<String>,
@@ -124,15 +124,15 @@ struct Reader<'d> {
     /// Total size of all paragraphs so far, in bytes. Paragraphs beyond [`MAX_PART_BYTES`] are discarded, because
     /// generated list numbers can be much longer than the XML that defines them.
     length: u64,
-    found: FoundParts,
+    found: ImportFindings,
 }
 
 /// Accumulates paragraphs whose paragraph mark is deleted or hidden, so that the next paragraph continues their text.
 #[derive(Default)]
-struct Begun<'a, 'input: 'a> {
+struct PendingParagraph<'a, 'input: 'a> {
     /// Headings with a hidden paragraph mark, each including its number.
     headings: String,
-    words: Words,
+    words: ParagraphBuilder,
     /// Text boxes anchored in the accumulated paragraphs.
     boxes: Vec<Node<'a, 'input>>,
     /// The most recently accumulated paragraph.
@@ -140,7 +140,7 @@ struct Begun<'a, 'input: 'a> {
 }
 
 impl<'d> Reader<'d> {
-    fn new(numbering: &'d Numbering<'d>) -> Self {
+    fn new(numbering: &'d ParagraphNumberer<'d>) -> Self {
         Self {
             numbering,
             counters: Counters::default(),
@@ -151,7 +151,7 @@ impl<'d> Reader<'d> {
             fields: Vec::new(),
             left_out: 0,
             length: 0,
-            found: FoundParts::default(),
+            found: ImportFindings::default(),
         }
     }
 
@@ -173,7 +173,7 @@ impl<'d> Reader<'d> {
     }
 
     /// Appends the paragraphs of a text box, which has its own list numbering and fields.
-    fn boxed(&mut self, node: Node<'_, '_>, paragraphs: &mut Vec<String>) {
+    fn read_text_box(&mut self, node: Node<'_, '_>, paragraphs: &mut Vec<String>) {
         let counters = std::mem::take(&mut self.counters);
         let fields = std::mem::take(&mut self.fields);
         let left_out = std::mem::take(&mut self.left_out);
@@ -185,13 +185,18 @@ impl<'d> Reader<'d> {
 
     /// Appends the paragraphs of an element. A table becomes one paragraph with a line per row.
     fn blocks(&mut self, node: Node<'_, '_>, paragraphs: &mut Vec<String>) {
-        let mut begun = Begun::default();
-        self.go_on(node, &mut begun, paragraphs);
+        let mut begun = PendingParagraph::default();
+        self.continue_blocks(node, &mut begun, paragraphs);
         self.end_without_next(&mut begun, paragraphs);
     }
 
     /// Appends the paragraphs of an element. The first of them continues the pending text in `begun`.
-    fn go_on<'a, 'b>(&mut self, node: Node<'a, 'b>, begun: &mut Begun<'a, 'b>, paragraphs: &mut Vec<String>) {
+    fn continue_blocks<'a, 'b>(
+        &mut self,
+        node: Node<'a, 'b>,
+        begun: &mut PendingParagraph<'a, 'b>,
+        paragraphs: &mut Vec<String>,
+    ) {
         for child in node.children().filter(Node::is_element) {
             match child.tag_name().name() {
                 "p" => self.paragraph(child, begun, paragraphs),
@@ -204,11 +209,11 @@ impl<'d> Reader<'d> {
                 "sdt" => {
                     let is_left_out = self.is_contents(child);
                     self.left_out += usize::from(is_left_out);
-                    self.go_on(child, begun, paragraphs);
+                    self.continue_blocks(child, begun, paragraphs);
                     self.left_out = self.left_out.saturating_sub(usize::from(is_left_out));
                 }
                 "Fallback" | "sectPr" | "pPr" | "rPr" | "sdtPr" => {}
-                _ => self.go_on(child, begun, paragraphs),
+                _ => self.continue_blocks(child, begun, paragraphs),
             }
         }
     }
@@ -225,9 +230,14 @@ impl<'d> Reader<'d> {
         is_contents
     }
 
-    fn paragraph<'a, 'b>(&mut self, paragraph: Node<'a, 'b>, begun: &mut Begun<'a, 'b>, paragraphs: &mut Vec<String>) {
-        let style = self.numbering.styles.of_paragraph(paragraph);
-        let is_contents = self.numbering.styles.is_of_contents(style);
+    fn paragraph<'a, 'b>(
+        &mut self,
+        paragraph: Node<'a, 'b>,
+        begun: &mut PendingParagraph<'a, 'b>,
+        paragraphs: &mut Vec<String>,
+    ) {
+        let style = self.numbering.styles.paragraph_style(paragraph);
+        let is_contents = self.numbering.styles.is_contents_style(style);
         self.found.has_contents |= is_contents;
         self.style = style.map(str::to_owned);
         self.left_out += usize::from(is_contents);
@@ -238,12 +248,12 @@ impl<'d> Reader<'d> {
             return;
         }
         begun.latest = Some(paragraph);
-        if is_large_letter(paragraph) {
+        if is_drop_cap(paragraph) {
             return;
         }
-        if has_end(paragraph, &["del", "moveFrom"]) {
+        if paragraph_mark_has(paragraph, &["del", "moveFrom"]) {
             self.found.has_changes = true;
-        } else if has_end(paragraph, &["vanish", "specVanish"]) {
+        } else if paragraph_mark_has(paragraph, &["vanish", "specVanish"]) {
             // Word shows the heading on the same line as the following text, and shows nothing for an empty paragraph.
             if !begun.words.is_empty() {
                 begun.headings = self.end_text(begun);
@@ -255,7 +265,7 @@ impl<'d> Reader<'d> {
     }
 
     /// Joins the pending text into one string. It takes the number of the last paragraph, whose paragraph mark ends it.
-    fn end_text(&mut self, begun: &mut Begun<'_, '_>) -> String {
+    fn end_text(&mut self, begun: &mut PendingParagraph<'_, '_>) -> String {
         let number = begun.latest.take().map(|paragraph| {
             let numbering = self.numbering;
             numbering.next(paragraph, &mut self.counters, &mut self.found.doubts)
@@ -267,11 +277,11 @@ impl<'d> Reader<'d> {
     }
 
     /// Appends the pending text as one paragraph.
-    fn end(&mut self, begun: &mut Begun<'_, '_>, paragraphs: &mut Vec<String>) {
+    fn end(&mut self, begun: &mut PendingParagraph<'_, '_>, paragraphs: &mut Vec<String>) {
         let styles = self.numbering.styles;
         let role = begun
             .latest
-            .and_then(|latest| Role::named(styles.name(styles.of_paragraph(latest))?));
+            .and_then(|latest| Role::from_style_name(styles.name(styles.paragraph_style(latest))?));
         let text = self.end_text(begun);
         self.length += text.len() as u64;
         if self.length <= MAX_PART_BYTES {
@@ -283,13 +293,13 @@ impl<'d> Reader<'d> {
             }
         }
         for inner in std::mem::take(&mut begun.boxes) {
-            self.boxed(inner, paragraphs);
+            self.read_text_box(inner, paragraphs);
         }
     }
 
     /// Appends the pending text when no paragraph follows to continue it. If the text is empty, the whole paragraph was
     /// deleted and gets no number.
-    fn end_without_next(&mut self, begun: &mut Begun<'_, '_>, paragraphs: &mut Vec<String>) {
+    fn end_without_next(&mut self, begun: &mut PendingParagraph<'_, '_>, paragraphs: &mut Vec<String>) {
         if begun.words.is_empty() {
             begun.latest = None;
         }
@@ -298,7 +308,7 @@ impl<'d> Reader<'d> {
 
     /// Appends the inline text of a paragraph. Text boxes are collected in `boxes`, and become separate paragraphs
     /// after it.
-    fn inline<'a, 'b>(&mut self, node: Node<'a, 'b>, words: &mut Words, boxes: &mut Vec<Node<'a, 'b>>) {
+    fn inline<'a, 'b>(&mut self, node: Node<'a, 'b>, words: &mut ParagraphBuilder, boxes: &mut Vec<Node<'a, 'b>>) {
         for child in node.children().filter(Node::is_element) {
             match child.tag_name().name() {
                 "r" => self.run(child, words, boxes),
@@ -330,7 +340,7 @@ impl<'d> Reader<'d> {
     }
 
     /// Appends the text of a run, unless it is hidden or struck through.
-    fn run<'a, 'b>(&mut self, run: Node<'a, 'b>, words: &mut Words, boxes: &mut Vec<Node<'a, 'b>>) {
+    fn run<'a, 'b>(&mut self, run: Node<'a, 'b>, words: &mut ParagraphBuilder, boxes: &mut Vec<Node<'a, 'b>>) {
         let marked = self.marked.len();
         let mut text = String::new();
         self.run_text(run, run, &mut text, boxes);
@@ -344,9 +354,9 @@ impl<'d> Reader<'d> {
         if look.is_hidden {
             self.found.has_hidden_words = true;
         } else if look.is_struck {
-            words.strike(&text.replace([NOTE, PAGE], ""));
+            words.strike(&text.replace([NOTE, PAGE_BREAK], ""));
         } else {
-            for (at, part) in text.split(PAGE).enumerate() {
+            for (at, part) in text.split(PAGE_BREAK).enumerate() {
                 if at > 0 {
                     words.break_page();
                 }
@@ -366,7 +376,7 @@ impl<'d> Reader<'d> {
             let name = child.tag_name().name();
             match name {
                 "fldChar" if self.follows_fields => self.field(child, text),
-                "instrText" => self.instruct(child),
+                "instrText" => self.append_instruction(child),
                 "txbxContent" => boxes.push(child),
                 "blip" | "imagedata" | "chart" | "relIds" => self.found.pictures += 1,
                 // For ruby annotations (`rt`), only the base text is imported.
@@ -384,7 +394,7 @@ impl<'d> Reader<'d> {
                     }
                 }
                 "tab" | "ptab" => text.push('\t'),
-                "br" if matches!(attribute(child, "type"), Some("page" | "column")) => text.push(PAGE),
+                "br" if matches!(attribute(child, "type"), Some("page" | "column")) => text.push(PAGE_BREAK),
                 "br" | "cr" => text.push('\n'),
                 "noBreakHyphen" => text.push('-'),
                 "sym" => {
@@ -457,21 +467,21 @@ impl<'d> Reader<'d> {
 }
 
 /// Returns `true` if the paragraph is a drop cap for the next paragraph.
-fn is_large_letter(paragraph: Node<'_, '_>) -> bool {
+fn is_drop_cap(paragraph: Node<'_, '_>) -> bool {
     let frame = inner(paragraph, "pPr/framePr");
     frame.is_some_and(|frame| matches!(attribute(frame, "dropCap"), Some("drop" | "margin")))
 }
 
 /// Returns `true` if the paragraph mark has any of the given properties, such as being hidden or deleted by a tracked
 /// change.
-fn has_end(paragraph: Node<'_, '_>, names: &[&str]) -> bool {
+fn paragraph_mark_has(paragraph: Node<'_, '_>, names: &[&str]) -> bool {
     let properties = named(paragraph.children(), "pPr");
     let mut marks = properties.flat_map(|properties| named(properties.children(), "rPr"));
     marks.any(|mark| names.iter().any(|name| switch(mark, name) == Some(true)))
 }
 
 /// Returns the document's comments, each prefixed with its author.
-fn said_in(xml: &str, numbering: &Numbering<'_>) -> Vec<String> {
+fn read_comments(xml: &str, numbering: &ParagraphNumberer<'_>) -> Vec<String> {
     let Some(document) = parse(xml) else {
         return Vec::new();
     };
@@ -483,7 +493,7 @@ fn said_in(xml: &str, numbering: &Numbering<'_>) -> Vec<String> {
 }
 
 /// Returns the distinct text of the headers and footers, ignoring those that contain only a page number.
-fn headers_of(parts: &[String], numbering: &Numbering<'_>) -> Vec<String> {
+fn read_headers(parts: &[String], numbering: &ParagraphNumberer<'_>) -> Vec<String> {
     let mut headers: Vec<String> = Vec::new();
     for document in parts.iter().filter_map(|part| parse(part)) {
         let header = words(document.root_element(), numbering);
@@ -495,7 +505,7 @@ fn headers_of(parts: &[String], numbering: &Numbering<'_>) -> Vec<String> {
 }
 
 /// Returns the text of an element as a single line.
-fn words(node: Node<'_, '_>, numbering: &Numbering<'_>) -> String {
+fn words(node: Node<'_, '_>, numbering: &ParagraphNumberer<'_>) -> String {
     let mut reader = Reader::new(numbering);
     let mut paragraphs = Vec::new();
     reader.blocks(node, &mut paragraphs);

@@ -2,20 +2,20 @@
 
 /// The number format of a list level.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Form {
+pub(super) struct NumberFormat {
     /// The format's name in the standard, such as `lowerRoman`.
     pub(super) name: String,
     /// The example sequence that defines a custom format, such as `001, 002, 003, ...`.
     pub(super) pattern: String,
 }
 
-impl Default for Form {
+impl Default for NumberFormat {
     fn default() -> Self {
         Self::named("decimal")
     }
 }
 
-impl Form {
+impl NumberFormat {
     pub(super) fn named(name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -35,22 +35,22 @@ impl Form {
         Some(match self.name.as_str() {
             "decimal" | "decimalHalfWidth" => number.to_string(),
             "decimalZero" => format!("{number:02}"),
-            "lowerLetter" => repeated(number, LATIN),
-            "upperLetter" => repeated(number, LATIN).to_uppercase(),
+            "lowerLetter" => alphabetic_number(number, LATIN),
+            "upperLetter" => alphabetic_number(number, LATIN).to_uppercase(),
             "lowerRoman" => roman(number),
             "upperRoman" => roman(number).to_uppercase(),
             "none" | "bullet" => String::new(),
             "numberInDash" => format!("- {number} -"),
             "hex" => format!("{number:X}"),
-            "chicago" => repeated(number, "*†‡§"),
-            "russianLower" => repeated(number, CYRILLIC),
-            "russianUpper" => repeated(number, CYRILLIC).to_uppercase(),
-            "hebrew2" => repeated(number, HEBREW),
-            "arabicAlpha" => repeated(number, ARABIC),
-            "arabicAbjad" => repeated(number, ABJAD),
-            "ganada" => repeated(number, "가나다라마바사아자차카타파하"),
-            "chosung" => repeated(number, "ㄱㄴㄷㄹㅁㅂㅅㅇㅈㅊㅋㅌㅍㅎ"),
-            "ideographTraditional" => repeated(number, "甲乙丙丁戊己庚辛壬癸"),
+            "chicago" => alphabetic_number(number, "*†‡§"),
+            "russianLower" => alphabetic_number(number, CYRILLIC),
+            "russianUpper" => alphabetic_number(number, CYRILLIC).to_uppercase(),
+            "hebrew2" => alphabetic_number(number, HEBREW),
+            "arabicAlpha" => alphabetic_number(number, ARABIC),
+            "arabicAbjad" => alphabetic_number(number, ABJAD),
+            "ganada" => alphabetic_number(number, "가나다라마바사아자차카타파하"),
+            "chosung" => alphabetic_number(number, "ㄱㄴㄷㄹㅁㅂㅅㅇㅈㅊㅋㅌㅍㅎ"),
+            "ideographTraditional" => alphabetic_number(number, "甲乙丙丁戊己庚辛壬癸"),
             "decimalEnclosedCircle" | "decimalEnclosedCircleChinese" => from('①', 20)?,
             "decimalEnclosedParen" => from('⑴', 20)?,
             "decimalEnclosedFullstop" => from('⒈', 20)?,
@@ -61,7 +61,7 @@ impl Form {
             | "chineseCountingThousand"
             | "taiwaneseCounting"
             | "taiwaneseCountingThousand"
-            | "japaneseCounting" => counted(number)?,
+            | "japaneseCounting" => chinese_numeral(number)?,
             "ordinal" => ordinal(number, language)?,
             "cardinalText" if language.starts_with("en") => capitalized(&words(number)?),
             "ordinalText" if language.starts_with("en") => capitalized(&ordinal_words(number)?),
@@ -83,7 +83,7 @@ const ARABIC: &str = "أبتثجحخدذرزسشصضطظعغفقكلمنهوي";
 const ABJAD: &str = "أبجدهوزحطيكلمنسعفصقرشتثخذضظغ";
 
 /// Formats a number as a letter of `alphabet`. After the last letter, the sequence restarts with doubled letters.
-fn repeated(number: u32, alphabet: &str) -> String {
+fn alphabetic_number(number: u32, alphabet: &str) -> String {
     let letters = alphabet.chars().count();
     let at = usize::try_from(number.saturating_sub(1)).unwrap_or_default();
     let times = (at / letters).min(8) + 1;
@@ -142,7 +142,7 @@ fn in_digits(number: u32, zero: char) -> Option<String> {
 }
 
 /// Formats a number up to 99 in Chinese numerals. Conventions for larger numbers differ between countries.
-fn counted(number: u32) -> Option<String> {
+fn chinese_numeral(number: u32) -> Option<String> {
     const DIGITS: [&str; 10] = ["", "一", "二", "三", "四", "五", "六", "七", "八", "九"];
     let digit = |digit: u32| DIGITS.get(usize::try_from(digit).ok()?).copied();
     Some(match number {
@@ -263,12 +263,12 @@ mod tests {
             (21, "thaiNumbers", "๒๑"),
             (5, "none", ""),
         ] {
-            let written = Form::named(form).write(number, "en-GB");
+            let written = NumberFormat::named(form).write(number, "en-GB");
             assert_eq!(written.as_deref(), Some(expected), "{form}");
         }
-        assert_eq!(Form::named("ordinalText").write(2, "de-CH"), None);
-        assert_eq!(Form::named("vietnameseCounting").write(2, "vi"), None);
-        let custom = Form {
+        assert_eq!(NumberFormat::named("ordinalText").write(2, "de-CH"), None);
+        assert_eq!(NumberFormat::named("vietnameseCounting").write(2, "vi"), None);
+        let custom = NumberFormat {
             name: "custom".into(),
             pattern: "001, 002, 003, ...".into(),
         };

@@ -6,23 +6,23 @@ use super::{
     inner, named,
     styles::Position::{Line, Lowered, Raised},
     value,
-    words::Words,
+    words::ParagraphBuilder,
 };
 
 /// Converts a formula to plain text, such as `x²`, `(a + b)/c` or `√(x)`.
 pub(super) fn text(node: Node<'_, '_>) -> String {
-    let mut words = Words::default();
+    let mut words = ParagraphBuilder::default();
     write(node, &mut words);
     words.finish().text
 }
 
-fn write(node: Node<'_, '_>, words: &mut Words) {
+fn write(node: Node<'_, '_>, words: &mut ParagraphBuilder) {
     for child in node.children().filter(Node::is_element) {
         element(child, words);
     }
 }
 
-fn element(node: Node<'_, '_>, words: &mut Words) {
+fn element(node: Node<'_, '_>, words: &mut ParagraphBuilder) {
     let part = |name: &str| inner(node, name).map(text).unwrap_or_default();
     let property = |name: &str| {
         let found = node.children().find(|child| child.tag_name().name().ends_with("Pr"))?;
@@ -33,11 +33,14 @@ fn element(node: Node<'_, '_>, words: &mut Words) {
         "del" | "moveFrom" | "rPr" | "ctrlPr" => {}
         name if name.ends_with("Pr") => {}
         "sSup" | "sSub" | "sSubSup" => {
-            words.push(&grouped(part("e")), Line);
+            words.push(&parenthesise(part("e")), Line);
             words.push(&part("sub"), Lowered);
             words.push(&part("sup"), Raised);
         }
-        "f" => words.push(&format!("{}/{}", grouped(part("num")), grouped(part("den"))), Line),
+        "f" => words.push(
+            &format!("{}/{}", parenthesise(part("num")), parenthesise(part("den"))),
+            Line,
+        ),
         "rad" => {
             words.push(&part("deg"), Raised);
             words.push(&format!("√({})", part("e")), Line);
@@ -66,7 +69,7 @@ fn element(node: Node<'_, '_>, words: &mut Words) {
 }
 
 /// Wraps a subexpression in parentheses if it has more than one term.
-fn grouped(part: String) -> String {
+fn parenthesise(part: String) -> String {
     let is_one = part.chars().all(|c| c.is_alphanumeric() || ".,".contains(c));
     let has_brackets = part.starts_with('(') && part.ends_with(')') && part.matches('(').count() == 1;
     if is_one || has_brackets {

@@ -35,10 +35,10 @@ const MAX_ATTRIBUTE_BYTES: usize = 256;
 const MAX_NODES: u32 = 1_000_000;
 
 /// Name of the stream that identifies a password-protected document.
-const ENCRYPTED: &str = "EncryptedPackage";
+const ENCRYPTED_PACKAGE_NAME: &str = "EncryptedPackage";
 
 /// Length of the prefix that is inspected to detect markup in a text file, in bytes.
-const MAX_BEGINNING_BYTES: usize = 2000;
+const MAX_SNIFF_BYTES: usize = 2000;
 
 /// Media type of a `.docx` file.
 pub const DOCX: &str = "application/vnd.openxmlformats-officedocument.wordprocessingml.document";
@@ -75,7 +75,7 @@ pub fn read(content: &[u8]) -> Result<FileText, String> {
         [0xd0, 0xcf, 0x11, 0xe0, ..] => other("This file uses an old word processor format."),
         [b'%', b'P', b'D', b'F', ..] => other("PDF files cannot be imported, because they do not preserve paragraphs."),
         [b'{', b'\\', b'r', b't', b'f', ..] => other("Rich Text Format files cannot be imported."),
-        _ => plain(content),
+        _ => read_plain_text(content),
     }
 }
 
@@ -86,12 +86,15 @@ fn save_as_docx(what: &str) -> String {
 
 /// Returns `true` if the file is an encrypted container that wraps an Office Open XML document.
 fn has_password(content: &[u8]) -> bool {
-    let name: Vec<u8> = ENCRYPTED.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let name: Vec<u8> = ENCRYPTED_PACKAGE_NAME
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
     content.windows(name.len()).any(|part| part == name)
 }
 
 /// Decodes a plain-text file.
-fn plain(content: &[u8]) -> Result<FileText, String> {
+fn read_plain_text(content: &[u8]) -> Result<FileText, String> {
     let text = strict_input::text::decode(content.to_vec());
     let text = text.map_err(|why| format!("This is not a text file. {}", sentence(&why.to_string())))?;
     if is_markup(&text) {
@@ -106,7 +109,7 @@ fn plain(content: &[u8]) -> Result<FileText, String> {
 
 /// Returns `true` if the text is an HTML page or a single-file XML document from a word processor.
 fn is_markup(text: &str) -> bool {
-    let end = text.floor_char_boundary(MAX_BEGINNING_BYTES);
+    let end = text.floor_char_boundary(MAX_SNIFF_BYTES);
     let beginning = text.get(..end).unwrap_or_default().trim_start().to_lowercase();
     let is_document = ["<w:worddocument", "<pkg:package", "<office:document"]
         .iter()

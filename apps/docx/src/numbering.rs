@@ -10,7 +10,7 @@ use roxmltree::Node;
 
 use super::{
     attribute,
-    forms::Form,
+    forms::NumberFormat,
     is, named, parse,
     styles::{Styles, switch},
     value,
@@ -24,7 +24,7 @@ const LEVELS: usize = 9;
 struct Level {
     /// The number at which the level starts counting.
     start: u32,
-    form: Form,
+    form: NumberFormat,
     /// Template with placeholders for the numbers, such as `%1.%2`.
     text: String,
     /// Separator between the number and the paragraph text.
@@ -41,7 +41,7 @@ impl Default for Level {
     fn default() -> Self {
         Self {
             start: 1,
-            form: Form::default(),
+            form: NumberFormat::default(),
             text: String::new(),
             gap: " ",
             is_legal: false,
@@ -62,7 +62,7 @@ impl Level {
         let gap = value(node, "suff").map(|gap| if gap == "nothing" { "" } else { " " });
         Self {
             start: number("start").unwrap_or(earlier.start),
-            form: form_of(node).unwrap_or(earlier.form),
+            form: level_format(node).unwrap_or(earlier.form),
             text: value(node, "lvlText").map_or(earlier.text, str::to_owned),
             gap: gap.unwrap_or(earlier.gap),
             is_legal: switch(node, "isLgl").unwrap_or(earlier.is_legal),
@@ -78,11 +78,11 @@ impl Level {
 }
 
 /// Returns a level's number format, ignoring the fallback that accompanies newer formats for older word processors.
-fn form_of(level: Node<'_, '_>) -> Option<Form> {
+fn level_format(level: Node<'_, '_>) -> Option<NumberFormat> {
     let is_old = |node: &Node<'_, '_>| node.ancestors().any(|node| is(node, "Fallback"));
     let mut forms = named(level.descendants(), "numFmt");
     let form = forms.find(|node| !is_old(node))?;
-    Some(Form {
+    Some(NumberFormat {
         name: attribute(form, "val")?.to_owned(),
         pattern: attribute(form, "format").unwrap_or_default().to_owned(),
     })
@@ -150,7 +150,7 @@ impl Lists {
             for change in named(node.children(), "lvlOverride") {
                 change_levels(change, &mut list.levels);
                 let start = value(change, "startOverride").and_then(|start| start.parse().ok());
-                if let Some(restart) = level_of(change).and_then(|at| list.restarts.get_mut(at)) {
+                if let Some(restart) = level_index(change).and_then(|at| list.restarts.get_mut(at)) {
                     *restart = start;
                 }
             }
@@ -163,14 +163,14 @@ impl Lists {
 /// Parses the level definitions in `node` and applies them on top of `levels`.
 fn change_levels(node: Node<'_, '_>, levels: &mut Levels) {
     for level in named(node.children(), "lvl") {
-        if let Some(known) = level_of(level).and_then(|at| levels.get_mut(at)) {
+        if let Some(known) = level_index(level).and_then(|at| levels.get_mut(at)) {
             *known = Some(Rc::new(Level::read(level, known.as_deref())));
         }
     }
 }
 
 /// Returns the index of the list level that an element defines.
-fn level_of(level: Node<'_, '_>) -> Option<usize> {
+fn level_index(level: Node<'_, '_>) -> Option<usize> {
     attribute(level, "ilvl")?.parse().ok()
 }
 
@@ -185,7 +185,7 @@ pub(super) struct Counters {
 
 /// Reasons why a document's computed numbering may be wrong.
 #[derive(Debug, Default)]
-pub(super) struct Doubts {
+pub(super) struct NumberingWarnings {
     /// Unsupported number formats, whose numbers were written as decimal digits instead.
     pub(super) forms: BTreeSet<String>,
     /// The first number that repeats its parent's number in a different format, followed by that parent number.
@@ -193,15 +193,20 @@ pub(super) struct Doubts {
 }
 
 /// Computes paragraph numbers from a document's lists and styles.
-pub(super) struct Numbering<'a> {
+pub(super) struct ParagraphNumberer<'a> {
     pub(super) lists: &'a Lists,
     pub(super) styles: &'a Styles,
 }
 
-impl Numbering<'_> {
+impl ParagraphNumberer<'_> {
     /// Advances the counters and returns the paragraph's number, followed by its separator. Returns an empty string for
     /// an unnumbered paragraph.
-    pub(super) fn next(&self, paragraph: Node<'_, '_>, counters: &mut Counters, doubts: &mut Doubts) -> String {
+    pub(super) fn next(
+        &self,
+        paragraph: Node<'_, '_>,
+        counters: &mut Counters,
+        doubts: &mut NumberingWarnings,
+    ) -> String {
         let Some((id, list, at)) = self.place(paragraph) else {
             return String::new();
         };
@@ -226,13 +231,13 @@ impl Numbering<'_> {
             };
         }
         let reached = *reached;
-        let text = self.written(list, at, &reached, doubts);
+        let text = self.format_number(list, at, &reached, doubts);
         if text.is_empty() { text } else { text + level.gap }
     }
 
     /// Returns a paragraph's list ID, list and level.
     fn place(&self, paragraph: Node<'_, '_>) -> Option<(&str, &NumberedList, usize)> {
-        let style = self.styles.of_paragraph(paragraph);
+        let style = self.styles.paragraph_style(paragraph);
         let own_list = value(paragraph, "pPr/numPr/numId");
         let own_level = value(paragraph, "pPr/numPr/ilvl").and_then(|level| level.parse().ok());
         // List ID 0 removes the numbering inherited from the style.
@@ -251,7 +256,13 @@ impl Numbering<'_> {
     }
 
     /// Formats the number of a level, including the numbers of its parent levels.
-    fn written(&self, list: &NumberedList, at: usize, reached: &[Option<u32>; LEVELS], doubts: &mut Doubts) -> String {
+    fn format_number(
+        &self,
+        list: &NumberedList,
+        at: usize,
+        reached: &[Option<u32>; LEVELS],
+        doubts: &mut NumberingWarnings,
+    ) -> String {
         let known = |at: usize| list.levels.get(at).and_then(Option::as_deref);
         let Some(level) = known(at) else { return String::new() };
         let mut parts = level.text.split('%');
@@ -270,7 +281,11 @@ impl Numbering<'_> {
             if let (Some(other), true) = (known(above), above <= at) {
                 let number = reached.get(above).copied().flatten().unwrap_or_default();
                 let is_in_digits = level.is_legal && above < at && !other.form.is_decimal();
-                let form = if is_in_digits { &Form::default() } else { &other.form };
+                let form = if is_in_digits {
+                    &NumberFormat::default()
+                } else {
+                    &other.form
+                };
                 let written = form.write(number, &self.styles.language).unwrap_or_else(|| {
                     doubts.forms.insert(form.name.clone());
                     number.to_string()
@@ -287,7 +302,7 @@ impl Numbering<'_> {
             is_other && level.text.contains(&place) && (above + 1..at).any(has_digits)
         };
         if !level.is_legal && doubts.mixed.is_none() && (0..at).any(is_mixed) {
-            let before = self.written(list, at - 1, reached, &mut Doubts::default());
+            let before = self.format_number(list, at - 1, reached, &mut NumberingWarnings::default());
             doubts.mixed = Some((text.clone(), before));
         }
         text

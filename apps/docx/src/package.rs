@@ -42,7 +42,7 @@ struct Relationship {
 
 /// The main document part and its relationships to other parts.
 #[derive(Debug)]
-pub(super) struct Main {
+pub(super) struct MainPart {
     name: String,
     relationships: Vec<Relationship>,
 }
@@ -55,7 +55,7 @@ impl<'a> Package<'a> {
     pub(super) fn open(content: &'a [u8]) -> Result<Self, String> {
         let archive = ZipArchive::new(Cursor::new(content)).map_err(|_| DAMAGED)?;
         let names = archive.file_names().filter_map(|name| Some(name.ok()?.into_owned()));
-        let names = names.map(|name| (plain(&name), name)).collect();
+        let names = names.map(|name| (normalise_part_name(&name), name)).collect();
         Ok(Self {
             archive,
             names,
@@ -67,29 +67,31 @@ impl<'a> Package<'a> {
     ///
     /// # Errors
     /// Returns a user-facing message if the file is not a Word document.
-    pub(super) fn main(&mut self) -> Result<Main, String> {
+    pub(super) fn main(&mut self) -> Result<MainPart, String> {
         if let Some(kind) = self.text("mimetype")?.filter(|kind| !kind.contains("word")) {
-            return Err(other_kind(kind.trim()));
+            return Err(unsupported_type_message(kind.trim()));
         }
         let named = self.relationships("")?.into_iter();
         let mut named = named.filter(|relationship| relationship.kind == "officedocument");
         let name = match named.find(|main| self.names.contains_key(&main.target)) {
             Some(main) => main.target,
-            None => self.typed_main()?.unwrap_or_else(|| "word/document.xml".into()),
+            None => self
+                .find_main_by_content_type()?
+                .unwrap_or_else(|| "word/document.xml".into()),
         };
         let relationships = self.relationships(&name)?;
-        Ok(Main { name, relationships })
+        Ok(MainPart { name, relationships })
     }
 
     /// Locates the main part by its content type, for archives whose relationships are missing.
-    fn typed_main(&mut self) -> Result<Option<String>, String> {
+    fn find_main_by_content_type(&mut self) -> Result<Option<String>, String> {
         let types = self.text("[content_types].xml")?.unwrap_or_default();
         let main = parse(&types).and_then(|types| {
             let main = named(types.descendants(), "Override").find(|part| {
                 let kind = attribute(*part, "ContentType").unwrap_or_default();
                 kind.contains("word") && kind.ends_with("main+xml")
             })?;
-            Some(plain(attribute(main, "PartName")?))
+            Some(normalise_part_name(attribute(main, "PartName")?))
         });
         Ok(main)
     }
@@ -109,7 +111,7 @@ impl<'a> Package<'a> {
             let kind = attribute(node, "Type")?.rsplit('/').next()?;
             Some(Relationship {
                 kind: kind.to_ascii_lowercase(),
-                target: resolved(folder, attribute(node, "Target")?),
+                target: resolve_target(folder, attribute(node, "Target")?),
             })
         });
         Ok(relationships.collect())
@@ -119,7 +121,7 @@ impl<'a> Package<'a> {
     ///
     /// # Errors
     /// Returns a user-facing message that says which file to choose instead.
-    pub(super) fn body(&mut self, main: &Main) -> Result<String, String> {
+    pub(super) fn body(&mut self, main: &MainPart) -> Result<String, String> {
         self.text(&main.name)?.ok_or_else(|| DAMAGED.into())
     }
 
@@ -127,7 +129,7 @@ impl<'a> Package<'a> {
     ///
     /// # Errors
     /// Returns a user-facing message that says which file to choose instead.
-    pub(super) fn named(&mut self, main: &Main, kind: &str, most: usize) -> Result<Vec<String>, String> {
+    pub(super) fn related_parts(&mut self, main: &MainPart, kind: &str, most: usize) -> Result<Vec<String>, String> {
         let of_kind = main.relationships.iter().filter(|named| named.kind == kind);
         let mut names: Vec<String> = of_kind.map(|named| named.target.clone()).collect();
         if main.relationships.is_empty() {
@@ -185,13 +187,13 @@ impl<'a> Package<'a> {
 }
 
 /// Normalises a part name for comparison. Some programs write part names with backslashes.
-fn plain(name: &str) -> String {
+fn normalise_part_name(name: &str) -> String {
     let name = name.replace('\\', "/");
     name.trim_start_matches('/').to_lowercase()
 }
 
 /// Resolves a relationship target against `folder` to give a part name.
-fn resolved(folder: &str, target: &str) -> String {
+fn resolve_target(folder: &str, target: &str) -> String {
     let target = percent_decode_str(target).decode_utf8_lossy();
     let target = target.replace('\\', "/");
     let mut segments: Vec<&str> = match target.starts_with('/') {
@@ -209,7 +211,7 @@ fn resolved(folder: &str, target: &str) -> String {
 }
 
 /// Returns the error message for an archive that declares an unsupported media type, such as a LibreOffice file.
-fn other_kind(kind: &str) -> String {
+fn unsupported_type_message(kind: &str) -> String {
     let what = match kind {
         kind if kind.starts_with("application/vnd.oasis.opendocument.text") => {
             "LibreOffice documents (.odt) cannot be imported."
@@ -235,7 +237,7 @@ mod tests {
             ("", "my%20word\\a.xml", "my word/a.xml"),
             ("", "../../a.xml", "a.xml"),
         ] {
-            assert_eq!(resolved(folder, target), expected, "{target}");
+            assert_eq!(resolve_target(folder, target), expected, "{target}");
         }
     }
 }

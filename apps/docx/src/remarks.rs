@@ -1,22 +1,22 @@
 //! Remarks shown before imported text is saved: what was omitted from the file, and what the user should check.
 
-use super::{numbering::Doubts, words::Finished};
+use super::{numbering::NumberingWarnings, words::ParagraphText};
 
 /// Maximum number of comments, headers or struck-through passages quoted in a remark.
-const MAX_REPEATED: usize = 5;
+const MAX_QUOTES: usize = 5;
 
 /// Maximum length of each quotation, in characters.
-const MAX_REPEATED_CHARS: usize = 200;
+const MAX_QUOTE_CHARS: usize = 200;
 
 /// Maximum number of passages recorded for the remarks.
-const MAX_KEPT: usize = 10_000;
+const MAX_RECORDED_PASSAGES: usize = 10_000;
 
 /// Maximum length of the prefix that identifies an unnumbered clause in a remark, in characters.
 const MAX_PLACE_CHARS: usize = 30;
 
 /// The content found in a document other than plain text.
 #[derive(Debug, Default)]
-pub(super) struct FoundParts {
+pub(super) struct ImportFindings {
     pub(super) notes: usize,
     pub(super) tables: usize,
     pub(super) has_changes: bool,
@@ -35,30 +35,30 @@ pub(super) struct FoundParts {
     struck: Vec<String>,
     /// Superscripts and subscripts that have no Unicode equivalent.
     marked: Vec<String>,
-    pub(super) doubts: Doubts,
+    pub(super) doubts: NumberingWarnings,
 }
 
-impl FoundParts {
+impl ImportFindings {
     /// Records what was omitted from a paragraph. `number` is the paragraph's number.
-    pub(super) fn add(&mut self, number: &str, paragraph: &mut Finished) {
+    pub(super) fn add(&mut self, number: &str, paragraph: &mut ParagraphText) {
         let number = number.trim();
         let place = match number {
-            "" | "•" => format!("in “{}”", beginning(paragraph.text.trim(), MAX_PLACE_CHARS)),
+            "" | "•" => format!("in “{}”", truncate_chars(paragraph.text.trim(), MAX_PLACE_CHARS)),
             number => format!("in {number}"),
         };
         let is_alone = paragraph.text.trim().is_empty() && number.is_empty();
         for words in paragraph
             .struck
             .drain(..)
-            .take(MAX_KEPT.saturating_sub(self.struck.len()))
+            .take(MAX_RECORDED_PASSAGES.saturating_sub(self.struck.len()))
         {
-            let words = beginning(&words, MAX_REPEATED_CHARS);
+            let words = truncate_chars(&words, MAX_QUOTE_CHARS);
             self.struck.push(match is_alone {
                 true => format!("“{words}”"),
                 false => format!("“{words}” {place}"),
             });
         }
-        let left = MAX_KEPT.saturating_sub(self.marked.len());
+        let left = MAX_RECORDED_PASSAGES.saturating_sub(self.marked.len());
         self.marked.extend(paragraph.marked.drain(..).take(left));
     }
 
@@ -68,7 +68,7 @@ impl FoundParts {
         if !self.struck.is_empty() {
             remarks.push(format!(
                 "Text formatted as strikethrough was omitted: {}.",
-                listed(&self.struck)
+                list_first(&self.struck)
             ));
         }
         if let Some((number, above)) = &self.doubts.mixed {
@@ -81,7 +81,7 @@ impl FoundParts {
             let forms: Vec<String> = self.doubts.forms.iter().cloned().collect();
             remarks.push(format!(
                 "Check the numbering. Some number formats are not supported and were converted to digits ({}).",
-                listed(&forms)
+                list_first(&forms)
             ));
         }
         let mut say = |is_so: bool, remark: &str| remarks.extend(is_so.then(|| remark.to_owned()));
@@ -122,7 +122,7 @@ impl FoundParts {
             remarks.push(format!(
                 "Superscripts and subscripts that have no equivalent character are marked with a preceding symbol: \
                  {}.",
-                quoted(&self.marked)
+                quote_first(&self.marked)
             ));
         }
         let mut say = |is_so: bool, remark: &str| remarks.extend(is_so.then(|| remark.to_owned()));
@@ -140,17 +140,17 @@ impl FoundParts {
         );
         say(self.symbols > 0, "Some symbols could not be converted and appear as □.");
         if !comments.is_empty() {
-            remarks.push(format!("Comments were omitted: {}.", quoted(comments)));
+            remarks.push(format!("Comments were omitted: {}.", quote_first(comments)));
         }
         if !headers.is_empty() {
-            remarks.push(format!("Headers and footers were omitted: {}.", quoted(headers)));
+            remarks.push(format!("Headers and footers were omitted: {}.", quote_first(headers)));
         }
         remarks
     }
 }
 
 /// Truncates `text` to `most` characters, adding an ellipsis if it was longer.
-fn beginning(text: &str, most: usize) -> String {
+fn truncate_chars(text: &str, most: usize) -> String {
     let beginning: String = text.chars().take(most).collect();
     if beginning.len() < text.len() {
         beginning + "…"
@@ -160,19 +160,19 @@ fn beginning(text: &str, most: usize) -> String {
 }
 
 /// Lists the first few strings, truncated and in quotation marks.
-fn quoted(texts: &[String]) -> String {
-    let quote = |text: &String| format!("“{}”", beginning(text, MAX_REPEATED_CHARS));
-    let quotes: Vec<String> = texts.iter().take(MAX_REPEATED).map(quote).collect();
-    listed_of(quotes, texts.len())
+fn quote_first(texts: &[String]) -> String {
+    let quote = |text: &String| format!("“{}”", truncate_chars(text, MAX_QUOTE_CHARS));
+    let quotes: Vec<String> = texts.iter().take(MAX_QUOTES).map(quote).collect();
+    join_with_remainder(quotes, texts.len())
 }
 
 /// Lists the first few strings unchanged.
-fn listed(texts: &[String]) -> String {
-    listed_of(texts.iter().take(MAX_REPEATED).cloned().collect(), texts.len())
+fn list_first(texts: &[String]) -> String {
+    join_with_remainder(texts.iter().take(MAX_QUOTES).cloned().collect(), texts.len())
 }
 
-fn listed_of(mut first: Vec<String>, total: usize) -> String {
-    if let Some(more) = total.checked_sub(MAX_REPEATED).filter(|more| *more > 0) {
+fn join_with_remainder(mut first: Vec<String>, total: usize) -> String {
+    if let Some(more) = total.checked_sub(MAX_QUOTES).filter(|more| *more > 0) {
         first.push(format!("and {more} more"));
     }
     first.join(", ")

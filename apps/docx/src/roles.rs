@@ -33,15 +33,15 @@ pub(super) const KINDS: [(Kind, &str, &str); 6] = [
 ];
 
 /// Suffix of the style name for paragraphs that follow without a blank line.
-pub(super) const NEXT_LINE: &str = " next line";
+pub(super) const NEXT_LINE_SUFFIX: &str = " next line";
 
 /// Maximum length of a clause number, in bytes.
 const MAX_MARK_BYTES: usize = 16;
 
 impl Role {
     /// Looks up a role by style name. Word processors change style IDs but preserve names.
-    pub(super) fn named(name: &str) -> Option<Self> {
-        let kind = name.strip_suffix(NEXT_LINE).unwrap_or(name);
+    pub(super) fn from_style_name(name: &str) -> Option<Self> {
+        let kind = name.strip_suffix(NEXT_LINE_SUFFIX).unwrap_or(name);
         let (found, ..) = KINDS.iter().find(|(_, _, known)| known.eq_ignore_ascii_case(kind))?;
         Some(Self {
             kind: *found,
@@ -60,7 +60,7 @@ impl Role {
             return text;
         };
         let line = format!("{mark} {words}");
-        let is_hung = Mark::of(&line).is_some_and(|found| found.length == mark.len());
+        let is_hung = Mark::parse(&line).is_some_and(|found| found.length == mark.len());
         if is_hung { line } else { text }
     }
 }
@@ -76,7 +76,7 @@ pub(super) struct Mark {
 impl Mark {
     /// Parses the marker at the start of a line, which must be followed by exactly one space: `3.`, `3.1`, `§ 3`,
     /// `(a)`, `ii)` or a dash.
-    pub(super) fn of(line: &str) -> Option<Self> {
+    pub(super) fn parse(line: &str) -> Option<Self> {
         let sign = if line.starts_with("§ ") { "§ ".len() } else { 0 };
         let length = sign + line.get(sign..)?.find(char::is_whitespace)?;
         let mark = line.get(..length)?;
@@ -122,7 +122,11 @@ mod tests {
             ("Data. Ada", None),
             ("1.\tPurpose", None),
         ] {
-            assert_eq!(Mark::of(line).map(|mark| (mark.kind, mark.length)), expected, "{line}");
+            assert_eq!(
+                Mark::parse(line).map(|mark| (mark.kind, mark.length)),
+                expected,
+                "{line}"
+            );
         }
     }
 }

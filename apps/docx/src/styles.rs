@@ -26,7 +26,7 @@ pub(super) enum Position {
 
 /// The effective formatting of a run of text.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Look {
+pub(super) struct RunFormat {
     pub(super) is_struck: bool,
     pub(super) is_hidden: bool,
     pub(super) position: Position,
@@ -42,7 +42,7 @@ struct Properties {
 }
 
 impl Properties {
-    fn of(node: Node<'_, '_>) -> Self {
+    fn from_node(node: Node<'_, '_>) -> Self {
         let Some(properties) = inner(node, "rPr") else {
             return Self::default();
         };
@@ -117,7 +117,7 @@ impl Styles {
         let mut all = Self::default();
         let Some(document) = parse(xml) else { return all };
         if let Some(defaults) = named(document.descendants(), "rPrDefault").next() {
-            all.everywhere = Properties::of(defaults);
+            all.everywhere = Properties::from_node(defaults);
             value(defaults, "rPr/lang")
                 .unwrap_or_default()
                 .clone_into(&mut all.language);
@@ -135,7 +135,7 @@ impl Styles {
                 Style {
                     name: value(style, "name").unwrap_or_default().to_lowercase(),
                     based_on: value(style, "basedOn").map(str::to_owned),
-                    properties: Properties::of(style),
+                    properties: Properties::from_node(style),
                     list: value(style, "pPr/numPr/numId").map(str::to_owned),
                     level: value(style, "pPr/numPr/ilvl").and_then(|level| level.parse().ok()),
                 },
@@ -147,7 +147,7 @@ impl Styles {
     }
 
     /// Returns a paragraph's style ID, falling back to the default paragraph style.
-    pub(super) fn of_paragraph<'a>(&'a self, paragraph: Node<'a, '_>) -> Option<&'a str> {
+    pub(super) fn paragraph_style<'a>(&'a self, paragraph: Node<'a, '_>) -> Option<&'a str> {
         value(paragraph, "pPr/pStyle").or(self.default.as_deref())
     }
 
@@ -177,8 +177,8 @@ impl Styles {
     /// Returns the effective formatting of a run within a paragraph of the given style. Strikethrough is a toggle
     /// property, so it cancels out if both the paragraph style and the run style set it (ISO/IEC 29500-1 section
     /// 17.7.3). Double strikethrough is not a toggle property.
-    pub(super) fn look(&self, paragraph: Option<&str>, run: Node<'_, '_>) -> Look {
-        let own = Properties::of(run);
+    pub(super) fn look(&self, paragraph: Option<&str>, run: Node<'_, '_>) -> RunFormat {
+        let own = Properties::from_node(run);
         let of_run = self.properties(value(run, "rPr/rStyle"));
         let of_paragraph = self.properties(paragraph);
         let toggled = |property: fn(&Properties) -> Option<bool>| {
@@ -187,7 +187,7 @@ impl Styles {
             property(&own).unwrap_or(of_styles)
         };
         let merged = own.or(of_run).or(of_paragraph).or(self.everywhere);
-        Look {
+        RunFormat {
             is_struck: toggled(|properties| properties.strike) || merged.double_strike == Some(true),
             is_hidden: toggled(|properties| properties.vanish),
             position: merged.position.unwrap_or_default(),
@@ -211,7 +211,7 @@ impl Styles {
     }
 
     /// Returns `true` if paragraphs with this style belong to a table of contents.
-    pub(super) fn is_of_contents(&self, id: Option<&str>) -> bool {
+    pub(super) fn is_contents_style(&self, id: Option<&str>) -> bool {
         self.bases(id).any(|(_, style)| {
             let level = style.name.strip_prefix("toc ");
             level.is_some_and(|level| level == "heading" || level.parse::<u8>().is_ok())

@@ -11,7 +11,7 @@ pub(super) const NOTE: char = '\u{fffc}';
 const MAX_RAISED_CHARS: usize = 24;
 
 /// Number suffixes that are often written as superscripts but are not exponents, as in 1st, 2e or Art. 5bis.
-const ENDINGS: [&str; 17] = [
+const NUMBER_SUFFIXES: [&str; 17] = [
     "st",
     "nd",
     "rd",
@@ -33,7 +33,7 @@ const ENDINGS: [&str; 17] = [
 
 /// Accumulates the plain text of a paragraph.
 #[derive(Debug, Default)]
-pub(super) struct Words {
+pub(super) struct ParagraphBuilder {
     text: String,
     /// Superscript or subscript text that is not yet converted. It is buffered because a word processor can split it
     /// into runs at any point.
@@ -50,13 +50,13 @@ pub(super) struct Words {
 
 /// A converted paragraph, with its omitted passages and its approximated superscripts and subscripts.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Finished {
+pub(super) struct ParagraphText {
     pub(super) text: String,
     pub(super) struck: Vec<String>,
     pub(super) marked: Vec<String>,
 }
 
-impl Words {
+impl ParagraphBuilder {
     pub(super) fn is_empty(&self) -> bool {
         self.text.trim().is_empty() && self.pending.1.trim().is_empty()
     }
@@ -69,7 +69,7 @@ impl Words {
         // Note references are superscripts in Word, but are written in brackets on the baseline here.
         let position = if words.contains(NOTE) { Position::Line } else { position };
         if self.pending.0 != position {
-            self.settle();
+            self.flush_pending();
             self.pending.0 = position;
         }
         if std::mem::take(&mut self.has_break) && !self.text.ends_with('\n') {
@@ -92,7 +92,7 @@ impl Words {
         if words.is_empty() {
             return;
         }
-        self.settle();
+        self.flush_pending();
         match self.struck.last_mut().filter(|_| self.is_after_struck) {
             Some(last) => last.push_str(words),
             None => self.struck.push(words.to_owned()),
@@ -102,12 +102,12 @@ impl Words {
 
     /// Records a page break, which becomes a line break if more text follows.
     pub(super) fn break_page(&mut self) {
-        self.settle();
+        self.flush_pending();
         self.has_break = !self.text.is_empty();
     }
 
     /// Converts the pending superscript or subscript and appends it to the text.
-    fn settle(&mut self) {
+    fn flush_pending(&mut self) {
         let (position, words) = std::mem::take(&mut self.pending);
         let small = words.trim();
         if small.is_empty() {
@@ -116,8 +116,8 @@ impl Words {
         }
         let written = match position {
             Position::Line => small.to_owned(),
-            Position::Raised => raised(&self.text, small),
-            Position::Lowered => lowered(&self.text, small),
+            Position::Raised => convert_superscript(&self.text, small),
+            Position::Lowered => convert_subscript(&self.text, small),
         };
         if written.starts_with(['^', '_']) {
             let base = self
@@ -135,13 +135,13 @@ impl Words {
     }
 
     /// Returns the paragraph's text, along with a record of what was omitted or approximated.
-    pub(super) fn finish(mut self) -> Finished {
-        self.settle();
+    pub(super) fn finish(mut self) -> ParagraphText {
+        self.flush_pending();
         let struck = self
             .struck
             .iter()
             .map(|words| words.split_whitespace().collect::<Vec<_>>().join(" "));
-        Finished {
+        ParagraphText {
             struck: struck.filter(|words| !words.is_empty()).collect(),
             text: self.text,
             marked: self.marked,
@@ -160,7 +160,7 @@ fn has_base(before: &str, small: &str) -> bool {
 }
 
 /// Converts the superscript `small`, which follows `before`, to plain text.
-fn raised(before: &str, small: &str) -> String {
+fn convert_superscript(before: &str, small: &str) -> String {
     let has_digit = before.ends_with(|c: char| c.is_ascii_digit());
     let characters = small.chars().map(superscript).collect::<Option<String>>();
     match (small, characters) {
@@ -170,14 +170,14 @@ fn raised(before: &str, small: &str) -> String {
         ("a", _) if has_digit => "ª".into(),
         ("o", _) if has_digit => "º".into(),
         ("TM", _) => "™".into(),
-        (small, _) if has_digit && ENDINGS.contains(&small) => small.into(),
+        (small, _) if has_digit && NUMBER_SUFFIXES.contains(&small) => small.into(),
         (small, _) if has_base(before, small) => with_sign('^', small),
         (small, _) => small.into(),
     }
 }
 
 /// Converts the subscript `small`, which follows `before`, to plain text.
-fn lowered(before: &str, small: &str) -> String {
+fn convert_subscript(before: &str, small: &str) -> String {
     let characters = small.chars().map(subscript).collect::<Option<String>>();
     let mut letters = small.chars();
     let letter = letters
@@ -242,7 +242,7 @@ mod tests {
     use super::{Position::*, *};
 
     fn text(parts: &[(&str, Position)]) -> String {
-        let mut words = Words::default();
+        let mut words = ParagraphBuilder::default();
         parts.iter().for_each(|(part, position)| words.push(part, *position));
         words.finish().text
     }
@@ -275,7 +275,7 @@ mod tests {
 
     #[test]
     fn struck_through_text_leaves_single_space() {
-        let mut words = Words::default();
+        let mut words = ParagraphBuilder::default();
         words.push("EUR ", Line);
         words.strike("5,");
         words.strike("000");

@@ -9,7 +9,7 @@ use zip::{ZipWriter, result::ZipError, write::SimpleFileOptions};
 
 use super::{
     document,
-    roles::{KINDS, Kind, Mark, NEXT_LINE, Role},
+    roles::{KINDS, Kind, Mark, NEXT_LINE_SUFFIX, Role},
 };
 
 const HEAD: &str = r#"<?xml version="1.0" encoding="UTF-8" standalone="yes"?>"#;
@@ -33,10 +33,10 @@ const PAGE: &str = r#"<w:sectPr><w:pgSz w:w="11906" w:h="16838"/><w:pgMar w:top=
 pub fn write(title: &str, text: &str, mark: &str) -> Result<Vec<u8>, ZipError> {
     let properties = format!(
         r#"{HEAD}<cp:coreProperties xmlns:cp="http://schemas.openxmlformats.org/package/2006/metadata/core-properties" xmlns:dc="http://purl.org/dc/elements/1.1/"><dc:title>{}</dc:title><dc:identifier>{}</dc:identifier></cp:coreProperties>"#,
-        escaped(title),
-        escaped(mark)
+        escape_xml(title),
+        escape_xml(mark)
     );
-    let styled = archive(&properties, &styled(text))?;
+    let styled = archive(&properties, &styled_paragraphs(text))?;
     let comes_back = document::read(&styled).is_ok_and(|read| read.text == text);
     if comes_back {
         return Ok(styled);
@@ -87,7 +87,7 @@ fn styles() -> String {
             Kind::Detail => (r#"<w:ind w:left="1843" w:hanging="567"/>"#, ""),
         };
         format!(
-            r#"<w:style w:type="paragraph" w:customStyle="1" w:styleId="{id}"><w:name w:val="{name}"/><w:basedOn w:val="Normal"/><w:qFormat/><w:pPr>{paragraph}</w:pPr><w:rPr>{run}</w:rPr></w:style><w:style w:type="paragraph" w:customStyle="1" w:styleId="{id}Line"><w:name w:val="{name}{NEXT_LINE}"/><w:basedOn w:val="{id}"/><w:pPr><w:spacing w:before="40"/></w:pPr></w:style>"#
+            r#"<w:style w:type="paragraph" w:customStyle="1" w:styleId="{id}"><w:name w:val="{name}"/><w:basedOn w:val="Normal"/><w:qFormat/><w:pPr>{paragraph}</w:pPr><w:rPr>{run}</w:rPr></w:style><w:style w:type="paragraph" w:customStyle="1" w:styleId="{id}Line"><w:name w:val="{name}{NEXT_LINE_SUFFIX}"/><w:basedOn w:val="{id}"/><w:pPr><w:spacing w:before="40"/></w:pPr></w:style>"#
         )
     };
     let styles: String = KINDS.iter().map(style).collect();
@@ -97,19 +97,19 @@ fn styles() -> String {
 }
 
 /// Converts text to XML paragraphs, each with the style for its kind.
-fn styled(text: &str) -> String {
+fn styled_paragraphs(text: &str) -> String {
     let headlines = headlines(text);
     let mut xml = String::new();
     for block in text.split("\n\n") {
         if let Some(rows) = rows(block) {
-            xml += &table_of(&rows, text_diff::is_right_to_left(block) == Some(true));
+            xml += &table_xml(&rows, text_diff::is_right_to_left(block) == Some(true));
             continue;
         }
         let mut lines = Vec::new();
         let mut is_next_line = false;
         for line in block.split('\n') {
             // An unnumbered line continues the preceding clause.
-            if Mark::of(line).is_some() && !lines.is_empty() {
+            if Mark::parse(line).is_some() && !lines.is_empty() {
                 xml += &paragraph(role(&lines, is_next_line, &headlines), &lines.join("\n"));
                 lines.clear();
                 is_next_line = true;
@@ -139,7 +139,7 @@ fn headlines(text: &str) -> HashMap<&str, Kind> {
 /// Determines a paragraph's role from its number and from whether it is a title or heading.
 fn role(lines: &[&str], is_next_line: bool, headlines: &HashMap<&str, Kind>) -> Role {
     let first = lines.first().copied().unwrap_or_default();
-    let mark = Mark::of(first);
+    let mark = Mark::parse(first);
     let words = mark.and_then(|mark| first.get(mark.length..)).unwrap_or(first);
     let headline = headlines.get(first.trim()).or_else(|| headlines.get(words.trim()));
     let headline = headline.filter(|_| lines.len() == 1 && !is_next_line);
@@ -158,7 +158,7 @@ fn rows(block: &str) -> Option<Vec<Vec<&str>>> {
 }
 
 /// Returns the XML for a table, followed by an empty paragraph that separates it from any next table.
-fn table_of(rows: &[Vec<&str>], is_rtl: bool) -> String {
+fn table_xml(rows: &[Vec<&str>], is_rtl: bool) -> String {
     let cell = |text: &&str| format!("<w:tc><w:tcPr/><w:p>{}</w:p></w:tc>", run(text, is_rtl));
     let row = |row: &Vec<&str>| format!("<w:tr>{}</w:tr>", row.iter().map(cell).collect::<String>());
     let columns = "<w:gridCol/>".repeat(rows.first().map_or(0, Vec::len));
@@ -182,7 +182,7 @@ fn paragraph(role: Role, text: &str) -> String {
         .map_or("", |(_, id, _)| id);
     let line = if role.is_next_line { "Line" } else { "" };
     // Put a tab after the clause number to give it a hanging indent.
-    let hung = Mark::of(text).filter(|_| role.has_mark());
+    let hung = Mark::parse(text).filter(|_| role.has_mark());
     let hung = hung.and_then(|mark| {
         Some(format!(
             "{}\t{}",
@@ -200,7 +200,7 @@ fn run(text: &str, is_rtl: bool) -> String {
     let line = |line: &str| {
         let parts: Vec<String> = line
             .split('\t')
-            .map(|part| format!(r#"<w:t xml:space="preserve">{}</w:t>"#, escaped(part)))
+            .map(|part| format!(r#"<w:t xml:space="preserve">{}</w:t>"#, escape_xml(part)))
             .collect();
         parts.join("<w:tab/>")
     };
@@ -210,7 +210,7 @@ fn run(text: &str, is_rtl: bool) -> String {
 }
 
 /// Escapes text for XML, replacing the control characters that XML does not allow.
-fn escaped(text: &str) -> String {
+fn escape_xml(text: &str) -> String {
     let mut xml = String::with_capacity(text.len());
     for c in text.chars() {
         match c {

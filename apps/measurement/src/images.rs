@@ -14,7 +14,7 @@ mod zstd;
 use std::io;
 
 pub use image::{Config, Image};
-pub use layer::{Measured, measure};
+pub use layer::{LayerMeasurement, measure};
 
 /// Maximum number of bytes of a name to show in an error message.
 const SHOWN_NAME_BYTES: usize = 200;
@@ -72,7 +72,7 @@ pub enum Error {
 impl Error {
     fn entry(name: &[u8], why: impl Into<String>) -> Self {
         Self::Entry {
-            name: shown(name),
+            name: quote_name(name),
             why: why.into(),
         }
     }
@@ -91,7 +91,7 @@ impl Error {
 }
 
 /// Formats a name for an error message: quoted, escaped and truncated.
-fn shown(name: &[u8]) -> String {
+fn quote_name(name: &[u8]) -> String {
     match name.get(..SHOWN_NAME_BYTES) {
         Some(start) if name.len() > SHOWN_NAME_BYTES => format!("{:?}…", String::from_utf8_lossy(start)),
         _ => format!("{:?}", String::from_utf8_lossy(name)),

@@ -14,25 +14,25 @@ use time::Date;
 
 use self::{
     adjustments::Adjustment,
-    report::{Outcome, Report},
+    report::{ConversionReport, Outcome},
 };
 use crate::{
-    Column, DateForm, FileError, NumberForm, PersonKind, Reason, Rows, Table, Warning,
-    description::day,
+    Column, DateForm, FileError, NumberForm, PersonKind, Reason, Rows, Table, TableWarning,
+    description::parse_date_bound,
     file::{Layout, Row, TableFile, decode},
     misfits::Misfits,
     repeats::Repeats,
-    values::{WrittenDay, WrittenNumber, check_person, compared, is_missing, whole_id},
+    values::{WrittenDay, WrittenNumber, check_person, is_missing, normalise_person_id, whole_id},
 };
 
 /// Maximum number of people whose rows are counted exactly. With more people than this, duplicate or excess rows can go
 /// undetected.
-const MOST_REMEMBERED: usize = 1 << 20;
+const MAX_TRACKED_PEOPLE: usize = 1 << 20;
 
 /// Statistics and warnings from converting a file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Converted {
+pub struct ConversionSummary {
     /// Number of rows written.
     pub rows: u64,
     /// Number of rows dropped because they identify no person and so cannot contribute to any answer.
@@ -40,7 +40,7 @@ pub struct Converted {
     /// Number of values omitted because they do not match the table description.
     pub left_out: u64,
     /// Warnings for the data owner about the written rows.
-    pub warnings: Vec<Warning>,
+    pub warnings: Vec<TableWarning>,
 }
 
 /// Validates each row of a file, and writes the described columns in the format that clean rooms read.
@@ -48,7 +48,7 @@ pub struct Converted {
 /// # Errors
 /// Returns [`FileError`], in which case the output written so far is incomplete. Validation continues to the end of the
 /// file after the first mismatch.
-pub fn convert(table: &Table, source: impl Read, target: impl Write) -> Result<Converted, FileError> {
+pub fn convert(table: &Table, source: impl Read, target: impl Write) -> Result<ConversionSummary, FileError> {
     let (converted, misfits) = write_table(table, source, target, false)?;
     if misfits.total > 0 || !misfits.excessive.is_empty() {
         return Err(FileError::Misfits(misfits));
@@ -61,9 +61,13 @@ pub fn convert(table: &Table, source: impl Read, target: impl Write) -> Result<C
 ///
 /// # Errors
 /// Returns any [`FileError`] except [`FileError::Misfits`].
-pub fn convert_leaving_out(table: &Table, source: impl Read, target: impl Write) -> Result<Converted, FileError> {
+pub fn convert_leaving_out(
+    table: &Table,
+    source: impl Read,
+    target: impl Write,
+) -> Result<ConversionSummary, FileError> {
     let (converted, misfits) = write_table(table, source, target, true)?;
-    Ok(Converted {
+    Ok(ConversionSummary {
         left_out: misfits.total,
         ..converted
     })
@@ -76,7 +80,7 @@ fn write_table(
     source: impl Read,
     target: impl Write,
     leaves_out: bool,
-) -> Result<(Converted, Misfits), FileError> {
+) -> Result<(ConversionSummary, Misfits), FileError> {
     table.check()?;
     let fields = Field::all(table)?;
     let headers: Vec<&str> = fields.iter().map(|field| field.header).collect();
@@ -89,12 +93,12 @@ fn write_table(
     let names = std::iter::once(table.person.column.as_str()).chain(table.columns.keys().map(String::as_str));
     let names: Vec<&str> = names.collect();
     writeln!(target, "{}", names.join("\t")).map_err(FileError::Write)?;
-    let mut converted = Converted::default();
+    let mut converted = ConversionSummary::default();
     let mut misfits = Misfits::default();
     let mut line = Vec::new();
-    let mut people = (table.rows == Rows::One).then(|| Repeats::new(MOST_REMEMBERED));
+    let mut people = (table.rows == Rows::One).then(|| Repeats::new(MAX_TRACKED_PEOPLE));
     let mut outcomes = Vec::new();
-    let mut report = Report::new(table);
+    let mut report = ConversionReport::new(table);
     while let Some(row) = file.next_row()? {
         line.clear();
         outcomes.clear();
@@ -108,7 +112,10 @@ fn write_table(
             continue;
         }
         let person = person_of(&line);
-        if people.as_mut().is_some_and(|people| people.add(compared(&person))) {
+        if people
+            .as_mut()
+            .is_some_and(|people| people.add(normalise_person_id(&person)))
+        {
             misfits.add(row.line(), table.person.header(), Reason::SecondRow);
             continue;
         }
@@ -138,7 +145,7 @@ fn write_row(
     outcomes: &mut Vec<Outcome>,
     misfits: &mut Misfits,
 ) -> bool {
-    if row.is_longer(columns) {
+    if row.has_extra_fields(columns) {
         let last = fields.iter().max_by_key(|(at, _)| *at);
         let header = last.map(|(_, field)| field.header).unwrap_or_default();
         misfits.add(row.line(), header, Reason::LongRow);
@@ -220,8 +227,8 @@ impl<'a> Field<'a> {
                     written,
                     ..
                 } => Values::Date {
-                    least: day(name, least)?,
-                    most: day(name, most)?,
+                    least: parse_date_bound(name, least)?,
+                    most: parse_date_bound(name, most)?,
                     clamp: *clamp,
                     written: *written,
                 },
@@ -266,12 +273,12 @@ impl<'a> Field<'a> {
         let mut outcome = Outcome::Unchanged;
         match &self.values {
             Values::Text { other: Some(other), .. } => {
-                outcome = Outcome::Adjusted(Adjustment::of_unlisted(text));
+                outcome = Outcome::Adjusted(Adjustment::for_unlisted(text));
                 line.extend_from_slice(other.as_bytes());
             }
-            Values::Text { .. } if is_changed(value, text) => return Err(Reason::Encoding),
+            Values::Text { .. } if may_be_misdecoded(value, text) => return Err(Reason::Encoding),
             Values::Text { .. } => return Err(Reason::NoChoice),
-            Values::Person(_) if is_changed(value, text) => return Err(Reason::Encoding),
+            Values::Person(_) if may_be_misdecoded(value, text) => return Err(Reason::Encoding),
             Values::Person(_) if text.contains(char::is_control) => return Err(Reason::Control),
             Values::Person(kind) => {
                 check_person(text, *kind)?;
@@ -293,7 +300,9 @@ impl<'a> Field<'a> {
                 })?;
                 let day = match day.within(*least, *most) {
                     Err(Reason::DayOutside) if *clamp => {
-                        return Ok(Outcome::Adjusted(Adjustment::of_outside(day.usual()? < *least)));
+                        return Ok(Outcome::Adjusted(Adjustment::out_of_range(
+                            day.with_default_century()? < *least,
+                        )));
                     }
                     day => day?,
                 };
@@ -317,7 +326,7 @@ impl<'a> Field<'a> {
                     return Err(Reason::NumberOutside);
                 }
                 outcome = Outcome::Number {
-                    clamped: is_outside.then(|| Adjustment::of_outside(number.whole < *least)),
+                    clamped: is_outside.then(|| Adjustment::out_of_range(number.whole < *least)),
                     is_rounded: number.decimals.is_some(),
                 };
                 write!(line, "{}", number.whole.clamp(*least, *most)).map_err(|_| Reason::NoNumber)?;
@@ -329,7 +338,7 @@ impl<'a> Field<'a> {
 
 /// Returns whether decoding may have altered a field, because it is not valid UTF-8 or contains a replacement
 /// character.
-fn is_changed(value: &[u8], text: &str) -> bool {
+fn may_be_misdecoded(value: &[u8], text: &str) -> bool {
     std::str::from_utf8(value).is_err() || text.contains(char::REPLACEMENT_CHARACTER)
 }
 

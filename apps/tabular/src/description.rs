@@ -11,15 +11,15 @@ use serde_json::{Value, json};
 use time::{Date, format_description::BorrowedFormatItem, macros::format_description};
 
 use crate::{
-    Warning,
+    TableWarning,
     formats::{DateForm, NumberForm, PersonKind},
 };
 
 /// Maximum number of rows per person that clean rooms use, unless the description sets a different limit.
-pub const DEFAULT_MOST_ROWS: u32 = 1000;
+pub const DEFAULT_ROW_LIMIT: u32 = 1000;
 /// Upper bound for a description's per-person row limit. With more rows, a query's running time could reveal whether a
 /// particular person is in the table.
-pub const MAX_MOST_ROWS: u32 = 10_000;
+pub const MAX_ROW_LIMIT: u32 = 10_000;
 /// The catch-all choice that is proposed for unlisted values.
 pub(crate) const OTHER: &str = "other";
 
@@ -52,7 +52,7 @@ pub struct Table {
     pub person: Person,
     /// Whether a person can have one row or several.
     pub rows: Rows,
-    /// Maximum number of rows per person that clean rooms use. `None` means [`DEFAULT_MOST_ROWS`].
+    /// Maximum number of rows per person that clean rooms use. `None` means [`DEFAULT_ROW_LIMIT`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub most_rows: Option<u32>,
     /// The remaining columns in order, keyed by name.
@@ -174,7 +174,7 @@ impl Table {
     /// Returns the maximum number of rows per person that clean rooms use.
     #[must_use]
     pub fn row_limit(&self) -> u32 {
-        self.most_rows.unwrap_or(DEFAULT_MOST_ROWS)
+        self.most_rows.unwrap_or(DEFAULT_ROW_LIMIT)
     }
 
     /// Returns a canonical serialisation of the fields that determine an encrypted file's content. Labels and grants
@@ -212,9 +212,9 @@ impl Table {
         }
         check_name("person.column", &self.person.column)?;
         check_header("person.from", self.person.from.as_deref())?;
-        if !(1..=MAX_MOST_ROWS).contains(&self.row_limit()) {
+        if !(1..=MAX_ROW_LIMIT).contains(&self.row_limit()) {
             let why = format!(
-                "the row limit must be between 1 and {MAX_MOST_ROWS}, but is {}",
+                "the row limit must be between 1 and {MAX_ROW_LIMIT}, but is {}",
                 self.row_limit()
             );
             return Err(invalid("mostRows", why));
@@ -279,17 +279,19 @@ impl Column {
 
     /// Returns the warning that `values` values in this column were clamped, emptied or replaced by the `other` choice.
     /// Returns `None` if `values` is zero.
-    pub(crate) fn adjustment(&self, header: &str, values: u64) -> Option<Warning> {
+    pub(crate) fn adjustment_warning(&self, header: &str, values: u64) -> Option<TableWarning> {
         let column = (values > 0).then(|| header.to_owned())?;
         match self {
-            Self::Text { other, .. } => other.clone().map(|other| Warning::Folded { column, values, other }),
+            Self::Text { other, .. } => other
+                .clone()
+                .map(|other| TableWarning::Folded { column, values, other }),
             Self::Date { least, most, .. } => {
                 let range = format!("{least} to {most}");
-                Some(Warning::DatesDropped { column, values, range })
+                Some(TableWarning::DatesDropped { column, values, range })
             }
             Self::Integer { least, most, .. } => {
                 let range = format!("{least} to {most}");
-                Some(Warning::Clamped { column, values, range })
+                Some(TableWarning::Clamped { column, values, range })
             }
         }
     }
@@ -321,7 +323,7 @@ impl Column {
 
 /// Returns the choice that equals `other`, ignoring case. That choice is the natural replacement for unlisted values.
 #[must_use]
-pub fn other_among(choices: &[String]) -> Option<String> {
+pub fn find_other_choice(choices: &[String]) -> Option<String> {
     choices
         .iter()
         .find(|choice| choice.eq_ignore_ascii_case(OTHER))
@@ -394,7 +396,7 @@ fn is_day(text: &str) -> bool {
 ///
 /// # Errors
 /// Returns an error that identifies `column` if the date is invalid.
-pub(crate) fn day(column: &str, text: &str) -> Result<Date, InvalidTable> {
+pub(crate) fn parse_date_bound(column: &str, text: &str) -> Result<Date, InvalidTable> {
     Date::parse(text, DAY).map_err(|why| invalid(&format!("columns.{column}"), why))
 }
 

@@ -15,12 +15,12 @@ use unicode_normalization::{IsNormalized, UnicodeNormalization as _, is_nfc_quic
 use crate::{InvalidTable, Misfits};
 
 /// Number of bytes at the start of a file that are searched for the header row.
-const BEGINNING: u64 = 256 << 10;
+const HEADER_SEARCH_BYTES: u64 = 256 << 10;
 /// Maximum number of lines before the data, including any title, blank lines and the header row.
 const MAX_HEADER_ROWS: usize = 50;
 const BUFFER: usize = 64 << 10;
 /// Maximum size of a row, in bytes. Must match the message of [`FileError::LongRow`]. Clean rooms reject longer rows.
-const MAX_ROW: u64 = 4 << 20;
+const MAX_ROW_BYTES: u64 = 4 << 20;
 
 /// Field separators in order of preference. The comma comes last, because it also occurs within text and numbers.
 const SEPARATORS: [u8; 4] = [b'\t', b';', b'|', b','];
@@ -40,7 +40,7 @@ pub enum FileError {
     #[error(
         "the file has no column {missing:?}. Its columns are {}. Set \"from\" in the table description to the column \
          name used in the file",
-        shown(.found)
+        format_column_list(.found)
     )]
     MissingColumn {
         /// The first missing column.
@@ -49,7 +49,7 @@ pub enum FileError {
         found: Vec<String>,
     },
     /// The file lacks the column that the data owner chose as the person column.
-    #[error("the file has no column {chosen:?} to use as the person column. Its columns are {}", shown(.found))]
+    #[error("the file has no column {chosen:?} to use as the person column. Its columns are {}", format_column_list(.found))]
     UnknownPerson {
         /// The column name that the data owner specified.
         chosen: String,
@@ -84,18 +84,18 @@ pub enum FileError {
 }
 
 /// Formats a list of column names for an error message, truncating it if it is long.
-fn shown(found: &[String]) -> String {
-    const MOST: usize = 20;
-    let mut names: Vec<String> = found.iter().take(MOST).map(|name| format!("{name:?}")).collect();
-    if found.len() > MOST {
-        names.push(format!("{} more", found.len() - MOST));
+fn format_column_list(found: &[String]) -> String {
+    const MAX_LISTED: usize = 20;
+    let mut names: Vec<String> = found.iter().take(MAX_LISTED).map(|name| format!("{name:?}")).collect();
+    if found.len() > MAX_LISTED {
+        names.push(format!("{} more", found.len() - MAX_LISTED));
     }
     names.join(", ")
 }
 
 /// A reader for a file's data rows, created once the separator and header row have been detected.
 pub(crate) struct TableFile<R: Read> {
-    rows: csv::Reader<WholeRows<Text<R>>>,
+    rows: csv::Reader<RowValidator<Text<R>>>,
     /// The column headers.
     pub(crate) headers: Vec<String>,
     pub(crate) separator: u8,
@@ -103,8 +103,8 @@ pub(crate) struct TableFile<R: Read> {
 }
 
 /// A file's contents as UTF-8, with every line, including the last, terminated by `\n`.
-type Text<R> = Chain<Cursor<Vec<u8>>, Chain<PlainLines<BufReader<Decoded<R>>>, &'static [u8]>>;
-type Decoded<R> = DecodeReaderBytes<Chain<Cursor<Vec<u8>>, R>, Vec<u8>>;
+type Text<R> = Chain<Cursor<Vec<u8>>, Chain<LineEndingNormaliser<BufReader<Utf8Reader<R>>>, &'static [u8]>>;
+type Utf8Reader<R> = DecodeReaderBytes<Chain<Cursor<Vec<u8>>, R>, Vec<u8>>;
 
 /// A candidate interpretation of a file: its separator and header row.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -122,10 +122,10 @@ impl<R: Read> TableFile<R> {
         source: R,
         choose: impl FnOnce(&[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileError>,
     ) -> Result<Self, FileError> {
-        let mut text = decoded(source)?;
+        let mut text = decoding_reader(source)?;
         let mut beginning = Vec::new();
         text.by_ref()
-            .take(BEGINNING)
+            .take(HEADER_SEARCH_BYTES)
             .read_to_end(&mut beginning)
             .map_err(FileError::Read)?;
         if beginning.contains(&0) {
@@ -143,7 +143,7 @@ impl<R: Read> TableFile<R> {
         }
         let separators = named.map_or(SEPARATORS.to_vec(), |separator| vec![separator]);
         let first_rows = |separator: u8| {
-            let text = WholeRows::new(beginning.as_slice(), separator);
+            let text = RowValidator::new(beginning.as_slice(), separator);
             let rows = builder(separator).from_reader(text).into_byte_records();
             let rows = rows.map_while(Result::ok).filter(has_value).take(MAX_HEADER_ROWS);
             let rows = rows.map(|row| row.iter().map(|field| decode(field).trim().to_owned()).collect());
@@ -152,7 +152,7 @@ impl<R: Read> TableFile<R> {
         let readings: Vec<(u8, Vec<Vec<String>>)> = separators.into_iter().map(first_rows).collect();
         let layout = choose(&readings)?;
         let text = Cursor::new(beginning).chain(text.chain(&b"\n"[..]));
-        let rows = builder(layout.separator).from_reader(WholeRows::new(text, layout.separator));
+        let rows = builder(layout.separator).from_reader(RowValidator::new(text, layout.separator));
         let mut file = Self {
             rows,
             headers: layout.headers,
@@ -166,7 +166,7 @@ impl<R: Read> TableFile<R> {
     }
 
     /// Returns the number of decoded bytes read so far.
-    pub(crate) fn length(&self) -> u64 {
+    pub(crate) fn bytes_read(&self) -> u64 {
         self.rows.position().byte()
     }
 
@@ -213,7 +213,7 @@ impl<'a> Row<'a> {
     }
 
     /// Returns whether the row has a non-empty field beyond the first `columns` fields.
-    pub(crate) fn is_longer(&self, columns: usize) -> bool {
+    pub(crate) fn has_extra_fields(&self, columns: usize) -> bool {
         self.record.len() > columns
             && self
                 .record
@@ -257,10 +257,10 @@ fn builder(separator: u8) -> ReaderBuilder {
 
 /// A reader that strips whitespace at the start of each field, where it would hide an opening quotation mark. Fails if
 /// a row contains an unclosed quotation mark or exceeds the size limit.
-struct WholeRows<R> {
+struct RowValidator<R> {
     text: R,
     separator: u8,
-    at: Place,
+    at: FieldState,
     /// Current line number, starting at 1.
     line: u64,
     /// The line on which the current row, or the currently open quotation mark, starts.
@@ -273,7 +273,7 @@ struct WholeRows<R> {
 
 /// The parser's state within a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum FieldState {
     FieldStart,
     Field,
     /// Inside a quoted field.
@@ -282,12 +282,12 @@ enum Place {
     AfterMark,
 }
 
-impl<R> WholeRows<R> {
+impl<R> RowValidator<R> {
     fn new(text: R, separator: u8) -> Self {
         Self {
             text,
             separator,
-            at: Place::FieldStart,
+            at: FieldState::FieldStart,
             line: 1,
             first_line: 1,
             length: 0,
@@ -298,33 +298,35 @@ impl<R> WholeRows<R> {
     fn follow(&mut self, byte: u8) -> Result<(), FileError> {
         let ends_line = byte == b'\n';
         self.at = match (self.at, byte) {
-            (Place::FieldStart, b'"') => {
+            (FieldState::FieldStart, b'"') => {
                 self.first_line = self.line;
-                Place::Quoted
+                FieldState::Quoted
             }
-            (Place::Quoted, b'"') => Place::AfterMark,
-            (Place::Quoted, _) | (Place::AfterMark, b'"') => Place::Quoted,
-            _ if ends_line || byte == self.separator => Place::FieldStart,
+            (FieldState::Quoted, b'"') => FieldState::AfterMark,
+            (FieldState::Quoted, _) | (FieldState::AfterMark, b'"') => FieldState::Quoted,
+            _ if ends_line || byte == self.separator => FieldState::FieldStart,
             // Text after a closing quote is an error only if the quote spanned several lines. Within one line, as in
             // `"Ann" Birch`, it is harmless.
-            (Place::AfterMark, _) if self.line > self.first_line => return Err(FileError::OpenQuote(self.first_line)),
-            _ => Place::Field,
+            (FieldState::AfterMark, _) if self.line > self.first_line => {
+                return Err(FileError::OpenQuote(self.first_line));
+            }
+            _ => FieldState::Field,
         };
         self.line += u64::from(ends_line);
-        if ends_line && self.at == Place::FieldStart {
+        if ends_line && self.at == FieldState::FieldStart {
             self.length = 0;
             self.first_line = self.line;
         }
         self.length += 1;
         match self.at {
-            _ if self.length <= MAX_ROW => Ok(()),
-            Place::Quoted => Err(FileError::OpenQuote(self.first_line)),
+            _ if self.length <= MAX_ROW_BYTES => Ok(()),
+            FieldState::Quoted => Err(FileError::OpenQuote(self.first_line)),
             _ => Err(FileError::LongRow(self.first_line)),
         }
     }
 }
 
-impl<R: Read> Read for WholeRows<R> {
+impl<R: Read> Read for RowValidator<R> {
     fn read(&mut self, target: &mut [u8]) -> io::Result<usize> {
         let mut kept = 0;
         while kept == 0 {
@@ -333,7 +335,7 @@ impl<R: Read> Read for WholeRows<R> {
             }
             let read = self.text.read(target)?;
             if read == 0 {
-                let is_whole = target.is_empty() || self.at != Place::Quoted;
+                let is_whole = target.is_empty() || self.at != FieldState::Quoted;
                 self.fault = (!is_whole).then_some(FileError::OpenQuote(self.first_line));
                 if is_whole {
                     break;
@@ -341,7 +343,7 @@ impl<R: Read> Read for WholeRows<R> {
             }
             for next in 0..read {
                 let byte = target.get(next).copied().unwrap_or_default();
-                if byte == b' ' && self.at == Place::FieldStart {
+                if byte == b' ' && self.at == FieldState::FieldStart {
                     continue;
                 }
                 if let Err(fault) = self.follow(byte) {
@@ -359,7 +361,7 @@ impl<R: Read> Read for WholeRows<R> {
 }
 
 /// Wraps `source` in a reader that decodes UTF-16, strips the byte order mark and normalises line endings.
-fn decoded<R: Read>(mut source: R) -> Result<PlainLines<BufReader<Decoded<R>>>, FileError> {
+fn decoding_reader<R: Read>(mut source: R) -> Result<LineEndingNormaliser<BufReader<Utf8Reader<R>>>, FileError> {
     let mut first = Vec::new();
     source
         .by_ref()
@@ -380,7 +382,7 @@ fn decoded<R: Read>(mut source: R) -> Result<PlainLines<BufReader<Decoded<R>>>, 
         .strip_bom(true)
         .build_with_buffer(Cursor::new(first).chain(source), vec![0; BUFFER])
         .map_err(FileError::Read)?;
-    Ok(PlainLines {
+    Ok(LineEndingNormaliser {
         source: BufReader::with_capacity(BUFFER, text),
         is_after_return: false,
     })
@@ -388,12 +390,12 @@ fn decoded<R: Read>(mut source: R) -> Result<PlainLines<BufReader<Decoded<R>>>, 
 
 /// A reader that converts Windows (CR LF) and classic Mac OS (CR) line endings to `\n`. Spreadsheet programs still
 /// offer both.
-struct PlainLines<R> {
+struct LineEndingNormaliser<R> {
     source: R,
     is_after_return: bool,
 }
 
-impl<R: BufRead> Read for PlainLines<R> {
+impl<R: BufRead> Read for LineEndingNormaliser<R> {
     fn read(&mut self, target: &mut [u8]) -> io::Result<usize> {
         let room = target.len();
         loop {

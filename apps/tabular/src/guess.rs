@@ -19,7 +19,7 @@ use self::{
     people::{NamedColumn, PersonProposal},
 };
 use crate::{
-    Column, FileError, Person, PersonKind, Rows, Table, Warning,
+    Column, FileError, Person, PersonKind, Rows, Table, TableWarning,
     description::{MAX_NAME_BYTES, is_name},
     file::{TableFile, decode},
     tally::PersonHash,
@@ -36,7 +36,7 @@ const SAMPLE_BYTES: u64 = 2 << 20;
 #[non_exhaustive]
 pub struct Guess {
     /// The file's columns, in order.
-    pub columns: Vec<FoundColumn>,
+    pub columns: Vec<InferredColumn>,
     /// Index of the column used to count people. `None` if the data owner must choose it, in which case no values are
     /// proposed.
     pub person: Option<usize>,
@@ -53,7 +53,7 @@ pub struct Guess {
 /// The properties inferred for one column of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct FoundColumn {
+pub struct InferredColumn {
     /// The column's header in the file.
     pub header: String,
     /// A unique name for the column in the table description.
@@ -65,7 +65,7 @@ pub struct FoundColumn {
     /// Whether any value occurs in more than one row.
     pub repeats: bool,
     /// Warnings about values that may be misinterpreted.
-    pub doubts: Vec<Warning>,
+    pub doubts: Vec<TableWarning>,
     /// Number of values that the proposed description would clamp, empty or replace with the `other` choice.
     pub adjusted: u64,
     /// Number of values that the proposed description would round.
@@ -106,17 +106,17 @@ impl Guess {
 
     /// Returns warnings for the data owner about the proposed description.
     #[must_use]
-    pub fn warnings(&self) -> Vec<Warning> {
+    pub fn warnings(&self) -> Vec<TableWarning> {
         let mut warnings = Vec::from_iter(self.person_warning());
         for column in self.others() {
             match &column.values {
                 Ok(values) => {
                     warnings.extend(column.doubts.iter().cloned());
-                    warnings.extend(values.adjustment(&column.header, column.adjusted));
-                    warnings.extend(Warning::rounded(&column.header, column.rounded));
+                    warnings.extend(values.adjustment_warning(&column.header, column.adjusted));
+                    warnings.extend(TableWarning::rounded(&column.header, column.rounded));
                 }
                 Err(LeftOut::Empty) => {}
-                Err(why) => warnings.push(Warning::LeftOut {
+                Err(why) => warnings.push(TableWarning::LeftOut {
                     column: column.header.clone(),
                     why: *why,
                 }),
@@ -128,23 +128,23 @@ impl Guess {
     /// Returns a warning if the person column is only a guess, or if the column chosen by the data owner seems to
     /// identify rows rather than people.
     #[must_use]
-    pub fn person_warning(&self) -> Option<Warning> {
+    pub fn person_warning(&self) -> Option<TableWarning> {
         let person = self.columns.get(self.person?)?;
         let column = person.header.clone();
         if self.is_person_guessed {
             let is_unique = !person.repeats;
-            return Some(Warning::GuessedPerson { column, is_unique });
+            return Some(TableWarning::GuessedPerson { column, is_unique });
         }
         if person.repeats || people::is_unmistakable(&person.name, person.person) {
             return None;
         }
         let mut candidates = self.candidates.iter().filter_map(|at| self.columns.get(*at));
         let other = candidates.find(|other| other.repeats)?.header.clone();
-        Some(Warning::UniquePerson { column, other })
+        Some(TableWarning::UniquePerson { column, other })
     }
 
     /// Returns all columns except the person column.
-    fn others(&self) -> impl Iterator<Item = &FoundColumn> {
+    fn others(&self) -> impl Iterator<Item = &InferredColumn> {
         let others = self.columns.iter().enumerate();
         others.filter_map(|(at, column)| (Some(at) != self.person).then_some(column))
     }
@@ -159,9 +159,9 @@ impl Guess {
 pub fn guess(source: impl Read, max_bytes: u64, person: Option<&str>) -> Result<Guess, FileError> {
     let mut file = TableFile::open(source, header::find)?;
     let headers = file.headers.clone();
-    let names = names(&headers);
+    let names = derive_column_names(&headers);
     let mut sample: Vec<Vec<String>> = Vec::new();
-    while file.length() < max_bytes.min(SAMPLE_BYTES)
+    while file.bytes_read() < max_bytes.min(SAMPLE_BYTES)
         && let Some(row) = file.next_row()?
     {
         let fields = (0..headers.len()).map_while(|at| row.field(at));
@@ -172,16 +172,16 @@ pub fn guess(source: impl Read, max_bytes: u64, person: Option<&str>) -> Result<
     let proposed = find_person(&names, &is_named, &sample);
     let is_person_guessed = person.is_none() && proposed.is_guess;
     let person = match person {
-        Some(chosen) => Some(position(chosen, &names, &headers)?),
+        Some(chosen) => Some(chosen_column_index(chosen, &names, &headers)?),
         None => proposed.column,
     };
 
-    let mut statistics = Statistics::new(headers.len(), person);
+    let mut statistics = FileStatistics::new(headers.len(), person);
     for row in sample {
         statistics.add(&row);
     }
     let mut is_complete = false;
-    while file.length() < max_bytes {
+    while file.bytes_read() < max_bytes {
         let Some(row) = file.next_row()? else {
             is_complete = true;
             break;
@@ -201,7 +201,7 @@ pub fn guess(source: impl Read, max_bytes: u64, person: Option<&str>) -> Result<
             }
             proposal => proposal,
         };
-        FoundColumn {
+        InferredColumn {
             person: values.person_kind(),
             repeats: values.repeats(),
             doubts: values.doubts(&header),
@@ -225,22 +225,22 @@ pub fn guess(source: impl Read, max_bytes: u64, person: Option<&str>) -> Result<
 /// Returns a reason to omit a column if its values identify people. The check does not rely on counts of people, so it
 /// works even if the person column is wrong.
 fn identifying_content(name: &str, values: &ColumnStatistics) -> Option<LeftOut> {
-    let names_people = vocabulary::names_person_id(name) && !values.is_flag();
-    if names_people || vocabulary::names_ids(name) || values.person_kind() != PersonKind::Id {
+    let names_people = vocabulary::suggests_person_id(name) && !values.is_flag();
+    if names_people || vocabulary::suggests_ids(name) || values.person_kind() != PersonKind::Id {
         return Some(LeftOut::Ids);
     }
-    vocabulary::names_personal_details(name).then_some(LeftOut::PersonalDetails)
+    vocabulary::suggests_personal_details(name).then_some(LeftOut::PersonalDetails)
 }
 
 /// Statistics for all columns of a file, with people counted by the person column.
-struct Statistics {
+struct FileStatistics {
     columns: Vec<ColumnStatistics>,
     person: Option<usize>,
     rows: u64,
     hasher: RandomState,
 }
 
-impl Statistics {
+impl FileStatistics {
     fn new(columns: usize, person: Option<usize>) -> Self {
         Self {
             columns: (0..columns).map(|_| ColumnStatistics::new(columns)).collect(),
@@ -264,7 +264,7 @@ impl Statistics {
 
 /// Searches a sample of rows for the person column.
 fn find_person(names: &[String], is_named: &[bool], sample: &[Vec<String>]) -> PersonProposal {
-    let mut statistics = Statistics::new(names.len(), None);
+    let mut statistics = FileStatistics::new(names.len(), None);
     for row in sample {
         statistics.add(row);
     }
@@ -277,7 +277,7 @@ fn find_person(names: &[String], is_named: &[bool], sample: &[Vec<String>]) -> P
 
 /// Returns the index of the column that the data owner chose, matching either its name in the description or its header
 /// in the file.
-fn position(chosen: &str, names: &[String], headers: &[String]) -> Result<usize, FileError> {
+fn chosen_column_index(chosen: &str, names: &[String], headers: &[String]) -> Result<usize, FileError> {
     let among = |all: &[String]| all.iter().position(|candidate| candidate == chosen);
     among(names)
         .or_else(|| among(headers))
@@ -296,7 +296,7 @@ fn usable_headers(headers: &[String]) -> Vec<bool> {
 }
 
 /// Derives a unique description name from each header, using only letters, digits and underscores.
-fn names(headers: &[String]) -> Vec<String> {
+fn derive_column_names(headers: &[String]) -> Vec<String> {
     let mut taken = HashSet::new();
     let mut named = Vec::new();
     for (at, header) in headers.iter().enumerate() {

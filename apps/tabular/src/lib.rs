@@ -27,14 +27,14 @@ mod tally;
 mod values;
 mod warning;
 
-pub use conversion::{Converted, convert, convert_leaving_out};
+pub use conversion::{ConversionSummary, convert, convert_leaving_out};
 pub use description::{
-    Column, DEFAULT_MOST_ROWS, InvalidTable, MAX_MOST_ROWS, Person, Rows, Table, is_name, other_among,
+    Column, DEFAULT_ROW_LIMIT, InvalidTable, MAX_ROW_LIMIT, Person, Rows, Table, find_other_choice, is_name,
 };
 pub use file::FileError;
 pub use formats::{DateForm, NumberForm, PersonKind};
-pub use guess::{FoundColumn, Guess, guess};
+pub use guess::{Guess, InferredColumn, guess};
 pub use misfits::{Misfit, Misfits};
 pub use tally::MIN_PEOPLE;
 pub use values::Reason;
-pub use warning::{LeftOut, PUBLICATION_NOTICE, Warning};
+pub use warning::{LeftOut, PUBLICATION_NOTICE, TableWarning};

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use crate::{Reason, Warning};
+use crate::{Reason, TableWarning};
 
 /// Maximum number of invalid values that are reported individually.
-const SHOWN: usize = 10;
+const MAX_REPORTED_MISFITS: usize = 10;
 
 /// The values in a file that do not match the table description.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub struct Misfits {
     pub total: u64,
     /// A warning for each column in which more values would be clamped, emptied or replaced by the `other` choice than
     /// outliers and rare values can explain. These values do not count towards `total`.
-    pub excessive: Vec<Warning>,
+    pub excessive: Vec<TableWarning>,
 }
 
 /// The location of a value that does not match the table description. The value itself is omitted, because it is
@@ -46,8 +46,8 @@ impl fmt::Display for Misfits {
             let values = if self.total == 1 { "value does" } else { "values do" };
             write!(f, "{} {values} not match the table description", self.total)?;
         }
-        if self.total > SHOWN as u64 {
-            write!(f, ". The first {SHOWN} are:")?;
+        if self.total > MAX_REPORTED_MISFITS as u64 {
+            write!(f, ". The first {MAX_REPORTED_MISFITS} are:")?;
         }
         for misfit in &self.first {
             write!(f, "\n  {misfit}")?;
@@ -69,7 +69,7 @@ impl fmt::Display for Misfits {
 impl Misfits {
     pub(crate) fn add(&mut self, line: u64, column: &str, reason: Reason) {
         self.total += 1;
-        if self.first.len() < SHOWN {
+        if self.first.len() < MAX_REPORTED_MISFITS {
             self.first.push(Misfit {
                 line,
                 column: column.to_owned(),

@@ -42,7 +42,7 @@ impl Repeats {
     }
 
     /// Returns the number of distinct values. This is an estimate if the capacity was exceeded.
-    pub(crate) fn different(&self) -> u64 {
+    pub(crate) fn distinct_count(&self) -> u64 {
         (self.hashes.len() as u64).saturating_mul(2_u64.saturating_pow(self.zeros))
     }
 }

@@ -5,7 +5,7 @@ use std::{
     hash::{BuildHasher as _, RandomState},
 };
 
-use crate::values::compared;
+use crate::values::normalise_person_id;
 
 /// Minimum number of people who must share a value before it is proposed as a choice. The same number of people is
 /// ignored at each end of a range.
@@ -17,7 +17,7 @@ pub(crate) struct PersonHash(u64);
 
 impl PersonHash {
     pub(crate) fn new(hasher: &RandomState, id: &str) -> Self {
-        Self(hasher.hash_one(compared(id)))
+        Self(hasher.hash_one(normalise_person_id(id)))
     }
 }
 

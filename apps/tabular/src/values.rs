@@ -134,7 +134,7 @@ pub(crate) fn whole_id(text: &str) -> Cow<'_, str> {
 }
 
 /// Normalises a person identifier to the lower-case form in which clean rooms compare it.
-pub(crate) fn compared(text: &str) -> String {
+pub(crate) fn normalise_person_id(text: &str) -> String {
     whole_id(text).to_lowercase()
 }
 

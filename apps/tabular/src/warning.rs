@@ -24,7 +24,7 @@ const MAX_QUOTED: usize = 5;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the comment of each variant explains its fields")]
-pub enum Warning {
+pub enum TableWarning {
     /// The person column is only a best guess. If `is_unique` is set, no value occurs twice, so the column may identify
     /// rows rather than people.
     GuessedPerson { column: String, is_unique: bool },
@@ -55,7 +55,7 @@ pub enum Warning {
     WithoutPerson { rows: u64 },
 }
 
-impl Warning {
+impl TableWarning {
     /// Returns the warning that `values` values were rounded, or `None` if `values` is zero.
     pub(crate) fn rounded(header: &str, values: u64) -> Option<Self> {
         let column = (values > 0).then(|| header.to_owned())?;
@@ -63,7 +63,7 @@ impl Warning {
     }
 }
 
-impl fmt::Display for Warning {
+impl fmt::Display for TableWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::GuessedPerson { column, is_unique } => {
@@ -84,7 +84,7 @@ impl fmt::Display for Warning {
             ),
             Self::LeftOut { column, why } => write!(f, "Column {column:?} is omitted. {why}"),
             Self::OddValues { column, values } => {
-                let values = counted(*values, "value does", "values do");
+                let values = pluralise(*values, "value does", "values do");
                 write!(
                     f,
                     "Column {column:?}: {values} not match the column type. The affected lines are listed when you \
@@ -110,7 +110,7 @@ impl fmt::Display for Warning {
                  choices."
             ),
             Self::Folded { column, values, other } => {
-                let values = counted(*values, "value is", "values are");
+                let values = pluralise(*values, "value is", "values are");
                 write!(
                     f,
                     "Column {column:?}: {values} not among the choices and will count as {other:?}. A value is only \
@@ -118,7 +118,7 @@ impl fmt::Display for Warning {
                 )
             }
             Self::Clamped { column, values, range } => {
-                let values = counted(*values, "value is", "values are");
+                let values = pluralise(*values, "value is", "values are");
                 write!(
                     f,
                     "Column {column:?}: {values} outside the range {range} and will be capped at the nearest limit. \
@@ -127,7 +127,7 @@ impl fmt::Display for Warning {
                 )
             }
             Self::Rounded { column, values } => {
-                let values = counted(*values, "value has", "values have");
+                let values = pluralise(*values, "value has", "values have");
                 write!(
                     f,
                     "Column {column:?}: {values} decimals and will be rounded to whole numbers. To keep the decimals, export the \
@@ -135,7 +135,7 @@ impl fmt::Display for Warning {
                 )
             }
             Self::DatesDropped { column, values, range } => {
-                let values = counted(*values, "date is", "dates are");
+                let values = pluralise(*values, "date is", "dates are");
                 write!(
                     f,
                     "Column {column:?}: {values} outside the range {range} and will count as missing, so questions \
@@ -143,7 +143,7 @@ impl fmt::Display for Warning {
                 )
             }
             Self::RareChoices { column, choices } => {
-                let quoted = quoted(choices);
+                let quoted = quote_choices(choices);
                 write!(
                     f,
                     "Column {column:?}: the description lists values shared by fewer than {MIN_PEOPLE} people, which \
@@ -152,7 +152,7 @@ impl fmt::Display for Warning {
             }
             Self::TooManyRows { people, most, is_exact } => {
                 let at_least = if *is_exact { "" } else { "At least " };
-                let people = counted(*people, "person has", "people have");
+                let people = pluralise(*people, "person has", "people have");
                 write!(
                     f,
                     "{at_least}{people} more than {most} rows, which is the description's row limit (mostRows). \
@@ -160,7 +160,7 @@ impl fmt::Display for Warning {
                 )
             }
             Self::WithoutPerson { rows } => {
-                let rows = counted(*rows, "row has", "rows have");
+                let rows = pluralise(*rows, "row has", "rows have");
                 write!(f, "{rows} no value in the person column and will be omitted.")
             }
         }
@@ -193,7 +193,7 @@ impl fmt::Display for LeftOut {
 }
 
 /// Formats the first few choices as a quoted list.
-fn quoted(choices: &[String]) -> String {
+fn quote_choices(choices: &[String]) -> String {
     let mut quoted: Vec<String> = choices
         .iter()
         .take(MAX_QUOTED)
@@ -205,7 +205,7 @@ fn quoted(choices: &[String]) -> String {
     quoted.join(", ")
 }
 
-fn counted(number: u64, one: &str, several: &str) -> String {
+fn pluralise(number: u64, one: &str, several: &str) -> String {
     format!("{number} {}", if number == 1 { one } else { several })
 }
 

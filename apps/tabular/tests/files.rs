@@ -14,15 +14,15 @@ mod adjustments;
 mod disclosure;
 
 use serde_json::{Value, json};
-use tabular::{FileError, LeftOut, Misfits, Reason, Table, Warning, convert, convert_leaving_out, guess};
+use tabular::{FileError, LeftOut, Misfits, Reason, Table, TableWarning, convert, convert_leaving_out, guess};
 
-fn described(document: Value) -> Table {
+fn table_from_json(document: Value) -> Table {
     Table::from_document(&json!({ "table": document })).unwrap()
 }
 
 /// Returns the description of a payments table, with allowed values for each column.
 fn payments() -> Table {
-    described(json!({
+    table_from_json(json!({
         "data": "birch/payments", "budget": "privacy of people",
         "person": { "column": "email", "kind": "email" },
         "rows": { "several": "day" },
@@ -389,11 +389,11 @@ fn few_invalid_values_do_not_change_column_type() {
         );
     }
     let found = guess(file.as_bytes(), u64::MAX, None).unwrap();
-    let odd = |column: &str, values| Warning::OddValues {
+    let odd = |column: &str, values| TableWarning::OddValues {
         column: column.into(),
         values,
     };
-    let missing = Warning::MaybeMissing {
+    let missing = TableWarning::MaybeMissing {
         column: "region".into(),
         word: "NA",
     };
@@ -412,8 +412,8 @@ fn few_invalid_values_do_not_change_column_type() {
 fn ambiguous_values_produce_warnings() {
     let file = "id;day;weight\n1001;03/04/2025;1.250\n1002;05/06/2025;2.500\n1001;07/08/2025;3.750\n";
     let found = guess(file.as_bytes(), u64::MAX, None).unwrap();
-    let doubts: Vec<Warning> = found.columns.into_iter().flat_map(|column| column.doubts).collect();
-    let ambiguous = |column: &str, why| Warning::Ambiguous {
+    let doubts: Vec<TableWarning> = found.columns.into_iter().flat_map(|column| column.doubts).collect();
+    let ambiguous = |column: &str, why| TableWarning::Ambiguous {
         column: column.into(),
         why,
     };
@@ -428,7 +428,7 @@ fn ambiguous_values_produce_warnings() {
 
 #[test]
 fn one_row_per_person_is_enforced() {
-    let table = described(json!({
+    let table = table_from_json(json!({
         "data": "ada/patients", "budget": "privacy", "person": { "column": "id", "kind": "id" }, "rows": "one",
         "columns": { "ward": { "type": "text", "choices": ["heart", "lungs"] } },
     }));

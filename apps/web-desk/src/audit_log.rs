@@ -25,29 +25,29 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Curve, SigningKey, sha256};
 use serde::{Deserialize, Serialize};
 use supervisor::Mutex;
-use web_ui::Act;
+use web_ui::FormPermission;
 
 pub(crate) use export::{write_csv, write_lines};
-use lines::{Latest, follow};
-pub(crate) use lines::{Lines, entry};
-use verification::check_end;
-pub use verification::{RecordFault, RecordedSignature, Verified, signatures_in, verify_record};
+pub(crate) use lines::{LineReader, parse_entry};
+use lines::{ReverseLineReader, parse_chained_entry};
+use verification::verify_last_line;
+pub use verification::{AuditLogFault, RecordedSignature, VerifiedAuditLog, signatures_in, verify_audit_log};
 
-use crate::{DeskError, Result, session::Who};
+use crate::{DeskError, Result, session::UserIdentity};
 
 /// Message type of the member's signature over the portal's log key.
-const STATEMENT: &str = "cgs.desk_key";
+const STATEMENT_MESSAGE_TYPE: &str = "cgs.desk_key";
 /// Maximum length of a free-text field in an audit log entry.
 pub(crate) const MAX_TEXT_CHARS: usize = 500;
 /// The value of `previous` in the log's first entry.
-const NOTHING: &str = "";
+const INITIAL_PREVIOUS_DIGEST: &str = "";
 /// Size of the test write that checks whether a full disk has space again.
-const TRIAL_BYTES: usize = 8 << 10;
+const PROBE_BYTES: usize = 8 << 10;
 
 /// The kind of event that an audit log entry records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Event {
+pub(crate) enum AuditEvent {
     /// The portal started.
     #[default]
     Started,
@@ -77,9 +77,9 @@ pub(crate) enum Event {
     Refused,
 }
 
-impl Event {
+impl AuditEvent {
     /// Returns a description of the event, phrased to follow the user's name.
-    pub(crate) fn words(self) -> &'static str {
+    pub(crate) fn description(self) -> &'static str {
         match self {
             Self::Started => "The team portal started",
             Self::SignedIn => "signed in",
@@ -101,21 +101,21 @@ impl Event {
 
 /// An audit log entry. `number`, `time` and `previous` are set when the entry is written.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Entry {
+pub(crate) struct AuditEntry {
     pub(crate) number: u64,
     /// RFC 3339 timestamp in UTC.
     pub(crate) time: String,
-    pub(crate) event: Event,
+    pub(crate) event: AuditEvent,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) person: Option<Who>,
+    pub(crate) person: Option<UserIdentity>,
     /// Under dual approval, the user who requested the signature that `person` approved.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) asked_by: Option<Who>,
+    pub(crate) asked_by: Option<UserIdentity>,
     /// ID of the related dual approval request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) request: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) act: Option<Act>,
+    pub(crate) act: Option<FormPermission>,
     /// Path to which the form was submitted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) form: Option<String>,
@@ -138,30 +138,30 @@ pub(crate) struct Entry {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) note: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) key: Option<DeskKey>,
+    pub(crate) key: Option<AuditLogKey>,
     /// Hex-encoded SHA-256 hash of the previous line.
     pub(crate) previous: String,
 }
 
 /// The key that signs the audit log from this entry onwards, endorsed by the member.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct DeskKey {
+pub(crate) struct AuditLogKey {
     /// The log's public key, in PEM format.
     public: String,
     /// The member's certificate, in PEM format.
     member: String,
-    /// The member's signature over a [`Statement`], as base64-encoded COSE Sign1.
+    /// The member's signature over a [`KeyStatement`], as base64-encoded COSE Sign1.
     signed: String,
 }
 
 /// The payload that the member signs to endorse a log key at a specific position in the log.
 #[derive(Debug, Serialize, Deserialize, PartialEq, Eq)]
-struct Statement {
+struct KeyStatement {
     desk_key: String,
     previous: String,
 }
 
-impl Statement {
+impl KeyStatement {
     fn to_json(&self) -> Vec<u8> {
         // Serialising strings cannot fail.
         serde_json::to_vec(self).unwrap_or_default()
@@ -169,27 +169,27 @@ impl Statement {
 }
 
 /// Extracts the PEM certificate from `member`, dropping any keys that follow it.
-fn certificate(member: &str) -> String {
+fn leading_certificate(member: &str) -> String {
     let certificate = member.split_inclusive("-----END CERTIFICATE-----\n").next();
     certificate.unwrap_or_default().to_owned()
 }
 
-impl Entry {
+impl AuditEntry {
     /// Creates the first entry after a start, which introduces the key that signs subsequent entries.
-    fn introducing(statement: Statement, member: String, signed: &[u8]) -> Self {
-        let key = DeskKey {
+    fn for_new_key(statement: KeyStatement, member: String, signed: &[u8]) -> Self {
+        let key = AuditLogKey {
             public: statement.desk_key,
             member,
             signed: STANDARD.encode(signed),
         };
         Self {
             key: Some(key),
-            ..Self::new(Event::Started, None)
+            ..Self::new(AuditEvent::Started, None)
         }
     }
 
     /// Creates an entry for an event, optionally attributed to a user.
-    pub(crate) fn new(event: Event, person: Option<&Who>) -> Self {
+    pub(crate) fn new(event: AuditEvent, person: Option<&UserIdentity>) -> Self {
         Self {
             event,
             person: person.cloned(),
@@ -205,7 +205,7 @@ impl Entry {
     }
 
     /// Truncates externally supplied strings to `MAX_TEXT_CHARS`.
-    fn limited(mut self) -> Self {
+    fn truncate_fields(mut self) -> Self {
         let names = self
             .person
             .iter_mut()
@@ -227,7 +227,7 @@ impl Entry {
     }
 
     /// Returns the lower-case text against which searches are matched.
-    fn words(&self) -> String {
+    fn search_text(&self) -> String {
         let people = self.person.iter().chain(&self.asked_by);
         let people = people.map(|who| format!("{} {}", who.name, who.id));
         let texts = [&self.request, &self.form, &self.choice, &self.about, &self.note];
@@ -235,13 +235,13 @@ impl Entry {
         let act = self.act.map(|act| format!("{act:?}"));
         let all = people.chain(texts).chain(act).chain(self.transactions.iter().cloned());
         let words = all.collect::<Vec<_>>().join(" ");
-        format!("{} {} {words}", self.time, self.event.words()).to_lowercase()
+        format!("{} {} {words}", self.time, self.event.description()).to_lowercase()
     }
 }
 
 /// The open audit log file and the state needed to append the next entry.
 #[derive(Debug)]
-struct End {
+struct LogWriter {
     file: File,
     length: u64,
     number: u64,
@@ -252,18 +252,18 @@ struct End {
 
 /// A shared handle to the team portal's audit log.
 #[derive(Debug, Clone)]
-pub(crate) struct Record(Arc<Shared>);
+pub(crate) struct AuditLog(Arc<AuditLogInner>);
 
 #[derive(Debug)]
-struct Shared {
+struct AuditLogInner {
     path: PathBuf,
     key: SigningKey,
-    end: Mutex<End>,
+    end: Mutex<LogWriter>,
     /// Whether the most recent write failed.
     has_failed: AtomicBool,
 }
 
-impl Record {
+impl AuditLog {
     /// Opens the audit log and appends a startup entry signed by the member. A final line left incomplete by a crash is
     /// removed.
     ///
@@ -271,7 +271,7 @@ impl Record {
     /// Returns [`DeskError::Record`] if the hash chain is broken.
     pub(crate) async fn open(path: PathBuf, agent: &Agent) -> Result<Self> {
         let reading = path.clone();
-        let opened = tokio::task::spawn_blocking(move || End::read(&reading)).await;
+        let opened = tokio::task::spawn_blocking(move || LogWriter::open(&reading)).await;
         let end = opened.map_err(|why| DeskError::Setting(why.to_string()))??;
         let failed =
             |why: &dyn ToString| DeskError::Setting(format!("failed to sign the audit log: {}", why.to_string()));
@@ -282,13 +282,13 @@ impl Record {
                 "the team portal requires a member key, but this profile has none: run `cgs login` with a member key";
             DeskError::setting("profile", why)
         })?;
-        let statement = Statement {
+        let statement = KeyStatement {
             desk_key: public,
             previous: end.previous.clone(),
         };
-        let signed = agent.sign_statement(STATEMENT, &statement.to_json()).await;
+        let signed = agent.sign_statement(STATEMENT_MESSAGE_TYPE, &statement.to_json()).await;
         let signed = signed.map_err(|why| failed(&why.message()))?;
-        let mut first = Entry::introducing(statement, certificate(&member.public), &signed);
+        let mut first = AuditEntry::for_new_key(statement, leading_certificate(&member.public), &signed);
         if let Some(earlier) = end.member.as_ref().filter(|earlier| **earlier != member.id) {
             // A different member key is expected right after a key rotation. At any other time, it means that another
             // party wrote the previous entries.
@@ -296,7 +296,7 @@ impl Record {
                 "the previous entries were signed with a different member key, {earlier}"
             ));
         }
-        let record = Self(Arc::new(Shared {
+        let record = Self(Arc::new(AuditLogInner {
             path: path.clone(),
             key,
             end: Mutex::new(end),
@@ -313,7 +313,7 @@ impl Record {
     ///
     /// # Errors
     /// Returns a user-facing message with the reason.
-    pub(crate) async fn append(&self, entry: Entry) -> std::result::Result<(), String> {
+    pub(crate) async fn append(&self, entry: AuditEntry) -> std::result::Result<(), String> {
         let record = self.clone();
         let writing = tokio::task::spawn_blocking(move || record.write(entry));
         let written = writing.await.unwrap_or_else(|why| Err(io::Error::other(why)));
@@ -324,10 +324,10 @@ impl Record {
         })
     }
 
-    fn write(&self, entry: Entry) -> io::Result<()> {
+    fn write(&self, entry: AuditEntry) -> io::Result<()> {
         let mut end = self.0.end.lock();
         let place = &self.0.path;
-        let written = end.check(place).and_then(|()| end.append(entry, &self.0.key));
+        let written = end.prepare_append(place).and_then(|()| end.append(entry, &self.0.key));
         self.0.has_failed.store(written.is_err(), Ordering::Relaxed);
         written
     }
@@ -339,13 +339,13 @@ impl Record {
             return true;
         }
         let record = self.clone();
-        let trying = tokio::task::spawn_blocking(move || record.try_again());
+        let trying = tokio::task::spawn_blocking(move || record.probe_writable());
         trying.await.unwrap_or(false)
     }
 
-    fn try_again(&self) -> bool {
+    fn probe_writable(&self) -> bool {
         let end = self.0.end.lock();
-        let tried = end.check(&self.0.path).and_then(|()| end.try_to_write());
+        let tried = end.prepare_append(&self.0.path).and_then(|()| end.probe_write());
         self.0.has_failed.store(tried.is_err(), Ordering::Relaxed);
         tried.is_ok()
     }
@@ -359,19 +359,19 @@ impl Record {
     ///
     /// # Errors
     /// Fails if the log cannot be read.
-    pub(crate) fn find(&self, words: &str, before: Option<u64>, most: usize) -> io::Result<Vec<Entry>> {
+    pub(crate) fn find(&self, words: &str, before: Option<u64>, most: usize) -> io::Result<Vec<AuditEntry>> {
         let words: Vec<String> = words.split_whitespace().map(str::to_lowercase).collect();
         let mut found = Vec::new();
-        let mut lines = Latest::open(&self.0.path)?;
+        let mut lines = ReverseLineReader::open(&self.0.path)?;
         while found.len() < most
             && let Some(line) = lines.next()?
         {
-            let entry = entry(&line)?;
+            let entry = parse_entry(&line)?;
             if before.is_some_and(|before| entry.number >= before) {
                 continue;
             }
             let has_all = words.is_empty() || {
-                let own = entry.words();
+                let own = entry.search_text();
                 words.iter().all(|word| own.contains(word))
             };
             if has_all {
@@ -382,10 +382,10 @@ impl Record {
     }
 }
 
-impl End {
+impl LogWriter {
     /// Opens the log for appending. Verifies the hash chain and the last line's signature, which covers all previous
     /// lines.
-    fn read(path: &Path) -> Result<Self> {
+    fn open(path: &Path) -> Result<Self> {
         let failed = |why| DeskError::file(path, why);
         let file = OpenOptions::new()
             .read(true)
@@ -405,16 +405,16 @@ impl End {
             file,
             length: 0,
             number: 0,
-            previous: NOTHING.into(),
+            previous: INITIAL_PREVIOUS_DIGEST.into(),
             member: None,
         };
         // The most recent entry that introduced a log key.
         let mut introducing = None;
-        let mut lines = Lines::open(path).map_err(failed)?;
+        let mut lines = LineReader::open(path).map_err(failed)?;
         while let Some(line) = lines.next().map_err(failed)? {
             let is_whole = line.ends_with(b"\n");
             let line = line.strip_suffix(b"\n").unwrap_or(line);
-            let entry = match follow(line, end.number, &end.previous) {
+            let entry = match parse_chained_entry(line, end.number, &end.previous) {
                 Ok(entry) => entry,
                 Err(_) if !is_whole => {
                     tracing::warn!(record = %path.display(), "removing the last line of the audit log, which was \
@@ -426,7 +426,7 @@ impl End {
                     let line = end.number + 1;
                     return Err(DeskError::Record {
                         path: path.to_path_buf(),
-                        fault: RecordFault { line, why },
+                        fault: AuditLogFault { line, why },
                     });
                 }
             };
@@ -440,12 +440,13 @@ impl End {
                 break;
             }
         }
-        let last = Latest::open(path).and_then(|mut lines| lines.next());
+        let last = ReverseLineReader::open(path).and_then(|mut lines| lines.next());
         if let Some(last) = last.map_err(failed)? {
-            let member = check_end(&last, end.number, introducing.as_ref()).map_err(|fault| DeskError::Record {
-                path: path.to_path_buf(),
-                fault,
-            })?;
+            let member =
+                verify_last_line(&last, end.number, introducing.as_ref()).map_err(|fault| DeskError::Record {
+                    path: path.to_path_buf(),
+                    fault,
+                })?;
             end.member = Some(member);
         }
         Ok(end)
@@ -453,7 +454,7 @@ impl End {
 
     /// Removes any partial data left by a failed write. Fails if the file was moved, replaced or truncated, for example
     /// by log rotation, because new entries would then be lost.
-    fn check(&self, path: &Path) -> io::Result<()> {
+    fn prepare_append(&self, path: &Path) -> io::Result<()> {
         let own = self.file.metadata()?;
         let there = fs::metadata(path)?;
         if (own.dev(), own.ino()) != (there.dev(), there.ino()) || own.len() < self.length {
@@ -468,19 +469,19 @@ impl End {
     }
 
     /// Tests for free disk space by writing an entry-sized block and then removing it.
-    fn try_to_write(&self) -> io::Result<()> {
+    fn probe_write(&self) -> io::Result<()> {
         let mut file = &self.file;
-        let tried = file.write_all(&[b' '; TRIAL_BYTES]).and_then(|()| file.sync_data());
+        let tried = file.write_all(&[b' '; PROBE_BYTES]).and_then(|()| file.sync_data());
         self.file.set_len(self.length)?;
         tried
     }
 
-    fn append(&mut self, entry: Entry, key: &SigningKey) -> io::Result<()> {
-        let entry = Entry {
+    fn append(&mut self, entry: AuditEntry, key: &SigningKey) -> io::Result<()> {
+        let entry = AuditEntry {
             number: self.number + 1,
-            time: text_of(jiff::Timestamp::now()),
+            time: format_timestamp(jiff::Timestamp::now()),
             previous: self.previous.clone(),
-            ..entry.limited()
+            ..entry.truncate_fields()
         };
         let json = serde_json::to_string(&entry)?;
         let signature = STANDARD.encode(key.sign(json.as_bytes()).map_err(io::Error::other)?);
@@ -502,7 +503,7 @@ impl End {
 }
 
 /// Formats an audit log timestamp as RFC 3339 in UTC.
-pub(crate) fn text_of(time: jiff::Timestamp) -> String {
+pub(crate) fn format_timestamp(time: jiff::Timestamp) -> String {
     time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 

@@ -10,20 +10,20 @@ use agent::{Failure, SigningGuard};
 use client::{ClientError, RequestFilter, TxId};
 use http::Method;
 use supervisor::Mutex;
-use web_ui::{Act, ApprovalView};
+use web_ui::{ApprovalView, FormPermission};
 
 use crate::{
-    audit_log::{Entry, Event},
-    effect::act_of,
-    pending_approvals::{Field, Waiting, choice, field},
+    audit_log::{AuditEntry, AuditEvent},
+    effect::required_permission,
+    pending_approvals::{ApprovalRequest, Field, choice, field},
     roles::{Roles, is_signature},
     session::Session,
-    site::{Absent, Desk},
+    site::{Desk, RevalidationFailure},
 };
 
 /// The state of a user's request as it passes through authorisation and signing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Progress {
+pub(crate) enum SigningProgress {
     /// Nothing has been signed yet.
     Begun,
     /// The request is waiting for a second approver.
@@ -41,9 +41,9 @@ pub(crate) enum Progress {
 }
 
 /// Path of the form that proposes exactly the actions in its `actions` field.
-pub(crate) const PROPOSE_FORM: &str = "/ui/propose";
+pub(crate) const PROPOSE_FORM_PATH: &str = "/ui/propose";
 /// Path of the form that restores consents after a rollback. Submitting it grants consent by signing the service state.
-pub(crate) const ROLLBACK_FORM: &str = "/ui/rollback/confirmation";
+pub(crate) const ROLLBACK_FORM_PATH: &str = "/ui/rollback/confirmation";
 
 /// Authorises and audits a single HTTP request from a portal user.
 #[derive(Debug)]
@@ -51,42 +51,48 @@ pub(crate) struct FormAuthorization {
     desk: Desk,
     session: Arc<Session>,
     /// Template for this request's audit log entries. Its `act` is `None` for a page view, which signs nothing.
-    noted: Entry,
+    noted: AuditEntry,
     /// Whether the form only stops processing, such as withdrawing consent. Such forms never need a second approver.
     only_stops: bool,
     /// Whether an approval view lists the action. A second approver cannot sign otherwise.
     is_reviewable: bool,
     began: Instant,
-    progress: Mutex<Progress>,
+    progress: Mutex<SigningProgress>,
     /// The roles that the identity provider confirmed when the signature was authorised and logged. Empty until then.
     signer: Mutex<Roles>,
 }
 
 impl FormAuthorization {
     /// Creates a guard for a page view, which cannot sign anything.
-    pub(crate) fn reading(desk: &Desk, session: &Arc<Session>) -> Self {
+    pub(crate) fn read_only(desk: &Desk, session: &Arc<Session>) -> Self {
         Self {
             desk: desk.clone(),
-            noted: Entry::new(Event::Signing, Some(&session.who)),
+            noted: AuditEntry::new(AuditEvent::Signing, Some(&session.who)),
             session: session.clone(),
             only_stops: false,
             is_reviewable: false,
             began: Instant::now(),
-            progress: Mutex::new(Progress::Begun),
+            progress: Mutex::new(SigningProgress::Begun),
             signer: Mutex::new(Roles::default()),
         }
     }
 
     /// Creates a guard for a form submission.
-    pub(crate) fn of_form(desk: &Desk, session: &Arc<Session>, act: Act, form: &str, fields: &[Field]) -> Self {
-        let reading = Self::reading(desk, session);
+    pub(crate) fn for_form(
+        desk: &Desk,
+        session: &Arc<Session>,
+        act: FormPermission,
+        form: &str,
+        fields: &[Field],
+    ) -> Self {
+        let reading = Self::read_only(desk, session);
         Self {
-            noted: Entry {
+            noted: AuditEntry {
                 act: Some(act),
                 form: Some(form.to_owned()).filter(|form| !form.is_empty()),
                 choice: choice(act, form, fields).map(str::to_owned),
                 seen: field(fields, "seen").map(str::to_owned),
-                proven: desk.proof_of(session).filter(|_| is_signature(act)),
+                proven: desk.authentication_timestamp(session).filter(|_| is_signature(act)),
                 ..reading.noted
             },
             only_stops: only_stops(desk, act, form, fields),
@@ -95,23 +101,23 @@ impl FormAuthorization {
     }
 
     /// Links the audit log entries to the pending approval that this user is confirming or declining.
-    pub(crate) fn answering(self, one: &Waiting) -> Self {
-        let mut answer = self.about(&one.wants());
+    pub(crate) fn with_pending_approval(self, one: &ApprovalRequest) -> Self {
+        let mut answer = self.with_description(&one.action_summary());
         answer.noted.asked_by = Some(one.by.clone());
         answer.noted.request = Some(one.id.clone());
         answer
     }
 
-    /// Like [`Self::answering`], for a confirmation. It is admitted only if `view` lists the requested action.
-    pub(crate) fn confirming(self, request: &Waiting, view: Option<&ApprovalView>) -> Self {
+    /// Like [`Self::with_pending_approval`], for a confirmation. It is admitted only if `view` lists the requested action.
+    pub(crate) fn confirming(self, request: &ApprovalRequest, view: Option<&ApprovalView>) -> Self {
         Self {
             is_reviewable: view.is_some_and(|view| view.intent(&request.form, &request.fields).is_some()),
-            ..self.answering(request)
+            ..self.with_pending_approval(request)
         }
     }
 
     /// Sets the audit log's description of what is being signed, as worded on the form's page.
-    pub(crate) fn about(mut self, wants: &str) -> Self {
+    pub(crate) fn with_description(mut self, wants: &str) -> Self {
         self.noted.about = Some(wants.to_owned()).filter(|wants| !wants.is_empty());
         self
     }
@@ -122,17 +128,17 @@ impl FormAuthorization {
         self
     }
 
-    pub(crate) fn progress(&self) -> Progress {
+    pub(crate) fn progress(&self) -> SigningProgress {
         *self.progress.lock()
     }
 
-    fn set(&self, progress: Progress) {
+    fn set_progress(&self, progress: SigningProgress) {
         *self.progress.lock() = progress;
     }
 
     /// Builds an audit log entry for this request.
-    pub(crate) fn entry(&self, event: Event) -> Entry {
-        Entry {
+    pub(crate) fn entry(&self, event: AuditEvent) -> AuditEntry {
+        AuditEntry {
             event,
             ..self.noted.clone()
         }
@@ -140,7 +146,7 @@ impl FormAuthorization {
 
     async fn admit(&self) -> Result<(), Failure> {
         // A proposal and the proposer's vote come from one form, so they are authorised only once.
-        if matches!(self.progress(), Progress::Admitted | Progress::Done) {
+        if matches!(self.progress(), SigningProgress::Admitted | SigningProgress::Done) {
             return Ok(());
         }
         let Some(act) = self.noted.act else {
@@ -151,15 +157,17 @@ impl FormAuthorization {
             ));
         };
         // Ignore checks from before this request began: the user may have left the organisation since.
-        let standing = self.desk.standing_since(&self.session, self.began).await;
+        let standing = self.desk.roles_confirmed_since(&self.session, self.began).await;
         let roles = standing.map_err(|absent| match absent {
-            Absent::SignedOut => Failure::new(403, "SignedOut", "Your session has expired. Sign in again."),
-            Absent::Removed => {
+            RevalidationFailure::SignedOut => {
+                Failure::new(403, "SignedOut", "Your session has expired. Sign in again.")
+            }
+            RevalidationFailure::Removed => {
                 let why = "Your organisation's sign-in service no longer recognises your session. Sign in again.";
                 Failure::new(403, "SignedOut", why)
             }
-            Absent::Unanswered => {
-                self.set(Progress::Delayed);
+            RevalidationFailure::Unanswered => {
+                self.set_progress(SigningProgress::Delayed);
                 let done = if is_signature(act) { "signed" } else { "done" };
                 let why = format!(
                     "Your organisation's sign-in service is not responding, so nothing was {done}. Try again in \
@@ -168,26 +176,26 @@ impl FormAuthorization {
                 Failure::new(503, "ProviderUnanswered", why)
             }
         })?;
-        if !roles.acts().contains(&act) {
+        if !roles.permissions().contains(&act) {
             return Err(Failure::new(
                 403,
                 "RoleMissing",
                 "You no longer have the role required for this action.",
             ));
         }
-        if is_signature(act) && !self.only_stops && !self.desk.may_sign_still(&self.session) {
-            self.set(Progress::Stale);
+        if is_signature(act) && !self.only_stops && !self.desk.has_recent_authentication(&self.session) {
+            self.set_progress(SigningProgress::Stale);
             return Err(Failure::new(
                 403,
                 "SignInAgain",
                 "Confirm your identity by signing in again.",
             ));
         }
-        let confirms_state = self.noted.form.as_deref() == Some(ROLLBACK_FORM);
-        let needs_two =
-            self.desk.needs_two_people(act) || (confirms_state && self.desk.needs_two_people(Act::Confirmations));
+        let confirms_state = self.noted.form.as_deref() == Some(ROLLBACK_FORM_PATH);
+        let needs_two = self.desk.needs_dual_approval(act)
+            || (confirms_state && self.desk.needs_dual_approval(FormPermission::Confirmations));
         if self.noted.asked_by.is_none() && !self.only_stops && needs_two {
-            self.set(Progress::Held);
+            self.set_progress(SigningProgress::Held);
             return Err(Failure::new(
                 409,
                 "SecondPersonNeeded",
@@ -195,51 +203,52 @@ impl FormAuthorization {
             ));
         }
         if self.noted.asked_by.is_some() && !self.is_reviewable {
-            self.set(Progress::Delayed);
+            self.set_progress(SigningProgress::Delayed);
             let why = "This request cannot be confirmed, because its content cannot be shown for review right now.";
             return Err(Failure::new(409, "NotReviewable", why));
         }
         let beginning = match act {
-            Act::Prepare => Some(Event::Opening),
-            _ => is_signature(act).then_some(Event::Signing),
+            FormPermission::Prepare => Some(AuditEvent::Opening),
+            _ => is_signature(act).then_some(AuditEvent::Signing),
         };
         if let Some(event) = beginning {
             let noted = self.desk.record().append(self.entry(event)).await;
             noted.map_err(|why| {
-                self.set(Progress::Delayed);
+                self.set_progress(SigningProgress::Delayed);
                 Failure::new(503, "NotRecorded", format!("{why} No changes were made."))
             })?;
         }
         if is_signature(act) {
             *self.signer.lock() = roles;
         }
-        self.set(Progress::Admitted);
+        self.set_progress(SigningProgress::Admitted);
         Ok(())
     }
 
     /// Returns whether this form, which only stops processing, needs to send a service request with the given effect.
-    fn stops_with(&self, effect: Act) -> bool {
+    fn is_needed_to_stop(&self, effect: FormPermission) -> bool {
         // Withdrawing a software version takes a proposal and the proposer's vote.
-        self.noted.form.as_deref() == Some(PROPOSE_FORM) && matches!(effect, Act::Proposals | Act::Votes)
+        self.noted.form.as_deref() == Some(PROPOSE_FORM_PATH)
+            && matches!(effect, FormPermission::Proposals | FormPermission::Votes)
     }
 }
 
 impl RequestFilter for FormAuthorization {
     fn check(&self, method: &Method, path: &str) -> client::Result<()> {
-        let Some(effect) = act_of(method, path) else {
+        let Some(effect) = required_permission(method, path) else {
             return Ok(());
         };
-        let has_role = self.signer.lock().acts().contains(&effect);
+        let has_role = self.signer.lock().permissions().contains(&effect);
         // A form that only stops processing was authorised without a second approver or a recent sign-in, so restrict
         // the requests it can send.
-        let is_admitted = has_role && (!self.only_stops || self.stops_with(effect));
+        let is_admitted = has_role && (!self.only_stops || self.is_needed_to_stop(effect));
         let is_alone = self.noted.asked_by.is_none() && !self.only_stops;
         let (code, needs) = if !is_admitted {
             (
                 "RoleMissing",
                 "the matching form, submitted by someone with the required role",
             )
-        } else if is_alone && self.desk.needs_two_people(effect) {
+        } else if is_alone && self.desk.needs_dual_approval(effect) {
             ("SecondPersonNeeded", "confirmation from a second person")
         } else {
             return Ok(());
@@ -262,13 +271,13 @@ impl RequestFilter for FormAuthorization {
 
 /// Returns whether a form withdraws consent, one of the member's own proposals, or software that a single party can
 /// stop. Such forms must not wait for approval, because clean rooms would keep receiving keys in the meantime.
-fn only_stops(desk: &Desk, act: Act, form: &str, fields: &[Field]) -> bool {
+fn only_stops(desk: &Desk, act: FormPermission, form: &str, fields: &[Field]) -> bool {
     match (act, choice(act, form, fields)) {
-        (Act::Consent, choice) => choice == Some("off"),
-        (Act::Proposals, Some("withdraw")) => true,
+        (FormPermission::Consent, choice) => choice == Some("off"),
+        (FormPermission::Proposals, Some("withdraw")) => true,
         // Other forms ignore the `actions` field, so it is no evidence of what they sign.
-        (Act::Proposals, _) if form == PROPOSE_FORM => {
-            field(fields, "actions").is_some_and(|actions| desk.pages().only_stop(actions))
+        (FormPermission::Proposals, _) if form == PROPOSE_FORM_PATH => {
+            field(fields, "actions").is_some_and(|actions| desk.pages().only_stops_processing(actions))
         }
         _ => false,
     }
@@ -286,30 +295,30 @@ impl SigningGuard for FormAuthorization {
     ) -> Pin<Box<dyn Future<Output = ()> + Send + 'a>> {
         let is_signature = self.noted.act.is_some_and(is_signature);
         let event = match failure {
-            Some(_) if is_signature => Event::Failed,
-            None if is_signature => Event::Signed,
-            None if self.noted.act == Some(Act::Prepare) => Event::Opened,
-            None if !written.is_empty() => Event::Drafted,
+            Some(_) if is_signature => AuditEvent::Failed,
+            None if is_signature => AuditEvent::Signed,
+            None if self.noted.act == Some(FormPermission::Prepare) => AuditEvent::Opened,
+            None if !written.is_empty() => AuditEvent::Drafted,
             // No draft was saved: the save failed, conflicted with another edit, or changed nothing.
             _ => return Box::pin(async {}),
         };
-        if event == Event::Opened {
+        if event == AuditEvent::Opened {
             self.session.note_opened(self.noted.form.as_deref().unwrap_or_default());
         }
         match failure {
-            None => self.set(Progress::Done),
+            None => self.set_progress(SigningProgress::Done),
             // The proposal still exists even if the proposer's vote then fails.
-            Some(_) if self.progress() == Progress::Done => {}
-            Some(why) if why.status() >= 500 => self.set(Progress::Delayed),
-            Some(_) => self.set(Progress::Failed),
+            Some(_) if self.progress() == SigningProgress::Done => {}
+            Some(why) if why.status() >= 500 => self.set_progress(SigningProgress::Delayed),
+            Some(_) => self.set_progress(SigningProgress::Failed),
         }
-        let entry = Entry {
+        let entry = AuditEntry {
             transactions: written.iter().map(ToString::to_string).collect(),
             note: failure.map(Failure::message).or_else(|| self.noted.note.clone()),
             ..self.entry(event)
         };
         // The audit log already records the start of the signature. While the log is unwritable, nothing else is
         // signed.
-        Box::pin(self.desk.note(entry))
+        Box::pin(self.desk.audit(entry))
     }
 }

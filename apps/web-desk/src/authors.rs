@@ -9,25 +9,25 @@ use std::{
 };
 
 use supervisor::Mutex;
-use web_ui::{Colleagues, Named};
+use web_ui::{AuthorLookup, AuthorNames};
 
-use crate::audit_log::{Entry, Event, Lines, Record, entry};
+use crate::audit_log::{AuditEntry, AuditEvent, AuditLog, LineReader, parse_entry};
 
 /// Maximum number of recent transactions whose authors are cached.
 const MAX_TRANSACTIONS: usize = 50_000;
 
 /// Maximum number of bytes read from the end of an existing audit log on the first lookup.
-const MAX_PAST_BYTES: u64 = 32 << 20;
+const MAX_BACKFILL_BYTES: u64 = 32 << 20;
 
 /// An index from transaction ID to author, updated by tailing the audit log.
 #[derive(Debug, Clone)]
-pub(crate) struct Authors {
-    record: Record,
-    known: Arc<Mutex<KnownAuthors>>,
+pub(crate) struct AuthorIndex {
+    record: AuditLog,
+    known: Arc<Mutex<AuthorCache>>,
 }
 
 #[derive(Debug, Default)]
-struct KnownAuthors {
+struct AuthorCache {
     /// Offset of the end of the last line read, or `None` before the first lookup.
     read: Option<u64>,
     names: HashMap<String, String>,
@@ -35,8 +35,8 @@ struct KnownAuthors {
     order: VecDeque<String>,
 }
 
-impl Authors {
-    pub(crate) fn new(record: Record) -> Self {
+impl AuthorIndex {
+    pub(crate) fn new(record: AuditLog) -> Self {
         Self {
             record,
             known: Arc::default(),
@@ -44,9 +44,9 @@ impl Authors {
     }
 
     /// Reads any new audit log entries, then looks up the authors of `transactions`. Performs blocking I/O.
-    fn find(&self, transactions: &[String]) -> io::Result<Named> {
+    fn find(&self, transactions: &[String]) -> io::Result<AuthorNames> {
         let mut known = self.known.lock();
-        known.read(self.record.path())?;
+        known.catch_up(self.record.path())?;
         let named = transactions.iter().filter_map(|transaction| {
             let name = known.names.get(transaction)?;
             Some((transaction.clone(), name.clone()))
@@ -55,22 +55,22 @@ impl Authors {
     }
 }
 
-impl KnownAuthors {
+impl AuthorCache {
     /// Reads the audit log lines appended since the previous call.
-    fn read(&mut self, path: &Path) -> io::Result<()> {
+    fn catch_up(&mut self, path: &Path) -> io::Result<()> {
         let mut is_first = self.read.is_none();
         let mut end = match self.read {
             Some(end) => end,
-            None => fs::metadata(path)?.len().saturating_sub(MAX_PAST_BYTES),
+            None => fs::metadata(path)?.len().saturating_sub(MAX_BACKFILL_BYTES),
         };
-        let mut lines = Lines::open_at(path, end)?;
+        let mut lines = LineReader::open_at(path, end)?;
         while let Some(line) = lines.next()? {
             let Some(whole) = line.strip_suffix(b"\n") else {
                 // The last line is still being written.
                 break;
             };
             let length = line.len() as u64;
-            match entry(whole) {
+            match parse_entry(whole) {
                 Ok(entry) => self.add(entry),
                 // The first read may start in the middle of a line.
                 Err(_) if is_first => {}
@@ -83,8 +83,8 @@ impl KnownAuthors {
         Ok(())
     }
 
-    fn add(&mut self, entry: Entry) {
-        if !matches!(entry.event, Event::Drafted | Event::Signed) {
+    fn add(&mut self, entry: AuditEntry) {
+        if !matches!(entry.event, AuditEvent::Drafted | AuditEvent::Signed) {
             return;
         }
         // Under dual approval, the author is the requester rather than the approver.
@@ -104,8 +104,8 @@ impl KnownAuthors {
     }
 }
 
-impl Colleagues for Authors {
-    fn authors<'a>(&'a self, transactions: &'a [String]) -> Pin<Box<dyn Future<Output = Named> + Send + 'a>> {
+impl AuthorLookup for AuthorIndex {
+    fn authors<'a>(&'a self, transactions: &'a [String]) -> Pin<Box<dyn Future<Output = AuthorNames> + Send + 'a>> {
         let authors = self.clone();
         let transactions = transactions.to_vec();
         Box::pin(async move {
@@ -114,7 +114,7 @@ impl Colleagues for Authors {
             found.unwrap_or_else(|why| {
                 tracing::warn!(%why, "failed to read the audit log; drafts will show the member's name instead of \
                     their author's");
-                Named::new()
+                AuthorNames::new()
             })
         })
     }
@@ -125,17 +125,17 @@ mod tests {
     use std::io::Write as _;
 
     use super::*;
-    use crate::session::Who;
+    use crate::session::UserIdentity;
 
     fn line(number: u64, name: &str, transaction: &str) -> String {
-        let who = Who {
+        let who = UserIdentity {
             id: number.to_string(),
             name: name.into(),
         };
-        let entry = Entry {
+        let entry = AuditEntry {
             number,
             transactions: vec![transaction.into()],
-            ..Entry::new(Event::Drafted, Some(&who))
+            ..AuditEntry::new(AuditEvent::Drafted, Some(&who))
         };
         let entry = serde_json::to_string(&entry).unwrap();
         format!("{{\"entry\":{entry},\"signature\":\"\"}}\n")
@@ -144,18 +144,18 @@ mod tests {
     #[test]
     fn author_cache_tails_audit_log() {
         let mut file = tempfile::NamedTempFile::new().unwrap();
-        let mut known = KnownAuthors::default();
+        let mut known = AuthorCache::default();
         let later = line(2, "Lou", "2.8");
         let (begun, rest) = later.split_at(20);
         write!(file, "{}{begun}", line(1, "Lea", "2.7")).unwrap();
-        known.read(file.path()).unwrap();
+        known.catch_up(file.path()).unwrap();
         assert_eq!(
             (known.names.get("2.7").map(String::as_str), known.names.len()),
             (Some("Lea"), 1)
         );
         // A partially written line is read once it is complete.
         write!(file, "{rest}").unwrap();
-        known.read(file.path()).unwrap();
+        known.catch_up(file.path()).unwrap();
         assert_eq!(known.names.get("2.8").map(String::as_str), Some("Lou"));
     }
 }

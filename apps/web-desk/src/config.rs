@@ -13,7 +13,7 @@ use agent::Reminders;
 use crypto::{Certificate, Zeroizing};
 use http::Uri;
 use serde::{Deserialize, de::DeserializeOwned};
-use web_ui::Act;
+use web_ui::FormPermission;
 
 use crate::{DeskError, Result};
 
@@ -55,14 +55,14 @@ pub struct Config {
     /// The portal's public URL: `https://HOST` or `https://HOST:PORT`.
     pub public_url: String,
     /// The listening address and TLS settings.
-    pub listen: Listen,
+    pub listen: ListenSettings,
     /// The identity provider with which users sign in.
     pub provider: ProviderSettings,
     /// The mapping from groups to roles.
     pub roles: RoleSettings,
     /// Actions that require dual approval.
     #[serde(default)]
-    pub two_people: Vec<Act>,
+    pub two_people: Vec<FormPermission>,
     /// Session lifetimes.
     #[serde(default)]
     pub sessions: SessionSettings,
@@ -81,7 +81,7 @@ fn default_directory() -> PathBuf {
 /// The `listen` section of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Listen {
+pub struct ListenSettings {
     pub address: SocketAddr,
     /// PEM certificate chain. The chain and its key are reloaded when they change.
     pub certificate_file: Option<PathBuf>,
@@ -121,7 +121,7 @@ pub struct ProviderSettings {
 type SettingCheck = (bool, &'static str, &'static str);
 
 impl ProviderSettings {
-    fn faults(&self) -> [SettingCheck; 5] {
+    fn setting_checks(&self) -> [SettingCheck; 5] {
         let discovery = self.discovery_url.as_deref();
         [
             (
@@ -223,11 +223,11 @@ impl Default for SessionSettings {
 }
 
 impl SessionSettings {
-    pub(crate) fn idle(self) -> Duration {
+    pub(crate) fn idle_timeout(self) -> Duration {
         Duration::from_secs(u64::from(self.idle_minutes) * 60)
     }
 
-    pub(crate) fn longest(self) -> Duration {
+    pub(crate) fn max_lifetime(self) -> Duration {
         Duration::from_secs(u64::from(self.hours) * 3600)
     }
 
@@ -236,7 +236,7 @@ impl SessionSettings {
         self.sign_minutes.map(|minutes| i64::from(minutes) * 60)
     }
 
-    pub(crate) fn check(self) -> Duration {
+    pub(crate) fn check_interval(self) -> Duration {
         Duration::from_secs(self.check_seconds.into())
     }
 }
@@ -270,7 +270,7 @@ impl Config {
         config.check().map_err(|(field, why)| (field.to_owned(), why.into()))?;
         let reminders = config.reminders.check();
         reminders.map_err(|(field, why)| (format!("reminders.{field}"), why))?;
-        config.reminders.start_at(base);
+        config.reminders.resolve_paths(base);
         let files = [
             &mut config.listen.certificate_file,
             &mut config.listen.key_file,
@@ -285,15 +285,19 @@ impl Config {
 
     /// Validates the settings, returning the name of the first invalid setting and the reason.
     fn check(&self) -> std::result::Result<(), (&'static str, &'static str)> {
-        let provider = self.provider.faults();
-        let mut faults = self.faults().into_iter().chain(provider).chain(self.faults_of_people());
+        let provider = self.provider.setting_checks();
+        let mut faults = self
+            .server_checks()
+            .into_iter()
+            .chain(provider)
+            .chain(self.user_checks());
         match faults.find(|(is_wrong, ..)| *is_wrong) {
             Some((_, field, why)) => Err((field, why)),
             None => Ok(()),
         }
     }
 
-    fn faults(&self) -> [SettingCheck; 4] {
+    fn server_checks(&self) -> [SettingCheck; 4] {
         let listen = &self.listen;
         let has_files = listen.certificate_file.is_some() && listen.key_file.is_some();
         let has_file = listen.certificate_file.is_some() || listen.key_file.is_some();
@@ -323,7 +327,7 @@ impl Config {
         ]
     }
 
-    fn faults_of_people(&self) -> [SettingCheck; 9] {
+    fn user_checks(&self) -> [SettingCheck; 9] {
         let roles = &self.roles;
         let sessions = self.sessions;
         let out_of_range = "is out of range: idle_minutes and sign_minutes must be 1 to 1440, hours 1 to 168, and \
@@ -352,7 +356,7 @@ impl Config {
                 "is empty: specify the claim that lists a user's groups, such as groups",
             ),
             (
-                !self.two_people.iter().copied().all(can_wait),
+                !self.two_people.iter().copied().all(supports_dual_approval),
                 "two_people",
                 "can only contain votes, proposals, consent, results and confirmations. The portal does not store \
                  data keys, so it cannot hold them for a second person to confirm",
@@ -378,8 +382,8 @@ impl Config {
 
     /// Returns whether an action requires dual approval. Proposals also require it if votes do, because proposing casts
     /// the member's vote.
-    pub(crate) fn needs_two_people(&self, act: Act) -> bool {
-        let has_vote = act == Act::Proposals && self.two_people.contains(&Act::Votes);
+    pub(crate) fn needs_dual_approval(&self, act: FormPermission) -> bool {
+        let has_vote = act == FormPermission::Proposals && self.two_people.contains(&FormPermission::Votes);
         has_vote || self.two_people.contains(&act)
     }
 
@@ -397,16 +401,16 @@ impl Config {
 
 /// Actions that support dual approval. The others either are not binding or have a form that contains a key, which must
 /// not be stored.
-const FOR_TWO: [Act; 5] = [
-    Act::Votes,
-    Act::Proposals,
-    Act::Consent,
-    Act::Results,
-    Act::Confirmations,
+const DUAL_APPROVAL_PERMISSIONS: [FormPermission; 5] = [
+    FormPermission::Votes,
+    FormPermission::Proposals,
+    FormPermission::Consent,
+    FormPermission::Results,
+    FormPermission::Confirmations,
 ];
 
-pub(crate) fn can_wait(act: Act) -> bool {
-    FOR_TWO.contains(&act)
+pub(crate) fn supports_dual_approval(act: FormPermission) -> bool {
+    DUAL_APPROVAL_PERMISSIONS.contains(&act)
 }
 
 /// A string that is redacted from debug output and zeroed on drop.
@@ -444,7 +448,7 @@ impl ProviderSettings {
             (field, Zeroizing::new(secret))
         } else if let Some(file) = &self.client_secret_file {
             let field = "provider.client_secret_file";
-            let bytes = Zeroizing::new(read_named(field, file)?);
+            let bytes = Zeroizing::new(read_setting_file(field, file)?);
             let text = std::str::from_utf8(&bytes)
                 .map_err(|_| DeskError::setting(field, format!("{} is not a text file", file.display())))?;
             (field, Zeroizing::new(text.to_owned()))
@@ -462,12 +466,12 @@ impl ProviderSettings {
     ///
     /// # Errors
     /// Fails if the file is unreadable or contains no certificate.
-    pub(crate) fn authorities(&self) -> Result<Vec<Certificate>> {
+    pub(crate) fn ca_certificates(&self) -> Result<Vec<Certificate>> {
         let Some(file) = &self.ca_file else {
             return Ok(Vec::new());
         };
         let field = "provider.ca_file";
-        let bytes = read_named(field, file)?;
+        let bytes = read_setting_file(field, file)?;
         let certificates = crypto::certificates_from_pem(&String::from_utf8_lossy(&bytes));
         certificates.map_err(|why| DeskError::setting(field, format!("{}: {why}", file.display())))
     }
@@ -477,7 +481,7 @@ impl ProviderSettings {
 ///
 /// # Errors
 /// Fails if the file is unreadable or too large. The error includes the setting's name.
-pub(crate) fn read_named(field: &str, path: &Path) -> Result<Vec<u8>> {
+pub(crate) fn read_setting_file(field: &str, path: &Path) -> Result<Vec<u8>> {
     read_file(path, MAX_FILE_BYTES).map_err(|why| DeskError::setting(field, format!("{}: {why}", path.display())))
 }
 
@@ -526,7 +530,7 @@ mod tests {
 
     use super::*;
 
-    fn with(change: impl FnOnce(&mut Value)) -> std::result::Result<Config, String> {
+    fn parse_modified_example(change: impl FnOnce(&mut Value)) -> std::result::Result<Config, String> {
         let mut document: Value = serde_json::from_str(EXAMPLE).unwrap();
         change(&mut document);
         Config::parse(document.to_string().as_bytes(), Path::new("/etc/cgs"))
@@ -535,21 +539,26 @@ mod tests {
 
     #[test]
     fn example_is_valid_and_paths_resolve_against_config_dir() {
-        let config = with(|_| {}).unwrap();
+        let config = parse_modified_example(|_| {}).unwrap();
         assert_eq!(config.origin(), "https://desk.ada.example");
         assert_eq!(config.directory, Path::new("/etc/cgs/desk"));
         assert_eq!(
             config.listen.key_file.as_deref(),
             Some(Path::new("/etc/cgs/desk_privk.pem"))
         );
-        assert_eq!(config.two_people, [Act::Votes, Act::Proposals]);
+        assert_eq!(config.two_people, [FormPermission::Votes, FormPermission::Proposals]);
     }
 
     #[test]
     fn dual_approval_for_votes_also_applies_to_proposals() {
         let needing = |acts: &[&str]| {
-            let config = with(|it| it["two_people"] = json!(acts)).unwrap();
-            [Act::Votes, Act::Proposals, Act::Consent].map(|act| config.needs_two_people(act))
+            let config = parse_modified_example(|it| it["two_people"] = json!(acts)).unwrap();
+            [
+                FormPermission::Votes,
+                FormPermission::Proposals,
+                FormPermission::Consent,
+            ]
+            .map(|act| config.needs_dual_approval(act))
         };
         assert_eq!(needing(&["votes"]), [true, true, false]);
         assert_eq!(needing(&["proposals"]), [false, true, false]);
@@ -564,7 +573,7 @@ mod tests {
     #[test]
     fn errors_identify_invalid_setting() {
         let wrong = |change: fn(&mut Value), expected: &str| {
-            let why = with(change).unwrap_err();
+            let why = parse_modified_example(change).unwrap_err();
             assert!(why.contains(expected), "{why}");
         };
         wrong(|it| it["provider"]["isuer"] = json!("x"), "provider");
@@ -595,7 +604,7 @@ mod tests {
         let wrong_mail = |field: &str, value: Value, expected: &str| {
             let mut mail = mail.clone();
             mail[field] = value;
-            let why = with(|it| it["reminders"] = json!({ "mail": mail })).unwrap_err();
+            let why = parse_modified_example(|it| it["reminders"] = json!({ "mail": mail })).unwrap_err();
             assert!(why.contains(expected), "{why}");
         };
         let injected = json!(["legal@ada.example\nBcc: all@ada.example"]);

@@ -13,17 +13,17 @@ use supervisor::Mutex;
 
 use crate::{
     config::ProviderSettings,
-    http_client::{Checked, Fault, HttpClient, falsehood},
+    http_client::{HttpClient, ProviderError, ProviderResult, verification_error},
 };
 
 /// How long the provider's endpoints and keys are cached.
 const MAX_AGE: Duration = Duration::from_secs(3600);
 /// Minimum delay before retrying a failed discovery request.
-const PAUSE: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The fields that the portal uses from the discovery document (OpenID Connect Discovery 1.0, section 3).
 #[derive(Debug, Clone, Deserialize)]
-pub(crate) struct Metadata {
+pub(crate) struct ProviderMetadata {
     pub(crate) issuer: String,
     pub(crate) authorization_endpoint: String,
     pub(crate) token_endpoint: String,
@@ -38,7 +38,7 @@ pub(crate) struct Metadata {
     pub(crate) authorization_response_iss_parameter_supported: bool,
 }
 
-impl Metadata {
+impl ProviderMetadata {
     /// Returns whether the client secret must be sent in the request body rather than the `Authorization` header.
     pub(crate) fn takes_secret_in_form(&self) -> bool {
         let methods = &self.token_endpoint_auth_methods_supported;
@@ -51,23 +51,23 @@ impl Metadata {
 #[derive(Debug)]
 pub(crate) struct ProviderDescription {
     at: Instant,
-    pub(crate) metadata: Metadata,
+    pub(crate) metadata: ProviderMetadata,
     pub(crate) keys: Vec<Jwk>,
 }
 
 /// A cache of the identity provider's metadata and signing keys.
 #[derive(Debug)]
-pub(crate) struct Discovery {
+pub(crate) struct DiscoveryCache {
     issuer: String,
     url: String,
     http: HttpClient,
     known: Mutex<Option<Arc<ProviderDescription>>>,
     /// The time and error of the last fetch, if it failed. The lock is held while fetching, so only one caller fetches
     /// at a time.
-    failed: tokio::sync::Mutex<Option<(Instant, Fault)>>,
+    failed: tokio::sync::Mutex<Option<(Instant, ProviderError)>>,
 }
 
-impl Discovery {
+impl DiscoveryCache {
     pub(crate) fn new(settings: &ProviderSettings, http: HttpClient) -> Self {
         let issuer = settings.issuer.clone();
         let usual = || format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
@@ -81,34 +81,34 @@ impl Discovery {
     }
 
     /// Returns the cached metadata and keys without contacting the provider.
-    pub(crate) fn kept(&self) -> Option<Arc<ProviderDescription>> {
+    pub(crate) fn cached(&self) -> Option<Arc<ProviderDescription>> {
         self.known.lock().clone()
     }
 
     /// Returns the provider's metadata and keys, refreshing them if they are stale. Falls back to the cached copy if
     /// the provider is unavailable.
-    pub(crate) async fn known(&self) -> Checked<Arc<ProviderDescription>> {
-        let kept = self.kept();
+    pub(crate) async fn get_or_fetch(&self) -> ProviderResult<Arc<ProviderDescription>> {
+        let kept = self.cached();
         if let Some(known) = kept.as_ref().filter(|known| known.at.elapsed() < MAX_AGE) {
             return Ok(known.clone());
         }
-        match (self.renewed(MAX_AGE).await, kept) {
-            (Err(Fault::Unanswered(_)), Some(kept)) => Ok(kept),
+        match (self.refresh_if_older_than(MAX_AGE).await, kept) {
+            (Err(ProviderError::Unanswered(_)), Some(kept)) => Ok(kept),
             (known, _) => known,
         }
     }
 
     /// Fetches the provider's metadata and keys unless the cached copy is newer than `age`. Concurrent callers share
     /// one fetch, and callers shortly after a failure receive its error.
-    pub(crate) async fn renewed(&self, age: Duration) -> Checked<Arc<ProviderDescription>> {
+    pub(crate) async fn refresh_if_older_than(&self, age: Duration) -> ProviderResult<Arc<ProviderDescription>> {
         let mut failed = self.failed.lock().await;
-        if let Some(known) = self.kept().filter(|known| known.at.elapsed() < age) {
+        if let Some(known) = self.cached().filter(|known| known.at.elapsed() < age) {
             return Ok(known);
         }
-        if let Some((_, why)) = failed.as_ref().filter(|(at, _)| at.elapsed() < PAUSE) {
+        if let Some((_, why)) = failed.as_ref().filter(|(at, _)| at.elapsed() < RETRY_DELAY) {
             return Err(why.clone());
         }
-        let read = self.read().await;
+        let read = self.fetch().await;
         *failed = read.as_ref().err().map(|why| {
             tracing::warn!(%why, "failed to fetch the identity provider's discovery document");
             (Instant::now(), why.clone())
@@ -118,16 +118,16 @@ impl Discovery {
         Ok(known)
     }
 
-    async fn read(&self) -> Checked<ProviderDescription> {
+    async fn fetch(&self) -> ProviderResult<ProviderDescription> {
         let url = &self.url;
-        let metadata: Metadata = self.document(url).await?;
+        let metadata: ProviderMetadata = self.fetch_json(url).await?;
         if metadata.issuer != self.issuer {
-            return Err(falsehood(format!(
+            return Err(verification_error(format!(
                 "{url} reports a different issuer: if that issuer is correct, set provider.issuer to {:?}",
                 metadata.issuer
             )));
         }
-        let set: Value = self.document(&metadata.jwks_uri).await?;
+        let set: Value = self.fetch_json(&metadata.jwks_uri).await?;
         let keys = set.get("keys").and_then(Value::as_array).into_iter().flatten();
         // Skip keys of unsupported types, which are meant for other clients.
         let keys = keys.filter_map(|key| serde_json::from_value(key.clone()).ok());
@@ -138,11 +138,11 @@ impl Discovery {
         })
     }
 
-    async fn document<T: DeserializeOwned>(&self, url: &str) -> Checked<T> {
+    async fn fetch_json<T: DeserializeOwned>(&self, url: &str) -> ProviderResult<T> {
         let (status, body) = self.http.get(url, None).await?;
         if status != 200 {
-            return Err(Fault::Unanswered(format!("{url}: status {status}")));
+            return Err(ProviderError::Unanswered(format!("{url}: status {status}")));
         }
-        serde_json::from_slice(&body).map_err(|why| Fault::Unanswered(format!("{url}: {why}")))
+        serde_json::from_slice(&body).map_err(|why| ProviderError::Unanswered(format!("{url}: {why}")))
     }
 }

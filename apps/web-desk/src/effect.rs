@@ -1,29 +1,29 @@
 //! Classifies requests to the service by their effect, independently of the form that causes them.
 
 use http::Method;
-use web_ui::Act;
+use web_ui::FormPermission;
 
 /// Returns the action that a service request performs, if that action needs the `sign` role and may need dual approval.
 ///
 /// Withdrawing consent or a proposal only stops processing, so the role required by the form is sufficient.
-pub(crate) fn act_of(method: &Method, path: &str) -> Option<Act> {
+pub(crate) fn required_permission(method: &Method, path: &str) -> Option<FormPermission> {
     if matches!(*method, Method::GET | Method::HEAD) {
         return None;
     }
     let path = path.split_once('?').map_or(path, |(path, _)| path);
     let segments: Vec<&str> = path.trim_start_matches('/').split('/').collect();
     match segments.as_slice() {
-        ["app", .., "runtimeoptions", _, "enable"] | ["app", "contracts", _, "enable"] => Some(Act::Consent),
-        ["app", "users", "proposals", _] if *method == Method::PUT => Some(Act::Proposals),
+        ["app", .., "runtimeoptions", _, "enable"] | ["app", "contracts", _, "enable"] => Some(FormPermission::Consent),
+        ["app", "users", "proposals", _] if *method == Method::PUT => Some(FormPermission::Proposals),
         ["app", "users", "proposals", _, "ballots", ..] | ["gov", "members", "proposals", _, "ballots", ..] => {
-            Some(Act::Votes)
+            Some(FormPermission::Votes)
         }
-        ["app", "contracts", _, "results", _, "approve" | "reject"] => Some(Act::Results),
+        ["app", "contracts", _, "results", _, "approve" | "reject"] => Some(FormPermission::Results),
         ["gov", "members", "proposals", proposal] if proposal.ends_with(":withdraw") => None,
-        ["gov", "members", verb] if verb.starts_with("proposals:") => Some(Act::Proposals),
-        ["gov", "members", "state-digests", _] | ["gov", "resume", ..] => Some(Act::Confirmations),
+        ["gov", "members", verb] if verb.starts_with("proposals:") => Some(FormPermission::Proposals),
+        ["gov", "members", "state-digests", _] | ["gov", "resume", ..] => Some(FormPermission::Confirmations),
         // No role allows the remaining governance requests, such as key changes and recovery shares.
-        ["gov", ..] => Some(Act::MemberKey),
+        ["gov", ..] => Some(FormPermission::MemberKey),
         _ => None,
     }
 }
@@ -41,16 +41,20 @@ mod tests {
                 continue;
             };
             let expected = if path.ends_with("/enable") {
-                Act::Consent
+                FormPermission::Consent
             } else if path.contains("/ballots/") {
-                Act::Votes
+                FormPermission::Votes
             } else if path.contains("proposals:create") || (method == "PUT" && path.contains("/proposals/")) {
-                Act::Proposals
+                FormPermission::Proposals
             } else {
                 continue;
             };
             let request = format!("{path}?api-version=2024-07-01");
-            assert_eq!(act_of(&method.parse().unwrap(), &request), Some(expected), "{path}");
+            assert_eq!(
+                required_permission(&method.parse().unwrap(), &request),
+                Some(expected),
+                "{path}"
+            );
             classified += 1;
         }
         assert!(classified >= 9, "{classified}");
@@ -66,7 +70,7 @@ mod tests {
             (Method::POST, "/app/contracts/trial/runtimeoptions/execution/disable"),
             (Method::POST, "/gov/members/proposals/1:withdraw?api-version=2024-07-01"),
         ] {
-            assert_eq!(act_of(&method, path), None, "{path}");
+            assert_eq!(required_permission(&method, path), None, "{path}");
         }
     }
 }

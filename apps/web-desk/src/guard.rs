@@ -7,7 +7,7 @@ use http::{HeaderMap, Method, header};
 ///
 /// # Errors
 /// Returns the message to show the user, who receives no further detail.
-pub(crate) fn check(origin: &str, method: &Method, headers: &HeaderMap) -> Result<(), &'static str> {
+pub(crate) fn check_request_origin(origin: &str, method: &Method, headers: &HeaderMap) -> Result<(), &'static str> {
     let text = |name: &str| {
         let mut values = headers.get_all(name).iter();
         let value = values
@@ -63,7 +63,7 @@ mod tests {
         for (name, value) in more {
             headers.insert(*name, value.parse().unwrap());
         }
-        check(ORIGIN, &method, &headers).is_ok()
+        check_request_origin(ORIGIN, &method, &headers).is_ok()
     }
 
     #[test]

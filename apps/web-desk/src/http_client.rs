@@ -20,7 +20,7 @@ const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// The reason why a sign-in or check with the identity provider failed.
 #[derive(Debug, Clone, thiserror::Error)]
-pub(crate) enum Fault {
+pub(crate) enum ProviderError {
     /// The provider is currently unavailable.
     #[error("{0}")]
     Unanswered(String),
@@ -41,11 +41,11 @@ pub(crate) enum Fault {
     False(String),
 }
 
-pub(crate) fn falsehood(why: impl Into<String>) -> Fault {
-    Fault::False(why.into())
+pub(crate) fn verification_error(why: impl Into<String>) -> ProviderError {
+    ProviderError::False(why.into())
 }
 
-pub(crate) type Checked<T> = std::result::Result<T, Fault>;
+pub(crate) type ProviderResult<T> = std::result::Result<T, ProviderError>;
 
 /// An HTTP client for the identity provider.
 #[derive(Debug, Clone)]
@@ -82,9 +82,9 @@ impl HttpClient {
     }
 
     /// Sends a GET request with an optional bearer token. Returns the status and body.
-    pub(crate) async fn get(&self, url: &str, token: Option<&str>) -> Checked<(u16, Vec<u8>)> {
+    pub(crate) async fn get(&self, url: &str, token: Option<&str>) -> ProviderResult<(u16, Vec<u8>)> {
         let authorization = token.map(|token| format!("Bearer {token}"));
-        let mut request = request(url, Vec::new(), authorization.as_deref())?;
+        let mut request = build_request(url, Vec::new(), authorization.as_deref())?;
         let json = HeaderValue::from_static("application/json, application/jwk-set+json");
         request.headers_mut().insert(header::ACCEPT, json);
         let response = self.send(request).await?;
@@ -92,24 +92,29 @@ impl HttpClient {
     }
 
     /// Posts a form with an optional `Authorization` header. Returns the status.
-    pub(crate) async fn post(&self, url: &str, fields: &[(&str, &str)], authorization: Option<&str>) -> Checked<u16> {
-        let form = serde_urlencoded::to_string(fields).map_err(|why| Fault::Unanswered(why.to_string()))?;
-        let mut request = request(url, form.into_bytes(), authorization)?;
+    pub(crate) async fn post(
+        &self,
+        url: &str,
+        fields: &[(&str, &str)],
+        authorization: Option<&str>,
+    ) -> ProviderResult<u16> {
+        let form = serde_urlencoded::to_string(fields).map_err(|why| ProviderError::Unanswered(why.to_string()))?;
+        let mut request = build_request(url, form.into_bytes(), authorization)?;
         *request.method_mut() = Method::POST;
         let urlencoded = HeaderValue::from_static("application/x-www-form-urlencoded");
         request.headers_mut().insert(header::CONTENT_TYPE, urlencoded);
         Ok(self.send(request).await?.status().as_u16())
     }
 
-    async fn send(&self, request: HttpRequest) -> Checked<HttpResponse> {
+    async fn send(&self, request: HttpRequest) -> ProviderResult<HttpResponse> {
         let (head, body) = request.into_parts();
         let url = head.uri.to_string();
         if !is_trusted_url(&url) {
-            return Err(Fault::Unanswered(format!(
+            return Err(ProviderError::Unanswered(format!(
                 "the identity provider specified a URL that does not use HTTPS: {url}"
             )));
         }
-        let unanswered = |why: reqwest::Error| Fault::Unanswered(format!("{url}: {}", explain(why)));
+        let unanswered = |why: reqwest::Error| ProviderError::Unanswered(format!("{url}: {}", describe_error(why)));
         let request = self.0.request(head.method.clone(), &url).headers(head.headers);
         let request = if head.method == Method::GET {
             request
@@ -122,7 +127,7 @@ impl HttpClient {
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(unanswered)? {
             if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
-                return Err(Fault::Unanswered(format!(
+                return Err(ProviderError::Unanswered(format!(
                     "{url}: the response is larger than {MAX_RESPONSE_BYTES} bytes"
                 )));
             }
@@ -136,8 +141,8 @@ impl HttpClient {
 }
 
 impl<'c> AsyncHttpClient<'c> for HttpClient {
-    type Error = Fault;
-    type Future = Pin<Box<dyn Future<Output = Checked<HttpResponse>> + Send + 'c>>;
+    type Error = ProviderError;
+    type Future = Pin<Box<dyn Future<Output = ProviderResult<HttpResponse>> + Send + 'c>>;
 
     fn call(&'c self, request: HttpRequest) -> Self::Future {
         Box::pin(self.send(request))
@@ -145,22 +150,22 @@ impl<'c> AsyncHttpClient<'c> for HttpClient {
 }
 
 /// Builds a request to a URL supplied by the identity provider.
-fn request(url: &str, body: Vec<u8>, authorization: Option<&str>) -> Checked<HttpRequest> {
+fn build_request(url: &str, body: Vec<u8>, authorization: Option<&str>) -> ProviderResult<HttpRequest> {
     let mut request = HttpRequest::new(body);
     *request.uri_mut() = url
         .parse()
-        .map_err(|_| Fault::Unanswered(format!("the identity provider specified an invalid URL: {url:?}")))?;
+        .map_err(|_| ProviderError::Unanswered(format!("the identity provider specified an invalid URL: {url:?}")))?;
     if let Some(authorization) = authorization {
         let value = HeaderValue::from_str(authorization);
-        let mut value =
-            value.map_err(|_| Fault::Unanswered("the identity provider returned a malformed access token".into()))?;
+        let mut value = value
+            .map_err(|_| ProviderError::Unanswered("the identity provider returned a malformed access token".into()))?;
         value.set_sensitive(true);
         request.headers_mut().insert(header::AUTHORIZATION, value);
     }
     Ok(request)
 }
 
-fn explain(error: reqwest::Error) -> String {
+fn describe_error(error: reqwest::Error) -> String {
     if error.is_timeout() {
         format!("no response within {} seconds", TIMEOUT.as_secs())
     } else {

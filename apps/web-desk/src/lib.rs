@@ -33,8 +33,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-pub use audit_log::{RecordFault, RecordedSignature, Verified, signatures_in, verify_record};
-pub use config::{Config, EXAMPLE, Listen, ProviderSettings, RoleSettings, SessionSettings};
+pub use audit_log::{AuditLogFault, RecordedSignature, VerifiedAuditLog, signatures_in, verify_audit_log};
+pub use config::{Config, EXAMPLE, ListenSettings, ProviderSettings, RoleSettings, SessionSettings};
 pub use server::{listen, serve};
 pub use site::{Desk, check};
 
@@ -54,10 +54,7 @@ pub enum DeskError {
     },
     /// A file could not be read or written.
     #[error("{}: {source}", path.display())]
-    File {
-        path: PathBuf,
-        source: io::Error,
-    },
+    File { path: PathBuf, source: io::Error },
     /// A file, variable or other resource that a setting refers to is unusable.
     #[error("{0}")]
     Setting(String),
@@ -71,7 +68,7 @@ pub enum DeskError {
         /// Path of the audit log.
         path: PathBuf,
         /// The first line that fails verification.
-        fault: RecordFault,
+        fault: AuditLogFault,
     },
 }
 

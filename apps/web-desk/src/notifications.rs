@@ -6,27 +6,31 @@ use std::sync::Arc;
 use agent::{EndedSignature, HeldSignature, HeldSignatures};
 
 use crate::{
-    outcomes::{End, Outcomes},
-    pending_approvals::{REQUESTS, Requests},
+    outcomes::{ApprovalResolution, OutcomeStore},
+    pending_approvals::{APPROVALS_PATH, ApprovalRequestStore},
 };
 
 /// Supplies pending approvals and their outcomes to the member agent for notifications.
 #[derive(Debug)]
-pub(crate) struct Announced {
-    pub(crate) requests: Arc<Requests>,
-    pub(crate) outcomes: Arc<Outcomes>,
+pub(crate) struct PendingApprovalFeed {
+    pub(crate) requests: Arc<ApprovalRequestStore>,
+    pub(crate) outcomes: Arc<OutcomeStore>,
     /// The portal's origin, `https://HOST`.
     pub(crate) origin: String,
 }
 
-impl HeldSignatures for Announced {
+impl HeldSignatures for PendingApprovalFeed {
     fn all(&self) -> Vec<HeldSignature> {
         let now = client::now();
-        let waiting = self.requests.all().into_iter().filter(|request| !request.is_old(now));
+        let waiting = self
+            .requests
+            .all()
+            .into_iter()
+            .filter(|request| !request.is_expired(now));
         let held = waiting.map(|request| HeldSignature {
-            until: request.end(),
-            summary: request.wants(),
-            page: format!("{}{REQUESTS}/{}", self.origin, request.id),
+            until: request.expires_at(),
+            summary: request.action_summary(),
+            page: format!("{}{APPROVALS_PATH}/{}", self.origin, request.id),
             id: request.id,
             by_name: request.by.name,
             since: request.at,
@@ -37,10 +41,10 @@ impl HeldSignatures for Announced {
     fn ended(&self) -> Vec<EndedSignature> {
         let unsigned = self.outcomes.unsigned();
         let ended = unsigned.into_iter().map(|outcome| EndedSignature {
-            page: format!("{}{REQUESTS}/{}", self.origin, outcome.id),
+            page: format!("{}{APPROVALS_PATH}/{}", self.origin, outcome.id),
             asked_by_name: outcome.asked_by.name,
             declined_by_name: match outcome.end {
-                End::Declined { by, .. } => Some(by),
+                ApprovalResolution::Declined { by, .. } => Some(by),
                 _ => None,
             },
             summary: outcome.wants,
@@ -53,43 +57,44 @@ impl HeldSignatures for Announced {
 
 #[cfg(test)]
 mod tests {
-    use web_ui::Act;
+    use web_ui::FormPermission;
 
     use super::*;
     use crate::{
-        pending_approvals::{About, Asking},
-        session::{Account, Who},
+        pending_approvals::{ApprovalRequester, FormSummary},
+        session::{AccountIdentifiers, UserIdentity},
     };
 
     #[test]
     fn feed_lists_pending_approvals_with_links() {
         let folder = tempfile::tempdir().unwrap();
-        let requests = Arc::new(Requests::open(folder.path().join("requests.json"), String::new()).unwrap());
+        let requests =
+            Arc::new(ApprovalRequestStore::open(folder.path().join("requests.json"), String::new()).unwrap());
         let fields = vec![("vote".to_owned(), "yes".to_owned())];
-        let who = Who {
+        let who = UserIdentity {
             id: "ada".into(),
             name: "Ada".into(),
         };
-        let about = About {
+        let about = FormSummary {
             headline: "Birch asks".into(),
             wants: "approve R&D".into(),
         };
         let one = requests
             .add(
-                Act::Votes,
+                FormPermission::Votes,
                 "/ui/proposals/1/vote",
                 about,
                 fields,
-                &Asking {
+                &ApprovalRequester {
                     by: &who,
-                    account: &Account::default(),
+                    account: &AccountIdentifiers::default(),
                     is_signatory: true,
                 },
             )
             .unwrap();
-        let announced = Announced {
+        let announced = PendingApprovalFeed {
             requests,
-            outcomes: Arc::new(Outcomes::open(folder.path().join("outcomes.json")).unwrap()),
+            outcomes: Arc::new(OutcomeStore::open(folder.path().join("outcomes.json")).unwrap()),
             origin: "https://desk.ada.example".into(),
         };
         let held = announced.all();

@@ -5,23 +5,23 @@ use std::sync::Arc;
 use askama::{Template, filters::Safe};
 use axum::response::{IntoResponse as _, Response};
 use http::StatusCode;
-use web_ui::{Act, Intent, Person, framed};
+use web_ui::{FormPermission, PortalUser, SigningIntent, render_in_layout};
 
 use crate::{
-    audit_log::Entry,
-    outcomes::Outcome,
-    pending_approvals::{Field, Waiting, page_of, what},
-    provider::Leaving,
-    saved_forms::Written,
+    audit_log::AuditEntry,
+    outcomes::ApprovalOutcome,
+    pending_approvals::{ApprovalRequest, Field, form_page_path, signed_object},
+    provider::LogoutRequest,
+    saved_forms::SavedForm,
 };
 
 /// Number of entries per audit log page.
-pub(crate) const ROWS: usize = 50;
+pub(crate) const ROWS_PER_PAGE: usize = 50;
 
 /// An error page that explains what failed and what to do next.
 #[derive(Template)]
 #[template(path = "problem.html")]
-pub(crate) struct Problem<'a> {
+pub(crate) struct ProblemPage<'a> {
     pub(crate) label: &'a str,
     pub(crate) headline: &'a str,
     pub(crate) detail: &'a str,
@@ -31,7 +31,7 @@ pub(crate) struct Problem<'a> {
     pub(crate) typed: Vec<String>,
 }
 
-impl<'a> Problem<'a> {
+impl<'a> ProblemPage<'a> {
     pub(crate) fn new(headline: &'a str, detail: &'a str) -> Self {
         Self {
             label: "Not completed",
@@ -49,26 +49,27 @@ impl<'a> Problem<'a> {
         }
     }
 
-    pub(crate) fn page(&self, person: Option<&Arc<Person>>, status: StatusCode) -> Response {
-        show(person, status, self.headline, self)
+    pub(crate) fn page(&self, person: Option<&Arc<PortalUser>>, status: StatusCode) -> Response {
+        render_page(person, status, self.headline, self)
     }
 }
 
 /// Returns the error page for an internal error. The details are in the server log.
-pub(crate) fn mistake() -> Response {
+pub(crate) fn internal_error_page() -> Response {
     let why = "Check whether your action took effect before you try again. The portal's server log has more details.";
-    Problem::new("The team portal encountered an internal error.", why).page(None, StatusCode::INTERNAL_SERVER_ERROR)
+    ProblemPage::new("The team portal encountered an internal error.", why)
+        .page(None, StatusCode::INTERNAL_SERVER_ERROR)
 }
 
 /// Renders a template in the shared page layout.
-pub(crate) fn show(
-    person: Option<&Arc<Person>>,
+pub(crate) fn render_page(
+    person: Option<&Arc<PortalUser>>,
     status: StatusCode,
     title: &str,
     template: &impl Template,
 ) -> Response {
     match template.render() {
-        Ok(main) => framed(person, status, title, main),
+        Ok(main) => render_in_layout(person, status, title, main),
         Err(why) => {
             tracing::error!(%why, "failed to render a page");
             let text = "internal error: the page could not be rendered (see log)";
@@ -80,15 +81,15 @@ pub(crate) fn show(
 /// A page of audit log entries.
 #[derive(Template)]
 #[template(path = "record.html")]
-pub(crate) struct RecordPage<'a> {
+pub(crate) struct AuditLogPage<'a> {
     find: &'a str,
-    rows: Vec<RecordRow>,
+    rows: Vec<AuditLogRow>,
     /// URL of the next page, which shows older entries.
     earlier: Option<String>,
 }
 
-struct RecordRow {
-    entry: Entry,
+struct AuditLogRow {
+    entry: AuditEntry,
     time: Safe<String>,
     /// The entry's subject, as worded on the form's page, or derived from the kind of form if the entry has no
     /// description.
@@ -97,9 +98,11 @@ struct RecordRow {
     page: Option<String>,
 }
 
-impl<'a> RecordPage<'a> {
-    pub(crate) fn new(find: &'a str, entries: Vec<Entry>) -> Self {
-        let last = entries.last().filter(|last| entries.len() == ROWS && last.number > 1);
+impl<'a> AuditLogPage<'a> {
+    pub(crate) fn new(find: &'a str, entries: Vec<AuditEntry>) -> Self {
+        let last = entries
+            .last()
+            .filter(|last| entries.len() == ROWS_PER_PAGE && last.number > 1);
         let earlier = last.map(|last| {
             let query = [("find", find), ("before", &last.number.to_string())];
             let query = serde_urlencoded::to_string(query).unwrap_or_default();
@@ -107,16 +110,16 @@ impl<'a> RecordPage<'a> {
         });
         Self {
             find,
-            rows: entries.into_iter().map(RecordRow::new).collect(),
+            rows: entries.into_iter().map(AuditLogRow::new).collect(),
             earlier,
         }
     }
 }
 
-impl RecordRow {
-    fn new(entry: Entry) -> Self {
+impl AuditLogRow {
+    fn new(entry: AuditEntry) -> Self {
         let at = entry.time.parse::<jiff::Timestamp>();
-        let page = entry.form.as_deref().map(page_of);
+        let page = entry.form.as_deref().map(form_page_path);
         Self {
             time: at.map_or_else(|_| Safe(String::new()), |at| web_ui::moment(at.as_second())),
             what: match (&entry.about, entry.act) {
@@ -131,11 +134,11 @@ impl RecordRow {
 }
 
 /// Returns a noun phrase for the subject of an audit log entry, to follow the event's description.
-fn subject(act: Act, form: &str) -> &'static str {
+fn subject(act: FormPermission, form: &str) -> &'static str {
     match act {
-        Act::Prepare if form.contains("/results/") => "a result",
-        Act::Draft if form.ends_with("/statement") => "a statement about a contract",
-        act => what(act),
+        FormPermission::Prepare if form.contains("/results/") => "a result",
+        FormPermission::Draft if form.ends_with("/statement") => "a statement about a contract",
+        act => signed_object(act),
     }
 }
 
@@ -143,15 +146,15 @@ fn subject(act: Act, form: &str) -> &'static str {
 #[derive(Template)]
 #[template(path = "outcome.html")]
 pub(crate) struct OutcomePage<'a> {
-    outcome: Option<&'a Outcome>,
-    rows: Vec<RecordRow>,
+    outcome: Option<&'a ApprovalOutcome>,
+    rows: Vec<AuditLogRow>,
 }
 
 impl<'a> OutcomePage<'a> {
-    pub(crate) fn new(entries: impl Iterator<Item = Entry>, outcome: Option<&'a Outcome>) -> Self {
+    pub(crate) fn new(entries: impl Iterator<Item = AuditEntry>, outcome: Option<&'a ApprovalOutcome>) -> Self {
         Self {
             outcome,
-            rows: entries.map(RecordRow::new).collect(),
+            rows: entries.map(AuditLogRow::new).collect(),
         }
     }
 }
@@ -159,15 +162,15 @@ impl<'a> OutcomePage<'a> {
 /// The page that lists pending approvals.
 #[derive(Template)]
 #[template(path = "requests.html")]
-pub(crate) struct RequestsPage {
-    pub(crate) rows: Vec<Waiting>,
+pub(crate) struct PendingApprovalsPage {
+    pub(crate) rows: Vec<ApprovalRequest>,
 }
 
 /// The page that shows one pending approval and what it would sign.
 #[derive(Template)]
 #[template(path = "request.html")]
-pub(crate) struct RequestPage<'a> {
-    pub(crate) one: &'a Waiting,
+pub(crate) struct PendingApprovalPage<'a> {
+    pub(crate) one: &'a ApprovalRequest,
     /// The action to be signed, phrased to follow "wants to".
     pub(crate) wants: String,
     /// The consequences of signing.
@@ -194,7 +197,7 @@ pub(crate) struct RequestPage<'a> {
 /// The page that restores a form submitted after the user's session expired.
 #[derive(Template)]
 #[template(path = "written.html")]
-pub(crate) struct WrittenPage<'a> {
+pub(crate) struct RestoredFormPage<'a> {
     form: &'a str,
     /// URL of the page that contained the form.
     page: &'a str,
@@ -205,12 +208,12 @@ pub(crate) struct WrittenPage<'a> {
     others: Vec<&'a Field>,
 }
 
-impl<'a> WrittenPage<'a> {
-    pub(crate) fn new(written: &'a Written, may_save: bool, form_token: &'a str) -> Self {
+impl<'a> RestoredFormPage<'a> {
+    pub(crate) fn new(written: &'a SavedForm, may_save: bool, form_token: &'a str) -> Self {
         let (texts, others) = written.fields.iter().partition(|(name, _)| web_ui::is_long_text(name));
         Self {
             form: &written.form,
-            page: page_of(&written.form),
+            page: form_page_path(&written.form),
             form_token,
             may_save,
             texts,
@@ -222,9 +225,9 @@ impl<'a> WrittenPage<'a> {
 /// The page that shows what a user was about to sign before having to reauthenticate.
 #[derive(Template)]
 #[template(path = "again.html")]
-pub(crate) struct AgainPage<'a> {
+pub(crate) struct ResumeSigningPage<'a> {
     /// What the form signs, or `None` if the original page no longer describes it.
-    pub(crate) intent: Option<&'a Intent>,
+    pub(crate) intent: Option<&'a SigningIntent>,
     /// True if `reading` contains the original page or that page no longer exists. Otherwise `reading` explains why the
     /// page cannot be shown.
     pub(crate) is_readable: bool,
@@ -241,6 +244,6 @@ pub(crate) struct AgainPage<'a> {
 /// A page with a form that signs the user out at the identity provider.
 #[derive(Template)]
 #[template(path = "leave.html")]
-pub(crate) struct LeavePage<'a> {
-    pub(crate) leaving: &'a Leaving,
+pub(crate) struct ProviderLogoutPage<'a> {
+    pub(crate) leaving: &'a LogoutRequest,
 }

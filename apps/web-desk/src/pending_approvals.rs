@@ -14,18 +14,18 @@ use crypto::{random_bytes, sha256};
 use serde::{Deserialize, Serialize};
 use strict_input::text::Access;
 use supervisor::Mutex;
-use web_ui::Act;
+use web_ui::FormPermission;
 
 use crate::{
     DeskError, Result,
     config::read_list,
-    session::{Account, Who},
+    session::{AccountIdentifiers, UserIdentity},
 };
 
 /// Path of the page that lists pending approvals. Append an ID to get the page for a single approval.
-pub(crate) const REQUESTS: &str = "/desk/requests";
+pub(crate) const APPROVALS_PATH: &str = "/desk/requests";
 /// Maximum number of pending approvals. Further requests are rejected.
-const MAX_WAITING: usize = 100;
+const MAX_PENDING: usize = 100;
 /// Maximum size of a form that can be held for approval.
 const MAX_FORM_BYTES: usize = 256 << 10;
 /// Maximum size of the pending approvals file.
@@ -41,9 +41,9 @@ pub(crate) type Fields = Vec<Field>;
 
 /// A signature that is waiting for a second approver.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Waiting {
+pub(crate) struct ApprovalRequest {
     pub(crate) id: String,
-    pub(crate) act: Act,
+    pub(crate) act: FormPermission,
     /// Path to which the form was submitted.
     pub(crate) form: String,
     /// Headline of the page that the requester saw, as escaped HTML without tags.
@@ -56,50 +56,50 @@ pub(crate) struct Waiting {
     /// The form's fields, excluding the form token, which changes on restart.
     pub(crate) fields: Fields,
     /// The requester.
-    pub(crate) by: Who,
+    pub(crate) by: UserIdentity,
     /// Identifies the requester even if their subject identifier changes.
-    #[serde(default, skip_serializing_if = "Account::is_empty")]
-    account: Account,
+    #[serde(default, skip_serializing_if = "AccountIdentifiers::is_empty")]
+    account: AccountIdentifiers,
     /// The portal's client registration when the request was made. Subject identifiers may mean something else under
     /// another registration.
     #[serde(default)]
     registration: String,
     /// Whether the requester was a signatory, for portals that require one of the two users to be. Defaults to true in
     /// requests saved by older versions.
-    #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
+    #[serde(default = "default_true", skip_serializing_if = "Clone::clone")]
     is_signatory: bool,
     /// When the request was made, in Unix seconds.
     pub(crate) at: i64,
 }
 
-fn yes() -> bool {
+fn default_true() -> bool {
     true
 }
 
 /// The user who requests a second approval.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Asking<'a> {
-    pub(crate) by: &'a Who,
-    pub(crate) account: &'a Account,
+pub(crate) struct ApprovalRequester<'a> {
+    pub(crate) by: &'a UserIdentity,
+    pub(crate) account: &'a AccountIdentifiers,
     pub(crate) is_signatory: bool,
 }
 
 /// A summary of a form: its page's headline (escaped HTML without tags) and the action that its button signs (phrased
 /// to follow "wants to").
 #[derive(Debug, Clone, Default)]
-pub(crate) struct About {
+pub(crate) struct FormSummary {
     pub(crate) headline: String,
     pub(crate) wants: String,
 }
 
-impl Waiting {
+impl ApprovalRequest {
     /// Returns the action to be signed, phrased to follow "wants to", such as `approve trial`.
-    pub(crate) fn wants(&self) -> String {
+    pub(crate) fn action_summary(&self) -> String {
         if !self.wants.is_empty() {
             return self.wants.clone();
         }
         let choice = self.choice().map(|choice| format!(": {choice}"));
-        format!("sign {}{}", what(self.act), choice.unwrap_or_default())
+        format!("sign {}{}", signed_object(self.act), choice.unwrap_or_default())
     }
 
     /// Returns whether the requester was a signatory.
@@ -107,7 +107,7 @@ impl Waiting {
         self.is_signatory
     }
 
-    pub(crate) fn account(&self) -> &Account {
+    pub(crate) fn account(&self) -> &AccountIdentifiers {
         &self.account
     }
 
@@ -116,7 +116,7 @@ impl Waiting {
         field(&self.fields, name)
     }
 
-    /// Returns the decision submitted in the form, such as `yes` or `reject`.
+    /// Returns the decision submitted in the form, such as `default_true` or `reject`.
     pub(crate) fn choice(&self) -> Option<&str> {
         choice(self.act, &self.form, &self.fields)
     }
@@ -124,21 +124,21 @@ impl Waiting {
     /// Returns the reason that the other parties will see. Returns `None` for forms that ignore a `reason` field.
     pub(crate) fn reason(&self) -> Option<&str> {
         let has_reason = match self.act {
-            Act::Votes | Act::Proposals => {
+            FormPermission::Votes | FormPermission::Proposals => {
                 !self.form.starts_with("/ui/user-documents/") && self.choice() != Some("withdraw")
             }
-            act => act == Act::Results,
+            act => act == FormPermission::Results,
         };
         self.field("reason").filter(|_| has_reason)
     }
 
     /// Returns when the pending approval expires, in Unix seconds.
-    pub(crate) fn end(&self) -> i64 {
+    pub(crate) fn expires_at(&self) -> i64 {
         self.at + MAX_AGE
     }
 
-    pub(crate) fn is_old(&self, now: i64) -> bool {
-        self.end() < now
+    pub(crate) fn is_expired(&self, now: i64) -> bool {
+        self.expires_at() < now
     }
 
     /// Returns the digest that binds an approval to this exact request.
@@ -154,7 +154,7 @@ pub(crate) fn is_request_id(text: &str) -> bool {
 }
 
 /// Returns the path of the page that contains a form.
-pub(crate) fn page_of(form: &str) -> &str {
+pub(crate) fn form_page_path(form: &str) -> &str {
     if form == "/ui/restart" {
         return form;
     }
@@ -169,25 +169,25 @@ pub(crate) fn field<'a>(fields: &'a [Field], name: &str) -> Option<&'a str> {
 
 /// Returns the decision that a form signs, taken from the field that its handler reads or from the last path segment.
 /// Other fields have no effect, so they must never be displayed as the decision.
-pub(crate) fn choice<'a>(act: Act, form: &'a str, fields: &'a [Field]) -> Option<&'a str> {
+pub(crate) fn choice<'a>(act: FormPermission, form: &'a str, fields: &'a [Field]) -> Option<&'a str> {
     let step = form.rsplit('/').next().unwrap_or_default();
     match act {
-        Act::Votes => field(fields, "vote"),
-        Act::Consent => field(fields, "to"),
-        Act::Results => Some(step).filter(|step| ["approve", "reject"].contains(step)),
-        Act::Proposals => Some(step).filter(|step| *step == "withdraw"),
+        FormPermission::Votes => field(fields, "vote"),
+        FormPermission::Consent => field(fields, "to"),
+        FormPermission::Results => Some(step).filter(|step| ["approve", "reject"].contains(step)),
+        FormPermission::Proposals => Some(step).filter(|step| *step == "withdraw"),
         _ => None,
     }
 }
 
 /// An exclusive claim on a pending approval while one user approves or declines it. Dropping the claim releases it.
 #[derive(Debug)]
-pub(crate) struct Answering<'a> {
-    requests: &'a Requests,
-    pub(crate) one: Waiting,
+pub(crate) struct ApprovalClaim<'a> {
+    requests: &'a ApprovalRequestStore,
+    pub(crate) one: ApprovalRequest,
 }
 
-impl Drop for Answering<'_> {
+impl Drop for ApprovalClaim<'_> {
     fn drop(&mut self) {
         self.requests.state().busy.remove(&self.one.id);
     }
@@ -195,27 +195,27 @@ impl Drop for Answering<'_> {
 
 /// The pending approvals, persisted in a file that is rewritten in full on each change.
 #[derive(Debug)]
-pub(crate) struct Requests {
+pub(crate) struct ApprovalRequestStore {
     file: PathBuf,
     /// The portal's current client registration with the identity provider.
     registration: String,
-    state: Mutex<RequestsState>,
+    state: Mutex<ApprovalStoreState>,
 }
 
 #[derive(Debug, Default)]
-struct RequestsState {
-    waiting: Vec<Waiting>,
+struct ApprovalStoreState {
+    waiting: Vec<ApprovalRequest>,
     /// IDs of the pending approvals that are currently being signed.
     busy: BTreeSet<String>,
     /// When the pending approvals were last checked for changed page content.
     checked: Option<Instant>,
 }
 
-impl Requests {
+impl ApprovalRequestStore {
     /// Loads the pending approvals saved by a previous run. `registration` is the portal's current client registration
     /// with the identity provider.
     pub(crate) fn open(file: PathBuf, registration: String) -> Result<Self> {
-        let mut waiting: Vec<Waiting> = read_list(&file, MAX_LIST_BYTES)?;
+        let mut waiting: Vec<ApprovalRequest> = read_list(&file, MAX_LIST_BYTES)?;
         // Older versions did not store the registration. Save it now, so that a later change can be detected.
         let unnoted = waiting.iter_mut().filter(|approval| approval.registration.is_empty());
         let count = unnoted
@@ -227,7 +227,7 @@ impl Requests {
             state: Mutex::default(),
         };
         if count > 0 {
-            let changed = requests.change(&mut requests.state(), waiting);
+            let changed = requests.replace_all(&mut requests.state(), waiting);
             changed.map_err(|why| DeskError::file(&requests.file, why))?;
         } else {
             requests.state().waiting = waiting;
@@ -235,13 +235,13 @@ impl Requests {
         Ok(requests)
     }
 
-    fn state(&self) -> MutexGuard<'_, RequestsState> {
+    fn state(&self) -> MutexGuard<'_, ApprovalStoreState> {
         self.state.lock()
     }
 
     /// Replaces the list, on disk first and then in memory. Fails if the file would be too large to load at the next
     /// start.
-    fn change(&self, state: &mut RequestsState, waiting: Vec<Waiting>) -> io::Result<()> {
+    fn replace_all(&self, state: &mut ApprovalStoreState, waiting: Vec<ApprovalRequest>) -> io::Result<()> {
         let text = serde_json::to_vec(&waiting)?;
         if text.len() as u64 > MAX_LIST_BYTES {
             let why = "the pending requests exceed the total size limit, so confirm or decline some of them first";
@@ -258,12 +258,12 @@ impl Requests {
     /// Returns a user-facing message.
     pub(crate) fn add(
         &self,
-        act: Act,
+        act: FormPermission,
         form: &str,
-        about: About,
+        about: FormSummary,
         fields: Fields,
-        asking: &Asking<'_>,
-    ) -> std::result::Result<Waiting, String> {
+        asking: &ApprovalRequester<'_>,
+    ) -> std::result::Result<ApprovalRequest, String> {
         let length: usize = fields.iter().map(|(name, value)| name.len() + value.len()).sum();
         if length > MAX_FORM_BYTES {
             return Err(
@@ -273,14 +273,14 @@ impl Requests {
             );
         }
         let mut state = self.state();
-        if state.waiting.len() >= MAX_WAITING {
+        if state.waiting.len() >= MAX_PENDING {
             return Err(format!(
-                "{MAX_WAITING} requests are already waiting for a second person. Confirm or decline some of them \
+                "{MAX_PENDING} requests are already waiting for a second person. Confirm or decline some of them \
                  first."
             ));
         }
         let id = random_bytes::<8>().map_err(|why| why.to_string())?;
-        let one = Waiting {
+        let one = ApprovalRequest {
             id: hex::encode(id),
             act,
             form: form.to_owned(),
@@ -295,24 +295,24 @@ impl Requests {
         };
         let mut waiting = state.waiting.clone();
         waiting.push(one.clone());
-        self.change(&mut state, waiting)
+        self.replace_all(&mut state, waiting)
             .map_err(|why| format!("The team portal could not save the request: {why}."))?;
         Ok(one)
     }
 
     /// Returns all pending approvals, oldest first.
-    pub(crate) fn all(&self) -> Vec<Waiting> {
+    pub(crate) fn all(&self) -> Vec<ApprovalRequest> {
         self.state().waiting.clone()
     }
 
     /// Applies a function to each pending approval, oldest first.
-    pub(crate) fn each<T>(&self, of: impl Fn(&Waiting) -> T) -> Vec<T> {
+    pub(crate) fn map_all<T>(&self, of: impl Fn(&ApprovalRequest) -> T) -> Vec<T> {
         self.state().waiting.iter().map(of).collect()
     }
 
     /// Returns up to `most` of the oldest pending approvals to check for changes, or none if the last check was less
     /// than `pause` ago.
-    pub(crate) fn to_check(&self, pause: Duration, most: usize) -> Vec<Waiting> {
+    pub(crate) fn due_for_check(&self, pause: Duration, most: usize) -> Vec<ApprovalRequest> {
         let mut state = self.state();
         if state.waiting.is_empty() || state.checked.is_some_and(|at| at.elapsed() < pause) {
             return Vec::new();
@@ -321,13 +321,13 @@ impl Requests {
         state.waiting.iter().take(most).cloned().collect()
     }
 
-    pub(crate) fn get(&self, id: &str) -> Option<Waiting> {
+    pub(crate) fn get(&self, id: &str) -> Option<ApprovalRequest> {
         self.state().waiting.iter().find(|approval| approval.id == id).cloned()
     }
 
     /// Finds a pending approval for the same decision on the same content. The stated reasons may differ.
-    pub(crate) fn like(&self, act: Act, form: &str, fields: &[Field]) -> Option<Waiting> {
-        let is_same = |approval: &&Waiting| {
+    pub(crate) fn find_duplicate(&self, act: FormPermission, form: &str, fields: &[Field]) -> Option<ApprovalRequest> {
+        let is_same = |approval: &&ApprovalRequest| {
             let has_same = |name: &str| approval.field(name) == field(fields, name);
             approval.form == form
                 && approval.choice() == choice(act, form, fields)
@@ -339,28 +339,32 @@ impl Requests {
 
     /// Claims a pending approval, unless another user is already handling it. The approval remains on disk until
     /// [`Self::end`].
-    pub(crate) fn answer(&self, id: &str) -> Option<Answering<'_>> {
+    pub(crate) fn claim(&self, id: &str) -> Option<ApprovalClaim<'_>> {
         let mut state = self.state();
         let one = state.waiting.iter().find(|approval| approval.id == id).cloned()?;
         if !state.busy.insert(one.id.clone()) {
             return None;
         }
-        Some(Answering { requests: self, one })
+        Some(ApprovalClaim { requests: self, one })
     }
 
     /// Removes and returns the pending approvals that match `is_over`.
-    pub(crate) fn end(&self, is_over: impl Fn(&Waiting) -> bool) -> Vec<Waiting> {
-        self.end_in(self.state(), is_over)
+    pub(crate) fn remove_where(&self, is_over: impl Fn(&ApprovalRequest) -> bool) -> Vec<ApprovalRequest> {
+        self.remove_locked(self.state(), is_over)
     }
 
     /// Like [`Self::end`], but skips approvals that a user is currently handling.
-    pub(crate) fn end_unanswered(&self, is_over: impl Fn(&Waiting) -> bool) -> Vec<Waiting> {
+    pub(crate) fn remove_unclaimed_where(&self, is_over: impl Fn(&ApprovalRequest) -> bool) -> Vec<ApprovalRequest> {
         let state = self.state();
         let busy = state.busy.clone();
-        self.end_in(state, |approval| !busy.contains(&approval.id) && is_over(approval))
+        self.remove_locked(state, |approval| !busy.contains(&approval.id) && is_over(approval))
     }
 
-    fn end_in(&self, mut state: MutexGuard<'_, RequestsState>, is_over: impl Fn(&Waiting) -> bool) -> Vec<Waiting> {
+    fn remove_locked(
+        &self,
+        mut state: MutexGuard<'_, ApprovalStoreState>,
+        is_over: impl Fn(&ApprovalRequest) -> bool,
+    ) -> Vec<ApprovalRequest> {
         // Fast path: every browser request checks for expired approvals, and usually there are none.
         if !state.waiting.iter().any(&is_over) {
             return Vec::new();
@@ -369,7 +373,7 @@ impl Requests {
         for one in &ended {
             state.busy.remove(&one.id);
         }
-        if let Err(why) = self.change(&mut state, left.clone()) {
+        if let Err(why) = self.replace_all(&mut state, left.clone()) {
             // If a closed request reappears, approving it fails, because the content to be signed has changed.
             tracing::warn!(%why, "failed to save pending requests; a closed request may reappear after a restart");
             state.waiting = left;
@@ -379,31 +383,31 @@ impl Requests {
 
     /// Removes and returns the pending approvals made under a different client registration. Subject identifiers may
     /// have changed, which would let a user approve their own request.
-    pub(crate) fn end_of_other_registrations(&self) -> Vec<Waiting> {
-        self.end(|approval| approval.registration != self.registration)
+    pub(crate) fn remove_from_other_registrations(&self) -> Vec<ApprovalRequest> {
+        self.remove_where(|approval| approval.registration != self.registration)
     }
 
     /// Removes and returns the expired pending approvals.
-    pub(crate) fn end_old(&self) -> Vec<Waiting> {
+    pub(crate) fn remove_expired(&self) -> Vec<ApprovalRequest> {
         let now = client::now();
-        self.end_unanswered(|approval| approval.is_old(now))
+        self.remove_unclaimed_where(|approval| approval.is_expired(now))
     }
 }
 
 /// Returns a noun phrase for the object of an action, to follow "sign".
-pub(crate) fn what(act: impl Borrow<Act>) -> &'static str {
+pub(crate) fn signed_object(act: impl Borrow<FormPermission>) -> &'static str {
     match act.borrow() {
-        Act::Look | Act::Prepare => "a form",
-        Act::Draft => "a draft",
-        Act::Votes => "a vote",
-        Act::Proposals => "a proposal",
-        Act::Consent => "a change of consent",
-        Act::Results => "a decision on a result",
-        Act::Disclosures => "a disclosure of sealed text",
-        Act::Keys => "a data key",
-        Act::Ask => "a question",
-        Act::Confirmations => "an acknowledgement of the service state",
-        Act::MemberKey => "a change of signing key",
+        FormPermission::Look | FormPermission::Prepare => "a form",
+        FormPermission::Draft => "a draft",
+        FormPermission::Votes => "a vote",
+        FormPermission::Proposals => "a proposal",
+        FormPermission::Consent => "a change of consent",
+        FormPermission::Results => "a decision on a result",
+        FormPermission::Disclosures => "a disclosure of sealed text",
+        FormPermission::Keys => "a data key",
+        FormPermission::Ask => "a question",
+        FormPermission::Confirmations => "an acknowledgement of the service state",
+        FormPermission::MemberKey => "a change of signing key",
     }
 }
 
@@ -413,18 +417,18 @@ mod tests {
 
     use super::*;
 
-    fn who(id: &str) -> Who {
-        Who {
+    fn who(id: &str) -> UserIdentity {
+        UserIdentity {
             id: id.into(),
             name: id.into(),
         }
     }
 
-    fn asking(by: &Who) -> Asking<'_> {
-        static NOBODY: LazyLock<Account> = LazyLock::new(Account::default);
-        Asking {
+    fn requester(by: &UserIdentity) -> ApprovalRequester<'_> {
+        static EMPTY_ACCOUNT: LazyLock<AccountIdentifiers> = LazyLock::new(AccountIdentifiers::default);
+        ApprovalRequester {
             by,
-            account: &NOBODY,
+            account: &EMPTY_ACCOUNT,
             is_signatory: true,
         }
     }
@@ -433,49 +437,52 @@ mod tests {
     fn pending_approval_survives_restart_and_is_claimed_once() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("requests.json");
-        let requests = Requests::open(file.clone(), "issuer client".into()).unwrap();
+        let requests = ApprovalRequestStore::open(file.clone(), "issuer client".into()).unwrap();
         let fields = vec![
             ("vote".to_owned(), "yes".to_owned()),
             ("seen".to_owned(), "ab".to_owned()),
         ];
         let one = requests
             .add(
-                Act::Votes,
+                FormPermission::Votes,
                 "/ui/proposals/1/vote",
-                About::default(),
+                FormSummary::default(),
                 fields,
-                &asking(&who("ada")),
+                &requester(&who("ada")),
             )
             .unwrap();
-        assert_eq!((page_of(&one.form), one.field("seen")), ("/ui/proposals/1", Some("ab")));
-        let with_reason = Waiting {
+        assert_eq!(
+            (form_page_path(&one.form), one.field("seen")),
+            ("/ui/proposals/1", Some("ab"))
+        );
+        let with_reason = ApprovalRequest {
             fields: vec![("reason".into(), "so".into())],
             ..one.clone()
         };
         assert_eq!(with_reason.reason(), Some("so"));
-        let of_consent = Waiting {
-            act: Act::Consent,
+        let of_consent = ApprovalRequest {
+            act: FormPermission::Consent,
             ..with_reason
         };
         assert_eq!(of_consent.reason(), None);
         let found = |vote: &str, seen: &str| {
             let fields =
                 [("vote", vote), ("reason", "so"), ("seen", seen)].map(|(name, value)| (name.into(), value.into()));
-            requests.like(Act::Votes, "/ui/proposals/1/vote", &fields)
+            requests.find_duplicate(FormPermission::Votes, "/ui/proposals/1/vote", &fields)
         };
         assert_eq!(found("yes", "ab"), Some(one.clone()));
         assert_eq!((found("no", "ab"), found("yes", "cd")), (None, None));
 
-        let requests = Requests::open(file.clone(), "issuer client".into()).unwrap();
-        let answering = requests.answer(&one.id).unwrap();
+        let requests = ApprovalRequestStore::open(file.clone(), "issuer client".into()).unwrap();
+        let answering = requests.claim(&one.id).unwrap();
         assert_eq!(answering.one, one);
-        assert!(requests.answer(&one.id).is_none(), "two people at once");
-        assert_eq!(requests.end_unanswered(|_| true), [], "it is being signed");
+        assert!(requests.claim(&one.id).is_none(), "two people at once");
+        assert_eq!(requests.remove_unclaimed_where(|_| true), [], "it is being signed");
         drop(answering);
-        assert!(requests.answer(&one.id).is_some());
-        assert_eq!(requests.end(|other| other.id == one.id), [one]);
+        assert!(requests.claim(&one.id).is_some());
+        assert_eq!(requests.remove_where(|other| other.id == one.id), [one]);
         assert!(
-            Requests::open(file.clone(), "issuer client".into())
+            ApprovalRequestStore::open(file.clone(), "issuer client".into())
                 .unwrap()
                 .all()
                 .is_empty()
@@ -486,15 +493,21 @@ mod tests {
             let fields = vec![("actions".into(), "x".repeat(MAX_FORM_BYTES - 7))];
             requests
                 .add(
-                    Act::Proposals,
+                    FormPermission::Proposals,
                     "/ui/propose",
-                    About::default(),
+                    FormSummary::default(),
                     fields,
-                    &asking(&who("ada")),
+                    &requester(&who("ada")),
                 )
                 .unwrap();
         }
-        assert_eq!(Requests::open(file, "issuer client".into()).unwrap().all().len(), 5);
+        assert_eq!(
+            ApprovalRequestStore::open(file, "issuer client".into())
+                .unwrap()
+                .all()
+                .len(),
+            5
+        );
     }
 
     #[test]
@@ -507,32 +520,38 @@ mod tests {
             choice(act, form, &fields).map(str::to_owned)
         };
         let both = [("vote", "on"), ("to", "off")];
-        assert_eq!(chosen(Act::Consent, "/ui/contracts/a/consent", &both).unwrap(), "off");
-        assert_eq!(chosen(Act::Votes, "/ui/proposals/1/vote", &both).unwrap(), "on");
+        assert_eq!(
+            chosen(FormPermission::Consent, "/ui/contracts/a/consent", &both).unwrap(),
+            "off"
+        );
+        assert_eq!(
+            chosen(FormPermission::Votes, "/ui/proposals/1/vote", &both).unwrap(),
+            "on"
+        );
         for decision in ["approve", "reject"] {
             let form = format!("/ui/contracts/a/results/r/{decision}");
-            assert_eq!(chosen(Act::Results, &form, &both).unwrap(), decision);
+            assert_eq!(chosen(FormPermission::Results, &form, &both).unwrap(), decision);
         }
-        let withdrawal = chosen(Act::Proposals, "/ui/proposals/1/withdraw", &both);
+        let withdrawal = chosen(FormPermission::Proposals, "/ui/proposals/1/withdraw", &both);
         assert_eq!(withdrawal.unwrap(), "withdraw");
-        assert_eq!(chosen(Act::Proposals, "/ui/propose", &both), None);
+        assert_eq!(chosen(FormPermission::Proposals, "/ui/propose", &both), None);
     }
 
     #[test]
     fn pending_approvals_are_bounded() {
         let folder = tempfile::tempdir().unwrap();
-        let requests = Requests::open(folder.path().join("requests.json"), String::new()).unwrap();
+        let requests = ApprovalRequestStore::open(folder.path().join("requests.json"), String::new()).unwrap();
         let add = |text: String| {
             requests.add(
-                Act::Votes,
+                FormPermission::Votes,
                 "/a/b",
-                About::default(),
+                FormSummary::default(),
                 vec![("a".into(), text)],
-                &asking(&who("ada")),
+                &requester(&who("ada")),
             )
         };
         assert!(add("x".repeat(MAX_FORM_BYTES)).is_err());
-        for _ in 0..MAX_WAITING {
+        for _ in 0..MAX_PENDING {
             add(String::new()).unwrap();
         }
         assert!(

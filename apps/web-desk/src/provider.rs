@@ -30,20 +30,20 @@ use supervisor::Mutex;
 use crate::{
     DeskError, Result,
     config::{ProviderSettings, Secret},
-    discovery::{Discovery, Metadata},
-    http_client::{Checked, Fault, HttpClient, falsehood},
+    discovery::{DiscoveryCache, ProviderMetadata},
+    http_client::{HttpClient, ProviderError, ProviderResult, verification_error},
     roles::{Claims, claim},
-    token::{Distrust, SKEW, check_access_token, check_age, subject, text, verify},
+    token::{MAX_CLOCK_SKEW, TokenError, check_access_token, check_age, string_claim, subject, verify},
 };
 
 /// Minimum age of the cached keys before a token signed by an unknown key triggers a refresh.
-const MIN_AGE: Duration = Duration::from_secs(2);
+const MIN_KEY_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum size of an ID token sent as `id_token_hint` in a logout URL. Servers reject overlong URLs, so larger tokens
 /// are posted as a form, which every provider accepts (OpenID Connect RP-Initiated Logout 1.0, section 2).
 const MAX_HINT_BYTES: usize = 4 << 10;
-const OF_ID_TOKENS: [&str; 4] = ["exp", "iss", "aud", "sub"];
+const REQUIRED_ID_TOKEN_CLAIMS: [&str; 4] = ["exp", "iss", "aud", "sub"];
 /// Error codes that require the user to sign in again (OpenID Connect Core 1.0, section 3.1.2.6).
-const FOR_PEOPLE: [&str; 4] = [
+const REAUTHENTICATION_ERRORS: [&str; 4] = [
     "interaction_required",
     "login_required",
     "consent_required",
@@ -51,14 +51,14 @@ const FOR_PEOPLE: [&str; 4] = [
 ];
 /// Authorisation endpoint errors that indicate a bad request, and therefore a portal misconfiguration (RFC 6749,
 /// section 4.1.2.1).
-const OF_SETTINGS: [&str; 4] = [
+const CONFIGURATION_ERRORS: [&str; 4] = [
     "invalid_request",
     "invalid_scope",
     "unauthorized_client",
     "unsupported_response_type",
 ];
 /// The code at the start of Entra ID's error description when it throttles a client.
-const ENTRA_IS_BUSY: &str = "AADSTS50196";
+const ENTRA_THROTTLED_CODE: &str = "AADSTS50196";
 /// Maximum length of an error description from the provider.
 const MAX_EXPLANATION_CHARS: usize = 300;
 /// The event type that identifies a logout token (OpenID Connect Back-Channel Logout 1.0, section 2.4).
@@ -81,7 +81,7 @@ impl ExtraTokenFields for IdToken {}
 
 type Tokens = StandardTokenResponse<IdToken, BasicTokenType>;
 
-type Exchanged = std::result::Result<Tokens, RequestTokenError<Fault, BasicErrorResponse>>;
+type TokenExchangeResult = std::result::Result<Tokens, RequestTokenError<ProviderError, BasicErrorResponse>>;
 
 type Client = oauth2::Client<
     BasicErrorResponse,
@@ -131,7 +131,7 @@ impl Grant {
 
 /// The values that bind the provider's response to a sign-in attempt.
 #[derive(Debug)]
-pub(crate) struct Begun {
+pub(crate) struct PendingSignIn {
     /// The OAuth `state` parameter, which the provider echoes in the callback.
     pub(crate) state: String,
     /// The nonce that the provider must echo in the ID token.
@@ -152,7 +152,7 @@ pub(crate) struct Callback {
 
 /// A user who has completed sign-in.
 #[derive(Debug)]
-pub(crate) struct SignedIn {
+pub(crate) struct AuthenticatedUser {
     pub(crate) subject: String,
     pub(crate) name: String,
     /// The provider's session ID, which a logout token can refer to.
@@ -166,16 +166,16 @@ pub(crate) struct SignedIn {
 }
 
 /// A request that signs a user out at the identity provider.
-pub(crate) struct Leaving {
+pub(crate) struct LogoutRequest {
     pub(crate) endpoint: String,
     pub(crate) fields: [(&'static str, String); 3],
     /// Whether the fields are too long for a URL and must be posted as a form.
     pub(crate) is_long: bool,
 }
 
-impl Leaving {
+impl LogoutRequest {
     /// Returns the logout URL with the fields as query parameters.
-    pub(crate) fn address(&self) -> Option<String> {
+    pub(crate) fn url(&self) -> Option<String> {
         let mut url = oauth2::url::Url::parse(&self.endpoint).ok()?;
         url.query_pairs_mut().extend_pairs(&self.fields);
         Some(url.into())
@@ -190,7 +190,7 @@ impl Leaving {
 
 /// The user or session that a back-channel logout token identifies.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct SignedOut {
+pub(crate) struct LogoutNotice {
     pub(crate) subject: Option<String>,
     pub(crate) sid: Option<String>,
     /// The logout token's unique ID (`jti`).
@@ -199,7 +199,7 @@ pub(crate) struct SignedOut {
 
 /// The portal's OpenID Connect client for its identity provider.
 #[derive(Debug)]
-pub(crate) struct Provider {
+pub(crate) struct IdentityProvider {
     settings: ProviderSettings,
     /// The most recently loaded client secret.
     secret: Mutex<Option<Arc<Secret>>>,
@@ -211,10 +211,10 @@ pub(crate) struct Provider {
     /// Whether to send the client secret by the other method (header or form) than the discovery document suggests.
     is_secret_elsewhere: AtomicBool,
     http: HttpClient,
-    discovery: Discovery,
+    discovery: DiscoveryCache,
 }
 
-impl Provider {
+impl IdentityProvider {
     /// Creates the client. `groups` is the claim that lists a user's groups, `callback` is the portal's redirect URL,
     /// and `proof_seconds` is the maximum authentication age.
     pub(crate) fn new(
@@ -224,12 +224,12 @@ impl Provider {
         proof_seconds: Option<i64>,
     ) -> Result<Self> {
         RedirectUrl::new(callback.clone()).map_err(|why| DeskError::setting("public_url", why))?;
-        let http = HttpClient::new(&settings.authorities()?)?;
+        let http = HttpClient::new(&settings.ca_certificates()?)?;
         Ok(Self {
             secret: Mutex::new(settings.client_secret()?.map(Arc::new)),
             proof_seconds,
             is_secret_elsewhere: AtomicBool::new(false),
-            discovery: Discovery::new(settings, http.clone()),
+            discovery: DiscoveryCache::new(settings, http.clone()),
             http,
             settings: settings.clone(),
             groups: groups.to_owned(),
@@ -238,8 +238,8 @@ impl Provider {
     }
 
     /// Checks that the provider's discovery document and keys can be loaded.
-    pub(crate) async fn check(&self) -> Checked<()> {
-        self.discovery.known().await.map(drop)
+    pub(crate) async fn check(&self) -> ProviderResult<()> {
+        self.discovery.get_or_fetch().await.map(drop)
     }
 
     /// Returns the client secret, reloading it on each use so that it can be rotated without a restart.
@@ -256,18 +256,22 @@ impl Provider {
         self.settings.scopes.iter().cloned().map(Scope::new).collect()
     }
 
-    fn sends_secret_in_form(&self, metadata: &Metadata) -> bool {
+    fn sends_secret_in_form(&self, metadata: &ProviderMetadata) -> bool {
         metadata.takes_secret_in_form() != self.is_secret_elsewhere.load(Ordering::Relaxed)
     }
 
     /// Sends a request to the token endpoint. Whether the client secret goes in the header or the form depends on the
     /// client registration (OpenID Connect Dynamic Client Registration 1.0, `token_endpoint_auth_method`), which the
     /// portal cannot see. If the client is rejected, this retries with the other method.
-    async fn exchange<R>(&self, metadata: &Metadata, send: impl Fn(Client) -> R) -> Checked<Exchanged>
+    async fn exchange<R>(
+        &self,
+        metadata: &ProviderMetadata,
+        send: impl Fn(Client) -> R,
+    ) -> ProviderResult<TokenExchangeResult>
     where
-        R: Future<Output = Exchanged>,
+        R: Future<Output = TokenExchangeResult>,
     {
-        let is_refused = |answer: &Exchanged| {
+        let is_refused = |answer: &TokenExchangeResult| {
             let why = answer.as_ref().err();
             why.is_some_and(|why| is_error(why, &BasicErrorResponseType::InvalidClient))
         };
@@ -284,9 +288,9 @@ impl Provider {
         Ok(second)
     }
 
-    fn client(&self, metadata: &Metadata) -> Checked<Client> {
+    fn client(&self, metadata: &ProviderMetadata) -> ProviderResult<Client> {
         let wrong = |why: oauth2::url::ParseError| {
-            Fault::Unanswered(format!("the identity provider specified an invalid URL: {why}"))
+            ProviderError::Unanswered(format!("the identity provider specified an invalid URL: {why}"))
         };
         let by = if self.sends_secret_in_form(metadata) {
             AuthType::RequestBody
@@ -305,8 +309,8 @@ impl Provider {
     }
 
     /// Returns the provider URL to which the browser is redirected to sign in.
-    pub(crate) async fn begin(&self, begun: &Begun) -> Checked<String> {
-        let known = self.discovery.known().await?;
+    pub(crate) async fn authorization_url(&self, begun: &PendingSignIn) -> ProviderResult<String> {
+        let known = self.discovery.get_or_fetch().await?;
         let client = self.client(&known.metadata)?;
         let verifier = PkceCodeVerifier::new(begun.verifier.to_string());
         let mut request = client
@@ -318,7 +322,7 @@ impl Provider {
             // With `max_age`, the provider reauthenticates users whose last authentication is older, and reports
             // `auth_time` (OpenID Connect Core 1.0, section 3.1.2.1). Allow for a slow provider clock, or the provider
             // could accept an authentication that the portal considers stale, causing a redirect loop.
-            let age = seconds - SKEW.min(seconds / 2);
+            let age = seconds - MAX_CLOCK_SKEW.min(seconds / 2);
             request = request.add_extra_param("max_age", age.to_string());
         }
         if let Some(prompt) = &self.settings.prompt {
@@ -329,31 +333,35 @@ impl Provider {
     }
 
     /// Completes a sign-in from the authorisation response delivered by the browser.
-    pub(crate) async fn finish(&self, callback: Callback, begun: Begun) -> Checked<SignedIn> {
-        let known = self.discovery.known().await?;
+    pub(crate) async fn complete_sign_in(
+        &self,
+        callback: Callback,
+        begun: PendingSignIn,
+    ) -> ProviderResult<AuthenticatedUser> {
+        let known = self.discovery.get_or_fetch().await?;
         let metadata = &known.metadata;
         match &callback.iss {
             Some(iss) if *iss != metadata.issuer => {
-                return Err(falsehood("the response is from a different issuer (iss)"));
+                return Err(verification_error("the response is from a different issuer (iss)"));
             }
             None if metadata.authorization_response_iss_parameter_supported => {
-                return Err(falsehood("the response does not specify its issuer (iss)"));
+                return Err(verification_error("the response does not specify its issuer (iss)"));
             }
             _ => {}
         }
         if let Some(error) = callback.error {
-            let why = explained(&error, callback.error_description.as_ref());
+            let why = format_provider_error(&error, callback.error_description.as_ref());
             return Err(match error.as_str() {
-                "server_error" | "temporarily_unavailable" => Fault::Unanswered(why),
-                error if OF_SETTINGS.contains(&error) => Fault::Settings(format!(
+                "server_error" | "temporarily_unavailable" => ProviderError::Unanswered(why),
+                error if CONFIGURATION_ERRORS.contains(&error) => ProviderError::Settings(format!(
                     "{why}. Check provider.scopes and the team portal's registration with the identity provider"
                 )),
-                _ => Fault::Refused(why),
+                _ => ProviderError::Refused(why),
             });
         }
         let code = callback
             .code
-            .ok_or_else(|| falsehood("the response does not contain an authorisation code"))?;
+            .ok_or_else(|| verification_error("the response does not contain an authorisation code"))?;
         let exchanging = |client: Client| {
             let code = AuthorizationCode::new(code.clone());
             let verifier = PkceCodeVerifier::new(begun.verifier.to_string());
@@ -362,19 +370,24 @@ impl Provider {
                 request.request_async(&self.http).await
             }
         };
-        let tokens = self.exchange(metadata, exchanging).await?.map_err(refused)?;
+        let tokens = self
+            .exchange(metadata, exchanging)
+            .await?
+            .map_err(classify_token_error)?;
         let id_token = tokens.extra_fields().id_token.clone();
         let id_token: Secret = id_token
-            .ok_or_else(|| falsehood("the identity provider did not return an ID token"))?
+            .ok_or_else(|| verification_error("the identity provider did not return an ID token"))?
             .into();
-        let claims = self.verified(&id_token, &OF_ID_TOKENS).await?;
-        if text(&claims, "nonce") != Some(&begun.nonce) {
-            return Err(falsehood("the ID token belongs to a different sign-in (nonce)"));
+        let claims = self.verify_token(&id_token, &REQUIRED_ID_TOKEN_CLAIMS).await?;
+        if string_claim(&claims, "nonce") != Some(&begun.nonce) {
+            return Err(verification_error(
+                "the ID token belongs to a different sign-in (nonce)",
+            ));
         }
         check_age(&claims)?;
         check_access_token(&id_token, &claims, tokens.access_token().secret())?;
         let subject = subject(&claims)?;
-        let proven = self.proven(&claims)?;
+        let proven = self.authentication_time(&claims)?;
         let grant = Grant::new(&tokens, &self.scopes(), claim(&claims, &self.groups).is_some());
         let claims = if grant.refresh.is_some() {
             self.with_groups(claims, &grant, &subject, metadata).await?
@@ -385,17 +398,19 @@ impl Provider {
             if is_mute && claim(&told, &self.groups).is_none() {
                 let why = "the identity provider returned no refresh token and its UserInfo response contains no \
                      groups, so the portal cannot recheck a user's access: add offline_access to provider.scopes";
-                return Err(Fault::Settings(why.into()));
+                return Err(ProviderError::Settings(why.into()));
             }
             claims.into_iter().chain(told).collect()
         };
-        let name = ["name", "preferred_username", "email"]
-            .iter()
-            .find_map(|name| text(&claims, name).map(str::trim).filter(|name| !name.is_empty()));
-        Ok(SignedIn {
+        let name = ["name", "preferred_username", "email"].iter().find_map(|name| {
+            string_claim(&claims, name)
+                .map(str::trim)
+                .filter(|name| !name.is_empty())
+        });
+        Ok(AuthenticatedUser {
             proven,
             name: name.unwrap_or(&subject).chars().take(100).collect(),
-            sid: text(&claims, "sid").map(str::to_owned),
+            sid: string_claim(&claims, "sid").map(str::to_owned),
             subject,
             claims,
             grant,
@@ -404,7 +419,7 @@ impl Provider {
     }
 
     /// Returns when the user last authenticated, in Unix seconds.
-    fn proven(&self, claims: &Claims) -> Checked<i64> {
+    fn authentication_time(&self, claims: &Claims) -> ProviderResult<i64> {
         let now = client::now();
         let Some(seconds) = self.proof_seconds else {
             return Ok(now);
@@ -412,10 +427,10 @@ impl Provider {
         let proven = claims.get("auth_time").and_then(Value::as_i64).ok_or_else(|| {
             let why = "sessions.sign_minutes requires the sign-in time, which the identity provider does not report: \
                  add the auth_time claim to its ID tokens";
-            Fault::Settings(why.into())
+            ProviderError::Settings(why.into())
         })?;
-        if now - proven > seconds + SKEW {
-            return Err(falsehood(
+        if now - proven > seconds + MAX_CLOCK_SKEW {
+            return Err(verification_error(
                 "the identity provider did not reauthenticate the user (max_age)",
             ));
         }
@@ -425,23 +440,23 @@ impl Provider {
     /// Checks that a user still belongs to the organisation, and returns claims with the user's current groups.
     ///
     /// # Errors
-    /// Returns [`Fault::Refused`] if the user no longer belongs to it, and [`Fault::Ended`] or [`Fault::Unconfirmed`]
+    /// Returns [`ProviderError::Refused`] if the user no longer belongs to it, and [`ProviderError::Ended`] or [`ProviderError::Unconfirmed`]
     /// if the user must sign in again.
-    pub(crate) async fn ask(&self, grant: &mut Grant, person: &str) -> Checked<Claims> {
-        let known = self.discovery.known().await?;
+    pub(crate) async fn revalidate_user(&self, grant: &mut Grant, person: &str) -> ProviderResult<Claims> {
+        let known = self.discovery.get_or_fetch().await?;
         let Some(refresh) = grant.refresh.clone() else {
             return self.with_groups(Claims::new(), grant, person, &known.metadata).await;
         };
-        let mut answer = self.refreshed(&refresh, &grant.scopes, &known.metadata).await?;
+        let mut answer = self.refresh_tokens(&refresh, &grant.scopes, &known.metadata).await?;
         if answer
             .as_ref()
             .is_err_and(|why| is_error(why, &BasicErrorResponseType::InvalidScope))
         {
             // The refresh token is still valid. Omitting the scopes requests those granted at sign-in.
             grant.scopes.clear();
-            answer = self.refreshed(&refresh, &[], &known.metadata).await?;
+            answer = self.refresh_tokens(&refresh, &[], &known.metadata).await?;
         }
-        let tokens = answer.map_err(refused)?;
+        let tokens = answer.map_err(classify_token_error)?;
         let next = Grant::new(&tokens, &grant.scopes, grant.has_groups);
         *grant = Grant {
             refresh: next.refresh.or(Some(refresh)),
@@ -450,21 +465,26 @@ impl Provider {
         let mut claims = Claims::new();
         let id_token = &tokens.extra_fields().id_token;
         if let Some(id_token) = id_token {
-            claims = self.verified(id_token, &OF_ID_TOKENS).await?;
+            claims = self.verify_token(id_token, &REQUIRED_ID_TOKEN_CLAIMS).await?;
             if subject(&claims)? != person {
-                return Err(falsehood("the new ID token is for a different user"));
+                return Err(verification_error("the new ID token is for a different user"));
             }
         }
         let claims = self.with_groups(claims, grant, person, &known.metadata).await?;
         if id_token.is_none() && grant.has_groups && claim(&claims, &self.groups).is_none() {
             let why = "the identity provider issues ID tokens only at sign-in and its UserInfo response contains no \
                  groups, so the portal cannot recheck a user's groups: add the groups to the UserInfo response";
-            return Err(Fault::Settings(why.into()));
+            return Err(ProviderError::Settings(why.into()));
         }
         Ok(claims)
     }
 
-    async fn refreshed(&self, refresh: &RefreshToken, scopes: &[Scope], metadata: &Metadata) -> Checked<Exchanged> {
+    async fn refresh_tokens(
+        &self,
+        refresh: &RefreshToken,
+        scopes: &[Scope],
+        metadata: &ProviderMetadata,
+    ) -> ProviderResult<TokenExchangeResult> {
         let send = |client: Client| async move {
             let request = client.exchange_refresh_token(refresh).add_scopes(scopes.to_vec());
             request.request_async(&self.http).await
@@ -478,8 +498,8 @@ impl Provider {
         mut claims: Claims,
         grant: &Grant,
         person: &str,
-        metadata: &Metadata,
-    ) -> Checked<Claims> {
+        metadata: &ProviderMetadata,
+    ) -> ProviderResult<Claims> {
         let Some(url) = metadata
             .userinfo_endpoint
             .as_ref()
@@ -491,57 +511,61 @@ impl Provider {
         match status {
             200 => {}
             401 if grant.ends.is_some_and(|end| end <= Instant::now()) => {
-                return Err(Fault::Ended(
+                return Err(ProviderError::Ended(
                     "the access token has expired, and the identity provider did not issue a refresh token".into(),
                 ));
             }
             401 | 403 => {
-                return Err(Fault::Refused(format!(
+                return Err(ProviderError::Refused(format!(
                     "the identity provider responded with {status} for this user"
                 )));
             }
-            _ => return Err(Fault::Unanswered(format!("{url}: status {status}"))),
+            _ => return Err(ProviderError::Unanswered(format!("{url}: status {status}"))),
         }
         let more: Claims = serde_json::from_slice(&body)
-            .map_err(|why| Fault::Unanswered(format!("{url}: the UserInfo response must be JSON: {why}")))?;
+            .map_err(|why| ProviderError::Unanswered(format!("{url}: the UserInfo response must be JSON: {why}")))?;
         if subject(&more)? != person {
-            return Err(falsehood("the UserInfo response is for a different user (sub)"));
+            return Err(verification_error(
+                "the UserInfo response is for a different user (sub)",
+            ));
         }
         claims.extend(more);
         Ok(claims)
     }
 
     /// Verifies and parses a logout token (OpenID Connect Back-Channel Logout 1.0, section 2.6).
-    pub(crate) async fn signed_out(&self, token: &str) -> Checked<SignedOut> {
-        let claims = self.verified(token, &["iss", "aud"]).await?;
+    pub(crate) async fn verify_logout_token(&self, token: &str) -> ProviderResult<LogoutNotice> {
+        let claims = self.verify_token(token, &["iss", "aud"]).await?;
         let events = claims.get("events").and_then(Value::as_object);
         if !events.is_some_and(|events| events.contains_key(LOGOUT_EVENT)) || claims.contains_key("nonce") {
-            return Err(falsehood("the token is not a logout token"));
+            return Err(verification_error("the token is not a logout token"));
         }
         check_age(&claims)?;
-        let own = |name: &str| text(&claims, name).map(str::to_owned);
-        let signed_out = SignedOut {
+        let own = |name: &str| string_claim(&claims, name).map(str::to_owned);
+        let signed_out = LogoutNotice {
             subject: own("sub"),
             sid: own("sid"),
-            id: own("jti").ok_or_else(|| falsehood("the logout token has no jti claim"))?,
+            id: own("jti").ok_or_else(|| verification_error("the logout token has no jti claim"))?,
         };
         if signed_out.subject.is_none() && signed_out.sid.is_none() {
-            return Err(falsehood("the logout token does not identify a user or session"));
+            return Err(verification_error(
+                "the logout token does not identify a user or session",
+            ));
         }
         Ok(signed_out)
     }
 
     /// Builds a request that signs the user out at the provider and then redirects to `back`. Returns `None` if the
     /// provider has no logout endpoint.
-    pub(crate) fn end_of_session(&self, id_token: &str, back: &str) -> Option<Leaving> {
-        let known = self.discovery.kept()?;
+    pub(crate) fn logout_request(&self, id_token: &str, back: &str) -> Option<LogoutRequest> {
+        let known = self.discovery.cached()?;
         let endpoint = known.metadata.end_session_endpoint.clone()?;
         let fields = [
             ("id_token_hint", id_token),
             ("client_id", &self.settings.client_id),
             ("post_logout_redirect_uri", back),
         ];
-        Some(Leaving {
+        Some(LogoutRequest {
             endpoint,
             is_long: id_token.len() > MAX_HINT_BYTES,
             fields: fields.map(|(name, value)| (name, value.to_owned())),
@@ -549,8 +573,8 @@ impl Provider {
     }
 
     /// Revokes the tokens of a user who signed out of the portal, if the provider supports revocation (RFC 7009).
-    pub(crate) async fn revoke(&self, grant: &Grant) -> Checked<()> {
-        let known = self.discovery.known().await?;
+    pub(crate) async fn revoke(&self, grant: &Grant) -> ProviderResult<()> {
+        let known = self.discovery.get_or_fetch().await?;
         let Some(endpoint) = &known.metadata.revocation_endpoint else {
             return Ok(());
         };
@@ -563,7 +587,9 @@ impl Provider {
         let mut fields = vec![("token", token.as_str()), ("token_type_hint", kind)];
         let mut authorization = None;
         match &secret {
-            Some(secret) if !self.sends_secret_in_form(&known.metadata) => authorization = Some(basic(client, secret)),
+            Some(secret) if !self.sends_secret_in_form(&known.metadata) => {
+                authorization = Some(basic_auth_header(client, secret))
+            }
             secret => {
                 fields.push(("client_id", client));
                 fields.extend(secret.as_ref().map(|secret| ("client_secret", &***secret)));
@@ -571,17 +597,17 @@ impl Provider {
         }
         match self.http.post(endpoint, &fields, authorization.as_deref()).await? {
             200 => Ok(()),
-            status => Err(Fault::Unanswered(format!("{endpoint}: status {status}"))),
+            status => Err(ProviderError::Unanswered(format!("{endpoint}: status {status}"))),
         }
     }
 
     /// Verifies a token issued to this portal, refetching the provider's keys if they have been rotated.
-    async fn verified(&self, token: &str, required: &[&str]) -> Checked<Claims> {
+    async fn verify_token(&self, token: &str, required: &[&str]) -> ProviderResult<Claims> {
         let client = &self.settings.client_id;
-        let known = self.discovery.known().await?;
+        let known = self.discovery.get_or_fetch().await?;
         match verify(token, &known, client, required) {
-            Err(Distrust::Key(_)) => {
-                let renewed = self.discovery.renewed(MIN_AGE).await?;
+            Err(TokenError::Key(_)) => {
+                let renewed = self.discovery.refresh_if_older_than(MIN_KEY_REFRESH_INTERVAL).await?;
                 Ok(verify(token, &renewed, client, required)?)
             }
             verified => Ok(verified?),
@@ -590,14 +616,14 @@ impl Provider {
 }
 
 /// Builds the HTTP Basic header value for client authentication (RFC 6749, section 2.3.1).
-fn basic(client: &str, secret: &str) -> Secret {
+fn basic_auth_header(client: &str, secret: &str) -> Secret {
     let encoded = |text: &str| byte_serialize(text.as_bytes()).collect::<String>();
     let pair = Zeroizing::new(format!("{}:{}", encoded(client), encoded(secret)));
     format!("Basic {}", STANDARD.encode(pair.as_bytes())).into()
 }
 
 /// Formats a provider error code and its description, keeping only the characters that RFC 6749 allows.
-fn explained(code: &str, description: Option<&String>) -> String {
+fn format_provider_error(code: &str, description: Option<&String>) -> String {
     let plain = |text: &str| -> String {
         let characters = text.chars().filter(|c| c.is_ascii_graphic() || *c == ' ');
         characters.take(MAX_EXPLANATION_CHARS).collect()
@@ -611,32 +637,34 @@ fn explained(code: &str, description: Option<&String>) -> String {
 }
 
 /// Returns whether the provider responded with the given OAuth error.
-fn is_error(why: &RequestTokenError<Fault, BasicErrorResponse>, error: &BasicErrorResponseType) -> bool {
+fn is_error(why: &RequestTokenError<ProviderError, BasicErrorResponse>, error: &BasicErrorResponseType) -> bool {
     matches!(why, RequestTokenError::ServerResponse(answer) if answer.error() == error)
 }
 
 /// Classifies a token endpoint error. Only some errors say anything about the user.
-fn refused(why: RequestTokenError<Fault, BasicErrorResponse>) -> Fault {
+fn classify_token_error(why: RequestTokenError<ProviderError, BasicErrorResponse>) -> ProviderError {
     match why {
         RequestTokenError::ServerResponse(answer) => {
-            let why = explained(answer.error().as_ref(), answer.error_description());
+            let why = format_provider_error(answer.error().as_ref(), answer.error_description());
             let code = answer.error_description().and_then(|text| text.split(':').next());
-            let is_busy = code == Some(ENTRA_IS_BUSY);
+            let is_busy = code == Some(ENTRA_THROTTLED_CODE);
             match answer.error() {
                 // Entra ID throttles clients with `invalid_grant`, which normally means that the sign-in has expired
                 // (Microsoft identity platform, breaking changes, AADSTS50196).
-                BasicErrorResponseType::InvalidGrant if is_busy => Fault::Unanswered(why),
+                BasicErrorResponseType::InvalidGrant if is_busy => ProviderError::Unanswered(why),
                 // The refresh token was revoked, has expired, or was rotated in a response that was lost (RFC 6749,
                 // section 5.2).
-                BasicErrorResponseType::InvalidGrant => Fault::Unconfirmed(why),
-                BasicErrorResponseType::Extension(code) if FOR_PEOPLE.contains(&code.as_str()) => Fault::Ended(why),
+                BasicErrorResponseType::InvalidGrant => ProviderError::Unconfirmed(why),
+                BasicErrorResponseType::Extension(code) if REAUTHENTICATION_ERRORS.contains(&code.as_str()) => {
+                    ProviderError::Ended(why)
+                }
                 // Other extension errors, such as `temporarily_unavailable`, are treated as transient.
-                BasicErrorResponseType::Extension(_) => Fault::Unanswered(why),
-                _ => Fault::Settings(format!("{why}. Check provider.client_id and the client secret")),
+                BasicErrorResponseType::Extension(_) => ProviderError::Unanswered(why),
+                _ => ProviderError::Settings(format!("{why}. Check provider.client_id and the client secret")),
             }
         }
         RequestTokenError::Request(why) => why,
         // Omit the response body from the error, because it may contain a token.
-        _ => Fault::Unanswered("the identity provider's token endpoint returned an invalid response".into()),
+        _ => ProviderError::Unanswered("the identity provider's token endpoint returned an invalid response".into()),
     }
 }

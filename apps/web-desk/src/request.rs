@@ -14,16 +14,16 @@ use futures_util::stream;
 use http::{Method, Request, StatusCode, Uri, header};
 use tokio::sync::mpsc;
 use tower::ServiceExt as _;
-use web_ui::{Act, ApprovalView, Errand, Person, Stage};
+use web_ui::{ApprovalStage, ApprovalView, FormPermission, PendingApproval, PortalUser};
 
 use crate::{
-    audit_log::{Entry, Event, write_csv, write_lines},
-    authorization::{FormAuthorization, PROPOSE_FORM, Progress},
-    config::can_wait,
-    pages::{Problem, ROWS, RecordPage, WrittenPage, mistake, show},
-    pending_approvals::{About, Field, Fields, REQUESTS, field, page_of},
+    audit_log::{AuditEntry, AuditEvent, write_csv, write_lines},
+    authorization::{FormAuthorization, PROPOSE_FORM_PATH, SigningProgress},
+    config::supports_dual_approval,
+    pages::{AuditLogPage, ProblemPage, ROWS_PER_PAGE, RestoredFormPage, internal_error_page, render_page},
+    pending_approvals::{APPROVALS_PATH, Field, Fields, FormSummary, field, form_page_path},
     roles::{Roles, is_signature},
-    saved_forms::WRITTEN,
+    saved_forms::SAVED_FORM_PATH,
     session::Session,
     site::Desk,
 };
@@ -31,27 +31,27 @@ use crate::{
 /// Maximum size of a form without file uploads. It is large because a proposal's page submits the whole proposal back.
 const MAX_FORM_BYTES: usize = 9 << 20;
 /// Maximum number of rejected forms written to the audit log per session. The rest go only to the server log.
-const MAX_REFUSALS: usize = 50;
+const MAX_AUDITED_REFUSALS: usize = 50;
 /// Number of rows buffered while streaming an audit log download.
-const QUEUE: usize = 64;
+const DOWNLOAD_QUEUE_ROWS: usize = 64;
 const URLENCODED: &str = "application/x-www-form-urlencoded";
-const RECORD: &str = "/desk/record";
+const AUDIT_LOG_PATH: &str = "/desk/record";
 /// Pages poll this path while the user is typing, to keep the session alive.
-const HERE: &str = "/desk/here";
+const KEEPALIVE_PATH: &str = "/desk/here";
 /// Timeout for rendering a form's page to obtain its description. On timeout, the audit log records only the form's
 /// path.
-const READING_TIME: Duration = Duration::from_secs(3);
+const PAGE_RENDER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A signed-in user and their current roles, for the duration of one request.
 #[derive(Debug)]
-pub(crate) struct Visitor<'a> {
+pub(crate) struct UserContext<'a> {
     desk: &'a Desk,
     session: Arc<Session>,
     roles: Roles,
     notice: Option<String>,
 }
 
-impl<'a> Visitor<'a> {
+impl<'a> UserContext<'a> {
     pub(crate) fn new(desk: &'a Desk, session: Arc<Session>, roles: Roles, notice: Option<String>) -> Self {
         Self {
             desk,
@@ -66,64 +66,65 @@ impl<'a> Visitor<'a> {
         if !self.roles.read {
             let why = "You are signed in, but none of your groups has a role in this team portal. Ask your \
                  administrator for access, then reload this page.";
-            return Problem::new("You do not have access yet.", why).page(Some(&self.framed()), StatusCode::FORBIDDEN);
+            return ProblemPage::new("You do not have access yet.", why)
+                .page(Some(&self.layout_user()), StatusCode::FORBIDDEN);
         }
         let path = request.uri().path().to_owned();
         let is_post = *request.method() == Method::POST;
-        if let Some(rest) = path.strip_prefix(REQUESTS) {
+        if let Some(rest) = path.strip_prefix(APPROVALS_PATH) {
             let steps: Vec<&str> = rest.trim_start_matches('/').split('/').collect();
-            return self.for_two(&steps, is_post, request.into_body()).await;
+            return self.route_approvals(&steps, is_post, request.into_body()).await;
         }
-        if let Some(id) = path.strip_prefix(WRITTEN) {
-            return self.written(id.trim_start_matches('/')).await;
+        if let Some(id) = path.strip_prefix(SAVED_FORM_PATH) {
+            return self.show_saved_form(id.trim_start_matches('/')).await;
         }
         match path.as_str() {
-            HERE => {
-                self.session.note_use();
+            KEEPALIVE_PATH => {
+                self.session.touch();
                 StatusCode::NO_CONTENT.into_response()
             }
-            RECORD => self.record(request.uri()).await,
+            AUDIT_LOG_PATH => self.show_audit_log(request.uri()).await,
             "/desk/record.csv" => download(self.desk, "text/csv; charset=utf-8", "record.csv", true),
             "/desk/record.jsonl" => download(self.desk, "application/jsonl", "record.jsonl", false),
             _ if path.starts_with("/desk") => self.no_such_page(),
             _ if matches!(*request.method(), Method::GET | Method::HEAD) => {
                 if path == "/ui" {
-                    self.end_changed().await;
+                    self.close_changed_approvals().await;
                 }
-                let reading = self.reading();
-                let person = self.person_on(&path, reading.clone());
-                run(self.desk, request, person, reading).await
+                let reading = self.read_only_guard();
+                let person = self.user_for_page(&path, reading.clone());
+                dispatch_to_web_ui(self.desk, request, person, reading).await
             }
-            _ => self.form(&path, request).await,
+            _ => self.submit_form(&path, request).await,
         }
     }
 
     /// Returns a guard for page views, which cannot sign anything.
-    fn reading(&self) -> Arc<FormAuthorization> {
-        Arc::new(FormAuthorization::reading(self.desk, &self.session))
+    fn read_only_guard(&self) -> Arc<FormAuthorization> {
+        Arc::new(FormAuthorization::read_only(self.desk, &self.session))
     }
 
-    fn person(&self, guard: Arc<dyn SigningGuard>) -> Arc<Person> {
-        self.person_on("", guard)
+    fn user(&self, guard: Arc<dyn SigningGuard>) -> Arc<PortalUser> {
+        self.user_for_page("", guard)
     }
 
     /// Builds the user details passed to the web UI when it renders `page`.
-    fn person_on(&self, page: &str, guard: Arc<dyn SigningGuard>) -> Arc<Person> {
-        let mut person = Person {
+    fn user_for_page(&self, page: &str, guard: Arc<dyn SigningGuard>) -> Arc<PortalUser> {
+        let mut person = PortalUser {
             member: self.desk.pages().member(),
-            errands: self.errands(),
+            errands: self.pending_approvals(),
             notice: self.notice.clone(),
-            ..self.person_with(self.roles, guard)
+            ..self.user_with_roles(self.roles, guard)
         };
-        person.here = person.errand_on(page).cloned();
+        person.here = person.pending_approval_on(page).cloned();
         Arc::new(person)
     }
 
-    fn person_with(&self, roles: Roles, guard: Arc<dyn SigningGuard>) -> Person {
-        Person {
+    fn user_with_roles(&self, roles: Roles, guard: Arc<dyn SigningGuard>) -> PortalUser {
+        PortalUser {
             id: self.session.who.id.clone(),
             name: self.session.who.name.clone(),
-            acts: roles.acts(),
+            acts: roles.permissions(),
             member: None,
             errands: Vec::new(),
             here: None,
@@ -134,35 +135,35 @@ impl<'a> Visitor<'a> {
     }
 
     /// Returns the dual approvals that involve this user.
-    fn errands(&self) -> Vec<Errand> {
-        let waiting = self.desk.requests().each(|approval| {
-            let is_own = self.session.is_of(&approval.by, approval.account());
+    fn pending_approvals(&self) -> Vec<PendingApproval> {
+        let waiting = self.desk.requests().map_all(|approval| {
+            let is_own = self.session.belongs_to(&approval.by, approval.account());
             let who = if is_own {
                 "You want"
             } else {
                 &format!("{} wants", approval.by.name)
             };
-            Errand {
+            PendingApproval {
                 stage: if is_own || !self.may_confirm(approval) {
-                    Stage::Asked
+                    ApprovalStage::Asked
                 } else {
-                    Stage::Confirm
+                    ApprovalStage::Confirm
                 },
-                words: format!("{who} to {}", approval.wants()),
-                address: format!("{REQUESTS}/{}", approval.id),
-                page: page_of(&approval.form).to_owned(),
+                words: format!("{who} to {}", approval.action_summary()),
+                address: format!("{APPROVALS_PATH}/{}", approval.id),
+                page: form_page_path(&approval.form).to_owned(),
                 since: approval.at,
             }
         });
-        let outcomes = self.desk.outcomes().of(&self.session);
-        let ended = outcomes.into_iter().map(|outcome| Errand {
+        let outcomes = self.desk.outcomes().unread_for(&self.session);
+        let ended = outcomes.into_iter().map(|outcome| PendingApproval {
             stage: if outcome.is_signed() {
-                Stage::Signed
+                ApprovalStage::Signed
             } else {
-                Stage::Ended
+                ApprovalStage::Ended
             },
-            words: outcome.words(),
-            address: format!("{REQUESTS}/{}", outcome.id),
+            words: outcome.describe(),
+            address: format!("{APPROVALS_PATH}/{}", outcome.id),
             page: outcome.page,
             since: outcome.at,
         });
@@ -170,12 +171,12 @@ impl<'a> Visitor<'a> {
     }
 
     /// Builds the user details shown in the layout of the portal's own pages.
-    fn framed(&self) -> Arc<Person> {
-        self.person(self.reading())
+    fn layout_user(&self) -> Arc<PortalUser> {
+        self.user(self.read_only_guard())
     }
 
     fn refuse(&self, status: StatusCode, headline: &str, why: &str) -> Response {
-        Problem::new(headline, why).page(Some(&self.framed()), status)
+        ProblemPage::new(headline, why).page(Some(&self.layout_user()), status)
     }
 
     fn no_such_page(&self) -> Response {
@@ -188,13 +189,13 @@ impl<'a> Visitor<'a> {
 
     // Form handling.
 
-    async fn form(&self, path: &str, request: Request<Body>) -> Response {
-        let Some(act) = self.desk.pages().forms.act(path) else {
+    async fn submit_form(&self, path: &str, request: Request<Body>) -> Response {
+        let Some(act) = self.desk.pages().forms.permission_for(path) else {
             return self.no_such_page();
         };
-        if !self.roles.acts().contains(&act) {
+        if !self.roles.permissions().contains(&act) {
             let typed = web_ui::long_texts(request, MAX_FORM_BYTES).await;
-            return self.refuse_act(act, path, typed).await;
+            return self.reject_missing_role(act, path, typed).await;
         }
         let (head, body) = request.into_parts();
         let kind = head
@@ -202,7 +203,7 @@ impl<'a> Visitor<'a> {
             .get(header::CONTENT_TYPE)
             .map(|kind| kind.as_bytes().to_vec());
         let has_fields = kind.is_some_and(|kind| kind.starts_with(URLENCODED.as_bytes()));
-        if !has_fields && can_wait(act) {
+        if !has_fields && supports_dual_approval(act) {
             // In any other encoding, the form's fields would be hidden from the audit log and the second approver.
             let why = "The form was not submitted in the expected format.";
             return self.refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, "Nothing was signed.", why);
@@ -217,32 +218,32 @@ impl<'a> Visitor<'a> {
         } else {
             (Fields::new(), body)
         };
-        let fields = self.complete(fields);
+        let fields = self.fields_for_resubmission(fields);
         let about = if is_signature(act) {
-            self.about(path, &fields).await
+            self.form_summary(path, &fields).await
         } else {
-            About::default()
+            FormSummary::default()
         };
         let authorization =
-            FormAuthorization::of_form(self.desk, &self.session, act, path, &fields).about(&about.wants);
+            FormAuthorization::for_form(self.desk, &self.session, act, path, &fields).with_description(&about.wants);
         let authorization = Arc::new(authorization);
-        let response = run(
+        let response = dispatch_to_web_ui(
             self.desk,
             Request::from_parts(head, body),
-            self.person(authorization.clone()),
+            self.user(authorization.clone()),
             authorization.clone(),
         )
         .await;
         match authorization.progress() {
-            Progress::Held => self.hold(&authorization, act, path, about, fields).await,
-            Progress::Stale => self.prove_again(act, path, fields),
+            SigningProgress::Held => self.hold_for_approval(&authorization, act, path, about, fields).await,
+            SigningProgress::Stale => self.reauthenticate(act, path, fields),
             _ => response,
         }
     }
 
     /// Prepares a form's fields for later resubmission. Removes the form token, and expands long `actions` values,
     /// which are otherwise held in memory under their digest.
-    fn complete(&self, mut fields: Fields) -> Fields {
+    fn fields_for_resubmission(&self, mut fields: Fields) -> Fields {
         fields.retain(|(name, _)| name != "form_token");
         for (_, value) in fields.iter_mut().filter(|(name, _)| name == "actions") {
             if let Some(whole) = self.desk.pages().long_actions(value) {
@@ -253,13 +254,13 @@ impl<'a> Visitor<'a> {
     }
 
     /// Renders a form's page to obtain its headline and a description of what the form signs.
-    async fn about(&self, path: &str, fields: &[Field]) -> About {
-        let page = tokio::time::timeout(READING_TIME, self.read(path, fields)).await;
+    async fn form_summary(&self, path: &str, fields: &[Field]) -> FormSummary {
+        let page = tokio::time::timeout(PAGE_RENDER_TIMEOUT, self.render_form_page(path, fields)).await;
         let Ok((StatusCode::OK, view)) = page else {
-            return About::default();
+            return FormSummary::default();
         };
         let intent = view.intent(path, fields);
-        About {
+        FormSummary {
             wants: intent.map_or_else(String::new, |intent| intent.wants.clone()),
             headline: view.headline,
         }
@@ -268,25 +269,25 @@ impl<'a> Visitor<'a> {
     /// Returns the page on which a form stands, as it is now, and its status. Other pages than 200 say why it cannot be shown.
     ///
     /// A page that supplies no view yields an empty one, which allows no confirmation.
-    async fn read(&self, form: &str, fields: &[Field]) -> (StatusCode, ApprovalView) {
+    async fn render_form_page(&self, form: &str, fields: &[Field]) -> (StatusCode, ApprovalView) {
         // These two forms carry what they sign in their fields, so render their pages from those fields.
-        let request = if form == PROPOSE_FORM {
-            post("/ui/propose/shown", &self.with_token(fields))
+        let request = if form == PROPOSE_FORM_PATH {
+            form_request("/ui/propose/shown", &self.with_token(fields))
         } else if let Some(page) = form.strip_suffix("/describe") {
-            post(&format!("{page}/look"), &self.with_token(fields))
+            form_request(&format!("{page}/look"), &self.with_token(fields))
         } else {
             let mut request = Request::new(Body::empty());
-            *request.uri_mut() = page_of(form).parse().unwrap_or(Uri::from_static("/ui"));
+            *request.uri_mut() = form_page_path(form).parse().unwrap_or(Uri::from_static("/ui"));
             request
         };
         // Render with all roles, so that every form's digest is present. The forms themselves are removed before
         // display.
-        let reading = self.reading();
-        let person = Person {
+        let reading = self.read_only_guard();
+        let person = PortalUser {
             is_approval: true,
-            ..self.person_with(Roles::all(), reading.clone())
+            ..self.user_with_roles(Roles::all(), reading.clone())
         };
-        let mut response = run(self.desk, request, Arc::new(person), reading).await;
+        let mut response = dispatch_to_web_ui(self.desk, request, Arc::new(person), reading).await;
         (
             response.status(),
             response.extensions_mut().remove().unwrap_or_default(),
@@ -299,30 +300,30 @@ impl<'a> Visitor<'a> {
     }
 
     /// Shows a form that was saved while the user signed in again, so that it can be resubmitted.
-    async fn written(&self, id: &str) -> Response {
-        let Some(written) = self.desk.written().get(id) else {
+    async fn show_saved_form(&self, id: &str) -> Response {
+        let Some(written) = self.desk.saved_forms().get(id) else {
             let why = "Unsaved text is kept for one hour, or until the team portal restarts.";
             return self.refuse(StatusCode::NOT_FOUND, "This text is no longer available.", why);
         };
         if written.signer.is_some() {
-            return self.sign_after_all(&written).await;
+            return self.resume_signing(&written).await;
         }
-        let act = self.desk.pages().forms.act(&written.form);
+        let act = self.desk.pages().forms.permission_for(&written.form);
         // Only drafts can be resubmitted from this page. Anything binding must be signed alongside the content that it
         // covers.
-        let may_save = act == Some(Act::Draft) && self.roles.acts().contains(&Act::Draft);
-        let page = WrittenPage::new(&written, may_save, self.desk.pages().form_token());
-        show(Some(&self.framed()), StatusCode::OK, "Your unsaved text", &page)
+        let may_save = act == Some(FormPermission::Draft) && self.roles.permissions().contains(&FormPermission::Draft);
+        let page = RestoredFormPage::new(&written, may_save, self.desk.pages().form_token());
+        render_page(Some(&self.layout_user()), StatusCode::OK, "Your unsaved text", &page)
     }
 
     /// Rejects a form that the user's roles do not permit, showing the `typed` input again so that it is not lost.
-    async fn refuse_act(&self, act: Act, path: &str, typed: Vec<String>) -> Response {
-        if self.session.count_refusal() < MAX_REFUSALS {
-            let authorization = FormAuthorization::of_form(self.desk, &self.session, act, path, &[]);
+    async fn reject_missing_role(&self, act: FormPermission, path: &str, typed: Vec<String>) -> Response {
+        if self.session.count_refusal() < MAX_AUDITED_REFUSALS {
+            let authorization = FormAuthorization::for_form(self.desk, &self.session, act, path, &[]);
             self.desk
-                .note(
+                .audit(
                     authorization
-                        .entry(Event::Refused)
+                        .entry(AuditEvent::Refused)
                         .with_note("missing the required role"),
                 )
                 .await;
@@ -334,28 +335,28 @@ impl<'a> Visitor<'a> {
             );
         }
         let why = match act {
-            Act::MemberKey => {
+            FormPermission::MemberKey => {
                 "This action is available only from the command line, on the machine that holds the member key."
             }
             _ => "You do not have the role required for this action. Ask a colleague who does.",
         };
-        let page = Problem {
+        let page = ProblemPage {
             typed,
-            ..Problem::new("No changes were made.", why)
+            ..ProblemPage::new("No changes were made.", why)
         };
-        page.page(Some(&self.framed()), StatusCode::FORBIDDEN)
+        page.page(Some(&self.layout_user()), StatusCode::FORBIDDEN)
     }
 
     // Audit log pages.
 
-    async fn record(&self, uri: &Uri) -> Response {
+    async fn show_audit_log(&self, uri: &Uri) -> Response {
         let query: Fields = serde_urlencoded::from_str(uri.query().unwrap_or_default()).unwrap_or_default();
         let find = field(&query, "find").unwrap_or_default();
         let before = field(&query, "before").and_then(|number| number.parse().ok());
-        match self.find(find, before).await {
+        match self.search_audit_log(find, before).await {
             Some(entries) => {
-                let page = RecordPage::new(find, entries);
-                show(Some(&self.framed()), StatusCode::OK, "Audit log", &page)
+                let page = AuditLogPage::new(find, entries);
+                render_page(Some(&self.layout_user()), StatusCode::OK, "Audit log", &page)
             }
             None => {
                 let why = "Contact your administrator.";
@@ -366,10 +367,10 @@ impl<'a> Visitor<'a> {
 
     /// Returns the latest audit log entries that match `words` and are numbered below `before`, newest first. Returns
     /// `None` if the log cannot be read.
-    async fn find(&self, words: &str, before: Option<u64>) -> Option<Vec<Entry>> {
+    async fn search_audit_log(&self, words: &str, before: Option<u64>) -> Option<Vec<AuditEntry>> {
         let record = self.desk.record().clone();
         let words = words.to_owned();
-        let reading = tokio::task::spawn_blocking(move || record.find(&words, before, ROWS));
+        let reading = tokio::task::spawn_blocking(move || record.find(&words, before, ROWS_PER_PAGE));
         let found = reading.await.map_err(io::Error::other).flatten();
         found
             .inspect_err(|why| tracing::error!(%why, "failed to read the audit log"))
@@ -384,10 +385,10 @@ fn has_changed(seen: Option<&str>, status: StatusCode, view: &ApprovalView) -> b
 
 /// Dispatches a request to the member's web UI. `authorization` checks every request that the UI sends to the service.
 /// A panic fails only this request.
-async fn run(
+async fn dispatch_to_web_ui(
     desk: &Desk,
     mut request: Request<Body>,
-    person: Arc<Person>,
+    person: Arc<PortalUser>,
     authorization: Arc<FormAuthorization>,
 ) -> Response {
     request.extensions_mut().insert(person);
@@ -397,13 +398,13 @@ async fn run(
         Ok(Ok(response)) => response,
         Err(why) => {
             tracing::error!(%why, "page handler failed");
-            mistake()
+            internal_error_page()
         }
     }
 }
 
 /// Builds a URL-encoded POST request from form fields.
-fn post(path: &str, fields: &[Field]) -> Request<Body> {
+fn form_request(path: &str, fields: &[Field]) -> Request<Body> {
     let mut request = Request::new(Body::from(serde_urlencoded::to_string(fields).unwrap_or_default()));
     *request.method_mut() = Method::POST;
     *request.uri_mut() = path.parse().unwrap_or(Uri::from_static("/ui"));
@@ -415,7 +416,7 @@ fn post(path: &str, fields: &[Field]) -> Request<Body> {
 /// Streams the audit log as a file download, row by row.
 fn download(desk: &Desk, kind: &'static str, name: &str, is_csv: bool) -> Response {
     let path = desk.record().path().to_path_buf();
-    let (sender, receiver) = mpsc::channel::<io::Result<Bytes>>(QUEUE);
+    let (sender, receiver) = mpsc::channel::<io::Result<Bytes>>(DOWNLOAD_QUEUE_ROWS);
     tokio::task::spawn_blocking(move || {
         let write = |row: Vec<u8>| sender.blocking_send(Ok(row.into())).map_err(io::Error::other);
         let written = if is_csv {

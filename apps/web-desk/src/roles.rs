@@ -1,7 +1,7 @@
 //! Maps the groups reported by the identity provider to user roles and permissions.
 
 use serde_json::{Map, Value};
-use web_ui::Act;
+use web_ui::FormPermission;
 
 use crate::config::RoleSettings;
 
@@ -22,7 +22,7 @@ pub(crate) struct Roles {
 
 impl Roles {
     /// Returns the roles granted by the groups in `claims`.
-    pub(crate) fn of(claims: &Claims, settings: &RoleSettings) -> Self {
+    pub(crate) fn from_claims(claims: &Claims, settings: &RoleSettings) -> Self {
         let groups = groups(claims, settings);
         let is_in = |named: &[String]| named.iter().any(|name| groups.contains(&name.as_str()));
         let draft = is_in(&settings.draft);
@@ -52,32 +52,32 @@ impl Roles {
     }
 
     /// Returns the form actions that these roles permit.
-    pub(crate) fn acts(self) -> Vec<Act> {
+    pub(crate) fn permissions(self) -> Vec<FormPermission> {
         let mut acts = Vec::new();
         if self.read {
-            acts.push(Act::Look);
+            acts.push(FormPermission::Look);
         }
         // Users who can ask questions must also be able to open the answers.
         if self.draft || self.ask {
-            acts.push(Act::Prepare);
+            acts.push(FormPermission::Prepare);
         }
         if self.draft {
-            acts.push(Act::Draft);
+            acts.push(FormPermission::Draft);
         }
         if self.keys {
-            acts.push(Act::Keys);
+            acts.push(FormPermission::Keys);
         }
         if self.ask {
-            acts.push(Act::Ask);
+            acts.push(FormPermission::Ask);
         }
         if self.sign {
             acts.extend([
-                Act::Votes,
-                Act::Proposals,
-                Act::Consent,
-                Act::Results,
-                Act::Disclosures,
-                Act::Confirmations,
+                FormPermission::Votes,
+                FormPermission::Proposals,
+                FormPermission::Consent,
+                FormPermission::Results,
+                FormPermission::Disclosures,
+                FormPermission::Confirmations,
             ]);
         }
         acts
@@ -94,13 +94,13 @@ fn groups<'a>(claims: &'a Claims, settings: &RoleSettings) -> Vec<&'a str> {
 }
 
 /// Maximum number of groups that some providers report. Okta silently omits the rest.
-const MAX_NAMED_GROUPS: usize = 100;
+const MAX_REPORTED_GROUPS: usize = 100;
 
 /// Returns warnings for the portal's administrators about likely problems with a user's groups.
-pub(crate) fn doubts(claims: &Claims, settings: &RoleSettings) -> Vec<String> {
+pub(crate) fn group_warnings(claims: &Claims, settings: &RoleSettings) -> Vec<String> {
     let groups = groups(claims, settings);
     let mut doubts = Vec::new();
-    if groups.len() >= MAX_NAMED_GROUPS {
+    if groups.len() >= MAX_REPORTED_GROUPS {
         doubts.push(format!(
             "the identity provider sent {} groups and may have omitted others: configure it to send only the groups \
              that the team portal uses",
@@ -148,8 +148,11 @@ pub(crate) fn missing_groups(claims: &Claims, settings: &RoleSettings) -> Option
 }
 
 /// Returns whether an action is binding on the member.
-pub(crate) fn is_signature(act: Act) -> bool {
-    !matches!(act, Act::Look | Act::Prepare | Act::Draft)
+pub(crate) fn is_signature(act: FormPermission) -> bool {
+    !matches!(
+        act,
+        FormPermission::Look | FormPermission::Prepare | FormPermission::Draft
+    )
 }
 
 /// Looks up a claim by name or by JSON pointer.
@@ -189,7 +192,7 @@ mod tests {
         let Value::Object(claims) = claims else {
             panic!("no claims")
         };
-        let Roles { read, draft, sign, .. } = Roles::of(&claims, &settings(claim));
+        let Roles { read, draft, sign, .. } = Roles::from_claims(&claims, &settings(claim));
         [read, draft, sign]
     }
 
@@ -206,23 +209,26 @@ mod tests {
     #[test]
     fn data_keys_have_separate_role() {
         let claims = json!({"groups": ["data"]});
-        let roles = Roles::of(claims.as_object().unwrap(), &settings("groups"));
+        let roles = Roles::from_claims(claims.as_object().unwrap(), &settings("groups"));
         assert!(roles.read && !roles.signatory);
-        assert_eq!(roles.acts(), [Act::Look, Act::Keys]);
+        assert_eq!(roles.permissions(), [FormPermission::Look, FormPermission::Keys]);
     }
 
     #[test]
     fn ask_role_grants_no_other_signing_permission() {
         let claims = json!({"groups": ["analysts"]});
-        let roles = Roles::of(claims.as_object().unwrap(), &settings("groups"));
-        assert_eq!(roles.acts(), [Act::Look, Act::Prepare, Act::Ask]);
+        let roles = Roles::from_claims(claims.as_object().unwrap(), &settings("groups"));
+        assert_eq!(
+            roles.permissions(),
+            [FormPermission::Look, FormPermission::Prepare, FormPermission::Ask]
+        );
     }
 
     #[test]
     fn warns_about_case_mismatch_and_truncated_groups() {
         let doubts = |groups: Value| {
             let claims = json!({ "groups": groups });
-            super::doubts(claims.as_object().unwrap(), &settings("groups"))
+            super::group_warnings(claims.as_object().unwrap(), &settings("groups"))
         };
         assert_eq!(doubts(json!(["legal", "x"])), [""; 0]);
         assert!(doubts(json!("Legal"))[0].starts_with("the group \"Legal\" differs from \"legal\""));
@@ -246,7 +252,7 @@ mod tests {
 
     #[test]
     fn no_role_permits_member_key_actions() {
-        assert!(!Roles::all().acts().contains(&Act::MemberKey));
-        assert_eq!(Roles::default().acts(), []);
+        assert!(!Roles::all().permissions().contains(&FormPermission::MemberKey));
+        assert_eq!(Roles::default().permissions(), []);
     }
 }

@@ -13,7 +13,7 @@ use supervisor::Mutex;
 use crate::pending_approvals::Fields;
 
 /// Path prefix of the page that restores a saved form. The form's ID is appended.
-pub(crate) const WRITTEN: &str = "/desk/written";
+pub(crate) const SAVED_FORM_PATH: &str = "/desk/written";
 /// Maximum number of saved forms. The oldest is evicted to make room.
 const MAX_FORMS: usize = 200;
 /// Maximum total size of all saved forms.
@@ -23,7 +23,7 @@ const MAX_AGE: Duration = Duration::from_secs(3600);
 
 /// A form that was not processed because the user first had to sign in again.
 #[derive(Debug, Clone)]
-pub(crate) struct Written {
+pub(crate) struct SavedForm {
     /// Path to which the form was submitted.
     pub(crate) form: String,
     /// The form's fields, excluding the form token.
@@ -32,25 +32,25 @@ pub(crate) struct Written {
     pub(crate) signer: Option<String>,
 }
 
-impl Written {
+impl SavedForm {
     fn bytes(&self) -> usize {
         self.fields.iter().map(|(name, value)| name.len() + value.len()).sum()
     }
 }
 
 #[derive(Debug)]
-struct Kept {
+struct SavedFormEntry {
     id: String,
     since: Instant,
-    written: Written,
+    written: SavedForm,
 }
 
 /// The saved forms, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct WrittenForms(Mutex<VecDeque<Kept>>);
+pub(crate) struct SavedFormStore(Mutex<VecDeque<SavedFormEntry>>);
 
-impl WrittenForms {
-    fn kept(&self) -> MutexGuard<'_, VecDeque<Kept>> {
+impl SavedFormStore {
+    fn lock_unexpired(&self) -> MutexGuard<'_, VecDeque<SavedFormEntry>> {
         let mut kept = self.0.lock();
         kept.retain(|entry| entry.since.elapsed() < MAX_AGE);
         kept
@@ -58,20 +58,20 @@ impl WrittenForms {
 
     /// Saves a form and returns the unguessable URL of the page that restores it. Returns `None` if the form is too
     /// large.
-    pub(crate) fn keep(&self, written: Written) -> Option<String> {
+    pub(crate) fn save(&self, written: SavedForm) -> Option<String> {
         let bytes = written.bytes();
         let id = hex::encode(random_bytes::<16>().ok()?);
         if bytes > MAX_BYTES {
             return None;
         }
-        let mut kept = self.kept();
+        let mut kept = self.lock_unexpired();
         while kept.len() >= MAX_FORMS
             || kept.iter().map(|entry| entry.written.bytes()).sum::<usize>() + bytes > MAX_BYTES
         {
             kept.pop_front();
         }
-        let address = format!("{WRITTEN}/{id}");
-        kept.push_back(Kept {
+        let address = format!("{SAVED_FORM_PATH}/{id}");
+        kept.push_back(SavedFormEntry {
             id,
             since: Instant::now(),
             written,
@@ -79,8 +79,8 @@ impl WrittenForms {
         Some(address)
     }
 
-    pub(crate) fn get(&self, id: &str) -> Option<Written> {
-        let kept = self.kept();
+    pub(crate) fn get(&self, id: &str) -> Option<SavedForm> {
+        let kept = self.lock_unexpired();
         kept.iter()
             .find(|entry| entry.id == id)
             .map(|entry| entry.written.clone())
@@ -93,9 +93,9 @@ mod tests {
 
     #[test]
     fn saved_forms_are_bounded() {
-        let forms = WrittenForms::default();
+        let forms = SavedFormStore::default();
         let keep = |bytes: usize| {
-            forms.keep(Written {
+            forms.save(SavedForm {
                 form: "/ui/drafts/new".into(),
                 fields: vec![("text".into(), "a".repeat(bytes))],
                 signer: None,

@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use agent::{Connection, ConnectionLimits, Connections, answer_within};
+use agent::{Connection, ConnectionLimits, Connections, respond_within};
 use axum::{
     body::Body,
     response::{IntoResponse as _, Redirect, Response},
@@ -11,38 +11,41 @@ use http::{HeaderValue, Method, Request, StatusCode, header};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt as _;
-use web_ui::{Act, ended};
+use web_ui::{FormPermission, stop_polling};
 
 use crate::{
     Config, DeskError, Result, guard,
-    pages::{Problem, mistake},
-    request::Visitor,
-    saved_forms::Written,
-    session::{Session, forget_cookie},
-    site::{Absent, CALLBACK, Desk, LOGOUT, SIGNED_OUT, silent, with_cookie},
+    pages::{ProblemPage, internal_error_page},
+    request::UserContext,
+    saved_forms::SavedForm,
+    session::{Session, clear_session_cookie},
+    site::{
+        BACK_CHANNEL_LOGOUT_PATH, CALLBACK_PATH, Desk, RevalidationFailure, SIGNED_OUT_PATH, provider_unavailable_page,
+        with_cookie,
+    },
 };
 
-const SIGN_IN: &str = "/desk/sign-in";
-const SIGN_OUT: &str = "/desk/sign-out";
+const SIGN_IN_PATH: &str = "/desk/sign-in";
+const SIGN_OUT_PATH: &str = "/desk/sign-out";
 /// Readiness endpoint for load balancers.
-const READY: &str = "/ready";
+const READY_PATH: &str = "/ready";
 
 /// Notice shown on a page that was still open when the session ended.
-const SIGNED_OUT_MEANWHILE: &str = r#"You have been signed out, and this page is no longer updating. To save what you have written here, <a href="/ui" target="_blank">sign in again in a new tab</a>."#;
+const SIGNED_OUT_NOTICE: &str = r#"You have been signed out, and this page is no longer updating. To save what you have written here, <a href="/ui" target="_blank">sign in again in a new tab</a>."#;
 
 /// How long users keep read access while the identity provider is unavailable.
-const READING_TIME: Duration = Duration::from_secs(900);
+const READ_GRACE_PERIOD: Duration = Duration::from_secs(900);
 /// Maximum size of a form whose input is restored for a signed-out user. Unauthenticated callers can send such forms.
-const MAX_TYPED_BYTES: usize = 256 << 10;
+const MAX_RESTORED_FORM_BYTES: usize = 256 << 10;
 
 /// Timeout for the TLS handshake and for reading request headers.
-const GREETING_TIMEOUT: Duration = Duration::from_secs(15);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for a request, excluding the time needed to receive a large body. It allows for a hardware token waiting to
 /// be touched.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(180);
 const LIMITS: ConnectionLimits = ConnectionLimits {
     connections: 512,
-    headers: GREETING_TIMEOUT,
+    headers: HANDSHAKE_TIMEOUT,
     request: REQUEST_TIMEOUT,
     grace: Duration::from_secs(10),
 };
@@ -56,17 +59,17 @@ const PIN_TIMEOUT: Duration = Duration::from_secs(10);
 pub async fn serve(listener: TcpListener, desk: Desk, stop: impl Future<Output = ()>) -> Result<()> {
     let identity = desk.identity();
     let acceptor = match &identity {
-        Some(identity) => Some(TlsAcceptor::from(identity.clone().server()?)),
+        Some(identity) => Some(TlsAcceptor::from(identity.clone().server_config()?)),
         None => None,
     };
     let renewing = async {
         match &identity {
-            Some(identity) => identity.follow().await,
+            Some(identity) => identity.watch_files().await,
             None => std::future::pending().await,
         }
     };
     let mut connections = Connections::new(LIMITS);
-    let serve = |stream, _, connection| greet(stream, connection, desk.clone(), acceptor.clone());
+    let serve = |stream, _, connection| serve_connection(stream, connection, desk.clone(), acceptor.clone());
     tokio::select! {
         () = connections.accept(&listener, serve) => {}
         () = renewing => {}
@@ -74,12 +77,12 @@ pub async fn serve(listener: TcpListener, desk: Desk, stop: impl Future<Output =
         () = stop => {}
     }
     drop(listener);
-    connections.end().await;
+    connections.shut_down().await;
     let _ = tokio::time::timeout(PIN_TIMEOUT, desk.agent().keep_pins()).await;
     Ok(())
 }
 
-async fn greet(stream: TcpStream, connection: Connection, desk: Desk, acceptor: Option<TlsAcceptor>) {
+async fn serve_connection(stream: TcpStream, connection: Connection, desk: Desk, acceptor: Option<TlsAcceptor>) {
     let answer = move |request| {
         let desk = desk.clone();
         async move { respond(&desk, request).await }
@@ -87,7 +90,7 @@ async fn greet(stream: TcpStream, connection: Connection, desk: Desk, acceptor: 
     let Some(acceptor) = acceptor else {
         return connection.serve(stream, answer).await;
     };
-    match tokio::time::timeout(GREETING_TIMEOUT, acceptor.accept(stream)).await {
+    match tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await {
         Ok(Ok(stream)) => connection.serve(stream, answer).await,
         Ok(Err(why)) => tracing::debug!(%why, "TLS handshake failed"),
         Err(_) => tracing::debug!("TLS handshake timed out"),
@@ -96,7 +99,7 @@ async fn greet(stream: TcpStream, connection: Connection, desk: Desk, acceptor: 
 
 /// Handles a request with a timeout, and adds an HSTS header so that browsers use only HTTPS from then on.
 async fn respond(desk: &Desk, request: Request<Body>) -> Response {
-    let answering = answer_within(REQUEST_TIMEOUT, request, |request| desk.respond(request));
+    let answering = respond_within(REQUEST_TIMEOUT, request, |request| desk.respond(request));
     let mut response = answering.await.unwrap_or_else(|| {
         let why = "The request timed out. Check whether your action took effect before you try again.";
         (StatusCode::GATEWAY_TIMEOUT, why).into_response()
@@ -122,14 +125,14 @@ impl Desk {
     /// Routes a request to its handler.
     pub(crate) async fn respond(&self, request: Request<Body>) -> Response {
         let path = request.uri().path();
-        if path == READY {
+        if path == READY_PATH {
             return "ready".into_response();
         }
-        if path == LOGOUT && *request.method() == Method::POST {
-            return self.signed_out_elsewhere(request.into_body()).await;
+        if path == BACK_CHANNEL_LOGOUT_PATH && *request.method() == Method::POST {
+            return self.handle_back_channel_logout(request.into_body()).await;
         }
-        if let Err(why) = guard::check(self.origin(), request.method(), request.headers()) {
-            return Problem::new("This request did not come from the team portal.", why)
+        if let Err(why) = guard::check_request_origin(self.origin(), request.method(), request.headers()) {
+            return ProblemPage::new("This request did not come from the team portal.", why)
                 .page(None, StatusCode::FORBIDDEN);
         }
         if path.starts_with("/ui/static/") {
@@ -137,12 +140,12 @@ impl Desk {
             return response;
         }
         match path {
-            SIGN_IN => return self.begin(request.uri(), request.headers()).await,
-            CALLBACK => return self.finish(request.uri(), request.headers()).await,
-            SIGNED_OUT => {
-                let page = Problem {
+            SIGN_IN_PATH => return self.begin_sign_in(request.uri(), request.headers()).await,
+            CALLBACK_PATH => return self.handle_callback(request.uri(), request.headers()).await,
+            SIGNED_OUT_PATH => {
+                let page = ProblemPage {
                     label: "Signed out",
-                    ..Problem::new(
+                    ..ProblemPage::new(
                         "You are signed out.",
                         "Nothing can be signed from this browser until you sign in again.",
                     )
@@ -151,10 +154,10 @@ impl Desk {
             }
             _ => {}
         }
-        let Some(session) = self.sessions().of(request.headers()) else {
-            return self.stranger(request).await;
+        let Some(session) = self.sessions().find_by_cookie(request.headers()) else {
+            return self.serve_unauthenticated(request).await;
         };
-        if path == SIGN_OUT {
+        if path == SIGN_OUT_PATH {
             return match *request.method() {
                 Method::POST => self.sign_out(session).await,
                 _ => Redirect::to("/ui").into_response(),
@@ -163,30 +166,36 @@ impl Desk {
         // Run in a separate task so that the request completes even if the browser disconnects. The provider may
         // already have rotated the refresh token, and any action that has started must reach the audit log.
         let desk = self.clone();
-        let visiting = tokio::spawn(async move { desk.visit(session, request).await });
+        let visiting = tokio::spawn(async move { desk.serve_user(session, request).await });
         visiting.await.unwrap_or_else(|why| {
             tracing::error!(%why, "request failed");
-            mistake()
+            internal_error_page()
         })
     }
 
     /// Serves a signed-in user, after checking that the identity provider still confirms the user.
-    async fn visit(&self, session: Arc<Session>, request: Request<Body>) -> Response {
-        let standing = self.standing(&session).await;
+    async fn serve_user(&self, session: Arc<Session>, request: Request<Body>) -> Response {
+        let standing = self.current_roles(&session).await;
         let roles = match standing {
             Ok(roles) => roles,
             // The identity provider usually signs the user back in without prompting.
-            Err(Absent::SignedOut) => return self.stranger(request).await,
-            Err(Absent::Removed) if is_part(&request) => return ended(SIGNED_OUT_MEANWHILE),
-            Err(Absent::Removed) => {
+            Err(RevalidationFailure::SignedOut) => return self.serve_unauthenticated(request).await,
+            Err(RevalidationFailure::Removed) if is_fragment_request(&request) => {
+                return stop_polling(SIGNED_OUT_NOTICE);
+            }
+            Err(RevalidationFailure::Removed) => {
                 let why = "Your organisation's sign-in service no longer recognises your session. If you should still \
                      have access, sign in again.";
-                let page = Problem::new("You have been signed out.", why);
-                let response = self.with_written(page, request, StatusCode::FORBIDDEN).await;
-                return with_cookie(response, forget_cookie());
+                let page = ProblemPage::new("You have been signed out.", why);
+                let response = self.preserve_form_input(page, request, StatusCode::FORBIDDEN).await;
+                return with_cookie(response, clear_session_cookie());
             }
-            Err(Absent::Unanswered) if session.standing().at.elapsed() < READING_TIME => session.standing().roles,
-            Err(Absent::Unanswered) => return silent(web_ui::long_texts(request, MAX_TYPED_BYTES).await),
+            Err(RevalidationFailure::Unanswered) if session.status().at.elapsed() < READ_GRACE_PERIOD => {
+                session.status().roles
+            }
+            Err(RevalidationFailure::Unanswered) => {
+                return provider_unavailable_page(web_ui::long_texts(request, MAX_RESTORED_FORM_BYTES).await);
+            }
         };
         let notice = match standing {
             Err(_) => Some(
@@ -200,37 +209,42 @@ impl Desk {
                     .to_owned()
             }),
         };
-        for one in self.requests().end_old() {
-            self.note_end(&one, "no one responded in time").await;
+        for one in self.requests().remove_expired() {
+            self.report_expiry(&one, "no one responded in time").await;
         }
-        Visitor::new(self, session, roles, notice).respond(request).await
+        UserContext::new(self, session, roles, notice).respond(request).await
     }
 
     /// Responds to a request that has no session.
-    async fn stranger(&self, request: Request<Body>) -> Response {
-        if is_part(&request) {
-            return ended(SIGNED_OUT_MEANWHILE);
+    async fn serve_unauthenticated(&self, request: Request<Body>) -> Response {
+        if is_fragment_request(&request) {
+            return stop_polling(SIGNED_OUT_NOTICE);
         }
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             let why = "Your session has expired, so nothing was saved or signed. Sign in and try again.";
-            let page = Problem::new("You are signed out.", why);
-            return self.with_written(page, request, StatusCode::UNAUTHORIZED).await;
+            let page = ProblemPage::new("You are signed out.", why);
+            return self.preserve_form_input(page, request, StatusCode::UNAUTHORIZED).await;
         }
         let to = request.uri().path_and_query().map_or("/ui", |to| to.as_str());
-        Redirect::to(&sign_in(to)).into_response()
+        Redirect::to(&sign_in_url(to)).into_response()
     }
 
     /// Returns a page that links to sign-in and preserves the form's long text fields, both on the page itself and for
     /// restoring after sign-in.
-    async fn with_written(&self, page: Problem<'_>, request: Request<Body>, status: StatusCode) -> Response {
+    async fn preserve_form_input(&self, page: ProblemPage<'_>, request: Request<Body>, status: StatusCode) -> Response {
         let form = request.uri().path().to_owned();
-        let fields = web_ui::text_fields(request, MAX_TYPED_BYTES).await;
+        let fields = web_ui::text_fields(request, MAX_RESTORED_FORM_BYTES).await;
         let typed = web_ui::long_texts_of(&fields);
-        let kept = match (typed.is_empty(), self.pages().forms.act(&form)) {
+        let kept = match (typed.is_empty(), self.pages().forms.permission_for(&form)) {
             // Other forms may contain keys or passphrases, so they are never stored.
-            (false, Some(Act::Draft | Act::Votes | Act::Results | Act::Proposals)) => {
+            (
+                false,
+                Some(
+                    FormPermission::Draft | FormPermission::Votes | FormPermission::Results | FormPermission::Proposals,
+                ),
+            ) => {
                 let fields = fields.into_iter().filter(|(name, _)| name != "form_token").collect();
-                self.written().keep(Written {
+                self.saved_forms().save(SavedForm {
                     form,
                     fields,
                     signer: None,
@@ -238,24 +252,24 @@ impl Desk {
             }
             _ => None,
         };
-        let to = kept.as_deref().map_or_else(|| "/ui".to_owned(), sign_in);
+        let to = kept.as_deref().map_or_else(|| "/ui".to_owned(), sign_in_url);
         let words = if kept.is_some() {
             "Sign in to continue"
         } else {
             "Sign in"
         };
-        let page = Problem { typed, ..page };
+        let page = ProblemPage { typed, ..page };
         page.with_next(&to, words).page(None, status)
     }
 }
 
 /// Returns a sign-in URL that redirects to the page `to` afterwards.
-pub(crate) fn sign_in(to: &str) -> String {
+pub(crate) fn sign_in_url(to: &str) -> String {
     let query = serde_urlencoded::to_string([("to", to)]).unwrap_or_default();
-    format!("{SIGN_IN}?{query}")
+    format!("{SIGN_IN_PATH}?{query}")
 }
 
 /// Returns whether the request is an htmx refresh of a fragment of an open page.
-fn is_part(request: &Request<Body>) -> bool {
+fn is_fragment_request(request: &Request<Body>) -> bool {
     *request.method() == Method::GET && request.headers().contains_key("hx-request")
 }

@@ -15,18 +15,18 @@ use tokio::{sync::Notify, time::timeout};
 
 use crate::{
     config::{Secret, SessionSettings},
-    provider::{Begun, Grant, SignedIn, SignedOut},
+    provider::{AuthenticatedUser, Grant, LogoutNotice, PendingSignIn},
     roles::{Claims, Roles},
-    token::text,
+    token::string_claim,
 };
 
 /// Name of the session cookie. The `__Host-` prefix prevents other hosts from setting it and restricts it to TLS (RFC
 /// 6265bis section 4.1.3.2).
-const SESSION: &str = "__Host-cgs-desk";
+const SESSION_COOKIE: &str = "__Host-cgs-desk";
 /// Name of the cookie that binds a sign-in attempt to the browser that started it.
-const BROWSER: &str = "__Host-cgs-sign-in";
+const SIGN_IN_COOKIE: &str = "__Host-cgs-sign-in";
 /// Time allowed for signing in at the identity provider.
-const SIGN_IN_TIME: Duration = Duration::from_secs(900);
+const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(900);
 /// Maximum number of sign-ins for which the return page and completion status are remembered. The oldest is evicted,
 /// and then redirects to the home page instead. Eviction does not allow replay, because the provider rejects a reused
 /// authorisation code.
@@ -34,16 +34,16 @@ const MAX_SIGN_INS: usize = 10_000;
 /// Maximum length of the return URL stored for a sign-in.
 const MAX_PAGE_BYTES: usize = 1000;
 /// Length of the unique prefix of each OAuth `state`: a timestamp in seconds and 16 random bytes, hex-encoded.
-const STATE_CHARS: usize = 48;
+const STATE_PREFIX_CHARS: usize = 48;
 /// Maximum number of sessions. The least recently used session is evicted.
 const MAX_SESSIONS: usize = 2000;
 /// Interval for polling whether a user's sessions have expired.
-const LOOK_TIME: Duration = Duration::from_secs(60);
+const EXPIRY_POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// Sliding window over which a user's form submissions are counted.
-const FORMS_TIME: Duration = Duration::from_secs(300);
+const FORM_RATE_WINDOW: Duration = Duration::from_secs(300);
 /// Number of form submissions per window that each trigger a check with the identity provider. These are in addition to
 /// the check made every minute while the user browses.
-const FREE_FORMS: usize = 7;
+const MAX_CHECKED_FORMS: usize = 7;
 /// Maximum number of opened results that a session remembers.
 const MAX_OPENED: usize = 1000;
 /// Maximum number of logout token IDs remembered to detect replays.
@@ -51,7 +51,7 @@ const MAX_NOTICES: usize = 1000;
 
 /// A user as identified in the audit log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Who {
+pub(crate) struct UserIdentity {
     /// The user's subject identifier at the identity provider.
     pub(crate) id: String,
     pub(crate) name: String,
@@ -62,11 +62,11 @@ pub(crate) struct Who {
 /// recreated account gets a new subject.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct Account(BTreeSet<String>);
+pub(crate) struct AccountIdentifiers(BTreeSet<String>);
 
-impl Account {
-    pub(crate) fn of(claims: &Claims) -> Self {
-        let value = |name: &str| text(claims, name).map(|value| value.trim().to_lowercase());
+impl AccountIdentifiers {
+    pub(crate) fn from_claims(claims: &Claims) -> Self {
+        let value = |name: &str| string_claim(claims, name).map(|value| value.trim().to_lowercase());
         // Entra ID uses the same `oid` for a user across all of a tenant's applications.
         let object = value("oid")
             .zip(value("tid"))
@@ -88,7 +88,7 @@ impl Account {
 
 /// The result of the identity provider's latest check of a user.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Standing {
+pub(crate) struct UserStatus {
     pub(crate) roles: Roles,
     /// Time of the provider's last response.
     pub(crate) at: Instant,
@@ -100,8 +100,8 @@ pub(crate) struct Standing {
 #[derive(Debug)]
 pub(crate) struct Session {
     key: Digest,
-    pub(crate) who: Who,
-    pub(crate) account: Account,
+    pub(crate) who: UserIdentity,
+    pub(crate) account: AccountIdentifiers,
     sid: Option<String>,
     /// Identifies this session to the identity provider at sign-out.
     pub(crate) id_token: Secret,
@@ -109,7 +109,7 @@ pub(crate) struct Session {
     /// When the user last authenticated, in Unix seconds.
     proven: i64,
     used: Mutex<Instant>,
-    standing: Mutex<Standing>,
+    standing: Mutex<UserStatus>,
     /// Locked while a request contacts the identity provider, because the provider rotates refresh tokens and treats
     /// reuse as theft.
     pub(crate) grant: tokio::sync::Mutex<Grant>,
@@ -122,37 +122,37 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    fn is_over(&self, limits: SessionSettings) -> bool {
-        self.used.lock().elapsed() > limits.idle() || self.began.elapsed() > limits.longest()
+    fn is_expired(&self, limits: SessionSettings) -> bool {
+        self.used.lock().elapsed() > limits.idle_timeout() || self.began.elapsed() > limits.max_lifetime()
     }
 
     /// Returns whether this session belongs to the given user, even under a different subject identifier.
-    pub(crate) fn is_of(&self, who: &Who, account: &Account) -> bool {
+    pub(crate) fn belongs_to(&self, who: &UserIdentity, account: &AccountIdentifiers) -> bool {
         who.id == self.who.id || account.is_same(&self.account)
     }
 
     /// Records that the user is signing or saving, and returns whether the user is doing so frequently. Frequent checks
     /// risk throttling: Entra ID rejects the 15th identical request within five minutes (Microsoft identity platform,
     /// breaking changes, AADSTS50196).
-    pub(crate) fn note_form(&self) -> bool {
+    pub(crate) fn record_submission(&self) -> bool {
         let mut forms = self.forms.lock();
-        forms.retain(|at| at.elapsed() < FORMS_TIME);
+        forms.retain(|at| at.elapsed() < FORM_RATE_WINDOW);
         forms.push_back(Instant::now());
-        forms.len() > FREE_FORMS
+        forms.len() > MAX_CHECKED_FORMS
     }
 
     /// Returns when the user last authenticated, in Unix seconds.
-    pub(crate) fn proven(&self) -> i64 {
+    pub(crate) fn authenticated_at(&self) -> i64 {
         self.proven
     }
 
     /// Returns whether the user authenticated within the last `seconds`.
-    pub(crate) fn is_proven_within(&self, seconds: i64) -> bool {
+    pub(crate) fn is_authenticated_within(&self, seconds: i64) -> bool {
         client::now() - self.proven < seconds
     }
 
     /// Records user activity, which resets the idle timeout.
-    pub(crate) fn note_use(&self) {
+    pub(crate) fn touch(&self) {
         *self.used.lock() = Instant::now();
     }
 
@@ -173,18 +173,18 @@ impl Session {
 
     /// Moves the last-use time back by `time` to simulate inactivity.
     #[cfg(test)]
-    pub(crate) fn rest(&self, time: Duration) {
+    pub(crate) fn simulate_idle(&self, time: Duration) {
         let mut used = self.used.lock();
         if let Some(earlier) = used.checked_sub(time) {
             *used = earlier;
         }
     }
 
-    pub(crate) fn standing(&self) -> Standing {
+    pub(crate) fn status(&self) -> UserStatus {
         *self.standing.lock()
     }
 
-    pub(crate) fn set_standing(&self, standing: Standing) {
+    pub(crate) fn set_status(&self, standing: UserStatus) {
         *self.standing.lock() = standing;
     }
 
@@ -198,7 +198,7 @@ impl Session {
 
 /// All sessions and in-progress sign-ins.
 #[derive(Debug)]
-pub(crate) struct Sessions {
+pub(crate) struct SessionStore {
     limits: SessionSettings,
     /// The key from which a sign-in's state, nonce and PKCE verifier are derived, together with the browser's cookie.
     /// Those values are not stored, so a flood of sign-ins cannot lock users out.
@@ -217,7 +217,7 @@ pub(crate) struct Sessions {
     unconfirmed: Mutex<BTreeSet<String>>,
 }
 
-impl Sessions {
+impl SessionStore {
     /// Creates an empty session store.
     ///
     /// # Errors
@@ -225,7 +225,7 @@ impl Sessions {
     pub(crate) fn new(limits: SessionSettings) -> crypto::Result<Self> {
         Ok(Self {
             limits,
-            key: Secret(secret()?),
+            key: Secret(random_secret()?),
             started: Instant::now(),
             pages: Mutex::default(),
             completed: Mutex::default(),
@@ -241,13 +241,17 @@ impl Sessions {
     ///
     /// # Errors
     /// Fails if the system's random number generator is unavailable.
-    pub(crate) fn begin(&self, to: String, headers: &HeaderMap) -> crypto::Result<(Begun, HeaderValue)> {
-        let browser = match cookie(headers, BROWSER) {
+    pub(crate) fn begin_sign_in(
+        &self,
+        to: String,
+        headers: &HeaderMap,
+    ) -> crypto::Result<(PendingSignIn, HeaderValue)> {
+        let browser = match cookie(headers, SIGN_IN_COOKIE) {
             Some(known) if known.len() == 64 => Zeroizing::new(known.to_owned()),
-            _ => secret()?,
+            _ => random_secret()?,
         };
         let random = hex::encode(random_bytes::<16>()?);
-        let begun = self.begun(&format!("{:016x}{random}", self.started.elapsed().as_secs()), &browser);
+        let begun = self.derive_sign_in(&format!("{:016x}{random}", self.started.elapsed().as_secs()), &browser);
         if to.len() <= MAX_PAGE_BYTES {
             let mut pages = self.pages.lock();
             if pages.len() >= MAX_SIGN_INS {
@@ -255,16 +259,16 @@ impl Sessions {
             }
             pages.push_back((sha256(begun.state.as_bytes()), to));
         }
-        Ok((begun, set_cookie(BROWSER, &browser, Some(SIGN_IN_TIME))))
+        Ok((begun, set_cookie(SIGN_IN_COOKIE, &browser, Some(SIGN_IN_TIMEOUT))))
     }
 
     /// Derives the state, nonce and PKCE verifier from the state prefix `made` and the browser's cookie.
-    fn begun(&self, made: &str, browser: &str) -> Begun {
+    fn derive_sign_in(&self, made: &str, browser: &str) -> PendingSignIn {
         let value = |name: &str| {
             let message = Zeroizing::new(format!("{name} {made} {browser}"));
             hex::encode(hmac_sha256(self.key.as_bytes(), message.as_bytes()))
         };
-        Begun {
+        PendingSignIn {
             state: made.to_owned() + &value("state"),
             nonce: value("nonce"),
             verifier: value("verifier").into(),
@@ -273,9 +277,9 @@ impl Sessions {
 
     /// Consumes the sign-in that this browser is completing, returning its values and the page to return to. Each
     /// sign-in can be consumed only once.
-    pub(crate) fn take(&self, state: &str, headers: &HeaderMap) -> Option<(Begun, String)> {
-        let made = state.get(..STATE_CHARS)?;
-        let begun = self.begun(made, cookie(headers, BROWSER)?);
+    pub(crate) fn take_sign_in(&self, state: &str, headers: &HeaderMap) -> Option<(PendingSignIn, String)> {
+        let made = state.get(..STATE_PREFIX_CHARS)?;
+        let begun = self.derive_sign_in(made, cookie(headers, SIGN_IN_COOKIE)?);
         // Compare digests so that the comparison's timing reveals nothing.
         let digest = sha256(state.as_bytes());
         if digest != sha256(begun.state.as_bytes()) {
@@ -284,7 +288,7 @@ impl Sessions {
         let began = u64::from_str_radix(made.get(..16)?, 16).ok()?;
         let age = self.started.elapsed().as_secs().saturating_sub(began);
         let mut completed = self.completed.lock();
-        if age >= SIGN_IN_TIME.as_secs() || completed.contains(&digest) {
+        if age >= SIGN_IN_TIMEOUT.as_secs() || completed.contains(&digest) {
             return None;
         }
         if completed.len() >= MAX_SIGN_INS {
@@ -303,20 +307,20 @@ impl Sessions {
     /// Fails if the system's random number generator is unavailable.
     pub(crate) fn open(
         &self,
-        signed_in: SignedIn,
+        signed_in: AuthenticatedUser,
         roles: Roles,
         headers: &HeaderMap,
     ) -> crypto::Result<(Arc<Session>, HeaderValue)> {
-        if let Some(earlier) = self.of(headers) {
+        if let Some(earlier) = self.find_by_cookie(headers) {
             self.end(&earlier);
         }
         self.unconfirmed.lock().remove(&signed_in.subject);
-        let secret = secret()?;
+        let secret = random_secret()?;
         let now = Instant::now();
         let session = Arc::new(Session {
-            account: Account::of(&signed_in.claims),
+            account: AccountIdentifiers::from_claims(&signed_in.claims),
             key: sha256(secret.as_bytes()),
-            who: Who {
+            who: UserIdentity {
                 id: signed_in.subject,
                 name: signed_in.name,
             },
@@ -325,7 +329,7 @@ impl Sessions {
             began: now,
             proven: signed_in.proven,
             used: Mutex::new(now),
-            standing: Mutex::new(Standing {
+            standing: Mutex::new(UserStatus {
                 roles,
                 at: now,
                 silent_until: None,
@@ -344,20 +348,20 @@ impl Sessions {
             idle.and_then(|idle| open.remove(&idle));
         }
         open.insert(session.key, session.clone());
-        Ok((session, set_cookie(SESSION, &secret, None)))
+        Ok((session, set_cookie(SESSION_COOKIE, &secret, None)))
     }
 
     /// Returns the request's session, unless it has expired. Background htmx requests do not reset the idle timeout.
-    pub(crate) fn of(&self, headers: &HeaderMap) -> Option<Arc<Session>> {
-        let key = sha256(cookie(headers, SESSION)?.as_bytes());
+    pub(crate) fn find_by_cookie(&self, headers: &HeaderMap) -> Option<Arc<Session>> {
+        let key = sha256(cookie(headers, SESSION_COOKIE)?.as_bytes());
         let mut open = self.open.lock();
         let session = open.get(&key)?.clone();
-        if session.is_over(self.limits) {
+        if session.is_expired(self.limits) {
             open.remove(&key);
             return None;
         }
         if !headers.contains_key("hx-request") {
-            session.note_use();
+            session.touch();
         }
         Some(session)
     }
@@ -368,9 +372,9 @@ impl Sessions {
 
     /// Returns a user's most recently used session. Also removes all expired sessions, since their browsers may never
     /// return.
-    pub(crate) fn of_person(&self, person: &str) -> Option<Arc<Session>> {
+    pub(crate) fn latest_for_user(&self, person: &str) -> Option<Arc<Session>> {
         let mut open = self.open.lock();
-        open.retain(|_, session| !session.is_over(self.limits));
+        open.retain(|_, session| !session.is_expired(self.limits));
         let own = open.values().filter(|session| session.who.id == person);
         own.max_by_key(|session| *session.used.lock()).cloned()
     }
@@ -383,7 +387,7 @@ impl Sessions {
 
     /// Records that the identity provider ended a user's session without saying whether the user still belongs to the
     /// organisation.
-    pub(crate) fn doubt(&self, person: &str) {
+    pub(crate) fn mark_unconfirmed(&self, person: &str) {
         let mut unconfirmed = self.unconfirmed.lock();
         if unconfirmed.len() >= MAX_SESSIONS {
             unconfirmed.pop_first();
@@ -394,23 +398,23 @@ impl Sessions {
     /// Returns whether it is unknown if a user still belongs to the organisation, because the provider ended one
     /// session and the user has no other.
     pub(crate) fn is_unconfirmed(&self, person: &str) -> bool {
-        self.unconfirmed.lock().contains(person) && self.of_person(person).is_none()
+        self.unconfirmed.lock().contains(person) && self.latest_for_user(person).is_none()
     }
 
     /// Waits until the user has no sessions left.
-    pub(crate) async fn wait_for_last(&self, person: &str) {
+    pub(crate) async fn wait_until_signed_out(&self, person: &str) {
         loop {
             let ended = self.ended.notified();
-            if self.of_person(person).is_none() {
+            if self.latest_for_user(person).is_none() {
                 return;
             }
-            let _ = timeout(LOOK_TIME, ended).await;
+            let _ = timeout(EXPIRY_POLL_INTERVAL, ended).await;
         }
     }
 
     /// Ends the sessions identified by a back-channel logout token, and returns their users. A replayed token has no
     /// effect.
-    pub(crate) fn end_signed_out(&self, signed_out: &SignedOut) -> Vec<Who> {
+    pub(crate) fn end_signed_out(&self, signed_out: &LogoutNotice) -> Vec<UserIdentity> {
         let mut notices = self.notices.lock();
         if notices.contains(&signed_out.id) {
             return Vec::new();
@@ -425,7 +429,7 @@ impl Sessions {
             _ => signed_out.subject.as_ref() == Some(&session.who.id),
         };
         let mut open = self.open.lock();
-        let ended: Vec<Who> = open
+        let ended: Vec<UserIdentity> = open
             .values()
             .filter(|session| is_meant(session))
             .map(|session| session.who.clone())
@@ -437,11 +441,11 @@ impl Sessions {
 }
 
 /// Returns a `Set-Cookie` value that clears the session cookie.
-pub(crate) fn forget_cookie() -> HeaderValue {
-    set_cookie(SESSION, "", Some(Duration::ZERO))
+pub(crate) fn clear_session_cookie() -> HeaderValue {
+    set_cookie(SESSION_COOKIE, "", Some(Duration::ZERO))
 }
 
-fn secret() -> crypto::Result<Zeroizing<String>> {
+fn random_secret() -> crypto::Result<Zeroizing<String>> {
     Ok(Zeroizing::new(hex::encode(random_bytes::<32>()?)))
 }
 
@@ -476,18 +480,21 @@ mod tests {
 
     #[test]
     fn sign_in_flood_does_not_lock_out_users() {
-        let sessions = Sessions::new(SessionSettings::default()).unwrap();
-        let begin = |to: &str| sessions.begin(to.into(), &HeaderMap::new()).unwrap();
+        let sessions = SessionStore::new(SessionSettings::default()).unwrap();
+        let begin = |to: &str| sessions.begin_sign_in(to.into(), &HeaderMap::new()).unwrap();
         let (early, early_cookie) = begin("/ui/contracts");
         for _ in 0..MAX_SIGN_INS {
             begin("/ui/members");
         }
         let (late, late_cookie) = begin("/ui/contracts");
-        assert!(sessions.take(&late.state, &browser(&early_cookie)).is_none());
-        let (taken, to) = sessions.take(&late.state, &browser(&late_cookie)).unwrap();
+        assert!(sessions.take_sign_in(&late.state, &browser(&early_cookie)).is_none());
+        let (taken, to) = sessions.take_sign_in(&late.state, &browser(&late_cookie)).unwrap();
         assert_eq!((&taken.nonce, to.as_str()), (&late.nonce, "/ui/contracts"));
-        let (taken, to) = sessions.take(&early.state, &browser(&early_cookie)).unwrap();
+        let (taken, to) = sessions.take_sign_in(&early.state, &browser(&early_cookie)).unwrap();
         assert_eq!((&*taken.verifier, to.as_str()), (&*early.verifier, "/ui"));
-        assert!(sessions.take(&early.state, &browser(&early_cookie)).is_none(), "twice");
+        assert!(
+            sessions.take_sign_in(&early.state, &browser(&early_cookie)).is_none(),
+            "twice"
+        );
     }
 }

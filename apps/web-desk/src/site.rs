@@ -11,41 +11,41 @@ use agent::Agent;
 use axum::response::Response;
 use http::{HeaderValue, StatusCode, header};
 use supervisor::Mutex;
-use web_ui::{Act, Tools};
+use web_ui::{FormPermission, Tools};
 
 use crate::{
     Config, DeskError, Result,
-    audit_log::{Entry, Event, Record, create_directory, text_of},
-    authors::Authors,
+    audit_log::{AuditEntry, AuditEvent, AuditLog, create_directory, format_timestamp},
+    authors::AuthorIndex,
     config::RoleSettings,
-    http_client::Fault,
-    notifications::Announced,
-    outcomes::{End, Outcome, Outcomes},
-    pages::Problem,
-    pending_approvals::{Requests, Waiting},
-    provider::Provider,
+    http_client::ProviderError,
+    notifications::PendingApprovalFeed,
+    outcomes::{ApprovalOutcome, ApprovalResolution, OutcomeStore},
+    pages::ProblemPage,
+    pending_approvals::{ApprovalRequest, ApprovalRequestStore},
+    provider::IdentityProvider,
     roles::{Claims, Roles, claim, missing_groups},
-    saved_forms::WrittenForms,
-    session::{Session, Sessions, Standing, Who},
-    tls::Identity,
+    saved_forms::SavedFormStore,
+    session::{Session, SessionStore, UserIdentity, UserStatus},
+    tls::TlsIdentity,
 };
 
-pub(crate) const CALLBACK: &str = "/desk/callback";
-pub(crate) const SIGNED_OUT: &str = "/desk/signed-out";
+pub(crate) const CALLBACK_PATH: &str = "/desk/callback";
+pub(crate) const SIGNED_OUT_PATH: &str = "/desk/signed-out";
 /// Endpoint that receives back-channel logout tokens from the identity provider.
-pub(crate) const LOGOUT: &str = "/desk/back-channel-logout";
+pub(crate) const BACK_CHANNEL_LOGOUT_PATH: &str = "/desk/back-channel-logout";
 
 /// Base back-off after the identity provider fails to respond. Twice the duration of the failed request is added. No
 /// request waits for the provider during the back-off.
-const PROVIDER_PAUSE: Duration = Duration::from_secs(3);
+const PROVIDER_BACKOFF: Duration = Duration::from_secs(3);
 /// How long a provider check is reused for a user who signs or saves frequently.
-const LONGEST_CONFIRMATION: Duration = Duration::from_secs(60);
+const MAX_CONFIRMATION_AGE: Duration = Duration::from_secs(60);
 /// Maximum length of a group list in the server log.
 const MAX_LOGGED_CHARS: usize = 1000;
 
 /// The reason why a user could not be revalidated, and so cannot sign.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Absent {
+pub(crate) enum RevalidationFailure {
     /// The session has ended.
     SignedOut,
     /// The provider rejected the user, who has either left the organisation or must sign in again.
@@ -56,25 +56,25 @@ pub(crate) enum Absent {
 
 /// A team portal. Clones share the same state.
 #[derive(Debug, Clone)]
-pub struct Desk(Arc<Shared>);
+pub struct Desk(Arc<PortalState>);
 
 #[derive(Debug)]
-struct Shared {
+struct PortalState {
     config: Config,
     /// `https://HOST`, as browsers send it in the `Origin` header.
     origin: String,
     agent: Agent,
-    pages: web_ui::Desk,
-    provider: Provider,
-    sessions: Sessions,
-    record: Record,
-    requests: Arc<Requests>,
-    outcomes: Arc<Outcomes>,
-    written: WrittenForms,
+    pages: web_ui::PortalUi,
+    provider: IdentityProvider,
+    sessions: SessionStore,
+    record: AuditLog,
+    requests: Arc<ApprovalRequestStore>,
+    outcomes: Arc<OutcomeStore>,
+    written: SavedFormStore,
     /// The start of the current one-hour window, and the number of sign-ins rejected in it.
     refusals: Mutex<(Instant, usize)>,
     /// The TLS certificate and key, or `None` behind a reverse proxy.
-    identity: Option<Arc<Identity>>,
+    identity: Option<Arc<TlsIdentity>>,
 }
 
 /// Checks the configured certificate, key, client secret and CA certificates, and also the identity provider if
@@ -84,36 +84,42 @@ struct Shared {
 /// Returns an error for the first invalid setting.
 pub async fn check(config: &Config, is_online: bool) -> Result<Vec<String>> {
     let mut found = Vec::new();
-    match Identity::read(&config.listen)? {
+    match TlsIdentity::read(&config.listen)? {
         Some(identity) => {
-            let end = identity.end_in_words();
+            let end = identity.describe_expiry();
             found.push(format!("the certificate matches its key and {end}"));
-            if identity.has_ended() {
+            if identity.is_expired() {
                 found.push("warning: browsers reject expired certificates".into());
             }
-            found.extend(misnamed(config, &identity));
+            found.extend(host_name_warning(config, &identity));
         }
         None => found.push("TLS is terminated by a reverse proxy".into()),
     }
-    let provider = provider(config)?;
+    let provider = build_provider(config)?;
     if is_online {
         let asked = provider.check().await;
         asked.map_err(|why| DeskError::setting("provider.issuer", why))?;
         found.push(format!("the identity provider responded as {}", config.provider.issuer));
     }
     found.push(format!(
-        "redirect URI to register with the identity provider: {}{CALLBACK}",
+        "redirect URI to register with the identity provider: {}{CALLBACK_PATH}",
         config.origin()
     ));
-    found.push(format!("post-logout redirect URI: {}{SIGNED_OUT}", config.origin()));
-    found.push(format!("back-channel logout URI: {}{LOGOUT}", config.origin()));
+    found.push(format!(
+        "post-logout redirect URI: {}{SIGNED_OUT_PATH}",
+        config.origin()
+    ));
+    found.push(format!(
+        "back-channel logout URI: {}{BACK_CHANNEL_LOGOUT_PATH}",
+        config.origin()
+    ));
     Ok(found)
 }
 
 /// Returns a warning if the TLS certificate does not cover the portal's host name.
-fn misnamed(config: &Config, identity: &Identity) -> Option<String> {
+fn host_name_warning(config: &Config, identity: &TlsIdentity) -> Option<String> {
     let host = config.host();
-    let is_wrong = !identity.is_for(&host);
+    let is_wrong = !identity.covers_host(&host);
     is_wrong.then(|| {
         format!(
             "warning: browsers will reject the certificate, because {host} is not one of its subject alternative \
@@ -122,11 +128,11 @@ fn misnamed(config: &Config, identity: &Identity) -> Option<String> {
     })
 }
 
-fn provider(config: &Config) -> Result<Provider> {
-    Provider::new(
+fn build_provider(config: &Config) -> Result<IdentityProvider> {
+    IdentityProvider::new(
         &config.provider,
         &config.roles.claim,
-        format!("{}{CALLBACK}", config.origin()),
+        format!("{}{CALLBACK_PATH}", config.origin()),
         config.sessions.signing_seconds(),
     )
 }
@@ -137,33 +143,36 @@ impl Desk {
     /// # Errors
     /// See [`DeskError`].
     pub async fn open(config: Config, agent: Agent, tools: Tools) -> Result<Self> {
-        let identity = Identity::read(&config.listen)?;
-        if let Some(why) = identity.as_ref().and_then(|identity| misnamed(&config, identity)) {
+        let identity = TlsIdentity::read(&config.listen)?;
+        if let Some(why) = identity
+            .as_ref()
+            .and_then(|identity| host_name_warning(&config, identity))
+        {
             tracing::warn!("{why}");
         }
-        let provider = provider(&config)?;
+        let provider = build_provider(&config)?;
         create_directory(&config.directory)?;
-        let requests = Arc::new(Requests::open(
+        let requests = Arc::new(ApprovalRequestStore::open(
             config.directory.join("requests.json"),
             config.provider.registration(),
         )?);
-        let outcomes = Arc::new(Outcomes::open(config.directory.join("outcomes.json"))?);
-        let pages = web_ui::desk(agent.clone(), tools).map_err(|why| DeskError::Setting(why.to_string()))?;
-        let sessions = Sessions::new(config.sessions).map_err(|why| DeskError::Setting(why.to_string()))?;
+        let outcomes = Arc::new(OutcomeStore::open(config.directory.join("outcomes.json"))?);
+        let pages = web_ui::portal_ui(agent.clone(), tools).map_err(|why| DeskError::Setting(why.to_string()))?;
+        let sessions = SessionStore::new(config.sessions).map_err(|why| DeskError::Setting(why.to_string()))?;
         // Open the audit log last, because doing so requires a signature from the member.
-        let record = Record::open(config.directory.join("record.jsonl"), &agent).await?;
-        pages.introduce(Arc::new(Authors::new(record.clone())));
-        agent.tell_of(Arc::new(Announced {
+        let record = AuditLog::open(config.directory.join("record.jsonl"), &agent).await?;
+        pages.set_author_lookup(Arc::new(AuthorIndex::new(record.clone())));
+        agent.set_held_signatures(Arc::new(PendingApprovalFeed {
             requests: requests.clone(),
             origin: config.origin(),
             outcomes: outcomes.clone(),
         }));
-        let desk = Self(Arc::new(Shared {
+        let desk = Self(Arc::new(PortalState {
             origin: config.origin(),
             sessions,
             requests,
             outcomes,
-            written: WrittenForms::default(),
+            written: SavedFormStore::default(),
             refusals: Mutex::new((Instant::now(), 0)),
             config,
             agent,
@@ -172,8 +181,8 @@ impl Desk {
             record,
             identity,
         }));
-        for one in desk.requests().end_of_other_registrations() {
-            desk.note_end(
+        for one in desk.requests().remove_from_other_registrations() {
+            desk.report_expiry(
                 &one,
                 "the team portal's registration with the identity provider changed",
             )
@@ -186,24 +195,24 @@ impl Desk {
         &self.0.agent
     }
 
-    pub(crate) fn identity(&self) -> Option<Arc<Identity>> {
+    pub(crate) fn identity(&self) -> Option<Arc<TlsIdentity>> {
         self.0.identity.clone()
     }
 
-    pub(crate) fn record(&self) -> &Record {
+    pub(crate) fn record(&self) -> &AuditLog {
         &self.0.record
     }
 
-    pub(crate) fn requests(&self) -> &Requests {
+    pub(crate) fn requests(&self) -> &ApprovalRequestStore {
         &self.0.requests
     }
 
-    pub(crate) fn outcomes(&self) -> &Outcomes {
+    pub(crate) fn outcomes(&self) -> &OutcomeStore {
         &self.0.outcomes
     }
 
     /// Returns the store of forms that were submitted after their session ended.
-    pub(crate) fn written(&self) -> &WrittenForms {
+    pub(crate) fn saved_forms(&self) -> &SavedFormStore {
         &self.0.written
     }
 
@@ -212,19 +221,19 @@ impl Desk {
         &self.0.origin
     }
 
-    pub(crate) fn sessions(&self) -> &Sessions {
+    pub(crate) fn sessions(&self) -> &SessionStore {
         &self.0.sessions
     }
 
     /// Returns the member's web UI.
-    pub(crate) fn pages(&self) -> &web_ui::Desk {
+    pub(crate) fn pages(&self) -> &web_ui::PortalUi {
         &self.0.pages
     }
 
     /// Returns whether the user can sign without reauthenticating.
-    pub(crate) fn may_sign_still(&self, session: &Session) -> bool {
+    pub(crate) fn has_recent_authentication(&self, session: &Session) -> bool {
         let seconds = self.0.config.sessions.signing_seconds();
-        seconds.is_none_or(|seconds| session.is_proven_within(seconds))
+        seconds.is_none_or(|seconds| session.is_authenticated_within(seconds))
     }
 
     /// Returns how many minutes after signing in a user can still sign, or 0 if there is no limit.
@@ -234,54 +243,58 @@ impl Desk {
 
     /// Formats the user's last authentication time for the audit log. Returns `None` if the portal does not request
     /// that time from the provider.
-    pub(crate) fn proof_of(&self, session: &Session) -> Option<String> {
+    pub(crate) fn authentication_timestamp(&self, session: &Session) -> Option<String> {
         self.0.config.sessions.signing_seconds()?;
-        let time = jiff::Timestamp::from_second(session.proven()).ok()?;
-        Some(text_of(time))
+        let time = jiff::Timestamp::from_second(session.authenticated_at()).ok()?;
+        Some(format_timestamp(time))
     }
 
-    pub(crate) fn needs_two_people(&self, act: Act) -> bool {
-        self.0.config.needs_two_people(act)
+    pub(crate) fn needs_dual_approval(&self, act: FormPermission) -> bool {
+        self.0.config.needs_dual_approval(act)
     }
 
     /// Returns a user's most recently used session, or `None` if the user is not signed in.
-    pub(crate) fn session_of(&self, person: &Who) -> Option<Arc<Session>> {
-        self.0.sessions.of_person(&person.id)
+    pub(crate) fn session_of(&self, person: &UserIdentity) -> Option<Arc<Session>> {
+        self.0.sessions.latest_for_user(&person.id)
     }
 
     // Revalidation of users with the identity provider.
 
     /// Returns a user's roles, rechecking with the identity provider after `check_seconds`. A user without a role is
     /// rechecked every time, in case one has just been granted.
-    pub(crate) async fn standing(&self, session: &Session) -> std::result::Result<Roles, Absent> {
-        let longest = self.0.config.sessions.check();
-        let is_new = |standing: &Standing| standing.roles.read && standing.at.elapsed() < longest;
-        let standing = self.ask(session, is_new).await;
-        self.follow(&session.who, standing).await
+    pub(crate) async fn current_roles(&self, session: &Session) -> std::result::Result<Roles, RevalidationFailure> {
+        let longest = self.0.config.sessions.check_interval();
+        let is_new = |standing: &UserStatus| standing.roles.read && standing.at.elapsed() < longest;
+        let standing = self.revalidate_session(session, is_new).await;
+        self.close_approvals_if_removed(&session.who, standing).await
     }
 
     /// Returns a user's roles from a provider check made no earlier than `time`. A slightly older check is accepted for
     /// a user who signs or saves frequently.
-    pub(crate) async fn standing_since(&self, session: &Session, time: Instant) -> std::result::Result<Roles, Absent> {
-        let is_frequent = session.note_form();
+    pub(crate) async fn roles_confirmed_since(
+        &self,
+        session: &Session,
+        time: Instant,
+    ) -> std::result::Result<Roles, RevalidationFailure> {
+        let is_frequent = session.record_submission();
         let is_new =
-            |standing: &Standing| standing.at >= time || is_frequent && standing.at.elapsed() < LONGEST_CONFIRMATION;
-        let standing = self.ask(session, is_new).await;
-        self.follow(&session.who, standing).await
+            |standing: &UserStatus| standing.at >= time || is_frequent && standing.at.elapsed() < MAX_CONFIRMATION_AGE;
+        let standing = self.revalidate_session(session, is_new).await;
+        self.close_approvals_if_removed(&session.who, standing).await
     }
 
     /// Closes a user's pending approvals if the provider rejected this session and confirms none of the user's other
     /// sessions. One rejection is not conclusive, because providers also end valid users' sessions, for example on a
     /// timeout.
-    async fn follow(
+    async fn close_approvals_if_removed(
         &self,
-        who: &Who,
-        standing: std::result::Result<Roles, Absent>,
-    ) -> std::result::Result<Roles, Absent> {
-        if standing == Err(Absent::Removed) {
-            let others = self.standing_of(who).await;
-            if others.is_none_or(|others| others == Err(Absent::Removed)) {
-                self.end_requests_of(who).await;
+        who: &UserIdentity,
+        standing: std::result::Result<Roles, RevalidationFailure>,
+    ) -> std::result::Result<Roles, RevalidationFailure> {
+        if standing == Err(RevalidationFailure::Removed) {
+            let others = self.revalidate_other_user(who).await;
+            if others.is_none_or(|others| others == Err(RevalidationFailure::Removed)) {
+                self.close_approvals_requested_by(who).await;
             }
         }
         standing
@@ -289,31 +302,38 @@ impl Desk {
 
     /// Returns another user's current roles, using any of that user's sessions that the provider still confirms.
     /// Returns `None` if the user has no session, because the provider cannot be queried without one.
-    pub(crate) async fn standing_of(&self, who: &Who) -> Option<std::result::Result<Roles, Absent>> {
+    pub(crate) async fn revalidate_other_user(
+        &self,
+        who: &UserIdentity,
+    ) -> Option<std::result::Result<Roles, RevalidationFailure>> {
         let time = Instant::now();
         let mut is_removed = false;
         // A rejected session is removed, so each iteration tries a different session.
         while let Some(session) = self.session_of(who) {
-            match self.ask(&session, |standing| standing.at >= time).await {
-                Err(Absent::Removed) => is_removed = true,
-                Err(Absent::SignedOut) => {}
+            match self.revalidate_session(&session, |standing| standing.at >= time).await {
+                Err(RevalidationFailure::Removed) => is_removed = true,
+                Err(RevalidationFailure::SignedOut) => {}
                 standing => return Some(standing),
             }
         }
-        is_removed.then_some(Err(Absent::Removed))
+        is_removed.then_some(Err(RevalidationFailure::Removed))
     }
 
-    async fn ask(&self, session: &Session, is_new: impl Fn(&Standing) -> bool) -> std::result::Result<Roles, Absent> {
+    async fn revalidate_session(
+        &self,
+        session: &Session,
+        is_new: impl Fn(&UserStatus) -> bool,
+    ) -> std::result::Result<Roles, RevalidationFailure> {
         let known = || {
             if !self.0.sessions.is_open(session) {
-                return Some(Err(Absent::SignedOut));
+                return Some(Err(RevalidationFailure::SignedOut));
             }
-            let standing = session.standing();
+            let standing = session.status();
             if is_new(&standing) {
                 return Some(Ok(standing.roles));
             }
             let was_silent = standing.silent_until.is_some_and(|until| Instant::now() < until);
-            was_silent.then_some(Err(Absent::Unanswered))
+            was_silent.then_some(Err(RevalidationFailure::Unanswered))
         };
         if let Some(known) = known() {
             return known;
@@ -323,49 +343,51 @@ impl Desk {
         if let Some(known) = known() {
             return known;
         }
-        let before = session.standing();
+        let before = session.status();
         let began = Instant::now();
-        match self.0.provider.ask(&mut grant, &session.who.id).await {
+        match self.0.provider.revalidate_user(&mut grant, &session.who.id).await {
             Ok(claims) => {
-                let roles = Roles::of(&claims, &self.0.config.roles);
-                session.set_standing(Standing {
+                let roles = Roles::from_claims(&claims, &self.0.config.roles);
+                session.set_status(UserStatus {
                     roles,
                     at: began,
                     silent_until: None,
                 });
                 if before.roles.sign && !roles.sign {
-                    self.end_requests_of(&session.who).await;
+                    self.close_approvals_requested_by(&session.who).await;
                 }
                 if before.roles.read && !roles.read {
-                    self.note(Entry::new(Event::Removed, Some(&session.who)).with_note(self.why_no_role(&claims)))
-                        .await;
+                    self.audit(
+                        AuditEntry::new(AuditEvent::Removed, Some(&session.who)).with_note(self.why_no_role(&claims)),
+                    )
+                    .await;
                 }
                 Ok(roles)
             }
-            Err(Fault::Refused(why)) => {
+            Err(ProviderError::Refused(why)) => {
                 self.0.sessions.end(session);
-                self.note(Entry::new(Event::Removed, Some(&session.who)).with_note(why))
+                self.audit(AuditEntry::new(AuditEvent::Removed, Some(&session.who)).with_note(why))
                     .await;
-                Err(Absent::Removed)
+                Err(RevalidationFailure::Removed)
             }
-            Err(why @ (Fault::Ended(_) | Fault::Unconfirmed(_))) => {
+            Err(why @ (ProviderError::Ended(_) | ProviderError::Unconfirmed(_))) => {
                 self.0.sessions.end(session);
-                if matches!(why, Fault::Unconfirmed(_)) {
-                    self.0.sessions.doubt(&session.who.id);
+                if matches!(why, ProviderError::Unconfirmed(_)) {
+                    self.0.sessions.mark_unconfirmed(&session.who.id);
                 }
                 let why = why.to_string();
-                self.note(Entry::new(Event::SignedOut, Some(&session.who)).with_note(why))
+                self.audit(AuditEntry::new(AuditEvent::SignedOut, Some(&session.who)).with_note(why))
                     .await;
-                Err(Absent::SignedOut)
+                Err(RevalidationFailure::SignedOut)
             }
             // A response that fails verification does not confirm the user.
-            Err(Fault::Unanswered(why) | Fault::Settings(why) | Fault::False(why)) => {
+            Err(ProviderError::Unanswered(why) | ProviderError::Settings(why) | ProviderError::False(why)) => {
                 tracing::warn!(%why, "failed to verify the user with the identity provider; signing is disabled");
-                session.set_standing(Standing {
-                    silent_until: Some(Instant::now() + PROVIDER_PAUSE + 2 * began.elapsed()),
+                session.set_status(UserStatus {
+                    silent_until: Some(Instant::now() + PROVIDER_BACKOFF + 2 * began.elapsed()),
                     ..before
                 });
-                Err(Absent::Unanswered)
+                Err(RevalidationFailure::Unanswered)
             }
         }
     }
@@ -378,7 +400,7 @@ impl Desk {
             tracing::warn!(%why, "user has no role");
             return why;
         }
-        let groups = listed_groups(claims, settings);
+        let groups = format_groups(claims, settings);
         tracing::warn!(
             claim = settings.claim,
             groups,
@@ -389,41 +411,44 @@ impl Desk {
 
     /// Appends an audit log entry, ignoring failure so that users keep read access. A failure is logged, and signing is
     /// disabled until the audit log is writable again.
-    pub(crate) async fn note(&self, entry: Entry) {
+    pub(crate) async fn audit(&self, entry: AuditEntry) {
         let _ = self.0.record.append(entry).await;
     }
 
     /// Closes the pending approvals requested by a user who is no longer allowed to sign.
-    pub(crate) async fn end_requests_of(&self, who: &Who) {
-        for one in self.0.requests.end(|approval| approval.by.id == who.id) {
-            self.note_end(&one, "the requester is no longer allowed to sign").await;
+    pub(crate) async fn close_approvals_requested_by(&self, who: &UserIdentity) {
+        for one in self.0.requests.remove_where(|approval| approval.by.id == who.id) {
+            self.report_expiry(&one, "the requester is no longer allowed to sign")
+                .await;
         }
     }
 
     /// Logs that a pending approval closed without a decision, and notifies the requester.
-    pub(crate) async fn note_end(&self, one: &Waiting, why: &str) {
-        self.outcomes()
-            .add(Outcome::new(one, End::Expired { why: why.to_owned() }));
-        self.record_end(one, why).await;
+    pub(crate) async fn report_expiry(&self, one: &ApprovalRequest, why: &str) {
+        self.outcomes().add(ApprovalOutcome::new(
+            one,
+            ApprovalResolution::Expired { why: why.to_owned() },
+        ));
+        self.audit_expiry(one, why).await;
     }
 
     /// Logs that a pending approval closed without a decision, but does not notify the requester.
-    pub(crate) async fn record_end(&self, one: &Waiting, why: &str) {
-        let entry = Entry {
+    pub(crate) async fn audit_expiry(&self, one: &ApprovalRequest, why: &str) {
+        let entry = AuditEntry {
             request: Some(one.id.clone()),
             act: Some(one.act),
-            about: Some(one.wants()),
+            about: Some(one.action_summary()),
             form: Some(one.form.clone()),
             choice: one.choice().map(str::to_owned),
             seen: one.field("seen").map(str::to_owned),
-            ..Entry::new(Event::Expired, Some(&one.by))
+            ..AuditEntry::new(AuditEvent::Expired, Some(&one.by))
         };
-        self.note(entry.with_note(why)).await;
+        self.audit(entry.with_note(why)).await;
     }
 }
 
 /// Formats a user's groups for the server log, spelled as the provider sent them.
-fn listed_groups(claims: &Claims, settings: &RoleSettings) -> String {
+fn format_groups(claims: &Claims, settings: &RoleSettings) -> String {
     let groups = claim(claims, &settings.claim)
         .map(ToString::to_string)
         .unwrap_or_default();
@@ -432,12 +457,12 @@ fn listed_groups(claims: &Claims, settings: &RoleSettings) -> String {
 
 /// Returns the error page shown while the identity provider is unavailable. `typed` is the user's form input, which the
 /// page shows again.
-pub(crate) fn silent(typed: Vec<String>) -> Response {
+pub(crate) fn provider_unavailable_page(typed: Vec<String>) -> Response {
     let why = "Your organisation's sign-in service is not responding. Try again in a minute, and contact your \
          administrator if the problem continues.";
-    let page = Problem {
+    let page = ProblemPage {
         typed,
-        ..Problem::new("Sign-in is temporarily unavailable.", why)
+        ..ProblemPage::new("Sign-in is temporarily unavailable.", why)
     };
     page.with_next("/ui", "Try again")
         .page(None, StatusCode::SERVICE_UNAVAILABLE)

@@ -11,35 +11,35 @@ use std::{fs, sync::Arc, time::Duration};
 use agent::{Agent, Settings, SigningGuard as _};
 use axum::body::{Body, to_bytes};
 use client::{Profile, Profiles, TxId};
-use company::{CLIENT, Company};
+use company::{CLIENT_ID, MockProvider};
 use crypto::{Curve, SigningKey, issue};
 use http::{Request, StatusCode, header};
 use serde_json::json;
-use web_ui::Act;
+use web_ui::FormPermission;
 
 use crate::{
     Config, Desk,
-    audit_log::verify_record,
+    audit_log::verify_audit_log,
     authorization::FormAuthorization,
-    pending_approvals::{About, Asking, Waiting},
-    session::{Account, Session, Who},
+    pending_approvals::{ApprovalRequest, ApprovalRequester, FormSummary},
+    session::{AccountIdentifiers, Session, UserIdentity},
 };
 
 const ORIGIN: &str = "https://desk.ada.example";
 
 /// A test portal with its mock identity provider and temporary directory.
-struct Stage {
+struct TestPortal {
     desk: Desk,
-    company: Company,
+    company: MockProvider,
     folder: tempfile::TempDir,
 }
 
-impl Stage {
-    async fn set() -> Self {
-        Self::set_with(|_| ()).await
+impl TestPortal {
+    async fn start() -> Self {
+        Self::start_with(|_| ()).await
     }
 
-    async fn set_with(change: impl FnOnce(&mut Config)) -> Self {
+    async fn start_with(change: impl FnOnce(&mut Config)) -> Self {
         let (mut config, agent, company, folder) = Self::prepare().await;
         change(&mut config);
         let desk = Desk::open(config, agent, web_ui::Tools::default()).await.unwrap();
@@ -47,8 +47,8 @@ impl Stage {
     }
 
     /// Creates the configuration, member agent, mock provider and directory needed to open a portal.
-    async fn prepare() -> (Config, Agent, Company, tempfile::TempDir) {
-        let company = Company::start(&[
+    async fn prepare() -> (Config, Agent, MockProvider, tempfile::TempDir) {
+        let company = MockProvider::start(&[
             ("lea", &["legal"]),
             ("lou", &["legal"]),
             ("eve", &["engineering"]),
@@ -81,7 +81,7 @@ impl Stage {
             "profile": "ada",
             "public_url": ORIGIN,
             "listen": {"address": "127.0.0.1:0", "behind_proxy": true},
-            "provider": {"issuer": company.issuer, "client_id": CLIENT, "client_secret_file": "secret"},
+            "provider": {"issuer": company.issuer, "client_id": CLIENT_ID, "client_secret_file": "secret"},
             "roles": {"read": ["staff"], "draft": ["engineering"], "sign": ["legal"]},
             "two_people": ["proposals"],
             "sessions": {"check_seconds": 1},
@@ -96,7 +96,13 @@ impl Stage {
     }
 
     /// Creates a pending approval on behalf of the session's user.
-    fn ask(&self, session: &Session, act: Act, form: &str, fields: &[(&str, &str)]) -> Waiting {
+    fn request_approval(
+        &self,
+        session: &Session,
+        act: FormPermission,
+        form: &str,
+        fields: &[(&str, &str)],
+    ) -> ApprovalRequest {
         let fields = fields
             .iter()
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
@@ -105,22 +111,22 @@ impl Stage {
             .add(
                 act,
                 form,
-                About {
+                FormSummary {
                     headline: "Birch asks".into(),
                     wants: "remove Birch".into(),
                 },
                 fields.collect(),
-                &Asking {
+                &ApprovalRequester {
                     by: &session.who,
                     account: &session.account,
-                    is_signatory: session.standing().roles.signatory,
+                    is_signatory: session.status().roles.signatory,
                 },
             )
             .unwrap()
     }
 
     fn session(&self, person: &str) -> Arc<Session> {
-        let who = Who {
+        let who = UserIdentity {
             id: person.into(),
             name: String::new(),
         };
@@ -128,22 +134,22 @@ impl Stage {
     }
 
     /// Requests authorisation to use the member's key, returning the error code if it is denied.
-    async fn admit(&self, session: &Arc<Session>, act: Act) -> Result<(), String> {
-        let authorization = FormAuthorization::of_form(&self.desk, session, act, "/ui/proposals/1/vote", &[]);
+    async fn admit(&self, session: &Arc<Session>, act: FormPermission) -> Result<(), String> {
+        let authorization = FormAuthorization::for_form(&self.desk, session, act, "/ui/proposals/1/vote", &[]);
         authorization
             .before()
             .await
             .map_err(|why| why.code().unwrap_or_default())
     }
 
-    fn record(&self) -> String {
+    fn verified_audit_log(&self) -> String {
         let file = self.folder.path().join("desk/record.jsonl");
-        verify_record(&file).unwrap();
+        verify_audit_log(&file).unwrap();
         fs::read_to_string(file).unwrap()
     }
 }
 
-struct Answer {
+struct TestResponse {
     status: StatusCode,
     location: String,
     text: String,
@@ -156,7 +162,7 @@ struct Browser {
 }
 
 impl Browser {
-    async fn send(&mut self, stage: &Stage, request: http::request::Builder, body: String) -> Answer {
+    async fn send(&mut self, stage: &TestPortal, request: http::request::Builder, body: String) -> TestResponse {
         let cookies: Vec<String> = self
             .cookies
             .iter()
@@ -180,18 +186,18 @@ impl Browser {
         let location = location.map_or_else(String::new, |to| to.to_str().unwrap().to_owned());
         let status = response.status();
         let text = to_bytes(response.into_body(), 1 << 20).await.unwrap();
-        Answer {
+        TestResponse {
             status,
             location,
             text: String::from_utf8_lossy(&text).into_owned(),
         }
     }
 
-    async fn get(&mut self, stage: &Stage, path: &str) -> Answer {
+    async fn get(&mut self, stage: &TestPortal, path: &str) -> TestResponse {
         self.send(stage, Request::get(path), String::new()).await
     }
 
-    async fn post(&mut self, stage: &Stage, path: &str, body: &str) -> Answer {
+    async fn post(&mut self, stage: &TestPortal, path: &str, body: &str) -> TestResponse {
         let request = Request::post(path)
             .header("origin", ORIGIN)
             .header("content-type", "application/x-www-form-urlencoded");
@@ -199,7 +205,7 @@ impl Browser {
     }
 
     /// Signs in at the provider and returns the callback URL, without following it.
-    async fn callback(&mut self, stage: &Stage, person: &str) -> String {
+    async fn callback(&mut self, stage: &TestPortal, person: &str) -> String {
         let asked = self.get(stage, "/ui/contracts?find=a").await;
         assert_eq!(asked.location, "/desk/sign-in?to=%2Fui%2Fcontracts%3Ffind%3Da");
         let sent = self.get(stage, &asked.location).await;
@@ -212,7 +218,7 @@ impl Browser {
         format!("/desk/callback?{}", stage.company.sign_in(&sent.location, person))
     }
 
-    async fn sign_in(stage: &Stage, person: &str) -> Self {
+    async fn sign_in(stage: &TestPortal, person: &str) -> Self {
         let mut browser = Self::default();
         let back = browser.callback(stage, person).await;
         let answer = browser.get(stage, &back).await;
@@ -223,7 +229,7 @@ impl Browser {
 
 #[tokio::test]
 async fn groups_determine_permitted_forms() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     let mut without = Browser::sign_in(&stage, "tom").await;
     let page = without.get(&stage, "/ui").await;
     assert_eq!(page.status, StatusCode::FORBIDDEN);
@@ -234,11 +240,11 @@ async fn groups_determine_permitted_forms() {
     );
 
     // Submit every form with every role.
-    let expected = |person: &str, act: Act| match act {
-        Act::Look => true,
-        Act::MemberKey => false,
-        Act::Prepare => person != "sam",
-        Act::Draft => person == "eve",
+    let expected = |person: &str, act: FormPermission| match act {
+        FormPermission::Look => true,
+        FormPermission::MemberKey => false,
+        FormPermission::Prepare => person != "sam",
+        FormPermission::Draft => person == "eve",
         _ => person == "lea",
     };
     for person in ["sam", "eve", "lea"] {
@@ -252,7 +258,7 @@ async fn groups_determine_permitted_forms() {
         let unknown = browser.post(&stage, "/ui/unknown", "").await;
         assert_eq!(unknown.status, StatusCode::NOT_FOUND);
     }
-    let record = stage.record();
+    let record = stage.verified_audit_log();
     assert!(
         record.contains("\"event\":\"refused\"") && record.contains("sam of ada"),
         "{record}"
@@ -261,7 +267,7 @@ async fn groups_determine_permitted_forms() {
 
 #[tokio::test]
 async fn error_page_preserves_form_input() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     let field =
         |name: &str, value: &str| format!("--b\r\ncontent-disposition: form-data; name=\"{name}\r\n\r\n{value}\r\n");
     let with_file = field("file\"; filename=\"a.txt\"", "Clause.") + &field("text\"", "Three days") + "--b--\r\n";
@@ -293,7 +299,7 @@ async fn error_page_preserves_form_input() {
 
 #[tokio::test]
 async fn form_sent_after_session_expiry_is_restored_after_sign_in() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     let mut browser = Browser::default();
     let draft = "form_token=old&version=2.7&text=Three+%3Cdays%3E%0D%0AFour";
     let ended = browser.post(&stage, "/ui/contracts/trial/edit", draft).await;
@@ -329,10 +335,10 @@ async fn form_sent_after_session_expiry_is_restored_after_sign_in() {
 
 #[tokio::test]
 async fn keepalive_extends_idle_session() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     let mut eve = Browser::sign_in(&stage, "eve").await;
     for _ in 0..2 {
-        stage.session("eve").rest(Duration::from_secs(20 * 60));
+        stage.session("eve").simulate_idle(Duration::from_secs(20 * 60));
         let here = Request::get("/desk/here").header("hx-request", "true");
         assert_eq!(
             eve.send(&stage, here, String::new()).await.status,
@@ -343,7 +349,7 @@ async fn keepalive_extends_idle_session() {
 
 #[tokio::test]
 async fn failed_startup_signs_nothing() {
-    let (config, agent, _company, folder) = Stage::prepare().await;
+    let (config, agent, _company, folder) = TestPortal::prepare().await;
     let directory = folder.path().join("desk");
     fs::create_dir(&directory).unwrap();
     fs::write(directory.join("requests.json"), "[").unwrap();
@@ -354,11 +360,18 @@ async fn failed_startup_signs_nothing() {
 
 #[tokio::test]
 async fn requester_sees_approval_outcome() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     let mut lea = Browser::sign_in(&stage, "lea").await;
     let mut lou = Browser::sign_in(&stage, "lou").await;
     let vote = [("vote", "yes")];
-    let ask = || stage.ask(&stage.session("lea"), Act::Votes, "/ui/proposals/1/vote", &vote);
+    let ask = || {
+        stage.request_approval(
+            &stage.session("lea"),
+            FormPermission::Votes,
+            "/ui/proposals/1/vote",
+            &vote,
+        )
+    };
     let one = ask();
     let address = format!("/desk/requests/{}", one.id);
     // The service is unreachable, so the request can be declined but not approved.
@@ -368,7 +381,7 @@ async fn requester_sees_approval_outcome() {
         "{page}"
     );
     let decline = format!("{address}/decline");
-    let answering = stage.desk.requests().answer(&one.id).unwrap();
+    let answering = stage.desk.requests().claim(&one.id).unwrap();
     let twice = lou.post(&stage, &decline, "").await;
     assert!(twice.status == StatusCode::CONFLICT && twice.text.contains("is being processed"));
     drop(answering);
@@ -411,24 +424,30 @@ async fn requester_sees_approval_outcome() {
 
 #[tokio::test]
 async fn audit_log_records_saved_drafts_and_opened_results() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     Browser::sign_in(&stage, "eve").await;
     let eve = stage.session("eve");
-    let draft = FormAuthorization::of_form(&stage.desk, &eve, Act::Draft, "/ui/contracts/trial/edit", &[]);
+    let draft = FormAuthorization::for_form(
+        &stage.desk,
+        &eve,
+        FormPermission::Draft,
+        "/ui/contracts/trial/edit",
+        &[],
+    );
     draft.before().await.unwrap();
     // Simulate a conflicting edit, where nothing is saved.
     draft.after(&[], None).await;
-    assert!(!stage.record().contains("drafted"));
+    assert!(!stage.verified_audit_log().contains("drafted"));
     draft.after(&[TxId::new(2, 45)], None).await;
 
     let form = "/ui/contracts/trial/results/r/file";
-    let result = FormAuthorization::of_form(&stage.desk, &eve, Act::Prepare, form, &[]);
+    let result = FormAuthorization::for_form(&stage.desk, &eve, FormPermission::Prepare, form, &[]);
     result.before().await.unwrap();
-    assert!(stage.record().contains("\"event\":\"opening\""));
+    assert!(stage.verified_audit_log().contains("\"event\":\"opening\""));
     assert!(!eve.has_opened(form));
     result.after(&[TxId::new(2, 46)], None).await;
     assert!(eve.has_opened(form) && !eve.has_opened("/ui/contracts/trial/results/other/file"));
-    let record = stage.record();
+    let record = stage.verified_audit_log();
     for words in ["\"event\":\"drafted\"", "2.45", "\"event\":\"opened\"", "2.46"] {
         assert!(record.contains(words), "{words}: {record}");
     }
@@ -436,14 +455,19 @@ async fn audit_log_records_saved_drafts_and_opened_results() {
 
 #[tokio::test]
 async fn dual_approval_waits_for_second_user() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     Browser::sign_in(&stage, "lea").await;
     let lea = stage.session("lea");
     assert_eq!(
-        stage.admit(&lea, Act::Proposals).await,
+        stage.admit(&lea, FormPermission::Proposals).await,
         Err("SecondPersonNeeded".into())
     );
-    let one = stage.ask(&lea, Act::Proposals, "/ui/propose", &[("reason", "<b>new</b>")]);
+    let one = stage.request_approval(
+        &lea,
+        FormPermission::Proposals,
+        "/ui/propose",
+        &[("reason", "<b>new</b>")],
+    );
     let confirm = format!("/desk/requests/{}/confirm", one.id);
     let digest = format!("digest={}", one.digest());
     let mut same = Browser::sign_in(&stage, "lea").await;
@@ -480,16 +504,21 @@ async fn dual_approval_waits_for_second_user() {
         StatusCode::NOT_FOUND
     );
     assert!(stage.desk.requests().all().is_empty());
-    assert!(stage.record().contains("no longer allowed to sign"));
+    assert!(stage.verified_audit_log().contains("no longer allowed to sign"));
 }
 
 #[tokio::test]
 async fn user_cannot_self_approve_with_second_account() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     let called = |name: &str| stage.company.behaviour().lies = json!({ "email": name });
     called("lea@ada.example");
     Browser::sign_in(&stage, "lea").await;
-    let one = stage.ask(&stage.session("lea"), Act::Votes, "/ui/proposals/1/vote", &[]);
+    let one = stage.request_approval(
+        &stage.session("lea"),
+        FormPermission::Votes,
+        "/ui/proposals/1/vote",
+        &[],
+    );
     let confirm = format!("/desk/requests/{}/confirm", one.id);
     let digest = format!("digest={}", one.digest());
     called("Lea@ada.example");
@@ -512,9 +541,9 @@ async fn user_cannot_self_approve_with_second_account() {
 
 #[tokio::test]
 async fn pending_approvals_close_when_client_registration_changes() {
-    let (config, agent, _company, folder) = Stage::prepare().await;
+    let (config, agent, _company, folder) = TestPortal::prepare().await;
     let open = |config: &Config| Desk::open(config.clone(), agent.clone(), web_ui::Tools::default());
-    let who = Who {
+    let who = UserIdentity {
         id: "lea".into(),
         name: "Lea".into(),
     };
@@ -522,13 +551,13 @@ async fn pending_approvals_close_when_client_registration_changes() {
     let requests = desk.requests();
     let vote = "/ui/proposals/1/vote";
     let asked = requests.add(
-        Act::Votes,
+        FormPermission::Votes,
         vote,
-        About::default(),
+        FormSummary::default(),
         Vec::new(),
-        &Asking {
+        &ApprovalRequester {
             by: &who,
-            account: &Account::default(),
+            account: &AccountIdentifiers::default(),
             is_signatory: true,
         },
     );
@@ -558,25 +587,42 @@ async fn pending_approvals_close_when_client_registration_changes() {
 
 #[tokio::test]
 async fn stopping_actions_skip_dual_approval() {
-    let stage = Stage::set_with(|config| config.two_people = vec![Act::Votes, Act::Proposals, Act::Consent]).await;
+    let stage = TestPortal::start_with(|config| {
+        config.two_people = vec![
+            FormPermission::Votes,
+            FormPermission::Proposals,
+            FormPermission::Consent,
+        ]
+    })
+    .await;
     Browser::sign_in(&stage, "lea").await;
     let lea = stage.session("lea");
     let software = r#"[{"name":"hold_software","args":{"contractId":"a"}}]"#;
     let both =
         r#"[{"name":"hold_software","args":{"contractId":"a"}},{"name":"admit_software","args":{"contractId":"a"}}]"#;
     for (act, form, field, waits) in [
-        (Act::Consent, "/ui/contracts/a/consent", ("to", "off"), false),
-        (Act::Consent, "/ui/contracts/a/consent", ("to", "on"), true),
-        (Act::Proposals, "/ui/proposals/1/withdraw", ("", ""), false),
-        (Act::Proposals, "/ui/contracts/a/propose", ("seen", "ab"), true),
-        (Act::Proposals, "/ui/contracts/a/propose", ("actions", software), true),
-        (Act::Proposals, "/ui/propose", ("actions", software), false),
-        (Act::Proposals, "/ui/propose", ("actions", both), true),
-        (Act::Proposals, "/ui/propose", ("actions", "[]"), true),
-        (Act::Votes, "/ui/proposals/1/vote", ("vote", "yes"), true),
+        (FormPermission::Consent, "/ui/contracts/a/consent", ("to", "off"), false),
+        (FormPermission::Consent, "/ui/contracts/a/consent", ("to", "on"), true),
+        (FormPermission::Proposals, "/ui/proposals/1/withdraw", ("", ""), false),
+        (
+            FormPermission::Proposals,
+            "/ui/contracts/a/propose",
+            ("seen", "ab"),
+            true,
+        ),
+        (
+            FormPermission::Proposals,
+            "/ui/contracts/a/propose",
+            ("actions", software),
+            true,
+        ),
+        (FormPermission::Proposals, "/ui/propose", ("actions", software), false),
+        (FormPermission::Proposals, "/ui/propose", ("actions", both), true),
+        (FormPermission::Proposals, "/ui/propose", ("actions", "[]"), true),
+        (FormPermission::Votes, "/ui/proposals/1/vote", ("vote", "yes"), true),
     ] {
         let fields = [(field.0.to_owned(), field.1.to_owned())];
-        let authorization = FormAuthorization::of_form(&stage.desk, &lea, act, form, &fields);
+        let authorization = FormAuthorization::for_form(&stage.desk, &lea, act, form, &fields);
         let admitted = authorization.before().await;
         assert_eq!(admitted.is_err(), waits, "{form} {field:?}: {admitted:?}");
     }

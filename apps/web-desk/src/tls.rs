@@ -19,78 +19,78 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject
 
 use crate::{
     DeskError, Result,
-    config::{Listen, read_named},
+    config::{ListenSettings, read_setting_file},
 };
 
 /// Interval for checking whether the certificate files have changed.
-const LOOK_INTERVAL: Duration = Duration::from_secs(30);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(30);
 /// Seconds before certificate expiry at which warnings begin. They are logged at startup and then daily.
-const WARNING_TIME: i64 = 14 * 24 * 3600;
+const EXPIRY_WARNING_SECONDS: i64 = 14 * 24 * 3600;
 const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 /// The TLS certificate and key files, and their most recently loaded contents.
 #[derive(Debug)]
-pub(crate) struct Identity {
+pub(crate) struct TlsIdentity {
     certificate_file: PathBuf,
     key_file: PathBuf,
-    current: RwLock<Presented>,
+    current: RwLock<LoadedCertificate>,
 }
 
 #[derive(Debug, Clone)]
-struct Presented {
+struct LoadedCertificate {
     /// Digest of the certificate and key files, used to detect changes.
     digest: crypto::Digest,
     key: Arc<CertifiedKey>,
     certificate: Certificate,
 }
 
-impl Identity {
+impl TlsIdentity {
     /// Loads the certificate and key. Returns `None` behind a reverse proxy.
     ///
     /// # Errors
     /// Fails if either file is unusable. The error identifies the file.
-    pub(crate) fn read(listen: &Listen) -> Result<Option<Arc<Self>>> {
+    pub(crate) fn read(listen: &ListenSettings) -> Result<Option<Arc<Self>>> {
         let (Some(certificate_file), Some(key_file)) = (&listen.certificate_file, &listen.key_file) else {
             return Ok(None);
         };
         let identity = Self {
             certificate_file: certificate_file.clone(),
             key_file: key_file.clone(),
-            current: RwLock::new(Presented::read(certificate_file, key_file)?),
+            current: RwLock::new(LoadedCertificate::read(certificate_file, key_file)?),
         };
-        identity.warn_of_end();
+        identity.warn_if_expiring();
         Ok(Some(Arc::new(identity)))
     }
 
-    fn warn_of_end(&self) {
-        if self.ends() < client::now() + WARNING_TIME {
+    fn warn_if_expiring(&self) {
+        if self.expires_at() < client::now() + EXPIRY_WARNING_SECONDS {
             tracing::warn!(
                 file = %self.certificate_file.display(),
                 "the team portal's certificate {}: renew it; the new certificate is loaded without a restart",
-                self.end_in_words()
+                self.describe_expiry()
             );
         }
     }
 
     /// Returns when the certificate expires, in Unix seconds.
-    fn ends(&self) -> i64 {
-        self.presented().certificate.not_after()
+    fn expires_at(&self) -> i64 {
+        self.current().certificate.not_after()
     }
 
-    pub(crate) fn has_ended(&self) -> bool {
-        self.ends() < client::now()
+    pub(crate) fn is_expired(&self) -> bool {
+        self.expires_at() < client::now()
     }
 
     /// Returns "expires on DATE" or "expired on DATE".
-    pub(crate) fn end_in_words(&self) -> String {
-        let day = jiff::Timestamp::from_second(self.ends()).map(|at| at.strftime("%Y-%m-%d").to_string());
-        let verb = if self.has_ended() { "expired" } else { "expires" };
+    pub(crate) fn describe_expiry(&self) -> String {
+        let day = jiff::Timestamp::from_second(self.expires_at()).map(|at| at.strftime("%Y-%m-%d").to_string());
+        let verb = if self.is_expired() { "expired" } else { "expires" };
         format!("{verb} on {}", day.unwrap_or_default())
     }
 
     /// Returns whether the certificate is valid for the name `host`. The issuer is not checked.
-    pub(crate) fn is_for(&self, host: &str) -> bool {
-        let presented = self.presented();
+    pub(crate) fn covers_host(&self, host: &str) -> bool {
+        let presented = self.current();
         let certificate = presented.key.cert.first().map(ParsedCertificate::try_from);
         let (Some(Ok(certificate)), Ok(name)) = (certificate, ServerName::try_from(host)) else {
             return false;
@@ -98,22 +98,22 @@ impl Identity {
         verify_server_name(&certificate, &name).is_ok()
     }
 
-    fn presented(&self) -> Presented {
+    fn current(&self) -> LoadedCertificate {
         self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Reloads the certificate whenever its files change, and never returns. The previous certificate stays in use
     /// while the new certificate and key do not match.
-    pub(crate) async fn follow(&self) {
+    pub(crate) async fn watch_files(&self) {
         let mut told = String::new();
         let mut warned = Instant::now();
         loop {
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(RELOAD_INTERVAL).await;
             if warned.elapsed() > WARNING_INTERVAL {
-                self.warn_of_end();
+                self.warn_if_expiring();
                 warned = Instant::now();
             }
-            match self.renew().map_err(|why| why.to_string()) {
+            match self.reload_if_changed().map_err(|why| why.to_string()) {
                 Ok(()) => told.clear(),
                 Err(why) => {
                     if told != why {
@@ -125,9 +125,9 @@ impl Identity {
         }
     }
 
-    fn renew(&self) -> Result<()> {
-        let new = Presented::read(&self.certificate_file, &self.key_file)?;
-        if new.digest != self.presented().digest {
+    fn reload_if_changed(&self) -> Result<()> {
+        let new = LoadedCertificate::read(&self.certificate_file, &self.key_file)?;
+        if new.digest != self.current().digest {
             *self.current.write().unwrap_or_else(PoisonError::into_inner) = new;
             tracing::info!("loaded the team portal's renewed certificate");
         }
@@ -138,7 +138,7 @@ impl Identity {
     ///
     /// # Errors
     /// Fails if the cryptography provider does not support the default protocol versions.
-    pub(crate) fn server(self: Arc<Self>) -> Result<Arc<ServerConfig>> {
+    pub(crate) fn server_config(self: Arc<Self>) -> Result<Arc<ServerConfig>> {
         let config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
             .with_safe_default_protocol_versions()
             .map_err(|why| DeskError::Setting(format!("failed to set up TLS: {why}")))?;
@@ -148,21 +148,21 @@ impl Identity {
     }
 }
 
-impl ResolvesServerCert for Identity {
+impl ResolvesServerCert for TlsIdentity {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.presented().key)
+        Some(self.current().key)
     }
 }
 
-impl Presented {
+impl LoadedCertificate {
     fn read(certificate_file: &Path, key_file: &Path) -> Result<Self> {
         let [of_certificate, of_key] = ["listen.certificate_file", "listen.key_file"];
         let in_certificate = |why: &dyn fmt::Display| {
             DeskError::setting(of_certificate, format!("{}: {why}", certificate_file.display()))
         };
         let in_key = |why: &dyn fmt::Display| DeskError::setting(of_key, format!("{}: {why}", key_file.display()));
-        let chain = read_named(of_certificate, certificate_file)?;
-        let key = Zeroizing::new(read_named(of_key, key_file)?);
+        let chain = read_setting_file(of_certificate, certificate_file)?;
+        let key = Zeroizing::new(read_setting_file(of_key, key_file)?);
         let digest = crypto::sha256_parts(&[&crypto::sha256(&chain), &crypto::sha256(&key)]);
         let certificates: std::result::Result<Vec<CertificateDer<'static>>, _> =
             CertificateDer::pem_slice_iter(&chain).collect();
@@ -215,29 +215,31 @@ mod tests {
             certificate.not_after()
         };
         let first = write(1_700_000_000, [true, true]);
-        let listen = Listen {
+        let listen = ListenSettings {
             address: ([127, 0, 0, 1], 0).into(),
             certificate_file: Some(certificate_file.clone()),
             key_file: Some(key_file.clone()),
             behind_proxy: false,
         };
-        let identity = Identity::read(&listen).unwrap().unwrap();
+        let identity = TlsIdentity::read(&listen).unwrap().unwrap();
         assert!(
-            identity.is_for("desk.ada.example") && !identity.is_for("ada.example") && !identity.is_for("127.0.0.1")
+            identity.covers_host("desk.ada.example")
+                && !identity.covers_host("ada.example")
+                && !identity.covers_host("127.0.0.1")
         );
         write(1_800_000_000, [true, false]);
         assert!(
             identity
-                .renew()
+                .reload_if_changed()
                 .unwrap_err()
                 .to_string()
                 .contains("does not match the certificate in")
         );
-        assert_eq!(identity.ends(), first);
-        assert_eq!(identity.end_in_words(), "expired on 2023-11-15");
+        assert_eq!(identity.expires_at(), first);
+        assert_eq!(identity.describe_expiry(), "expired on 2023-11-15");
         let second = write(1_900_000_000, [true, true]);
-        identity.renew().unwrap();
-        assert_eq!(identity.ends(), second);
-        assert_eq!(identity.end_in_words(), "expires on 2030-03-18");
+        identity.reload_if_changed().unwrap();
+        assert_eq!(identity.expires_at(), second);
+        assert_eq!(identity.describe_expiry(), "expires on 2030-03-18");
     }
 }

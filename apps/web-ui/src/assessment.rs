@@ -12,7 +12,7 @@ use text_diff::sentence;
 
 /// An assessment's verdict as a sentence whose second half is highlighted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Judgement {
+pub(crate) struct VerdictSummary {
     /// First half of the sentence. Empty if the second half is a complete statement.
     pub(crate) begin: &'static str,
     /// CSS class of the second half: `good`, `unsure` or `no`.
@@ -25,7 +25,7 @@ pub(crate) struct Judgement {
 
 /// The result of checking one property of the service.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Check {
+pub(crate) struct PropertyCheck {
     pub(crate) label: &'static str,
     /// CSS class of the finding: `ok`, `unsure`, `no` or empty.
     pub(crate) class: &'static str,
@@ -35,7 +35,7 @@ pub(crate) struct Check {
 
 /// Actions that certain parties can take without anyone else's agreement.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Alone {
+pub(crate) struct UnilateralPowers {
     /// The parties' names.
     pub(crate) who: Vec<String>,
     /// The actions that these parties can take, one sentence each.
@@ -43,29 +43,29 @@ pub(crate) struct Alone {
 }
 
 /// Explains what the host can do to a service that runs without a TEE.
-pub(crate) const IN_THE_CLEAR: &str = "The service is running without hardware protection (a trusted execution \
+pub(crate) const NO_TEE_WARNING: &str = "The service is running without hardware protection (a trusted execution \
      environment, or TEE). Its host can read and change everything in it, including keys. Use it for testing only, \
      not for real data.";
 
 /// Explains the limits of evidence that has no UVM endorsement.
-const BARE_MEASUREMENT: &str = "The hardware proves how the virtual machine was started (its launch measurement). \
+const BARE_MEASUREMENT_WARNING: &str = "The hardware proves how the virtual machine was started (its launch measurement). \
      This only verifies the software if the measurement was computed from an image that contains cgs. Otherwise, \
      the machine's administrator could run other software and read all keys. Ask how the measurement was computed.";
 
 /// Summarises an assessment for an invited party that has not joined yet.
-pub(crate) fn of_invitation(assessment: &Assessment) -> Judgement {
+pub(crate) fn summarize_for_invitee(assessment: &Assessment) -> VerdictSummary {
     let proven = "The service is running the software specified in your invitation, and its host cannot see inside \
          it (remote attestation).";
     let refused = "Do not join. The service does not match your invitation.";
     let whom = "Contact the member that invited you. Do not use any address or phone number shown on this page.";
-    Judgement::new(
+    VerdictSummary::new(
         assessment,
         ["The service matches your invitation,", proven, refused, whom],
     )
 }
 
 /// Summarises an assessment for an existing member.
-pub(crate) fn of_service(assessment: &Assessment) -> Judgement {
+pub(crate) fn summarize_for_member(assessment: &Assessment) -> VerdictSummary {
     let proven = "The host cannot see inside the service or modify it without being detected (remote attestation).";
     let refused = "Do not sign anything. The service does not match what was agreed.";
     let whom = "Contact the other members. Do not use any address or phone number shown on this page.";
@@ -73,17 +73,17 @@ pub(crate) fn of_service(assessment: &Assessment) -> Judgement {
         Verdict::Verified if !assessment.has_bare_measurement() => "The service is running as agreed,",
         _ => "The service reports the agreed configuration,",
     };
-    Judgement::new(assessment, [begin, proven, refused, whom])
+    VerdictSummary::new(assessment, [begin, proven, refused, whom])
 }
 
-impl Judgement {
+impl VerdictSummary {
     /// Chooses the wording for the assessment's verdict. `refused` is shown if the service must not be used, and `whom`
     /// says who to contact in that case.
     fn new(assessment: &Assessment, [begin, proven, refused, whom]: [&'static str; 4]) -> Self {
         let (begin, class, end, lead) = match assessment.verdict() {
             Verdict::Verified if assessment.has_bare_measurement() => {
                 let end = "but its attestation may not cover the software.";
-                (begin, "unsure", end, BARE_MEASUREMENT)
+                (begin, "unsure", end, BARE_MEASUREMENT_WARNING)
             }
             Verdict::Verified => (begin, "good", "and the hardware confirms it.", proven),
             Verdict::NotVerifiable => {
@@ -102,18 +102,18 @@ impl Judgement {
 }
 
 fn why_not_verifiable(assessment: &Assessment) -> &'static str {
-    if assessment.judged.platform == VIRTUAL {
-        return IN_THE_CLEAR;
+    if assessment.judged.platform == VIRTUAL_PLATFORM {
+        return NO_TEE_WARNING;
     }
     if assessment.has_bare_measurement() {
-        return BARE_MEASUREMENT;
+        return BARE_MEASUREMENT_WARNING;
     }
     "The hardware proves that the service is running software that the members approved (remote attestation). To be \
      sure that it is the right software, ask another member for the expected digest."
 }
 
 /// The evidence format of the virtual platform, which has no TEE.
-pub(crate) const VIRTUAL: &str = "Insecure_Virtual";
+pub(crate) const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 
 /// A group of related findings that the web UI shows under one label.
 #[derive(Debug, Clone, Copy)]
@@ -157,7 +157,7 @@ impl Property {
 
 /// Returns the results of all checks in a fixed order. Checks against an invitation are grouped with the other checks
 /// of the same property.
-pub(crate) fn checks(assessment: &Assessment) -> Vec<Check> {
+pub(crate) fn checks(assessment: &Assessment) -> Vec<PropertyCheck> {
     const ORDER: [(Property, &[&str]); 14] = [
         (Property::Software, &[EVIDENCE, "invitation: build", LAUNCH_MEASUREMENT]),
         (Property::Service, &["service", "invitation: service"]),
@@ -180,14 +180,14 @@ pub(crate) fn checks(assessment: &Assessment) -> Vec<Check> {
             .iter()
             .flat_map(|name| assessment.findings.iter().filter(move |finding| finding.what == *name))
             .collect();
-        check(*property, &findings, assessment)
+        checks_for_property(*property, &findings, assessment)
     });
     let others = assessment.findings.iter().filter(|finding| !known(finding.what));
-    let others = others.map(|finding| Check::new(finding.what, finding.level, sentence(&finding.text)));
+    let others = others.map(|finding| PropertyCheck::new(finding.what, finding.level, sentence(&finding.text)));
     named.chain(others).collect()
 }
 
-impl Check {
+impl PropertyCheck {
     fn new(label: &'static str, level: Level, text: impl Into<String>) -> Self {
         let class = match level {
             Level::Good => "ok",
@@ -205,12 +205,12 @@ impl Check {
 
 /// Summarises the findings for one property. Failures keep the assessment's own wording, which includes the mismatched
 /// values.
-fn check(property: Property, findings: &[&Finding], assessment: &Assessment) -> Vec<Check> {
+fn checks_for_property(property: Property, findings: &[&Finding], assessment: &Assessment) -> Vec<PropertyCheck> {
     let label = property.label();
-    let failures: Vec<Check> = findings
+    let failures: Vec<PropertyCheck> = findings
         .iter()
         .filter(|finding| finding.level == Level::Failure)
-        .map(|finding| Check::new(label, finding.level, sentence(&finding.text)))
+        .map(|finding| PropertyCheck::new(label, finding.level, sentence(&finding.text)))
         .collect();
     if !failures.is_empty() {
         return failures;
@@ -227,7 +227,7 @@ fn check(property: Property, findings: &[&Finding], assessment: &Assessment) -> 
         level
     };
     let text = match property {
-        Property::Software => program(level, assessment),
+        Property::Software => describe_software(level, assessment),
         Property::Service if is_promised => "The service certificate matches your invitation.".into(),
         Property::Service if level == Level::Note => {
             "This is the service that you joined. Its certificate has been renewed.".into()
@@ -246,12 +246,12 @@ fn check(property: Property, findings: &[&Finding], assessment: &Assessment) -> 
             };
             format!("{} {}, {source}.", application.name, application.version)
         }
-        Property::Restart => restart(&assessment.judged.resume).into(),
+        Property::Restart => describe_restart_mode(&assessment.judged.resume).into(),
         Property::Membership => "The invitation matches your key.".into(),
-        Property::Recovery => recovery(assessment),
+        Property::Recovery => describe_recovery(assessment),
         Property::Connection => "You are connected directly to the node that was checked.".into(),
-        Property::Certificates => return certificates(findings),
-        Property::SignIn => sign_in(level, subject),
+        Property::Certificates => return certificate_checks(findings),
+        Property::SignIn => describe_sign_in(level, subject),
         Property::PrivateKeys if level == Level::Good => "No private keys were found in the public records.".into(),
         Property::PrivateKeys => format!(
             "Some private keys were published and cannot be removed from the ledger. Replace these keys: {subject}."
@@ -262,11 +262,11 @@ fn check(property: Property, findings: &[&Finding], assessment: &Assessment) -> 
             .collect::<Vec<_>>()
             .join(" "),
     };
-    vec![Check::new(label, level, text)]
+    vec![PropertyCheck::new(label, level, text)]
 }
 
-fn program(level: Level, assessment: &Assessment) -> String {
-    if assessment.judged.platform == VIRTUAL {
+fn describe_software(level: Level, assessment: &Assessment) -> String {
+    if assessment.judged.platform == VIRTUAL_PLATFORM {
         return "The software cannot be verified, because remote attestation requires a machine with a TEE.".into();
     }
     if assessment.has_bare_measurement() {
@@ -287,7 +287,7 @@ fn program(level: Level, assessment: &Assessment) -> String {
         .into()
 }
 
-fn restart(mode: &str) -> &'static str {
+fn describe_restart_mode(mode: &str) -> &'static str {
     match mode {
         "auto" => {
             "The service restarts automatically. The host could roll it back to an older state, but your machine \
@@ -302,7 +302,7 @@ fn restart(mode: &str) -> &'static str {
     }
 }
 
-fn recovery(assessment: &Assessment) -> String {
+fn describe_recovery(assessment: &Assessment) -> String {
     let members = || assessment.members.iter();
     let owners = members().filter(|member| member.holds_recovery_secret()).count();
     let holders = members().filter(|member| member.holds_share()).count();
@@ -315,7 +315,7 @@ fn recovery(assessment: &Assessment) -> String {
     }
 }
 
-fn certificates(findings: &[&Finding]) -> Vec<Check> {
+fn certificate_checks(findings: &[&Finding]) -> Vec<PropertyCheck> {
     let ending = |finding: &&Finding| {
         let ends = finding.subject();
         let whose = if finding.what == SERVICE_CERTIFICATE {
@@ -323,7 +323,7 @@ fn certificates(findings: &[&Finding]) -> Vec<Check> {
         } else {
             "node"
         };
-        Check::new(
+        PropertyCheck::new(
             Property::Certificates.label(),
             finding.level,
             format!("The {whose} certificate {ends}. Renewing it requires a vote."),
@@ -332,7 +332,7 @@ fn certificates(findings: &[&Finding]) -> Vec<Check> {
     findings.iter().map(ending).collect()
 }
 
-fn sign_in(level: Level, tokens: &str) -> String {
+fn describe_sign_in(level: Level, tokens: &str) -> String {
     if level == Level::Good {
         return "Users must present tokens that were issued for this service.".into();
     }
@@ -340,13 +340,13 @@ fn sign_in(level: Level, tokens: &str) -> String {
 }
 
 /// Returns the number of voting members.
-pub(crate) fn deciders(members: &[Member]) -> usize {
+pub(crate) fn count_voting_members(members: &[Member]) -> usize {
     members.iter().filter(|member| member.decides()).count()
 }
 
 /// Returns what each party can do unilaterally, grouping parties that have the same powers.
-pub(crate) fn alone(powers: &[Power]) -> Vec<Alone> {
-    let mut all: Vec<Alone> = Vec::new();
+pub(crate) fn unilateral_powers(powers: &[Power]) -> Vec<UnilateralPowers> {
+    let mut all: Vec<UnilateralPowers> = Vec::new();
     for power in powers {
         let name = |party| match party {
             HOST_OPERATOR => "The host",
@@ -359,7 +359,7 @@ pub(crate) fn alone(powers: &[Power]) -> Vec<Alone> {
         let what = power.actions().map(sentence);
         match all.iter_mut().find(|known| known.who == who) {
             Some(known) => known.what.extend(what),
-            None => all.push(Alone {
+            None => all.push(UnilateralPowers {
                 who,
                 what: what.collect(),
             }),
@@ -418,14 +418,14 @@ mod tests {
     #[test]
     fn unattested_software_is_never_shown_as_good() {
         let plain = assessment(
-            VIRTUAL,
+            VIRTUAL_PLATFORM,
             &[
                 ("evidence", Level::NotVerifiable, "x"),
                 ("invitation: build", Level::Good, "b"),
             ],
         );
         assert_eq!(
-            (of_invitation(&plain).class, of_service(&plain).class),
+            (summarize_for_invitee(&plain).class, summarize_for_member(&plain).class),
             ("unsure", "unsure")
         );
         let checks = checks(&plain);
@@ -433,7 +433,11 @@ mod tests {
             (checks.len(), checks[0].label, checks[0].class),
             (1, "Software", "unsure")
         );
-        assert!(of_service(&plain).lead.contains("without hardware protection"));
+        assert!(
+            summarize_for_member(&plain)
+                .lead
+                .contains("without hardware protection")
+        );
     }
 
     #[test]
@@ -444,8 +448,8 @@ mod tests {
         ];
         let bare = assessment("AMD_SEV_SNP_v1", &findings);
         assert_eq!(bare.verdict(), Verdict::Verified);
-        for judgement in [of_invitation(&bare), of_service(&bare)] {
-            assert_eq!((judgement.class, judgement.lead), ("unsure", BARE_MEASUREMENT));
+        for judgement in [summarize_for_invitee(&bare), summarize_for_member(&bare)] {
+            assert_eq!((judgement.class, judgement.lead), ("unsure", BARE_MEASUREMENT_WARNING));
         }
         let shown: Vec<_> = checks(&bare).iter().map(|check| (check.label, check.class)).collect();
         assert_eq!(shown, [("Software", "unsure")]);
@@ -454,14 +458,14 @@ mod tests {
     #[test]
     fn failed_check_shows_its_values() {
         let other = assessment(
-            VIRTUAL,
+            VIRTUAL_PLATFORM,
             &[
                 ("constitution", Level::Good, "the shipped one"),
                 ("invitation: constitution", Level::Failure, "aa, but bb was promised"),
                 ("of tomorrow", Level::Warning, "look here"),
             ],
         );
-        assert_eq!(of_invitation(&other).class, "no");
+        assert_eq!(summarize_for_invitee(&other).class, "no");
         let shown: Vec<_> = checks(&other)
             .into_iter()
             .map(|check| (check.label, check.class, check.text))
@@ -478,7 +482,7 @@ mod tests {
     #[test]
     fn checks_against_invitation_mention_invitation() {
         let promised = assessment(
-            VIRTUAL,
+            VIRTUAL_PLATFORM,
             &[
                 ("application", Level::Note, "as the node reports"),
                 ("invitation: version", Level::Good, "1.2.0, as promised"),
@@ -498,7 +502,10 @@ mod tests {
     #[test]
     fn check_text_omits_cli_commands() {
         let text = "tokens of https://a, https://b are accepted for any audience, so … cgs jwt-issuer set-audiences";
-        let shown = checks(&assessment(VIRTUAL, &[("token audience", Level::Warning, text)]));
+        let shown = checks(&assessment(
+            VIRTUAL_PLATFORM,
+            &[("token audience", Level::Warning, text)],
+        ));
         assert_eq!(
             shown[0].text,
             "Users can sign in with tokens of https://a, https://b, even if the tokens were issued for other \
@@ -512,12 +519,12 @@ mod tests {
             who: "ada, birch".into(),
             what: what.into(),
         };
-        let expected = Alone {
+        let expected = UnilateralPowers {
             who: vec!["ada".into(), "birch".into()],
             what: vec!["Reject a contract.".into(), "Change drafts.".into(), "Read all.".into()],
         };
         assert_eq!(
-            alone(&[power("reject a contract; change drafts"), power("read all")]),
+            unilateral_powers(&[power("reject a contract; change drafts"), power("read all")]),
             [expected]
         );
     }

@@ -2,32 +2,32 @@
 
 use client::EarlierDraft;
 
-use crate::{colleagues::Named, context::PageContext};
+use crate::{colleagues::AuthorNames, context::PageContext};
 
 /// The resolved authors of a set of transactions.
-pub(crate) struct Authors<'a> {
+pub(crate) struct TransactionAuthors<'a> {
     visit: &'a PageContext,
-    people: Named,
+    people: AuthorNames,
 }
 
-impl<'a> Authors<'a> {
+impl<'a> TransactionAuthors<'a> {
     /// Looks up the authors of transactions, given as `(member ID, transaction ID)` pairs.
-    pub(crate) async fn of(visit: &'a PageContext, made: impl Iterator<Item = (&str, &str)> + Send) -> Self {
+    pub(crate) async fn look_up(visit: &'a PageContext, made: impl Iterator<Item = (&str, &str)> + Send) -> Self {
         let me = visit.session.member_id();
         let own = made.filter(|(by, _)| Some(*by) == me);
         let own: Vec<String> = own.map(|(_, transaction)| transaction.to_owned()).collect();
         let people = match visit.site.colleagues() {
             Some(colleagues) if !own.is_empty() => colleagues.authors(&own).await,
-            _ => Named::new(),
+            _ => AuthorNames::new(),
         };
         Self { visit, people }
     }
 
     /// Returns the name of a draft's author, or `None` if the service does not know it yet.
-    pub(crate) async fn of_draft(visit: &'a PageContext, draft: Option<&EarlierDraft>) -> Option<String> {
+    pub(crate) async fn draft_author(visit: &'a PageContext, draft: Option<&EarlierDraft>) -> Option<String> {
         let draft = draft?;
         let by = draft.by.as_ref()?.id.as_str();
-        let found = Self::of(visit, std::iter::once((by, draft.version.as_str()))).await;
+        let found = Self::look_up(visit, std::iter::once((by, draft.version.as_str()))).await;
         Some(found.get(by, &draft.version).to_owned())
     }
 

@@ -12,10 +12,10 @@ use askama::{Template, filters::Safe};
 use axum::extract::Path;
 
 use crate::{
-    Act,
+    FormPermission,
     context::{ContractContext, PageContext},
     error_page::Result,
-    page::{Frame, Section, page},
+    page::{PageLayout, Section, page},
     questions, results,
     routes::Routes,
     user::FormSection,
@@ -24,24 +24,28 @@ use receipt::{download, show};
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
-        .page("/ui/contracts/{id}/rooms", all)
-        .page("/ui/contracts/{id}/consent", consent::follow)
-        .form("/ui/contracts/{id}/consent", Act::Consent, consent::switch)
-        .page("/ui/contracts/{id}/log", log::earlier)
-        .page("/ui/contracts/{id}/log/live", log::follow)
+        .page("/ui/contracts/{id}/rooms", show_sections)
+        .page("/ui/contracts/{id}/consent", consent::poll)
+        .form("/ui/contracts/{id}/consent", FormPermission::Consent, consent::switch)
+        .page("/ui/contracts/{id}/log", log::show_earlier_runs)
+        .page("/ui/contracts/{id}/log/live", log::poll)
         .page("/ui/contracts/{id}/audit", audit::show)
-        .form("/ui/contracts/{id}/audit", Act::Look, audit::begin)
-        .page("/ui/contracts/{id}/audit/live", audit::follow)
+        .form("/ui/contracts/{id}/audit", FormPermission::Look, audit::begin)
+        .page("/ui/contracts/{id}/audit/live", audit::poll)
         .page("/ui/contracts/{id}/audit/{form}", audit::download)
-        .form("/ui/contracts/{id}/statement", Act::Draft, proof::state)
+        .form(
+            "/ui/contracts/{id}/statement",
+            FormPermission::Draft,
+            proof::download_statement,
+        )
         .page("/ui/receipts/{transaction}", show)
         .page("/ui/receipts/{transaction}/file", download)
-        .sharing(audit::Audits::default())
+        .with_extension(audit::AuditSlot::default())
 }
 
 /// The clean room sections of a contract's page, each a `<section class="part">`. All are empty if the contract is not
 /// accepted.
-pub(crate) struct Parts {
+pub(crate) struct CleanRoomSections {
     /// The member's consent switch.
     pub(crate) consent: FormSection,
     /// The parties that have withdrawn consent, as HTML.
@@ -60,7 +64,7 @@ pub(crate) struct Parts {
 ///
 /// # Errors
 /// Fails if a request to the service fails.
-pub(crate) async fn parts(visit: &PageContext, contract: &str) -> Result<Parts> {
+pub(crate) async fn parts(visit: &PageContext, contract: &str) -> Result<CleanRoomSections> {
     let view = ContractContext::new(visit, contract);
     let (consent, questions, results, log, proof) = tokio::join!(
         consent::section(view),
@@ -71,7 +75,7 @@ pub(crate) async fn parts(visit: &PageContext, contract: &str) -> Result<Parts> 
     );
     let Some((consent, withdrawn)) = consent? else {
         let none = || Safe(String::new());
-        return Ok(Parts {
+        return Ok(CleanRoomSections {
             consent: FormSection::default(),
             withdrawn: Vec::new(),
             questions: none(),
@@ -80,7 +84,7 @@ pub(crate) async fn parts(visit: &PageContext, contract: &str) -> Result<Parts> 
             proof: none(),
         });
     };
-    Ok(Parts {
+    Ok(CleanRoomSections {
         consent,
         withdrawn,
         questions: questions?,
@@ -92,16 +96,16 @@ pub(crate) async fn parts(visit: &PageContext, contract: &str) -> Result<Parts> 
 
 #[derive(Template)]
 #[template(path = "rooms/all.html")]
-struct All<'a> {
-    frame: Frame,
+struct CleanRoomsPage<'a> {
+    frame: PageLayout,
     contract: &'a str,
-    parts: Parts,
+    parts: CleanRoomSections,
 }
 
 /// Shows the clean room sections on a page of their own.
-async fn all(visit: PageContext, Path(contract): Path<String>) -> Result {
+async fn show_sections(visit: PageContext, Path(contract): Path<String>) -> Result {
     let parts = parts(&visit, &contract).await?;
-    Ok(page(&All {
+    Ok(page(&CleanRoomsPage {
         frame: visit.frame(Section::Contracts),
         contract: &contract,
         parts,

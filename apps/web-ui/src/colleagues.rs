@@ -4,10 +4,10 @@
 use std::{collections::HashMap, fmt, pin::Pin};
 
 /// Maps transaction IDs to the names of the users who made them.
-pub type Named = HashMap<String, String>;
+pub type AuthorNames = HashMap<String, String>;
 
 /// Looks up which of the organisation's users made a transaction.
-pub trait Colleagues: fmt::Debug + Send + Sync {
+pub trait AuthorLookup: fmt::Debug + Send + Sync {
     /// Returns the names of the users who made these transactions, omitting transactions whose author is unknown.
-    fn authors<'a>(&'a self, transactions: &'a [String]) -> Pin<Box<dyn Future<Output = Named> + Send + 'a>>;
+    fn authors<'a>(&'a self, transactions: &'a [String]) -> Pin<Box<dyn Future<Output = AuthorNames> + Send + 'a>>;
 }

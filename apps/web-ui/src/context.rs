@@ -9,14 +9,14 @@ use http::{StatusCode, request::Parts};
 
 use crate::{
     error_page::{Refusal, Result},
-    page::{Foot, Frame, Section},
+    page::{PageFooter, PageLayout, Section},
     proposals::Electorate,
     state::Site,
     text::segment,
 };
 
 /// Maximum number of contracts or documents whose details are fetched concurrently.
-pub(crate) const AT_ONCE: usize = 64;
+pub(crate) const MAX_CONCURRENT_FETCHES: usize = 64;
 
 /// Request context for a page fragment: the service session and the members' names.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ impl PartContext {
 
     /// Returns the members that vote on proposals.
     pub(crate) fn electorate(&self) -> Electorate<'_> {
-        Electorate::of(self.session.service(), &self.members)
+        Electorate::new(self.session.service(), &self.members)
     }
 
     /// Looks up a member by ID.
@@ -70,7 +70,7 @@ impl FromRequestParts<Site> for PartContext {
         let members = session.service().members().await?;
         Ok(Self {
             site: site.clone(),
-            names: crate::names::of(&members),
+            names: crate::names::display_names(&members),
             session,
             members,
         })
@@ -95,12 +95,12 @@ impl Deref for PageContext {
 
 impl PageContext {
     /// Builds the shared layout for a page in `section`.
-    pub(crate) fn frame(&self, section: Section) -> Frame {
-        Frame {
+    pub(crate) fn frame(&self, section: Section) -> PageLayout {
+        PageLayout {
             me: self.me().to_owned(),
             section: Some(section),
-            inbox: Some(self.inbox.items.len() + crate::user::awaiting()),
-            foot: Some(Foot {
+            inbox: Some(self.inbox.items.len() + crate::user::approvals_needing_attention()),
+            foot: Some(PageFooter {
                 checked: self.session.pinned().map(|pinned| (pinned.at, pinned.transaction)),
                 has_shipped_rules: self.has_shipped_rules,
                 member: self.session.member_id().map(str::to_owned),
@@ -116,20 +116,23 @@ impl FromRequestParts<Site> for PageContext {
     async fn from_request_parts(_: &mut Parts, site: &Site) -> Result<Self> {
         let session = site.session().await?;
         let service = session.service();
-        let (members, inbox, rules) =
-            tokio::join!(service.members(), awaiting(service), site.has_shipped_rules(service));
+        let (members, inbox, rules) = tokio::join!(
+            service.members(),
+            actionable_inbox(service),
+            site.has_default_constitution(service)
+        );
         let members = members?;
         let visit = Self {
             inbox: inbox?,
             has_shipped_rules: rules?,
             context: PartContext {
                 site: site.clone(),
-                names: crate::names::of(&members),
+                names: crate::names::display_names(&members),
                 session,
                 members,
             },
         };
-        site.note_member(visit.me());
+        site.set_member_name(visit.me());
         Ok(visit)
     }
 }
@@ -139,9 +142,10 @@ impl FromRequestParts<Site> for PageContext {
 ///
 /// # Errors
 /// Fails if the request to the service fails.
-pub(crate) async fn awaiting(service: &Service) -> client::Result<Inbox> {
+pub(crate) async fn actionable_inbox(service: &Service) -> client::Result<Inbox> {
     let mut inbox = service.inbox().await?;
-    let awaits = |item: &InboxItem| !item.awaits_others() && !crate::user::is_held(&agent::item_page(item));
+    let awaits =
+        |item: &InboxItem| !item.awaits_others() && !crate::user::is_awaiting_approval(&agent::item_page(item));
     inbox.items.retain(awaits);
     Ok(inbox)
 }
@@ -167,7 +171,7 @@ impl<'a> ContractContext<'a> {
     }
 
     /// Returns the URL of a fragment of the contract's page.
-    pub(crate) fn address(&self, part: &str) -> String {
+    pub(crate) fn part_url(&self, part: &str) -> String {
         format!("/ui/contracts/{}/{part}", segment(self.contract))
     }
 }

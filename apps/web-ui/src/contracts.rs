@@ -21,21 +21,21 @@ use serde::Deserialize;
 use workflows::TextKind;
 
 use crate::{
-    Act,
-    context::{AT_ONCE, PageContext},
+    FormPermission,
+    context::{MAX_CONCURRENT_FETCHES, PageContext},
     drafts::TextPages as _,
     error_page::Result,
-    page::{Frame, Section, page},
-    proposals::people,
+    page::{PageLayout, Section, page},
+    proposals::member_names,
     routes::Routes,
-    search::{Search, Selected},
+    search::{Search, SearchResults},
     text::{first_names, list, segment},
 };
-use annexes::Annexes;
-use contents::Contents;
-use index::{Index, ListedContracts, contracts};
+use annexes::AnnexCache;
+use contents::ContractTextCache;
+use index::{ContractListCache, ListedContracts, list_contracts};
 pub(crate) use page::signatures;
-pub(crate) use print::address as print_style;
+pub(crate) use print::stylesheet_url as print_style;
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
@@ -43,12 +43,12 @@ pub(crate) fn routes() -> Routes {
         .page("/ui/static/print.css", print::style)
         .page("/ui/contracts/{id}", page::show)
         .page("/ui/contracts/{id}/secrets", page::show_secrets)
-        .form("/ui/contracts/{id}/secrets", Act::Keys, keys::store)
+        .form("/ui/contracts/{id}/secrets", FormPermission::Keys, keys::store)
         .page("/ui/contracts/{id}/deployment", page::show_deployment)
-        .page("/ui/contracts/{id}/deployment/findings", page::part)
-        .sharing(Annexes::default())
-        .sharing(Index::default())
-        .sharing(Contents::default())
+        .page("/ui/contracts/{id}/deployment/findings", page::deployment_fragment)
+        .with_extension(AnnexCache::default())
+        .with_extension(ContractListCache::default())
+        .with_extension(ContractTextCache::default())
 }
 
 // The contract list.
@@ -68,7 +68,7 @@ struct ContractQuery {
 }
 
 /// Options for the state filter, as `(value, label)`.
-const STATES: [(&str, &str); 5] = [
+const STATE_FILTERS: [(&str, &str); 5] = [
     ("", "all"),
     ("draft", "drafts"),
     ("vote", "awaiting votes"),
@@ -77,7 +77,7 @@ const STATES: [(&str, &str); 5] = [
 ];
 
 /// Options for the expiry filter, as `(days, label)`.
-const ENDS: [(&str, &str); 4] = [
+const EXPIRY_FILTERS: [(&str, &str); 4] = [
     ("", "at any time"),
     ("30", "within 30 days"),
     ("90", "within 90 days"),
@@ -86,7 +86,7 @@ const ENDS: [(&str, &str); 4] = [
 
 impl ContractQuery {
     /// Returns whether the query filters by state or expiry, which requires each contract's details.
-    fn is_by_state(&self) -> bool {
+    fn has_filters(&self) -> bool {
         !self.state.is_empty() || !self.ends.is_empty()
     }
 
@@ -99,7 +99,7 @@ impl ContractQuery {
     }
 
     /// Returns whether a contract passes the state and expiry filters.
-    fn has(&self, row: &ContractRow) -> bool {
+    fn matches_filters(&self, row: &ContractRow) -> bool {
         let days = self.ends.parse::<i64>().ok();
         let is_near = |days: i64| {
             let left = row.details.ends.map(|ends| ends - client::now());
@@ -120,7 +120,7 @@ impl ContractQuery {
 #[derive(Template)]
 #[template(path = "contracts/list.html")]
 struct ContractsPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     wanted: &'a ContractQuery,
     rows: Vec<ContractRow>,
     /// Number of contracts that match the query.
@@ -160,12 +160,12 @@ struct ContractDetails {
 
 async fn show(
     visit: PageContext,
-    Extension(index): Extension<Index>,
-    Extension(texts): Extension<Contents>,
+    Extension(index): Extension<ContractListCache>,
+    Extension(texts): Extension<ContractTextCache>,
     Query(mut wanted): Query<ContractQuery>,
 ) -> Result {
     let service = visit.service();
-    let ListedContracts { contracts: all, is_old } = contracts(&index, &visit.site, service).await?;
+    let ListedContracts { contracts: all, is_old } = list_contracts(&index, &visit.site, service).await?;
     let contents = if wanted.find.trim().is_empty() {
         None
     } else {
@@ -190,18 +190,18 @@ async fn show(
     let drafts = count(ContractState::Draft);
     let in_vote = count(ContractState::Proposed);
     let view = |(id, state, _): (&String, ContractState, String)| row(&visit, id.clone(), state);
-    let (rows, found, pages) = if wanted.is_by_state() {
+    let (rows, found, pages) = if wanted.has_filters() {
         // Filtering by state needs each contract's details, so load them for every search match.
         let matching = search.matching(searched, |(_, _, words)| words);
         let mut rows = Vec::new();
-        for some in matching.chunks(AT_ONCE) {
+        for some in matching.chunks(MAX_CONCURRENT_FETCHES) {
             rows.extend(join_all(some.iter().cloned().map(view).collect::<Vec<_>>()).await);
         }
-        rows.retain(|row| wanted.has(row));
-        let Selected { items, found, pages } = search.page_of(rows);
+        rows.retain(|row| wanted.matches_filters(row));
+        let SearchResults { items, found, pages } = search.paginate(rows);
         (items, found, pages)
     } else {
-        let Selected { items, found, pages } = search.select(searched, |(_, _, words)| words);
+        let SearchResults { items, found, pages } = search.select(searched, |(_, _, words)| words);
         (
             join_all(items.into_iter().map(view).collect::<Vec<_>>()).await,
             found,
@@ -209,7 +209,7 @@ async fn show(
         )
     };
     wanted.page = search.page;
-    let rows = join_all(rows.into_iter().map(|row| row.titled(service)).collect::<Vec<_>>()).await;
+    let rows = join_all(rows.into_iter().map(|row| row.with_title(service)).collect::<Vec<_>>()).await;
     Ok(page(&ContractsPage {
         frame: visit.frame(Section::Contracts),
         wanted: &wanted,
@@ -232,7 +232,7 @@ async fn row(visit: &PageContext, id: String, state: ContractState) -> ContractR
 
 impl ContractRow {
     /// Loads the title of an accepted contract, whose other details are fetched without its text.
-    async fn titled(mut self, service: &Service) -> Self {
+    async fn with_title(mut self, service: &Service) -> Self {
         if self.state == ContractState::Accepted {
             let now = TextKind::Contract.read(service, &self.id).await;
             self.details.title = now.ok().and_then(|now| now.title().map(str::to_owned));
@@ -256,7 +256,7 @@ async fn details(visit: &PageContext, id: &str, state: ContractState) -> client:
         status.terms.as_ref().map(TermsDocument::from)
     } else {
         let now = TextKind::Contract.read(service, id).await?;
-        let readings = visit.site.readings().of(now.draft(), service);
+        let readings = visit.site.readings().for_draft(now.draft(), service);
         details.is_unread = !readings.has_shown(&now.version);
         details.is_changed = details.is_unread && readings.has_any();
         details.title = now.title().map(str::to_owned);
@@ -276,6 +276,6 @@ async fn details(visit: &PageContext, id: &str, state: ContractState) -> client:
 fn stopped_by(consent: &Consent, visit: &PageContext) -> Option<String> {
     let members = visit.members.iter().map(|member| member.id.clone());
     let who: Vec<String> = members.filter(|id| consent.disabled_by.contains(id)).collect();
-    let names = people(&who, &visit.names, visit.session.member_id());
+    let names = member_names(&who, &visit.names, visit.session.member_id());
     (!names.is_empty()).then(|| format!("Stopped by {}", list(&names)))
 }

@@ -16,8 +16,10 @@ use crate::{
     signatures::{self, Signature},
     text::escape,
 };
-pub(crate) use clauses::{Marked, identities, marked_where};
-pub(crate) use full_page::{Beside, Since, Whole, changed, clause_id, headings};
+pub(crate) use clauses::{MarkedDocument, identities, mark_new_clauses};
+pub(crate) use full_page::{
+    ClauseAnnotations, ComparisonBaseline, DocumentView, clause_id, format_change_count, headings,
+};
 pub(crate) use language::language;
 pub(crate) use word_diff::words;
 
@@ -35,7 +37,7 @@ pub(crate) struct Difference {
 
 impl Difference {
     /// Returns a summary such as "2 of 8 clauses changed". JSON documents are counted in lines.
-    pub(crate) fn count(&self, after: &Value) -> String {
+    pub(crate) fn summary(&self, after: &Value) -> String {
         let units = if after.is_string() { "clauses" } else { "lines" };
         format!("{} of {} {units} changed", self.changes, self.total)
     }
@@ -94,7 +96,7 @@ impl TimeLimit {
         self.0.min(Instant::now() + time)
     }
 
-    fn is_over(self) -> bool {
+    fn is_expired(self) -> bool {
         self.0 <= Instant::now()
     }
 }
@@ -170,9 +172,14 @@ mod tests {
             (json!({"a": 1}), "<pre lang="),
         ] {
             let render = |signatures: &[Signature]| {
-                Whole::new(&data, &Since::Nothing, &Beside::default(), signatures)
-                    .html
-                    .0
+                DocumentView::new(
+                    &data,
+                    &ComparisonBaseline::Nothing,
+                    &ClauseAnnotations::default(),
+                    signatures,
+                )
+                .html
+                .0
             };
             let html = render(&ada);
             assert!(html.starts_with(&format!("<div class=\"sheet\">{text}")), "{html}");

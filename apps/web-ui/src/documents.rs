@@ -9,19 +9,19 @@ use serde::Deserialize;
 use workflows::{CurrentText, TextKind};
 
 use crate::{
-    Act,
-    authors::Authors,
+    FormPermission,
+    authors::TransactionAuthors,
     context::PageContext,
     contracts::signatures,
-    document_view::{Beside, Whole},
-    drafts::{self, Ended, Marked, TextPage as _, TextPages as _},
+    document_view::{ClauseAnnotations, DocumentView},
+    drafts::{self, DraftChanges, TextPage as _, TextPages as _, UnsuccessfulProposal},
     error_page::{Refusal, Result},
     form::{Form, check_seen, seen},
-    page::{Frame, Section, lead_to, page},
-    questions::{self, DocumentPart},
+    page::{PageLayout, Section, page, redirect_to},
+    questions::{self, AnalysisSections},
     rich_text::RichText,
     routes::Routes,
-    search::{Search, Selected},
+    search::{Search, SearchResults},
     signatures::Signature,
     text::short,
     user::{ApprovalPage, FormAction, FormSection, approval_page},
@@ -33,13 +33,13 @@ pub(crate) fn routes() -> Routes {
         .page("/ui/documents", show)
         .page("/ui/documents/{id}", one(TextKind::Document))
         .page("/ui/user-documents/{id}", one(TextKind::UserDocument))
-        .form("/ui/user-documents/{id}/vote", Act::Votes, decide)
+        .form("/ui/user-documents/{id}/vote", FormPermission::Votes, decide)
 }
 
 #[derive(Template)]
 #[template(path = "documents/list.html")]
 struct DocumentsPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     search: &'a Search,
     rows: Vec<DocumentRow>,
     found: usize,
@@ -65,7 +65,7 @@ async fn show(visit: PageContext, Query(mut search): Query<Search>) -> Result {
     let mut all: Vec<(String, TextKind)> = of_members.chain(of_users).collect();
     all.sort_by(|first, other| first.0.cmp(&other.0));
     let total = all.len();
-    let Selected { items, found, pages } = search.select(all.into_iter(), |(id, _)| id);
+    let SearchResults { items, found, pages } = search.select(all.into_iter(), |(id, _)| id);
     let rows: Vec<_> = items.into_iter().map(|(id, kind)| row(service, kind, id)).collect();
     let rows = join_all(rows).await;
     Ok(page(&DocumentsPage {
@@ -93,15 +93,15 @@ async fn row(service: &Service, kind: TextKind, id: String) -> DocumentRow {
 #[derive(Template)]
 #[template(path = "documents/page.html")]
 struct DocumentPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     now: &'a CurrentText,
     draft: Option<&'a EarlierDraft>,
     author: Option<String>,
     /// A readable description of the query, if the document is an analysis.
-    analysis: Option<DocumentPart>,
-    whole: Whole,
+    analysis: Option<AnalysisSections>,
+    whole: DocumentView,
     /// The document's most recent proposal, if it was not accepted.
-    ended: Option<Ended>,
+    ended: Option<UnsuccessfulProposal>,
     /// The document's digest, present if the viewer can vote on it from this page.
     decides: Option<String>,
     next: FormSection,
@@ -166,8 +166,8 @@ async fn show_document(kind: TextKind, visit: PageContext, id: String) -> Result
     };
     let (signers, draft, log, proposal) = tokio::join!(
         drafts::signers(&now, &visit),
-        drafts::written(&now, service),
-        drafts::votes(&now, service),
+        drafts::draft_authorship(&now, service),
+        drafts::proposal_log(&now, service),
         async {
             let is_decided_here = kind == TextKind::UserDocument && !now.proposal.is_empty();
             if is_decided_here {
@@ -178,15 +178,15 @@ async fn show_document(kind: TextKind, visit: PageContext, id: String) -> Result
         }
     );
     let signatures = match &proposal {
-        Some(proposal) => of_approvers(&now, proposal, &visit),
+        Some(proposal) => approver_signatures(&now, proposal, &visit),
         None => signatures(&now, &log, signers?.as_deref(), &visit),
     };
-    let read = Marked::of(&now, &visit).await?;
+    let read = DraftChanges::load(&now, &visit).await?;
     let awaits_me = signatures
         .iter()
         .any(|signature| signature.is_me && signature.vote.is_none());
-    let author = Authors::of_draft(&visit, draft.as_ref()).await;
-    let next = drafts::next(&now, &visit, None).await?;
+    let author = TransactionAuthors::draft_author(&visit, draft.as_ref()).await;
+    let next = drafts::render_next_steps(&now, &visit, None).await?;
     Ok(approval_page(
         StatusCode::OK,
         &DocumentPage {
@@ -194,7 +194,7 @@ async fn show_document(kind: TextKind, visit: PageContext, id: String) -> Result
             draft: draft.as_ref(),
             author,
             analysis: questions::document(&visit, &now).await?,
-            whole: read.text(&now, &Beside::default(), &signatures),
+            whole: read.render_text(&now, &ClauseAnnotations::default(), &signatures),
             ended: read.ended,
             decides: (now.state == ContractState::Proposed && awaits_me).then(|| seen(&now.signed())),
             next,
@@ -203,7 +203,7 @@ async fn show_document(kind: TextKind, visit: PageContext, id: String) -> Result
     ))
 }
 
-fn of_approvers(now: &CurrentText, proposal: &UserProposal, visit: &PageContext) -> Vec<Signature> {
+fn approver_signatures(now: &CurrentText, proposal: &UserProposal, visit: &PageContext) -> Vec<Signature> {
     let approvers = now
         .user_document
         .as_ref()
@@ -212,7 +212,7 @@ fn of_approvers(now: &CurrentText, proposal: &UserProposal, visit: &PageContext)
     let signature = |approver: &Approver| {
         let ballot = proposal.ballots.iter().find(|ballot| ballot.approver_id == approver.id);
         Signature {
-            name: name_of(approver, &visit.names),
+            name: approver_name(approver, &visit.names),
             is_me: approver.kind == ApproverKind::Member && visit.session.member_id() == Some(&approver.id),
             vote: ballot.map(|ballot| ballot.ballot == UserBallot::Accepted),
             ..Signature::default()
@@ -221,7 +221,7 @@ fn of_approvers(now: &CurrentText, proposal: &UserProposal, visit: &PageContext)
     approvers.iter().map(signature).collect()
 }
 
-fn name_of(approver: &Approver, names: &Names) -> String {
+fn approver_name(approver: &Approver, names: &Names) -> String {
     match approver.kind {
         ApproverKind::Member => names.of(&approver.id).to_owned(),
         ApproverKind::User => format!("User {}", short(&approver.id)),
@@ -249,7 +249,7 @@ async fn decide(visit: PageContext, Path(id): Path<String>, Form(signed): Form<S
         .any(|ballot| visit.session.member_id() == Some(&ballot.approver_id))
     {
         // The form was submitted twice. Redirect to the page, which shows the recorded vote.
-        return Ok(lead_to(&now.address()));
+        return Ok(redirect_to(&now.address()));
     }
     check_seen("The document", &signed.seen, &now.signed())?;
     let ballot = match signed.vote.as_str() {
@@ -267,5 +267,5 @@ async fn decide(visit: PageContext, Path(id): Path<String>, Form(signed): Form<S
         .session
         .signed(|service| async move { service.decide_user_proposal(&proposal, ballot).await })
         .await?;
-    Ok(lead_to(&now.address()))
+    Ok(redirect_to(&now.address()))
 }

@@ -32,11 +32,11 @@ use serde::Deserialize;
 use workflows::{CurrentText, Seal, TextKind};
 
 use crate::{
-    Act,
+    FormPermission,
     context::PageContext,
     error_page::{Refusal, Result},
-    form::{Files, Form, seen},
-    page::{lead_to, page_with},
+    form::{Form, MultipartForm, seen},
+    page::{page_with, redirect_to},
     proposals::deciders,
     rich_text::RichText,
     routes::Routes,
@@ -46,46 +46,57 @@ use crate::{
 pub(crate) use comments::is_comment;
 pub(crate) use discussion::Discussions;
 use edit::approvers;
-pub(crate) use marked::{Ended, Marked};
-pub(crate) use naming::offered as free_name;
+pub(crate) use marked::{DraftChanges, UnsuccessfulProposal};
+pub(crate) use naming::suggest_name as free_name;
 use readers::Disclosure;
 pub(crate) use removed::show as show_removed;
 
 pub(crate) fn routes() -> Routes {
     let new = Routes::new()
         .page("/ui/drafts/new", new::form)
-        .form("/ui/drafts/new", Act::Draft, async |visit: PageContext, Form(form)| {
-            new::save(visit, form, Disclosure::Asked).await
-        })
+        .form(
+            "/ui/drafts/new",
+            FormPermission::Draft,
+            async |visit: PageContext, Form(form)| new::save(visit, form, Disclosure::Asked).await,
+        )
         .form(
             "/ui/drafts/disclose",
-            Act::Disclosures,
+            FormPermission::Disclosures,
             async |visit: PageContext, Form(form)| new::save(visit, form, Disclosure::Allowed).await,
         )
-        .upload("/ui/drafts/file", Act::Prepare, files::MAX_FILE_BYTES, files::begin)
+        .upload(
+            "/ui/drafts/file",
+            FormPermission::Prepare,
+            files::MAX_FILE_BYTES,
+            files::upload_new,
+        )
         .page("/ui/contracts/{id}/terms", terms::form)
         .form(
             "/ui/contracts/{id}/terms",
-            Act::Draft,
+            FormPermission::Draft,
             async |visit: PageContext, Path(id): Path<String>, Form(fields)| {
                 terms::save(visit, id, fields, Disclosure::Asked).await
             },
         )
         .form(
             "/ui/contracts/{id}/disclose",
-            Act::Disclosures,
+            FormPermission::Disclosures,
             async |visit: PageContext, Path(id): Path<String>, Form(fields)| {
                 terms::save(visit, id, fields, Disclosure::Allowed).await
             },
         )
-        .form("/ui/contracts/{id}/comments", Act::Draft, comments::write)
-        .form("/ui/contracts/{id}/comments/remove", Act::Draft, comments::remove);
+        .form("/ui/contracts/{id}/comments", FormPermission::Draft, comments::write)
+        .form(
+            "/ui/contracts/{id}/comments/remove",
+            FormPermission::Draft,
+            comments::remove,
+        );
     TextKind::ALL
         .into_iter()
-        .fold(new, |routes, kind| routes.merge(routes_of(kind)))
+        .fold(new, |routes, kind| routes.merge(routes_for_kind(kind)))
 }
 
-fn routes_of(kind: TextKind) -> Routes {
+fn routes_for_kind(kind: TextKind) -> Routes {
     let at = |step: &str| format!("{}/{{id}}/{step}", kind.collection());
     type Id = Path<String>;
     type Fields = Form<HashMap<String, String>>;
@@ -95,14 +106,14 @@ fn routes_of(kind: TextKind) -> Routes {
         })
         .form(
             &at("edit"),
-            Act::Draft,
+            FormPermission::Draft,
             move |visit: PageContext, Path(id): Id, Form(edit)| edit::save(kind, visit, id, edit),
         )
         .upload(
             &at("edit/file"),
-            Act::Prepare,
+            FormPermission::Prepare,
             files::MAX_FILE_BYTES,
-            move |visit: PageContext, Path(id): Id, form: Files| files::take(kind, visit, id, form),
+            move |visit: PageContext, Path(id): Id, form: MultipartForm| files::upload(kind, visit, id, form),
         )
         .page(
             &at("text/{form}"),
@@ -110,8 +121,8 @@ fn routes_of(kind: TextKind) -> Routes {
         )
         .form(
             &at("merge"),
-            Act::Draft,
-            move |visit: PageContext, Path(id): Id, Form(fields): Fields| edit::save_decided(kind, visit, id, fields),
+            FormPermission::Draft,
+            move |visit: PageContext, Path(id): Id, Form(fields): Fields| edit::save_resolved(kind, visit, id, fields),
         )
         .page(
             &at("versions"),
@@ -119,12 +130,12 @@ fn routes_of(kind: TextKind) -> Routes {
         )
         .form(
             &at("propose"),
-            Act::Proposals,
+            FormPermission::Proposals,
             move |visit: PageContext, Path(id): Id, Form(signed)| edit::propose(kind, visit, id, signed),
         )
         .form(
             &at("remove"),
-            Act::Draft,
+            FormPermission::Draft,
             move |visit: PageContext, Path(id): Id, Form(read)| remove(kind, visit, id, read),
         )
 }
@@ -198,7 +209,7 @@ struct NextSteps<'a> {
     may_have_reason: bool,
     /// A problem that would prevent the contract's clean room from being deployed.
     mistake: Option<String>,
-    obstacle: Option<&'a Obstacle>,
+    obstacle: Option<&'a ProposalObstacle>,
 }
 
 impl NextSteps<'_> {
@@ -225,14 +236,14 @@ impl NextSteps<'_> {
 
 /// The reason why a contract draft cannot be proposed in its current form.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Obstacle {
+pub(crate) struct ProposalObstacle {
     pub(crate) why: String,
     /// Whether the cause is in the contract's terms, rather than in who the viewer is.
     is_in_terms: bool,
 }
 
-impl Obstacle {
-    fn of_terms(why: impl Into<String>) -> Self {
+impl ProposalObstacle {
+    fn in_terms(why: impl Into<String>) -> Self {
         Self {
             why: why.into(),
             is_in_terms: true,
@@ -254,7 +265,9 @@ pub(crate) async fn signers(now: &CurrentText, visit: &PageContext) -> client::R
     match (now.state, now.kind, &now.contract) {
         _ if !visit.has_shipped_rules => Ok(None),
         (ContractState::Accepted, TextKind::Contract, _) if has_parties => {
-            deciders::of(now.action().as_slice(), &electorate).await.map(Some)
+            deciders::required_approvers(now.action().as_slice(), &electorate)
+                .await
+                .map(Some)
         }
         (ContractState::Accepted, TextKind::Document, Some(contract)) => electorate.parties_of(contract).await,
         _ => Ok(None),
@@ -263,15 +276,15 @@ pub(crate) async fn signers(now: &CurrentText, visit: &PageContext) -> client::R
 
 /// Returns the author and timestamp of a contract or document that is not yet accepted, or `None` if the service does
 /// not know them yet.
-pub(crate) async fn written(now: &CurrentText, service: &Service) -> Option<EarlierDraft> {
+pub(crate) async fn draft_authorship(now: &CurrentText, service: &Service) -> Option<EarlierDraft> {
     match now.state {
         ContractState::Accepted => None,
-        _ => now.written(service).await,
+        _ => now.current_draft_record(service).await,
     }
 }
 
 /// Returns the proposal log of an accepted contract or document.
-pub(crate) async fn votes(now: &CurrentText, service: &Service) -> Vec<LogEntry> {
+pub(crate) async fn proposal_log(now: &CurrentText, service: &Service) -> Vec<LogEntry> {
     if now.state != ContractState::Accepted || now.proposal.is_empty() {
         return Vec::new();
     }
@@ -280,14 +293,14 @@ pub(crate) async fn votes(now: &CurrentText, service: &Service) -> Vec<LogEntry>
 }
 
 /// Says who decides on a draft once it is proposed.
-async fn who_decides(now: &CurrentText, visit: &PageContext) -> client::Result<RichText> {
+async fn voters_sentence(now: &CurrentText, visit: &PageContext) -> client::Result<RichText> {
     let ids: Vec<String> = match now.action() {
         Some(_) if !visit.has_shipped_rules => {
             return Ok(RichText::from_text(
                 "This service's custom rules determine who must vote.",
             ));
         }
-        Some(action) => deciders::of(&[action], &visit.electorate()).await?,
+        Some(action) => deciders::required_approvers(&[action], &visit.electorate()).await?,
         None => approvers(now, visit)
             .await?
             .into_iter()
@@ -303,7 +316,11 @@ async fn who_decides(now: &CurrentText, visit: &PageContext) -> client::Result<R
 ///
 /// # Errors
 /// Fails if a request to the service fails.
-pub(crate) async fn next(now: &CurrentText, visit: &PageContext, obstacle: Option<&Obstacle>) -> Result<FormSection> {
+pub(crate) async fn render_next_steps(
+    now: &CurrentText,
+    visit: &PageContext,
+    obstacle: Option<&ProposalObstacle>,
+) -> Result<FormSection> {
     if now.state != ContractState::Draft || (visit.session.member_id().is_none() && now.kind != TextKind::UserDocument)
     {
         return Ok(FormSection::default());
@@ -313,7 +330,7 @@ pub(crate) async fn next(now: &CurrentText, visit: &PageContext, obstacle: Optio
         form_token: visit.site.form_token(),
         me: visit.me(),
         seen: seen(&now.signed()),
-        deciders: who_decides(now, visit).await?,
+        deciders: voters_sentence(now, visit).await?,
         may_have_reason: now.seal == Seal::None && now.kind != TextKind::UserDocument,
         mistake: deployment::mistake(&now.data).filter(|_| now.kind == TextKind::Contract),
         obstacle,
@@ -323,14 +340,14 @@ pub(crate) async fn next(now: &CurrentText, visit: &PageContext, obstacle: Optio
 
 /// Returns the reason, if any, why a contract draft cannot be proposed now, so that the page can show it before the
 /// user signs a proposal that the service would reject.
-pub(crate) async fn obstacle(now: &CurrentText, visit: &PageContext) -> client::Result<Option<Obstacle>> {
+pub(crate) async fn obstacle(now: &CurrentText, visit: &PageContext) -> client::Result<Option<ProposalObstacle>> {
     if now.kind != TextKind::Contract || now.state != ContractState::Draft {
         return Ok(None);
     }
     let known = now.known_terms();
     let is_party = |me| known.has_party(me) != Some(false);
     if !visit.session.member_id().is_some_and(is_party) {
-        return Ok(Some(Obstacle {
+        return Ok(Some(ProposalObstacle {
             why: "Only a party to the contract can propose it, and you are not a party.".into(),
             is_in_terms: false,
         }));
@@ -345,26 +362,28 @@ pub(crate) async fn obstacle(now: &CurrentText, visit: &PageContext) -> client::
     let gone: Vec<&str> = ids.filter(|id| !is_voter(id)).map(|id| visit.names.of(id)).collect();
     if let Some(name) = gone.first() {
         let why = format!("{name} is listed as a party but is no longer a voting member.");
-        return Ok(Some(Obstacle::of_terms(why)));
+        return Ok(Some(ProposalObstacle::in_terms(why)));
     }
     if known.valid_until.is_some_and(|end| end.0 <= client::now()) {
-        return Ok(Some(Obstacle::of_terms("The contract's last day has already passed.")));
+        return Ok(Some(ProposalObstacle::in_terms(
+            "The contract's last day has already passed.",
+        )));
     }
     let of_terms = terms::obstacle(now.terms.as_ref(), &now.id, visit.service()).await?;
-    Ok(of_terms.map(Obstacle::of_terms))
+    Ok(of_terms.map(ProposalObstacle::in_terms))
 }
 
 /// The draft version that the user saw when requesting its removal.
 #[derive(Debug, Deserialize)]
-struct ReadVersion {
+struct RemovalForm {
     version: String,
 }
 
 /// Removes a draft that was never accepted.
-async fn remove(kind: TextKind, visit: PageContext, id: String, read: ReadVersion) -> Result {
+async fn remove(kind: TextKind, visit: PageContext, id: String, read: RemovalForm) -> Result {
     let now = match kind.read(visit.service(), &id).await {
         // The draft is already gone, so the form was submitted twice.
-        Err(ClientError::Refused { status: 404, .. }) => return Ok(lead_to(kind.collection())),
+        Err(ClientError::Refused { status: 404, .. }) => return Ok(redirect_to(kind.collection())),
         now => now?,
     };
     if now.state != ContractState::Draft || now.version != read.version {
@@ -379,7 +398,7 @@ async fn remove(kind: TextKind, visit: PageContext, id: String, read: ReadVersio
         }
         deleted => deleted?,
     }
-    Ok(lead_to(kind.collection()))
+    Ok(redirect_to(kind.collection()))
 }
 
 /// Removes a draft unless it has changed since it was read. A contract's comments are removed atomically with it.

@@ -9,14 +9,14 @@ use serde_json::Value;
 
 /// Runs analyses on synthetic rows that are generated from the table descriptions alone, so that parties can see a
 /// sample answer before they agree.
-pub trait AnalysisTrial: Debug + Send + Sync {
+pub trait AnalysisDryRun: Debug + Send + Sync {
     /// Test-runs an analysis, blocking until it finishes. `request` has the fields `tables` (descriptions keyed by
     /// name), `analysis` and `parameters`. The response is an answer in the clean room's format, or
     /// `{"refused": {"line", "text", "wayOut"}}`.
     ///
     /// # Errors
     /// Fails if the program produces no response.
-    fn answer(&self, request: &Value) -> Result<Value, TrialError>;
+    fn answer(&self, request: &Value) -> Result<Value, AnalysisDryRunError>;
 
     /// Returns the margins of error that every answer to an analysis will have, as the clean room computes them. This
     /// call blocks. `request` is the same as for [`Self::answer`].
@@ -26,12 +26,12 @@ pub trait AnalysisTrial: Debug + Send + Sync {
     ///
     /// # Errors
     /// Fails if the program produces no response.
-    fn accuracy(&self, request: &Value) -> Result<Value, TrialError>;
+    fn accuracy(&self, request: &Value) -> Result<Value, AnalysisDryRunError>;
 }
 
-/// The reason why an [`AnalysisTrial`] produced no response. Displays as a complete sentence.
+/// The reason why an [`AnalysisDryRun`] produced no response. Displays as a complete sentence.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum TrialError {
+pub enum AnalysisDryRunError {
     /// The program cannot run on this machine. The message says what to install.
     Unavailable(String),
     /// The program was stopped after running for this long.
@@ -40,7 +40,7 @@ pub enum TrialError {
     Failed(String),
 }
 
-impl fmt::Display for TrialError {
+impl fmt::Display for AnalysisDryRunError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unavailable(why) => f.write_str(why),
@@ -50,4 +50,4 @@ impl fmt::Display for TrialError {
     }
 }
 
-impl std::error::Error for TrialError {}
+impl std::error::Error for AnalysisDryRunError {}

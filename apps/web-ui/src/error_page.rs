@@ -7,7 +7,7 @@ use client::ClientError;
 use http::StatusCode;
 
 use crate::{
-    page::{Frame, lead_to},
+    page::{PageLayout, redirect_to},
     saved_input,
     user::{ApprovalPage, FormAction, approval_page},
 };
@@ -34,7 +34,7 @@ pub(crate) struct Refusal {
 #[derive(Template)]
 #[template(path = "refusal.html")]
 struct RefusalPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     refusal: &'a Refusal,
     /// The user's form input, shown again so that it is not lost.
     typed: Vec<String>,
@@ -73,7 +73,7 @@ impl Refusal {
     }
 
     /// Adds a link to the next step, unless one is already set.
-    pub(crate) fn leading_to(mut self, address: String, words: &'static str) -> Self {
+    pub(crate) fn with_next_step(mut self, address: String, words: &'static str) -> Self {
         self.next.get_or_insert((address, words));
         self
     }
@@ -100,10 +100,10 @@ pub(crate) async fn no_such_page() -> Refusal {
 // Translation of service errors into user-facing messages.
 
 /// The text that starts a source location in the constitution's stack traces.
-const PLACE: &str = "(public:ccf.gov.constitution";
+const STACK_LOCATION_MARKER: &str = "(public:ccf.gov.constitution";
 
 /// Service error codes and their user-facing messages.
-const CODES: [(&str, &str); 3] = [
+const CODE_MESSAGES: [(&str, &str); 3] = [
     (
         "VoteAlreadyExists",
         "You have already voted on this proposal, and a signed vote cannot be changed.",
@@ -120,7 +120,7 @@ const CODES: [(&str, &str); 3] = [
 
 /// User-facing messages for errors in contract terms, keyed by the start of the original message. The service and the
 /// default constitution use one error code for all of them, but start each message with the field name.
-const TERMS: [(&str, &str); 10] = [
+const TERMS_MESSAGES: [(&str, &str); 10] = [
     (
         "terms.validUntil is in the past",
         "The contract's last day has already passed. Edit the terms and choose a later date.",
@@ -166,12 +166,12 @@ const TERMS: [(&str, &str); 10] = [
 
 /// Returns a user-facing message for a failure, without script stack traces and with the web UI's wording in place of
 /// internal field names.
-pub(crate) fn words(why: &Failure) -> String {
-    in_words(why.code().as_deref().unwrap_or_default(), &why.message())
+pub(crate) fn user_message(why: &Failure) -> String {
+    translate_error(why.code().as_deref().unwrap_or_default(), &why.message())
 }
 
-fn in_words(code: &str, message: &str) -> String {
-    if let Some((_, meaning)) = CODES.iter().find(|(known, _)| *known == code) {
+fn translate_error(code: &str, message: &str) -> String {
+    if let Some((_, meaning)) = CODE_MESSAGES.iter().find(|(known, _)| *known == code) {
         return (*meaning).to_owned();
     }
     let message = without_stack(message);
@@ -180,7 +180,7 @@ fn in_words(code: &str, message: &str) -> String {
         Some((action, rest)) if is_name(action) => rest,
         _ => message,
     };
-    if let Some((_, meaning)) = TERMS.iter().find(|(beginning, _)| text.starts_with(beginning)) {
+    if let Some((_, meaning)) = TERMS_MESSAGES.iter().find(|(beginning, _)| text.starts_with(beginning)) {
         return (*meaning).to_owned();
     }
     if code != "ServiceResuming" {
@@ -194,7 +194,7 @@ fn in_words(code: &str, message: &str) -> String {
 
 /// Returns an error message with its script stack trace removed.
 fn without_stack(text: &str) -> &str {
-    let Some((before, _)) = text.split_once(PLACE) else {
+    let Some((before, _)) = text.split_once(STACK_LOCATION_MARKER) else {
         return text.trim();
     };
     // Also remove the function name that precedes the source location.
@@ -203,14 +203,14 @@ fn without_stack(text: &str) -> &str {
 
 impl From<Failure> for Refusal {
     fn from(why: Failure) -> Self {
-        Self::of(&why, "The service rejected this request.")
+        Self::from_failure(&why, "The service rejected this request.")
     }
 }
 
 impl Refusal {
     /// Converts a member agent or service failure into an error page. `refused` is the headline used if the service
     /// received the request and rejected it.
-    pub(crate) fn of(why: &Failure, refused: &str) -> Self {
+    pub(crate) fn from_failure(why: &Failure, refused: &str) -> Self {
         let status = StatusCode::from_u16(why.status()).unwrap_or(StatusCode::BAD_GATEWAY);
         let message = why.message();
         let unanswered = match why.code().as_deref() {
@@ -235,7 +235,7 @@ impl Refusal {
         if why.code().as_deref() == Some("FrontendNotOpen") {
             return Self {
                 next: Some(("/ui".into(), "See the next steps")),
-                ..Self::new(status, "The service is not open yet.", words(why))
+                ..Self::new(status, "The service is not open yet.", user_message(why))
             };
         }
         let headline = match why.code().as_deref() {
@@ -255,7 +255,7 @@ impl Refusal {
         };
         Self {
             is_for_start: why.is_unconfigured(),
-            ..Self::new(status, headline, words(why))
+            ..Self::new(status, headline, user_message(why))
         }
     }
 }
@@ -279,12 +279,12 @@ impl From<askama::Error> for Refusal {
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
         if self.is_for_start {
-            return lead_to("/ui/start");
+            return redirect_to("/ui/start");
         }
         let page = RefusalPage {
-            frame: Frame::with_pages(),
+            frame: PageLayout::with_navigation(),
             refusal: &self,
-            typed: saved_input::of_request(),
+            typed: saved_input::saved_input(),
         };
         approval_page(self.status, &page)
     }
@@ -298,7 +298,7 @@ mod tests {
     fn constitution_error_omits_stack_trace() {
         let long = "Error: contract 'a' is in use at check (public:ccf.gov.constitution[0]:101:21) at checkEnd \
                     (public:ccf.gov.constitution[0]:7:1)";
-        let in_words = |text: &str| in_words("ProposalFailedToValidate", text);
+        let in_words = |text: &str| translate_error("ProposalFailedToValidate", text);
         assert_eq!(in_words(long), "Error: contract 'a' is in use.");
         assert_eq!(
             in_words(
@@ -311,24 +311,24 @@ mod tests {
     #[test]
     fn error_messages_are_actionable() {
         let ballot = "Different ballot already submitted by m[ab] for cd.";
-        assert!(in_words("VoteAlreadyExists", ballot).starts_with("You have already voted"));
+        assert!(translate_error("VoteAlreadyExists", ballot).starts_with("You have already voted"));
         let stranger =
             "m[2d] cannot propose it: only the parties of contract trial can (terms.parties), and it is none of them.";
-        assert!(in_words("NotParty", stranger).contains("you are not a party"));
+        assert!(translate_error("NotParty", stranger).contains("you are not a party"));
         let waits = "The service was restarted (1 of 2 confirmed). Members confirm by running `cgs member \
              confirm-restart`, and GET /node/service/resume lists who must confirm.";
         assert_eq!(
-            in_words("ServiceResuming", waits),
+            translate_error("ServiceResuming", waits),
             "The service was restarted (1 of 2 confirmed). Members can confirm the restart from their inbox."
         );
-        assert_eq!(in_words("", "the draft is gone"), "The draft is gone.");
+        assert_eq!(translate_error("", "the draft is gone"), "The draft is gone.");
     }
 
     /// Fails if the constitution rewords an error about terms, because the web UI matches on the start of those
     /// messages.
     #[test]
     fn terms_error_prefixes_match_constitution() {
-        for (beginning, _) in TERMS {
+        for (beginning, _) in TERMS_MESSAGES {
             // The constitution builds some messages by prefixing the field name, and only the service reports missing
             // parties.
             let (field, text) = beginning.split_at(beginning.find([' ', ':']).unwrap_or(beginning.len()));
@@ -340,7 +340,7 @@ mod tests {
     #[tokio::test]
     async fn error_page_preserves_form_input() {
         let refused = async { Refusal::changed("The draft changed.").into_response() };
-        let response = saved_input::noted(vec!["</textarea> Three days".into()], refused).await;
+        let response = saved_input::with_saved_input(vec!["</textarea> Three days".into()], refused).await;
         let page = axum::body::to_bytes(response.into_body(), 100_000).await.unwrap();
         let page = String::from_utf8(page.to_vec()).unwrap();
         assert!(page.contains("&#60;/textarea&#62; Three days</textarea>"), "{page}");

@@ -1,24 +1,24 @@
 //! Renders the findings from checking a deployment against its contract.
 
 use askama::{Template, filters::Safe};
-use deployment::{Finding, Level};
+use deployment::{DeploymentFinding, Level};
 
 #[derive(Template)]
 #[template(path = "findings.html")]
-struct Findings<'a> {
+struct FindingsView<'a> {
     /// Checks that failed or could not be verified.
-    urgent: Vec<&'a Finding>,
-    rest: Vec<&'a Finding>,
+    urgent: Vec<&'a DeploymentFinding>,
+    rest: Vec<&'a DeploymentFinding>,
 }
 
 /// Renders findings, with failed and unverified checks first and the rest collapsed.
-pub(crate) fn html(findings: &[Finding]) -> askama::Result<Safe<String>> {
+pub(crate) fn html(findings: &[DeploymentFinding]) -> askama::Result<Safe<String>> {
     let (urgent, rest) = findings.iter().partition(|finding| is_urgent(finding));
-    Findings { urgent, rest }.render().map(Safe)
+    FindingsView { urgent, rest }.render().map(Safe)
 }
 
 /// Summarises in one sentence how well a deployment matches its contract.
-pub(crate) fn verdict(findings: &[Finding]) -> String {
+pub(crate) fn verdict(findings: &[DeploymentFinding]) -> String {
     let count = |level: Level| findings.iter().filter(|finding| finding.level == level).count();
     match (count(Level::Wrong), count(Level::Unknown)) {
         (0, 0) => "The deployment matches the contract.".into(),
@@ -39,7 +39,7 @@ fn sentence(text: &str) -> String {
     }
 }
 
-fn is_urgent(finding: &Finding) -> bool {
+fn is_urgent(finding: &DeploymentFinding) -> bool {
     matches!(finding.level, Level::Wrong | Level::Unknown)
 }
 

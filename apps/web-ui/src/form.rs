@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Name of the form field that carries the CSRF token.
-const TOKEN: &str = "form_token";
+const TOKEN_FIELD: &str = "form_token";
 
 /// Extracts a form's fields, normalising line breaks to `\n`.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub(crate) struct Form<T>(pub(crate) T);
 
 /// A form with no fields other than the CSRF token.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Nothing {}
+pub(crate) struct EmptyForm {}
 
 impl<T: DeserializeOwned> FromRequest<Site> for Form<T> {
     type Rejection = Refusal;
@@ -44,7 +44,7 @@ impl<T: DeserializeOwned> FromRequest<Site> for Form<T> {
             site,
             fields
                 .iter()
-                .find(|(name, _)| name == TOKEN)
+                .find(|(name, _)| name == TOKEN_FIELD)
                 .map(|(_, value)| value.as_str()),
         )?;
         fields
@@ -59,14 +59,14 @@ impl<T: DeserializeOwned> FromRequest<Site> for Form<T> {
 /// A form with file uploads (`multipart/form-data`), whose first field must be the CSRF token. Routes that accept more
 /// than 2 MB must set [`DefaultBodyLimit`](axum::extract::DefaultBodyLimit).
 #[derive(Debug, Default)]
-pub(crate) struct Files {
+pub(crate) struct MultipartForm {
     texts: Vec<(String, String)>,
-    files: Vec<File>,
+    files: Vec<UploadedFile>,
 }
 
 /// A file uploaded with a form.
 #[derive(Clone)]
-pub(crate) struct File {
+pub(crate) struct UploadedFile {
     field: String,
     /// The file's name on the user's machine.
     pub(crate) name: String,
@@ -74,7 +74,7 @@ pub(crate) struct File {
 }
 
 #[cfg(test)]
-impl File {
+impl UploadedFile {
     /// Creates a file for tests.
     pub(crate) fn new(field: &str, name: &str, content: &'static [u8]) -> Self {
         Self {
@@ -85,16 +85,16 @@ impl File {
     }
 }
 
-impl fmt::Debug for File {
+impl fmt::Debug for UploadedFile {
     /// Omits the content, which may be a private key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("File").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
-impl Files {
+impl MultipartForm {
     /// Returns the text fields as `(name, value)` pairs, and the non-empty files.
-    pub(crate) fn into_parts(self) -> (Vec<(String, String)>, Vec<File>) {
+    pub(crate) fn into_parts(self) -> (Vec<(String, String)>, Vec<UploadedFile>) {
         (
             self.texts,
             self.files.into_iter().filter(|file| !file.content.is_empty()).collect(),
@@ -115,14 +115,14 @@ impl Files {
     }
 
     /// Returns the file uploaded in `field`, or `None` if no file was chosen.
-    pub(crate) fn file(&self, field: &str) -> Option<&File> {
+    pub(crate) fn file(&self, field: &str) -> Option<&UploadedFile> {
         self.files
             .iter()
             .find(|file| file.field == field && !(file.name.is_empty() && file.content.is_empty()))
     }
 }
 
-impl FromRequest<Site> for Files {
+impl FromRequest<Site> for MultipartForm {
     type Rejection = Refusal;
 
     async fn from_request(request: Request, site: &Site) -> Result<Self> {
@@ -142,18 +142,18 @@ impl FromRequest<Site> for Files {
         while let Some(part) = parts.next_field().await.map_err(|why| failed(&why))? {
             let field = part.name().unwrap_or_default().to_owned();
             let name = part.file_name().map(str::to_owned);
-            if !is_checked && field != TOKEN {
+            if !is_checked && field != TOKEN_FIELD {
                 break;
             }
             let content = part.bytes().await.map_err(|why| failed(&why))?;
             if let Some(name) = name {
-                form.files.push(File { field, name, content });
+                form.files.push(UploadedFile { field, name, content });
                 continue;
             }
             let text = std::str::from_utf8(&content)
                 .map_err(|why| broken(&why))?
                 .replace("\r\n", "\n");
-            if field == TOKEN {
+            if field == TOKEN_FIELD {
                 check_token(site, Some(&text))?;
                 is_checked = true;
             } else {

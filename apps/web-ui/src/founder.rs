@@ -11,12 +11,12 @@ pub trait Founder: Debug + Send + Sync {
     ///
     /// # Errors
     /// Returns a user-facing message with the reason.
-    fn found(&self, key: &MemberKey, address: &str) -> Result<Founded, String>;
+    fn found(&self, key: &MemberKey, address: &str) -> Result<FoundedService, String>;
 }
 
 /// A newly started service.
 #[derive(Debug, Clone)]
-pub struct Founded {
+pub struct FoundedService {
     /// The service's URL.
     pub url: String,
     /// The service certificate, in PEM format.

@@ -14,44 +14,44 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::{
-    context::{PageContext, PartContext, awaiting},
+    context::{PageContext, PartContext, actionable_inbox},
     error_page::Result,
-    page::{Frame, Section, page},
-    polling::{self, Known},
+    page::{PageLayout, Section, page},
+    polling::{self, PollQuery},
     proposals::{
         self,
-        change::{self, Part, address},
+        change::{self, ChangeSection, proposal_url},
         details::ProposalDetails,
         outlook::lead,
         show::headline,
-        vote_form::{AnswerForm, Draft},
+        vote_form::{VoteDraft, VoteForm},
     },
     questions,
     routes::Routes,
     text::{escape, list, name, phrase, segment},
-    user::{self, Stage},
+    user::{self, ApprovalStage},
 };
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
         .page("/ui", inbox)
-        .page("/ui/inbox/lists", live)
+        .page("/ui/inbox/lists", poll_lists)
         .page("/ui/inbox/waiting", pending::page)
 }
 
 #[derive(Template)]
 #[template(path = "inbox.html")]
-struct Inbox {
-    frame: Frame,
-    request: Option<FirstRequest>,
+struct InboxPage {
+    frame: PageLayout,
+    request: Option<FeaturedProposal>,
     lists: Safe<String>,
 }
 
 async fn inbox(visit: PageContext) -> Result {
-    let request = FirstRequest::first(&visit).await?;
+    let request = FeaturedProposal::load(&visit).await?;
     let shown = request.as_ref().map(|request| request.details.proposal.id.as_str());
-    let lists = Lists::load(&visit, &visit.inbox.items, shown).await?;
-    Ok(page(&Inbox {
+    let lists = InboxLists::load(&visit, &visit.inbox.items, shown).await?;
+    Ok(page(&InboxPage {
         frame: visit.frame(Section::Inbox),
         lists: lists.part(shown)?.html(),
         request,
@@ -67,10 +67,10 @@ const MAX_ROWS: usize = 3;
 const MAX_WAITING: usize = 20;
 
 /// Maximum number of the member's own open proposals shown with their missing votes.
-const MAX_MINE: usize = 5;
+const MAX_OWN_PROPOSALS: usize = 5;
 
 /// A service with at most this many decisions counts as new, and the inbox suggests its next setup step.
-const FEW_DECISIONS: usize = 30;
+const NEW_SERVICE_DECISIONS: usize = 30;
 
 /// An inbox row: a link whose text and status are both HTML.
 #[derive(Debug)]
@@ -84,7 +84,7 @@ struct InboxRow {
 
 #[derive(Template)]
 #[template(path = "lists.html")]
-struct Lists {
+struct InboxLists {
     /// The introduction shown when no proposal is displayed at the top of the inbox.
     headline: Option<Headline>,
     /// Pending items other than the proposal shown at the top.
@@ -126,22 +126,26 @@ enum Headline {
 
 /// Query parameter with the ID of the proposal shown above the lists, which the lists omit.
 #[derive(Debug, Default, Deserialize)]
-struct But {
+struct ExcludeQuery {
     #[serde(default)]
     but: String,
 }
 
 /// Serves the inbox lists to a page that is polling for updates.
-async fn live(context: PartContext, Query(But { but }): Query<But>, Query(known): Query<Known>) -> Result {
-    let inbox = awaiting(context.service()).await?;
+async fn poll_lists(
+    context: PartContext,
+    Query(ExcludeQuery { but }): Query<ExcludeQuery>,
+    Query(known): Query<PollQuery>,
+) -> Result {
+    let inbox = actionable_inbox(context.service()).await?;
     let shown = Some(but.as_str()).filter(|but| !but.is_empty());
-    let lists = Lists::load(&context, &inbox.items, shown).await?;
-    Ok(lists.part(shown)?.answer(&known))
+    let lists = InboxLists::load(&context, &inbox.items, shown).await?;
+    Ok(lists.part(shown)?.respond(&known))
 }
 
-impl Lists {
+impl InboxLists {
     /// Returns the lists as a live fragment, which also updates the inbox count in the navigation and page title.
-    fn part(&self, shown: Option<&str>) -> Result<polling::Part> {
+    fn part(&self, shown: Option<&str>) -> Result<polling::LiveFragment> {
         let address = format!("/ui/inbox/lists?but={}", segment(shown.unwrap_or_default()));
         let count = if self.count > 0 {
             format!(" <b>{}</b>", self.count)
@@ -153,7 +157,7 @@ impl Lists {
             title(self.count),
             escape(&self.me)
         );
-        Ok(polling::Part::new(&address, self)?.with_beside(beside))
+        Ok(polling::LiveFragment::new(&address, self)?.with_out_of_band(beside))
     }
 
     /// Fetches the data for the lists. `shown` is the proposal displayed in full at the top of the page, even if it is
@@ -172,13 +176,13 @@ impl Lists {
             .map(|proposal| proposal.id.clone())
             .collect();
         let electorate = context.electorate();
-        let more_mine = open.len().saturating_sub(MAX_MINE);
-        open.truncate(MAX_MINE);
+        let more_mine = open.len().saturating_sub(MAX_OWN_PROPOSALS);
+        open.truncate(MAX_OWN_PROPOSALS);
         closed.truncate(MAX_ROWS);
         let loaded = open
             .into_iter()
             .chain(closed)
-            .map(|proposal| ProposalDetails::of(&context.site, &electorate, proposal))
+            .map(|proposal| ProposalDetails::from_listed(&context.site, &electorate, proposal))
             .collect::<Vec<_>>();
         let loaded = join_all(loaded)
             .await
@@ -192,9 +196,9 @@ impl Lists {
             .collect();
         let more = others.len().saturating_sub(MAX_WAITING);
         let listed = others.into_iter().take(MAX_WAITING).collect::<Vec<_>>();
-        let mut waiting: Vec<InboxRow> = [Stage::Confirm, Stage::Ended]
+        let mut waiting: Vec<InboxRow> = [ApprovalStage::Confirm, ApprovalStage::Ended]
             .into_iter()
-            .flat_map(errand_rows)
+            .flat_map(dual_approval_rows)
             .collect();
         let errands = waiting.len();
         waiting.extend(rows(&listed, context).await);
@@ -217,14 +221,14 @@ impl Lists {
             headline,
             waiting,
             more,
-            asked: [Stage::Signed, Stage::Asked]
+            asked: [ApprovalStage::Signed, ApprovalStage::Asked]
                 .into_iter()
-                .flat_map(errand_rows)
+                .flat_map(dual_approval_rows)
                 .collect(),
             news: news::section(&context.site, service, names).await,
             mine: open
                 .iter()
-                .map(|details| row(details, names, missing(details, names, me)))
+                .map(|details| row(details, names, describe_missing_votes(details, names, me)))
                 .collect(),
             more_mine,
             decided: closed
@@ -248,8 +252,8 @@ fn title(count: usize) -> String {
 }
 
 /// Returns rows for the dual approvals at the given stage.
-fn errand_rows(stage: Stage) -> Vec<InboxRow> {
-    let rows = user::errands(stage).into_iter().map(|errand| InboxRow {
+fn dual_approval_rows(stage: ApprovalStage) -> Vec<InboxRow> {
+    let rows = user::approvals_at_stage(stage).into_iter().map(|errand| InboxRow {
         text: escape(&errand.words),
         state: crate::text::moment(errand.since).0,
         address: errand.address,
@@ -262,7 +266,7 @@ fn errand_rows(stage: Stage) -> Vec<InboxRow> {
 async fn rows(items: &[&InboxItem], context: &PartContext) -> Vec<InboxRow> {
     let service = context.service();
     let names = &context.names;
-    let requests = items.iter().map(|item| request(item, service, names));
+    let requests = items.iter().map(|item| describe_proposal(item, service, names));
     let (requests, sentences) = tokio::join!(
         join_all(requests.collect::<Vec<_>>()),
         questions::sentences(service, items)
@@ -286,7 +290,7 @@ async fn next_step(
     let service = context.service();
     let members = &context.members;
     let may_propose = context.my_record().is_some_and(|me| me.decides());
-    if !may_propose || decisions > FEW_DECISIONS {
+    if !may_propose || decisions > NEW_SERVICE_DECISIONS {
         return Ok(Headline::Nothing);
     }
     let asks = |action: &str| {
@@ -328,7 +332,7 @@ async fn has_invited(service: &Service, accepted: &[String]) -> bool {
 fn row(details: &ProposalDetails, names: &Names, state: String) -> InboxRow {
     let request = workflows::request(&details.actions, names).capitalized();
     InboxRow {
-        address: address(&details.proposal.id),
+        address: proposal_url(&details.proposal.id),
         text: phrase(&request).0,
         state,
         answer_by: None,
@@ -336,8 +340,8 @@ fn row(details: &ProposalDetails, names: &Names, state: String) -> InboxRow {
 }
 
 /// Describes whose votes an open proposal is waiting for.
-fn missing(details: &ProposalDetails, names: &Names, me: Option<&str>) -> String {
-    let others = proposals::people(&details.missing().unwrap_or_default(), names, me);
+fn describe_missing_votes(details: &ProposalDetails, names: &Names, me: Option<&str>) -> String {
+    let others = proposals::member_names(&details.missing_voters().unwrap_or_default(), names, me);
     if others.is_empty() {
         proposals::summary(details, names)
     } else {
@@ -346,7 +350,7 @@ fn missing(details: &ProposalDetails, names: &Names, me: Option<&str>) -> String
 }
 
 /// Describes what a proposal asks for. Returns `None` if the proposal has been decided and removed.
-async fn request(item: &InboxItem, service: &Service, names: &Names) -> Option<String> {
+async fn describe_proposal(item: &InboxItem, service: &Service, names: &Names) -> Option<String> {
     let actions = match item.kind {
         InboxKind::Proposal => service.proposal_actions(&item.id).await.ok()?,
         _ => return None,
@@ -355,7 +359,7 @@ async fn request(item: &InboxItem, service: &Service, names: &Names) -> Option<S
 }
 
 /// Extracts the last date in a summary, formatted like `15 January 2027`.
-fn day_in(summary: &str) -> Option<String> {
+fn last_date_in(summary: &str) -> Option<String> {
     let mut words = summary.rsplit([' ', ',', '(', ')']);
     let day = words.find_map(|word| word.parse::<Date>().ok())?;
     Some(day.strftime("%-d %B %Y").to_string())
@@ -407,7 +411,7 @@ fn waiting_row(item: &InboxItem, request: Option<String>, names: &Names) -> Inbo
         "contract" => name(contract),
         "result" => name(item.summary.strip_prefix("result").unwrap_or(&item.summary).trim()),
         "pods" => escape(workflows::PODS_AFTER_RENEWAL),
-        " on " => day_in(&item.summary).map_or_else(String::new, |day| format!("{field}{day}")),
+        " on " => last_date_in(&item.summary).map_or_else(String::new, |day| format!("{field}{day}")),
         "request" if request.is_some() => request.clone().unwrap_or_default(),
         _ => escape(&item.summary),
     };
@@ -423,24 +427,24 @@ fn waiting_row(item: &InboxItem, request: Option<String>, names: &Names) -> Inbo
 }
 
 /// The first pending proposal, shown in full with its voting form.
-struct FirstRequest {
+struct FeaturedProposal {
     address: String,
     headline: Safe<String>,
     lead: Safe<String>,
     answer_by: Option<i64>,
     details: ProposalDetails,
-    parts: Vec<Part>,
+    parts: Vec<ChangeSection>,
     /// Whether the change is short enough to show in full in the inbox.
     is_short: bool,
-    answer: Option<AnswerForm>,
+    answer: Option<VoteForm>,
     /// The accepted contract that the member can stop, and the URL of its consent form.
     stop: Option<(String, String)>,
 }
 
-impl FirstRequest {
+impl FeaturedProposal {
     /// Loads the first proposal in the inbox, unless it has been decided in the meantime.
-    async fn first(visit: &PageContext) -> Result<Option<Self>> {
-        if user::awaiting() > 0 {
+    async fn load(visit: &PageContext) -> Result<Option<Self>> {
+        if user::approvals_needing_attention() > 0 {
             // A dual approval that is waiting for this user takes priority.
             return Ok(None);
         }
@@ -452,19 +456,19 @@ impl FirstRequest {
         if !details.proposal.is_open() {
             return Ok(None);
         }
-        let (parts, stop) = tokio::join!(change::parts(&details, visit), stop(&details, service));
+        let (parts, stop) = tokio::join!(change::parts(&details, visit), stoppable_contract(&details, service));
         let parts = parts?;
         let stop = stop?;
         let is_short = change::is_short(&parts) && details.personal.is_empty();
         if is_short {
-            change::note_shown(&details, &parts, visit);
+            change::mark_shown(&details, &parts, visit);
         }
         let answer = visit
             .my_record()
             .filter(|_| is_short)
-            .and_then(|me| AnswerForm::new(&details, visit, me, &Draft::default()));
+            .and_then(|me| VoteForm::new(&details, visit, me, &VoteDraft::default()));
         Ok(Some(Self {
-            address: address(&details.proposal.id),
+            address: proposal_url(&details.proposal.id),
             headline: headline(&details, visit).html(),
             lead: Safe(lead(&details, visit.into())),
             answer_by: visit.site.agent().answer_by(item),
@@ -479,7 +483,10 @@ impl FirstRequest {
 
 /// Returns the accepted contract that a proposal concerns and its consent URL, if all parties currently consent to its
 /// execution.
-async fn stop(details: &ProposalDetails, service: &Service) -> Result<Option<(String, String)>, ClientError> {
+async fn stoppable_contract(
+    details: &ProposalDetails,
+    service: &Service,
+) -> Result<Option<(String, String)>, ClientError> {
     let contract = details.actions.iter().find_map(|action| {
         let args = action.args.as_ref()?;
         let replaced = args

@@ -64,19 +64,21 @@ use agent::Agent;
 use axum::{Router, middleware, response::Redirect, routing::get};
 
 pub use crate::auditor::{AuditReport, AuditVerdict, Auditor};
-pub use crate::colleagues::{Colleagues, Named};
-pub use crate::dry_run::{AnalysisTrial, TrialError};
-pub use crate::founder::{Founded, Founder};
-pub use crate::page::framed;
-pub use crate::polling::ended;
-pub use crate::questions::ask_page;
+pub use crate::colleagues::{AuthorLookup, AuthorNames};
+pub use crate::dry_run::{AnalysisDryRun, AnalysisDryRunError};
+pub use crate::founder::{FoundedService, Founder};
+pub use crate::page::render_in_layout;
+pub use crate::polling::stop_polling;
+pub use crate::questions::prefilled_question_url;
 pub use crate::saved_input::{is_long_text, long_texts, long_texts_of, text_fields};
 pub use crate::text::{Html, csv_field, exact, moment};
-pub use crate::user::{Act, ApprovalView, Errand, FormAction, Forms, Intent, Person, Stage};
+pub use crate::user::{
+    ApprovalStage, ApprovalView, FormAction, FormPermission, FormRegistry, PendingApproval, PortalUser, SigningIntent,
+};
 use crate::{
     routes::Routes,
     state::Site,
-    user::{headline_end, headline_start, is_approval, may, permission_note, who_may},
+    user::{headline_end, headline_start, is_approval, may, permission_note, permission_placeholder},
 };
 
 /// Returns the web UI's router for [`agent::serve_with_pages`], without optional tools such as audit reports.
@@ -95,7 +97,7 @@ pub struct Tools {
     /// Starts a new service for its founding member.
     pub founder: Option<Arc<dyn Founder>>,
     /// Runs analyses on synthetic data.
-    pub trial: Option<Arc<dyn AnalysisTrial>>,
+    pub trial: Option<Arc<dyn AnalysisDryRun>>,
 }
 
 /// Returns the web UI's router with the given tools.
@@ -108,15 +110,15 @@ pub fn pages_with(agent: Agent, tools: Tools) -> client::Result<Router> {
 
 /// A member's web UI as used by the team portal. Each request carries its user as an `Arc<Person>` extension.
 #[derive(Debug, Clone)]
-pub struct Desk {
+pub struct PortalUi {
     /// The web UI's router.
     pub pages: Router,
     /// The permission that each form requires.
-    pub forms: Forms,
+    pub forms: FormRegistry,
     site: Site,
 }
 
-impl Desk {
+impl PortalUi {
     /// Returns the CSRF token that every form must include in its `form_token` field.
     #[must_use]
     pub fn form_token(&self) -> &str {
@@ -124,8 +126,8 @@ impl Desk {
     }
 
     /// Registers the lookup that lets pages show which of the organisation's users wrote what.
-    pub fn introduce(&self, colleagues: Arc<dyn Colleagues>) {
-        self.site.introduce(colleagues);
+    pub fn set_author_lookup(&self, colleagues: Arc<dyn AuthorLookup>) {
+        self.site.set_colleagues(colleagues);
     }
 
     /// Returns the member's name, or `None` until it has been fetched from the service.
@@ -137,26 +139,26 @@ impl Desk {
     /// Looks up a long proposal's actions, which are held in memory while its form carries only their digest.
     #[must_use]
     pub fn long_actions(&self, digest: &str) -> Option<String> {
-        self.site.kept_actions(digest)
+        self.site.cached_actions(digest)
     }
 
     /// Returns whether a proposal form's actions only stop processing, which a single party can decide alone.
     #[must_use]
-    pub fn only_stop(&self, actions: &str) -> bool {
-        proposals::create::actions_in(actions, &self.site)
+    pub fn only_stops_processing(&self, actions: &str) -> bool {
+        proposals::create::parse_actions_field(actions, &self.site)
             .is_ok_and(|actions| proposals::create::needs_one_party(&actions))
     }
 }
 
 /// Builds the web UI for a team portal. It signs nothing for requests without a user, but does not check users'
-/// permissions: the caller must do that with [`Forms::act`].
+/// permissions: the caller must do that with [`FormRegistry::permission_for`].
 ///
 /// # Errors
 /// See [`pages`].
-pub fn desk(agent: Agent, tools: Tools) -> client::Result<Desk> {
+pub fn portal_ui(agent: Agent, tools: Tools) -> client::Result<PortalUi> {
     let site = Site::new(agent, tools, true)?;
     let (pages, forms) = router(site.clone());
-    Ok(Desk { pages, forms, site })
+    Ok(PortalUi { pages, forms, site })
 }
 
 fn routes() -> Routes {
@@ -181,14 +183,14 @@ fn routes() -> Routes {
     areas.into_iter().fold(Routes::new(), Routes::merge)
 }
 
-fn router(site: Site) -> (Router, Forms) {
+fn router(site: Site) -> (Router, FormRegistry) {
     let (pages, forms) = routes().into_parts();
     let pages = pages
         .route("/", get(async || Redirect::to("/ui")))
         .fallback(error_page::no_such_page)
-        .layer(middleware::from_fn(saved_input::keep))
-        .layer(middleware::map_response(page::protect))
-        .layer(middleware::from_fn(user::for_person))
+        .layer(middleware::from_fn(saved_input::save_input))
+        .layer(middleware::map_response(page::security_headers_middleware))
+        .layer(middleware::from_fn(user::scope_current_user))
         .with_state(site);
     (pages, forms)
 }

@@ -12,24 +12,24 @@ use crypto::Certificate;
 use serde::Deserialize;
 
 use crate::{
-    Act,
+    FormPermission,
     context::PageContext,
     document_view::{self, TimeLimit},
     error_page::{Refusal, Result},
-    page::{self, Frame, Section, page},
-    proposals::create::{self, Fields},
+    page::{self, PageLayout, Section, page},
+    proposals::create::{self, ProposalFields},
     read_marks::shown,
     routes::Routes,
 };
-use users::{Search, Users};
+use users::{UserList, UserQuery};
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
         .page("/ui/members", list)
-        .page("/ui/members/{id}", one)
+        .page("/ui/members/{id}", show_member)
         .page("/ui/members/{id}/invitation", download)
-        .form("/ui/spare-key", Act::MemberKey, spare_key::make)
-        .form("/ui/spare-key/name", Act::MemberKey, spare_key::name)
+        .form("/ui/spare-key", FormPermission::MemberKey, spare_key::generate)
+        .form("/ui/spare-key/name", FormPermission::MemberKey, spare_key::register)
 }
 
 /// Maximum number of members listed. Others can be found by searching for a name or ID.
@@ -66,8 +66,8 @@ impl<'a> MemberRow<'a> {
 
 #[derive(Template)]
 #[template(path = "members.html")]
-struct List<'a> {
-    frame: Frame,
+struct MembersPage<'a> {
+    frame: PageLayout,
     has_shipped_rules: bool,
     /// Number of voting members.
     deciding: usize,
@@ -76,23 +76,23 @@ struct List<'a> {
     rows: Vec<MemberRow<'a>>,
     /// Number of members omitted from the list.
     more_members: usize,
-    users: Users,
+    users: UserList,
     may_propose: bool,
     /// Blank values for the page's proposal forms.
-    fields: Fields,
+    fields: ProposalFields,
     /// The trusted token issuers.
     issuers: Vec<String>,
 }
 
-async fn list(visit: PageContext, Query(search): Query<Search>) -> Result {
+async fn list(visit: PageContext, Query(search): Query<UserQuery>) -> Result {
     let service = visit.service();
     let (changes, users, issuers) = tokio::join!(
         service.changes(ChangeKind::Members),
-        Users::of(service, search),
+        UserList::load(service, search),
         service.token_issuers()
     );
-    let new = new_since(&changes, &visit);
-    let changed = times(changes)?;
+    let new = changed_since_last_view(&changes, &visit);
+    let changed = last_change_times(changes)?;
     let row = |member| MemberRow::new(member, &visit, None);
     let mut rows: Vec<MemberRow<'_>> = visit.members.iter().map(row).collect();
     for row in &mut rows {
@@ -107,7 +107,7 @@ async fn list(visit: PageContext, Query(search): Query<Search>) -> Result {
     }
     let more_members = rows.len().saturating_sub(MAX_ROWS);
     rows.truncate(MAX_ROWS);
-    Ok(page(&List {
+    Ok(page(&MembersPage {
         frame: visit.frame(Section::Members),
         has_shipped_rules: visit.has_shipped_rules,
         deciding: visit.members.iter().filter(|member| member.decides()).count(),
@@ -116,21 +116,21 @@ async fn list(visit: PageContext, Query(search): Query<Search>) -> Result {
         more_members,
         users,
         may_propose: create::require_membership(&visit).is_ok(),
-        fields: Fields::default(),
+        fields: ProposalFields::default(),
         issuers: issuers?.issuers.into_keys().collect(),
     }))
 }
 
 /// Returns the IDs of members whose records have changed since the viewer last saw the list, and records the list as
 /// seen.
-fn new_since(changes: &client::Result<Vec<Change>>, visit: &PageContext) -> BTreeSet<String> {
+fn changed_since_last_view(changes: &client::Result<Vec<Change>>, visit: &PageContext) -> BTreeSet<String> {
     let changes = changes.as_deref().unwrap_or_default();
     let transaction = |change: &Change| change.transaction_id.parse::<TxId>().ok();
     let Some(latest) = changes.iter().max_by_key(|change| transaction(change)) else {
         return BTreeSet::new();
     };
     let latest = &latest.transaction_id;
-    let seen = shown::lately(visit.site.agent(), visit.service(), "members", latest);
+    let seen = shown::track_recent_change(visit.site.agent(), visit.service(), "members", latest);
     let Some(seen) = seen.and_then(|seen| seen.parse::<TxId>().ok()) else {
         return BTreeSet::new();
     };
@@ -140,8 +140,8 @@ fn new_since(changes: &client::Result<Vec<Change>>, visit: &PageContext) -> BTre
 
 #[derive(Template)]
 #[template(path = "member.html")]
-struct One<'a> {
-    frame: Frame,
+struct MemberPage<'a> {
+    frame: PageLayout,
     row: MemberRow<'a>,
     certificate: Option<Certificate>,
     /// Whether the member's certificate has expired or expires soon.
@@ -150,44 +150,44 @@ struct One<'a> {
     data: Safe<String>,
     may_propose: bool,
     /// Values for the form that edits the member's data.
-    fields: Fields,
+    fields: ProposalFields,
     /// The service URL to put in the invitation.
     address: &'a str,
     /// Whether the viewer has a spare key, or `None` on another member's page.
     has_spare_key: Option<bool>,
 }
 
-async fn one(visit: PageContext, Path(id): Path<String>) -> Result {
+async fn show_member(visit: PageContext, Path(id): Path<String>) -> Result {
     let member = visit.member(&id)?;
-    let changed = times(visit.service().changes(ChangeKind::Members).await)?;
+    let changed = last_change_times(visit.service().changes(ChangeKind::Members).await)?;
     let certificate = Certificate::from_pem(&member.certificate).ok();
-    Ok(page(&One {
+    Ok(page(&MemberPage {
         frame: visit.frame(Section::Members),
         row: MemberRow::new(member, &visit, changed.get(&member.id).copied()),
         is_ending: certificate
             .as_ref()
             .is_some_and(|cert| client::now() >= cert.expiry_warning_from()),
         certificate,
-        data: data(member, &visit),
+        data: render_member_data(member, &visit),
         may_propose: create::require_membership(&visit).is_ok(),
         fields: create::data_fields(member),
         address: visit.service().connection().url(),
-        has_spare_key: spare_key::is_named(&visit, member).await?,
+        has_spare_key: spare_key::is_registered(&visit, member).await?,
     }))
 }
 
 /// Renders a member's data, highlighting changes since the viewer last looked.
-fn data(member: &Member, visit: &PageContext) -> Safe<String> {
+fn render_member_data(member: &Member, visit: &PageContext) -> Safe<String> {
     let data = &member.member_data;
     let thing = format!("member/{}", member.id);
-    match shown::lately(visit.site.agent(), visit.service(), &thing, data) {
+    match shown::track_recent_change(visit.site.agent(), visit.service(), &thing, data) {
         Some(before) => document_view::difference(Some(&before), Some(data), TimeLimit::new()).changed,
         None => document_view::document(data),
     }
 }
 
 /// Maps each ID to the time of its last change. The map is empty if the caller is not allowed to list the changes.
-pub(crate) fn times(changes: client::Result<Vec<Change>>) -> client::Result<HashMap<String, i64>> {
+pub(crate) fn last_change_times(changes: client::Result<Vec<Change>>) -> client::Result<HashMap<String, i64>> {
     let newest_first = match changes {
         Err(ClientError::Refused { .. }) => Vec::new(),
         changes => changes?,
@@ -229,14 +229,14 @@ fn share(member: &Member) -> &'static str {
 
 /// Query parameters for downloading an invitation.
 #[derive(Debug, Default, Deserialize)]
-struct Wanted {
+struct InvitationQuery {
     /// The service URL that the invited party should use. Defaults to the URL that this web UI uses.
     #[serde(default)]
     url: String,
 }
 
 /// Serves a member's invitation as a file download.
-async fn download(visit: PageContext, Path(id): Path<String>, Query(wanted): Query<Wanted>) -> Result {
+async fn download(visit: PageContext, Path(id): Path<String>, Query(wanted): Query<InvitationQuery>) -> Result {
     let member = visit.member(&id)?;
     let service = visit.service();
     let mut invitation = Invitation::of(service, &member.id).await?;

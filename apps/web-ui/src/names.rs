@@ -13,11 +13,11 @@ const MAX_CHARS: usize = 64;
 const MIN_ID_DIGITS: usize = 4;
 
 /// Returns the members' display names. Ambiguous names are followed by the start of the member's ID.
-pub(crate) fn of(members: &[Member]) -> Names {
+pub(crate) fn display_names(members: &[Member]) -> Names {
     let with_ids = Names::new(members);
     let looks: Vec<(&str, [String; 2])> = members
         .iter()
-        .filter_map(|member| Some((member.id.as_str(), looks(member.name()?))))
+        .filter_map(|member| Some((member.id.as_str(), skeletons(member.name()?))))
         .collect();
     let name = |member: &Member| {
         let others: Vec<&str> = looks
@@ -26,7 +26,7 @@ pub(crate) fn of(members: &[Member]) -> Names {
             .flat_map(|(_, looks)| looks.iter().map(String::as_str))
             .collect();
         match member.name() {
-            Some(name) if is_clear(name, &others) => name.to_owned(),
+            Some(name) if is_unambiguous(name, &others) => name.to_owned(),
             _ => {
                 let name = with_ids.of(&member.id);
                 let id = crate::text::short(&member.id);
@@ -44,13 +44,13 @@ pub(crate) fn of(members: &[Member]) -> Names {
 
 /// Returns the Unicode confusable skeletons of a name as written and in lower case. Look-alike letters have the same
 /// skeleton.
-fn looks(name: &str) -> [String; 2] {
+fn skeletons(name: &str) -> [String; 2] {
     let name = name.trim();
     [name.to_owned(), name.to_lowercase()].map(|name| skeleton(&name).collect())
 }
 
 /// Lower-case phrases with which pages refer to people, and which a member's name must not imitate.
-const WORDS: [&str; 13] = [
+const RESERVED_WORDS: [&str; 13] = [
     "you",
     "all",
     "all members",
@@ -67,7 +67,7 @@ const WORDS: [&str; 13] = [
 ];
 
 /// Returns whether a name cannot be mistaken for another name, an ID or a list of names.
-fn is_clear(name: &str, others: &[&str]) -> bool {
+fn is_unambiguous(name: &str, others: &[&str]) -> bool {
     let is_usual = |c: char| match c {
         ' '..='~' | '’' | '–' => true,
         c => !c.is_ascii() && c.identifier_allowed(),
@@ -76,7 +76,7 @@ fn is_clear(name: &str, others: &[&str]) -> bool {
     let is_digits = |part: &str| part.len() >= MIN_ID_DIGITS && part.bytes().all(|digit| digit.is_ascii_hexdigit());
     let is_other = |part: &str| {
         let is_like = |look: &String| others.contains(&look.as_str());
-        WORDS.contains(&part.to_lowercase().as_str()) || looks(part).iter().any(is_like)
+        RESERVED_WORDS.contains(&part.to_lowercase().as_str()) || skeletons(part).iter().any(is_like)
     };
     // Check each part separately. "Helio Insights, Inc." is fine because neither part resembles another member.
     let mut parts = name.split([',', '(', ')']).map(str::trim);
@@ -93,7 +93,7 @@ mod tests {
 
     use super::*;
 
-    fn shown(names: &[&str]) -> Vec<String> {
+    fn displayed(names: &[&str]) -> Vec<String> {
         let member = |(at, name): (usize, &&str)| {
             let member = json!({
                 "memberId": format!("{at}").repeat(64), "certificate": "", "memberData": {"identifier": name}, "recoveryRole": "",
@@ -102,7 +102,7 @@ mod tests {
             serde_json::from_value(member).unwrap()
         };
         let members: Vec<Member> = names.iter().enumerate().map(member).collect();
-        let names = of(&members);
+        let names = display_names(&members);
         members.iter().map(|member| names.of(&member.id).to_owned()).collect()
     }
 
@@ -117,7 +117,7 @@ mod tests {
             "L’Hôpital Saint-Éloi",
             "ada",
         ];
-        assert_eq!(shown(&names), names);
+        assert_eq!(displayed(&names), names);
     }
 
     #[test]
@@ -135,7 +135,7 @@ mod tests {
             ["Ada", "Nobody"],
             ["Ada Hospital", "ADA hospital"],
         ] {
-            let [_, other] = shown(&names).try_into().unwrap();
+            let [_, other] = displayed(&names).try_into().unwrap();
             assert!(other.ends_with("(111111111111)"), "{names:?}: {other}");
         }
     }

@@ -31,9 +31,9 @@ impl fmt::Debug for OpenedAnswer {
 }
 
 impl OpenedAnswers {
-    pub(crate) fn keep(&self, result: &CleanRoomResult, answer: Answer) {
+    pub(crate) fn insert(&self, result: &CleanRoomResult, answer: Answer) {
         let opened = OpenedAnswer {
-            person: reader(),
+            person: current_user_id(),
             commitment: result.commitment.clone(),
             answer: Arc::new(answer),
         };
@@ -50,11 +50,11 @@ impl OpenedAnswers {
     pub(crate) fn get(&self, result: &CleanRoomResult) -> Option<Arc<Answer>> {
         if result.state == ResultState::Rejected
             || result.description.is_none()
-            || !user::has_permission(crate::Act::Prepare)
+            || !user::has_permission(crate::FormPermission::Prepare)
         {
             return None;
         }
-        let person = reader();
+        let person = current_user_id();
         let all = self.0.lock();
         let found = all
             .iter()
@@ -63,6 +63,6 @@ impl OpenedAnswers {
     }
 }
 
-fn reader() -> String {
-    user::present().map(|person| person.id.clone()).unwrap_or_default()
+fn current_user_id() -> String {
+    user::current_user().map(|person| person.id.clone()).unwrap_or_default()
 }

@@ -8,18 +8,18 @@ use askama::{Template, filters::Safe};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use http::{HeaderValue, StatusCode, header};
 
-use crate::user::{Person, present_to, with_notes};
+use crate::user::{PortalUser, with_current_user, with_permission_notes};
 pub(crate) use assets::{DROP_SCRIPT, ICON, SCRIPT, STYLE, routes};
 
 /// The Content Security Policy. It blocks external resources, inline scripts and styles, and framing by other sites.
-const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self'; \
+const CSP: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self'; \
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
 /// Renders a template as an HTML response.
 pub(crate) fn page(template: &impl Template) -> Response {
     render(template).map_or_else(
         |err| render_failure(&err),
-        |html| Html(with_notes(&html)).into_response(),
+        |html| Html(with_permission_notes(&html)).into_response(),
     )
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn page_with(status: StatusCode, template: &impl Template) -> Respons
 }
 
 /// Redirects to a page, as is done after every successful form submission.
-pub(crate) fn lead_to(address: &str) -> Response {
+pub(crate) fn redirect_to(address: &str) -> Response {
     Redirect::to(address).into_response()
 }
 
@@ -62,14 +62,14 @@ pub(crate) fn render(template: &impl Template) -> askama::Result<String> {
 }
 
 /// Middleware that adds the security headers to every response.
-pub(crate) async fn protect(response: Response) -> Response {
-    protected(response)
+pub(crate) async fn security_headers_middleware(response: Response) -> Response {
+    with_security_headers(response)
 }
 
-/// Adds the security headers to a response. [`protect`] is the middleware form.
-pub(crate) fn protected(mut response: Response) -> Response {
+/// Adds the security headers to a response. [`security_headers_middleware`] is the middleware form.
+pub(crate) fn with_security_headers(mut response: Response) -> Response {
     let headers = response.headers_mut();
-    headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
+    headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(CSP));
     headers.insert(header::REFERRER_POLICY, HeaderValue::from_static("same-origin"));
     headers.insert("cross-origin-opener-policy", HeaderValue::from_static("same-origin"));
     response
@@ -86,20 +86,20 @@ pub(crate) enum Section {
 
 /// The data for the header and footer that all pages share.
 #[derive(Debug)]
-pub(crate) struct Frame {
+pub(crate) struct PageLayout {
     /// Name of the viewing member or user.
     pub(crate) me: String,
     pub(crate) section: Option<Section>,
     /// Number of inbox items, or `None` if there is no service.
     pub(crate) inbox: Option<usize>,
-    pub(crate) foot: Option<Foot>,
+    pub(crate) foot: Option<PageFooter>,
     /// The CSRF token included in every form.
     pub(crate) form_token: String,
 }
 
 /// The page footer, which shows the last ledger check, the kind of constitution and the member's ID.
 #[derive(Debug)]
-pub(crate) struct Foot {
+pub(crate) struct PageFooter {
     /// The time of the last ledger check and the transaction that it covered.
     pub(crate) checked: Option<(i64, String)>,
     pub(crate) has_shipped_rules: bool,
@@ -107,7 +107,7 @@ pub(crate) struct Foot {
     pub(crate) member: Option<String>,
 }
 
-impl Frame {
+impl PageLayout {
     /// Returns the layout for a page shown without a service, which has no navigation.
     pub(crate) fn bare(form_token: &str) -> Self {
         Self {
@@ -120,7 +120,7 @@ impl Frame {
     }
 
     /// Returns the layout for an error page, with navigation to the other pages.
-    pub(crate) fn with_pages() -> Self {
+    pub(crate) fn with_navigation() -> Self {
         Self {
             inbox: Some(0),
             ..Self::bare("")
@@ -131,30 +131,30 @@ impl Frame {
 /// Wraps externally rendered content in the shared page layout.
 #[derive(Template)]
 #[template(path = "framed.html")]
-struct Framed<'a> {
-    frame: Frame,
+struct LayoutWrapper<'a> {
+    frame: PageLayout,
     title: &'a str,
     main: Safe<String>,
 }
 
 /// Renders the HTML `main` in the shared page layout. Without a user, the page has no navigation.
 #[must_use]
-pub fn framed(person: Option<&Arc<Person>>, status: StatusCode, title: &str, main: String) -> Response {
+pub fn render_in_layout(person: Option<&Arc<PortalUser>>, status: StatusCode, title: &str, main: String) -> Response {
     let make = |frame| {
         let main = Safe(main);
-        protected(page_with(status, &Framed { frame, title, main }))
+        with_security_headers(page_with(status, &LayoutWrapper { frame, title, main }))
     };
     match person {
         // A user without a role cannot open any other page, so omit the navigation.
-        Some(person) if person.acts.is_empty() => present_to(person, || make(Frame::bare(""))),
-        Some(person) => present_to(person, || {
-            let pages = Frame::with_pages();
-            make(Frame {
+        Some(person) if person.acts.is_empty() => with_current_user(person, || make(PageLayout::bare(""))),
+        Some(person) => with_current_user(person, || {
+            let pages = PageLayout::with_navigation();
+            make(PageLayout {
                 me: person.member.clone().unwrap_or(pages.me),
                 ..pages
             })
         }),
-        None => make(Frame::bare("")),
+        None => make(PageLayout::bare("")),
     }
 }
 

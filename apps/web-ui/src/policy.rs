@@ -9,14 +9,14 @@ use crate::text::{escape, hash};
 
 /// The UVM endorsement claims, which identify who signed the VM that runs the containers. They are described together
 /// in one sentence.
-const ENDORSEMENT: [&str; 3] = ["uvm_endorsements-did", "uvm_endorsements-feed", "uvm_endorsements-svn"];
+const ENDORSEMENT_CLAIMS: [&str; 3] = ["uvm_endorsements-did", "uvm_endorsements-feed", "uvm_endorsements-svn"];
 /// Name suffixes of the claims about a signed software version. They are described together in one sentence.
-const RELEASE: [&str; 4] = ["software-issuer", "software-feed", "software-svn", "software-ledgers"];
+const SOFTWARE_CLAIM_SUFFIXES: [&str; 4] = ["software-issuer", "software-feed", "software-svn", "software-ledgers"];
 /// Minimum length at which a hexadecimal string is treated as a digest.
 const MIN_DIGEST_DIGITS: usize = 32;
 
 /// A plain-language requirement on clean rooms, and the policy claims behind it.
-pub(crate) struct Claim {
+pub(crate) struct PolicyRequirement {
     /// Name of the first claim in the proof. It identifies the requirement across versions of a policy.
     pub(crate) name: String,
     pub(crate) sentence: String,
@@ -27,77 +27,77 @@ pub(crate) struct Claim {
 }
 
 /// The requirements for one kind of evidence. A clean room must satisfy those of any one kind.
-pub(crate) struct Alternative {
+pub(crate) struct EvidenceRequirements {
     /// A heading that identifies the kind of clean room to which the requirements apply.
     pub(crate) title: String,
-    pub(crate) claims: Vec<Claim>,
+    pub(crate) claims: Vec<PolicyRequirement>,
 }
 
 #[derive(Template)]
 #[template(path = "policy.html")]
-struct Policy {
-    alternatives: Vec<Alternative>,
+struct PolicyView {
+    alternatives: Vec<EvidenceRequirements>,
 }
 
 /// Renders an attestation policy. The result is empty if the policy has no claims.
 pub(crate) fn html(policy: &Map<String, Value>) -> askama::Result<Safe<String>> {
     let alternatives = alternatives(policy);
-    Policy { alternatives }.render().map(Safe)
+    PolicyView { alternatives }.render().map(Safe)
 }
 
 /// Groups a policy's requirements by kind of evidence. Claims that no kind of evidence can satisfy are listed last, so
 /// that nothing is hidden.
-pub(crate) fn alternatives(policy: &Map<String, Value>) -> Vec<Alternative> {
-    let alternative = |kind: &EvidenceKind| Alternative {
+pub(crate) fn alternatives(policy: &Map<String, Value>) -> Vec<EvidenceRequirements> {
+    let alternative = |kind: &EvidenceKind| EvidenceRequirements {
         title: format!("{} must meet these requirements", kind.holder),
-        claims: claims(&kind.part(policy)),
+        claims: describe_claims(&kind.part(policy)),
     };
-    let mut alternatives: Vec<Alternative> = EvidenceKind::of_policies().map(alternative).collect();
+    let mut alternatives: Vec<EvidenceRequirements> = EvidenceKind::of_policies().map(alternative).collect();
     let unknown = policy.iter().filter(|(name, _)| EvidenceKind::of_claim(name).is_none());
-    alternatives.push(Alternative {
+    alternatives.push(EvidenceRequirements {
         title: "No clean room can meet these requirements".to_owned(),
-        claims: claims(&unknown.map(|(name, values)| (name.clone(), values.clone())).collect()),
+        claims: describe_claims(&unknown.map(|(name, values)| (name.clone(), values.clone())).collect()),
     });
     alternatives.retain(|alternative| !alternative.claims.is_empty());
     alternatives
 }
 
 /// Describes a policy's claims in plain language.
-fn claims(policy: &Map<String, Value>) -> Vec<Claim> {
+fn describe_claims(policy: &Map<String, Value>) -> Vec<PolicyRequirement> {
     let mut claims = Vec::new();
     if let Some(values) = policy.get(HOST_DATA) {
-        claims.push(containers(values));
+        claims.push(describe_containers(values));
     }
     if let Some(values) = policy.get("x-ms-sevsnpvm-is-debuggable") {
-        let is_open = list(values).contains(&&Value::Bool(true));
+        let is_open = accepted_values(values).contains(&&Value::Bool(true));
         let sentence = if is_open {
             "Debugging is allowed, so the host can see inside the clean room."
         } else {
             "Debugging is disabled, so the host cannot see inside the clean room."
         };
-        claims.push(Claim {
+        claims.push(PolicyRequirement {
             name: "x-ms-sevsnpvm-is-debuggable".into(),
             sentence: sentence.into(),
             is_bad: is_open,
             proof: proof("x-ms-sevsnpvm-is-debuggable", values),
         });
     }
-    let endorsement = endorsement(policy);
+    let endorsement = describe_endorsement(policy);
     let has_endorsement = endorsement.is_some();
-    let release = release(policy);
+    let release = describe_software(policy);
     let has_release = release.is_some();
     claims.extend(endorsement);
     claims.extend(release);
     let told = [HOST_DATA, "x-ms-sevsnpvm-is-debuggable"];
     let is_told = |name: &str| {
         told.contains(&name)
-            || (has_endorsement && ENDORSEMENT.contains(&name))
-            || (has_release && RELEASE.iter().any(|suffix| name.ends_with(suffix)))
+            || (has_endorsement && ENDORSEMENT_CLAIMS.contains(&name))
+            || (has_release && SOFTWARE_CLAIM_SUFFIXES.iter().any(|suffix| name.ends_with(suffix)))
     };
     let others = policy.iter().filter(|(name, _)| !is_told(name));
-    claims.extend(others.map(|(name, values)| Claim {
+    claims.extend(others.map(|(name, values)| PolicyRequirement {
         name: name.clone(),
-        sentence: sentence(name, values),
+        sentence: describe_claim(name, values),
         is_bad: false,
         proof: proof(name, values),
     }));
@@ -105,9 +105,9 @@ fn claims(policy: &Map<String, Value>) -> Vec<Claim> {
 }
 
 /// Describes which containers may run. Some container policies allow any container.
-fn containers(values: &Value) -> Claim {
-    if !open_containers(values).is_empty() {
-        return Claim {
+fn describe_containers(values: &Value) -> PolicyRequirement {
+    if !allow_all_host_data(values).is_empty() {
+        return PolicyRequirement {
             name: HOST_DATA.into(),
             sentence: "Any program can run in the clean room, because its container policy allows everything."
                 .to_owned(),
@@ -115,13 +115,16 @@ fn containers(values: &Value) -> Claim {
             proof: proof(HOST_DATA, values),
         };
     }
-    let digests = list(values).into_iter().filter(|value| *value != NO_HOST_DATA).count();
+    let digests = accepted_values(values)
+        .into_iter()
+        .filter(|value| *value != NO_HOST_DATA)
+        .count();
     let sentence = match digests {
         0 => "No containers are currently allowed.".to_owned(),
         1 => "The clean room runs only the agreed containers.".to_owned(),
         more => format!("The clean room runs only one of the {more} agreed sets of containers."),
     };
-    Claim {
+    PolicyRequirement {
         name: HOST_DATA.into(),
         sentence,
         is_bad: false,
@@ -130,8 +133,8 @@ fn containers(values: &Value) -> Claim {
 }
 
 /// Returns the host data values that correspond to container policies which allow any workload.
-fn open_containers(host_data: &Value) -> Vec<&Value> {
-    let mut open = list(host_data);
+fn allow_all_host_data(host_data: &Value) -> Vec<&Value> {
+    let mut open = accepted_values(host_data);
     open.retain(|value| allows_everything(value));
     open
 }
@@ -140,12 +143,12 @@ fn open_containers(host_data: &Value) -> Vec<&Value> {
 pub(crate) fn allows_any_program(policy: &Map<String, Value>) -> bool {
     policy
         .get(HOST_DATA)
-        .is_some_and(|values| !open_containers(values).is_empty())
+        .is_some_and(|values| !allow_all_host_data(values).is_empty())
 }
 
 /// Returns the lint warnings for a policy that its plain-language description does not already cover.
 pub(crate) fn warnings(policy: &Map<String, Value>) -> Vec<String> {
-    let open = policy.get(HOST_DATA).map(open_containers).unwrap_or_default();
+    let open = policy.get(HOST_DATA).map(allow_all_host_data).unwrap_or_default();
     let told: Vec<String> = open
         .into_iter()
         .flat_map(|value| check_claim(HOST_DATA, value))
@@ -156,13 +159,13 @@ pub(crate) fn warnings(policy: &Map<String, Value>) -> Vec<String> {
 }
 
 /// Describes the UVM endorsement: who must have signed the VM that runs the containers.
-fn endorsement(policy: &Map<String, Value>) -> Option<Claim> {
-    let [did, feed, release] = ENDORSEMENT.map(|name| policy.get(name));
-    let release = release.and_then(|values| list(values).into_iter().map(text).next());
+fn describe_endorsement(policy: &Map<String, Value>) -> Option<PolicyRequirement> {
+    let [did, feed, release] = ENDORSEMENT_CLAIMS.map(|name| policy.get(name));
+    let release = release.and_then(|values| accepted_values(values).into_iter().map(text).next());
     let release = release
         .map(|release| format!(" (version {release} or later)"))
         .unwrap_or_default();
-    let is_foreign = did.is_some_and(|values| list(values).into_iter().any(|value| value != AZURE_ISSUER));
+    let is_foreign = did.is_some_and(|values| accepted_values(values).into_iter().any(|value| value != AZURE_ISSUER));
     let sentence = match (did, feed) {
         (None, None) if release.is_empty() => return None,
         _ if is_foreign => format!(
@@ -172,11 +175,11 @@ fn endorsement(policy: &Map<String, Value>) -> Option<Claim> {
         (Some(_), _) => format!("The underlying virtual machine{release} is signed by its publisher."),
         _ => format!("The underlying virtual machine{release} comes from the agreed product line."),
     };
-    let proofs = ENDORSEMENT
+    let proofs = ENDORSEMENT_CLAIMS
         .iter()
         .filter_map(|name| Some(proof(name, policy.get(*name)?).0));
-    Some(Claim {
-        name: ENDORSEMENT
+    Some(PolicyRequirement {
+        name: ENDORSEMENT_CLAIMS
             .into_iter()
             .find(|name| policy.contains_key(*name))
             .unwrap_or_default()
@@ -188,16 +191,16 @@ fn endorsement(policy: &Map<String, Value>) -> Option<Claim> {
 }
 
 /// Describes which signed software versions may run.
-fn release(policy: &Map<String, Value>) -> Option<Claim> {
-    let named = RELEASE.map(|end| policy.iter().find(|(name, _)| name.ends_with(end)));
+fn describe_software(policy: &Map<String, Value>) -> Option<PolicyRequirement> {
+    let named = SOFTWARE_CLAIM_SUFFIXES.map(|end| policy.iter().find(|(name, _)| name.ends_with(end)));
     let said = |claim: Option<(&String, &Value)>| {
-        let values = claim.map(|(_, values)| list(values)).unwrap_or_default();
+        let values = claim.map(|(_, values)| accepted_values(values)).unwrap_or_default();
         values.into_iter().map(text).collect::<Vec<_>>().join(" or ")
     };
     let [issuer, feed, version, ledgers] = named;
     let (name, _) = issuer?;
     let proofs = named.iter().flatten().map(|(name, values)| proof(name, values).0);
-    Some(Claim {
+    Some(PolicyRequirement {
         name: name.clone(),
         sentence: format!(
             "The clean room runs version {} or later of {}, signed by its publisher and registered with {}. New \
@@ -212,8 +215,12 @@ fn release(policy: &Map<String, Value>) -> Option<Claim> {
 }
 
 /// Describes a single claim that is not covered by a dedicated function.
-fn sentence(name: &str, values: &Value) -> String {
-    let value = list(values).into_iter().map(text).collect::<Vec<_>>().join(" or ");
+fn describe_claim(name: &str, values: &Value) -> String {
+    let value = accepted_values(values)
+        .into_iter()
+        .map(text)
+        .collect::<Vec<_>>()
+        .join(" or ");
     match name {
         "x-ms-sevsnpvm-launchmeasurement" => "The underlying virtual machine starts exactly as agreed.".into(),
         "x-ms-sevsnpvm-migration-allowed" if value == "false" => {
@@ -241,7 +248,9 @@ fn sentence(name: &str, values: &Value) -> String {
         _ if name.ends_with("-gpu-measres") && value == "success" => {
             "The GPUs run the driver and firmware published by NVIDIA.".into()
         }
-        _ if RELEASE.iter().any(|end| name.ends_with(end)) => "The signed software version matches this value.".into(),
+        _ if SOFTWARE_CLAIM_SUFFIXES.iter().any(|end| name.ends_with(end)) => {
+            "The signed software version matches this value.".into()
+        }
         _ if name.ends_with("-svn") => format!("The firmware is version {value} or later."),
         _ if name.starts_with("pcr") => "The machine has booted exactly the agreed software.".into(),
         _ => "The evidence contains exactly this value.".into(),
@@ -254,7 +263,7 @@ fn proof(name: &str, values: &Value) -> Safe<String> {
             .as_str()
             .is_some_and(|text| text.len() >= MIN_DIGEST_DIGITS && text.bytes().all(|digit| digit.is_ascii_hexdigit()))
     };
-    let values = list(values);
+    let values = accepted_values(values);
     if values.iter().any(is_digest) {
         let digests: Vec<String> = values.iter().map(|value| hash(&text(value)).0).collect();
         return Safe(format!("<code>{}</code> {}", escape(name), digests.join(" or ")));
@@ -268,7 +277,7 @@ fn proof(name: &str, values: &Value) -> Safe<String> {
 }
 
 /// Returns a claim's accepted values, which a policy may give as a list or a single value.
-fn list(values: &Value) -> Vec<&Value> {
+fn accepted_values(values: &Value) -> Vec<&Value> {
     values
         .as_array()
         .map_or_else(|| vec![values], |values| values.iter().collect())
@@ -284,8 +293,8 @@ mod tests {
 
     use super::*;
 
-    fn of(policy: &Value) -> Vec<Claim> {
-        claims(policy.as_object().unwrap())
+    fn describe(policy: &Value) -> Vec<PolicyRequirement> {
+        describe_claims(policy.as_object().unwrap())
     }
 
     #[test]
@@ -297,7 +306,7 @@ mod tests {
             "x-ms-sevsnpvm-is-debuggable": [false],
             "pcr4": ["<b>"],
         });
-        let claims = of(&policy);
+        let claims = describe(&policy);
         let sentences: Vec<&str> = claims.iter().map(|claim| claim.sentence.as_str()).collect();
         assert_eq!(
             sentences,
@@ -319,27 +328,27 @@ mod tests {
 
     #[test]
     fn non_microsoft_uvm_issuer_is_flagged() {
-        let claims = of(&json!({"uvm_endorsements-did": [AZURE_ISSUER, "did:x509:0"]}));
+        let claims = describe(&json!({"uvm_endorsements-did": [AZURE_ISSUER, "did:x509:0"]}));
         assert!(claims[0].is_bad && claims[0].sentence.contains("an issuer other than Microsoft"));
     }
 
     #[test]
     fn policy_allowing_debugging_is_flagged() {
         for values in [json!([true]), json!([false, true]), json!(true)] {
-            let claims = of(&json!({ "x-ms-sevsnpvm-is-debuggable": values.clone() }));
+            let claims = describe(&json!({ "x-ms-sevsnpvm-is-debuggable": values.clone() }));
             assert!(
                 claims[0].is_bad && claims[0].sentence.contains("can see inside"),
                 "{values}"
             );
         }
         assert!(
-            of(&json!({"x-ms-sevsnpvm-hostdata": ["none"]}))[0]
+            describe(&json!({"x-ms-sevsnpvm-hostdata": ["none"]}))[0]
                 .sentence
                 .starts_with("No containers")
         );
-        assert!(of(&json!({})).is_empty());
+        assert!(describe(&json!({})).is_empty());
         // This is the digest of the allow-all container policy generated by Azure's tools.
-        let open = of(
+        let open = describe(
             &json!({"x-ms-sevsnpvm-hostdata": ["73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20"]}),
         );
         assert!(

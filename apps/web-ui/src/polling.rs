@@ -10,16 +10,16 @@ use crate::{
     error_page::Result,
     page::render,
     text::{escape, segment},
-    user::{is_approval, with_notes},
+    user::{is_approval, with_permission_notes},
 };
 
 /// The polling interval, in htmx syntax.
-const INTERVAL: &str = "3s";
+const POLL_INTERVAL: &str = "3s";
 
 /// Query parameters of a request that polls a live fragment.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Known {
+pub(crate) struct PollQuery {
     /// Digest of the fragment that the page currently shows.
     known: String,
     /// Key of the last message announced to screen readers.
@@ -27,28 +27,28 @@ pub(crate) struct Known {
 }
 
 /// Maximum number of messages announced in one update.
-const MAX_NEWS: usize = 5;
+const MAX_ANNOUNCEMENTS: usize = 5;
 
 /// Renders a live fragment that polls the URL `address` for updates.
 ///
 /// # Errors
 /// Returns a 500 refusal if the template fails to render.
 pub(crate) fn part(address: &str, template: &impl Template) -> Result<Safe<String>> {
-    Ok(Part::new(address, template)?.html())
+    Ok(LiveFragment::new(address, template)?.html())
 }
 
 /// Responds to a poll with the fragment's current content, or with 204 if the page already has it.
 ///
 /// # Errors
 /// See [`part`].
-pub(crate) fn answer(address: &str, known: &Known, template: &impl Template) -> Result {
-    Ok(Part::new(address, template)?.answer(known))
+pub(crate) fn respond_to_poll(address: &str, known: &PollQuery, template: &impl Template) -> Result {
+    Ok(LiveFragment::new(address, template)?.respond(known))
 }
 
 /// Returns a response that stops a fragment's polling (htmx status 286) and tells the reader that the page no longer
 /// updates. `why` is HTML.
 #[must_use]
-pub fn ended(why: &str) -> Response {
+pub fn stop_polling(why: &str) -> Response {
     let status = StatusCode::from_u16(286).unwrap_or(StatusCode::OK);
     let headers = [("hx-reswap", "none"), ("content-type", "text/html; charset=utf-8")];
     let notice = format!(r#"<p id="notice" hx-swap-oob="innerHTML">{why}</p>"#);
@@ -57,7 +57,7 @@ pub fn ended(why: &str) -> Response {
 
 /// A message that screen readers announce once.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct News {
+pub(crate) struct Announcement {
     /// Identifies the message within its fragment.
     pub(crate) key: String,
     pub(crate) html: String,
@@ -69,11 +69,11 @@ struct Announcer {
     /// ID of the live region element.
     id: &'static str,
     /// The messages, oldest first.
-    news: Vec<News>,
+    news: Vec<Announcement>,
 }
 
 /// A page fragment that polls for updates.
-pub(crate) struct Part {
+pub(crate) struct LiveFragment {
     address: String,
     content: String,
     digest: String,
@@ -82,7 +82,7 @@ pub(crate) struct Part {
     beside: String,
 }
 
-impl Part {
+impl LiveFragment {
     /// Renders the fragment's content.
     ///
     /// # Errors
@@ -102,7 +102,7 @@ impl Part {
 
     /// Makes screen readers announce the messages that the page has not received yet. `news` is oldest first, and `id`
     /// is the live region's ID, which must be unique within the page.
-    pub(crate) fn announcing(self, id: &'static str, news: Vec<News>) -> Self {
+    pub(crate) fn with_announcements(self, id: &'static str, news: Vec<Announcement>) -> Self {
         Self {
             announcer: Some(Announcer { id, news }),
             ..self
@@ -111,7 +111,7 @@ impl Part {
 
     /// Sends `html` with each update of the fragment, to replace the page title or other elements marked with
     /// `hx-swap-oob`.
-    pub(crate) fn with_beside(self, html: String) -> Self {
+    pub(crate) fn with_out_of_band(self, html: String) -> Self {
         Self { beside: html, ..self }
     }
 
@@ -122,11 +122,11 @@ impl Part {
             .as_ref()
             .map(|announcer| announcer.element("", ""))
             .unwrap_or_default();
-        Safe(announced + &self.replaceable())
+        Safe(announced + &self.polling_element())
     }
 
     /// Responds to a poll with the updated fragment, or with 204 if it is unchanged.
-    pub(crate) fn answer(&self, known: &Known) -> Response {
+    pub(crate) fn respond(&self, known: &PollQuery) -> Response {
         if self.digest == known.known {
             return StatusCode::NO_CONTENT.into_response();
         }
@@ -134,12 +134,12 @@ impl Part {
             .announcer
             .as_ref()
             .and_then(|announcer| announcer.update(&known.heard));
-        let html = self.replaceable() + &announced.unwrap_or_default() + &self.beside;
-        Html(with_notes(&html)).into_response()
+        let html = self.polling_element() + &announced.unwrap_or_default() + &self.beside;
+        Html(with_permission_notes(&html)).into_response()
     }
 
     /// Returns the polling element, which is replaced when the content changes.
-    fn replaceable(&self) -> String {
+    fn polling_element(&self) -> String {
         if is_approval() {
             // The content must not change while the second approver reviews it.
             return format!(r#"<div class="live">{}</div>"#, self.content);
@@ -150,7 +150,7 @@ impl Part {
             address += &format!("&heard={}", segment(&last.key));
         }
         format!(
-            r#"<div class="live" hx-get="{address}" hx-trigger="every {INTERVAL}" hx-swap="outerHTML">{}</div>"#,
+            r#"<div class="live" hx-get="{address}" hx-trigger="every {POLL_INTERVAL}" hx-swap="outerHTML">{}</div>"#,
             self.content
         )
     }
@@ -159,13 +159,13 @@ impl Part {
 impl Announcer {
     /// Returns an update for the live region with the messages after `heard`, the last one announced.
     fn update(&self, heard: &str) -> Option<String> {
-        let is_new = |news: &&News| news.key != heard;
+        let is_new = |news: &&Announcement| news.key != heard;
         let mut texts: Vec<&str> = self
             .news
             .iter()
             .rev()
             .take_while(is_new)
-            .take(MAX_NEWS)
+            .take(MAX_ANNOUNCEMENTS)
             .map(|news| news.html.as_str())
             .collect();
         texts.reverse();
@@ -190,21 +190,21 @@ mod tests {
         text: &'static str,
     }
 
-    fn part(text: &'static str, news: &[&str]) -> Part {
+    fn part(text: &'static str, news: &[&str]) -> LiveFragment {
         let news = news
             .iter()
-            .map(|text| News {
+            .map(|text| Announcement {
                 key: format!("2.{text}"),
                 html: (*text).into(),
             })
             .collect();
-        Part::new("/ui/log?from=1", &Text { text })
+        LiveFragment::new("/ui/log?from=1", &Text { text })
             .unwrap()
-            .announcing("news", news)
+            .with_announcements("news", news)
     }
 
-    async fn answered(part: &Part, known: &str, heard: &str) -> (StatusCode, String) {
-        let answer = part.answer(&Known {
+    async fn poll(part: &LiveFragment, known: &str, heard: &str) -> (StatusCode, String) {
+        let answer = part.respond(&PollQuery {
             known: known.into(),
             heard: heard.into(),
         });
@@ -228,21 +228,21 @@ mod tests {
         let first = part("a", &["a"]);
         let next = part("ab", &["a", "b", "c"]);
         assert_eq!(
-            answered(&first, &first.digest, "2.a").await,
+            poll(&first, &first.digest, "2.a").await,
             (StatusCode::NO_CONTENT, String::new())
         );
-        let (_, html) = answered(&next, &first.digest, "2.a").await;
+        let (_, html) = poll(&next, &first.digest, "2.a").await;
         assert!(
             html.ends_with(r#"</div><p class="unseen" role="status" id="news" hx-swap-oob="innerHTML">b<br>c</p>"#),
             "{html}"
         );
         // The content has changed, but its message was already announced.
-        let (_, html) = answered(&next, &first.digest, "2.c").await;
+        let (_, html) = poll(&next, &first.digest, "2.c").await;
         assert!(
             html.starts_with(r#"<div class="live" "#) && !html.contains("status"),
             "{html}"
         );
-        let (_, html) = answered(&part("a", &["1", "2", "3", "4", "5", "6"]), "", "").await;
+        let (_, html) = poll(&part("a", &["1", "2", "3", "4", "5", "6"]), "", "").await;
         assert!(html.contains(">2<br>3<br>4<br>5<br>6</p>"), "{html}");
     }
 }

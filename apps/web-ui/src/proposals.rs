@@ -20,30 +20,30 @@ use futures_util::future::join_all;
 use serde::Deserialize;
 
 use crate::{
-    Act,
+    FormPermission,
     context::{PageContext, PartContext},
     error_page::Result,
-    page::{Frame, Section, page as respond},
-    polling::{self, Known},
+    page::{PageLayout, Section, page as respond},
+    polling::{self, PollQuery},
     routes::Routes,
     signatures::{self, Signature},
     text::{self, list, name, phrase},
 };
-use change::address;
+use change::proposal_url;
 pub(crate) use deciders::Electorate;
 use details::ProposalDetails;
-use outlook::Reader;
+use outlook::ProposalViewer;
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
         .page("/ui/proposals", page)
         .page("/ui/proposals/{id}", show::page)
-        .page("/ui/proposals/{id}/signed", show::signed)
-        .page("/ui/proposals/{id}/votes", live)
-        .page("/ui/proposals/{id}/vote", show::back)
-        .form("/ui/proposals/{id}/vote", Act::Votes, show::vote)
-        .page("/ui/proposals/{id}/withdraw", show::back)
-        .form("/ui/proposals/{id}/withdraw", Act::Proposals, show::withdraw)
+        .page("/ui/proposals/{id}/signed", show::show_signed_actions)
+        .page("/ui/proposals/{id}/votes", poll_votes)
+        .page("/ui/proposals/{id}/vote", show::redirect_to_proposal)
+        .form("/ui/proposals/{id}/vote", FormPermission::Votes, show::vote)
+        .page("/ui/proposals/{id}/withdraw", show::redirect_to_proposal)
+        .form("/ui/proposals/{id}/withdraw", FormPermission::Proposals, show::withdraw)
 }
 
 // The proposal list, newest first.
@@ -52,7 +52,7 @@ pub(crate) fn routes() -> Routes {
 const PER_PAGE: usize = 20;
 
 #[derive(Debug, Deserialize)]
-struct Wanted {
+struct PageQuery {
     #[serde(default)]
     page: usize,
 }
@@ -68,7 +68,7 @@ struct ProposalRow {
 #[derive(Template)]
 #[template(path = "proposals.html")]
 struct ProposalsPage {
-    frame: Frame,
+    frame: PageLayout,
     rows: Vec<ProposalRow>,
     first: usize,
     count: usize,
@@ -77,7 +77,7 @@ struct ProposalsPage {
     older: Option<usize>,
 }
 
-async fn page(visit: PageContext, Query(wanted): Query<Wanted>) -> Result {
+async fn page(visit: PageContext, Query(wanted): Query<PageQuery>) -> Result {
     let service = visit.service();
     let mut proposals = latest_first(service).await?;
     proposals.sort_by_key(|proposal| !proposal.is_open());
@@ -90,7 +90,7 @@ async fn page(visit: PageContext, Query(wanted): Query<Wanted>) -> Result {
     let loaded = join_all(
         shown
             .into_iter()
-            .map(|proposal| ProposalDetails::of(&visit.site, &electorate, proposal))
+            .map(|proposal| ProposalDetails::from_listed(&visit.site, &electorate, proposal))
             .collect::<Vec<_>>(),
     )
     .await;
@@ -111,7 +111,7 @@ async fn page(visit: PageContext, Query(wanted): Query<Wanted>) -> Result {
 
 fn row(details: &ProposalDetails, visit: &PageContext) -> ProposalRow {
     ProposalRow {
-        address: address(&details.proposal.id),
+        address: proposal_url(&details.proposal.id),
         request: phrase(&workflows::request(&details.actions, &visit.names).capitalized()).0,
         by: name(visit.names.of(&details.proposal.proposer_id)),
         state: summary(details, &visit.names),
@@ -119,7 +119,7 @@ fn row(details: &ProposalDetails, visit: &PageContext) -> ProposalRow {
 }
 
 /// Returns a proposal's actions as plain text, for readers who want to check the signed request verbatim.
-pub(crate) fn word_for_word(actions: &[Action]) -> Response {
+pub(crate) fn raw_actions_response(actions: &[Action]) -> Response {
     let text: Vec<String> = actions
         .iter()
         .map(|action| {
@@ -164,37 +164,37 @@ pub(crate) async fn latest_first(service: &Service) -> client::Result<Vec<Propos
 /// The page fragment that shows a proposal's votes.
 #[derive(Template)]
 #[template(path = "votes.html")]
-struct Votes {
+struct VotesFragment {
     summary: Safe<String>,
     signatures: Safe<String>,
 }
 
 /// Serves the votes fragment to a page that is polling for updates.
-async fn live(context: PartContext, Path(id): Path<String>, Query(known): Query<Known>) -> Result {
+async fn poll_votes(context: PartContext, Path(id): Path<String>, Query(known): Query<PollQuery>) -> Result {
     let electorate = context.electorate();
     let (details, rules) = tokio::join!(
         ProposalDetails::load(&context.site, &electorate, &id),
-        context.site.has_shipped_rules(context.service())
+        context.site.has_default_constitution(context.service())
     );
     let details = details?;
-    let reader = Reader::new(&context, rules?);
+    let reader = ProposalViewer::new(&context, rules?);
     // The summary of what the votes mean is elsewhere on the page, so update it out of band.
     let lead = outlook::lead(&details, reader);
     let beside = format!("<p id=\"outlook\" hx-swap-oob=\"innerHTML\">{lead}</p>");
-    let part = polling::Part::new(&of(&id), &votes(&details, reader.names, reader.me))?;
-    Ok(part.with_beside(beside).answer(&known))
+    let part = polling::LiveFragment::new(&votes_url(&id), &votes(&details, reader.names, reader.me))?;
+    Ok(part.with_out_of_band(beside).respond(&known))
 }
 
 /// Renders a proposal's votes as a live fragment.
-pub(crate) fn part(details: &ProposalDetails, names: &Names, me: Option<&str>) -> Result<Safe<String>> {
-    polling::part(&of(&details.proposal.id), &votes(details, names, me))
+pub(crate) fn render_votes(details: &ProposalDetails, names: &Names, me: Option<&str>) -> Result<Safe<String>> {
+    polling::part(&votes_url(&details.proposal.id), &votes(details, names, me))
 }
 
-fn of(id: &str) -> String {
-    format!("{}/votes", address(id))
+fn votes_url(id: &str) -> String {
+    format!("{}/votes", proposal_url(id))
 }
 
-fn votes(details: &ProposalDetails, names: &Names, me: Option<&str>) -> Votes {
+fn votes(details: &ProposalDetails, names: &Names, me: Option<&str>) -> VotesFragment {
     let signature = |voter: details::Voter| Signature {
         name: names.of(&voter.id).to_owned(),
         is_me: me == Some(voter.id.as_str()),
@@ -213,14 +213,14 @@ fn votes(details: &ProposalDetails, names: &Names, me: Option<&str>) -> Votes {
             if is_missing { entry.name.clone() } else { String::new() },
         )
     });
-    Votes {
+    VotesFragment {
         summary: Safe(summary(details, names)),
         signatures: signatures::html(&signatures),
     }
 }
 
 /// Returns the members' names as sorted HTML, with the viewer last as "you".
-pub(crate) fn people(ids: &[String], names: &Names, me: Option<&str>) -> Vec<String> {
+pub(crate) fn member_names(ids: &[String], names: &Names, me: Option<&str>) -> Vec<String> {
     let is_me = |id: &&String| me == Some(id.as_str());
     let mut people: Vec<String> = ids
         .iter()
@@ -244,7 +244,7 @@ pub(crate) fn summary(details: &ProposalDetails, names: &Names) -> String {
         list(&names.collect::<Vec<_>>())
     };
     let on = details
-        .decided()
+        .decided_at()
         .map(|at| format!(", {}", text::moment(at).0))
         .unwrap_or_default();
     match proposal.state.as_str() {
@@ -280,9 +280,9 @@ mod tests {
     fn viewer_is_listed_last() {
         let ids = ["c", "a", "b"].map(str::to_owned);
         assert_eq!(
-            people(&ids, &Names::default(), Some("a")),
+            member_names(&ids, &Names::default(), Some("a")),
             ["<bdi>b</bdi>", "<bdi>c</bdi>", "you"]
         );
-        assert_eq!(people(&ids, &Names::default(), None).len(), 3);
+        assert_eq!(member_names(&ids, &Names::default(), None).len(), 3);
     }
 }

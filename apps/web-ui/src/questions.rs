@@ -26,23 +26,23 @@ use client::{ClientError, Events, Range, Service, Switch};
 use futures_util::future::try_join_all;
 
 use crate::{
-    Act,
-    context::{AT_ONCE, ContractContext, PageContext, PartContext},
+    FormPermission,
+    context::{ContractContext, MAX_CONCURRENT_FETCHES, PageContext, PartContext},
     drafts::TextPages as _,
     error_page::Result,
-    page::{Frame, Section, page, render},
-    polling::{self, Known},
+    page::{PageLayout, Section, page, render},
+    polling::{self, PollQuery},
     routes::Routes,
     text::{parse, segment},
 };
-pub(crate) use analysis_view::{DocumentPart, document, size_problem};
+pub(crate) use analysis_view::{AnalysisSections, document, size_problem};
 pub(crate) use answer::{csv, html};
-pub use ask::ask_page;
+pub use ask::prefilled_question_url;
 use budgets::Budgets;
-use catalog::{Approved, Open};
+use catalog::{ApprovedAnalysis, PendingAnalysis};
 pub(crate) use inbox_items::sentences;
-pub(crate) use progress::{Answered, answered};
-use progress::{ShownQuestion, is_late, latest_first};
+pub(crate) use progress::{AnsweredQuestion, question_for_result};
+use progress::{QuestionRow, is_late, latest_first};
 
 pub(crate) fn routes() -> Routes {
     let new = "/ui/contracts/{id}/new-analysis";
@@ -50,42 +50,46 @@ pub(crate) fn routes() -> Routes {
     let question = "/ui/contracts/{id}/questions/{question}";
     Routes::new()
         .page(new, new::show)
-        .form(&format!("{new}/propose"), Act::Proposals, new::propose)
-        .form(&format!("{new}/draft"), Act::Draft, new::save)
-        .form("/ui/contracts/{id}/trial", Act::Look, analysis_view::try_analysis)
+        .form(&format!("{new}/propose"), FormPermission::Proposals, new::propose)
+        .form(&format!("{new}/draft"), FormPermission::Draft, new::save)
+        .form(
+            "/ui/contracts/{id}/trial",
+            FormPermission::Look,
+            analysis_view::try_analysis,
+        )
         .page(analysis, ask::show)
-        .page(&format!("{analysis}/agreement"), agreement::follow)
-        .form(&format!("{analysis}/ask"), Act::Ask, ask::ask)
-        .form(&format!("{analysis}/consent"), Act::Consent, ask::consent)
-        .page("/ui/contracts/{id}/questions", all)
-        .page("/ui/contracts/{id}/latest-questions", follow)
+        .page(&format!("{analysis}/agreement"), agreement::poll)
+        .form(&format!("{analysis}/ask"), FormPermission::Ask, ask::ask)
+        .form(&format!("{analysis}/consent"), FormPermission::Consent, ask::consent)
+        .page("/ui/contracts/{id}/questions", show_all)
+        .page("/ui/contracts/{id}/latest-questions", poll_questions)
         .page(question, progress::show)
-        .page(&format!("{question}/live"), progress::follow)
+        .page(&format!("{question}/live"), progress::poll)
 }
 
-fn new_address(contract: &str) -> String {
+fn new_analysis_url(contract: &str) -> String {
     format!("/ui/contracts/{}/new-analysis", segment(contract))
 }
 
-fn trial_address(contract: &str) -> String {
+fn dry_run_url(contract: &str) -> String {
     format!("/ui/contracts/{}/trial", segment(contract))
 }
 
-fn ask_address(contract: &str, document: &str) -> String {
+fn ask_url(contract: &str, document: &str) -> String {
     format!("/ui/contracts/{}/analyses/{}", segment(contract), segment(document))
 }
 
-fn question_address(contract: &str, id: &str) -> String {
-    format!("{}/{}", questions_address(contract), segment(id))
+fn question_url(contract: &str, id: &str) -> String {
+    format!("{}/{}", questions_url(contract), segment(id))
 }
 
-fn questions_address(contract: &str) -> String {
+fn questions_url(contract: &str) -> String {
     format!("/ui/contracts/{}/questions", segment(contract))
 }
 
 /// Returns the default value if the service responds with 404 or 405, as it does for contracts that are not accepted
 /// and on older service versions.
-fn or_nothing<T: Default>(answer: client::Result<T>) -> client::Result<T> {
+fn default_if_missing<T: Default>(answer: client::Result<T>) -> client::Result<T> {
     match answer {
         Err(ClientError::Refused { status: 404 | 405, .. }) => Ok(T::default()),
         answer => answer,
@@ -136,7 +140,7 @@ struct OpenRow {
 #[template(path = "questions/rows.html")]
 struct QuestionRows {
     heading: Option<&'static str>,
-    rows: Vec<ShownQuestion>,
+    rows: Vec<QuestionRow>,
     /// The URL of the full list and the total count, if some questions are not shown.
     all: Option<(String, usize)>,
 }
@@ -152,7 +156,7 @@ pub(crate) async fn section(visit: &PageContext, contract: &str) -> Result<Safe<
     }
     let view = ContractContext::new(visit, contract);
     let (loaded, approved, open, budgets, ready) = tokio::join!(
-        Loaded::of(view),
+        QuestionListData::load(view),
         catalog::analyses(service, contract),
         catalog::open_analyses(service, contract),
         analysis_view::budgets(visit, contract),
@@ -161,18 +165,18 @@ pub(crate) async fn section(visit: &PageContext, contract: &str) -> Result<Safe<
     let budgets = budgets?;
     let loaded = loaded?;
     let mut analyses = Vec::new();
-    for some in approved?.chunks(AT_ONCE) {
+    for some in approved?.chunks(MAX_CONCURRENT_FETCHES) {
         let rows = some
             .iter()
             .map(|analysis| AnalysisRow::new(service, contract, analysis, &budgets));
         analyses.extend(try_join_all(rows.collect::<Vec<_>>()).await?);
     }
     let section = QuestionsSection {
-        rows: polling::part(&view.address("latest-questions"), &loaded.rows(view, MAX_ROWS))?,
+        rows: polling::part(&view.part_url("latest-questions"), &loaded.rows(view, MAX_ROWS))?,
         is_late: loaded.questions.iter().any(is_late),
         analyses,
         open: open?.iter().map(OpenRow::new).collect(),
-        new: new_address(contract),
+        new: new_analysis_url(contract),
         budgets: budgets.html()?,
         ready,
     };
@@ -180,11 +184,16 @@ pub(crate) async fn section(visit: &PageContext, contract: &str) -> Result<Safe<
 }
 
 impl AnalysisRow {
-    async fn new(service: &Service, contract: &str, approved: &Approved, budgets: &Budgets) -> client::Result<Self> {
+    async fn new(
+        service: &Service,
+        contract: &str,
+        approved: &ApprovedAnalysis,
+        budgets: &Budgets,
+    ) -> client::Result<Self> {
         let consent = service.document_consent(contract, &approved.document).await?;
         Ok(Self {
             is_allowed: consent.status.status == Switch::Enabled,
-            address: ask_address(contract, &approved.document),
+            address: ask_url(contract, &approved.document),
             sentence: approved.analysis.summary(&serde_json::Map::new()),
             answers_left: budgets.answers_left(&approved.analysis),
         })
@@ -192,7 +201,7 @@ impl AnalysisRow {
 }
 
 impl OpenRow {
-    fn new(open: &Open) -> Self {
+    fn new(open: &PendingAnalysis) -> Self {
         Self {
             address: workflows::TextKind::UserDocument.address(&open.document),
             sentence: open.analysis.summary(&serde_json::Map::new()),
@@ -220,16 +229,16 @@ async fn ready_since(service: &Service, contract: &str) -> Option<i64> {
 }
 
 /// Responds to a poll with the most recent questions if they have changed.
-async fn follow(context: PartContext, Path(contract): Path<String>, Query(known): Query<Known>) -> Result {
+async fn poll_questions(context: PartContext, Path(contract): Path<String>, Query(known): Query<PollQuery>) -> Result {
     let view = ContractContext::new(&context, &contract);
-    let loaded = Loaded::of(view).await?;
-    polling::answer(&view.address("latest-questions"), &known, &loaded.rows(view, MAX_ROWS))
+    let loaded = QuestionListData::load(view).await?;
+    polling::respond_to_poll(&view.part_url("latest-questions"), &known, &loaded.rows(view, MAX_ROWS))
 }
 
 #[derive(Template)]
 #[template(path = "questions/all.html")]
 struct AllQuestionsPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     contract: &'a str,
     /// URL of the contract page.
     back: String,
@@ -238,9 +247,9 @@ struct AllQuestionsPage<'a> {
 }
 
 /// Shows all of a contract's questions.
-async fn all(visit: PageContext, Path(contract): Path<String>) -> Result {
+async fn show_all(visit: PageContext, Path(contract): Path<String>) -> Result {
     let view = ContractContext::new(&visit, &contract);
-    let loaded = Loaded::of(view).await?;
+    let loaded = QuestionListData::load(view).await?;
     Ok(page(&AllQuestionsPage {
         frame: visit.frame(Section::Contracts),
         contract: &contract,
@@ -251,16 +260,16 @@ async fn all(visit: PageContext, Path(contract): Path<String>) -> Result {
 }
 
 /// The data needed to render a contract's question rows.
-struct Loaded {
+struct QuestionListData {
     /// The questions, newest first.
     questions: Vec<client::Question>,
-    approved: Vec<Approved>,
+    approved: Vec<ApprovedAnalysis>,
     results: Vec<client::CleanRoomResult>,
     terms: client::ResultTerms,
 }
 
-impl Loaded {
-    async fn of(view: ContractContext<'_>) -> Result<Self> {
+impl QuestionListData {
+    async fn load(view: ContractContext<'_>) -> Result<Self> {
         let service = view.service();
         let contract = view.contract;
         let (questions, approved, results, terms) = tokio::join!(
@@ -269,7 +278,7 @@ impl Loaded {
             service.results(contract),
             service.contract_terms(contract)
         );
-        let mut questions = or_nothing(questions)?;
+        let mut questions = default_if_missing(questions)?;
         latest_first(&mut questions);
         Ok(Self {
             questions,
@@ -282,12 +291,12 @@ impl Loaded {
     fn rows(&self, view: ContractContext<'_>, most: usize) -> QuestionRows {
         let total = self.questions.len();
         let shown = self.questions.iter().take(most);
-        let row = |question| ShownQuestion::new(view, question, &self.approved, &self.results, &self.terms);
+        let row = |question| QuestionRow::new(view, question, &self.approved, &self.results, &self.terms);
         QuestionRows {
             // The page that lists all questions has its own heading.
             heading: (most == MAX_ROWS).then_some("Recent questions"),
             rows: shown.map(row).collect(),
-            all: (total > most).then(|| (questions_address(view.contract), total)),
+            all: (total > most).then(|| (questions_url(view.contract), total)),
         }
     }
 }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use supervisor::Mutex;
 
 /// Name of the member agent's note that stores the shown versions.
-const NOTE: &str = "read";
+const NOTE_NAME: &str = "read";
 
 /// Maximum number of contracts and documents whose shown versions are remembered.
 const MAX_TEXTS: usize = 5000;
@@ -22,15 +22,15 @@ const MAX_PAGES: usize = 10;
 
 /// The versions that pages have shown of each contract or document, persisted in a member agent note.
 #[derive(Debug)]
-pub(crate) struct Readings {
+pub(crate) struct ReadTracker {
     agent: Agent,
     /// Loaded on first use.
-    kept: Mutex<Option<BTreeMap<String, Reading>>>,
+    kept: Mutex<Option<BTreeMap<String, ShownVersions>>>,
 }
 
 /// The versions of one contract or document that were shown.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Reading {
+struct ShownVersions {
     /// The most recently shown version.
     last: String,
     /// The previously shown version, so that changes stay highlighted when the page is reloaded.
@@ -43,15 +43,15 @@ struct Reading {
 }
 
 /// The viewer's read history for one contract or document.
-pub(crate) struct TextReadings<'a> {
-    readings: &'a Readings,
+pub(crate) struct DraftReadState<'a> {
+    readings: &'a ReadTracker,
     service: &'a Service,
     draft: DraftId<'a>,
     /// The storage key, which is unique across services, members and users.
     key: String,
 }
 
-impl Readings {
+impl ReadTracker {
     pub(crate) fn new(agent: Agent) -> Self {
         Self {
             agent,
@@ -60,43 +60,43 @@ impl Readings {
     }
 
     /// Returns the viewer's read history for a contract or document.
-    pub(crate) fn of<'a>(&'a self, draft: DraftId<'a>, service: &'a Service) -> TextReadings<'a> {
+    pub(crate) fn for_draft<'a>(&'a self, draft: DraftId<'a>, service: &'a Service) -> DraftReadState<'a> {
         let text = match draft {
             DraftId::Contract(id) => format!("contract/{id}"),
             DraftId::MemberDocument { id, .. } => format!("document/{id}"),
             DraftId::UserDocument { id, .. } => format!("user-document/{id}"),
             _ => String::new(),
         };
-        TextReadings {
+        DraftReadState {
             readings: self,
             service,
             draft,
-            key: format!("{}/{text}", whose(service)),
+            key: format!("{}/{text}", viewer_key(service)),
         }
     }
 }
 
-impl TextReadings<'_> {
-    fn known(&self) -> Option<Reading> {
-        let Readings { agent, kept } = self.readings;
+impl DraftReadState<'_> {
+    fn shown_versions(&self) -> Option<ShownVersions> {
+        let ReadTracker { agent, kept } = self.readings;
         let mut kept = kept.lock();
-        let all = kept.get_or_insert_with(|| agent.note(NOTE).unwrap_or_default());
+        let all = kept.get_or_insert_with(|| agent.note(NOTE_NAME).unwrap_or_default());
         all.get(&self.key).cloned()
     }
 
     /// Returns whether any version has been shown to the viewer.
     pub(crate) fn has_any(&self) -> bool {
-        self.known().is_some()
+        self.shown_versions().is_some()
     }
 
     /// Returns whether `version` is the most recently shown version.
     pub(crate) fn has_shown(&self, version: &str) -> bool {
-        self.known().is_some_and(|known| known.last == version)
+        self.shown_versions().is_some_and(|known| known.last == version)
     }
 
     /// Returns the version that was shown before `version`.
     fn before(&self, version: &str) -> Option<TxId> {
-        let known = self.known()?;
+        let known = self.shown_versions()?;
         let before = if known.last == version {
             known.before
         } else {
@@ -106,10 +106,10 @@ impl TextReadings<'_> {
     }
 
     /// Records that `version` has been shown.
-    pub(crate) fn note(&self, version: &str) {
+    pub(crate) fn mark_shown(&self, version: &str) {
         self.replace(|known| {
             let is_new = known.is_none_or(|known| known.last != version);
-            is_new.then(|| Reading {
+            is_new.then(|| ShownVersions {
                 last: version.to_owned(),
                 before: known.map(|known| known.last.clone()),
                 at: client::now(),
@@ -120,9 +120,9 @@ impl TextReadings<'_> {
 
     /// Records that the viewer edited version `base`, and that the edit was saved as `merged` together with changes
     /// from others.
-    pub(crate) fn note_merged(&self, base: &str, merged: TxId) {
+    pub(crate) fn mark_merged(&self, base: &str, merged: TxId) {
         self.replace(|_| {
-            Some(Reading {
+            Some(ShownVersions {
                 last: base.to_owned(),
                 before: None,
                 at: client::now(),
@@ -132,10 +132,10 @@ impl TextReadings<'_> {
     }
 
     /// Replaces the stored entry with the result of `next`, unless that is `None`.
-    fn replace(&self, next: impl FnOnce(Option<&Reading>) -> Option<Reading>) {
-        let Readings { agent, kept } = self.readings;
+    fn replace(&self, next: impl FnOnce(Option<&ShownVersions>) -> Option<ShownVersions>) {
+        let ReadTracker { agent, kept } = self.readings;
         let mut kept = kept.lock();
-        let all = kept.get_or_insert_with(|| agent.note(NOTE).unwrap_or_default());
+        let all = kept.get_or_insert_with(|| agent.note(NOTE_NAME).unwrap_or_default());
         let Some(reading) = next(all.get(&self.key)) else {
             return;
         };
@@ -147,7 +147,7 @@ impl TextReadings<'_> {
                 .map(|(text, _)| text.clone());
             oldest.and_then(|oldest| all.remove(&oldest));
         }
-        if let Err(why) = agent.keep_note(NOTE, &*all) {
+        if let Err(why) = agent.save_note(NOTE_NAME, &*all) {
             tracing::warn!(why = why.message(), "failed to record which versions were viewed");
         }
     }
@@ -157,18 +157,18 @@ impl TextReadings<'_> {
     ///
     /// # Errors
     /// Fails if a request to the service fails.
-    pub(crate) async fn last_read(&self, past: &Past, version: &str) -> client::Result<Option<LastRead>> {
+    pub(crate) async fn last_read(&self, past: &DraftHistory, version: &str) -> client::Result<Option<LastRead>> {
         let Ok(now) = version.parse::<TxId>() else {
             return Ok(None);
         };
-        let shown = self.before(version).map(|version| (version, How::Shown));
+        let shown = self.before(version).map(|version| (version, ReadKind::Shown));
         // In a team portal, a colleague may have written or voted for the member, so that does not show that this user
         // has read the version.
-        let own = match crate::user::present() {
+        let own = match crate::user::current_user() {
             Some(_) => None,
             None => {
-                let merged = self.known().and_then(|known| known.merged?.parse().ok());
-                past.last(me(self.service), now, merged)
+                let merged = self.shown_versions().and_then(|known| known.merged?.parse().ok());
+                past.last_written_or_voted(caller_member_id(self.service), now, merged)
             }
         };
         let Some((last, how)) = own.max(shown).filter(|(last, _)| *last < now) else {
@@ -184,7 +184,7 @@ impl TextReadings<'_> {
 
 /// How a member came to read a version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum How {
+pub(crate) enum ReadKind {
     Shown,
     Written,
     Answered,
@@ -193,7 +193,7 @@ pub(crate) enum How {
 /// The version of a contract or document that a member last read.
 #[derive(Debug, Clone)]
 pub(crate) struct LastRead {
-    pub(crate) how: How,
+    pub(crate) how: ReadKind,
     pub(crate) draft: EarlierDraft,
 }
 
@@ -207,16 +207,16 @@ impl LastRead {
     pub(crate) fn since(&self) -> String {
         let version = &self.draft.version;
         match self.how {
-            How::Shown => format!("you read version {version}"),
-            How::Written => format!("you wrote version {version}"),
-            How::Answered => format!("you voted on version {version}"),
+            ReadKind::Shown => format!("you read version {version}"),
+            ReadKind::Written => format!("you wrote version {version}"),
+            ReadKind::Answered => format!("you voted on version {version}"),
         }
     }
 }
 
 /// A proposal of a draft that was decided or withdrawn.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Decided {
+pub(crate) struct ClosedProposal {
     pub(crate) proposal: String,
     /// The final state, such as `Rejected` or `Withdrawn`.
     pub(crate) state: String,
@@ -228,7 +228,7 @@ pub(crate) struct Decided {
 
 /// The log entries for a contract or document, newest first.
 #[derive(Debug, Default)]
-pub(crate) struct Past {
+pub(crate) struct DraftHistory {
     entries: Vec<LogEntry>,
     /// The document's ID, or `None` for the contract itself.
     document: Option<String>,
@@ -239,13 +239,13 @@ pub(crate) struct Past {
 ///
 /// # Errors
 /// Fails if a request to the service fails.
-pub(crate) async fn past(draft: DraftId<'_>, service: &Service) -> client::Result<Past> {
+pub(crate) async fn load_history(draft: DraftId<'_>, service: &Service) -> client::Result<DraftHistory> {
     let (contract, document) = match draft {
         DraftId::Contract(id) => (id, None),
         DraftId::MemberDocument { contract, id } | DraftId::UserDocument { contract, id } => {
             (contract, Some(id.to_owned()))
         }
-        _ => return Ok(Past::default()),
+        _ => return Ok(DraftHistory::default()),
     };
     let mut pages = service.log(&LogFilter::of_contract(contract))?;
     let mut entries = Vec::new();
@@ -256,14 +256,14 @@ pub(crate) async fn past(draft: DraftId<'_>, service: &Service) -> client::Resul
             Err(other) => return Err(other),
         }
     }
-    Ok(Past { entries, document })
+    Ok(DraftHistory { entries, document })
 }
 
 fn transaction(entry: &LogEntry) -> Option<TxId> {
     entry.transaction_id.parse().ok()
 }
 
-impl Past {
+impl DraftHistory {
     /// Returns the draft versions with their authors, newest first.
     fn drafts(&self) -> impl Iterator<Item = (TxId, Option<&str>)> {
         let of_text =
@@ -289,13 +289,13 @@ impl Past {
     }
 
     /// Returns the draft version that was current when the proposal in transaction `proposal` was made.
-    fn proposed(&self, proposal: TxId) -> Option<TxId> {
+    fn proposed_version(&self, proposal: TxId) -> Option<TxId> {
         self.drafts()
             .map(|(version, _)| version)
             .find(|version| *version < proposal)
     }
 
-    fn of<'a>(&'a self, proposal: &'a str, kind: &'a str) -> impl Iterator<Item = &'a LogEntry> {
+    fn proposal_entries<'a>(&'a self, proposal: &'a str, kind: &'a str) -> impl Iterator<Item = &'a LogEntry> {
         self.entries
             .iter()
             .filter(move |entry| entry.kind == kind && entry.proposal.as_deref() == Some(proposal))
@@ -303,35 +303,41 @@ impl Past {
 
     /// Returns the latest version up to `now` that a member wrote or voted on. The `merged` version is skipped, because
     /// it includes changes that the member has not read.
-    fn last(&self, me: &str, now: TxId, merged: Option<TxId>) -> Option<(TxId, How)> {
+    fn last_written_or_voted(&self, me: &str, now: TxId, merged: Option<TxId>) -> Option<(TxId, ReadKind)> {
         let written = self
             .drafts()
             .find(|(version, by)| *version <= now && *by == Some(me) && Some(*version) != merged)
-            .map(|(version, _)| (version, How::Written));
+            .map(|(version, _)| (version, ReadKind::Written));
         let is_mine = |entry: &LogEntry| entry.by.as_deref() == Some(me);
         let answered = self
             .proposals()
-            .filter(|(proposal, _)| self.of(proposal, "ballot").any(is_mine))
-            .filter_map(|(_, transaction)| self.proposed(transaction))
+            .filter(|(proposal, _)| self.proposal_entries(proposal, "ballot").any(is_mine))
+            .filter_map(|(_, transaction)| self.proposed_version(transaction))
             .find(|version| *version <= now)
-            .map(|version| (version, How::Answered));
+            .map(|version| (version, ReadKind::Answered));
         written.max(answered)
     }
 
     /// Returns the most recent proposal that ended without being accepted.
-    pub(crate) fn ended(&self) -> Option<Decided> {
+    pub(crate) fn last_unsuccessful_proposal(&self) -> Option<ClosedProposal> {
         self.proposals().find_map(|(proposal, transaction)| {
-            let withdrawn = || self.of(proposal, "withdrawal").next().map(|_| "Withdrawn".to_owned());
-            let state = self.of(proposal, "decision").find_map(|entry| entry.text.clone());
+            let withdrawn = || {
+                self.proposal_entries(proposal, "withdrawal")
+                    .next()
+                    .map(|_| "Withdrawn".to_owned())
+            };
+            let state = self
+                .proposal_entries(proposal, "decision")
+                .find_map(|entry| entry.text.clone());
             let state = state.or_else(withdrawn).filter(|state| state != "Accepted")?;
             let against = self
-                .of(proposal, "ballot")
+                .proposal_entries(proposal, "ballot")
                 .filter(|entry| entry.text.as_deref() == Some("reject"))
                 .filter_map(|entry| Some((entry.by.clone()?, entry.reason.clone())));
-            Some(Decided {
+            Some(ClosedProposal {
                 proposal: proposal.to_owned(),
                 state,
-                version: self.proposed(transaction),
+                version: self.proposed_version(transaction),
                 against: against.collect(),
             })
         })
@@ -339,15 +345,15 @@ impl Past {
 }
 
 /// Returns the caller's member ID, or an empty string for a user.
-fn me(service: &Service) -> &str {
+fn caller_member_id(service: &Service) -> &str {
     let identity = service.connection().identity();
     identity.map(client::Identity::id).unwrap_or_default()
 }
 
 /// Returns a key that identifies the viewer across services, members and portal users.
-fn whose(service: &Service) -> String {
-    let person = crate::user::present().map(|person| person.id.clone());
-    let whose = service.connection().service().id() + me(service) + &person.unwrap_or_default();
+fn viewer_key(service: &Service) -> String {
+    let person = crate::user::current_user().map(|person| person.id.clone());
+    let whose = service.connection().service().id() + caller_member_id(service) + &person.unwrap_or_default();
     let whose = hex::encode(crypto::sha256(whose.as_bytes()));
     whose.get(..16).unwrap_or_default().to_owned()
 }
@@ -359,13 +365,13 @@ mod tests {
     use super::*;
 
     /// Creates a history for the contract `trial` from `(transaction ID, other fields)` entries, oldest first.
-    fn past(entries: &[(&str, Value)]) -> Past {
+    fn past(entries: &[(&str, Value)]) -> DraftHistory {
         let entry = |(transaction, rest): &(&str, Value)| {
             let mut entry = json!({"transactionId": transaction, "contract": "trial"});
             entry.as_object_mut().unwrap().extend(rest.as_object().unwrap().clone());
             serde_json::from_value(entry).unwrap()
         };
-        Past {
+        DraftHistory {
             entries: entries.iter().rev().map(entry).collect(),
             document: None,
         }
@@ -375,7 +381,7 @@ mod tests {
         text.parse().unwrap()
     }
 
-    fn after_a_veto() -> Past {
+    fn after_a_veto() -> DraftHistory {
         past(&[
             ("2.1", json!({"kind": "draft", "by": "ada"})),
             ("2.2", json!({"kind": "draft", "by": "birch"})),
@@ -400,27 +406,30 @@ mod tests {
     #[test]
     fn writing_or_voting_counts_as_reading() {
         let past = after_a_veto();
-        let last = |me: &str, now: &str| past.last(me, version(now), None);
-        assert_eq!(last("ada", "2.7"), Some((version("2.2"), How::Answered)));
-        assert_eq!(last("birch", "2.7"), Some((version("2.7"), How::Written)));
-        assert_eq!(last("ada", "2.1"), Some((version("2.1"), How::Written)));
+        let last = |me: &str, now: &str| past.last_written_or_voted(me, version(now), None);
+        assert_eq!(last("ada", "2.7"), Some((version("2.2"), ReadKind::Answered)));
+        assert_eq!(last("birch", "2.7"), Some((version("2.7"), ReadKind::Written)));
+        assert_eq!(last("ada", "2.1"), Some((version("2.1"), ReadKind::Written)));
         assert_eq!(last("dana", "2.7"), None);
         // A version that was merged with others' changes does not count as read by its author.
         let merged = Some(version("2.7"));
         assert_eq!(
-            past.last("birch", version("2.7"), merged),
-            Some((version("2.2"), How::Written))
+            past.last_written_or_voted("birch", version("2.7"), merged),
+            Some((version("2.2"), ReadKind::Written))
         );
     }
 
     #[test]
     fn rejection_is_found_with_reason() {
-        let found = after_a_veto().ended().unwrap();
+        let found = after_a_veto().last_unsuccessful_proposal().unwrap();
         assert_eq!(
             (found.state.as_str(), found.version),
             ("Rejected", Some(version("2.2")))
         );
         assert_eq!(found.against, [("cedar".to_owned(), Some("too long".to_owned()))]);
-        assert_eq!(past(&[("2.1", json!({"kind": "draft"}))]).ended(), None);
+        assert_eq!(
+            past(&[("2.1", json!({"kind": "draft"}))]).last_unsuccessful_proposal(),
+            None
+        );
     }
 }

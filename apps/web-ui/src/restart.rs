@@ -6,40 +6,40 @@ use http::StatusCode;
 use serde::Deserialize;
 
 use crate::{
-    Act,
+    FormPermission,
     context::PageContext,
     error_page::Result,
     form::{Form, check_seen, seen},
-    page::{Frame, Section, lead_to},
-    proposals::people,
+    page::{PageLayout, Section, redirect_to},
+    proposals::member_names,
     routes::Routes,
     text::list,
     user::{ApprovalPage, FormAction, approval_page},
 };
 
-pub(crate) const ADDRESS: &str = "/ui/restart";
+pub(crate) const RESTART_PATH: &str = "/ui/restart";
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
-        .page(ADDRESS, restart)
-        .form(ADDRESS, Act::Confirmations, confirm)
+        .page(RESTART_PATH, restart)
+        .form(RESTART_PATH, FormPermission::Confirmations, confirm)
 }
 
 #[derive(Template)]
 #[template(path = "restart.html")]
 struct RestartPage {
-    frame: Frame,
-    restart: Option<Restart>,
+    frame: PageLayout,
+    restart: Option<RestartView>,
 }
 
 impl ApprovalPage for RestartPage {
     fn plain_headline(&self) -> String {
         let headline = match &self.restart {
             None => "There is no restart to confirm.",
-            Some(Restart { request: Some(_), .. }) => {
+            Some(RestartView { request: Some(_), .. }) => {
                 "The service has restarted. Its ledger still contains everything that you have seen."
             }
-            Some(Restart { awaited: Some(_), .. }) => "The service is waiting for the other members.",
+            Some(RestartView { awaited: Some(_), .. }) => "The service is waiting for the other members.",
             Some(_) => "All members have confirmed the restart.",
         };
         headline.to_owned()
@@ -49,12 +49,12 @@ impl ApprovalPage for RestartPage {
         let Some(request) = self.restart.as_ref().and_then(|restart| restart.request.as_ref()) else {
             return Vec::new();
         };
-        vec![FormAction::new(ADDRESS, "confirm the restart of the service").with_digest(&request.seen)]
+        vec![FormAction::new(RESTART_PATH, "confirm the restart of the service").with_digest(&request.seen)]
     }
 }
 
 /// A restart and its confirmations. The member lists are HTML.
-struct Restart {
+struct RestartView {
     /// ID of the last transaction before the restart.
     last: String,
     signed: Option<askama::filters::Safe<String>>,
@@ -84,7 +84,7 @@ async fn restart(visit: PageContext) -> Result {
         Some(checked) => Some(checked.status),
         None => service.resume_status().await?,
     };
-    let restart = status.map(|status| Restart::new(status, request, &visit));
+    let restart = status.map(|status| RestartView::new(status, request, &visit));
     Ok(approval_page(
         StatusCode::OK,
         &RestartPage {
@@ -94,10 +94,10 @@ async fn restart(visit: PageContext) -> Result {
     ))
 }
 
-impl Restart {
+impl RestartView {
     fn new(status: Status, request: Option<RestartRequest>, visit: &PageContext) -> Self {
         let names = |ids: &[String]| {
-            let people = people(ids, &visit.names, visit.session.member_id());
+            let people = member_names(ids, &visit.names, visit.session.member_id());
             (!people.is_empty()).then(|| askama::filters::Safe(list(&people)))
         };
         let signed = names(&status.signed);
@@ -127,5 +127,5 @@ async fn confirm(visit: PageContext, Form(form): Form<RestartForm>) -> Result {
             .signed(|service| async move { service.witness_resume(&checked).await })
             .await?;
     }
-    Ok(lead_to(ADDRESS))
+    Ok(redirect_to(RESTART_PATH))
 }

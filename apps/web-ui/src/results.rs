@@ -16,30 +16,35 @@ use protocol::{
 use serde::Deserialize;
 
 use crate::{
-    Act,
+    FormPermission,
     context::{ContractContext, PageContext, PartContext},
     error_page::Result,
-    page::{Frame, Section, page, render},
-    polling::{self, Known},
+    page::{PageLayout, Section, page, render},
+    polling::{self, PollQuery},
     questions::catalog::has_tables,
     routes::Routes,
     text::first_names,
 };
-use decide::{Answers, one};
+use decide::{ReviewPanel, load_result};
 use open::MAX_FILE_BYTES;
 
 pub(crate) fn routes() -> Routes {
     let one = "/ui/contracts/{id}/results/{result}";
     Routes::new()
-        .page("/ui/contracts/{id}/results", all)
-        .page("/ui/contracts/{id}/results/live", follow)
+        .page("/ui/contracts/{id}/results", show_all)
+        .page("/ui/contracts/{id}/results/live", poll_rows)
         .page(one, decide::show)
-        .page(&format!("{one}/live"), decide::follow)
-        .form(&format!("{one}/approve"), Act::Results, decide::approve)
-        .form(&format!("{one}/reject"), Act::Results, decide::reject)
-        .form(&format!("{one}/content"), Act::Prepare, content::open)
+        .page(&format!("{one}/live"), decide::poll_decisions)
+        .form(&format!("{one}/approve"), FormPermission::Results, decide::approve)
+        .form(&format!("{one}/reject"), FormPermission::Results, decide::reject)
+        .form(&format!("{one}/content"), FormPermission::Prepare, content::open)
         .page(&format!("{one}/csv"), content::csv)
-        .upload(&format!("{one}/file"), Act::Prepare, open::MAX_UPLOAD_BYTES, open::open)
+        .upload(
+            &format!("{one}/file"),
+            FormPermission::Prepare,
+            open::MAX_UPLOAD_BYTES,
+            open::open,
+        )
 }
 
 // A contract's results. The result awaiting the member's review is shown in full, and the others as live-updating rows.
@@ -54,14 +59,14 @@ const ROWS_PER_PAGE: usize = 50;
 #[template(path = "results/section.html")]
 struct ResultsSection {
     /// The result that awaits the member's review.
-    awaiting: Option<(ShownResult, Safe<String>)>,
+    awaiting: Option<(ResultView, Safe<String>)>,
     rows: Safe<String>,
 }
 
 #[derive(Template)]
 #[template(path = "results/rows.html")]
 struct ResultRows<'a> {
-    rows: &'a [ShownResult],
+    rows: &'a [ResultView],
     /// URL of the result list, which is also the base for each result's URL.
     list: String,
     /// The total number of results, if some are not shown.
@@ -73,9 +78,9 @@ struct ResultRows<'a> {
 #[derive(Template)]
 #[template(path = "results/all.html")]
 struct AllResultsPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     contract: &'a str,
-    rows: &'a [ShownResult],
+    rows: &'a [ResultView],
     list: String,
     total: usize,
     next: Option<usize>,
@@ -100,66 +105,66 @@ pub(crate) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
         .map(|shown| shown.result.id.clone());
     let awaiting = match &first {
         Some(id) => {
-            let shown = one(view, id).await?;
-            let html = Answers::new(view, &shown)?.html()?;
+            let shown = load_result(view, id).await?;
+            let html = ReviewPanel::new(view, &shown)?.html()?;
             Some((shown, html))
         }
         None => None,
     };
     let rows = polling::part(
-        &live_address(view, first.as_deref()),
-        &rows(view, &others(all, first.as_deref()), &first),
+        &poll_url(view, first.as_deref()),
+        &rows(view, &without_result(all, first.as_deref()), &first),
     )?;
     Ok(Safe(render(&ResultsSection { awaiting, rows })?))
 }
 
 /// Returns whether a result is a file, as opposed to an answer, which is listed with its question.
-fn is_file(shown: &ShownResult) -> bool {
+fn is_file(shown: &ResultView) -> bool {
     !shown.result.has_content
 }
 
-fn live_address(view: ContractContext<'_>, but: Option<&str>) -> String {
-    view.address(&format!(
+fn poll_url(view: ContractContext<'_>, but: Option<&str>) -> String {
+    view.part_url(&format!(
         "results/live?but={}",
         crate::text::segment(but.unwrap_or_default())
     ))
 }
 
-fn others(mut all: Vec<ShownResult>, but: Option<&str>) -> Vec<ShownResult> {
+fn without_result(mut all: Vec<ResultView>, but: Option<&str>) -> Vec<ResultView> {
     all.retain(|shown| Some(shown.result.id.as_str()) != but);
     all
 }
 
-fn rows<'a>(view: ContractContext<'_>, all: &'a [ShownResult], other: &Option<String>) -> ResultRows<'a> {
+fn rows<'a>(view: ContractContext<'_>, all: &'a [ResultView], other: &Option<String>) -> ResultRows<'a> {
     ResultRows {
         rows: all.get(..MAX_ROWS).unwrap_or(all),
-        list: view.address("results"),
+        list: view.part_url("results"),
         all: Some(all.len()).filter(|all| *all > MAX_ROWS),
         has_other: other.is_some(),
     }
 }
 
 #[derive(Debug, Deserialize)]
-struct But {
+struct ExcludeQuery {
     #[serde(default)]
     but: String,
 }
 
 /// Responds to a poll with the result rows if they have changed.
-async fn follow(
+async fn poll_rows(
     context: PartContext,
     Path(contract): Path<String>,
-    Query(But { but }): Query<But>,
-    Query(known): Query<Known>,
+    Query(ExcludeQuery { but }): Query<ExcludeQuery>,
+    Query(known): Query<PollQuery>,
 ) -> Result {
     let view = ContractContext::new(&context, &contract);
     let but = Some(but).filter(|but| !but.is_empty());
     let mut all = load(view).await?.unwrap_or_default();
     all.retain(is_file);
-    polling::answer(
-        &live_address(view, but.as_deref()),
+    polling::respond_to_poll(
+        &poll_url(view, but.as_deref()),
         &known,
-        &rows(view, &others(all, but.as_deref()), &but),
+        &rows(view, &without_result(all, but.as_deref()), &but),
     )
 }
 
@@ -170,7 +175,7 @@ struct ResultsQuery {
 }
 
 /// Shows all of a contract's results, newest first.
-async fn all(
+async fn show_all(
     visit: PageContext,
     Path(contract): Path<String>,
     Query(ResultsQuery { page: number }): Query<ResultsQuery>,
@@ -183,7 +188,7 @@ async fn all(
         frame: visit.frame(Section::Contracts),
         contract: &contract,
         rows: all.get(start..end).unwrap_or_default(),
-        list: view.address("results"),
+        list: view.part_url("results"),
         total: all.len(),
         next: (end < all.len()).then_some(number + 1),
     }))
@@ -191,7 +196,7 @@ async fn all(
 
 /// Fetches all results without their descriptions, newest first. Returns `None` if the contract's terms do not cover
 /// results.
-async fn load(view: ContractContext<'_>) -> Result<Option<Vec<ShownResult>>> {
+async fn load(view: ContractContext<'_>) -> Result<Option<Vec<ResultView>>> {
     let service = view.service();
     let contract = view.contract;
     let (terms, results, changes) = tokio::join!(
@@ -221,7 +226,7 @@ async fn load(view: ContractContext<'_>) -> Result<Option<Vec<ShownResult>>> {
     let changed = |id: &str| order.get(id).and_then(|(_, time)| *time);
     let shown = results.into_iter().map(|result| {
         let changed = changed(&result.id);
-        ShownResult::new(view, result, &terms, changed)
+        ResultView::new(view, result, &terms, changed)
     });
     Ok(Some(shown.collect()))
 }
@@ -230,7 +235,7 @@ async fn load(view: ContractContext<'_>) -> Result<Option<Vec<ShownResult>>> {
 
 /// A result with the names of its reviewers and recipients.
 #[derive(Debug)]
-struct ShownResult {
+struct ResultView {
     result: CleanRoomResult,
     /// The result's name, or its ID if the viewer is not allowed to read the name.
     name: String,
@@ -252,7 +257,7 @@ struct ShownResult {
     transaction: Option<String>,
 }
 
-impl ShownResult {
+impl ResultView {
     fn new(view: ContractContext<'_>, result: CleanRoomResult, terms: &ResultTerms, changed: Option<i64>) -> Self {
         let name = |id: &str| view.names.of(id).to_owned();
         let with_reason = |id: &String| (name(id), result.reasons.get(id).cloned());

@@ -3,7 +3,7 @@
 use askama::filters::Safe;
 use workflows::{Part, Phrase};
 
-use crate::text::{self, MAX_NAMED, escape};
+use crate::text::{self, MAX_LISTED_NAMES, escape};
 
 /// A sentence that is built as HTML and as plain text at the same time, so that neither is derived from the other.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -31,7 +31,7 @@ impl RichText {
 
     /// Lists the first few names. If there are more, the HTML links to `list_url`.
     pub(crate) fn from_names(names: &[String], list_url: &str) -> Self {
-        let mut parts: Vec<String> = names.iter().take(MAX_NAMED).cloned().collect();
+        let mut parts: Vec<String> = names.iter().take(MAX_LISTED_NAMES).cloned().collect();
         let more = names.len() - parts.len();
         parts.extend((more > 0).then(|| format!("{} more", text::count(more))));
         Self {

@@ -11,29 +11,29 @@ use http::StatusCode;
 use serde::Deserialize;
 
 use crate::{
-    Act,
+    FormPermission,
     context::PageContext,
     error_page::Result,
     form::{Form, check_seen, seen},
-    page::{Frame, Section, lead_to},
+    page::{PageLayout, Section, redirect_to},
     routes::Routes,
     text::segment,
     user::{ApprovalPage, FormAction, approval_page},
 };
 
-const ADDRESS: &str = "/ui/rollback";
+const ROLLBACK_PATH: &str = "/ui/rollback";
 const FORM_URL: &str = "/ui/rollback/confirmation";
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
-        .page(ADDRESS, review)
-        .form(FORM_URL, Act::Consent, confirm)
+        .page(ROLLBACK_PATH, review)
+        .form(FORM_URL, FormPermission::Consent, confirm)
 }
 
 #[derive(Template)]
 #[template(path = "rollback.html")]
 struct RollbackPage {
-    frame: Frame,
+    frame: PageLayout,
     /// Whether the service is withholding the member's data until the consents are confirmed.
     is_held: bool,
     rows: Vec<PermissionRow>,
@@ -137,5 +137,5 @@ async fn confirm(visit: PageContext, Form(form): Form<ConfirmationForm>) -> Resu
         });
         signed.await?;
     }
-    Ok(lead_to(ADDRESS))
+    Ok(redirect_to(ROLLBACK_PATH))
 }

@@ -13,7 +13,7 @@ use axum::{
 
 use crate::{
     state::Site,
-    user::{Act, Forms},
+    user::{FormPermission, FormRegistry},
 };
 
 /// A type-erased handler. Without erasure, the compiler re-examines the handler's future for every router function.
@@ -23,7 +23,7 @@ type Endpoint = Arc<dyn Fn(Request, Site) -> Pin<Box<dyn Future<Output = Respons
 #[derive(Debug, Default)]
 pub(crate) struct Routes {
     router: Router<Site>,
-    forms: Vec<(String, Act)>,
+    forms: Vec<(String, FormPermission)>,
 }
 
 impl Routes {
@@ -38,34 +38,36 @@ impl Routes {
         T: 'static,
     {
         Self {
-            router: self.router.route(path, answer(MethodFilter::GET, erase(handler))),
+            router: self
+                .router
+                .route(path, method_router(MethodFilter::GET, erase(handler))),
             ..self
         }
     }
 
     /// Adds a form, submitted by POST, that requires the permission `act`.
-    pub(crate) fn form<H, T>(self, path: &str, act: Act, handler: H) -> Self
+    pub(crate) fn form<H, T>(self, path: &str, act: FormPermission, handler: H) -> Self
     where
         H: Handler<T, Site>,
         T: 'static,
     {
         self.with_form(path, act, |router| {
-            router.route(path, answer(MethodFilter::POST, erase(handler)))
+            router.route(path, method_router(MethodFilter::POST, erase(handler)))
         })
     }
 
     /// Adds a form with file uploads totalling at most `max_bytes`.
-    pub(crate) fn upload<H, T>(self, path: &str, act: Act, max_bytes: usize, handler: H) -> Self
+    pub(crate) fn upload<H, T>(self, path: &str, act: FormPermission, max_bytes: usize, handler: H) -> Self
     where
         H: Handler<T, Site>,
         T: 'static,
     {
         let limit = DefaultBodyLimit::max(max_bytes);
-        let answer = answer(MethodFilter::POST, erase(handler)).layer(limit);
+        let answer = method_router(MethodFilter::POST, erase(handler)).layer(limit);
         self.with_form(path, act, |router| router.route(path, answer))
     }
 
-    fn with_form(mut self, path: &str, act: Act, add: impl FnOnce(Router<Site>) -> Router<Site>) -> Self {
+    fn with_form(mut self, path: &str, act: FormPermission, add: impl FnOnce(Router<Site>) -> Router<Site>) -> Self {
         self.forms.push((path.to_owned(), act));
         Self {
             router: add(self.router),
@@ -74,7 +76,7 @@ impl Routes {
     }
 
     /// Makes a value available to all of the area's handlers as an extension.
-    pub(crate) fn sharing<T: Clone + Send + Sync + 'static>(self, value: T) -> Self {
+    pub(crate) fn with_extension<T: Clone + Send + Sync + 'static>(self, value: T) -> Self {
         Self {
             router: self.router.layer(Extension(value)),
             ..self
@@ -91,8 +93,8 @@ impl Routes {
     }
 
     /// Returns the router and the permissions that its forms require.
-    pub(crate) fn into_parts(self) -> (Router<Site>, Forms) {
-        (self.router, Forms::new(self.forms))
+    pub(crate) fn into_parts(self) -> (Router<Site>, FormRegistry) {
+        (self.router, FormRegistry::new(self.forms))
     }
 }
 
@@ -100,7 +102,7 @@ fn erase<T: 'static>(handler: impl Handler<T, Site>) -> Endpoint {
     Arc::new(move |request, site| Box::pin(handler.clone().call(request, site)))
 }
 
-fn answer(method: MethodFilter, endpoint: Endpoint) -> MethodRouter<Site> {
+fn method_router(method: MethodFilter, endpoint: Endpoint) -> MethodRouter<Site> {
     on(method, move |State(site): State<Site>, request: Request| {
         endpoint(request, site)
     })

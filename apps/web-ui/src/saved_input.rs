@@ -10,39 +10,39 @@ use http::{HeaderMap, Method, StatusCode, header};
 
 /// Maximum size of a form whose input is preserved, in bytes. Forms with written text are smaller, and larger forms
 /// only open results.
-const MAX_NOTED_BYTES: usize = 32 << 20;
+const MAX_SAVED_FORM_BYTES: usize = 32 << 20;
 
 tokio::task_local! {
     /// The long text fields of the current request's form.
-    static TYPED: Vec<String>;
+    static SAVED_INPUT: Vec<String>;
 }
 
 /// Middleware that saves a form's long text fields for the duration of the request. An error page can then show them,
 /// even if the service is unreachable and no handler reads the form.
-pub(crate) async fn keep(request: Request, next: Next) -> Response {
+pub(crate) async fn save_input(request: Request, next: Next) -> Response {
     let length = request.body().size_hint().upper();
-    let is_short = length.is_some_and(|length| length <= MAX_NOTED_BYTES as u64);
+    let is_short = length.is_some_and(|length| length <= MAX_SAVED_FORM_BYTES as u64);
     if *request.method() != Method::POST || !is_short {
         return next.run(request).await;
     }
     let (head, body) = request.into_parts();
-    let Ok(body) = to_bytes(body, MAX_NOTED_BYTES).await else {
+    let Ok(body) = to_bytes(body, MAX_SAVED_FORM_BYTES).await else {
         // The client has disconnected, so it will not see this response.
         return StatusCode::BAD_REQUEST.into_response();
     };
     let copy = Request::from_parts(head.clone(), Body::from(body.clone()));
-    let typed = long_texts(copy, MAX_NOTED_BYTES).await;
-    noted(typed, next.run(Request::from_parts(head, Body::from(body)))).await
+    let typed = long_texts(copy, MAX_SAVED_FORM_BYTES).await;
+    with_saved_input(typed, next.run(Request::from_parts(head, Body::from(body)))).await
 }
 
 /// Runs a request handler with the form's long text fields available to error pages.
-pub(crate) async fn noted<T>(typed: Vec<String>, answering: impl Future<Output = T>) -> T {
-    TYPED.scope(typed, answering).await
+pub(crate) async fn with_saved_input<T>(typed: Vec<String>, answering: impl Future<Output = T>) -> T {
+    SAVED_INPUT.scope(typed, answering).await
 }
 
 /// Returns the long text fields that the user submitted with the current request.
-pub(crate) fn of_request() -> Vec<String> {
-    TYPED.try_with(Clone::clone).unwrap_or_default()
+pub(crate) fn saved_input() -> Vec<String> {
+    SAVED_INPUT.try_with(Clone::clone).unwrap_or_default()
 }
 
 /// Extracts a form's long text fields for display on an error page, reading at most `most` bytes. Other fields are
@@ -63,8 +63,8 @@ pub fn long_texts_of(fields: &[(String, String)]) -> Vec<String> {
 /// Parses a form into name-value pairs, skipping files and reading at most `most` bytes.
 pub async fn text_fields(mut request: Request, most: usize) -> Vec<(String, String)> {
     DefaultBodyLimit::max(most).apply(&mut request);
-    let mut fields: Vec<(String, String)> = if has_files(request.headers()) {
-        texts_beside_files(request).await
+    let mut fields: Vec<(String, String)> = if is_multipart(request.headers()) {
+        multipart_text_fields(request).await
     } else {
         let body = Bytes::from_request(request, &()).await.unwrap_or_default();
         serde_urlencoded::from_bytes(&body).unwrap_or_default()
@@ -76,7 +76,7 @@ pub async fn text_fields(mut request: Request, most: usize) -> Vec<(String, Stri
 }
 
 /// Returns the non-file fields of a multipart form as name-value pairs.
-async fn texts_beside_files(request: Request) -> Vec<(String, String)> {
+async fn multipart_text_fields(request: Request) -> Vec<(String, String)> {
     let mut texts = Vec::new();
     let Ok(mut form) = Multipart::from_request(request, &()).await else {
         return texts;
@@ -99,7 +99,7 @@ pub fn is_long_text(field: &str) -> bool {
 }
 
 /// Returns `true` if the request headers indicate a multipart form.
-pub(crate) fn has_files(headers: &HeaderMap) -> bool {
+pub(crate) fn is_multipart(headers: &HeaderMap) -> bool {
     headers
         .get(header::CONTENT_TYPE)
         .is_some_and(|kind| kind.as_bytes().starts_with(b"multipart/form-data"))

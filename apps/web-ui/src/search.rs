@@ -17,7 +17,7 @@ pub(crate) struct Search {
 
 /// One page of search results.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Selected<T> {
+pub(crate) struct SearchResults<T> {
     pub(crate) items: Vec<T>,
     /// Total number of matching items across all pages.
     pub(crate) found: usize,
@@ -26,9 +26,9 @@ pub(crate) struct Selected<T> {
 
 impl Search {
     /// Filters the items and returns the requested page. An out-of-range page number is clamped to the nearest page.
-    pub(crate) fn select<T>(&mut self, all: impl Iterator<Item = T>, name: impl Fn(&T) -> &str) -> Selected<T> {
+    pub(crate) fn select<T>(&mut self, all: impl Iterator<Item = T>, name: impl Fn(&T) -> &str) -> SearchResults<T> {
         let matching = self.matching(all, name);
-        self.page_of(matching)
+        self.paginate(matching)
     }
 
     /// Returns the items that contain every search word. `name` returns the searchable text of an item.
@@ -42,18 +42,18 @@ impl Search {
     }
 
     /// Returns the requested page of `matching`, using the default page size.
-    pub(crate) fn page_of<T>(&mut self, matching: Vec<T>) -> Selected<T> {
-        self.page_with(matching, PER_PAGE)
+    pub(crate) fn paginate<T>(&mut self, matching: Vec<T>) -> SearchResults<T> {
+        self.paginate_with_size(matching, PER_PAGE)
     }
 
     /// Returns the requested page of `matching`, with `rows` items per page.
-    pub(crate) fn page_with<T>(&mut self, matching: Vec<T>, rows: usize) -> Selected<T> {
+    pub(crate) fn paginate_with_size<T>(&mut self, matching: Vec<T>, rows: usize) -> SearchResults<T> {
         let found = matching.len();
         let pages = found.div_ceil(rows).max(1);
         self.page = self.page.clamp(1, pages);
         let first = (self.page - 1) * rows;
         let items = matching.into_iter().skip(first).take(rows).collect();
-        Selected { items, found, pages }
+        SearchResults { items, found, pages }
     }
 }
 
@@ -69,7 +69,7 @@ mod tests {
                 find: find.into(),
                 page,
             };
-            let Selected { items, found, pages } = search.select(names.iter(), |name| name.as_str());
+            let SearchResults { items, found, pages } = search.select(names.iter(), |name| name.as_str());
             (
                 items.first().map(|name| name.as_str()),
                 items.len(),

@@ -19,23 +19,23 @@ use crypto::Certificate;
 use http::StatusCode;
 
 use crate::{
-    Act,
-    assessment::{self, Alone, Check, Judgement},
+    FormPermission,
+    assessment::{self, PropertyCheck, UnilateralPowers, VerdictSummary},
     context::PageContext,
     document_view,
     error_page::Result,
-    page::{self, Frame, Section},
-    proposals::create::{self, Fields},
+    page::{self, PageLayout, Section},
+    proposals::create::{self, ProposalFields},
     read_marks::shown,
     routes::Routes,
     text::short,
     user::{ApprovalPage, FormAction, approval_page},
 };
 use confirmation::{Confirmation, sign};
-use machines::{Admitted, Issuers, Machine, MachineState};
+use machines::{AdmittedSoftware, Issuers, Machine, MachineState};
 use rules::Rules;
 use settings::Settings;
-use verifiers::Verifiers;
+use verifiers::VerifierCache;
 
 pub(crate) use settings::{DELEGATIONS, Delegation};
 
@@ -44,38 +44,38 @@ const CONFIRMATION_URL: &str = "/ui/service/confirmation";
 pub(crate) fn routes() -> Routes {
     Routes::new()
         .page("/ui/service", service)
-        .page("/ui/service/rules", text_of_rules)
-        .form(CONFIRMATION_URL, Act::Confirmations, sign)
-        .sharing(Verifiers::default())
+        .page("/ui/service/rules", download_constitution)
+        .form(CONFIRMATION_URL, FormPermission::Confirmations, sign)
+        .with_extension(VerifierCache::default())
 }
 
 #[derive(Template)]
 #[template(path = "service.html")]
 struct ServicePage {
-    frame: Frame,
+    frame: PageLayout,
     /// Address of the node that the web UI is connected to.
     address: String,
     /// Expiry time of the service certificate.
     ends: Option<i64>,
-    judgement: Judgement,
+    judgement: VerdictSummary,
     /// Warnings that need a member's attention, rendered as HTML list items.
     warnings: Safe<String>,
     /// Changes since the user last viewed the service page.
     changes: Option<Safe<String>>,
-    checks: Vec<Check>,
-    alone: Vec<Alone>,
+    checks: Vec<PropertyCheck>,
+    alone: Vec<UnilateralPowers>,
     /// Number of voting members.
     deciders: usize,
     /// Number of members who hold a recovery share.
     holders: usize,
     rules: Rules,
     machines: Vec<Machine>,
-    admitted: Admitted,
+    admitted: AdmittedSoftware,
     issuers: Issuers,
     settings: Settings,
     may_propose: bool,
     /// Empty initial values for the page's form fields.
-    fields: Fields,
+    fields: ProposalFields,
     confirmation: Confirmation,
 }
 
@@ -93,23 +93,23 @@ impl ApprovalPage for ServicePage {
     }
 }
 
-async fn service(visit: PageContext, Extension(verifiers): Extension<Verifiers>) -> Result {
+async fn service(visit: PageContext, Extension(verifiers): Extension<VerifierCache>) -> Result {
     let service = visit.service();
     let (assessment, verifiers, machines, admitted, issuers, settings) = tokio::join!(
-        present_state(service),
-        verifiers.of(service),
-        Machine::all(service),
-        Admitted::of(service),
-        Issuers::of(service),
-        Settings::of(service),
+        assess_current_state(service),
+        verifiers.get_or_fetch(service),
+        Machine::fetch_all(service),
+        AdmittedSoftware::fetch(service),
+        Issuers::fetch(service),
+        Settings::fetch(service),
     );
     let mut assessment = assessment?;
     assessment.findings.extend(verifiers?);
     let machines = machines?;
     let issuers = issuers?;
     let settings = settings?;
-    let warnings = warnings::html(&visit, &assessment, &machines, &issuers, &settings)?;
-    let present = present(&assessment, &machines, &issuers, &settings);
+    let warnings = warnings::render(&visit, &assessment, &machines, &issuers, &settings)?;
+    let present = describe_state(&assessment, &machines, &issuers, &settings);
     Ok(approval_page(
         StatusCode::OK,
         &ServicePage {
@@ -118,12 +118,12 @@ async fn service(visit: PageContext, Extension(verifiers): Extension<Verifiers>)
             ends: Certificate::from_pem(&settings.info.certificate)
                 .ok()
                 .map(|certificate| certificate.not_after()),
-            judgement: assessment::of_service(&assessment),
+            judgement: assessment::summarize_for_member(&assessment),
             warnings,
-            changes: changes(&present, &visit),
+            changes: render_changes(&present, &visit),
             checks: assessment::checks(&assessment),
-            alone: assessment::alone(&assessment.powers),
-            deciders: assessment::deciders(&visit.members),
+            alone: assessment::unilateral_powers(&assessment.powers),
+            deciders: assessment::count_voting_members(&visit.members),
             holders: visit
                 .members
                 .iter()
@@ -131,7 +131,7 @@ async fn service(visit: PageContext, Extension(verifiers): Extension<Verifiers>)
                 .count(),
             rules: Rules::new(&assessment.constitution),
             may_propose: create::require_membership(&visit).is_ok(),
-            fields: Fields::default(),
+            fields: ProposalFields::default(),
             confirmation: Confirmation::new(&visit, &assessment),
             machines,
             admitted: admitted?,
@@ -143,7 +143,12 @@ async fn service(visit: PageContext, Extension(verifiers): Extension<Verifiers>)
 
 /// Describes the state that members or operators can change, one sentence per item. The result is a set because
 /// different nodes list the cluster's nodes in different orders.
-fn present(assessment: &Assessment, machines: &[Machine], issuers: &Issuers, settings: &Settings) -> BTreeSet<String> {
+fn describe_state(
+    assessment: &Assessment,
+    machines: &[Machine],
+    issuers: &Issuers,
+    settings: &Settings,
+) -> BTreeSet<String> {
     let rules = hex::encode(crypto::sha256(assessment.constitution.as_bytes()));
     let shares = settings.info.configuration.recovery_threshold;
     let mut all = BTreeSet::from([
@@ -163,15 +168,15 @@ fn present(assessment: &Assessment, machines: &[Machine], issuers: &Issuers, set
 }
 
 /// Renders the changes since the user last viewed the service page, or returns `None` if nothing changed.
-fn changes(now: &BTreeSet<String>, visit: &PageContext) -> Option<Safe<String>> {
-    let before = shown::lately(visit.site.agent(), visit.service(), "service", now)?;
+fn render_changes(now: &BTreeSet<String>, visit: &PageContext) -> Option<Safe<String>> {
+    let before = shown::track_recent_change(visit.site.agent(), visit.service(), "service", now)?;
     let gone: Vec<String> = before.difference(now).cloned().collect();
     let new: Vec<String> = now.difference(&before).cloned().collect();
     (gone.len() + new.len() > 0).then(|| document_view::changed_list(&gone, &new))
 }
 
 /// Assesses the service from the viewpoint of an existing member, without an invitation or an expected build.
-async fn present_state(service: &Service) -> client::Result<Assessment> {
+async fn assess_current_state(service: &Service) -> client::Result<Assessment> {
     let constitution = sandbox::DEFAULT_CONSTITUTION;
     assess_state(
         service,
@@ -185,7 +190,7 @@ async fn present_state(service: &Service) -> client::Result<Assessment> {
 }
 
 /// Serves the constitution as a plain-text download.
-async fn text_of_rules(visit: PageContext) -> Result {
+async fn download_constitution(visit: PageContext) -> Result {
     let text = visit.service().constitution().await?;
     let name = "attachment; filename=\"constitution.js\"".to_owned();
     Ok(page::download("text/plain; charset=utf-8", name, text))

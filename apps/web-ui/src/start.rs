@@ -11,10 +11,10 @@ use http::StatusCode;
 use serde::Deserialize;
 
 use crate::{
-    Act,
+    FormPermission,
     error_page::{Refusal, Result},
-    form::{Files, Form},
-    page::{Frame, download, lead_to, page, page_with},
+    form::{Form, MultipartForm},
+    page::{PageLayout, download, page, page_with, redirect_to},
     routes::Routes,
     state::Site,
 };
@@ -25,24 +25,32 @@ static FOUNDING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 pub(crate) fn routes() -> Routes {
     Routes::new()
         .page("/ui/start", start)
-        .form("/ui/start/key", Act::MemberKey, make_key)
-        .form("/ui/start/own-key", Act::MemberKey, take_key)
-        .form("/ui/start/unlock", Act::MemberKey, unlock)
-        .form("/ui/start/service/new", Act::MemberKey, found)
+        .form("/ui/start/key", FormPermission::MemberKey, make_key)
+        .form("/ui/start/own-key", FormPermission::MemberKey, import_key)
+        .form("/ui/start/unlock", FormPermission::MemberKey, unlock)
+        .form("/ui/start/service/new", FormPermission::MemberKey, found_service)
         .page("/ui/start/certificate", certificate)
-        .page("/ui/start/invitation", invitation::judged)
-        .form("/ui/start/invitation", Act::MemberKey, invitation::judge)
-        .form("/ui/start/service", Act::MemberKey, invitation::judge_service)
-        .form("/ui/start/accept", Act::MemberKey, invitation::accept)
+        .page("/ui/start/invitation", invitation::show_assessment)
+        .form(
+            "/ui/start/invitation",
+            FormPermission::MemberKey,
+            invitation::assess_invitation,
+        )
+        .form(
+            "/ui/start/service",
+            FormPermission::MemberKey,
+            invitation::judge_service,
+        )
+        .form("/ui/start/accept", FormPermission::MemberKey, invitation::accept)
         .page("/ui/static/locked", async || locked())
-        .sharing(invitation::Cases::default())
+        .with_extension(invitation::AssessmentSlot::default())
 }
 
 /// Page on which a new member creates or imports a signing key.
 #[derive(Template)]
 #[template(path = "start/key.html")]
 struct KeyPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     signer: Option<&'a MemberKey>,
     name: &'a str,
     /// Whether the user entered a passphrase. Passphrases are never echoed back, so the passphrase fields stay expanded
@@ -55,7 +63,7 @@ struct KeyPage<'a> {
 #[derive(Template)]
 #[template(path = "start/unlock.html")]
 struct UnlockPage {
-    frame: Frame,
+    frame: PageLayout,
     signer: Option<MemberKey>,
     /// Path of the key file.
     file: std::path::PathBuf,
@@ -65,8 +73,8 @@ struct UnlockPage {
 /// Page on which the member uploads an invitation file.
 #[derive(Template)]
 #[template(path = "start/drop.html")]
-struct DropPage<'a> {
-    frame: Frame,
+struct InvitationUploadPage<'a> {
+    frame: PageLayout,
     signer: Option<&'a MemberKey>,
     key: &'a MemberKey,
     /// File name of the member's certificate.
@@ -84,17 +92,22 @@ struct DropPage<'a> {
 #[derive(Template)]
 #[template(path = "start/locked.html")]
 struct LockedPage {
-    frame: Frame,
+    frame: PageLayout,
 }
 
 fn locked() -> Response {
-    page_with(StatusCode::UNAUTHORIZED, &LockedPage { frame: Frame::bare("") })
+    page_with(
+        StatusCode::UNAUTHORIZED,
+        &LockedPage {
+            frame: PageLayout::bare(""),
+        },
+    )
 }
 
-fn frame(site: &Site, signer: Option<&MemberKey>) -> Frame {
-    let frame = Frame::bare(site.form_token());
+fn frame(site: &Site, signer: Option<&MemberKey>) -> PageLayout {
+    let frame = PageLayout::bare(site.form_token());
     match signer {
-        Some(key) => Frame {
+        Some(key) => PageLayout {
             me: key.name.clone(),
             ..frame
         },
@@ -119,17 +132,17 @@ fn key(site: &Site) -> Result<MemberKey> {
 
 /// Form that gives the address for a new service.
 #[derive(Deserialize)]
-struct NewService {
+struct NewServiceForm {
     address: String,
 }
 
 /// Starts a new service with the user as its first member, then shows the next step.
-async fn found(State(site): State<Site>, Form(new): Form<NewService>) -> Result {
+async fn found_service(State(site): State<Site>, Form(new): Form<NewServiceForm>) -> Result {
     let key = key(&site)?;
     // A duplicate submission waits here until the first submission has started the service.
     let _one = FOUNDING.lock().await;
     let Some(founder) = site.founder().filter(|_| site.agent().is_newcomer()) else {
-        return Ok(lead_to("/ui"));
+        return Ok(redirect_to("/ui"));
     };
     let address = new.address.clone();
     let founding = tokio::task::spawn_blocking(move || founder.found(&key, &address));
@@ -156,7 +169,7 @@ async fn found(State(site): State<Site>, Form(new): Form<NewService>) -> Result 
         nodes: None,
     };
     site.agent().join(&own).await?;
-    Ok(lead_to("/ui"))
+    Ok(redirect_to("/ui"))
 }
 
 async fn start(State(site): State<Site>) -> Result {
@@ -177,11 +190,11 @@ async fn first_page(site: &Site, refused: Option<(String, String)>) -> Result {
             return Ok(key_page(site, ("", false), None));
         }
         session(site).await?;
-        return Ok(lead_to("/ui"));
+        return Ok(redirect_to("/ui"));
     };
     let is_member = !is_new && is_active(&session(site).await?.service().members().await?, &key);
     let file = format!("{}.pem", crate::text::file_name(&key.name));
-    Ok(page(&DropPage {
+    Ok(page(&InvitationUploadPage {
         frame: frame(site, Some(&key)),
         signer: Some(&key),
         key: &key,
@@ -251,10 +264,10 @@ struct Passphrase {
 
 async fn unlock(State(site): State<Site>, Form(given): Form<Passphrase>) -> Response {
     let Some(file) = site.agent().locked_key() else {
-        return lead_to("/ui/start");
+        return redirect_to("/ui/start");
     };
     match site.agent().unlock(Zeroizing::new(given.passphrase)).await {
-        Ok(()) => lead_to("/ui/start"),
+        Ok(()) => redirect_to("/ui/start"),
         Err(why) => unlock_page(&site, file, Some(why.message())),
     }
 }
@@ -286,11 +299,11 @@ fn with_key(site: &Site, typed: (&str, bool), made: Result<(), Failure>) -> Resp
     match made {
         // A 409 means that the form was submitted twice and the first submission already created the key.
         Err(why) if why.status() != 409 => key_page(site, typed, Some(why.message())),
-        _ => lead_to("/ui/start"),
+        _ => redirect_to("/ui/start"),
     }
 }
 
-async fn take_key(State(site): State<Site>, form: Files) -> Response {
+async fn import_key(State(site): State<Site>, form: MultipartForm) -> Response {
     let Some(key) = form.file("key") else {
         return key_page(
             &site,
@@ -300,7 +313,7 @@ async fn take_key(State(site): State<Site>, form: Files) -> Response {
     };
     let certificate = form.file("certificate").unwrap_or(key);
     let passphrase = Zeroizing::new(form.text("passphrase").to_owned());
-    let taken = site.agent().take_key(&certificate.content, &key.content, passphrase);
+    let taken = site.agent().import_key(&certificate.content, &key.content, passphrase);
     with_key(&site, ("", false), taken.await)
 }
 

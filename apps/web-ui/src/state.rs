@@ -13,33 +13,33 @@ use crypto::{Zeroizing, random_bytes};
 use supervisor::Mutex;
 
 use crate::{
-    AnalysisTrial, Auditor, Colleagues, Founder, Tools,
+    AnalysisDryRun, Auditor, AuthorLookup, Founder, Tools,
     opened_answers::OpenedAnswers,
-    read_marks::Readings,
-    user::{self, Nobody},
+    read_marks::ReadTracker,
+    user::{self, DenyAllGuard},
 };
 
 /// How long the constitution comparison and the service's platform are cached. The constitution is larger than all
 /// other responses combined.
-const RULES_AGE: Duration = Duration::from_secs(60);
+const SERVICE_CACHE_TTL: Duration = Duration::from_secs(60);
 
 /// Maximum number of unsigned action lists cached for one user.
-const MAX_ACTIONS: usize = 8;
+const MAX_ACTIONS_PER_USER: usize = 8;
 /// Maximum number of unsigned action lists cached across all users. Each can be several megabytes.
-const MAX_ACTIONS_OF_ALL: usize = 64;
+const MAX_ACTIONS_TOTAL: usize = 64;
 
 /// Maximum number of submitted forms whose proposals are remembered.
-const MAX_SENT: usize = 64;
+const MAX_SUBMITTED_FORMS: usize = 64;
 
 /// The proposal created by a submitted form. A duplicate submission waits on the lock for the outcome of the first.
-pub(crate) type Sent = Arc<tokio::sync::Mutex<Option<String>>>;
+pub(crate) type SubmittedProposal = Arc<tokio::sync::Mutex<Option<String>>>;
 
 /// Handle to the state shared by all pages.
 #[derive(Debug, Clone)]
-pub(crate) struct Site(Arc<Shared>);
+pub(crate) struct Site(Arc<SiteState>);
 
 #[derive(Debug)]
-struct Shared {
+struct SiteState {
     agent: Agent,
     /// Whether the web UI serves multiple users. If so, nothing is signed unless the request has a user.
     is_for_several: bool,
@@ -47,33 +47,33 @@ struct Shared {
     member: Mutex<Option<String>>,
     form_token: String,
     /// Cached check of whether the service uses the default constitution.
-    rules: KeptAnswer,
+    rules: CachedFlag,
     /// Cached check of whether the service runs without a TEE.
-    in_the_clear: KeptAnswer,
+    in_the_clear: CachedFlag,
     confirmed: Mutex<Option<i64>>,
     auditor: Option<Arc<dyn Auditor>>,
     founder: Option<Arc<dyn Founder>>,
-    trial: Option<Arc<dyn AnalysisTrial>>,
-    readings: Readings,
+    trial: Option<Arc<dyn AnalysisDryRun>>,
+    readings: ReadTracker,
     /// Tracks which of the organisation's users wrote what. Unset in single-user mode.
-    colleagues: OnceLock<Arc<dyn Colleagues>>,
+    colleagues: OnceLock<Arc<dyn AuthorLookup>>,
     /// Long action lists that have been displayed and are waiting to be signed.
-    actions: Mutex<KeptActions>,
+    actions: Mutex<ActionCache>,
     /// Proposals created by recently submitted forms, keyed by form ID.
-    sent: Mutex<VecDeque<(String, Sent)>>,
+    sent: Mutex<VecDeque<(String, SubmittedProposal)>>,
     /// Answers to data questions that users have opened.
     answers: OpenedAnswers,
     /// The new spare key whose file the member is downloading.
-    spare_key: Mutex<Option<Arc<UnnamedKey>>>,
+    spare_key: Mutex<Option<Arc<PendingSpareKey>>>,
 }
 
 /// A spare key that is not yet registered with the service, and the PEM contents of its file.
-pub(crate) struct UnnamedKey {
+pub(crate) struct PendingSpareKey {
     pub(crate) key: SpareKey,
     pub(crate) pem: Zeroizing<String>,
 }
 
-impl fmt::Debug for UnnamedKey {
+impl fmt::Debug for PendingSpareKey {
     /// Omits the key material.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("UnnamedKey")
@@ -85,15 +85,15 @@ impl Site {
     /// [`Person`](crate::Person).
     pub(crate) fn new(agent: Agent, tools: Tools, is_for_several: bool) -> client::Result<Self> {
         let form_token = hex::encode(random_bytes::<16>().map_err(ClientError::from)?);
-        let shared = Shared {
-            readings: Readings::new(agent.clone()),
+        let shared = SiteState {
+            readings: ReadTracker::new(agent.clone()),
             colleagues: OnceLock::new(),
             agent,
             is_for_several,
             member: Mutex::default(),
             form_token,
-            rules: KeptAnswer::default(),
-            in_the_clear: KeptAnswer::default(),
+            rules: CachedFlag::default(),
+            in_the_clear: CachedFlag::default(),
             confirmed: Mutex::default(),
             auditor: tools.auditor,
             founder: tools.founder,
@@ -113,9 +113,9 @@ impl Site {
     /// Opens a session with the service for the current request, restricted by the current user's signing guard.
     pub(crate) async fn session(&self) -> Result<Session, Failure> {
         let session = self.0.agent.session().await?;
-        Ok(match user::present() {
+        Ok(match user::current_user() {
             Some(person) => session.with_guard(person.guard.clone()),
-            None if self.0.is_for_several => session.with_guard(Arc::new(Nobody)),
+            None if self.0.is_for_several => session.with_guard(Arc::new(DenyAllGuard)),
             None => session,
         })
     }
@@ -125,7 +125,7 @@ impl Site {
         self.0.member.lock().clone()
     }
 
-    pub(crate) fn note_member(&self, name: &str) {
+    pub(crate) fn set_member_name(&self, name: &str) {
         *self.0.member.lock() = Some(name.to_owned());
     }
 
@@ -140,22 +140,22 @@ impl Site {
     }
 
     /// Returns the tool that test-runs analyses on synthetic rows, or `None` if this program has none.
-    pub(crate) fn trial(&self) -> Option<Arc<dyn AnalysisTrial>> {
+    pub(crate) fn trial(&self) -> Option<Arc<dyn AnalysisDryRun>> {
         self.0.trial.clone()
     }
 
     /// Installs the tracker of which user wrote what. Only the first call has an effect.
-    pub(crate) fn introduce(&self, colleagues: Arc<dyn Colleagues>) {
+    pub(crate) fn set_colleagues(&self, colleagues: Arc<dyn AuthorLookup>) {
         let _ = self.0.colleagues.set(colleagues);
     }
 
     /// Returns the tracker of which user wrote what, or `None` in single-user mode.
-    pub(crate) fn colleagues(&self) -> Option<&Arc<dyn Colleagues>> {
+    pub(crate) fn colleagues(&self) -> Option<&Arc<dyn AuthorLookup>> {
         self.0.colleagues.get()
     }
 
     /// Returns the record of which document versions the web UI has displayed.
-    pub(crate) fn readings(&self) -> &Readings {
+    pub(crate) fn readings(&self) -> &ReadTracker {
         &self.0.readings
     }
 
@@ -165,15 +165,15 @@ impl Site {
     }
 
     /// Returns `true` if the service's constitution is identical to the default constitution.
-    pub(crate) async fn has_shipped_rules(&self, service: &Service) -> client::Result<bool> {
+    pub(crate) async fn has_default_constitution(&self, service: &Service) -> client::Result<bool> {
         let comparing = async { Ok(service.constitution().await? == sandbox::DEFAULT_CONSTITUTION) };
-        self.0.rules.or(comparing).await
+        self.0.rules.get_or_fetch(comparing).await
     }
 
     /// Returns `true` if the service runs without a TEE, in which case its operator can read everything.
-    pub(crate) async fn is_in_the_clear(&self, service: &Service) -> client::Result<bool> {
+    pub(crate) async fn runs_without_tee(&self, service: &Service) -> client::Result<bool> {
         let asking = async { Ok(service.quote().await?.is_virtual()) };
-        self.0.in_the_clear.or(asking).await
+        self.0.in_the_clear.get_or_fetch(asking).await
     }
 
     /// Records that the member has just acknowledged the current service state.
@@ -183,34 +183,34 @@ impl Site {
 
     /// Returns the time of the member's last acknowledgement, in seconds since the Unix epoch, or `None` if there has
     /// been none since the member agent started.
-    pub(crate) fn confirmed(&self) -> Option<i64> {
+    pub(crate) fn last_confirmation(&self) -> Option<i64> {
         *self.0.confirmed.lock()
     }
 
     /// Caches an action list and returns its digest. The list is cached until it is signed or evicted by newer lists
     /// from the same user.
-    pub(crate) fn keep_actions(&self, text: String) -> String {
-        let person = user::present().map(|person| person.id.clone());
+    pub(crate) fn cache_actions(&self, text: String) -> String {
+        let person = user::current_user().map(|person| person.id.clone());
         let mut kept = self.0.actions.lock();
         kept.keep(person.unwrap_or_default(), text)
     }
 
     /// Returns the cached action list with the given digest.
-    pub(crate) fn kept_actions(&self, digest: &str) -> Option<String> {
+    pub(crate) fn cached_actions(&self, digest: &str) -> Option<String> {
         let kept = self.0.actions.lock();
         kept.text(digest).map(str::to_owned)
     }
 
     /// Returns the slot for the proposal of the form with this ID, creating an empty slot on first use.
-    pub(crate) fn sent(&self, form: &str) -> Sent {
+    pub(crate) fn submitted_proposal(&self, form: &str) -> SubmittedProposal {
         let mut all = self.0.sent.lock();
         if let Some((_, sent)) = all.iter().find(|(known, _)| known == form) {
             return Arc::clone(sent);
         }
-        if all.len() >= MAX_SENT {
+        if all.len() >= MAX_SUBMITTED_FORMS {
             all.pop_front();
         }
-        let sent = Sent::default();
+        let sent = SubmittedProposal::default();
         all.push_back((form.to_owned(), Arc::clone(&sent)));
         sent
     }
@@ -221,13 +221,13 @@ impl Site {
 
     /// Returns the pending spare key, storing `new` if there is none. The key is retained until it is registered or the
     /// member agent exits, so every download contains the same key.
-    pub(crate) fn spare_key_or(&self, new: UnnamedKey) -> Arc<UnnamedKey> {
+    pub(crate) fn spare_key_or(&self, new: PendingSpareKey) -> Arc<PendingSpareKey> {
         let mut kept = self.0.spare_key.lock();
         Arc::clone(kept.get_or_insert_with(|| Arc::new(new)))
     }
 
     /// Returns the spare key that is not yet registered with the service.
-    pub(crate) fn spare_key(&self) -> Option<Arc<UnnamedKey>> {
+    pub(crate) fn spare_key(&self) -> Option<Arc<PendingSpareKey>> {
         self.0.spare_key.lock().clone()
     }
 
@@ -242,14 +242,14 @@ impl Site {
     }
 }
 
-/// A cached boolean from the service, which is fetched again after [`RULES_AGE`].
+/// A cached boolean from the service, which is fetched again after [`SERVICE_CACHE_TTL`].
 #[derive(Debug, Default)]
-struct KeptAnswer(Mutex<Option<(Instant, bool)>>);
+struct CachedFlag(Mutex<Option<(Instant, bool)>>);
 
-impl KeptAnswer {
-    async fn or(&self, asking: impl Future<Output = client::Result<bool>>) -> client::Result<bool> {
+impl CachedFlag {
+    async fn get_or_fetch(&self, asking: impl Future<Output = client::Result<bool>>) -> client::Result<bool> {
         let kept = *self.0.lock();
-        if let Some((_, answer)) = kept.filter(|(at, _)| at.elapsed() < RULES_AGE) {
+        if let Some((_, answer)) = kept.filter(|(at, _)| at.elapsed() < SERVICE_CACHE_TTL) {
             return Ok(answer);
         }
         let answer = asking.await?;
@@ -260,31 +260,31 @@ impl KeptAnswer {
 
 /// Cache of unsigned action lists, oldest first.
 #[derive(Debug, Default)]
-struct KeptActions(VecDeque<KeptText>);
+struct ActionCache(VecDeque<CachedActions>);
 
 #[derive(Debug)]
-struct KeptText {
+struct CachedActions {
     /// ID of the user who viewed the actions. Empty in single-user mode.
     person: String,
     digest: String,
     text: String,
 }
 
-impl KeptActions {
+impl ActionCache {
     /// Caches an action list and returns its digest. If the user has reached the limit, their oldest list is evicted.
     fn keep(&mut self, person: String, text: String) -> String {
         let digest = hex::encode(crypto::sha256(text.as_bytes()));
         self.0.retain(|entry| entry.person != person || entry.digest != digest);
         let mut own = self.0.iter().enumerate().filter(|(_, one)| one.person == person);
         let oldest = own.next().map(|(place, _)| place);
-        let has_too_many = own.count() + 1 >= MAX_ACTIONS;
+        let has_too_many = own.count() + 1 >= MAX_ACTIONS_PER_USER;
         if let Some(oldest) = oldest.filter(|_| has_too_many) {
             self.0.remove(oldest);
         }
-        if self.0.len() >= MAX_ACTIONS_OF_ALL {
+        if self.0.len() >= MAX_ACTIONS_TOTAL {
             self.0.pop_front();
         }
-        self.0.push_back(KeptText {
+        self.0.push_back(CachedActions {
             person,
             digest: digest.clone(),
             text,
@@ -304,15 +304,15 @@ mod tests {
 
     #[test]
     fn action_cache_evicts_per_user() {
-        let mut kept = KeptActions::default();
+        let mut kept = ActionCache::default();
         let lea = kept.keep("lea".into(), "remove birch".into());
-        for number in 0..=MAX_ACTIONS {
+        for number in 0..=MAX_ACTIONS_PER_USER {
             kept.keep("lou".into(), number.to_string());
         }
         assert_eq!(kept.text(&lea), Some("remove birch"));
-        assert_eq!(kept.0.len(), 1 + MAX_ACTIONS);
+        assert_eq!(kept.0.len(), 1 + MAX_ACTIONS_PER_USER);
         // Viewing the same actions again does not add a second entry.
         kept.keep("lea".into(), "remove birch".into());
-        assert_eq!(kept.0.len(), 1 + MAX_ACTIONS);
+        assert_eq!(kept.0.len(), 1 + MAX_ACTIONS_PER_USER);
     }
 }

@@ -28,17 +28,17 @@ use client::{Precondition, TermsStatus, with_precondition};
 use futures_util::{future::join, stream};
 use http::StatusCode;
 use protocol::terms::Terms;
-use tabular::Warning;
+use tabular::TableWarning;
 use tokio::sync::mpsc;
 
 use crate::{
-    Act,
+    FormPermission,
     context::PageContext,
     drafts::TextPages as _,
-    error_page::{Refusal, Result, words as words_of},
-    form::{Form, Nothing},
-    page::{Frame, Section, download, lead_to, render},
-    questions::catalog::{self, Described},
+    error_page::{Refusal, Result, user_message as words_of},
+    form::{EmptyForm, Form},
+    page::{PageLayout, Section, download, redirect_to, render},
+    questions::catalog::{self, DescribedTable},
     routes::Routes,
     text::{attachment, segment},
     user::{ApprovalPage, FormAction, FormSection, approval_page},
@@ -46,48 +46,65 @@ use crate::{
 use problem::Problem;
 use sign::{TableName, VersionKey};
 use store::Store;
-use uploads::{MAX_UPLOAD_BYTES, WaitingFiles, of_disk};
+use uploads::{MAX_UPLOAD_BYTES, PendingUploads, disk_refusal};
 
 /// Size of each chunk of a file download, in bytes. `QUEUE` is the number of chunks buffered for the browser.
-const PART: usize = 256 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 const QUEUE: usize = 4;
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
-        .upload("/ui/contracts/{id}/tables", Act::Keys, MAX_UPLOAD_BYTES, describe::take)
-        .page("/ui/contracts/{id}/new-tables", describe::begun)
+        .upload(
+            "/ui/contracts/{id}/tables",
+            FormPermission::Keys,
+            MAX_UPLOAD_BYTES,
+            describe::upload,
+        )
+        .page("/ui/contracts/{id}/new-tables", describe::unsigned_uploads)
         .page("/ui/contracts/{id}/new-table/{file}", describe::show)
-        .form("/ui/contracts/{id}/new-table/{file}/look", Act::Look, describe::look)
+        .form(
+            "/ui/contracts/{id}/new-table/{file}/look",
+            FormPermission::Look,
+            describe::preview,
+        )
         .form(
             "/ui/contracts/{id}/new-table/{file}/describe",
-            Act::Proposals,
+            FormPermission::Proposals,
             describe::sign_for,
         )
         .page("/ui/contracts/{id}/tables/{name}", show)
         .page("/ui/contracts/{id}/tables/{name}/file", encrypted_file)
         .upload(
             "/ui/contracts/{id}/tables/{name}/newer",
-            Act::Keys,
+            FormPermission::Keys,
             MAX_UPLOAD_BYTES,
             replace,
         )
-        .form("/ui/contracts/{id}/tables/{name}/consent", Act::Consent, consent::give)
-        .form("/ui/contracts/{id}/tables/{name}/take-back", Act::Keys, take_back)
-        .sharing(WaitingFiles::default())
+        .form(
+            "/ui/contracts/{id}/tables/{name}/consent",
+            FormPermission::Consent,
+            consent::give,
+        )
+        .form(
+            "/ui/contracts/{id}/tables/{name}/take-back",
+            FormPermission::Keys,
+            take_back,
+        )
+        .with_extension(PendingUploads::default())
 }
 
 /// Returns the URL of a contract's tables.
-fn address(contract: &str) -> String {
+fn tables_url(contract: &str) -> String {
     format!("/ui/contracts/{}/tables", segment(contract))
 }
 
 /// Returns the URL of the form for describing an uploaded file.
-fn new_address(contract: &str, file: &str) -> String {
+fn new_table_url(contract: &str, file: &str) -> String {
     format!("/ui/contracts/{}/new-table/{}", segment(contract), segment(file))
 }
 
-fn table_address(contract: &str, name: &str) -> String {
-    format!("{}/{}", address(contract), segment(name))
+fn table_url(contract: &str, name: &str) -> String {
+    format!("{}/{}", tables_url(contract), segment(name))
 }
 
 // The tables section of the contract page.
@@ -96,7 +113,7 @@ fn table_address(contract: &str, name: &str) -> String {
 #[derive(Template)]
 #[template(path = "tables/section.html")]
 struct TablesSection {
-    frame: Frame,
+    frame: PageLayout,
     address: String,
     /// URL that lists the user's uploads that are not signed yet.
     begun: String,
@@ -122,13 +139,13 @@ struct TableRow {
 }
 
 impl TableRow {
-    fn new(contract: &str, one: &Described, visit: &PageContext) -> Self {
+    fn new(contract: &str, one: &DescribedTable, visit: &PageContext) -> Self {
         Self {
-            address: table_address(contract, &one.name),
+            address: table_url(contract, &one.name),
             name: one.name.clone(),
             owner: visit.names.of(&one.owner).to_owned(),
             is_mine: visit.session.member_id() == Some(&one.owner),
-            words: summary::in_words(&one.table),
+            words: summary::describe_table(&one.table),
             time: one.time,
             is_allowed: one.is_allowed,
         }
@@ -137,7 +154,7 @@ impl TableRow {
 
 /// Checks whether a contract's terms support questions. Returns `None` if the terms do not concern questions at all,
 /// `Some(Some(reason))` if something is missing, and `Some(None)` if they are complete.
-pub(crate) fn lack(terms: &Terms) -> Option<Option<&'static str>> {
+pub(crate) fn missing_terms(terms: &Terms) -> Option<Option<&'static str>> {
     match (terms.budgets.is_empty(), terms.results.is_some()) {
         (true, false) => None,
         (true, true) => Some(Some(
@@ -156,7 +173,7 @@ pub(crate) fn lack(terms: &Terms) -> Option<Option<&'static str>> {
 /// Fails if a request to the service fails.
 pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<&TermsStatus>) -> Result<FormSection> {
     let terms = status.map(workflows::terms::in_force);
-    let Some(missing) = terms.as_ref().and_then(lack) else {
+    let Some(missing) = terms.as_ref().and_then(missing_terms) else {
         return Ok(FormSection::default());
     };
     let tables = match missing {
@@ -165,7 +182,7 @@ pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<
     };
     let section = TablesSection {
         frame: visit.frame(Section::Contracts),
-        address: address(contract),
+        address: tables_url(contract),
         begun: format!("/ui/contracts/{}/new-tables", segment(contract)),
         missing,
         has_own: tables
@@ -186,7 +203,7 @@ pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<
 #[derive(Template)]
 #[template(path = "tables/page.html")]
 struct TablePage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     contract: &'a str,
     /// URL of the contract page.
     back: String,
@@ -198,12 +215,12 @@ struct TablePage<'a> {
     made_up: Vec<Vec<String>>,
     /// URL of the signed table description.
     document: String,
-    file: Option<PresentFile>,
+    file: Option<CurrentTableFile>,
     /// Whether a new file reaches the clean rooms without the owner having to deliver it.
     is_delivered: bool,
     problem: Option<Problem>,
     /// Warnings about the file that has just replaced the previous one.
-    warnings: &'a [Warning],
+    warnings: &'a [TableWarning],
     read_at: Precondition,
 }
 
@@ -238,7 +255,7 @@ impl ApprovalPage for TablePage<'_> {
 }
 
 /// The current encrypted file of a table, stored on the owner's machine.
-struct PresentFile {
+struct CurrentTableFile {
     /// Time at which the file was encrypted, in seconds since the Unix epoch.
     time: i64,
     path: PathBuf,
@@ -247,9 +264,9 @@ struct PresentFile {
 }
 
 /// A requested table, with a precondition that was taken before the table was read.
-struct Found(Described, Precondition);
+struct LoadedTable(DescribedTable, Precondition);
 
-impl Found {
+impl LoadedTable {
     async fn read(visit: &PageContext, contract: &str, name: &str) -> Result<Self> {
         let read_at = visit.service().precondition(contract).await?;
         let all = catalog::tables(visit.service(), contract).await?;
@@ -274,18 +291,24 @@ impl Found {
     }
 
     /// Returns the table's encrypted file on this machine, if the current member owns the table.
-    fn file(&self, visit: &PageContext, contract: &str) -> Option<PresentFile> {
+    fn file(&self, visit: &PageContext, contract: &str) -> Option<CurrentTableFile> {
         let is_mine = visit.session.member_id() == Some(&self.0.owner);
         let store = is_mine.then(|| self.store(visit, contract).ok()).flatten()?;
         let (time, path) = store.latest()?;
-        Some(PresentFile {
+        Some(CurrentTableFile {
             time,
             path,
             is_read: store.is_read,
         })
     }
 
-    fn page(&self, visit: &PageContext, contract: &str, problem: Option<Problem>, warnings: &[Warning]) -> Response {
+    fn page(
+        &self,
+        visit: &PageContext,
+        contract: &str,
+        problem: Option<Problem>,
+        warnings: &[TableWarning],
+    ) -> Response {
         approval_page(
             StatusCode::OK,
             &TablePage {
@@ -295,7 +318,7 @@ impl Found {
                 row: TableRow::new(contract, &self.0, visit),
                 people: summary::people(&self.0.table),
                 columns: summary::columns(&self.0.table),
-                made_up: summary::made_up(&self.0.table),
+                made_up: summary::synthetic_rows(&self.0.table),
                 document: workflows::TextKind::UserDocument.address(&self.0.document),
                 file: self.file(visit, contract),
                 is_delivered: visit.site.agent().data_store().is_some(),
@@ -308,23 +331,23 @@ impl Found {
 }
 
 async fn show(visit: PageContext, Path((contract, name)): Path<(String, String)>) -> Result {
-    let found = Found::read(&visit, &contract, &name).await?;
+    let found = LoadedTable::read(&visit, &contract, &name).await?;
     Ok(found.page(&visit, &contract, None, &[]))
 }
 
 /// Serves the encrypted file as a download, for an owner whose clean room reads from a different location.
 async fn encrypted_file(visit: PageContext, Path((contract, name)): Path<(String, String)>) -> Result {
-    let found = Found::read(&visit, &contract, &name).await?;
+    let found = LoadedTable::read(&visit, &contract, &name).await?;
     let present = found.file(&visit, &contract).ok_or_else(|| {
         let why = "The encrypted file for this table is not stored on this machine.";
         Refusal::new(StatusCode::NOT_FOUND, "File not found.", why)
     })?;
-    let mut file = File::open(&present.path).map_err(|why| of_disk(&why))?;
+    let mut file = File::open(&present.path).map_err(|why| disk_refusal(&why))?;
     let (sender, receiver) = mpsc::channel::<io::Result<Bytes>>(QUEUE);
     tokio::task::spawn_blocking(move || {
         loop {
-            let mut part = Vec::with_capacity(PART);
-            let read = file.by_ref().take(PART as u64).read_to_end(&mut part);
+            let mut part = Vec::with_capacity(CHUNK_BYTES);
+            let read = file.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut part);
             // Stop at the end of the file, or when the browser has disconnected.
             if matches!(read, Ok(0)) || sender.blocking_send(read.map(|_| part.into())).is_err() {
                 return;
@@ -339,23 +362,23 @@ async fn encrypted_file(visit: PageContext, Path((contract, name)): Path<(String
 /// Replaces a table's data with a newer file that has the same description. This also restores a withdrawn table.
 async fn replace(
     visit: PageContext,
-    Extension(files): Extension<WaitingFiles>,
+    Extension(files): Extension<PendingUploads>,
     Path((contract, name)): Path<(String, String)>,
     form: Multipart,
 ) -> Result {
     let (file, found) = join(
-        files.take(&visit.site, &contract, form),
-        Found::read(&visit, &contract, &name),
+        files.receive(&visit.site, &contract, form),
+        LoadedTable::read(&visit, &contract, &name),
     )
     .await;
-    let again = table_address(&contract, &name);
-    let file = file.map_err(|why| why.leading_to(again, "Choose another file"))?;
+    let again = table_url(&contract, &name);
+    let file = file.map_err(|why| why.with_next_step(again, "Choose another file"))?;
     files.remove(&file.id);
     let found = found?;
     found.check_owner(&visit)?;
     let _one = files.changing.lock().await;
     let store = found.store(&visit, &contract)?;
-    let version = match describe::encrypted(&store, found.0.table.clone(), &file, file.leaves_out).await? {
+    let version = match describe::encrypt_file(&store, found.0.table.clone(), &file, file.leaves_out).await? {
         Ok(version) => version,
         Err(problem) => return Ok(found.page(&visit, &contract, Some(problem), &[])),
     };
@@ -371,27 +394,27 @@ async fn replace(
         .signed(|service| async move { with_precondition(read_at, sign::replace(&of, &sent, &service)).await });
     if let Err(why) = signing.await {
         if !key.may_be_stored() {
-            Store::forget(&version);
+            Store::discard(&version);
         }
         let problem = Problem::new(words_of(&why));
         return Ok(found.page(&visit, &contract, Some(problem), &[]));
     }
     store.keep_only(Some(&version.file));
     if version.warnings.is_empty() {
-        return Ok(lead_to(&table_address(&contract, &name)));
+        return Ok(redirect_to(&table_url(&contract, &name)));
     }
-    let found = Found::read(&visit, &contract, &name).await?;
+    let found = LoadedTable::read(&visit, &contract, &name).await?;
     Ok(found.page(&visit, &contract, None, &version.warnings))
 }
 
 /// Withdraws a table, along with its key and its encrypted file.
 async fn take_back(
     visit: PageContext,
-    Extension(files): Extension<WaitingFiles>,
+    Extension(files): Extension<PendingUploads>,
     Path((contract, name)): Path<(String, String)>,
-    _: Form<Nothing>,
+    _: Form<EmptyForm>,
 ) -> Result {
-    let found = Found::read(&visit, &contract, &name).await?;
+    let found = LoadedTable::read(&visit, &contract, &name).await?;
     found.check_owner(&visit)?;
     let _one = files.changing.lock().await;
     let of = contract.clone();
@@ -401,5 +424,5 @@ async fn take_back(
         .signed(|service| async move { workflows::tables::take_back(&of, &table, &service).await })
         .await?;
     found.store(&visit, &contract)?.keep_only(None);
-    Ok(lead_to(&table_address(&contract, &name)))
+    Ok(redirect_to(&table_url(&contract, &name)))
 }

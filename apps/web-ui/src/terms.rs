@@ -7,7 +7,7 @@ use serde_json::Value;
 use workflows::Phrase;
 
 use crate::{
-    assessment::IN_THE_CLEAR,
+    assessment::NO_TEE_WARNING,
     state::Site,
     text::{escape, name, phrase, segment},
 };
@@ -58,8 +58,8 @@ pub(crate) fn facts(
         let text = terms.map(Value::to_string).unwrap_or_default();
         return vec![fact("Terms", format!("<code>{}</code>", escape(&text)))];
     };
-    let shown = |one: workflows::terms::Fact| match (one.label.as_str(), &terms.known.replaces) {
-        ("End", _) => fact("End", end(&terms)),
+    let shown = |one: workflows::terms::TermDescription| match (one.label.as_str(), &terms.known.replaces) {
+        ("End", _) => fact("End", describe_end(&terms)),
         ("Replaces", Some(replaced)) => fact(
             "Replaces",
             format!(
@@ -80,10 +80,10 @@ pub(crate) fn facts(
     let mut facts = workflows::terms::facts(&terms, status, names);
     // Lead with the most important terms: the parties, the end date and who receives results.
     facts.sort_by_key(|fact| {
-        FIRST
+        LEADING_LABELS
             .iter()
             .position(|label| *label == fact.label)
-            .unwrap_or(FIRST.len())
+            .unwrap_or(LEADING_LABELS.len())
     });
     let mut shown: Vec<Fact> = facts.into_iter().map(shown).collect();
     if !shown.iter().any(|fact| fact.label == RESULTS) {
@@ -119,7 +119,7 @@ fn budgets(terms: &Terms, phrases: Vec<Phrase>, privacy_budgets: &[&str]) -> Str
 }
 
 /// Labels of the terms that are listed first.
-const FIRST: [&str; 3] = ["Parties", "End", RESULTS];
+const LEADING_LABELS: [&str; 3] = ["Parties", "End", RESULTS];
 
 /// Describes a contract's risks: that any party can stop it, and whether the service runs without a TEE.
 ///
@@ -128,8 +128,8 @@ const FIRST: [&str; 3] = ["Parties", "End", RESULTS];
 pub(crate) async fn risks(site: &Site, service: &Service) -> client::Result<Safe<String>> {
     const STOP: &str =
         "Any party can stop this contract at any time, which prevents its clean rooms from receiving keys.";
-    Ok(Safe(if site.is_in_the_clear(service).await? {
-        format!("{STOP} {IN_THE_CLEAR}")
+    Ok(Safe(if site.runs_without_tee(service).await? {
+        format!("{STOP} {NO_TEE_WARNING}")
     } else {
         STOP.to_owned()
     }))
@@ -156,7 +156,7 @@ fn sentence(words: Phrase) -> String {
     phrase(&words.capitalized()).0 + "."
 }
 
-fn end(terms: &TermsDocument) -> String {
+fn describe_end(terms: &TermsDocument) -> String {
     let Some(text) = terms.expiry_text() else {
         return "The contract has no end date. It remains in force until the parties replace it.".to_owned();
     };
@@ -172,17 +172,17 @@ fn end(terms: &TermsDocument) -> String {
         (true, _) => format!(
             "The last day is {day} ({}). The contract expires at midnight UTC, after which clean rooms no longer \
              receive keys.",
-            days(at - 1)
+            relative_day(at - 1)
         ),
         (false, _) => format!(
             "The contract expires on {day} ({}), after which clean rooms no longer receive keys.",
-            days(at)
+            relative_day(at)
         ),
     }
 }
 
 /// Describes a time as "today", "tomorrow" or "in N days", using UTC dates.
-fn days(seconds: i64) -> String {
+fn relative_day(seconds: i64) -> String {
     days_after(client::now(), seconds)
 }
 

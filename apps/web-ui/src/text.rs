@@ -8,9 +8,7 @@ use askama::filters::{Escaper, Safe};
 use workflows::{Part, Phrase};
 
 pub use time::moment;
-pub(crate) use time::{
-    clock, day, for_all, in_full, last_day, last_day_in_words, parse, plain, whole_day_before, zone,
-};
+pub(crate) use time::{clock, day, for_all, in_full, last_day, last_day_plain, parse, plain, whole_day_before, zone};
 
 /// Characters that are percent-encoded in a URL path segment. Dots are included, because `..` would escape the path.
 const ESCAPED: &percent_encoding::AsciiSet = &percent_encoding::NON_ALPHANUMERIC.remove(b'-').remove(b'_');
@@ -130,12 +128,12 @@ pub(crate) fn list(parts: &[String]) -> String {
 }
 
 /// Maximum number of names listed in a sentence.
-pub(crate) const MAX_NAMED: usize = 8;
+pub(crate) const MAX_LISTED_NAMES: usize = 8;
 
 /// Joins names into an HTML list, like [`list`]. If there are too many, lists the first few and links to `all`, the
 /// page with the full list.
 pub(crate) fn first_names(names: &[String], all: &str) -> Safe<String> {
-    let mut parts: Vec<String> = names.iter().take(MAX_NAMED).map(|entry| name(entry)).collect();
+    let mut parts: Vec<String> = names.iter().take(MAX_LISTED_NAMES).map(|entry| name(entry)).collect();
     let more = names.len() - parts.len();
     if more > 0 {
         parts.push(format!("<a href=\"{}\">{} more</a>", escape(all), count(more)));
@@ -210,7 +208,7 @@ mod tests {
             cut.ends_with("<bdi>&#60;8&#62;</bdi> and <a href=\"/all\">2,992 more</a>"),
             "{cut}"
         );
-        assert!(!first_names(&names[..MAX_NAMED], "/all").0.contains("more"));
+        assert!(!first_names(&names[..MAX_LISTED_NAMES], "/all").0.contains("more"));
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! Support for several users, each with their own permissions, sharing one member's web UI. Authentication happens
-//! outside this crate: each request carries its [`Person`], and a [team portal's UI](crate::Desk) signs nothing without
+//! outside this crate: each request carries its [`PortalUser`], and a [team portal's UI](crate::PortalUi) signs nothing without
 //! one.
 
 mod approval_view;
@@ -16,18 +16,18 @@ use serde::{Deserialize, Serialize};
 #[cfg(test)]
 pub(crate) use approval_view::tests::request_view;
 pub(crate) use approval_view::{ApprovalPage, FormSection, approval_page, headline_end, headline_start, is_approval};
-pub use approval_view::{ApprovalView, FormAction, Intent};
-pub use pending_approval::{Errand, Stage};
-pub(crate) use pending_approval::{awaiting, errands, is_held};
+pub use approval_view::{ApprovalView, FormAction, SigningIntent};
+pub use pending_approval::{ApprovalStage, PendingApproval};
+pub(crate) use pending_approval::{approvals_at_stage, approvals_needing_attention, is_awaiting_approval};
 
 tokio::task_local! {
-    static PRESENT: Arc<Person>;
+    static CURRENT_USER: Arc<PortalUser>;
 }
 
 /// The permission that a form requires, according to what the form does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Act {
+pub enum FormPermission {
     /// Generates something for the user without changing anything on the service.
     Look,
     /// Prepares a draft or signature, or opens a result (which the service logs). This is not binding.
@@ -57,19 +57,19 @@ pub enum Act {
 
 /// The portal user for whom a page is rendered. Requests carry it as an extension, in an [`Arc`].
 #[derive(Debug)]
-pub struct Person {
+pub struct PortalUser {
     /// A unique ID, also used to track what the user has read.
     pub id: String,
     /// The user's display name.
     pub name: String,
     /// The user's permissions. Forms that need any other permission are hidden.
-    pub acts: Vec<Act>,
+    pub acts: Vec<FormPermission>,
     /// The member's name, if known.
     pub member: Option<String>,
     /// The dual approvals that involve this user.
-    pub errands: Vec<Errand>,
+    pub errands: Vec<PendingApproval>,
     /// The pending approval, if any, for the form on the requested page.
-    pub here: Option<Errand>,
+    pub here: Option<PendingApproval>,
     /// A notice that explains why the user currently cannot sign.
     pub notice: Option<String>,
     /// Requests approval mode: the page responds with an [`ApprovalView`] extension instead of a body.
@@ -79,32 +79,32 @@ pub struct Person {
 }
 
 /// Returns the portal user for whom the current page is being rendered, or `None` in a single-user web UI.
-pub(crate) fn present() -> Option<Arc<Person>> {
-    PRESENT.try_with(Arc::clone).ok()
+pub(crate) fn current_user() -> Option<Arc<PortalUser>> {
+    CURRENT_USER.try_with(Arc::clone).ok()
 }
 
 /// Returns whether the reader may send forms that do this. Templates ask it for each form.
 ///
 /// Always `false` in approval mode, where pages show no forms.
-pub(crate) fn may(act: Act) -> bool {
+pub(crate) fn may(act: FormPermission) -> bool {
     has_permission(act) && !is_approval()
 }
 
 /// Returns whether the user's roles allow `act`, regardless of approval mode.
-pub(crate) fn has_permission(act: Act) -> bool {
-    present().is_none_or(|person| person.acts.contains(&act))
+pub(crate) fn has_permission(act: FormPermission) -> bool {
+    current_user().is_none_or(|person| person.acts.contains(&act))
 }
 
 /// Runs `make` with `person` as the current user, for rendering a page outside the web UI's own router.
-pub(crate) fn present_to<T>(person: &Arc<Person>, make: impl FnOnce() -> T) -> T {
-    PRESENT.sync_scope(person.clone(), make)
+pub(crate) fn with_current_user<T>(person: &Arc<PortalUser>, make: impl FnOnce() -> T) -> T {
+    CURRENT_USER.sync_scope(person.clone(), make)
 }
 
 /// A signing guard that rejects every signature.
 #[derive(Debug)]
-pub(crate) struct Nobody;
+pub(crate) struct DenyAllGuard;
 
-impl SigningGuard for Nobody {
+impl SigningGuard for DenyAllGuard {
     fn before(&self) -> Pin<Box<dyn Future<Output = Result<(), Failure>> + Send + '_>> {
         let why = "This signature was not requested by a signed-in user.";
         Box::pin(async move { Err(Failure::new(403, "NobodyPresent", why)) })
@@ -116,38 +116,38 @@ impl SigningGuard for Nobody {
 }
 
 /// Middleware that sets the current user from the request's extension.
-pub(crate) async fn for_person(mut request: Request, next: Next) -> Response {
-    match request.extensions_mut().remove::<Arc<Person>>() {
-        Some(person) => PRESENT.scope(person, next.run(request)).await,
+pub(crate) async fn scope_current_user(mut request: Request, next: Next) -> Response {
+    match request.extensions_mut().remove::<Arc<PortalUser>>() {
+        Some(person) => CURRENT_USER.scope(person, next.run(request)).await,
         None => next.run(request).await,
     }
 }
 
 /// Maps the path of each form to the permission that it requires.
 #[derive(Debug, Clone)]
-pub struct Forms(Arc<[(String, Act)]>);
+pub struct FormRegistry(Arc<[(String, FormPermission)]>);
 
-impl Forms {
-    pub(crate) fn new(forms: Vec<(String, Act)>) -> Self {
+impl FormRegistry {
+    pub(crate) fn new(forms: Vec<(String, FormPermission)>) -> Self {
         Self(forms.into())
     }
 
     /// Returns the permission required by the form at `path`, or `None` if there is no such form.
     #[must_use]
-    pub fn act(&self, path: &str) -> Option<Act> {
-        let matching = self.0.iter().filter(|(pattern, _)| is_like(pattern, path));
+    pub fn permission_for(&self, path: &str) -> Option<FormPermission> {
+        let matching = self.0.iter().filter(|(pattern, _)| matches_pattern(pattern, path));
         // Prefer a literal segment over a parameter, as the router does.
         let exact = matching.min_by_key(|(pattern, _)| pattern.matches('{').count());
         exact.map(|(_, act)| *act)
     }
 
     /// Iterates over all form paths, with parameters in braces, and their permissions.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, Act)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&str, FormPermission)> {
         self.0.iter().map(|(path, act)| (path.as_str(), *act))
     }
 }
 
-fn is_like(pattern: &str, path: &str) -> bool {
+fn matches_pattern(pattern: &str, path: &str) -> bool {
     let mut given = path.split('/');
     let same = pattern.split('/').all(|expected| match given.next() {
         Some(segment) if expected.starts_with('{') => !segment.is_empty(),
@@ -159,42 +159,42 @@ fn is_like(pattern: &str, path: &str) -> bool {
 // Placeholders for forms that templates omit because the user lacks permission.
 
 /// Start of the placeholder for an omitted form. Member-supplied text is HTML-escaped, so it cannot forge this marker.
-const LEFT_OUT: &str = "<!--left out: ";
-const END: &str = "-->";
-/// Follows [`LEFT_OUT`] if the form is inside a collapsed `details` element.
+const PLACEHOLDER_START: &str = "<!--left out: ";
+const PLACEHOLDER_END: &str = "-->";
+/// Follows [`PLACEHOLDER_START`] if the form is inside a collapsed `details` element.
 const FOLDED: &str = "folded: ";
 
-/// Returns the placeholder that a template emits instead of a form that the viewer cannot submit. [`with_notes`] turns
+/// Returns the placeholder that a template emits instead of a form that the viewer cannot submit. [`with_permission_notes`] turns
 /// it into a note.
-pub(crate) fn who_may(act: Act) -> Safe<String> {
+pub(crate) fn permission_placeholder(act: FormPermission) -> Safe<String> {
     permission_note(act, false)
 }
 
-/// Like [`who_may`], for a form that can be inside a collapsed `details` element.
-pub(crate) fn permission_note(act: Act, is_folded: impl Borrow<bool>) -> Safe<String> {
+/// Like [`permission_placeholder`], for a form that can be inside a collapsed `details` element.
+pub(crate) fn permission_note(act: FormPermission, is_folded: impl Borrow<bool>) -> Safe<String> {
     if is_approval() {
         return Safe(String::new());
     }
     let folded = if *is_folded.borrow() { FOLDED } else { "" };
     let who = match act {
-        Act::Look => "You need a role to do this.",
-        Act::Prepare => "You need permission to draft, ask questions or sign to do this.",
-        Act::Ask => "You need permission to ask questions or sign to do this.",
-        Act::Draft => "You need drafting permission to do this.",
-        Act::MemberKey => "To do this, use the command line on the machine that holds the key.",
+        FormPermission::Look => "You need a role to do this.",
+        FormPermission::Prepare => "You need permission to draft, ask questions or sign to do this.",
+        FormPermission::Ask => "You need permission to ask questions or sign to do this.",
+        FormPermission::Draft => "You need drafting permission to do this.",
+        FormPermission::MemberKey => "To do this, use the command line on the machine that holds the key.",
         _ => "You need signing permission to do this.",
     };
-    Safe(format!("{LEFT_OUT}{folded}{who}{END}"))
+    Safe(format!("{PLACEHOLDER_START}{folded}{who}{PLACEHOLDER_END}"))
 }
 
 /// Replaces the placeholders in a rendered page with notes on the permission required. Each note appears once, although
 /// notes inside collapsed sections repeat until one has been shown outside them.
-pub(crate) fn with_notes(page: &str) -> String {
+pub(crate) fn with_permission_notes(page: &str) -> String {
     let mut told = Vec::new();
-    let mut pieces = page.split(LEFT_OUT);
+    let mut pieces = page.split(PLACEHOLDER_START);
     let mut html = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
-        let (who, rest) = piece.split_once(END).unwrap_or_default();
+        let (who, rest) = piece.split_once(PLACEHOLDER_END).unwrap_or_default();
         let (who, is_folded) = who.strip_prefix(FOLDED).map_or((who, false), |who| (who, true));
         if !told.contains(&who) {
             told.extend((!is_folded).then_some(who));
@@ -215,7 +215,7 @@ mod tests {
     fn every_form_checks_viewer_permission() {
         let (_, forms) = crate::routes().into_parts();
         let mut checked = 0;
-        for (name, text) in whole_templates() {
+        for (name, text) in expanded_templates() {
             let mut conditions: Vec<&str> = Vec::new();
             for piece in text.split("{%").skip(1) {
                 let (tag, html) = piece.split_once("%}").unwrap();
@@ -238,8 +238,8 @@ mod tests {
                     let asks = |condition: &&&str| condition.contains("crate::may(") || condition.contains("may_write");
                     let asked = conditions.iter().rfind(asks);
                     let asked = asked.unwrap_or_else(|| panic!("{name}: {action} is for everybody"));
-                    let acts: Vec<Act> = match action.rsplit_once("}}") {
-                        None => vec![forms.act(action).unwrap()],
+                    let acts: Vec<FormPermission> = match action.rsplit_once("}}") {
+                        None => vec![forms.permission_for(action).unwrap()],
                         Some((_, "")) => Vec::new(),
                         Some((_, step)) => forms
                             .iter()
@@ -264,7 +264,7 @@ mod tests {
     }
 
     /// Returns the top-level templates with their includes expanded.
-    fn whole_templates() -> Vec<(String, String)> {
+    fn expanded_templates() -> Vec<(String, String)> {
         let all = crate::page::tests::templates();
         let mut whole = all.clone();
         let mut included = Vec::new();
@@ -286,42 +286,48 @@ mod tests {
 
     #[test]
     fn permission_note_appears_once_per_page() {
-        let left_out = who_may(Act::Votes).0;
+        let left_out = permission_placeholder(FormPermission::Votes).0;
         let who = "You need signing permission to do this.";
-        let page = format!("<h1>a</h1>{left_out}<p>b</p>{left_out}{}", who_may(Act::MemberKey).0);
+        let page = format!(
+            "<h1>a</h1>{left_out}<p>b</p>{left_out}{}",
+            permission_placeholder(FormPermission::MemberKey).0
+        );
         let note = format!(r#"<p class="note">{who}</p>"#);
-        let shown = with_notes(&page);
+        let shown = with_permission_notes(&page);
         assert!(
             shown.starts_with(&format!("<h1>a</h1>{note}<p>b</p><p class=")),
             "{shown}"
         );
         assert_eq!(shown.matches(who).count(), 1, "{shown}");
         // A note inside a collapsed section is repeated where it is always visible.
-        let folded = permission_note(Act::Votes, true).0;
-        let shown = with_notes(&format!("<details>{folded}</details>{left_out}{left_out}"));
+        let folded = permission_note(FormPermission::Votes, true).0;
+        let shown = with_permission_notes(&format!("<details>{folded}</details>{left_out}{left_out}"));
         assert_eq!(shown, format!("<details>{note}</details>{note}"));
-        assert_eq!(with_notes("<p>a</p>"), "<p>a</p>");
+        assert_eq!(with_permission_notes("<p>a</p>"), "<p>a</p>");
     }
 
     #[test]
     fn form_permission_is_looked_up_by_path() {
-        let forms = Forms(Arc::new([
-            ("/ui/propose".into(), Act::Proposals),
-            ("/ui/propose/{what}".into(), Act::Prepare),
-            ("/ui/propose/issuer".into(), Act::MemberKey),
-            ("/ui/contracts/{id}/results/{result}/approve".into(), Act::Results),
+        let forms = FormRegistry(Arc::new([
+            ("/ui/propose".into(), FormPermission::Proposals),
+            ("/ui/propose/{what}".into(), FormPermission::Prepare),
+            ("/ui/propose/issuer".into(), FormPermission::MemberKey),
+            (
+                "/ui/contracts/{id}/results/{result}/approve".into(),
+                FormPermission::Results,
+            ),
         ]));
         for (path, expected) in [
-            ("/ui/propose", Some(Act::Proposals)),
-            ("/ui/propose/member", Some(Act::Prepare)),
-            ("/ui/propose/issuer", Some(Act::MemberKey)),
+            ("/ui/propose", Some(FormPermission::Proposals)),
+            ("/ui/propose/member", Some(FormPermission::Prepare)),
+            ("/ui/propose/issuer", Some(FormPermission::MemberKey)),
             ("/ui/propose/", None),
             ("/ui/propose/a/b", None),
-            ("/ui/contracts/a%2Fb/results/r/approve", Some(Act::Results)),
+            ("/ui/contracts/a%2Fb/results/r/approve", Some(FormPermission::Results)),
             ("/ui/contracts//results/r/approve", None),
             ("/ui/contracts/a/results/r", None),
         ] {
-            assert_eq!(forms.act(path), expected, "{path}");
+            assert_eq!(forms.permission_for(path), expected, "{path}");
         }
     }
 }

@@ -29,12 +29,12 @@ pub fn request_with(actions: &[Action], name_of: &dyn Fn(&str) -> String) -> Phr
     // Omit `assert_service_identity`, which is only a precondition for the other actions.
     let guard = |action: &&Action| actions.len() > 1 && action.name == "assert_service_identity";
     let actions: Vec<&Action> = actions.iter().filter(|action| !guard(action)).collect();
-    if let Some(phrase) = with_contract(&actions, name_of) {
+    if let Some(phrase) = describe_contract_with_parts(&actions, name_of) {
         return phrase;
     }
     let mut phrases: Vec<Phrase> = Vec::new();
     for action in &actions {
-        let phrase = parts_of_contract(action, &actions).unwrap_or_else(|| of(action, name_of));
+        let phrase = describe_contract_parts(action, &actions).unwrap_or_else(|| describe_action(action, name_of));
         if !phrases.contains(&phrase) {
             phrases.push(phrase);
         }
@@ -74,7 +74,7 @@ pub fn needs_one_party(action: &Action) -> bool {
 #[must_use]
 pub fn replaced_value(action: &Action, names: &Names) -> Option<Phrase> {
     let template = shipped(action)?.replaces.as_deref()?;
-    Some(fill(template, action, &|member| names.of(member).to_owned()))
+    Some(fill_template(template, action, &|member| names.of(member).to_owned()))
 }
 
 /// Returns whether two actions overwrite the same value, so that only the later action has a lasting effect.
@@ -99,7 +99,7 @@ fn shipped(action: &Action) -> Option<&'static ShippedAction> {
 }
 
 /// Describes a proposal that sets a contract together with its parts, such as its policy and deployment.
-fn with_contract(actions: &[&Action], name_of: &dyn Fn(&str) -> String) -> Option<Phrase> {
+fn describe_contract_with_parts(actions: &[&Action], name_of: &dyn Fn(&str) -> String) -> Option<Phrase> {
     let (contracts, others): (Vec<&Action>, Vec<&Action>) =
         actions.iter().partition(|action| action.name == "set_contract");
     let [contract] = contracts.as_slice() else { return None };
@@ -113,7 +113,7 @@ fn with_contract(actions: &[&Action], name_of: &dyn Fn(&str) -> String) -> Optio
         }
     }
     parts.sort_unstable();
-    let phrase = of(contract, name_of);
+    let phrase = describe_action(contract, name_of);
     Some(if parts.is_empty() {
         phrase
     } else {
@@ -122,7 +122,7 @@ fn with_contract(actions: &[&Action], name_of: &dyn Fn(&str) -> String) -> Optio
 }
 
 /// Describes changes to several parts of one contract in a single phrase. Returns `None` if only one part changes.
-fn parts_of_contract(action: &Action, actions: &[&Action]) -> Option<Phrase> {
+fn describe_contract_parts(action: &Action, actions: &[&Action]) -> Option<Phrase> {
     let part = |action: &Action| shipped(action)?.part.as_deref();
     let id = argument(action, "contractId").filter(|_| part(action).is_some())?;
     let same = actions
@@ -139,19 +139,19 @@ fn parts_of_contract(action: &Action, actions: &[&Action]) -> Option<Phrase> {
     )
 }
 
-fn of(action: &Action, name_of: &dyn Fn(&str) -> String) -> Phrase {
+fn describe_action(action: &Action, name_of: &dyn Fn(&str) -> String) -> Phrase {
     let unknown = || Phrase::default().text("run the action ").name(&action.name);
-    if let Some(phrase) = special(action) {
+    if let Some(phrase) = describe_by_arguments(action) {
         return phrase;
     }
     let phrases = shipped(action).map(|known| known.phrase.all()).unwrap_or_default();
     let is_complete = |template: &&String| arguments_in(template).all(|name| argument(action, name).is_some());
     let template = phrases.iter().find(is_complete).or(phrases.last());
-    template.map_or_else(unknown, |template| fill(template, action, name_of))
+    template.map_or_else(unknown, |template| fill_template(template, action, name_of))
 }
 
 /// Describes a contract extension that only raises budgets, such as `increase privacy to 9.000 in the contract trial`.
-fn larger_budgets(action: &Action, contract: &str) -> Option<Phrase> {
+fn describe_budget_increase(action: &Action, contract: &str) -> Option<Phrase> {
     let args = action.args.as_ref()?.as_object().filter(|args| args.len() == 2)?;
     let budgets = args
         .get(key::BUDGETS)?
@@ -169,7 +169,7 @@ fn larger_budgets(action: &Action, contract: &str) -> Option<Phrase> {
 }
 
 /// Describes the actions whose meaning depends on their argument values.
-fn special(action: &Action) -> Option<Phrase> {
+fn describe_by_arguments(action: &Action) -> Option<Phrase> {
     let text = |name: &str| argument(action, name);
     let start = |text: &str| Phrase::default().text(text);
     Some(match action.name.as_str() {
@@ -186,7 +186,7 @@ fn special(action: &Action) -> Option<Phrase> {
                     .text(" until ")
                     .last_day(&until),
                 None if looks_first => start("choose who first reviews the results of ").name(&contract),
-                None => return larger_budgets(action, &contract),
+                None => return describe_budget_increase(action, &contract),
             }
         }
         "set_clean_room_policy" => {
@@ -226,7 +226,7 @@ fn special(action: &Action) -> Option<Phrase> {
 
 /// Substitutes an action's arguments into a phrase template. In a placeholder, `@` marks a member ID, and `#` marks an
 /// ID or digest to abbreviate.
-fn fill(template: &str, action: &Action, name_of: &dyn Fn(&str) -> String) -> Phrase {
+fn fill_template(template: &str, action: &Action, name_of: &dyn Fn(&str) -> String) -> Phrase {
     let template = WORDING.get(template).map_or(template, String::as_str);
     let mut phrase = Phrase::default();
     for (at, part) in template.split(['{', '}']).enumerate() {

@@ -48,7 +48,7 @@ pub struct Counts {
     pub sum_bounds: Option<SumBounds>,
     /// Per-row limits that can bias the results. Empty if the clean room runs an older version.
     #[serde(flatten)]
-    pub row_cuts: RowCuts,
+    pub row_cuts: RowLimits,
     /// The minimum count at which a group's figures are shown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub smallest_shown: Option<u64>,
@@ -64,7 +64,7 @@ pub struct SumBounds {
 /// Limits from the table descriptions that are applied to individual rows, before each person's value is computed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct RowCuts {
+pub struct RowLimits {
     /// The range to which each value was clamped when the table was encrypted, by `TABLE.COLUMN`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub row_bounds: BTreeMap<String, SumBounds>,
@@ -114,7 +114,7 @@ impl Counts {
     }
 }
 
-impl RowCuts {
+impl RowLimits {
     /// Records the range of a column that is summed or grouped by, if the column is clamped.
     pub fn add_bounds(&mut self, full_name: &str, column: &Column) {
         if let Column::Integer {
@@ -242,7 +242,7 @@ impl Group {
 /// Explains why no clean room could start a question, and who can fix the problem. `code` comes from
 /// [`client::Question::failure`].
 #[must_use]
-pub fn why_not_begun(code: &str) -> String {
+pub fn explain_start_failure(code: &str) -> String {
     let why = match code {
         "DataMissing" => {
             "The clean room could not find the data for a table. The table's owner must provide the data again."

@@ -48,14 +48,14 @@ const RECORDS: [(&str, &str); 39] = [
 
 /// Maps the prefixes of per-contract and per-invitation tables to a readable name for their records. The contract or
 /// invitation ID follows the prefix.
-const PARTS: [(&str, &str); 2] = [
+const PREFIXED_RECORDS: [(&str, &str); 2] = [
     ("policies.cleanroom-", "policy claim"),
     ("user_invitations-", "invitation claim"),
 ];
 
 /// Describes a proposal's side effect, as opposed to a table write.
 #[must_use]
-pub fn effect(name: &str) -> &str {
+pub fn describe_effect(name: &str) -> &str {
     match name {
         "transitionServiceToOpen" => "the service opens and recovery shares are issued",
         "rekeyLedger" => "a new ledger secret and new recovery shares are issued",
@@ -72,7 +72,7 @@ pub fn effect(name: &str) -> &str {
 /// A readable description of one changed record. It is displayed on one line, together with its table name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Record<'a> {
+pub struct RecordChange<'a> {
     /// The kind of change: `new`, `removed` or `changed`.
     pub change: &'static str,
     /// The kind of record, such as `certificate of member`.
@@ -86,13 +86,13 @@ pub struct Record<'a> {
 
 /// Describes the changed records in a proposal's preview.
 #[derive(Debug)]
-pub struct Records<'a> {
+pub struct RecordDescriber<'a> {
     names: &'a Names,
     /// Names of the members that the proposal adds, by member ID.
     new: BTreeMap<&'a str, &'a str>,
 }
 
-impl<'a> Records<'a> {
+impl<'a> RecordDescriber<'a> {
     /// Creates a describer that knows the names of the current members and of any members that `effect` adds.
     #[must_use]
     pub fn new(names: &'a Names, effect: &'a Effect) -> Self {
@@ -112,7 +112,7 @@ impl<'a> Records<'a> {
 
     /// Describes the change that one write makes.
     #[must_use]
-    pub fn of<'w>(&self, write: &'w Write) -> Record<'w> {
+    pub fn describe<'w>(&self, write: &'w Write) -> RecordChange<'w> {
         let change = match (&write.before, &write.after) {
             (None, _) => "new",
             (_, None) => "removed",
@@ -127,7 +127,7 @@ impl<'a> Records<'a> {
         let member = member
             .and_then(|id| self.names.get(id).or_else(|| self.new.get(id).copied()))
             .map(str::to_owned);
-        let part = PARTS
+        let part = PREFIXED_RECORDS
             .iter()
             .find_map(|(prefix, kind)| Some((*kind, short.strip_prefix(prefix)?)));
         let (kind, key) = match part {
@@ -140,7 +140,7 @@ impl<'a> Records<'a> {
                 key,
             ),
         };
-        Record {
+        RecordChange {
             change,
             kind,
             key,
@@ -150,7 +150,7 @@ impl<'a> Records<'a> {
     }
 }
 
-impl fmt::Display for Record<'_> {
+impl fmt::Display for RecordChange<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             change,
@@ -192,12 +192,12 @@ mod tests {
         }))
         .unwrap();
         let names = Names::default();
-        let records = Records::new(&names, &effect);
+        let records = RecordDescriber::new(&names, &effect);
         assert_eq!(
             effect
                 .writes
                 .iter()
-                .map(|write| records.of(write).to_string())
+                .map(|write| records.describe(write).to_string())
                 .collect::<Vec<_>>(),
             [
                 "new: certificate for member cedar cccc (public:ccf.gov.members.certs)",

@@ -20,13 +20,13 @@ pub(crate) use members::proposed_threshold;
 
 /// An error, warning or note that a member should see before signing a proposal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Finding {
+pub struct ProposalFinding {
     pub severity: Severity,
     /// A single-line message without a final full stop. It can contain text written by members.
     pub text: String,
 }
 
-/// How serious a [`Finding`] is.
+/// How serious a [`ProposalFinding`] is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Severity {
@@ -57,11 +57,11 @@ pub(crate) struct ServiceState {
 ///
 /// # Errors
 /// Fails if the service is unreachable or its response is invalid.
-pub async fn check_actions(actions: &[Action], service: &Service) -> client::Result<Vec<Finding>> {
+pub async fn check_actions(actions: &[Action], service: &Service) -> client::Result<Vec<ProposalFinding>> {
     Ok(ServiceState::read(actions, service).await?.check(actions))
 }
 
-impl Finding {
+impl ProposalFinding {
     /// Returns whether this finding makes clients refuse to create the proposal.
     #[must_use]
     pub fn is_error(&self) -> bool {
@@ -80,7 +80,7 @@ impl Finding {
     }
 }
 
-impl fmt::Display for Finding {
+impl fmt::Display for ProposalFinding {
     /// Formats the finding for a signer who is allowed to proceed, so errors are labelled as warnings.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let label = if self.severity == Severity::Note {
@@ -122,17 +122,21 @@ impl ServiceState {
     }
 
     /// Like [`check_actions`], but uses state that has already been fetched.
-    pub(crate) fn check(&self, actions: &[Action]) -> Vec<Finding> {
+    pub(crate) fn check(&self, actions: &[Action]) -> Vec<ProposalFinding> {
         let mut findings = policies::check(actions, self);
         findings.extend(issuers::check(actions, self));
         findings.extend(members::check(actions, self));
         findings.extend(arguments_of(actions, "set_contract").filter_map(|args| {
             let id = args.text("contractId")?;
-            undeployable(id, args.get("contract")?.get("data")?)
+            check_deployable(id, args.get("contract")?.get("data")?)
         }));
         let of_nodes = actions.iter().filter(|action| action.name == "add_snp_host_data");
         let of_nodes: Vec<Action> = of_nodes.cloned().collect();
-        findings.extend(policy_lint::check_actions(&of_nodes).into_iter().map(Finding::warning));
+        findings.extend(
+            policy_lint::check_actions(&of_nodes)
+                .into_iter()
+                .map(ProposalFinding::warning),
+        );
         findings
     }
 }
@@ -142,9 +146,9 @@ impl ServiceState {
 /// A proposal contains only the digest of a sealed text, so callers that can read the sealed text must check it with
 /// this function.
 #[must_use]
-pub fn undeployable(contract: &str, data: &Value) -> Option<Finding> {
+pub fn check_deployable(contract: &str, data: &Value) -> Option<ProposalFinding> {
     let why = deployment::mistake(data)?;
-    Some(Finding::warning(format!(
+    Some(ProposalFinding::warning(format!(
         "{contract} describes a clean room that cannot be deployed: {why}. The text cannot be changed once the \
          contract is accepted"
     )))

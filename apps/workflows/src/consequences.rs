@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::LazyLock};
 
 use serde::Deserialize;
 
-static ALL: LazyLock<BTreeMap<String, Consequences>> =
+static CONSEQUENCES: LazyLock<BTreeMap<String, Consequences>> =
     LazyLock::new(|| serde_json::from_str(include_str!("consequences.json")).unwrap_or_default());
 
 /// Describes the consequences of an action in the default constitution, and which of its signed arguments to display.
@@ -30,7 +30,7 @@ pub struct Consequences {
 impl Consequences {
     /// Returns whether the action's explanation accounts for `argument`.
     #[must_use]
-    pub fn tell(&self, argument: &str) -> bool {
+    pub fn covers_argument(&self, argument: &str) -> bool {
         let named = self.facts.iter().chain(&self.digests);
         let mut roots = named.filter_map(|(_, name)| name.split('.').next());
         roots.any(|root| root == argument) || self.told.iter().any(|told| told == argument)
@@ -40,7 +40,7 @@ impl Consequences {
 /// Returns the explanation for an action, or `None` if it has none.
 #[must_use]
 pub fn consequences(action: &str) -> Option<&'static Consequences> {
-    ALL.get(action)
+    CONSEQUENCES.get(action)
 }
 
 #[cfg(test)]
@@ -49,12 +49,12 @@ mod tests {
 
     #[test]
     fn consequences_refer_only_to_default_constitution_actions() {
-        assert!(ALL.len() > 30, "{}", ALL.len());
-        for name in ALL.keys() {
+        assert!(CONSEQUENCES.len() > 30, "{}", CONSEQUENCES.len());
+        for name in CONSEQUENCES.keys() {
             assert!(protocol::shipped_action(name).is_some(), "{name}");
         }
         let issuer = consequences("set_jwt_issuer").unwrap();
-        assert!(issuer.tell("issuer") && issuer.tell("jwks") && !issuer.tell("moon"));
-        assert!(consequences("set_user_identity").unwrap().tell("data"));
+        assert!(issuer.covers_argument("issuer") && issuer.covers_argument("jwks") && !issuer.covers_argument("moon"));
+        assert!(consequences("set_user_identity").unwrap().covers_argument("data"));
     }
 }

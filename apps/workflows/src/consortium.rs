@@ -17,8 +17,8 @@ use client::Action;
 use serde_json::Value;
 
 use crate::policy_change::PolicyChange;
-pub use current_state::{Decision, Present, PresentContract};
-pub use plan::{Difference, DraftBelow, EntryKind, Mismatch, Missing, Obstacle, Plan, PlannedEntry, Step};
+pub use current_state::{CurrentContract, CurrentState, Decision};
+pub use plan::{Difference, EntryKind, Mismatch, Obstacle, OverwrittenDraft, Plan, PlannedEntry, Prerequisite, Step};
 
 /// The desired state from a consortium file, with names resolved to IDs and file references replaced by their contents.
 #[derive(Debug, Clone, Default, PartialEq)]

@@ -46,27 +46,27 @@ mod text;
 pub use actions::{
     contract_of, ends_with_rejection, needs_one_party, replace_same_value, replaced_value, request, request_with,
 };
-pub use changes::{Record, Records, effect};
+pub use changes::{RecordChange, RecordDescriber, describe_effect};
 pub use consequences::{Consequences, consequences};
 pub use phrase::{Part, Phrase};
-pub use remarks::{Departure, PODS_AFTER_RENEWAL, field_of, leaving, remarks, unknown_value};
+pub use remarks::{Departure, PODS_AFTER_RENEWAL, departing_voters, field_of, remarks, unverified_value_message};
 use strict_input::amount::Amount;
 pub use text::{CurrentText, DraftDetails, Seal, TextKind, title};
 
 /// Formats a Unix time as `YYYY-MM-DD`.
-fn date(seconds: i64) -> String {
+fn format_date(seconds: i64) -> String {
     let date = time::OffsetDateTime::from_unix_timestamp(seconds).map(time::OffsetDateTime::date);
     date.map_or_else(|_| seconds.to_string(), |date| date.to_string())
 }
 
 /// Formats a budget amount, such as `8.000`, or `0.000001` if three decimal places are not enough.
 fn amount(thousandths: u64, exact: Option<&str>) -> String {
-    Amount::of_record(thousandths, exact).to_string()
+    Amount::from_record(thousandths, exact).to_string()
 }
 
 /// Formats an RFC 3339 time from a contract's terms as `YYYY-MM-DD HH:MM UTC`.
 #[must_use]
-pub fn moment(text: &str) -> String {
+pub fn format_moment(text: &str) -> String {
     let short = text
         .strip_suffix(":00Z")
         .or_else(|| text.strip_suffix('Z'))

@@ -20,16 +20,16 @@ pub fn line(entry: &LogEntry) -> String {
 /// Briefly describes what the actor of a log entry did, for a web page that already shows the context. Returns `None`
 /// if the entry is of no interest there. Member-supplied text is not escaped.
 #[must_use]
-pub fn deed(entry: &LogEntry) -> Option<String> {
+pub fn activity_summary(entry: &LogEntry) -> Option<String> {
     let template = templates(entry).1;
-    (!template.is_empty()).then(|| fill(template, entry, as_it_is))
+    (!template.is_empty()).then(|| fill(template, entry, verbatim))
 }
 
-fn as_it_is(text: &str) -> Cow<'_, str> {
+fn verbatim(text: &str) -> Cow<'_, str> {
     text.into()
 }
 
-/// Returns an entry's templates for [`line()`] and [`deed`], in that order.
+/// Returns an entry's templates for [`line()`] and [`activity_summary`], in that order.
 fn templates(entry: &LogEntry) -> (&'static str, &'static str) {
     let text = entry.text.as_deref().unwrap_or_default();
     let subject = entry.subject.as_deref().unwrap_or_default();
@@ -128,11 +128,11 @@ fn field(name: &str, entry: &LogEntry) -> String {
         "of" => format!("of {contract}"),
         "name" if subject.is_empty() => contract,
         "draft" if subject.is_empty() => format!("contract {contract}"),
-        "draft" => fill("document {subject}{ of}", entry, as_it_is),
+        "draft" => fill("document {subject}{ of}", entry, verbatim),
         "actions" => {
             let proposal = text(&entry.proposal);
             let id = proposal.get(..ID_DIGITS).unwrap_or(&proposal);
-            fill("{subject}{ contract}", entry, as_it_is) + &format!(" ({id})")
+            fill("{subject}{ contract}", entry, verbatim) + &format!(" ({id})")
         }
         _ => subject,
     }
@@ -207,7 +207,7 @@ mod tests {
 
     #[test]
     fn activity_summary_is_brief_and_skips_unknown_kinds() {
-        let said = |kind: &str, members: Value| deed(&entry(kind, members));
+        let said = |kind: &str, members: Value| activity_summary(&entry(kind, members));
         let by_vote = said("ballot", json!({"by": "4f2a", "text": "accept"}));
         assert_eq!(by_vote.as_deref(), Some("voted yes on a proposal"));
         let drafted = said("draft", json!({"by": "4f2a", "contract": "trial"}));

@@ -4,7 +4,7 @@ use std::fmt;
 
 use time::{Duration, OffsetDateTime, Time, format_description::well_known::Rfc3339};
 
-use crate::moment;
+use crate::format_moment;
 
 /// Maximum length of a name in a phrase, in characters.
 const MAX_NAME_CHARS: usize = 60;
@@ -118,7 +118,7 @@ fn day(text: &str) -> String {
         let date = time::Date::parse(date, time::macros::format_description!("[year]-[month]-[day]")).ok()?;
         Some(format!("{} {} {}", date.day(), date.month(), date.year()))
     });
-    date.unwrap_or_else(|| moment(text))
+    date.unwrap_or_else(|| format_moment(text))
 }
 
 /// Returns the day that ends at `end`, such as `30 June 2027` for `2027-07-01T00:00:00Z`. Returns `None` unless `end`

@@ -15,7 +15,7 @@ use crate::policy_lint::{HOST_DATA, NO_HOST_DATA};
 /// The claim that contains the guest's launch measurement.
 pub const LAUNCH_MEASUREMENT: &str = "x-ms-sevsnpvm-launchmeasurement";
 /// The claim that identifies the publisher whose signed software versions a container policy admits.
-pub const MAKER: &str = "container-software-issuer";
+pub const SOFTWARE_PUBLISHER: &str = "container-software-issuer";
 const ENDORSER: &str = "uvm_endorsements-did";
 const FEED: &str = "uvm_endorsements-feed";
 const IS_DEBUGGABLE: &str = "x-ms-sevsnpvm-is-debuggable";
@@ -59,7 +59,7 @@ pub struct PolicyChange {
 impl PolicyChange {
     /// Creates a change that admits containers with the given host data.
     #[must_use]
-    pub fn of_host_data(host_data: &str) -> Self {
+    pub fn for_host_data(host_data: &str) -> Self {
         Self {
             operation: Operation::Add,
             kind: Kind::Caci.name().to_owned(),
@@ -74,7 +74,7 @@ impl PolicyChange {
     ///
     /// # Errors
     /// Returns a message that says what the statement lacks. The caller must prefix it with a subject.
-    pub fn of_statement(statement: &[u8]) -> Result<Self, String> {
+    pub fn from_statement(statement: &[u8]) -> Result<Self, String> {
         let parsed = Statement::from_bytes(statement).map_err(|why| format!("is not a signed statement: {why}"))?;
         let mut ledgers: Vec<String> = parsed
             .receipts()
@@ -106,7 +106,7 @@ impl PolicyChange {
             kind: kind.name.to_owned(),
             claims: claims.collect(),
         };
-        Ok(change.completed())
+        Ok(change.with_default_claims())
     }
 
     /// Parses a policy file, which holds either bare claims or the `{type, policyType, claims}` object that Azure CGS
@@ -174,8 +174,11 @@ impl PolicyChange {
     ///
     /// The resulting changes are safe regardless of the order in which concurrent proposals are accepted.
     #[must_use]
-    pub fn adapted(mut self, present: &Map<String, Value>) -> Vec<Self> {
-        if self.operation == Operation::Add && self.claims.contains_key(MAKER) && present.contains_key(HOST_DATA) {
+    pub fn adapt_to(mut self, present: &Map<String, Value>) -> Vec<Self> {
+        if self.operation == Operation::Add
+            && self.claims.contains_key(SOFTWARE_PUBLISHER)
+            && present.contains_key(HOST_DATA)
+        {
             // Replace the policy, since an addition would require clean rooms to match both the host data and the
             // publisher.
             self.operation = Operation::Replace;
@@ -185,13 +188,13 @@ impl PolicyChange {
             return vec![self];
         }
         match self.operation {
-            Operation::Replace => vec![self.completed()],
-            Operation::Remove => vec![Self::of_host_data(NO_HOST_DATA), self],
+            Operation::Replace => vec![self.with_default_claims()],
+            Operation::Remove => vec![Self::for_host_data(NO_HOST_DATA), self],
             Operation::Add => {
                 let digests = present.get(HOST_DATA).and_then(Value::as_array);
                 let has_digest = digests.is_some_and(|digests| digests.iter().any(|digest| digest != NO_HOST_DATA));
-                if !has_digest && (digests.is_none() || hole(present).is_some()) {
-                    return vec![self.completed()];
+                if !has_digest && (digests.is_none() || container_policy_warning(present).is_some()) {
+                    return vec![self.with_default_claims()];
                 }
                 // Drop other claims that the policy already accepts, since rewriting them would revoke the clean rooms'
                 // delegations.
@@ -205,7 +208,7 @@ impl PolicyChange {
     /// Adds the claims that a complete container policy needs in addition to host data: the endorser of the utility VM,
     /// and that debugging is disabled.
     #[must_use]
-    pub fn completed(self) -> Self {
+    pub fn with_default_claims(self) -> Self {
         let mut claims = Map::new();
         if !self.claims.contains_key(LAUNCH_MEASUREMENT) {
             claims.insert(ENDORSER.to_owned(), json!([AZURE_ISSUER]));
@@ -217,7 +220,7 @@ impl PolicyChange {
     }
 
     #[must_use]
-    pub fn applied(&self, mut policy: Map<String, Value>) -> Map<String, Value> {
+    pub fn apply_to(&self, mut policy: Map<String, Value>) -> Map<String, Value> {
         change_policy(&mut policy, self.operation.name(), &self.claims);
         policy
     }
@@ -242,12 +245,12 @@ fn accepts(policy: &Map<String, Value>, claim: &str, values: &Value) -> bool {
 /// Returns a warning if unintended containers would satisfy the policy, or if the policy relies on the default endorser
 /// (D54).
 #[must_use]
-pub fn hole(policy: &Map<String, Value>) -> Option<&'static str> {
+pub fn container_policy_warning(policy: &Map<String, Value>) -> Option<&'static str> {
     let claims = Kind::Caci.part(policy);
     if claims.is_empty() {
         return None;
     }
-    if !claims.contains_key(HOST_DATA) && !claims.contains_key(MAKER) {
+    if !claims.contains_key(HOST_DATA) && !claims.contains_key(SOFTWARE_PUBLISHER) {
         return Some(
             "the policy would not require host data, so containers running any other workload would also satisfy it",
         );
@@ -317,31 +320,31 @@ mod tests {
     fn policy_always_keeps_host_data_and_endorsements() {
         let only = |digest: &str| claims(json!({HOST_DATA: [digest]}));
         let addition_of = |digest: &str, present: &Map<String, Value>| {
-            let changes = PolicyChange::of_host_data(digest).adapted(present);
+            let changes = PolicyChange::for_host_data(digest).adapt_to(present);
             changes.into_iter().map(|change| change.claims).collect::<Vec<_>>()
         };
         let removal_of = |digest: &str| PolicyChange {
             operation: Operation::Remove,
-            ..PolicyChange::of_host_data(digest)
+            ..PolicyChange::for_host_data(digest)
         };
-        let old = PolicyChange::of_host_data("aa").completed().claims;
-        assert_eq!((old.len(), hole(&old)), (4, None));
+        let old = PolicyChange::for_host_data("aa").with_default_claims().claims;
+        assert_eq!((old.len(), container_policy_warning(&old)), (4, None));
         let whole = std::slice::from_ref(&old);
         assert_eq!(addition_of("aa", &Map::new()), whole);
         assert_eq!(addition_of("bb", &old), [only("bb")]);
-        let addition = PolicyChange::of_host_data("bb").adapted(&old);
-        let removal = removal_of("aa").adapted(&old);
-        assert_eq!(removal, [PolicyChange::of_host_data(NO_HOST_DATA), removal_of("aa")]);
+        let addition = PolicyChange::for_host_data("bb").adapt_to(&old);
+        let removal = removal_of("aa").adapt_to(&old);
+        assert_eq!(removal, [PolicyChange::for_host_data(NO_HOST_DATA), removal_of("aa")]);
         for order in [[&addition, &removal], [&removal, &addition]] {
             let changes = order.into_iter().flatten();
-            let after = changes.fold(old.clone(), |policy, change| change.applied(policy));
-            assert_eq!((after.len(), hole(&after)), (4, None));
+            let after = changes.fold(old.clone(), |policy, change| change.apply_to(policy));
+            assert_eq!((after.len(), container_policy_warning(&after)), (4, None));
             assert_eq!(after[HOST_DATA].as_array().unwrap().len(), 2, "{after:?}");
         }
         let own = claims(json!({HOST_DATA: [NO_HOST_DATA], LAUNCH_MEASUREMENT: ["m"]}));
         assert_eq!(addition_of("bb", &own), [only("bb")], "the rest is there");
         assert!(
-            hole(&removal_of(NO_HOST_DATA).applied(own))
+            container_policy_warning(&removal_of(NO_HOST_DATA).apply_to(own))
                 .unwrap()
                 .contains("not require host data")
         );
@@ -349,21 +352,25 @@ mod tests {
         // had endorsements only receives a warning.
         assert_eq!(addition_of("aa", &only(NO_HOST_DATA)), whole);
         assert_eq!(addition_of("bb", &only("aa")), [only("bb")]);
-        assert!(hole(&only("aa")).unwrap().contains("requires Microsoft's"));
+        assert!(
+            container_policy_warning(&only("aa"))
+                .unwrap()
+                .contains("requires Microsoft's")
+        );
         let all = PolicyChange {
             claims: old.clone(),
             ..removal_of("aa")
         };
-        assert_eq!(hole(&all.applied(old)), None, "nothing is left");
+        assert_eq!(container_policy_warning(&all.apply_to(old)), None, "nothing is left");
     }
 
     #[test]
     fn extra_claims_from_file_are_kept() {
         let file = json!({HOST_DATA: ["bb"], LAUNCH_MEASUREMENT: ["m"], IS_DEBUGGABLE: false});
         let change = PolicyChange::read(claims(file.clone()), "snp-caci").unwrap();
-        assert_eq!(change.clone().adapted(&Map::new()), std::slice::from_ref(&change));
-        let present = PolicyChange::of_host_data("aa").completed().claims;
+        assert_eq!(change.clone().adapt_to(&Map::new()), std::slice::from_ref(&change));
+        let present = PolicyChange::for_host_data("aa").with_default_claims().claims;
         let expected = claims(json!({HOST_DATA: ["bb"], LAUNCH_MEASUREMENT: ["m"]}));
-        assert_eq!(change.adapted(&present)[0].claims, expected);
+        assert_eq!(change.adapt_to(&present)[0].claims, expected);
     }
 }

@@ -12,10 +12,10 @@ use client::Action;
 use serde_json::{Map, Value};
 use text_diff::one_line;
 
-use container_policy::{in_base64, printed};
+use container_policy::{decode_base64_policy, restore_printed_policies};
 
 /// Host data of well-known allow-all container policies, from Azure and CCF samples.
-const OPEN: [&str; 5] = [
+const ALLOW_ALL_HOST_DATA: [&str; 5] = [
     "4f4448c67f3c8dfc8de8a5e37125d807dadcc41f06cf23f615dbd52eec777d10",
     "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20",
     "7ec5120f0f497e22b18e59ed702ed82e2732562245c9a944f54cd41db4f491af",
@@ -38,7 +38,7 @@ const PARAVISOR: [&str; 3] = [
 /// Claims that identify the utility VM in which a confidential container group runs. Either is sufficient.
 const UTILITY_VM: [&str; 2] = ["uvm_endorsements-did", "x-ms-sevsnpvm-launchmeasurement"];
 /// The infix of GPU claim names, which follows the machine's prefix.
-const OF_GPU: &str = "-gpu-";
+const GPU_INFIX: &str = "-gpu-";
 /// Claims that identify software, in addition to the claims that a signed software version can substitute for. A
 /// trailing `*` matches any suffix.
 const SOFTWARE: [&str; 9] = [
@@ -53,9 +53,9 @@ const SOFTWARE: [&str; 9] = [
     "dstack-kms-mr-aggregated",
 ];
 /// A claim from the `sample` evidence kind, which anyone can forge.
-const MADE_UP: &str = "sample-svn";
+const SAMPLE_CLAIM: &str = "sample-svn";
 /// GPU claims that depend on the GPU's measurements. Measurement 9 records whether the GPU is in developer mode.
-const MEASURED: [&str; 5] = ["measres", "differences", "dbgstat", "secboot", "measurement9"];
+const MEASURED_GPU_CLAIMS: [&str; 5] = ["measres", "differences", "dbgstat", "secboot", "measurement9"];
 /// Maximum number of characters of a value to show in a message.
 const MAX_SHOWN: usize = 80;
 
@@ -63,7 +63,7 @@ const MAX_SHOWN: usize = 80;
 /// rooms, and any mistakes in it.
 #[must_use]
 pub fn check_policy(claims: &Map<String, Value>) -> Vec<String> {
-    let mut all = openness(claims);
+    let mut all = permissiveness_warnings(claims);
     all.extend(mistakes_in(claims));
     all
 }
@@ -96,20 +96,22 @@ fn mistakes_in(claims: &Map<String, Value>) -> Vec<String> {
 /// Returns a warning for each way in which a policy admits more than the intended clean rooms: anyone, if the evidence
 /// can be forged, or any workload, if the policy identifies no software.
 #[must_use]
-pub fn openness(policy: &Map<String, Value>) -> Vec<String> {
+pub fn permissiveness_warnings(policy: &Map<String, Value>) -> Vec<String> {
     let kinds = EvidenceKind::of_policies().filter(|kind| !kind.part(policy).is_empty());
-    kinds.filter_map(|kind| opened(kind, &kind.part(policy))).collect()
+    kinds
+        .filter_map(|kind| permissiveness_warning(kind, &kind.part(policy)))
+        .collect()
 }
 
-fn opened(kind: &EvidenceKind, part: &Map<String, Value>) -> Option<String> {
-    if kind.has(MADE_UP) {
+fn permissiveness_warning(kind: &EvidenceKind, part: &Map<String, Value>) -> Option<String> {
+    if kind.has(SAMPLE_CLAIM) {
         let text = "anyone who can reach the service can obtain everything that the contract releases, because \
              evidence from unprotected pods (sample) can be forged. Use this policy only for testing with synthetic \
              data";
         return Some(text.to_owned());
     }
     // Skip token-based policies. Tokens identify users and programs, and only permit writing events.
-    if kind.has("oid") || part.keys().any(|claim| names_software(kind, claim)) {
+    if kind.has("oid") || part.keys().any(|claim| identifies_software(kind, claim)) {
         return None;
     }
     Some(format!(
@@ -119,7 +121,7 @@ fn opened(kind: &EvidenceKind, part: &Map<String, Value>) -> Option<String> {
     ))
 }
 
-fn names_software(kind: &EvidenceKind, claim: &str) -> bool {
+fn identifies_software(kind: &EvidenceKind, claim: &str) -> bool {
     let is_named = |name: &&str| match name.strip_suffix('*') {
         Some(beginning) => claim.starts_with(beginning),
         None => claim == *name,
@@ -134,16 +136,16 @@ fn names_software(kind: &EvidenceKind, claim: &str) -> bool {
 fn unmeasured_gpus(policy: &Map<String, Value>) -> Option<String> {
     let of_gpus = |claim: &str| {
         claim
-            .split_once(OF_GPU)
+            .split_once(GPU_INFIX)
             .map(|(machine, name)| (machine.to_owned(), name.to_owned()))
     };
     let named: Vec<(String, String)> = policy.keys().filter_map(|claim| of_gpus(claim)).collect();
     let is_measured = |machine: &str| {
         let mut of_machine = named.iter().filter(|(one, _)| one == machine);
-        of_machine.any(|(_, name)| MEASURED.contains(&name.as_str()))
+        of_machine.any(|(_, name)| MEASURED_GPU_CLAIMS.contains(&name.as_str()))
     };
     let (machine, _) = named.iter().find(|(machine, _)| !is_measured(machine))?;
-    let claim = format!("{machine}{OF_GPU}measres");
+    let claim = format!("{machine}{GPU_INFIX}measres");
     ClaimForm::of(&claim)?;
     Some(format!(
         "the policy also allows GPUs in developer mode, whose memory the host can read. Add {claim} with the value \
@@ -196,20 +198,20 @@ pub fn unendorsed_machine(policy: &Map<String, Value>) -> Option<&'static str> {
 /// Describes the third parties that a policy trusts in addition to the CPU vendors: verifiers that vouch for machines,
 /// and publishers that sign software versions. Returns `None` if there are none.
 #[must_use]
-pub fn trust(claims: &Map<String, Value>) -> Option<String> {
+pub fn describe_trusted_parties(claims: &Map<String, Value>) -> Option<String> {
     let verifiers = attestation::trusted_verifiers(claims);
     let text = format!(
         "the service trusts whatever {} reports about a clean room, without checking the clean room's own evidence",
         verifiers.join(" or ")
     );
     let verifiers = (!verifiers.is_empty()).then_some(text);
-    let makers = EvidenceKind::of_policies().filter_map(|kind| trusted_maker(kind, claims));
+    let makers = EvidenceKind::of_policies().filter_map(|kind| describe_trusted_publisher(kind, claims));
     let all: Vec<String> = verifiers.into_iter().chain(makers).collect();
     (!all.is_empty()).then(|| one_line(&all.join("; ")).into_owned())
 }
 
 /// If a policy trusts a software publisher, describes what that publisher can do without a vote.
-fn trusted_maker(kind: &EvidenceKind, claims: &Map<String, Value>) -> Option<String> {
+fn describe_trusted_publisher(kind: &EvidenceKind, claims: &Map<String, Value>) -> Option<String> {
     let values = |part: &str| {
         let values = claims.get(&kind.release_claim(part)?)?;
         let list = values.as_array().map_or(std::slice::from_ref(values), Vec::as_slice);
@@ -255,14 +257,14 @@ pub fn check_actions(actions: &[Action]) -> Vec<String> {
 fn check_node_policy(args: &Value) -> Option<String> {
     let text = args.get("security_policy")?.as_str()?;
     let digest = |policy: &[u8]| hex::encode(crypto::sha256(policy));
-    if let Some(policy) = in_base64(text) {
+    if let Some(policy) = decode_base64_policy(text) {
         let digest = digest(&policy);
         return Some(format!(
             "security_policy is base64-encoded, so no node will match this host_data. Use the decoded text with \
              host_data {digest}"
         ));
     }
-    let policy = printed(text).into_iter().next()?;
+    let policy = restore_printed_policies(text).into_iter().next()?;
     let digest = digest(policy.as_bytes());
     Some(format!(
         "security_policy was copied from the output of az, whose line breaks differ from the policy that a node \
@@ -273,7 +275,9 @@ fn check_node_policy(args: &Value) -> Option<String> {
 /// Returns whether a host data value is the digest of a well-known allow-all container policy.
 #[must_use]
 pub fn allows_everything(host_data: &Value) -> bool {
-    host_data.as_str().is_some_and(|digits| OPEN.contains(&digits))
+    host_data
+        .as_str()
+        .is_some_and(|digits| ALLOW_ALL_HOST_DATA.contains(&digits))
 }
 
 /// Returns the mistakes in the values that a policy accepts for one claim.
@@ -351,7 +355,7 @@ fn mistake(value: &Value, form: ClaimForm) -> Option<String> {
     {
         Some(meant) if meant == text => None,
         Some(meant) => Some(format!("expected {wanted}, written as {meant}")),
-        None => match in_base64(text).filter(|_| in_hex && bytes == 32) {
+        None => match decode_base64_policy(text).filter(|_| in_hex && bytes == 32) {
             Some(policy) => {
                 let digest = hex::encode(crypto::sha256(&policy));
                 Some(format!(
@@ -445,7 +449,7 @@ mod tests {
             (json!({HOST_DATA: []}), "has no values"),
             (json!({HOST_DATA: 5}), "never match"),
             (json!({HOST_DATA: [NO_HOST_DATA]}), "no machine reports this value"),
-            (json!({HOST_DATA: OPEN}), "allow-all container policy"),
+            (json!({HOST_DATA: ALLOW_ALL_HOST_DATA}), "allow-all container policy"),
             (
                 json!({"x-ms-sevsnpvm-launchmeasurement": ["ab".repeat(32)]}),
                 "96 hexadecimal digits",
@@ -536,7 +540,7 @@ mod tests {
     fn trust_summary_lists_trusted_verifiers() {
         let of = |verifier: &str| {
             let claims = json!({"verifier": [verifier, "key:ab"], "dbgstat": ["disabled"]});
-            trust(claims.as_object().unwrap()).unwrap()
+            describe_trusted_parties(claims.as_object().unwrap()).unwrap()
         };
         let text = of("google-confidential-space");
         assert!(
@@ -591,7 +595,7 @@ mod tests {
 
     #[test]
     fn permissive_policy_gets_warning() {
-        let of = |policy: Value| openness(policy.as_object().unwrap()).join("\n");
+        let of = |policy: Value| permissiveness_warnings(policy.as_object().unwrap()).join("\n");
         assert!(of(json!({"sample-svn": ["1"]})).contains("anyone who can reach the service"));
         for (policy, holders) in [
             (

@@ -4,7 +4,7 @@ use protocol::{JsonFields as _, tables};
 use serde_json::{Map, Value};
 use text_diff::one_line;
 
-use crate::{date, moment, policy_lint};
+use crate::{format_date, format_moment, policy_lint};
 
 /// A warning about how renewing the service certificate affects pods.
 pub const PODS_AFTER_RENEWAL: &str = "pods whose init data contains the current service certificate will fail to \
@@ -16,18 +16,18 @@ pub const PODS_AFTER_RENEWAL: &str = "pods whose init data contains the current 
 #[must_use]
 pub fn remarks(write: &Write) -> Vec<String> {
     [
-        stand_in(write),
-        certificates(write),
-        vote(write),
-        share(write),
-        policy(write),
+        placeholder_remarks(write),
+        certificate_remarks(write),
+        voting_remarks(write),
+        recovery_owner_remarks(write),
+        policy_remarks(write),
     ]
     .concat()
 }
 
 /// Flags certificates that are only placeholders in a preview, because the service issues the real certificate when the
 /// proposal is accepted.
-fn stand_in(write: &Write) -> Vec<String> {
+fn placeholder_remarks(write: &Write) -> Vec<String> {
     let certificate = |value: &Option<Value>| value.as_ref().and_then(|value| value.get("cert")).cloned();
     let has = match write.table.as_str() {
         "public:ccf.gov.nodes.endorsed_certificates" => write.after.is_some(),
@@ -46,21 +46,21 @@ fn stand_in(write: &Write) -> Vec<String> {
 }
 
 /// Describes each certificate in a changed record.
-fn certificates(write: &Write) -> Vec<String> {
+fn certificate_remarks(write: &Write) -> Vec<String> {
     let text = write.after.as_ref().and_then(Value::as_str).unwrap_or_default();
     let found = certificates_from_pem(text).unwrap_or_default();
     let describe = |certificate: &crypto::Certificate| {
         let subject = one_line(certificate.subject()).into_owned();
         let id = certificate.id();
-        let from = date(certificate.not_before());
-        let to = date(certificate.not_after());
+        let from = format_date(certificate.not_before());
+        let to = format_date(certificate.not_after());
         format!("certificate for {subject}, valid from {from} to {to}, SHA-256 {id}")
     };
     found.iter().map(describe).collect()
 }
 
 /// Reports a change to a member's voting rights under the default constitution.
-fn vote(write: &Write) -> Vec<String> {
+fn voting_remarks(write: &Write) -> Vec<String> {
     let counts = |value: &Option<Value>| member(write, value.as_ref()).map(|member| member.is_counted());
     let says = match (counts(&write.before), counts(&write.after)) {
         (before, after) if before == after => return Vec::new(),
@@ -72,7 +72,7 @@ fn vote(write: &Write) -> Vec<String> {
 }
 
 /// Warns if a member becomes able to recover the service, and therefore decrypt its secrets, on its own.
-fn share(write: &Write) -> Vec<String> {
+fn recovery_owner_remarks(write: &Write) -> Vec<String> {
     let owns =
         |value: &Option<Value>| member(write, value.as_ref()).is_some_and(|member| member.recovery_role == "Owner");
     let new = owns(&write.after) && !owns(&write.before);
@@ -82,25 +82,25 @@ fn share(write: &Write) -> Vec<String> {
 }
 
 /// Reports mistakes in the claims of a changed attestation policy.
-fn policy(write: &Write) -> Vec<String> {
+fn policy_remarks(write: &Write) -> Vec<String> {
     let is_policy = write.table.starts_with(tables::POLICIES);
     match (write.key.as_ref().and_then(Value::as_str), &write.after) {
         (Some(claim @ "verifier"), Some(values)) if is_policy => {
             let policy = Map::from_iter([(claim.to_owned(), values.clone())]);
-            policy_lint::trust(&policy).into_iter().collect()
+            policy_lint::describe_trusted_parties(&policy).into_iter().collect()
         }
         (Some(claim), Some(values)) if is_policy => policy_lint::check_claim(claim, values),
-        (Some(_), Some(next)) if write.table == tables::NEXT_POLICIES => next_policy(next),
+        (Some(_), Some(next)) if write.table == tables::NEXT_POLICIES => scheduled_policy_remarks(next),
         _ => Vec::new(),
     }
 }
 
 /// Explains that a scheduled policy replacement can be cancelled, and reports any mistakes in its claims.
-fn next_policy(next: &Value) -> Vec<String> {
-    let from = moment(next.text("from").unwrap_or_default());
+fn scheduled_policy_remarks(next: &Value) -> Vec<String> {
+    let from = format_moment(next.text("from").unwrap_or_default());
     let stop = format!("any party can cancel the replacement and keep the current policy until {from}");
     let claims = next.get("claims").and_then(Value::as_object);
-    let trust = claims.and_then(policy_lint::trust);
+    let trust = claims.and_then(policy_lint::describe_trusted_parties);
     let mistakes = claims.map(policy_lint::check_claims).unwrap_or_default();
     std::iter::once(one_line(&stop).into_owned())
         .chain(trust)
@@ -132,7 +132,7 @@ pub fn field_of(value: &PersonalValue) -> String {
 /// Explains why members cannot vote for a proposal with these personal values. Returns `None` if the service returned
 /// every value that the proposer signed.
 #[must_use]
-pub fn unknown_value(values: &[PersonalValue]) -> Option<String> {
+pub fn unverified_value_message(values: &[PersonalValue]) -> Option<String> {
     let unknown = values
         .iter()
         .find(|value| value.state != PersonalValueState::Verified)?;
@@ -210,7 +210,7 @@ fn list(contracts: &[String]) -> String {
 }
 
 /// Returns the IDs of the voting members that a proposal would remove or make non-voting.
-pub fn leaving<'a>(actions: &[Action], members: impl Iterator<Item = &'a Member>) -> Vec<&'a str> {
+pub fn departing_voters<'a>(actions: &[Action], members: impl Iterator<Item = &'a Member>) -> Vec<&'a str> {
     let leaves = |member: &&Member| member.is_counted() && actions.iter().any(|action| ends_vote(action, member));
     members.filter(leaves).map(|member| member.id.as_str()).collect()
 }
@@ -367,6 +367,6 @@ mod tests {
             data("b", json!({"isOperator": true})),
             data("c", json!({"identifier": "cedar"})),
         ];
-        assert_eq!(leaving(&actions, members.iter()), ["a", "b"]);
+        assert_eq!(departing_voters(&actions, members.iter()), ["a", "b"]);
     }
 }

@@ -46,7 +46,7 @@ impl ResultVerdict {
 ///
 /// # Errors
 /// Fails if the review record cannot be written.
-pub fn note_read(
+pub fn record_review(
     service: &Service,
     contract: &str,
     result: &CleanRoomResult,

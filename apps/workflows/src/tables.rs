@@ -8,7 +8,7 @@ use serde_json::Value;
 use tabular::Table;
 
 /// The document option that approvers can disable to stop the table from being used.
-const USE: &str = "execution";
+const EXECUTION_OPTION: &str = "execution";
 
 /// A table description that its owner is about to sign.
 #[derive(Debug, Clone)]
@@ -136,7 +136,7 @@ pub fn document(contract: &str, name: &str) -> String {
 pub async fn allow(contract: &str, name: &str, service: &Service) -> client::Result<()> {
     let document = document(contract, name);
     service
-        .set_document_option(contract, &document, USE, Switch::Enabled)
+        .set_document_option(contract, &document, EXECUTION_OPTION, Switch::Enabled)
         .await
 }
 
@@ -147,7 +147,7 @@ pub async fn allow(contract: &str, name: &str, service: &Service) -> client::Res
 pub async fn take_back(contract: &str, name: &str, service: &Service) -> client::Result<()> {
     let document = document(contract, name);
     service
-        .set_document_option(contract, &document, USE, Switch::Disabled)
+        .set_document_option(contract, &document, EXECUTION_OPTION, Switch::Disabled)
         .await?;
     match service.delete_secret(contract, name).await {
         // The key is already gone, because the table was withdrawn before.

@@ -26,7 +26,7 @@ pub const UNITS: [(&str, u64, &str); 5] = [
 
 /// One contract term, described as a label and what the service enforces.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Fact {
+pub struct TermDescription {
     /// The term's label, such as `Parties`. For a term that this version does not recognise, its raw name.
     pub label: String,
     /// The term's provisions, each a sentence without a full stop. Empty for an unrecognised term.
@@ -35,7 +35,7 @@ pub struct Fact {
     pub value: Option<String>,
 }
 
-impl Fact {
+impl TermDescription {
     fn new(label: &str, phrases: Vec<Phrase>) -> Self {
         Self {
             label: label.to_owned(),
@@ -68,7 +68,7 @@ pub fn in_force(status: &TermsStatus) -> Terms {
 /// Describes all of a contract's terms. For an accepted contract, `status` supplies the remaining release limits and
 /// budgets.
 #[must_use]
-pub fn facts(document: &TermsDocument, status: Option<&TermsStatus>, names: &Names) -> Vec<Fact> {
+pub fn facts(document: &TermsDocument, status: Option<&TermsStatus>, names: &Names) -> Vec<TermDescription> {
     let Terms {
         parties: party_ids,
         sealed,
@@ -83,36 +83,42 @@ pub fn facts(document: &TermsDocument, status: Option<&TermsStatus>, names: &Nam
         None => Phrase::default().text("all voting members, any of which can stop the contract"),
     };
     let mut facts = vec![
-        Fact::new("Parties", vec![decide]),
-        Fact::new("End", vec![end(document.expiry_text())]),
+        TermDescription::new("Parties", vec![decide]),
+        TermDescription::new("End", vec![describe_expiry(document.expiry_text())]),
     ];
     if !limits.is_empty() {
         let left = |at: usize| status.and_then(|status| status.left.get(at)).copied();
         let limits = limits.iter().enumerate();
         let limits = limits.map(|(at, one)| limit(one, left(at), names));
-        facts.push(Fact::new("Release limits", limits.collect()));
+        facts.push(TermDescription::new("Release limits", limits.collect()));
     }
     if !budgets.is_empty() {
         let left = |name: &str| {
             status.and_then(|status| status.budgets.iter().find(|budget_status| budget_status.name == name))
         };
         let budgets = budgets.iter().map(|one| budget(one, left(&one.name), names));
-        facts.push(Fact::new("Budgets", budgets.collect()));
+        facts.push(TermDescription::new("Budgets", budgets.collect()));
     }
     let unknown = document
         .unknown()
-        .map(|(name, value)| (name, Fact::from_unknown_term(name, value)));
+        .map(|(name, value)| (name, TermDescription::from_unknown_term(name, value)));
     let mut additional: Vec<_> = unknown.collect();
     if *sealed {
-        additional.push((key::SEALED, Fact::new("Text", vec![Phrase::default().text(SEALED)])));
+        additional.push((
+            key::SEALED,
+            TermDescription::new("Text", vec![Phrase::default().text(SEALED)]),
+        ));
     }
     if let Some(result_terms) = result_terms {
-        additional.push((key::RESULTS, Fact::new("Results", vec![results(result_terms, names)])));
+        additional.push((
+            key::RESULTS,
+            TermDescription::new("Results", vec![results(result_terms, names)]),
+        ));
     }
     facts.extend(document.in_original_order(additional));
     if let Some(replaced) = replaces {
         let phrase = Phrase::default().text("the contract ").name(replaced).text(REPLACED);
-        facts.push(Fact::new("Replaces", vec![phrase]));
+        facts.push(TermDescription::new("Replaces", vec![phrase]));
     }
     facts
 }
@@ -121,7 +127,7 @@ pub fn facts(document: &TermsDocument, status: Option<&TermsStatus>, names: &Nam
 const AFTER_LAST_DAY: &str = "the contract expires at midnight UTC, after which clean rooms no longer receive keys";
 
 /// Describes when a contract expires. If it expires at midnight UTC, its last full day is shown.
-fn end(valid_until: Option<&str>) -> Phrase {
+fn describe_expiry(valid_until: Option<&str>) -> Phrase {
     let phrase = Phrase::default();
     let Some(text) = valid_until else {
         return phrase.text("no end date; the contract remains in force until the parties replace it");
@@ -134,7 +140,7 @@ fn end(valid_until: Option<&str>) -> Phrase {
     }
     phrase.text(&format!(
         "{}, after which clean rooms no longer receive keys",
-        crate::moment(text)
+        crate::format_moment(text)
     ))
 }
 
@@ -142,7 +148,7 @@ fn end(valid_until: Option<&str>) -> Phrase {
 #[must_use]
 pub fn parties(parties: &[String], names: &Names) -> Phrase {
     Phrase::default()
-        .names(named(parties, names).into_iter())
+        .names(sorted_names(parties, names).into_iter())
         .text(" (only the parties vote, and any party can stop the contract)")
 }
 
@@ -224,7 +230,7 @@ pub fn budget(budget: &Budget, status: Option<&BudgetStatus>, names: &Names) -> 
         phrase = phrase.text(&format!("; warning at {share}%{reached}"));
     }
     if let Some(owners) = owners {
-        let owners = named(owners, names);
+        let owners = sorted_names(owners, names);
         phrase = phrase.text("; protects ").names(owners.into_iter());
     }
     phrase.text(if *only_approved { "; only approved analyses" } else { "" })
@@ -346,9 +352,9 @@ pub fn results(terms: &ResultTerms, names: &Names) -> Phrase {
         recipients,
         first_reviewers,
     } = terms;
-    let reviewers = named(reviewers, names);
-    let recipients = named(recipients.iter().map(|one| &one.id), names);
-    let first = named(first_reviewers.iter().flatten(), names);
+    let reviewers = sorted_names(reviewers, names);
+    let recipients = sorted_names(recipients.iter().map(|one| &one.id), names);
+    let first = sorted_names(first_reviewers.iter().flatten(), names);
     let needs = terms.needed();
     let has = if needs == 1 { " has" } else { " have" };
     let phrase = Phrase::default().text("each result is released only after ");
@@ -375,7 +381,7 @@ pub fn results(terms: &ResultTerms, names: &Names) -> Phrase {
 }
 
 /// Returns the members' names in alphabetical order, since the order of their IDs is effectively random.
-fn named<'a>(ids: impl IntoIterator<Item = &'a String>, names: &'a Names) -> Vec<&'a str> {
+fn sorted_names<'a>(ids: impl IntoIterator<Item = &'a String>, names: &'a Names) -> Vec<&'a str> {
     let mut found: Vec<&str> = ids.into_iter().map(|id| names.of(id)).collect();
     found.sort_unstable();
     found
@@ -488,7 +494,7 @@ mod tests {
             "limits": [{"kind": "secret", "most": 20}, {"kind": "token", "most": 5, "perSeconds": 3600}], "replaces": "old",
         });
         let facts = facts(&TermsDocument::read(&terms).unwrap(), None, &Names::default());
-        let said = |fact: &Fact| {
+        let said = |fact: &TermDescription| {
             let phrases: Vec<String> = fact.phrases.iter().map(ToString::to_string).collect();
             format!(
                 "{}: {}{}",
@@ -508,7 +514,7 @@ mod tests {
              as does the spending against budgets with the same name",
         ];
         assert_eq!(facts.iter().map(said).collect::<Vec<_>>(), expected);
-        let end = |text: &str| super::end(Some(text)).to_string();
+        let end = |text: &str| super::describe_expiry(Some(text)).to_string();
         assert_eq!(
             end("2027-07-01T09:05:00Z"),
             "2027-07-01 09:05 UTC, after which clean rooms no longer receive keys"
@@ -517,7 +523,7 @@ mod tests {
 
     #[test]
     fn budget_description_shows_remainder_and_owners() {
-        let mut one = Budget::new("privacy of vitals-2025", Amount::of_thousandths(8000));
+        let mut one = Budget::new("privacy of vitals-2025", Amount::from_thousandths(8000));
         assert_eq!(
             budget(&one, None, &Names::default()).to_string(),
             "privacy of vitals-2025: 8.000"

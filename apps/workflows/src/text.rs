@@ -134,7 +134,7 @@ impl TextKind {
         match self {
             Self::Contract => {
                 let mut contract = self.parse(service.contract_json(id).await?)?;
-                contract.open(service).await?;
+                contract.unseal(service).await?;
                 Ok(contract)
             }
             Self::Document => self.parse(service.member_document_json(id).await?),
@@ -228,7 +228,7 @@ impl CurrentText {
     }
 
     /// Replaces a sealed contract's commitment with its text, if the caller is allowed to read it.
-    async fn open(&mut self, service: &Service) -> client::Result<()> {
+    async fn unseal(&mut self, service: &Service) -> client::Result<()> {
         if sealed_commitment(&self.data).is_none() {
             return Ok(());
         }
@@ -301,7 +301,7 @@ impl CurrentText {
 
     /// Fetches the history record of the current draft, with its timestamp and author. Returns `None` if the service
     /// cannot supply it yet.
-    pub async fn written(&self, service: &Service) -> Option<EarlierDraft> {
+    pub async fn current_draft_record(&self, service: &Service) -> Option<EarlierDraft> {
         tokio::time::timeout(MAX_WAIT, self.earlier(service, &self.version))
             .await
             .ok()?

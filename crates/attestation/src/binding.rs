@@ -64,7 +64,7 @@ pub fn quote_nonce_of(user_data: &[u8; 64]) -> [u8; 32] {
 
 impl Bound {
     /// Creates the binding for a confidential VM whose TPM quote contains `nonce`.
-    pub(crate) fn of_machine(user_data: Option<&str>, nonce: &[u8]) -> Self {
+    pub(crate) fn for_cvm(user_data: Option<&str>, nonce: &[u8]) -> Self {
         let bytes = user_data.and_then(|digits| <[u8; 64]>::try_from(hex::decode(digits).ok()?).ok());
         // The Confidential Containers guest components quote the user data itself rather than its hash.
         let is_quoted = bytes.is_some_and(|bytes| quote_nonce_of(&bytes) == nonce || bytes == nonce);
@@ -164,7 +164,7 @@ mod tests {
         let digits = hex::encode(report_data_of(b"abc", None));
         assert_eq!(digits, format!("{}{}", hex::encode(sha256(b"abc")), "0".repeat(64)));
         let report = |text: &str| Bound::ReportData(text.into());
-        let user = |text: &str| Bound::of_machine(Some(text), b"");
+        let user = |text: &str| Bound::for_cvm(Some(text), b"");
         assert_eq!(report(&digits).check_key(b"abc"), Ok(()));
         assert_eq!(user(&digits.to_uppercase()).check_key(b"abc"), Ok(()));
         assert_eq!(user(&digits).check_key(b"abc"), Ok(()));
@@ -175,7 +175,7 @@ mod tests {
         let pem = b"abc";
         let nonce = &[7; 32];
         let user_data = report_data_of(pem, Some(nonce));
-        let bound = |quoted: &[u8]| Bound::of_machine(Some(&hex::encode(user_data)), quoted);
+        let bound = |quoted: &[u8]| Bound::for_cvm(Some(&hex::encode(user_data)), quoted);
         let fresh = bound(&quote_nonce_of(&user_data));
         assert_eq!(
             (fresh.check_key_and_nonce(pem, Some(nonce)), fresh.check_nonce(nonce)),
@@ -185,7 +185,7 @@ mod tests {
         assert_eq!(old.check_key_and_nonce(pem, Some(nonce)), Err(BindingError::Quote));
         assert_eq!(old.check_nonce(nonce), Err(BindingError::Quote));
         // Without a nonce, a quote with Azure CGS's fixed nonce is accepted.
-        let plain = Bound::of_machine(
+        let plain = Bound::for_cvm(
             Some(&hex::encode(report_data_of(pem, None))),
             &sha256(b"azure-cleanroom"),
         );
@@ -214,15 +214,15 @@ mod tests {
                 "Attestation report_data value did not match calculated value.",
             ),
             (
-                Bound::of_machine(None, b""),
+                Bound::for_cvm(None, b""),
                 "CVM SNP attestation result is missing runtimeClaims 'user-data'.",
             ),
             (
-                Bound::of_machine(Some(""), b""),
+                Bound::for_cvm(Some(""), b""),
                 "Unexpected string length of runtimeClaims user-data: 0",
             ),
             (
-                Bound::of_machine(Some(&other), b""),
+                Bound::for_cvm(Some(&other), b""),
                 "Attestation runtimeClaims user-data value did not match calculated value.",
             ),
         ] {

@@ -26,14 +26,14 @@ pub(crate) fn is_zero(bytes: &[u8], range: std::ops::Range<usize>) -> bool {
 
 /// Converts Unix time in seconds to a `YYYYMMDD` number, such as 20260128, which is both human-readable and comparable
 /// in policies.
-pub(crate) fn day(seconds: i64) -> u64 {
+pub(crate) fn date_number(seconds: i64) -> u64 {
     OffsetDateTime::from_unix_timestamp(seconds).map_or(0, |time| {
         let year = u64::try_from(time.year()).unwrap_or_default();
         year * 10_000 + u64::from(u8::from(time.month())) * 100 + u64::from(time.day())
     })
 }
 
-/// Returns the number of days from `date`, in the format of [`day`], to the Unix time `seconds`. Returns 0 if the date
+/// Returns the number of days from `date`, in the format of [`date_number`], to the Unix time `seconds`. Returns 0 if the date
 /// is later, and `None` if either value is invalid.
 pub(crate) fn days_since(date: u64, seconds: i64) -> Option<u64> {
     let year = i32::try_from(date / 10_000).ok()?;
@@ -49,7 +49,10 @@ mod tests {
 
     #[test]
     fn timestamps_convert_to_yyyymmdd_numbers() {
-        assert_eq!([0, 1_769_558_400, i64::MAX].map(day), [19_700_101, 20_260_128, 0]);
+        assert_eq!(
+            [0, 1_769_558_400, i64::MAX].map(date_number),
+            [19_700_101, 20_260_128, 0]
+        );
     }
 
     #[test]

@@ -30,7 +30,7 @@ impl<V: Clone> FifoCache<V> {
 
     /// Returns the cached value, or runs `verify` and caches its result. `checks` lists the checks that `verify`
     /// performs, so that a cache hit can add them to the trail. Failures are not cached.
-    pub(crate) fn verified(
+    pub(crate) fn get_or_verify(
         &mut self,
         digest: Digest,
         checks: &[Check],
@@ -40,15 +40,15 @@ impl<V: Clone> FifoCache<V> {
         if let Some(value) = self.found.get(&digest) {
             return checks
                 .iter()
-                .try_for_each(|check| trail.note(*check, Ok(())))
+                .try_for_each(|check| trail.record(*check, Ok(())))
                 .map(|()| value.clone());
         }
         let value = verify(trail)?;
-        self.keep(digest, value.clone());
+        self.insert(digest, value.clone());
         Ok(value)
     }
 
-    fn keep(&mut self, digest: Digest, value: V) {
+    fn insert(&mut self, digest: Digest, value: V) {
         if self.capacity == 0 {
             return;
         }

@@ -216,7 +216,7 @@ impl Trail {
     }
 
     /// Records `check` as passed if `result` is `Ok`, and returns `result` unchanged.
-    pub(crate) fn note<T>(&mut self, check: Check, result: Result<T>) -> Result<T> {
+    pub(crate) fn record<T>(&mut self, check: Check, result: Result<T>) -> Result<T> {
         if result.is_ok() {
             self.passed.push(check);
         }
@@ -236,7 +236,7 @@ impl Trail {
         } else {
             Err(Rejection::new(check, expected, found))
         };
-        self.note(check, result)
+        self.record(check, result)
     }
 }
 
@@ -257,14 +257,14 @@ pub struct Rejection {
 }
 
 /// Maximum number of characters of a value to include in a message, since evidence is untrusted input.
-const MAX_SHOWN: usize = 200;
+const MAX_SHOWN_CHARS: usize = 200;
 
 impl Rejection {
     pub(crate) fn new(check: Check, expected: impl fmt::Display, found: impl fmt::Display) -> Self {
         Self {
             check,
-            expected: shortened(expected.to_string()),
-            found: shortened(found.to_string()),
+            expected: truncate_for_display(expected.to_string()),
+            found: truncate_for_display(found.to_string()),
         }
     }
 
@@ -300,8 +300,8 @@ impl fmt::Display for Rejection {
     }
 }
 
-fn shortened(mut text: String) -> String {
-    if let Some((end, _)) = text.char_indices().nth(MAX_SHOWN) {
+fn truncate_for_display(mut text: String) -> String {
+    if let Some((end, _)) = text.char_indices().nth(MAX_SHOWN_CHARS) {
         text.truncate(end);
         text.push('…');
     }
@@ -336,6 +336,6 @@ mod tests {
     #[test]
     fn values_in_errors_are_truncated() {
         let rejection = Rejection::new(Check::ChainFormat, "PEM", "é".repeat(100_000));
-        assert_eq!(rejection.found.chars().count(), MAX_SHOWN + 1);
+        assert_eq!(rejection.found.chars().count(), MAX_SHOWN_CHARS + 1);
     }
 }

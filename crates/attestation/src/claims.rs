@@ -16,7 +16,7 @@ pub type Claims = BTreeMap<String, Value>;
 
 /// Returns the platform firmware versions, sorted by name. The names are the ones that Microsoft Azure Attestation
 /// uses.
-pub(crate) fn firmware(verified: &snp::Verified) -> [(&'static str, u8); 4] {
+pub(crate) fn firmware_versions(verified: &snp::Verified) -> [(&'static str, u8); 4] {
     let tcb = verified.tcb();
     [
         ("bootloader-svn", tcb.boot_loader()),

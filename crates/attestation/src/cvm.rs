@@ -27,7 +27,7 @@ pub(crate) use hcl::check_binding;
 pub use hcl::{RuntimeClaims, parts};
 
 /// Number of PCRs in a bank.
-const REGISTERS: u8 = 24;
+const PCR_COUNT: u8 = 24;
 
 /// Maximum size of each part of the evidence, in bytes.
 const MAX_BYTES: usize = 64 * 1024;
@@ -69,26 +69,26 @@ pub struct Verified {
 /// # Errors
 /// The first check that fails.
 pub fn verify(evidence: &Evidence<'_>, cache: &mut ChainCache, trail: &mut Trail) -> Result<Verified> {
-    trail.note(Check::CvmFormat, check_format(evidence))?;
-    let (report, claims) = trail.note(Check::HclReport, hcl::parts(evidence.hcl_report, evidence.snp_report))?;
+    trail.record(Check::CvmFormat, check_format(evidence))?;
+    let (report, claims) = trail.record(Check::HclReport, hcl::parts(evidence.hcl_report, evidence.snp_report))?;
     let snp_evidence = snp::Evidence {
         report,
         chain: evidence.chain,
         endorsed_tcb: None,
     };
     let snp = snp::verify(&snp_evidence, cache, trail)?;
-    conclude(evidence, claims, snp, trail)
+    verify_with_report(evidence, claims, snp, trail)
 }
 
 /// Verifies the rest of the evidence, given an already verified CPU report.
-pub(crate) fn conclude(
+pub(crate) fn verify_with_report(
     evidence: &Evidence<'_>,
     claims: &[u8],
     snp: snp::Verified,
     trail: &mut Trail,
 ) -> Result<Verified> {
-    trail.note(Check::HclPrivilege, hcl::check_privilege(&snp.report))?;
-    trail.note(Check::HclBinding, check_binding(claims, &snp.report.report_data()))?;
+    trail.record(Check::HclPrivilege, hcl::check_privilege(&snp.report))?;
+    trail.record(Check::HclBinding, check_binding(claims, &snp.report.report_data()))?;
     let guest = verify_guest(evidence, claims, trail)?;
     Ok(Verified {
         snp,
@@ -99,7 +99,7 @@ pub(crate) fn conclude(
 }
 
 /// The facts about the guest that are proven through the paravisor's runtime claims.
-pub(crate) struct Guest {
+pub(crate) struct VerifiedGuest {
     pub(crate) runtime_claims: RuntimeClaims,
     /// SHA-256 hash of the signed bytes in the virtual TPM's quote.
     pub(crate) statement: Digest,
@@ -107,14 +107,14 @@ pub(crate) struct Guest {
 
 /// Verifies the virtual TPM's quote with the key in the runtime claims. The claims must already be bound by a verified
 /// CPU report.
-pub(crate) fn verify_guest(evidence: &Evidence<'_>, claims: &[u8], trail: &mut Trail) -> Result<Guest> {
-    let runtime_claims = trail.note(Check::HclClaims, RuntimeClaims::parse(claims))?;
+pub(crate) fn verify_guest(evidence: &Evidence<'_>, claims: &[u8], trail: &mut Trail) -> Result<VerifiedGuest> {
+    let runtime_claims = trail.record(Check::HclClaims, RuntimeClaims::parse(claims))?;
     if let Some(certificate) = evidence.aik_certificate {
-        trail.note(Check::AikCertificate, check_aik(certificate, &runtime_claims))?;
+        trail.record(Check::AikCertificate, check_aik(certificate, &runtime_claims))?;
     }
     let quote = check_quote(evidence, &runtime_claims, trail)?;
     let statement = sha256(quote.attest());
-    Ok(Guest {
+    Ok(VerifiedGuest {
         runtime_claims,
         statement,
     })
@@ -122,8 +122,8 @@ pub(crate) fn verify_guest(evidence: &Evidence<'_>, claims: &[u8], trail: &mut T
 
 /// Extracts the runtime claims from a paravisor's report on Intel TDX. The claims are not verified yet.
 pub(crate) fn runtime_claims_on_tdx<'a>(evidence: &Evidence<'a>, trail: &mut Trail) -> Result<&'a [u8]> {
-    trail.note(Check::CvmFormat, check_format(evidence))?;
-    let (_, claims) = trail.note(Check::HclReport, hcl::split(evidence.hcl_report, hcl::TDX))?;
+    trail.record(Check::CvmFormat, check_format(evidence))?;
+    let (_, claims) = trail.record(Check::HclReport, hcl::split(evidence.hcl_report, hcl::TDX))?;
     Ok(claims)
 }
 
@@ -156,7 +156,7 @@ fn check_format(evidence: &Evidence<'_>) -> Result<()> {
         ("nonce", evidence.nonce.len()),
     ];
     let too_long = parts.iter().find(|(_, length)| *length > MAX_BYTES);
-    let too_high = evidence.pcrs.keys().find(|number| **number >= REGISTERS);
+    let too_high = evidence.pcrs.keys().find(|number| **number >= PCR_COUNT);
     let found = match (too_long, too_high) {
         (Some((name, length)), _) => format!("{length} bytes in the {name}"),
         (None, Some(number)) => format!("register {number}"),
@@ -187,14 +187,14 @@ fn check_aik(padded: &[u8], claims: &RuntimeClaims) -> Result<()> {
 }
 
 fn check_quote<'a>(evidence: &Evidence<'a>, claims: &RuntimeClaims, trail: &mut Trail) -> Result<Quote<'a>> {
-    let quote = trail.note(Check::QuoteFormat, Quote::parse(evidence.quote))?;
-    trail.note(Check::QuoteSignature, quote.check_signature(claims.attestation_key()))?;
-    trail.note(Check::QuoteNonce, quote.check_nonce(evidence.nonce))?;
-    trail.note(
+    let quote = trail.record(Check::QuoteFormat, Quote::parse(evidence.quote))?;
+    trail.record(Check::QuoteSignature, quote.check_signature(claims.attestation_key()))?;
+    trail.record(Check::QuoteNonce, quote.check_nonce(evidence.nonce))?;
+    trail.record(
         Check::QuoteSelection,
         quote.check_selection(evidence.pcrs.keys().copied()),
     )?;
-    trail.note(Check::QuoteDigest, quote.check_digest(evidence.pcrs.values()))?;
+    trail.record(Check::QuoteDigest, quote.check_digest(evidence.pcrs.values()))?;
     Ok(quote)
 }
 
@@ -212,7 +212,7 @@ const RSASSA: u16 = 0x0014;
 
 /// Combined length of the clock information (clock, reset count, restart count and `safe` flag) and the firmware
 /// version.
-const CLOCK_AND_FIRMWARE: usize = 17 + 8;
+const CLOCK_AND_FIRMWARE_LEN: usize = 17 + 8;
 
 /// Maximum number of PCR selections in a quote.
 const MAX_SELECTIONS: u32 = 16;
@@ -248,7 +248,7 @@ impl<'a> Quote<'a> {
     /// # Errors
     /// [`Check::QuoteFormat`]
     pub fn parse(bytes: &'a [u8]) -> Result<Self> {
-        let mut reader = Reader(bytes);
+        let mut reader = TpmReader(bytes);
         let quote = reader.quote().filter(|_| reader.0.is_empty());
         quote.ok_or_else(|| {
             Rejection::new(
@@ -286,7 +286,7 @@ impl<'a> Quote<'a> {
     pub fn check_selection(&self, registers: impl Iterator<Item = u8>) -> Result<()> {
         let wanted: Vec<u8> = registers.collect();
         let found = match self.selections.as_slice() {
-            [(SHA256, map)] => Some(selected(map)),
+            [(SHA256, map)] => Some(selected_pcrs(map)),
             _ => None,
         };
         let fits = found.as_ref() == Some(&wanted);
@@ -310,7 +310,7 @@ impl<'a> Quote<'a> {
 }
 
 /// Returns the indices of the set bits, counting from the least significant bit of the first byte.
-fn selected(map: &[u8]) -> Vec<u8> {
+fn selected_pcrs(map: &[u8]) -> Vec<u8> {
     let bits = (0_u8..)
         .zip(map)
         .flat_map(|(at, byte)| (0..8).map(move |bit| (at * 8 + bit, byte >> bit & 1)));
@@ -318,12 +318,12 @@ fn selected(map: &[u8]) -> Vec<u8> {
 }
 
 /// A cursor over the unread bytes of a TPM structure. All integers are big-endian.
-struct Reader<'a>(&'a [u8]);
+struct TpmReader<'a>(&'a [u8]);
 
-impl<'a> Reader<'a> {
+impl<'a> TpmReader<'a> {
     fn quote(&mut self) -> Option<Quote<'a>> {
         let attest = self.sized()?;
-        let (extra_data, selections, digest) = Reader(attest).attest()?;
+        let (extra_data, selections, digest) = TpmReader(attest).attest()?;
         if (self.u16()?, self.u16()?) != (RSASSA, SHA256) {
             return None;
         }
@@ -346,7 +346,7 @@ impl<'a> Reader<'a> {
         }
         let _qualified_signer = self.sized()?;
         let extra_data = self.sized()?;
-        self.take(CLOCK_AND_FIRMWARE)?;
+        self.take(CLOCK_AND_FIRMWARE_LEN)?;
         let count = self.u32().filter(|count| *count <= MAX_SELECTIONS)?;
         let selections = (0..count).map(|_| self.selection()).collect::<Option<_>>()?;
         let digest = self.sized()?;

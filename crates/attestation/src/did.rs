@@ -146,7 +146,7 @@ fn has_subject(leaf: &X509Certificate<'_>, pairs: &str) -> Option<bool> {
     let mut all = true;
     for pair in parts.chunks(2) {
         let [key, value] = pair else { return None };
-        let oid = attribute(key);
+        let oid = attribute_oid(key);
         let value = percent_decode(value)?;
         if named.contains(&oid) {
             return None;
@@ -163,7 +163,7 @@ fn has_subject(leaf: &X509Certificate<'_>, pairs: &str) -> Option<bool> {
 }
 
 /// Maps an attribute's short name to its OID (RFC 4514 section 3).
-fn attribute(key: &str) -> &str {
+fn attribute_oid(key: &str) -> &str {
     match key {
         "CN" => "2.5.4.3",
         "L" => "2.5.4.7",

@@ -14,7 +14,7 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 );
 
 /// Decodes hex, standard base64 or URL-safe base64, ignoring whitespace.
-pub(crate) fn decoded(text: &str) -> Option<Vec<u8>> {
+pub(crate) fn decode_text(text: &str) -> Option<Vec<u8>> {
     let text: String = text.split_ascii_whitespace().collect();
     if text.is_empty() {
         return None;
@@ -24,19 +24,19 @@ pub(crate) fn decoded(text: &str) -> Option<Vec<u8>> {
     hex::decode(digits).ok().or_else(|| standard().ok())
 }
 
-/// Extracts bytes from a JSON value, which is either an array of numbers or a string that [`decoded`] accepts.
-pub(crate) fn in_json(value: &Value) -> Option<Vec<u8>> {
+/// Extracts bytes from a JSON value, which is either an array of numbers or a string that [`decode_text`] accepts.
+pub(crate) fn bytes_from_json(value: &Value) -> Option<Vec<u8>> {
     let byte = |number: &Value| u8::try_from(number.as_u64()?).ok();
     match value {
         Value::Array(numbers) => numbers.iter().map(byte).collect(),
-        Value::String(text) => decoded(text),
+        Value::String(text) => decode_text(text),
         _ => None,
     }
 }
 
 /// Extracts DER from a file or JSON field. The input can be raw DER, a single PEM block, or either of these in an
-/// encoding that [`decoded`] accepts. Any other input is returned unchanged.
-pub(crate) fn der(bytes: &[u8]) -> Vec<u8> {
+/// encoding that [`decode_text`] accepts. Any other input is returned unchanged.
+pub(crate) fn extract_der(bytes: &[u8]) -> Vec<u8> {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return bytes.to_vec();
     };
@@ -45,9 +45,9 @@ pub(crate) fn der(bytes: &[u8]) -> Vec<u8> {
         let (_, block) = block.split_once("-----")?;
         Some(block.split_once("-----END ")?.0)
     });
-    match decoded(block.unwrap_or(text)) {
+    match decode_text(block.unwrap_or(text)) {
         // Some services encode the data twice, so try decoding it again.
-        Some(inner) if block.is_none() => der(&inner),
+        Some(inner) if block.is_none() => extract_der(&inner),
         Some(inner) => inner,
         None => bytes.to_vec(),
     }
@@ -76,11 +76,11 @@ mod tests {
             format!("{pem}\0"),
             base64,
         ] {
-            assert_eq!(der(text.as_bytes()), bytes, "{text}");
+            assert_eq!(extract_der(text.as_bytes()), bytes, "{text}");
         }
-        assert_eq!(der(&bytes), bytes);
-        assert_eq!(der(b"neither"), b"neither");
-        assert_eq!(in_json(&json!(bytes)), Some(bytes));
-        assert_eq!(in_json(&json!([256])), None);
+        assert_eq!(extract_der(&bytes), bytes);
+        assert_eq!(extract_der(b"neither"), b"neither");
+        assert_eq!(bytes_from_json(&json!(bytes)), Some(bytes));
+        assert_eq!(bytes_from_json(&json!([256])), None);
     }
 }

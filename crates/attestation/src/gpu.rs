@@ -4,7 +4,7 @@
 //! A GPU report proves nothing about the machine that uses the GPU. The report's nonce is the only link between them,
 //! so the nonce must be a value that the CPU's evidence binds.
 //!
-//! The measurements are compared with NVIDIA's reference values ([`References`]) if the clean room supplies them.
+//! The measurements are compared with NVIDIA's reference values ([`ReferenceManifest`]) if the clean room supplies them.
 //!
 //! Certificate revocation is not checked, because only NVIDIA's online service has that information.
 
@@ -14,8 +14,10 @@ use crypto::{Certificate, Digest, Scheme, certificates_from_pem, sha256};
 use x509_parser::certificate::X509Certificate;
 
 use crate::{Check, Rejection, Result, path_validation, simulated};
-use references::Accepted;
-pub(crate) use references::{MEASUREMENTS, OPAQUE_DATA, References, SIGNATURES, signed_info};
+use references::ReferenceValue;
+pub(crate) use references::{
+    MEASUREMENT_NAMESPACE, OPAQUE_DATA_NAMESPACE, ReferenceManifest, XMLDSIG_NAMESPACE, signed_info,
+};
 
 /// Maximum size of a GPU report, in bytes. Real reports are 4 KiB.
 const MAX_BYTES: usize = 16 * 1024;
@@ -40,14 +42,14 @@ const SIGNATURE_BYTES: usize = 96;
 const DIGEST_BYTES: usize = 48;
 
 /// OIDs of the certificate extensions that hold the firmware digest on Hopper and Blackwell GPUs, respectively.
-const FIRMWARE: [&str; 2] = ["2.23.133.5.4.1", "2.23.133.5.4.1.1"];
+const FIRMWARE_OIDS: [&str; 2] = ["2.23.133.5.4.1", "2.23.133.5.4.1.1"];
 
 /// Magic prefix of the versioned opaque data format, which drivers have used since CUDA 13.5. This format includes a
 /// version number and a type for each value.
-pub(crate) const VERSIONED: &[u8; 6] = b"NVDAOD";
+pub(crate) const VERSIONED_MAGIC: &[u8; 6] = b"NVDAOD";
 
 /// Highest supported major version of the opaque data format. Lower versions differ only in having fewer entries.
-const LATEST: u8 = 2;
+const MAX_OPAQUE_DATA_VERSION: u8 = 2;
 
 /// Entry type codes in a report's opaque data.
 const DRIVER: u16 = 3;
@@ -64,14 +66,14 @@ const ON: &[u8] = &[0xaa];
 const OFF: &[u8] = &[0x55];
 
 /// Index of the video decoder's measurement, which has no reference value when the decoder is disabled.
-const OF_VIDEO_DECODER: u16 = 35;
+const VIDEO_DECODER_INDEX: u16 = 35;
 
 /// The reference value index for the opaque data entry of type 0. Other entry types are offsets from this index.
-const OF_OPAQUE_DATA: u16 = 0x1000;
+const OPAQUE_DATA_BASE_INDEX: u16 = 0x1000;
 
 /// A device's unverified report and certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Device {
+pub(crate) struct DeviceEvidence {
     /// The SPDM request followed by its response.
     pub(crate) report: Vec<u8>,
     /// The PEM-encoded certificate chain, leaf first.
@@ -90,7 +92,7 @@ pub(crate) struct Report<'a> {
     certificates: Vec<Certificate>,
 }
 
-impl Device {
+impl DeviceEvidence {
     pub(crate) fn parse(&self) -> Result<Report<'_>> {
         let reject = |found: &str| {
             let expected = "SPDM 1.1 measurements of at most 16 KiB, with a certificate chain";
@@ -99,7 +101,7 @@ impl Device {
         if self.report.len() > MAX_BYTES {
             return Err(reject("a larger report"));
         }
-        let mut report = read(&self.report).ok_or_else(|| reject("a different structure"))?;
+        let mut report = parse_spdm(&self.report).ok_or_else(|| reject("a different structure"))?;
         report.certificates = certificates_from_pem(&self.chain).map_err(|why| reject(&why.to_string()))?;
         if !(2..=MAX_CERTIFICATES).contains(&report.certificates.len()) {
             return Err(reject("fewer than two or more than eight certificates"));
@@ -110,7 +112,7 @@ impl Device {
 
 /// Parses the SPDM request, which contains the nonce, and the response, which contains the measurements and opaque
 /// data.
-fn read(bytes: &[u8]) -> Option<Report<'_>> {
+fn parse_spdm(bytes: &[u8]) -> Option<Report<'_>> {
     let (request, response) = bytes.split_at_checked(REQUEST_BYTES)?;
     let (head, rest) = response.split_at_checked(8)?;
     if !request.starts_with(&REQUEST) || !head.starts_with(&RESPONSE) {
@@ -120,13 +122,13 @@ fn read(bytes: &[u8]) -> Option<Report<'_>> {
     let length = usize::try_from(u32::from_le_bytes([low, middle, high, 0])).ok()?;
     let (record, rest) = rest.split_at_checked(length)?;
     let (_nonce_of_the_device, rest) = rest.split_at_checked(32)?;
-    let (opaque, rest) = sized(rest)?;
+    let (opaque, rest) = split_length_prefixed(rest)?;
     let signature = rest.get(..SIGNATURE_BYTES)?;
     let signed = bytes.get(..bytes.len() - rest.len())?;
     Some(Report {
         nonce: request.get(4..36)?,
-        measurements: measurements(record, count)?,
-        opaque: entries(opaque)?,
+        measurements: parse_measurements(record, count)?,
+        opaque: parse_opaque_data(opaque)?,
         signed,
         signature,
         certificates: Vec::new(),
@@ -134,16 +136,16 @@ fn read(bytes: &[u8]) -> Option<Report<'_>> {
 }
 
 /// Reads a byte string with a two-byte length prefix, and returns it with the remaining input.
-fn sized(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+fn split_length_prefixed(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk()?;
     rest.split_at_checked(usize::from(u16::from_le_bytes(*length)))
 }
 
-fn measurements(mut record: &[u8], count: u8) -> Option<Vec<(u8, &[u8])>> {
+fn parse_measurements(mut record: &[u8], count: u8) -> Option<Vec<(u8, &[u8])>> {
     let mut found = Vec::new();
     while let [index, _specification, rest @ ..] = record {
-        let (block, rest) = sized(rest)?;
-        let (value, after) = sized(block.get(1..)?)?;
+        let (block, rest) = split_length_prefixed(rest)?;
+        let (value, after) = split_length_prefixed(block.get(1..)?)?;
         let index = index.checked_sub(1)?;
         let is_known = found.iter().any(|(known, _)| *known == index);
         if is_known || value.len() != DIGEST_BYTES || !after.is_empty() {
@@ -156,10 +158,10 @@ fn measurements(mut record: &[u8], count: u8) -> Option<Vec<(u8, &[u8])>> {
 }
 
 /// Parses opaque data as type-length-value entries. In the versioned format, each entry also has a value type.
-fn entries(mut opaque: &[u8]) -> Option<Vec<(u16, &[u8])>> {
-    let versioned = opaque.strip_prefix(VERSIONED);
+fn parse_opaque_data(mut opaque: &[u8]) -> Option<Vec<(u16, &[u8])>> {
+    let versioned = opaque.strip_prefix(VERSIONED_MAGIC);
     if let Some(data) = versioned {
-        let ([0, 0, 0..=LATEST, _minor, _patch, _], data) = data.split_first_chunk::<6>()? else {
+        let ([0, 0, 0..=MAX_OPAQUE_DATA_VERSION, _minor, _patch, _], data) = data.split_first_chunk::<6>()? else {
             return None;
         };
         opaque = data;
@@ -168,7 +170,7 @@ fn entries(mut opaque: &[u8]) -> Option<Vec<(u16, &[u8])>> {
     while let Some((kind, rest)) = opaque.split_first_chunk() {
         let kind = u16::from_le_bytes(*kind);
         let rest = if versioned.is_some() { rest.get(2..)? } else { rest };
-        let (value, rest) = sized(rest)?;
+        let (value, rest) = split_length_prefixed(rest)?;
         if found.iter().any(|(known, _)| *known == kind) {
             return None;
         }
@@ -201,9 +203,9 @@ impl Report<'_> {
     /// Returns the sorted indices of the measurements that differ from NVIDIA's reference values. Returns `None` unless
     /// there are reference values for both the driver and the firmware. Boards with the same firmware version can have
     /// different reference values, so the closest match is used.
-    pub(crate) fn differences(&self, references: &[References]) -> Option<Vec<u16>> {
+    pub(crate) fn differences(&self, references: &[ReferenceManifest]) -> Option<Vec<u16>> {
         let chip = self.chip();
-        let is_for = |reference: &&References, version: &str| {
+        let is_for = |reference: &&ReferenceManifest, version: &str| {
             reference.chip == chip && reference.version.eq_ignore_ascii_case(version)
         };
         let driver = self.driver()?;
@@ -211,17 +213,17 @@ impl Report<'_> {
         let firmware = self.vbios()?;
         let firmware = references.iter().filter(|reference| is_for(reference, &firmware));
         firmware
-            .map(|firmware| self.differing(driver, firmware))
+            .map(|firmware| self.mismatches(driver, firmware))
             .min_by_key(Vec::len)
     }
 
     /// Returns the indices of the measurements that differ from one driver manifest and one firmware manifest,
     /// regardless of which versions the manifests are for.
-    pub(crate) fn differing(&self, driver: &References, firmware: &References) -> Vec<u16> {
+    pub(crate) fn mismatches(&self, driver: &ReferenceManifest, firmware: &ReferenceManifest) -> Vec<u16> {
         let of_driver = driver.measurements.iter();
         let of_firmware = firmware.measurements.iter();
-        let is_right = |(index, accepted): &(&u16, &Accepted)| match accepted {
-            Accepted::Digests(digests) => {
+        let is_right = |(index, accepted): &(&u16, &ReferenceValue)| match accepted {
+            ReferenceValue::Digests(digests) => {
                 let mut found = self
                     .measurements
                     .iter()
@@ -231,15 +233,17 @@ impl Report<'_> {
                 let is_single = !(driver.measurements.contains_key(index) && firmware.measurements.contains_key(index));
                 is_single && found.any(|(_, value)| digests.iter().any(|digest| digest == value))
             }
-            Accepted::Minimum(minimum) => {
-                let found = index.checked_sub(OF_OPAQUE_DATA).and_then(|kind| self.number(kind));
+            ReferenceValue::Minimum(minimum) => {
+                let found = index
+                    .checked_sub(OPAQUE_DATA_BASE_INDEX)
+                    .and_then(|kind| self.number(kind));
                 found.is_some_and(|found| found >= *minimum)
             }
         };
         let is_off = self.entry(VIDEO_DECODER) == Some(OFF);
         let compared = of_driver
             .chain(of_firmware)
-            .filter(|(index, _)| !(is_off && **index == OF_VIDEO_DECODER));
+            .filter(|(index, _)| !(is_off && **index == VIDEO_DECODER_INDEX));
         let mut differing: Vec<u16> = compared
             .filter(|reference| !is_right(reference))
             .map(|(index, _)| *index)
@@ -289,7 +293,7 @@ impl Report<'_> {
             .certificates
             .first()
             .and_then(|certificate| path_validation::parse(certificate).ok());
-        let is_certified = device.is_some_and(|device| certifies(&device, reported));
+        let is_certified = device.is_some_and(|device| certifies_firmware(&device, reported));
         let expected = "the firmware digest from the device certificate";
         Rejection::unless(is_certified, Check::GpuFirmware, expected, hex::encode(reported))
     }
@@ -375,9 +379,9 @@ impl Report<'_> {
 }
 
 /// Returns whether a device certificate contains the given firmware digest.
-fn certifies(device: &X509Certificate<'_>, firmware: &[u8]) -> bool {
+fn certifies_firmware(device: &X509Certificate<'_>, firmware: &[u8]) -> bool {
     let extensions = device.extensions().iter();
-    let mut certified = extensions.filter(|extension| FIRMWARE.contains(&extension.oid.to_id_string().as_str()));
+    let mut certified = extensions.filter(|extension| FIRMWARE_OIDS.contains(&extension.oid.to_id_string().as_str()));
     firmware.len() == DIGEST_BYTES
         && certified.any(|extension| extension.value.windows(DIGEST_BYTES).any(|digest| digest == firmware))
 }

@@ -9,17 +9,17 @@ use serde_json::{Map, Value};
 
 use crate::{
     Caci, Cvm, Nitro, ParsedEvidence, Result, Tdx, TdxCvm, cvm, encoding,
-    kinds::{decode, reject, typed},
+    kinds::{decode, deserialize_fields, reject},
     snp::{SIZE, authorities},
     tdx::Collateral,
 };
 
 /// Number of certificates in a complete AMD chain.
-const COMPLETE: usize = 3;
+const FULL_CHAIN_LEN: usize = 3;
 
 /// Returns whether a JSON object is structured evidence, containing either a CPU report split into fields or a virtual
 /// TPM quote.
-pub(crate) fn is_composed(object: &Map<String, Value>) -> bool {
+pub(crate) fn is_structured_evidence(object: &Map<String, Value>) -> bool {
     let parts = ["attestation_report", "tpm_quote", "quote"];
     parts.iter().any(|name| object.get(*name).is_some_and(Value::is_object))
 }
@@ -36,14 +36,14 @@ pub fn any_from_guest_components(evidence: Value, report_data: Option<&[u8]>) ->
     let has = |name: &str| evidence.get(name).is_some();
     let is_quoted = |name: &str| evidence.get(name).is_some_and(Value::is_object);
     if is_quoted("tpm_quote") || is_quoted("quote") {
-        return typed::<Machine>(evidence)?.convert(report_data);
+        return deserialize_fields::<AzureVtpmEvidence>(evidence)?.convert(report_data);
     }
     if has("quote") {
-        let quote = decode("quote", &typed::<TdxGuest>(evidence)?.quote)?;
+        let quote = decode("quote", &deserialize_fields::<TdxGuest>(evidence)?.quote)?;
         return Ok(Box::new(Tdx::new(quote, Collateral::missing())));
     }
     if has("attestation_document") {
-        let enclave: Enclave = typed(evidence)?;
+        let enclave: NitroEnclaveEvidence = deserialize_fields(evidence)?;
         let document = decode("attestation_document", &enclave.attestation_document)?;
         return Ok(Box::new(Nitro::new(document)));
     }
@@ -57,10 +57,10 @@ pub fn any_from_guest_components(evidence: Value, report_data: Option<&[u8]>) ->
 /// [`Check::DocumentFormat`](crate::Check::DocumentFormat), identifying a field that is missing or has the wrong type
 /// or size.
 pub fn from_guest_components(evidence: Value) -> Result<Caci> {
-    let evidence: Evidence = typed(evidence)?;
+    let evidence: SnpGuestEvidence = deserialize_fields(evidence)?;
     let report = evidence.attestation_report.to_bytes();
     let report = report.ok_or_else(|| reject("fields with the wrong sizes"))?;
-    let chain = chain(evidence.cert_chain.as_deref().unwrap_or_default()).map_err(reject)?;
+    let chain = build_chain(evidence.cert_chain.as_deref().unwrap_or_default()).map_err(reject)?;
     Ok(Caci {
         report,
         chain,
@@ -82,9 +82,9 @@ pub fn host_certificate(bytes: &[u8]) -> crypto::Result<Certificate> {
 
 /// Returns the certificates as PEM. If they consist of only an AMD CPU certificate (VCEK), with or without its issuer,
 /// the chain is completed with AMD's ASK and ARK.
-pub(crate) fn completed(certificates: &[Certificate]) -> String {
-    if let Some(chip) = certificates.first().filter(|_| certificates.len() < COMPLETE)
-        && let Some(above) = authorities::above(chip)
+pub(crate) fn complete_chain(certificates: &[Certificate]) -> String {
+    if let Some(chip) = certificates.first().filter(|_| certificates.len() < FULL_CHAIN_LEN)
+        && let Some(above) = authorities::issuer_chain_pem(chip)
     {
         return chip.to_pem() + &above;
     }
@@ -99,14 +99,14 @@ struct TdxGuest {
 
 /// Evidence from an AWS Nitro enclave.
 #[derive(Deserialize)]
-struct Enclave {
+struct NitroEnclaveEvidence {
     attestation_document: String,
 }
 
 /// Evidence from an Azure confidential VM. Older guest components use different field names, and arrays of numbers
 /// instead of strings.
 #[derive(Deserialize)]
-struct Machine {
+struct AzureVtpmEvidence {
     #[serde(alias = "quote")]
     tpm_quote: TpmQuote,
     #[serde(alias = "report")]
@@ -125,9 +125,9 @@ struct TpmQuote {
     pcrs: Vec<Value>,
 }
 
-impl Machine {
+impl AzureVtpmEvidence {
     fn convert(self, report_data: Option<&[u8]>) -> Result<Box<dyn ParsedEvidence>> {
-        let hcl_report = bytes("hcl_report", &self.hcl_report)?;
+        let hcl_report = decode_field("hcl_report", &self.hcl_report)?;
         let quote = self.tpm_quote.to_bytes()?;
         let pcrs = self.tpm_quote.registers()?;
         let nonce = match report_data {
@@ -138,7 +138,7 @@ impl Machine {
             return Ok(Box::new(TdxCvm {
                 quote,
                 hcl_report,
-                td_quote: bytes("td_quote", td_quote)?,
+                td_quote: decode_field("td_quote", td_quote)?,
                 aik_certificate: None,
                 pcrs,
                 nonce,
@@ -147,8 +147,8 @@ impl Machine {
         }
         let chain = match &self.vcek {
             Some(vcek) => {
-                let vcek = Certificate::from_der(&encoding::der(vcek.as_bytes()));
-                completed(&[vcek.map_err(|why| reject(format!("vcek: {why}")))?])
+                let vcek = Certificate::from_der(&encoding::extract_der(vcek.as_bytes()));
+                complete_chain(&[vcek.map_err(|why| reject(format!("vcek: {why}")))?])
             }
             None => String::new(),
         };
@@ -168,7 +168,7 @@ impl TpmQuote {
     /// Encodes the quote as a TPM2B_ATTEST followed by a TPMT_SIGNATURE (RSASSA with SHA-256).
     fn to_bytes(&self) -> Result<Vec<u8>> {
         let sized = |name: &str, value: &Value| {
-            let bytes = bytes(name, value)?;
+            let bytes = decode_field(name, value)?;
             let length = u16::try_from(bytes.len()).map_err(|_| reject(format!("a {name} that is too long")))?;
             Ok([&length.to_be_bytes()[..], &bytes].concat())
         };
@@ -179,7 +179,7 @@ impl TpmQuote {
 
     fn registers(&self) -> Result<BTreeMap<u8, [u8; 32]>> {
         let register = |(number, value): (u8, &Value)| {
-            let value = bytes("pcrs", value)?;
+            let value = decode_field("pcrs", value)?;
             let value = value
                 .try_into()
                 .map_err(|_| reject(format!("a value in register {number} that is not 32 bytes long")))?;
@@ -189,26 +189,26 @@ impl TpmQuote {
     }
 }
 
-fn bytes(name: &str, value: &Value) -> Result<Vec<u8>> {
-    encoding::in_json(value).ok_or_else(|| reject(format!("a value for {name} that is neither hex nor base64")))
+fn decode_field(name: &str, value: &Value) -> Result<Vec<u8>> {
+    encoding::bytes_from_json(value).ok_or_else(|| reject(format!("a value for {name} that is neither hex nor base64")))
 }
 
 /// Evidence from an SEV-SNP guest.
 #[derive(Deserialize)]
-struct Evidence {
-    attestation_report: Report,
-    cert_chain: Option<Vec<Entry>>,
+struct SnpGuestEvidence {
+    attestation_report: SnpReportFields,
+    cert_chain: Option<Vec<HostCertificateEntry>>,
 }
 
 /// A certificate that the host provided with the report.
 #[derive(Deserialize)]
-struct Entry {
+struct HostCertificateEntry {
     cert_type: Value,
     data: Vec<u8>,
 }
 
 /// Returns the certificates as PEM, in chain order.
-fn chain(entries: &[Entry]) -> crypto::Result<String> {
+fn build_chain(entries: &[HostCertificateEntry]) -> crypto::Result<String> {
     let named = |names: &[&str]| {
         entries
             .iter()
@@ -224,13 +224,13 @@ fn chain(entries: &[Entry]) -> crypto::Result<String> {
     let certificates: Vec<Certificate> = links
         .map(|entry| host_certificate(&entry.data))
         .collect::<crypto::Result<_>>()?;
-    Ok(completed(&certificates))
+    Ok(complete_chain(&certificates))
 }
 
 /// An SEV-SNP report in the field-by-field JSON format of the `sev` crate. The signature covers the bytes of AMD's
 /// `ATTESTATION_REPORT` structure (AMD publication 56860), so those bytes have to be reconstructed.
 #[derive(Deserialize)]
-struct Report {
+struct SnpReportFields {
     version: u32,
     guest_svn: u32,
     policy: u64,
@@ -307,7 +307,7 @@ impl Firmware {
     }
 }
 
-impl Report {
+impl SnpReportFields {
     /// Reconstructs AMD's binary report structure. Returns `None` if a field has the wrong size.
     fn to_bytes(&self) -> Option<Vec<u8>> {
         let cpuid = [self.cpuid_fam_id, self.cpuid_mod_id, self.cpuid_step].map(Option::unwrap_or_default);
@@ -360,8 +360,8 @@ mod tests {
 
     /// Returns evidence recorded on a Genoa machine during a session with another server. Its chain contains only the
     /// VCEK.
-    fn recorded() -> Value {
-        serde_json::from_slice(&samples::outside("../key-broker/evidence/snp-genoa.json")).unwrap()
+    fn recorded_evidence() -> Value {
+        serde_json::from_slice(&samples::external_sample("../key-broker/evidence/snp-genoa.json")).unwrap()
     }
 
     fn verify(evidence: Value) -> Result<crate::Proven> {
@@ -372,7 +372,7 @@ mod tests {
     #[test]
     #[ignore = "needs ../shared/testdata/attestation, ../shared/testdata/key-broker"]
     fn recorded_evidence_verifies_with_only_vcek() {
-        let proven = verify(recorded()).unwrap();
+        let proven = verify(recorded_evidence()).unwrap();
         assert!(matches!(proven.bound, Bound::ReportData(data) if data.starts_with("7e7320889600c7ac")));
     }
 }

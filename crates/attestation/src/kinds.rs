@@ -38,7 +38,7 @@ use crate::{Bound, Check, Claims, Rejection, Result, Trail, Verifier, snp, tdx::
 use container::Caci;
 use machine::Cvm;
 use process::Virtual;
-use software::Software;
+use software::SoftwareClaims;
 use workload_claims::WorkloadClaims;
 
 /// Builds an array of claim names by appending each number to a prefix.
@@ -156,7 +156,7 @@ pub struct EvidenceKind {
     /// Claims about attached GPUs, if this kind of machine can have any.
     gpu: Option<GpuClaims>,
     /// Claims about a signed software version, if a signed version can substitute for the digest in the evidence.
-    software: Option<Software>,
+    software: Option<SoftwareClaims>,
     /// The claims that identify the software and its protection. Used to generate a policy that admits an attested
     /// machine.
     identifying: &'static [&'static str],
@@ -168,7 +168,7 @@ pub struct EvidenceKind {
     /// The claim that indicates that the evidence binds a nonce from this service (D28).
     nonce_claim: &'static str,
     /// The evidence's JSON format. `None` for tokens.
-    format: Option<Format>,
+    format: Option<EvidenceFormat>,
 }
 
 /// The claim that indicates that a container's evidence binds a nonce from this service (D28). It is also an inert
@@ -177,7 +177,7 @@ const NONCE_BOUND: &str = "container-nonce-bound";
 
 /// The JSON encodings of an evidence kind.
 #[derive(Debug)]
-struct Format {
+struct EvidenceFormat {
     /// The evidence's source as described in error messages, such as "a container".
     origin: &'static str,
     /// The field of `report` that holds this kind of evidence in canned evidence files.
@@ -187,7 +187,7 @@ struct Format {
     /// Parses a request's `attestation` object, which has an `evidence` field.
     parse: fn(Value) -> Result<Box<dyn ParsedEvidence>>,
     /// The native format produced by the hardware or the vendor's tools, if it is not JSON.
-    raw: Option<Raw>,
+    raw: Option<RawFormat>,
 }
 
 /// The GPU claims for one kind of machine.
@@ -200,7 +200,7 @@ struct GpuClaims {
 
 /// Evidence in its native binary format, which may need an accompanying document for verification.
 #[derive(Debug)]
-struct Raw {
+struct RawFormat {
     /// The format's name in messages, such as "a TDX quote".
     name: &'static str,
     /// Returns whether the bytes are evidence in this format.
@@ -301,7 +301,7 @@ impl EvidenceKind {
     }
 
     /// Returns the evidence kind through which policies admit token holders.
-    pub(crate) fn of_tokens() -> &'static Self {
+    pub(crate) fn token_kind() -> &'static Self {
         &token::KIND
     }
 
@@ -311,9 +311,11 @@ impl EvidenceKind {
     /// [`Check::DocumentFormat`], including for evidence of another kind.
     pub fn parse(&self, attestation: Value) -> Result<Box<dyn ParsedEvidence>> {
         match (&self.format, attestation) {
-            (Some(format), Value::Object(members)) if self.gpu.is_some() => gpu::WithGpus::parse(members, format.parse),
-            (Some(_), Value::Object(members)) if members.get(gpu::MEMBER).is_some_and(|gpus| !gpus.is_null()) => {
-                Err(gpu::unjudged(self))
+            (Some(format), Value::Object(members)) if self.gpu.is_some() => {
+                gpu::MachineWithGpus::parse(members, format.parse)
+            }
+            (Some(_), Value::Object(members)) if members.get(gpu::GPUS_FIELD).is_some_and(|gpus| !gpus.is_null()) => {
+                Err(gpu::reject_unsupported_gpus(self))
             }
             (Some(format), attestation) => (format.parse)(attestation),
             (None, _) => Err(reject(format!(
@@ -388,7 +390,7 @@ impl Document {
     /// # Errors
     /// [`Check::DocumentFormat`]
     pub fn from_json(json: &[u8]) -> Result<Self> {
-        Self::of_evidence(EvidenceKind::parse_any(json)?)
+        Self::from_evidence(EvidenceKind::parse_any(json)?)
     }
 
     /// Parses the `attestation` field of a request that specifies its platform.
@@ -396,10 +398,10 @@ impl Document {
     /// # Errors
     /// [`Check::DocumentFormat`], including for evidence from another platform.
     pub fn of_platform(platform: Platform, attestation: Value) -> Result<Self> {
-        Self::of_evidence(platform.kind().parse(attestation)?)
+        Self::from_evidence(platform.kind().parse(attestation)?)
     }
 
-    fn of_evidence(evidence: Box<dyn ParsedEvidence>) -> Result<Self> {
+    fn from_evidence(evidence: Box<dyn ParsedEvidence>) -> Result<Self> {
         let platform = evidence.platform();
         let missing = || reject(format!("{platform} evidence, which Document cannot represent"));
         evidence.into_document().ok_or_else(missing)
@@ -561,7 +563,7 @@ pub(crate) fn reject(found: impl fmt::Display) -> Rejection {
 }
 
 /// Deserialises an evidence document into a typed structure.
-pub(crate) fn typed<T: DeserializeOwned>(json: Value) -> Result<T> {
+pub(crate) fn deserialize_fields<T: DeserializeOwned>(json: Value) -> Result<T> {
     serde_json::from_value(json).map_err(reject)
 }
 

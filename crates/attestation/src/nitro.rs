@@ -21,10 +21,10 @@ const MAX_AUTHORITIES: usize = 8;
 const ROOT: &str = "641a0321a3e244efe456463195d606317ed7cdcc3c1756e09893f3c68f79bb5b";
 
 /// The CBOR tag for COSE_Sign1, which attestation documents may omit.
-const TAG: u8 = 0xd2;
+const COSE_SIGN1_TAG: u8 = 0xd2;
 
 /// The PCRs for the enclave's image, kernel and application, which are all zero in debug mode.
-const MEASURED: [u8; 3] = [0, 1, 2];
+const MEASUREMENT_PCRS: [u8; 3] = [0, 1, 2];
 
 /// The checks that [`verify`] performs, in order.
 pub(crate) const CHECKS: [Check; 4] = [
@@ -54,17 +54,17 @@ pub(crate) struct Document {
 
 /// Verifies a Nitro attestation document. `trail` records the checks that passed, even if a later check fails.
 pub(crate) fn verify(bytes: &[u8], trail: &mut Trail) -> Result<Document> {
-    let (message, document) = trail.note(Check::NitroFormat, parse(bytes))?;
+    let (message, document) = trail.record(Check::NitroFormat, parse(bytes))?;
     let (signer, authorities) = &document.certificates;
-    trail.note(Check::NitroChain, check_chain(signer, authorities, document.time))?;
+    trail.record(Check::NitroChain, check_chain(signer, authorities, document.time))?;
     let key = signer.public_key();
     let signed = key.and_then(|key| message.verify(&key));
     let expected = "a signature by the certified key";
-    trail.note(
+    trail.record(
         Check::NitroSignature,
         signed.map_err(|why| Rejection::new(Check::NitroSignature, expected, why)),
     )?;
-    let is_measured = MEASURED
+    let is_measured = MEASUREMENT_PCRS
         .iter()
         .any(|number| document.pcrs.get(number).is_some_and(|register| *register != [0; 48]));
     let expected = "enclave measurements in registers 0 to 2";
@@ -80,7 +80,7 @@ pub(crate) fn verify(bytes: &[u8], trail: &mut Trail) -> Result<Document> {
 /// Returns whether the bytes start like a Nitro attestation document: a four-element CBOR array whose first element is
 /// a header specifying ES384.
 pub(crate) fn is_document(bytes: &[u8]) -> bool {
-    let bytes = bytes.strip_prefix(&[TAG]).unwrap_or(bytes);
+    let bytes = bytes.strip_prefix(&[COSE_SIGN1_TAG]).unwrap_or(bytes);
     bytes.starts_with(&[0x84, 0x44, 0xa1, 0x01, 0x38, 0x22])
 }
 
@@ -93,15 +93,16 @@ fn parse(bytes: &[u8]) -> Result<(Sign1, Document)> {
     if bytes.len() > MAX_BYTES {
         return Err(reject(format!("{} bytes", bytes.len())));
     }
-    let message = if bytes.first() == Some(&TAG) {
+    let message = if bytes.first() == Some(&COSE_SIGN1_TAG) {
         Sign1::from_bytes(bytes)
     } else {
-        Sign1::from_bytes(&[&[TAG], bytes].concat())
+        Sign1::from_bytes(&[&[COSE_SIGN1_TAG], bytes].concat())
     };
     let message = message.map_err(|why| reject(why.to_string()))?;
     let payload = message.payload().ok_or_else(|| reject("no payload".into()))?;
     let payload = Value::from_slice(payload).map_err(|why| reject(why.to_string()))?;
-    let members = Members::of(payload).ok_or_else(|| reject("a payload that is not a map with unique keys".into()))?;
+    let members = PayloadFields::from_payload(payload)
+        .ok_or_else(|| reject("a payload that is not a map with unique keys".into()))?;
     if members.0.contains_key("nitrotpm_pcrs") {
         return Err(reject(
             "a virtual machine document (NitroTPM) instead of an enclave document".into(),
@@ -114,10 +115,10 @@ fn parse(bytes: &[u8]) -> Result<(Sign1, Document)> {
 }
 
 /// The fields of an attestation document's payload, by name.
-struct Members(BTreeMap<String, Value>);
+struct PayloadFields(BTreeMap<String, Value>);
 
-impl Members {
-    fn of(payload: Value) -> Option<Self> {
+impl PayloadFields {
+    fn from_payload(payload: Value) -> Option<Self> {
         let entries = payload.into_map().ok()?;
         let count = entries.len();
         let members = entries

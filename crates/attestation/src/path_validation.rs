@@ -12,7 +12,7 @@ type Reason = String;
 /// OIDs of the critical extensions that this module or [`crate::did`] processes: basic constraints, key usage, extended
 /// key usage, subject alternative name, name constraints, certificate policies, policy mappings, policy constraints and
 /// inhibitAnyPolicy.
-const PROCESSED: [&str; 9] = [
+const SUPPORTED_CRITICAL_EXTENSIONS: [&str; 9] = [
     "2.5.29.19",
     "2.5.29.15",
     "2.5.29.37",
@@ -31,14 +31,14 @@ const MAX_EXTENSIONS: usize = 32;
 const MAX_CERTIFICATES: usize = 8;
 
 /// Validates and returns a signed message's certificate chain (RFC 9360), signer first.
-pub(crate) fn chain_of(message: &Sign1) -> Result<Vec<Certificate>, Reason> {
-    let chain = linked_chain_of(message)?;
+pub(crate) fn validated_chain(message: &Sign1) -> Result<Vec<Certificate>, Reason> {
+    let chain = linked_chain(message)?;
     check_constraints(&chain)?;
     Ok(chain)
 }
 
-/// Like [`chain_of`], but does not check name or policy constraints.
-pub(crate) fn linked_chain_of(message: &Sign1) -> Result<Vec<Certificate>, Reason> {
+/// Like [`validated_chain`], but does not check name or policy constraints.
+pub(crate) fn linked_chain(message: &Sign1) -> Result<Vec<Certificate>, Reason> {
     let chain = message.x5chain().ok_or("no x5chain")?;
     if !(2..=MAX_CERTIFICATES).contains(&chain.len()) {
         return Err(format!(
@@ -159,7 +159,7 @@ fn check_extensions(certificate: &X509Certificate<'_>) -> Result<(), Reason> {
     let mut seen: Vec<String> = Vec::new();
     for extension in certificate.extensions() {
         let oid = extension.oid.to_id_string();
-        if extension.critical && !PROCESSED.contains(&oid.as_str()) {
+        if extension.critical && !SUPPORTED_CRITICAL_EXTENSIONS.contains(&oid.as_str()) {
             return Err(format!("the critical extension {oid} is not supported"));
         }
         if extension.critical && extension.parsed_extension().error().is_some() {

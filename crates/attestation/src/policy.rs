@@ -219,40 +219,40 @@ impl Kind {
         Self::ALL.into_iter().find(|kind| kind.name() == platform.name())
     }
 
-    fn row(self) -> &'static EvidenceKind {
+    fn evidence_kind(self) -> &'static EvidenceKind {
         self.into()
     }
 
     /// Returns the name used for this kind in requests and proposals.
     #[must_use]
     pub fn name(self) -> &'static str {
-        self.row().name
+        self.evidence_kind().name
     }
 
     /// Returns whether a policy for this kind may contain `claim`. Each kind has an exact list of allowed claims (D15).
     #[must_use]
     pub fn has(self, claim: &str) -> bool {
-        self.row().has(claim)
+        self.evidence_kind().has(claim)
     }
 
     /// Returns the claims to evaluate against a policy, given the verified claims and whether the evidence is bound to
     /// a nonce from this service.
     #[must_use]
     pub fn claims(self, proven: &Claims, is_fresh: bool) -> Claims {
-        self.row().claims(proven, is_fresh)
+        self.evidence_kind().claims(proven, is_fresh)
     }
 
     /// Returns the claims for evidence that is bound to a nonce from this service.
     #[must_use]
     pub fn with_nonce(self, claims: &Claims) -> Claims {
-        self.row().with_nonce(claims)
+        self.evidence_kind().with_nonce(claims)
     }
 
     /// Returns the part of a policy that applies to this evidence kind. The result is empty if the policy has no claims
     /// for this kind.
     #[must_use]
     pub fn part(self, policy: &Map<String, Value>) -> Map<String, Value> {
-        self.row().part(policy)
+        self.evidence_kind().part(policy)
     }
 }
 
@@ -261,7 +261,7 @@ impl From<Kind> for &'static EvidenceKind {
         match kind {
             Kind::Caci => Platform::SnpCaci.kind(),
             Kind::Cvm => Platform::SnpCvm.kind(),
-            Kind::Jwt => EvidenceKind::of_tokens(),
+            Kind::Jwt => EvidenceKind::token_kind(),
         }
     }
 }
@@ -294,7 +294,7 @@ mod tests {
             );
         }
         assert_eq!(Platform::ALL.map(Kind::of), [Some(Kind::Caci), Some(Kind::Cvm), None]);
-        let refused = EvidenceKind::of_tokens().parse(json!({})).unwrap_err();
+        let refused = EvidenceKind::token_kind().parse(json!({})).unwrap_err();
         assert!(refused.found.contains("jwt"), "{refused}");
     }
 

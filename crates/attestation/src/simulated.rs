@@ -17,14 +17,14 @@ use crypto::{Certificate, sha256};
 pub use gpu::Gpu;
 pub use nitro::NitroMachine;
 #[cfg(test)]
-pub(crate) use tdx::Judgement;
+pub(crate) use tdx::TcbAssessment;
 pub use tdx::TdxMachine;
 pub use transparency::{Ledger, Publisher, Release};
 pub use verifier::TokenIssuer;
 
 /// Hex-encoded SHA-256 fingerprints of the simulated root certificates that this process accepts.
 #[cfg(feature = "simulated-roots")]
-static ACCEPTED: RwLock<Vec<String>> = RwLock::new(Vec::new());
+static ACCEPTED_ROOTS: RwLock<Vec<String>> = RwLock::new(Vec::new());
 
 /// Error returned when a simulated machine cannot be created or cannot produce evidence.
 #[derive(Debug, thiserror::Error)]
@@ -38,7 +38,7 @@ pub struct SimulationError(pub(crate) String);
 /// Requires the `simulated-roots` feature, which is enabled by default.
 #[cfg(feature = "simulated-roots")]
 pub fn accept_root(fingerprint: &str) {
-    let mut accepted = ACCEPTED.write().unwrap_or_else(PoisonError::into_inner);
+    let mut accepted = ACCEPTED_ROOTS.write().unwrap_or_else(PoisonError::into_inner);
     accepted.push(fingerprint.to_owned());
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn is_root(certificate: &Certificate, fingerprint: &str) -> bool {
 
 #[cfg(feature = "simulated-roots")]
 fn any_accepted_root(predicate: impl Fn(&str) -> bool) -> bool {
-    let accepted = ACCEPTED.read().unwrap_or_else(PoisonError::into_inner);
+    let accepted = ACCEPTED_ROOTS.read().unwrap_or_else(PoisonError::into_inner);
     accepted.iter().any(|root| predicate(root))
 }
 

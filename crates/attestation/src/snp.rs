@@ -15,5 +15,5 @@ pub use processor::{ACCEPTS_SIMULATED_PROCESSOR, ChipKey, Family};
 pub use report::{GuestPolicy, Report, SIZE, Tcb};
 pub(crate) use verify::checks;
 #[cfg(test)]
-pub(crate) use verify::conclude;
+pub(crate) use verify::verify_against_chain;
 pub use verify::{ChainCache, Evidence, REPORT_CHECKS, Verified, verify};

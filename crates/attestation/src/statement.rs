@@ -43,15 +43,15 @@ const MAX_NAME_BYTES: usize = 2048;
 /// Maximum security version. Some JSON parsers lose precision on larger integers.
 pub const MAX_VERSION: u64 = (1 << 53) - 1;
 /// Name of the CWT claim that holds the security version.
-const VERSION: &str = "svn";
+const SVN_CLAIM: &str = "svn";
 /// Content type suffix that identifies the legacy hash envelope format.
-const HASH_LIST: &str = "+cose-hash-v";
+const LEGACY_ENVELOPE_SUFFIX: &str = "+cose-hash-v";
 /// DID prefix of issuers whose key is bound by a signing service's attestation evidence instead of by certificates.
-const ATTESTED_SERVICE: &str = "did:attestedsvc:";
+const ATTESTED_SERVICE_PREFIX: &str = "did:attestedsvc:";
 /// The "expected" text of the rejection for a statement with an invalid certificate chain.
 const VALID_CHAIN: &str = "a valid certificate chain that leads to its CA";
 /// The checks run on each receipt, in order.
-const OF_RECEIPT: [Check; 4] = [
+const RECEIPT_CHECKS: [Check; 4] = [
     Check::ReceiptFormat,
     Check::ReceiptKey,
     Check::ReceiptStatement,
@@ -129,11 +129,14 @@ pub struct Receipt {
 /// Returns the first of [`CHECKS`] that fails. If several receipts fail, the error comes from the receipt that passed
 /// the most checks.
 pub fn verify(message: &[u8], ledgers: &Ledgers, trail: &mut Trail) -> Result<VerifiedStatement> {
-    let statement = trail.note(Check::StatementFormat, Statement::from_bytes(message))?;
-    trail.note(Check::StatementSignature, statement.check_signature())?;
+    let statement = trail.record(Check::StatementFormat, Statement::from_bytes(message))?;
+    trail.record(Check::StatementSignature, statement.check_signature())?;
     let registrations = statement.registrations(ledgers, trail)?;
-    let (chain, registrations) = trail.note(Check::StatementChain, statement.certified(registrations))?;
-    trail.note(Check::StatementIssuer, statement.check_issuer(&chain))?;
+    let (chain, registrations) = trail.record(
+        Check::StatementChain,
+        statement.chain_and_valid_registrations(registrations),
+    )?;
+    trail.record(Check::StatementIssuer, statement.check_issuer(&chain))?;
     Ok(VerifiedStatement {
         svn: statement.svn(),
         digest: statement.digest(),
@@ -186,14 +189,14 @@ impl Statement {
         if issuer.len().max(feed.as_ref().map_or(0, String::len)) > MAX_NAME_BYTES {
             return Err(reject(format!("an issuer or feed longer than {MAX_NAME_BYTES} bytes")));
         }
-        if message.has_claim(VERSION) && version_in(&message).is_none() {
+        if message.has_claim(SVN_CLAIM) && read_svn(&message).is_none() {
             return Err(reject(format!(
                 "a security version (svn) that is not an integer from 0 to {MAX_VERSION}"
             )));
         }
         // Allow critical headers from signing services so that their statements can be parsed. Verification rejects
         // these issuers later.
-        if message.has_critical_headers() && !issuer.starts_with(ATTESTED_SERVICE) {
+        if message.has_critical_headers() && !issuer.starts_with(ATTESTED_SERVICE_PREFIX) {
             return Err(reject("critical headers, which are not supported".into()));
         }
         let registered = message.registered().map_err(|why| reject(why.to_string()))?;
@@ -220,7 +223,7 @@ impl Statement {
     /// Returns the security version, if the statement has one.
     #[must_use]
     pub fn svn(&self) -> Option<u64> {
-        version_in(&self.message)
+        read_svn(&self.message)
     }
 
     /// Returns the signing time claimed by the issuer, in Unix seconds.
@@ -234,7 +237,7 @@ impl Statement {
     pub fn digest(&self) -> Option<Vec<u8>> {
         let payload = self.message.payload()?;
         let (algorithm, digest) = match self.message.content_type() {
-            Some(kind) if kind.ends_with(HASH_LIST) => hash_list(payload)?,
+            Some(kind) if kind.ends_with(LEGACY_ENVELOPE_SUFFIX) => parse_legacy_envelope(payload)?,
             _ => (self.message.preimage_hash(), payload.to_vec()),
         };
         let is_digest = match algorithm {
@@ -253,7 +256,7 @@ impl Statement {
             let expected = "a signature by the key in the first certificate";
             Rejection::new(Check::StatementSignature, expected, found)
         };
-        let verified = if self.issuer.starts_with(ATTESTED_SERVICE) {
+        let verified = if self.issuer.starts_with(ATTESTED_SERVICE_PREFIX) {
             let key = self.service_key().ok_or_else(|| reject("no key (cose_key)".into()))?;
             self.message.verify(&key)
         } else {
@@ -270,7 +273,7 @@ impl Statement {
     /// Returns a signing service's public key, taken from the `attestedsvc` header or from the header named after the
     /// service.
     fn service_key(&self) -> Option<PublicKey> {
-        let name = self.issuer.strip_prefix(ATTESTED_SERVICE)?.split(':').next()?;
+        let name = self.issuer.strip_prefix(ATTESTED_SERVICE_PREFIX)?.split(':').next()?;
         let header = self
             .message
             .header("attestedsvc")
@@ -290,7 +293,7 @@ impl Statement {
     pub fn check_issued(&self, time: Option<i64>) -> Result<()> {
         self.check_signature()?;
         let reject = |found: String| Rejection::new(Check::StatementChain, VALID_CHAIN, found);
-        let chain = path_validation::chain_of(&self.message).map_err(reject)?;
+        let chain = path_validation::validated_chain(&self.message).map_err(reject)?;
         let is_valid =
             |certificate: &&Certificate| time.is_none_or(|time| path_validation::is_valid_at(certificate, time));
         if let Some(other) = chain.iter().find(|certificate| !is_valid(certificate)) {
@@ -306,7 +309,7 @@ impl Statement {
     /// See [`Self::check_issued`].
     pub fn check_registered(&self) -> Result<()> {
         self.check_signature()?;
-        let chain = path_validation::linked_chain_of(&self.message);
+        let chain = path_validation::linked_chain(&self.message);
         let chain = chain.map_err(|found| Rejection::new(Check::StatementChain, VALID_CHAIN, found))?;
         self.check_issuer(&chain)
     }
@@ -360,18 +363,21 @@ impl Statement {
             }
         }
         let is_passed = |check: &&Check| !held.is_empty() || **check < failed.check;
-        OF_RECEIPT
+        RECEIPT_CHECKS
             .iter()
             .take_while(is_passed)
-            .try_for_each(|check| trail.note(*check, Ok(())))?;
+            .try_for_each(|check| trail.record(*check, Ok(())))?;
         if held.is_empty() { Err(failed) } else { Ok(held) }
     }
 
     /// Returns the certificate chain and the registrations that took place while the whole chain was valid.
-    fn certified(&self, registrations: Vec<Registration>) -> Result<(Vec<Certificate>, Vec<Registration>)> {
+    fn chain_and_valid_registrations(
+        &self,
+        registrations: Vec<Registration>,
+    ) -> Result<(Vec<Certificate>, Vec<Registration>)> {
         let expected = "certificates that were valid when the receipt was issued";
         let reject = |found: String| Rejection::new(Check::StatementChain, expected, found);
-        let chain = path_validation::chain_of(&self.message).map_err(reject)?;
+        let chain = path_validation::validated_chain(&self.message).map_err(reject)?;
         let is_valid = |time: i64| {
             chain
                 .iter()
@@ -468,19 +474,19 @@ impl Receipt {
 
 /// Returns a receipt's key ID as a string, hex-encoding it unless it is already printable text.
 fn key_id(receipt: &Sign1) -> String {
-    keys::id_of(receipt.kid().unwrap_or_default())
+    keys::key_id_to_string(receipt.kid().unwrap_or_default())
 }
 
 /// Reads the security version, which some publishers encode as a string.
-fn version_in(message: &Sign1) -> Option<u64> {
+fn read_svn(message: &Sign1) -> Option<u64> {
     let of_digits = |text: &str| text.parse().ok().filter(|version: &u64| version.to_string() == text);
-    let digits = message.claimed_text(VERSION).and_then(of_digits);
-    let version = message.claimed_number(VERSION).or(digits);
+    let digits = message.claimed_text(SVN_CLAIM).and_then(of_digits);
+    let version = message.claimed_number(SVN_CLAIM).or(digits);
     version.filter(|version| *version <= MAX_VERSION)
 }
 
 /// Parses the legacy hash envelope, a list of hash function, digest and location, and returns the first two items.
-fn hash_list(payload: &[u8]) -> Option<(Option<i64>, Vec<u8>)> {
+fn parse_legacy_envelope(payload: &[u8]) -> Option<(Option<i64>, Vec<u8>)> {
     let mut rest = payload;
     let list: Value = cbor::de::from_reader(&mut rest).ok()?;
     let [algorithm, digest, ..] = list.as_array()?.as_slice() else {

@@ -22,7 +22,7 @@ use dcap_qvl::{
     verify::QuoteVerifier,
 };
 
-use crate::{Check, Rejection, Result, Trail, bytes::day, simulated};
+use crate::{Check, Rejection, Result, Trail, bytes::date_number, simulated};
 pub use collateral::Collateral;
 use collateral::Dates;
 use provider::Provider;
@@ -34,20 +34,20 @@ const MAX_BYTES: usize = 64 * 1024;
 const ROOT: &str = "44a0196b2b99f889b8e149e95b807a350e7424964399e885a7cbb8ccfab674d3";
 
 /// TEE type in the header of a TDX guest's quote.
-const TDX: u32 = 0x81;
+const TEE_TYPE_TDX: u32 = 0x81;
 
 /// Attestation key type for ECDSA on P-256, as stated in the quote header.
 const ECDSA_P256: u16 = 2;
 
 /// Certification data type for a quote that embeds the CPU's PCK certificate chain.
-const CHAIN: u16 = 5;
+const CERT_TYPE_PCK_CHAIN: u16 = 5;
 
 #[derive(Debug)]
 pub(crate) struct VerifiedQuote {
     quote: QuoteClaims,
     /// SHA-256 over the signed bytes.
     pub(crate) statement: Digest,
-    /// Issue date of the oldest collateral document that Intel renews monthly, in the format of [`day`].
+    /// Issue date of the oldest collateral document that Intel renews monthly, in the format of [`date_number`].
     pub(crate) collateral_date: u64,
 }
 
@@ -60,10 +60,10 @@ pub(crate) fn checks() -> impl Iterator<Item = Check> {
 
 /// Verifies a TDX quote. The checks that pass are recorded in `trail`, even if a later check fails.
 pub(crate) fn verify(bytes: &[u8], collateral: &Collateral, trail: &mut Trail) -> Result<VerifiedQuote> {
-    let quote = trail.note(Check::TdxQuote, parse(bytes))?;
+    let quote = trail.record(Check::TdxQuote, parse(bytes))?;
     let collateral = collateral.for_quote(&quote);
     let certificates = collateral.certificates(&quote);
-    let dates = trail.note(Check::TdxCollateral, Dates::of(&collateral, &certificates))?;
+    let dates = trail.record(Check::TdxCollateral, Dates::from_collateral(&collateral, &certificates))?;
     let root = certificates
         .into_iter()
         .find(|certificate| simulated::is_root(certificate, ROOT));
@@ -77,7 +77,7 @@ pub(crate) fn verify(bytes: &[u8], collateral: &Collateral, trail: &mut Trail) -
     match verdict {
         Ok(claims) => {
             for check in diagnosis::CHECKS {
-                trail.note(check, Ok(()))?;
+                trail.record(check, Ok(()))?;
             }
             Ok(VerifiedQuote {
                 quote: claims,
@@ -113,14 +113,14 @@ impl VerifiedQuote {
         &self.quote.tcb.advisory_ids
     }
 
-    /// Returns the date of the quote's TCB level, in the format of [`day`].
+    /// Returns the date of the quote's TCB level, in the format of [`date_number`].
     pub(crate) fn status_date(&self) -> u64 {
-        i64::try_from(self.quote.platform.tcb_date_tag).map_or(0, day)
+        i64::try_from(self.quote.platform.tcb_date_tag).map_or(0, date_number)
     }
 
     /// Returns Intel's TCB evaluation data number, which identifies the round of security updates that determined the
     /// TCB status.
-    pub(crate) fn evaluation(&self) -> u32 {
+    pub(crate) fn evaluation_number(&self) -> u32 {
         self.quote.tcb.eval_data_number
     }
 
@@ -175,7 +175,7 @@ fn parse(bytes: &[u8]) -> Result<Quote> {
     }
     let quote = Quote::parse(bytes).map_err(|why| reject(format!("{why:#}")))?;
     let header = &quote.header;
-    let is_known = header.tee_type == TDX
+    let is_known = header.tee_type == TEE_TYPE_TDX
         && [4, 5].contains(&header.version)
         && header.attestation_key_type == ECDSA_P256
         && header.qe_vendor_id == dcap_qvl::INTEL_QE_VENDOR_ID

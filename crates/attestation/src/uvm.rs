@@ -28,7 +28,7 @@ const MAX_FEED_BYTES: usize = 256;
 const CONTENT_TYPE: &str = "application/json";
 
 /// Accepted content types for the measured memory in the hash envelope format.
-const MEASURED: [&str; 2] = ["application/octet-stream", CONTENT_TYPE];
+const PREIMAGE_CONTENT_TYPES: [&str; 2] = ["application/octet-stream", CONTENT_TYPE];
 
 /// COSE algorithm ID of SHA-384, which launch measurements use.
 const SHA384: i64 = -43;
@@ -88,11 +88,11 @@ enum Svn {
 /// # Errors
 /// Returns the first `uvm.*` check that fails.
 pub fn verify(message: &[u8], trail: &mut Trail) -> Result<Endorsement> {
-    let (message, Headers { did, feed, svn }) = trail.note(Check::UvmFormat, parse(message))?;
-    let chain = trail.note(Check::UvmChain, chain(&message))?;
-    trail.note(Check::UvmIssuer, did::resolve(&did, &chain))?;
-    trail.note(Check::UvmSignature, check_signature(&message, &chain))?;
-    let (measurement, svn) = trail.note(Check::UvmPayload, payload(&message, svn))?;
+    let (message, Headers { did, feed, svn }) = trail.record(Check::UvmFormat, parse(message))?;
+    let chain = trail.record(Check::UvmChain, chain(&message))?;
+    trail.record(Check::UvmIssuer, did::resolve(&did, &chain))?;
+    trail.record(Check::UvmSignature, check_signature(&message, &chain))?;
+    let (measurement, svn) = trail.record(Check::UvmPayload, payload(&message, svn))?;
     Ok(Endorsement {
         did,
         feed,
@@ -127,9 +127,9 @@ fn parse(bytes: &[u8]) -> Result<(Sign1, Headers)> {
         return Err(reject("critical headers, which are not supported".into()));
     }
     let headers = if message.has_cwt_claims() {
-        of_claims(&message)
+        read_cwt_headers(&message)
     } else {
-        of_headers(&message)
+        read_legacy_headers(&message)
     };
     let headers = headers.map_err(reject)?;
     if headers.feed.len() > MAX_FEED_BYTES {
@@ -142,7 +142,7 @@ fn parse(bytes: &[u8]) -> Result<(Sign1, Headers)> {
 }
 
 /// Reads the headers in the format used up to ContainerPlat 0.2.9.
-fn of_headers(message: &Sign1) -> Result<Headers, String> {
+fn read_legacy_headers(message: &Sign1) -> Result<Headers, String> {
     if message.content_type() != Some(CONTENT_TYPE) {
         return Err(format!("a content type other than {CONTENT_TYPE}"));
     }
@@ -160,12 +160,15 @@ fn of_headers(message: &Sign1) -> Result<Headers, String> {
 }
 
 /// Reads the headers in the format used from ContainerPlat 0.2.10.
-fn of_claims(message: &Sign1) -> Result<Headers, String> {
+fn read_cwt_headers(message: &Sign1) -> Result<Headers, String> {
     if !message
         .preimage_content_type()
-        .is_some_and(|found| MEASURED.contains(&found))
+        .is_some_and(|found| PREIMAGE_CONTENT_TYPES.contains(&found))
     {
-        return Err(format!("a payload that is not the digest of {}", MEASURED.join(" or ")));
+        return Err(format!(
+            "a payload that is not the digest of {}",
+            PREIMAGE_CONTENT_TYPES.join(" or ")
+        ));
     }
     if let Some(other) = message.preimage_hash().filter(|hash| *hash != SHA384) {
         return Err(format!(
@@ -185,7 +188,8 @@ fn of_claims(message: &Sign1) -> Result<Headers, String> {
 
 /// Validates the endorsement's certificate path, ignoring validity dates (D30), and returns the certificates.
 fn chain(message: &Sign1) -> Result<Vec<Certificate>> {
-    path_validation::chain_of(message).map_err(|found| Rejection::new(Check::UvmChain, "a certificate chain", found))
+    path_validation::validated_chain(message)
+        .map_err(|found| Rejection::new(Check::UvmChain, "a certificate chain", found))
 }
 
 fn check_signature(message: &Sign1, chain: &[Certificate]) -> Result<()> {
@@ -261,6 +265,6 @@ impl EndorsementCache {
     /// See [`verify`].
     pub fn verify(&mut self, message: &[u8], trail: &mut Trail) -> Result<Endorsement> {
         self.0
-            .verified(sha256(message), &CHECKS, trail, |trail| verify(message, trail))
+            .get_or_verify(sha256(message), &CHECKS, trail, |trail| verify(message, trail))
     }
 }

@@ -31,7 +31,7 @@ struct KnownVerifier {
     root: &'static str,
 }
 
-const KNOWN: [KnownVerifier; 2] = [
+const KNOWN_VERIFIERS: [KnownVerifier; 2] = [
     KnownVerifier {
         name: "google-confidential-space",
         owner: "Google (Confidential Space)",
@@ -56,7 +56,7 @@ pub fn trusted_verifiers(policy: &Map<String, Value>) -> Vec<String> {
     });
     let names = accepted.unwrap_or_default().iter().filter_map(Value::as_str);
     let owner = |name: &str| {
-        let known = KNOWN.iter().find(|known| known.name == name);
+        let known = KNOWN_VERIFIERS.iter().find(|known| known.name == name);
         known.map_or_else(|| name.to_owned(), |known| known.owner.to_owned())
     };
     names.map(owner).collect()
@@ -66,7 +66,7 @@ pub fn trusted_verifiers(policy: &Map<String, Value>) -> Vec<String> {
 pub(crate) const CHECKS: [Check; 3] = [Check::TokenFormat, Check::TokenKey, Check::TokenSignature];
 
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Token {
+pub(crate) struct VerifiedToken {
     /// Identifies the verifier by a well-known name, by `root:` followed by the digest of an unknown root certificate,
     /// or by `key:` followed by the digest of a key without certificates.
     pub(crate) verifier: String,
@@ -78,7 +78,7 @@ pub(crate) struct Token {
 }
 
 /// A decoded but unverified token.
-struct Parts<'a> {
+struct TokenParts<'a> {
     header: Value,
     claims: Map<String, Value>,
     issued: i64,
@@ -88,11 +88,11 @@ struct Parts<'a> {
 
 /// Verifies a token with a key from its own header or from `keys`, a JWK set (RFC 7517). The checks that pass are
 /// recorded in `trail`, even if a later check fails.
-pub(crate) fn verify(token: &str, keys: Option<&Value>, trail: &mut Trail) -> Result<Token> {
-    let parts = trail.note(Check::TokenFormat, parse(token))?;
-    let known = trail.note(Check::TokenKey, find_keys(&parts, keys))?;
-    let verifier = trail.note(Check::TokenSignature, find_signer(&parts, known))?;
-    Ok(Token {
+pub(crate) fn verify(token: &str, keys: Option<&Value>, trail: &mut Trail) -> Result<VerifiedToken> {
+    let parts = trail.record(Check::TokenFormat, parse(token))?;
+    let known = trail.record(Check::TokenKey, find_keys(&parts, keys))?;
+    let verifier = trail.record(Check::TokenSignature, find_signer(&parts, known))?;
+    Ok(VerifiedToken {
         verifier,
         claims: parts.claims,
         issued: parts.issued,
@@ -105,7 +105,7 @@ pub(crate) fn is_token(text: &str) -> bool {
     text.starts_with("eyJ") && text.split('.').count() == 3
 }
 
-fn parse(token: &str) -> Result<Parts<'_>> {
+fn parse(token: &str) -> Result<TokenParts<'_>> {
     let reject = |found: &str| {
         let expected = "a signed JWT of at most 64 KiB that includes its issue time";
         Rejection::new(Check::TokenFormat, expected, found)
@@ -124,12 +124,15 @@ fn parse(token: &str) -> Result<Parts<'_>> {
     let Value::Object(claims) = json(claims)? else {
         return Err(reject("claims that are not an object"));
     };
-    let issued = claims.get("iat").and_then(seconds).ok_or_else(|| reject("no iat"))?;
+    let issued = claims
+        .get("iat")
+        .and_then(parse_numeric_date)
+        .ok_or_else(|| reject("no iat"))?;
     let header = json(header)?;
     if header.get("crit").is_some() {
         return Err(reject("unsupported critical extensions (crit)"));
     }
-    Ok(Parts {
+    Ok(TokenParts {
         header,
         claims,
         issued,
@@ -139,23 +142,23 @@ fn parse(token: &str) -> Result<Parts<'_>> {
 }
 
 /// Reads a NumericDate (RFC 7519 section 2), discarding any fractional part.
-fn seconds(value: &Value) -> Option<i64> {
+fn parse_numeric_date(value: &Value) -> Option<i64> {
     let number = value.as_number()?.to_string();
     number.split('.').next()?.parse().ok()
 }
 
 /// A verifier's identifier and its public key.
-type OwnedKey = (String, PeerPublicKey);
+type VerifierKey = (String, PeerPublicKey);
 
 /// Finds the keys that could have signed the token. Several keys can share an ID after a verifier renews its
 /// certificates. URLs in the token are never followed.
-fn find_keys(parts: &Parts<'_>, keys: Option<&Value>) -> Result<Vec<OwnedKey>> {
+fn find_keys(parts: &TokenParts<'_>, keys: Option<&Value>) -> Result<Vec<VerifierKey>> {
     let reject = |found: String| {
         let expected = "a verifier key that is supplied in or with the token and was valid when the token was issued";
         Rejection::new(Check::TokenKey, expected, found)
     };
     if let Some(chain) = parts.header.get("x5c") {
-        return certified(chain, parts.issued).map(|key| vec![key]).map_err(reject);
+        return key_from_x5c(chain, parts.issued).map(|key| vec![key]).map_err(reject);
     }
     // `keys` can be a JWK set, an array of keys or a single key.
     let set = keys.map(|keys| keys.get("keys").unwrap_or(keys));
@@ -166,7 +169,7 @@ fn find_keys(parts: &Parts<'_>, keys: Option<&Value>) -> Result<Vec<OwnedKey>> {
     let mut known = Vec::new();
     let mut odd = None;
     for jwk in named.take(MAX_KEYS) {
-        match owned(jwk, parts.issued) {
+        match key_from_jwk(jwk, parts.issued) {
             Ok(key) => known.push(key),
             Err(why) => odd = Some(why),
         }
@@ -181,9 +184,9 @@ fn find_keys(parts: &Parts<'_>, keys: Option<&Value>) -> Result<Vec<OwnedKey>> {
 
 /// Parses a JWK and identifies its verifier by the root of its certificate chain or, without a chain, by the key's
 /// digest.
-fn owned(jwk: &Value, time: i64) -> Result<OwnedKey, String> {
+fn key_from_jwk(jwk: &Value, time: i64) -> Result<VerifierKey, String> {
     if let Some(chain) = jwk.get("x5c") {
-        return certified(chain, time);
+        return key_from_x5c(chain, time);
     }
     let key = PeerPublicKey::from_jwk(jwk).map_err(|_| "an unsupported key type")?;
     Ok((format!("key:{}", hex::encode(sha256(key.spki_der()))), key))
@@ -191,7 +194,7 @@ fn owned(jwk: &Value, time: i64) -> Result<OwnedKey, String> {
 
 /// Validates an `x5c` chain (RFC 7515 section 4.1.6), and returns the verifier that owns the root together with the
 /// leaf certificate's key.
-fn certified(chain: &Value, time: i64) -> Result<OwnedKey, String> {
+fn key_from_x5c(chain: &Value, time: i64) -> Result<VerifierKey, String> {
     let chain = chain.as_array().filter(|chain| chain.len() <= MAX_CERTIFICATES);
     let chain = chain.ok_or("a certificate list that is malformed or too long")?;
     let certificate = |encoded: &Value| {
@@ -210,14 +213,14 @@ fn certified(chain: &Value, time: i64) -> Result<OwnedKey, String> {
         return Err(format!("{}, which was not valid", expired.subject()));
     }
     let fingerprint = root.id();
-    let known = KNOWN.iter().find(|known| known.root == fingerprint);
+    let known = KNOWN_VERIFIERS.iter().find(|known| known.root == fingerprint);
     let owner = known.map_or_else(|| format!("root:{fingerprint}"), |known| known.name.to_owned());
     let key = signer.peer_public_key().map_err(|why| why.to_string())?;
     Ok((owner, key))
 }
 
 /// Returns the identifier of the verifier whose key signed the token.
-fn find_signer(parts: &Parts<'_>, keys: Vec<OwnedKey>) -> Result<String> {
+fn find_signer(parts: &TokenParts<'_>, keys: Vec<VerifierKey>) -> Result<String> {
     let reject = |found: String| Rejection::new(Check::TokenSignature, "a signature by the verifier's key", found);
     let algorithm = parts.header.get("alg").and_then(Value::as_str).unwrap_or_default();
     let scheme = match algorithm {

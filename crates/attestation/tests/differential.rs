@@ -2,7 +2,7 @@
 //!
 //! The `sev` crate only verifies the signatures on the chain and the report, so it must accept all evidence that this
 //! verifier accepts. Evidence that only `sev` accepts may differ from genuine evidence only in the parts that `sev`
-//! ignores: the [`UNREAD`] ranges of a report, and the unsigned signature algorithm field of a certificate.
+//! ignores: the [`IGNORED_BY_SEV`] ranges of a report, and the unsigned signature algorithm field of a certificate.
 
 #![allow(
     clippy::unwrap_used,
@@ -21,7 +21,7 @@ use sev::{
 
 /// Reserved report bytes that must be zero, but that `sev` zeroes itself before verifying the signature. They are the
 /// unused parts of the four firmware versions and the padding after r, after s and after the signature.
-const UNREAD: [std::ops::Range<usize>; 7] = [
+const IGNORED_BY_SEV: [std::ops::Range<usize>; 7] = [
     0x3a..0x3e,
     0x182..0x186,
     0x1e2..0x1e6,
@@ -91,7 +91,7 @@ impl Evidence {
     }
 
     /// Verifies the report with `sev`, using a chip certificate that has already been verified.
-    fn report_under(&self, vek: &Certificate) -> std::io::Result<()> {
+    fn verify_report_with_sev(&self, vek: &Certificate) -> std::io::Result<()> {
         let report = AttestationReport::from_bytes(&self.report)?;
         (vek, &report).verify()
     }
@@ -169,12 +169,12 @@ fn both_reject_modified_reports() {
             let mut changed = genuine.clone();
             changed.report[at] ^= 1 << bit;
             let ours = changed.ours(&mut cache);
-            let theirs = changed.report_under(&vek);
+            let theirs = changed.verify_report_with_sev(&vek);
             assert!(ours.is_err(), "{name}: byte {at:#x}, bit {bit}");
             if theirs.is_ok() {
                 believed_there += 1;
                 assert!(
-                    UNREAD.iter().any(|range| range.contains(&at)),
+                    IGNORED_BY_SEV.iter().any(|range| range.contains(&at)),
                     "{name}: byte {at:#x}, bit {bit}: {ours:?}"
                 );
             }

@@ -27,7 +27,7 @@ use tokio::{
     sync::oneshot,
 };
 
-use settings::HandedPin;
+use settings::PinHandover;
 
 /// Default port of `cgs sidecar`.
 pub const PORT: u16 = 8300;
@@ -103,7 +103,7 @@ pub async fn run(args: &SidecarArgs, output: Printer) -> Result {
     let settings = &args.settings;
     // Bypass any proxy for local addresses, because a proxy cannot reach the agents and forwarders that run next to the
     // sidecar.
-    net::proxy::direct_on_this_machine();
+    net::proxy::bypass_proxy_for_loopback();
     let room = CleanRoom::new(settings.link()?, settings.credentials()?);
     let room = settings
         .prefix()?
@@ -115,8 +115,8 @@ pub async fn run(args: &SidecarArgs, output: Printer) -> Result {
     for url in &args.data_url {
         places.push(DataPlace::at(url)?);
     }
-    let mut files = args.token_files.of(&room)?;
-    let port = Port::reserve(SocketAddr::new(args.address, args.port))?;
+    let mut files = args.token_files.prepare(&room)?;
+    let port = ReservedPort::reserve(SocketAddr::new(args.address, args.port))?;
     // Start listening only when ready, because the open port is the readiness signal.
     let ready = async {
         room.until_answering().await;
@@ -133,7 +133,7 @@ pub async fn run(args: &SidecarArgs, output: Printer) -> Result {
         }
         asked = stop_requested() => asked?,
     }
-    leave(&room, output).await
+    print_final_pin(&room, output).await
 }
 
 /// Returns an error if the service has no attestation policy for the contract, which usually means that the contract ID
@@ -171,7 +171,7 @@ async fn serve(listener: TcpListener, room: &CleanRoom, files: Vec<TokenFile>, p
 }
 
 /// A port that is bound, but does not accept connections yet.
-struct Port {
+struct ReservedPort {
     socket: TcpSocket,
     address: SocketAddr,
 }
@@ -179,7 +179,7 @@ struct Port {
 /// Maximum number of connections in the accept queue.
 const BACKLOG: u32 = 1024;
 
-impl Port {
+impl ReservedPort {
     fn reserve(address: SocketAddr) -> Result<Self> {
         let socket = if address.is_ipv4() {
             TcpSocket::new_v4()
@@ -215,7 +215,7 @@ fn cannot_listen(address: SocketAddr, why: &std::io::Error) -> CommandError {
 
 /// Prints the pinned receipt at shutdown. If the service does not respond in time, prints the receipt from the last
 /// check.
-async fn leave(room: &CleanRoom, output: Printer) -> Result {
+async fn print_final_pin(room: &CleanRoom, output: Printer) -> Result {
     let silent = || {
         let why = format!("the latest transactions could not be pinned within {PIN_TIMEOUT:?}");
         ClientError::Unreachable {
@@ -235,7 +235,7 @@ async fn leave(room: &CleanRoom, output: Printer) -> Result {
     if let Some(pin) = pin {
         print(
             output,
-            json!(HandedPin {
+            json!(PinHandover {
                 pin,
                 witnesses: room.link().witnesses(),
                 addresses: room.link().addresses()

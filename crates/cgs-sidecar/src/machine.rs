@@ -13,7 +13,7 @@ use sidecar::{Credentials, Result};
 pub(crate) use token_files::{TokenFiles, write_first_tokens};
 
 /// The device that SEV-SNP guests without a paravisor have.
-const GUEST: &str = "/dev/sev-guest";
+const SEV_GUEST_DEVICE: &str = "/dev/sev-guest";
 
 /// Time limit for each request to an endorsement certificate server.
 const CERTIFICATES_TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,7 +30,7 @@ const THIM_PATH: &str = "/metadata/THIM/amd/certification";
 
 /// Sources of this machine's attestation evidence.
 #[derive(Debug, clap::Args)]
-pub(super) struct Machine {
+pub(super) struct EvidenceSourceArgs {
     /// Set by Azure in confidential containers
     #[arg(long, env = "UVM_SECURITY_CONTEXT_DIR", hide = true)]
     uvm_security_context_dir: Option<PathBuf>,
@@ -61,7 +61,7 @@ pub(super) struct Machine {
     certificates_dir: Option<PathBuf>,
 }
 
-impl Machine {
+impl EvidenceSourceArgs {
     /// Selects the evidence source. A confidential container uses the SKR agent that runs next to it. A virtual machine
     /// uses the kernel if possible, then the vTPM agent, then the Kata guest agent.
     pub(super) fn credentials(&self) -> Result<Credentials> {
@@ -71,7 +71,7 @@ impl Machine {
             return Credentials::fresh(Certified::new(SkrAgent::at(&agent(self.skr_port))?, certificates));
         }
         let certificates = self.certificates(&["AMD"])?;
-        if Path::new(GUEST).exists() {
+        if Path::new(SEV_GUEST_DEVICE).exists() {
             return Credentials::fresh(KernelReports::new(
                 KernelReports::DEFAULT_DIRECTORY,
                 certificates.into(),
@@ -150,7 +150,7 @@ mod tests {
     #[derive(Debug, Parser)]
     struct Line {
         #[command(flatten)]
-        machine: Machine,
+        machine: EvidenceSourceArgs,
     }
 
     fn servers(line: &str) -> Vec<Online> {

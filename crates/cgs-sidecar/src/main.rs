@@ -30,7 +30,7 @@ fn main() -> ExitCode {
 }
 
 fn run(cli: &Cli) -> Result {
-    client::advise_with(cli_support::error_hints::after);
+    client::advise_with(cli_support::error_hints::advice_for_error);
     let Command::Sidecar(args) = &cli.command;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(cgs_sidecar::run(args, cli.global.printer()))

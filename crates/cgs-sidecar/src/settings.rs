@@ -14,7 +14,7 @@ use process::environment::variable;
 use serde::{Deserialize, Serialize};
 use sidecar::{Credentials, Digests, Discovery, Link, LocalIdp, Trust};
 
-use super::machine::Machine;
+use super::machine::EvidenceSourceArgs;
 
 /// Settings of the sidecar. The variables are those of ccr-governance.
 #[derive(Debug, clap::Args)]
@@ -76,12 +76,12 @@ pub(super) struct Settings {
     #[arg(long, env = "ccrgovPin", value_name = "JSON", hide_env_values = true)]
     pin_json: Option<String>,
     #[command(flatten)]
-    machine: Machine,
+    machine: EvidenceSourceArgs,
 }
 
 /// The pinned receipt and related state that a sidecar prints on exit, for the next clean room to load.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct HandedPin {
+pub(super) struct PinHandover {
     #[serde(flatten)]
     pub(super) pin: Pin,
     /// The service's members, which the next clean room uses to recognise the service after a recovery.
@@ -127,7 +127,7 @@ impl Settings {
     /// Builds the link to the service. No request is sent yet.
     pub(super) fn link(&self) -> Result<Link> {
         let [url, others @ ..] = self.endpoint.as_slice() else {
-            return Err(missing("the service URL", "--endpoint (ccrgovEndpoint)"));
+            return Err(missing_setting_error("the service URL", "--endpoint (ccrgovEndpoint)"));
         };
         let handed = self.pin()?;
         let pin = handed.as_ref().map(|handed| handed.pin.clone());
@@ -135,7 +135,7 @@ impl Settings {
         if let Some(policy) = self.nodes() {
             link = link.requiring(policy);
         }
-        let Some(HandedPin {
+        let Some(PinHandover {
             witnesses, addresses, ..
         }) = handed
         else {
@@ -159,7 +159,7 @@ impl Settings {
         match &self.api_path_prefix {
             Some(path) => Ok(Some(path.clone()).filter(|path| !path.is_empty())),
             None if variable("ccrgovEndpoint").is_some() => Ok(None),
-            None => Err(missing(
+            None => Err(missing_setting_error(
                 "the clean room's contract",
                 "--contract NAME, or --api-path-prefix '' if each request specifies its contract in a header",
             )),
@@ -179,14 +179,14 @@ impl Settings {
                     tracing::warn!(file = %file.display(), "the service certificate is set twice; serviceCert takes \
                         precedence");
                 }
-                Some(certificate(text)?)
+                Some(parse_certificate(text)?)
             }
             (None, None) => None,
         };
         match (certificate, self.discovery.read()?) {
             (Some(certificate), None) => Ok(Trust::Certificate(certificate)),
             (None, Some(discovery)) => Ok(Trust::Discovery(discovery)),
-            (None, None) => Err(missing(
+            (None, None) => Err(missing_setting_error(
                 "the service certificate",
                 "--service-cert (serviceCertPath, serviceCert) or --discovery-endpoint (serviceCertDiscoveryEndpoint)",
             )),
@@ -196,14 +196,14 @@ impl Settings {
         }
     }
 
-    fn pin(&self) -> Result<Option<HandedPin>> {
+    fn pin(&self) -> Result<Option<PinHandover>> {
         let (text, from) = match (&self.pin, &self.pin_json) {
             (Some(file), _) => (files::text(file)?, file.display().to_string()),
             (None, Some(text)) => (text.clone(), "ccrgovPin".into()),
             (None, None) => return Ok(None),
         };
         let malformed = |why: String| usage!("{from} is not a pinned receipt printed by `cgs sidecar`: {why}");
-        let handed: HandedPin = serde_json::from_str(&text).map_err(|why| malformed(why.to_string()))?;
+        let handed: PinHandover = serde_json::from_str(&text).map_err(|why| malformed(why.to_string()))?;
         match handed.pin.tx_id() {
             Some(_) => Ok(Some(handed)),
             None => Err(malformed(format!("transaction_id is {:?}", handed.pin.transaction_id))),
@@ -243,7 +243,10 @@ impl Settings {
             ("SnpAttestation", Some(file), _) => Ok(Credentials::canned(&file)?),
             ("SnpAttestation", None, _) => Ok(self.machine.credentials()?),
             ("LocalIdp", _, Some(url)) => Ok(Credentials::with_tokens(LocalIdp::at(url)?)?),
-            ("LocalIdp", _, None) => Err(missing("the token issuer", "--local-idp (LOCAL_IDP_ENDPOINT)")),
+            ("LocalIdp", _, None) => Err(missing_setting_error(
+                "the token issuer",
+                "--local-idp (LOCAL_IDP_ENDPOINT)",
+            )),
             ("AzureLogin", ..) => Err(CommandError::Argument(
                 "AzureLogin is not supported. Use LocalIdp with a local URL that returns {\"accessToken\": …}, such \
                  as a proxy for Azure"
@@ -263,7 +266,7 @@ impl DiscoverySettings {
         };
         let host_data = self.discovery_host_data.as_deref().unwrap_or_default().to_lowercase();
         if host_data.len() != 64 || !host_data.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-            return Err(missing(
+            return Err(missing_setting_error(
                 "the discovery node's host data",
                 "--discovery-host-data with 64 hexadecimal digits",
             ));
@@ -277,7 +280,7 @@ impl DiscoverySettings {
             }),
             _ => {
                 let setting = "the constitution and application digests";
-                return Err(missing(
+                return Err(missing_setting_error(
                     setting,
                     "both --discovery-constitution-digest and --discovery-app-digest, or --discovery-skip-digests",
                 ));
@@ -291,13 +294,13 @@ impl DiscoverySettings {
     }
 }
 
-fn missing(setting: &str, how: &str) -> CommandError {
+fn missing_setting_error(setting: &str, how: &str) -> CommandError {
     argument!("{setting} must be set. Use {how}")
 }
 
 /// Parses a certificate from base64-encoded PEM (as ccr-governance takes it, with or without line breaks) or from plain
 /// PEM.
-fn certificate(text: &str) -> Result<Certificate> {
+fn parse_certificate(text: &str) -> Result<Certificate> {
     let malformed = |why: String| usage!("serviceCert is not a base64-encoded PEM certificate: {why}");
     let keys = KeyFile::read(Path::new("serviceCert"), text.as_bytes(), &|| {
         Err("certificates do not have a passphrase".to_owned())
@@ -327,9 +330,9 @@ mod tests {
         let cut = 76;
         let lines = format!("{}\n{}\n", &line[..cut], &line[cut..]);
         for text in [line, lines, service.to_pem()] {
-            assert_eq!(certificate(&text).unwrap(), service);
+            assert_eq!(parse_certificate(&text).unwrap(), service);
         }
-        let why = certificate("xx").unwrap_err().to_string();
+        let why = parse_certificate("xx").unwrap_err().to_string();
         assert!(why.contains("is not a base64-encoded PEM"), "{why}");
     }
 }

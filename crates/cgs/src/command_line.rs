@@ -17,11 +17,11 @@ use crate::{
 };
 
 /// Synonyms that are not the name of any real subcommand, and so must not be suggested in errors.
-const UNLISTED: [&str; 9] = [
+const UNLISTED_SYNONYMS: [&str; 9] = [
     "ls", "get", "describe", "view", "rm", "new", "select", "switch", "status",
 ];
 /// Commands that people commonly try first, each with the command that it is rewritten to.
-const REPLACED: [(&[&str], &[&str]); 5] = [
+const COMMAND_REWRITES: [(&[&str], &[&str]); 5] = [
     (&["whoami"], &["status"]),
     (&["version"], &["--version"]),
     (&["backup"], &["ledger", "backup"]),
@@ -94,7 +94,7 @@ const TIPS: [(&str, &[&str], &str); 14] = [
     ),
 ];
 /// Global options that take a value and can precede the command.
-const WITH_VALUE: [&str; 4] = ["--profile", "--profile-dir", "--output", "-o"];
+const OPTIONS_WITH_VALUE: [&str; 4] = ["--profile", "--profile-dir", "--output", "-o"];
 
 /// Parses this process's arguments. For help and errors, prints a message and exits.
 pub(crate) fn parse() -> Cli {
@@ -125,7 +125,7 @@ fn command_position(typed: &[OsString]) -> usize {
         .and_then(|word| word.to_str())
         .filter(|word| word.starts_with('-'))
     {
-        at += if WITH_VALUE.contains(&option) { 2 } else { 1 };
+        at += if OPTIONS_WITH_VALUE.contains(&option) { 2 } else { 1 };
     }
     at
 }
@@ -135,7 +135,7 @@ fn translate(mut typed: Vec<OsString>, root: &Command) -> Vec<OsString> {
     let at = command_position(&typed);
     let words: Vec<&str> = typed.iter().skip(at).map_while(|word| word.to_str()).collect();
     let is_alone = |count: usize| words.get(count).is_none_or(|next| next.starts_with('-'));
-    if let Some((from, to)) = REPLACED.iter().find(|(from, _)| words.starts_with(from)) {
+    if let Some((from, to)) = COMMAND_REWRITES.iter().find(|(from, _)| words.starts_with(from)) {
         let mut to: Vec<OsString> = to.iter().map(OsString::from).collect();
         let names_file = |word: &&str| word.starts_with("--config") || word.starts_with("-c") || *word == "--help";
         if *from == ["node", "start"] && !words.iter().any(names_file) {
@@ -210,7 +210,7 @@ fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
 /// Prints help or an error, and exits the process.
 fn exit(mut error: clap::Error, typed: &[OsString]) -> ! {
     if error.kind() == ErrorKind::InvalidSubcommand {
-        leave_out_hidden(&mut error);
+        remove_hidden_suggestions(&mut error);
     }
     // clap counts `CGS_PROFILE` as an argument, and would report a missing subcommand instead of printing the help.
     if error.kind() == ErrorKind::MissingSubcommand && typed.len() == 1 {
@@ -221,13 +221,13 @@ fn exit(mut error: clap::Error, typed: &[OsString]) -> ! {
 }
 
 /// Removes synonyms and hidden internal commands from an error's suggestions.
-fn leave_out_hidden(error: &mut clap::Error) {
+fn remove_hidden_suggestions(error: &mut clap::Error) {
     let Some(ContextValue::Strings(suggested)) = error.remove(ContextKind::SuggestedSubcommand) else {
         return;
     };
     let root = Cli::command();
     let is_hidden = |name: &String| {
-        UNLISTED.contains(&name.as_str()) || root.find_subcommand(name).is_some_and(Command::is_hide_set)
+        UNLISTED_SYNONYMS.contains(&name.as_str()) || root.find_subcommand(name).is_some_and(Command::is_hide_set)
     };
     let shown: Vec<String> = suggested.into_iter().filter(|name| !is_hidden(name)).collect();
     if !shown.is_empty() {

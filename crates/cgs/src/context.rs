@@ -7,13 +7,13 @@ use client::{ContractState, LiveService, PinPolicy, ProfileSource, Profiles, Ser
 use serde::Serialize;
 
 use crate::{
-    error::{CliError, Result, question, usage},
+    error::{CliError, Result, did_you_mean, usage},
     output::{Format, Printer, one_line},
     support::{
         environment::{unless_empty, variable},
         key_files,
-        known_names::KnownNames,
-        members::People,
+        known_names::NameCache,
+        members::MemberDirectory,
         suggested_commands::FollowUp,
     },
 };
@@ -193,9 +193,9 @@ impl Context {
     ) -> Result<T> {
         let live = LiveService::new(source);
         let service = live.service().await?;
-        self.tell_recovered(service.recovered());
+        self.report_recoveries(service.recovered());
         match service.report_rollback().await {
-            Ok(report) => rollback_notice::tell_report(report, self),
+            Ok(report) => rollback_notice::print_report(report, self),
             // Only warn, so that withdrawing consent still works. Requests that would confirm anything retry the
             // rollback report, and fail if it cannot be delivered.
             Err(why) => self.note(format!(
@@ -205,15 +205,15 @@ impl Context {
         let session = Session { service, profile };
         let outcome = work(&session).await;
         if let Err(CliError::Client(client::ClientError::Unreachable { .. })) = &outcome {
-            self.tell_change(&session);
+            self.warn_of_partial_change(&session);
         }
         let outcome = match outcome {
             Ok(value) => {
-                self.tell_speaker(&session).await?;
+                self.report_author(&session).await?;
                 Ok(value)
             }
-            Err(error) if error.is_about_unknown_caller() => Err(self.explain_unknown(error, &session).await),
-            Err(error) if error.is_about_unknown_contract() => Err(self.suggest(error, &session).await),
+            Err(error) if error.is_unknown_caller() => Err(self.explain_unknown(error, &session).await),
+            Err(error) if error.is_contract_not_found() => Err(self.suggest(error, &session).await),
             // Leave the message unchanged in JSON mode, because programs read the full member IDs from it.
             Err(error) if self.output.is_json() => Err(error),
             Err(error) => Err(name_members(error, &session).await),
@@ -228,7 +228,7 @@ impl Context {
             Err(error @ client::ClientError::Forked { .. }) => Err(error.into()),
             kept => {
                 let value = outcome?;
-                kept.map_err(|why| not_kept(&why.into()))?;
+                kept.map_err(|why| receipt_not_saved(&why.into()))?;
                 Ok(value)
             }
         }
@@ -237,7 +237,7 @@ impl Context {
 
 impl Context {
     /// Warns that the command had already changed something before its last request went unanswered.
-    fn tell_change(&self, session: &Session) {
+    fn warn_of_partial_change(&self, session: &Session) {
         if session.service.connection().has_written() {
             let text = "the service had already accepted a change from this command. Check the current state \
                         before you retry";
@@ -246,14 +246,14 @@ impl Context {
     }
 
     /// After a change, prints who made it and on which service.
-    async fn tell_speaker(&self, session: &Session) -> Result {
+    async fn report_author(&self, session: &Session) -> Result {
         let connection = session.service.connection();
         if self.output.is_json() || !connection.has_written() {
             return Ok(());
         }
         let profiles = self.profiles()?;
         let name = &session.profile;
-        let mut names = KnownNames::read(profiles, name, &profiles.load(name)?);
+        let mut names = NameCache::read(profiles, name, &profiles.load(name)?);
         let before = names.clone();
         let stranger = if connection.has_token() {
             "the token's user"
@@ -263,7 +263,7 @@ impl Context {
         let who = names.caller(session).await.unwrap_or_else(|| stranger.into());
         names.expire();
         if names != before {
-            names.keep(profiles, name);
+            names.save(profiles, name);
         }
         let profile = if who == *name {
             String::new()
@@ -284,8 +284,8 @@ impl Context {
         let (Ok(profile), Ok(members)) = (profile, session.service.members().await) else {
             return error;
         };
-        let renewed = match key_files::explain_earlier(&session.profile, &profile, &members) {
-            None => key_files::explain_renewal(&session.profile, profile, members).await,
+        let renewed = match key_files::explain_renewed_files(&session.profile, &profile, &members) {
+            None => key_files::explain_vault_renewal(&session.profile, profile, members).await,
             renewed => renewed,
         };
         match renewed {
@@ -304,7 +304,7 @@ impl Context {
         };
         let words = (self.typed)();
         let meant = words.iter().filter(|word| !contracts.contains(word)).find_map(|word| {
-            let question = question(word, contracts.iter().map(String::as_str));
+            let question = did_you_mean(word, contracts.iter().map(String::as_str));
             Some(question).filter(|question| !question.is_empty())
         });
         match meant {
@@ -317,7 +317,7 @@ impl Context {
     }
 
     /// Prints a one-time notice that the profile now trusts a recovered service.
-    pub(crate) fn tell_recovered(&self, recoveries: &[Recovered]) {
+    pub(crate) fn report_recoveries(&self, recoveries: &[Recovered]) {
         for Recovered {
             last_transaction_id,
             opened_by,
@@ -373,12 +373,12 @@ async fn name_members(error: CliError, session: &Session) -> CliError {
     };
     CliError::Named {
         source: Box::new(error),
-        text: People::new(members).in_refusal(&text),
+        text: MemberDirectory::new(members).replace_ids_in_refusal(&text),
     }
 }
 
 /// Builds the error for a command that succeeded, but whose latest receipt could not be fetched or saved.
-fn not_kept(why: &CliError) -> CliError {
+fn receipt_not_saved(why: &CliError) -> CliError {
     let text = format!(
         "the command succeeded, so do not run it again. However, the latest receipt could not be saved to your \
          profile, so later commands cannot detect a rollback of this change: {why}"

@@ -5,7 +5,7 @@ mod spelling;
 pub(crate) use process::exit::{Exit, MEANINGS, help};
 use std::{io, path::PathBuf, process::ExitCode};
 
-use cli_support::error::{CommandError, exit_of_client};
+use cli_support::error::{CommandError, client_exit_code};
 use client::{ClientError, Profiles, backup::BackupError};
 use ledger::{LedgerError, receipt::ReceiptError, verify::VerifyError};
 use process::report::with_advice;
@@ -63,10 +63,7 @@ pub(crate) enum CliError {
     Usage(String),
     /// A file could not be read or written.
     #[error("{}: {source}", path.display())]
-    File {
-        path: PathBuf,
-        source: io::Error,
-    },
+    File { path: PathBuf, source: io::Error },
     /// Printing or starting a process failed.
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -96,10 +93,7 @@ pub(crate) enum CliError {
     NotAsExpected(String),
     /// A receipt failed verification.
     #[error("{}: receipt verification failed: {source}", path.display())]
-    Receipt {
-        path: PathBuf,
-        source: ReceiptError,
-    },
+    Receipt { path: PathBuf, source: ReceiptError },
     /// A signed statement returned by the service failed verification.
     #[error("the service returned a statement that failed verification: {0}")]
     Statement(ReceiptError),
@@ -193,7 +187,7 @@ macro_rules! bail {
 
 pub(crate) use {argument, bail, usage};
 
-pub(crate) use spelling::question;
+pub(crate) use spelling::did_you_mean;
 
 impl CliError {
     pub(crate) fn usage(text: impl Into<String>) -> Self {
@@ -216,7 +210,7 @@ impl CliError {
 
     /// Returns a closure for `map_err` that attaches an object's ID to a client error. If the error message suggests
     /// `command`, the ID is appended to that command.
-    pub(crate) fn about(command: &'static str, id: &str) -> impl FnOnce(ClientError) -> Self {
+    pub(crate) fn for_object(command: &'static str, id: &str) -> impl FnOnce(ClientError) -> Self {
         let id = id.to_owned();
         move |error| Self::About {
             source: Box::new(error),
@@ -226,12 +220,15 @@ impl CliError {
     }
 
     /// Returns the message for standard error, or `None` if the output already says everything.
-    pub(crate) fn to_show(&self) -> Option<String> {
+    pub(crate) fn stderr_message(&self) -> Option<String> {
         match self {
             Self::Verdict(_) => None,
             Self::Client(ClientError::NoProfile { name, directory }) => {
                 let names = Profiles::in_directory(directory.clone()).names().unwrap_or_default();
-                Some(format!("{self}{}", question(name, names.iter().map(String::as_str))))
+                Some(format!(
+                    "{self}{}",
+                    did_you_mean(name, names.iter().map(String::as_str))
+                ))
             }
             Self::Done { text, .. } => Some(text.clone()),
             other => Some(with_advice(other.to_string())),
@@ -239,12 +236,12 @@ impl CliError {
     }
 
     /// Whether the service refused the request because the contract does not exist.
-    pub(crate) fn is_about_unknown_contract(&self) -> bool {
+    pub(crate) fn is_contract_not_found(&self) -> bool {
         self.code() == Some("ContractNotFound")
     }
 
     /// Whether the service refused the request because it does not recognise the caller.
-    pub(crate) fn is_about_unknown_caller(&self) -> bool {
+    pub(crate) fn is_unknown_caller(&self) -> bool {
         matches!(self.code(), Some("InvalidAuthenticationInfo" | "CallerNotAuthorized"))
     }
 
@@ -264,7 +261,7 @@ impl CliError {
     }
 
     /// Whether the process reading standard output has closed the pipe, so no further output is needed.
-    pub(crate) fn is_end_of_reader(&self) -> bool {
+    pub(crate) fn is_broken_pipe(&self) -> bool {
         matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::BrokenPipe)
     }
 
@@ -294,10 +291,10 @@ impl CliError {
     /// Maps this error to one of the documented exit codes.
     pub(crate) fn exit(&self) -> Exit {
         match self {
-            Self::Client(error) | Self::CleanRoom(SidecarError::Service(error)) => exit_of_client(error),
-            Self::Backup(BackupError::Client(error)) => exit_of_client(error),
-            Self::Backup(error) => exit_of_copy(error),
-            Self::About { source, .. } => exit_of_client(source),
+            Self::Client(error) | Self::CleanRoom(SidecarError::Service(error)) => client_exit_code(error),
+            Self::Backup(BackupError::Client(error)) => client_exit_code(error),
+            Self::Backup(error) => backup_exit_code(error),
+            Self::About { source, .. } => client_exit_code(source),
             Self::Misspelt { source, .. } | Self::Unknown { source, .. } | Self::Named { source, .. } => source.exit(),
             Self::Ambiguous(_) | Self::Argument(_) => Exit::Arguments,
             Self::Conflict(_) => Exit::Conflict,
@@ -327,7 +324,7 @@ fn with_id(error: &ClientError, command: &str, id: &str) -> String {
         .replace(&format!("`cgs {command}`"), &format!("`cgs {command} {id}`"))
 }
 
-fn exit_of_copy(error: &BackupError) -> Exit {
+fn backup_exit_code(error: &BackupError) -> Exit {
     match error {
         BackupError::Missing { .. } => Exit::Forked,
         BackupError::Refused { .. }

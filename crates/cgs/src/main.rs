@@ -54,9 +54,9 @@ fn dispatch() -> ExitCode {
     match run(cli) {
         Ok(()) => ExitCode::SUCCESS,
         // A closed pipe is not an error: readers such as `head` and `grep -m1` already have what they need.
-        Err(error) if error.is_end_of_reader() => ExitCode::SUCCESS,
+        Err(error) if error.is_broken_pipe() => ExitCode::SUCCESS,
         Err(error) => {
-            if let Some(text) = error.to_show() {
+            if let Some(text) = error.stderr_message() {
                 // Multi-line messages may quote documents, and their commands already include the global options.
                 let text = if text.contains('\n') {
                     text
@@ -74,14 +74,14 @@ fn dispatch() -> ExitCode {
 }
 
 fn run(cli: Cli) -> Result {
-    client::advise_with(cli_support::error_hints::after);
+    client::advise_with(cli_support::error_hints::advice_for_error);
     if let Command::Sidecar(args) = &cli.command {
         // Clean rooms have no profiles.
-        return Ok(online()?.block_on(cgs_sidecar::run(args, Printer::new(cli.global.output)))?);
+        return Ok(async_runtime()?.block_on(cgs_sidecar::run(args, Printer::new(cli.global.output)))?);
     }
     if let Command::Complete(args) = &cli.command {
         // Shell completion must never prompt for a passphrase.
-        return online()?.block_on(commands::completions::complete(
+        return async_runtime()?.block_on(commands::completions::complete(
             args,
             Cli::command(),
             &Context::new(cli.global, command_line::values),
@@ -99,11 +99,11 @@ fn run(cli: Cli) -> Result {
         Command::Man(args) => commands::reference::write_manual(&args, Cli::command(), &context),
         Command::Reference(args) => commands::reference::run(&args, Cli::command(), &context),
         Command::Profile(verb) => commands::profile::run(&verb, &context),
-        command => online()?.block_on(run_online(command, &context)),
+        command => async_runtime()?.block_on(run_online(command, &context)),
     }
 }
 
-fn online() -> std::io::Result<tokio::runtime::Runtime> {
+fn async_runtime() -> std::io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()
 }
 

@@ -4,7 +4,7 @@ mod progress;
 mod table;
 
 pub(crate) use process::output::{Format, Printer};
-pub(crate) use text_diff::{one_line, set_in, visible, visible_in_json};
+pub(crate) use text_diff::{indent_continuation_lines, one_line, visible, visible_in_json};
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use ::ledger::{chunk::ChunkName, files};
 use serde::Serialize;
 
 use crate::error::{CliError, Result};
-pub(crate) use progress::Line;
+pub(crate) use progress::ProgressLine;
 pub(crate) use table::{Columns, Table, cut};
 
 /// Prints content that is usually redirected to a file. If there is no content in text mode, returns the reason as an
@@ -34,13 +34,13 @@ pub(crate) fn date(seconds: i64) -> String {
     date.map_or_else(|_| seconds.to_string(), |date| date.to_string())
 }
 /// The current time as `YYYY-MM-DD HH:MM:SS` in UTC.
-pub(crate) fn moment() -> String {
+pub(crate) fn format_now() -> String {
     let form = time::macros::format_description!("[year]-[month]-[day] [hour]:[minute]:[second]");
     time::OffsetDateTime::now_utc().format(&form).unwrap_or_default()
 }
 /// Returns the total size of the ledger chunks in bytes. Unreadable files are skipped here and reported by the
 /// verifier.
-fn size(directory: &Path) -> u64 {
+fn total_chunk_bytes(directory: &Path) -> u64 {
     let names = files::names(directory).unwrap_or_default();
     let chunks = names.iter().filter(|name| name.parse::<ChunkName>().is_ok());
     chunks
@@ -49,7 +49,7 @@ fn size(directory: &Path) -> u64 {
         .sum()
 }
 /// Formats a number with a noun that has a regular plural.
-pub(crate) fn counted(count: u64, noun: &str) -> String {
+pub(crate) fn pluralise(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 

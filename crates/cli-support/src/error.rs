@@ -49,7 +49,7 @@ impl CommandError {
     /// Returns the process's exit code for this error.
     pub fn exit(&self) -> Exit {
         match self {
-            Self::Client(error) | Self::CleanRoom(SidecarError::Service(error)) => exit_of_client(error),
+            Self::Client(error) | Self::CleanRoom(SidecarError::Service(error)) => client_exit_code(error),
             Self::Argument(_) => Exit::Arguments,
             Self::Interrupted => Exit::Interrupted,
             Self::CleanRoom(_) | Self::Usage(_) | Self::File { .. } | Self::Io(_) => Exit::Failed,
@@ -74,7 +74,7 @@ macro_rules! argument {
 }
 
 /// Returns the exit code for a failed request.
-pub fn exit_of_client(error: &ClientError) -> Exit {
+pub fn client_exit_code(error: &ClientError) -> Exit {
     match error {
         ClientError::Url { .. }
         | ClientError::Name { .. }

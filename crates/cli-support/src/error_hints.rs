@@ -3,7 +3,7 @@
 use client::{ClientError, RefusalCause};
 
 /// Returns the advice to append to an error's message. Registered with [`client::advise_with`].
-pub fn after(error: &ClientError) -> Option<String> {
+pub fn advice_for_error(error: &ClientError) -> Option<String> {
     let step = match error {
         ClientError::ServiceChanged { .. } => ", then pass it to `cgs login`.",
         ClientError::NotProven { .. } => {
@@ -22,14 +22,14 @@ pub fn after(error: &ClientError) -> Option<String> {
                 ". To create it, run `cgs login {name} --url … --service-cert …`"
             ));
         }
-        ClientError::Refused { code, .. } => error.cause().map_or_else(|| after_code(code), after_cause),
+        ClientError::Refused { code, .. } => error.cause().map_or_else(|| advice_for_code(code), advice_for_cause),
         _ => return None,
     };
     Some(step.to_owned())
 }
 
 /// Returns advice for a service error code whose message does not already suggest a next step.
-fn after_code(code: &str) -> &'static str {
+fn advice_for_code(code: &str) -> &'static str {
     match code {
         "ServiceResuming" => "Run `cgs status` to see which members still need to confirm.",
         "ServiceNotResuming" => "Run `cgs status` to see the service's state.",
@@ -57,7 +57,7 @@ fn after_code(code: &str) -> &'static str {
 }
 
 /// Returns advice for a refusal whose error code alone does not identify the cause.
-fn after_cause(cause: RefusalCause) -> &'static str {
+fn advice_for_cause(cause: RefusalCause) -> &'static str {
     match cause {
         RefusalCause::NobodyReviews => "To propose a reviewer, run `cgs contract extend` with --first-reviewer.",
         RefusalCause::NodeStopping => {
@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn refusal_message_ends_with_suggested_command() {
-        client::advise_with(after);
+        client::advise_with(advice_for_error);
         let refused = |code: &str, message: &str| {
             let code = code.to_owned();
             let message = message.to_owned();

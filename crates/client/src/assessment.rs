@@ -80,7 +80,7 @@ impl Assessment {
 }
 
 /// The service responses on which an assessment is based.
-pub(crate) struct Facts {
+pub(crate) struct ServiceFacts {
     pub(crate) info: ServiceInfo,
     pub(crate) node: NodeState,
     pub(crate) quote: Quote,
@@ -106,7 +106,7 @@ impl Service {
         let constitution = self.constitution().await?;
         let members = self.members().await?;
         let application = self.application().await?;
-        let later = Judged::new(self, &facts(self).await?, &constitution, application, &members).await?;
+        let later = Judged::new(self, &fetch_facts(self).await?, &constitution, application, &members).await?;
         let changes = judged.changes(&later);
         if !changes.is_empty() {
             return Ok(Err(changes));
@@ -116,14 +116,14 @@ impl Service {
     }
 }
 
-async fn facts(service: &Service) -> Result<Facts> {
+async fn fetch_facts(service: &Service) -> Result<ServiceFacts> {
     let quote = service.quote().await?;
     let join_policy = if quote.is_virtual() {
         None
     } else {
         Some(join_policy(service.connection()).await?)
     };
-    Ok(Facts {
+    Ok(ServiceFacts {
         info: service.service_info().await?,
         node: service.node_state().await?,
         join_program: join_policy.as_ref().and_then(|policy| policy.join_program.clone()),
@@ -151,14 +151,14 @@ pub async fn assess(service: &Service, expectations: Expectations<'_>) -> Result
 /// # Errors
 /// See [`assess`].
 pub async fn assess_state(service: &Service, expectations: Expectations<'_>) -> Result<Assessment> {
-    let facts = facts(service).await?;
+    let facts = fetch_facts(service).await?;
     let constitution = service.constitution().await?;
     let members = service.members().await?;
     let application = service.application().await?;
     let judged = Judged::new(service, &facts, &constitution, application, &members).await?;
     let shipped = constitution == expectations.constitution;
-    let mut findings = findings::all(service.connection(), &facts, &judged, expectations, crate::now())?;
-    findings.extend(findings::private_keys(service.exposed_records().await)?);
+    let mut findings = findings::run_checks(service.connection(), &facts, &judged, expectations, crate::now())?;
+    findings.extend(findings::check_private_keys(service.exposed_records().await)?);
     findings.push(shares::share_holders(
         &members,
         facts.info.configuration.recovery_threshold,
@@ -166,13 +166,18 @@ pub async fn assess_state(service: &Service, expectations: Expectations<'_>) -> 
         expectations.constitution,
     ));
     let rehearsals = service.recoveries().await?.rehearsals;
-    findings.extend(shares::rehearsed(&members, &rehearsals, crate::now()));
-    findings.extend(findings::audiences(&service.token_audiences().await?));
+    findings.extend(shares::check_recovery_drills(&members, &rehearsals, crate::now()));
+    findings.extend(findings::check_audiences(&service.token_audiences().await?));
     let strangers = service.connection().without_identity()?;
-    findings.push(findings::strangers(&strangers).await);
+    findings.push(findings::check_anonymous_access(&strangers).await);
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
     let threshold = facts.info.configuration.recovery_threshold;
-    let powers = powers(&members, threshold, shipped, facts.quote.format == findings::VIRTUAL);
+    let powers = powers(
+        &members,
+        threshold,
+        shipped,
+        facts.quote.format == findings::VIRTUAL_EVIDENCE_FORMAT,
+    );
     let mut assessment = Assessment {
         judged,
         constitution,

@@ -36,9 +36,9 @@ use kv::TxId;
 use ledger::{chunk::ChunkName, snapshot::SnapshotName, verify::Continuation};
 
 use crate::{ClientError, Connection, Service};
-use directory::{Directory, blocking};
+use directory::{BackupDirectory, blocking};
 pub use error::BackupError;
-use manifest::{Manifest, Reading};
+use manifest::{Manifest, RereadScope};
 
 /// Maximum number of attempts to fetch a file that the node is concurrently renaming.
 const MAX_ATTEMPTS: usize = 5;
@@ -47,7 +47,7 @@ const PREFIX_SUFFIX: &str = ".committed_prefix";
 /// A verified local copy of a service's ledger.
 #[derive(Debug)]
 pub struct Backup {
-    directory: Arc<Directory>,
+    directory: Arc<BackupDirectory>,
     manifest: Manifest,
     /// Files that have changed or disappeared since they were verified.
     damaged: Vec<Damage>,
@@ -101,7 +101,7 @@ pub struct Update {
 }
 
 /// The ledger file that contains the next transactions to back up.
-enum Next {
+enum NextChunk {
     Complete(ChunkName),
     /// The committed prefix of the chunk that is still being written, given by its first and last sequence numbers.
     Open(u64, u64),
@@ -116,15 +116,16 @@ impl Backup {
     pub async fn open(directory: &Path) -> Result<Self, BackupError> {
         let path = directory.to_owned();
         blocking(move || {
-            let directory = Directory::open(&path)?;
+            let directory = BackupDirectory::open(&path)?;
             let mut manifest = Manifest::read(&path)?;
-            let mut damaged = manifest.check(&directory, Reading::Share)?;
-            let verified = directory.verify_chunks(directory.verified_start(|name| manifest.has_all_up_to(name))?)?;
+            let mut damaged = manifest.check(&directory, RereadScope::Share)?;
+            let verified =
+                directory.verify_chunks(directory.verification_start(|name| manifest.has_all_up_to(name))?)?;
             let complete = verified.complete;
             let last = verified.last;
             let broken = verified.damaged;
             let known = match manifest.verified() {
-                None if broken.is_some() => directory.claimed_last()?,
+                None if broken.is_some() => directory.last_unverified_tx()?,
                 recorded => recorded.max(last),
             };
             if let Some(known) = known.filter(|known| broken.is_none() && last < Some(*known)) {
@@ -164,14 +165,14 @@ impl Backup {
         service: &Service,
         progress: &mut (dyn FnMut(Progress) + Send),
     ) -> Result<Update, BackupError> {
-        let is_confirmed = fetch::select(service).await?;
+        let is_confirmed = fetch::select_node(service).await?;
         self.check_service(service).await?;
         let mut update = Update {
             is_confirmed,
             ..Update::default()
         };
         let outcome = self.update_files(service.connection(), &mut update, progress).await;
-        self.record().await?;
+        self.write_manifest().await?;
         outcome?;
         update.verified = self.last.map(|last| last.to_string());
         Ok(update)
@@ -180,7 +181,7 @@ impl Backup {
     /// Checks that the service's ledger still contains the backup's last transaction.
     async fn check_service(&self, service: &Service) -> Result<(), BackupError> {
         let Some(last) = self.last() else { return Ok(()) };
-        service.connection().expect(last);
+        service.connection().require_at_least(last);
         let status = service.transaction_status(last).await?;
         if status != "Committed" {
             return Err(BackupError::Missing { last, status });
@@ -197,7 +198,7 @@ impl Backup {
         self.restore(connection, update, progress).await?;
         while let Some(file) = self.differing_chunk(connection).await? {
             // A mismatch implicates the node only if the backup itself is intact.
-            if self.is_whole().await? {
+            if self.verify_all_files().await? {
                 return Err(BackupError::Changed { file });
             }
             self.restore(connection, update, progress).await?;
@@ -222,7 +223,7 @@ impl Backup {
     }
 
     /// Writes the manifest. New files are added to it only if the backup is intact.
-    async fn record(&mut self) -> Result<(), BackupError> {
+    async fn write_manifest(&mut self) -> Result<(), BackupError> {
         let directory = self.directory.clone();
         let mut manifest = self.manifest.clone();
         manifest.set_verified(self.last());
@@ -254,10 +255,10 @@ impl Backup {
             let Some(file) = connection.file_name(&path).await? else {
                 break;
             };
-            let step = match next_file(&file, next)? {
-                Next::Complete(name) => self.fetch_complete(connection, name, &ahead, progress).await,
-                Next::Open(start, last) if self.has_open(connection, &file, start, last).await? => break,
-                Next::Open(start, _) => self.fetch_open(connection, &file, start, &ahead, progress).await,
+            let step = match parse_next_chunk(&file, next)? {
+                NextChunk::Complete(name) => self.fetch_complete(connection, name, &ahead, progress).await,
+                NextChunk::Open(start, last) if self.has_open_chunk(connection, &file, start, last).await? => break,
+                NextChunk::Open(start, _) => self.fetch_open_chunk(connection, &file, start, &ahead, progress).await,
             };
             let (verified, name, bytes) = match step {
                 // The node completed and renamed the chunk in the meantime.
@@ -273,7 +274,7 @@ impl Backup {
             let report = verified.report().map_err(BackupError::damaged(name))?;
             if report.is_of(connection.service()) {
                 for (file, name) in waiting.drain(..) {
-                    self.directory.keep_chunk(&file, name)?;
+                    self.directory.install_chunk(&file, name)?;
                     update.files.push(name.to_string());
                 }
                 self.last = report.verified;
@@ -316,7 +317,13 @@ impl Backup {
     }
 
     /// Returns whether the backup already has the committed prefix of the chunk that the node is still writing.
-    async fn has_open(&self, connection: &Connection, file: &str, start: u64, last: u64) -> Result<bool, BackupError> {
+    async fn has_open_chunk(
+        &self,
+        connection: &Connection,
+        file: &str,
+        start: u64,
+        last: u64,
+    ) -> Result<bool, BackupError> {
         if self.last.map(|known| known.seqno) != Some(last) {
             return Ok(false);
         }
@@ -329,7 +336,7 @@ impl Backup {
     }
 
     /// Downloads and verifies the committed prefix of the chunk that the node is still writing.
-    async fn fetch_open(
+    async fn fetch_open_chunk(
         &self,
         connection: &Connection,
         file: &str,
@@ -364,14 +371,14 @@ impl Backup {
             .ok()
             .filter(|name| name.committed && name.seqno > newest);
         let name = name.ok_or_else(unexpected)?;
-        let services = self.services(connection, name)?;
+        let services = self.snapshot_signers(connection, name)?;
         loop {
             let path = format!("/node/snapshot/{name}");
             let incoming = self.directory.incoming(&file);
             let fetched = fetch::fetch(connection, &path, &incoming, &file, progress).await?;
             match self.directory.verify_snapshot(name, incoming, services.clone()).await {
                 Ok(()) => {
-                    self.directory.keep_snapshot(name)?;
+                    self.directory.install_snapshot(name)?;
                     update.bytes += fetched.length;
                     update.files.push(file);
                     return Ok(());
@@ -385,7 +392,7 @@ impl Backup {
 
 impl Backup {
     /// Returns the certificates of the service identities that may have signed a snapshot.
-    fn services(&self, connection: &Connection, name: SnapshotName) -> Result<Vec<Certificate>, BackupError> {
+    fn snapshot_signers(&self, connection: &Connection, name: SnapshotName) -> Result<Vec<Certificate>, BackupError> {
         let report = self.complete.report().map_err(BackupError::damaged(name))?;
         let earlier = report.services.into_iter().map(|seen| seen.certificate);
         Ok(earlier.chain([connection.service().clone()]).collect())
@@ -395,8 +402,8 @@ impl Backup {
 /// Returns the ledger subdirectory if `directory` is a backup, or `directory` itself otherwise.
 #[must_use]
 pub fn ledger_in(directory: &Path) -> PathBuf {
-    if directory.join(directory::LOCK).is_file() {
-        directory.join(directory::LEDGER)
+    if directory.join(directory::LOCK_FILE).is_file() {
+        directory.join(directory::LEDGER_DIR)
     } else {
         directory.to_owned()
     }
@@ -404,16 +411,16 @@ pub fn ledger_in(directory: &Path) -> PathBuf {
 
 /// Parses a chunk's file name and checks that the chunk starts at `next`, the sequence number that the backup needs
 /// next.
-fn next_file(file: &str, next: u64) -> Result<Next, BackupError> {
+fn parse_next_chunk(file: &str, next: u64) -> Result<NextChunk, BackupError> {
     let name: Option<ChunkName> = file.strip_suffix(PREFIX_SUFFIX).unwrap_or(file).parse().ok();
     match name.filter(|name| !name.recovery && !name.ignored && name.end.is_some()) {
         Some(name) if name.start != next => Err(BackupError::Boundary {
             file: file.to_owned(),
             expected: next,
         }),
-        Some(name) if file == name.to_string() && name.committed => Ok(Next::Complete(name)),
+        Some(name) if file == name.to_string() && name.committed => Ok(NextChunk::Complete(name)),
         Some(name) if file == format!("{name}{PREFIX_SUFFIX}") && !name.committed => {
-            Ok(Next::Open(name.start, name.end.unwrap_or_default()))
+            Ok(NextChunk::Open(name.start, name.end.unwrap_or_default()))
         }
         _ => Err(ClientError::malformed("the ledger chunk name", format!("{file:?}")).into()),
     }
@@ -425,10 +432,12 @@ mod tests {
 
     #[test]
     fn next_chunk_must_start_where_backup_ends() {
-        assert!(matches!(next_file("ledger_5-9.committed", 5), Ok(Next::Complete(name)) if name.end == Some(9)));
+        assert!(
+            matches!(parse_next_chunk("ledger_5-9.committed", 5), Ok(NextChunk::Complete(name)) if name.end == Some(9))
+        );
         assert!(matches!(
-            next_file("ledger_5-9.committed_prefix", 5),
-            Ok(Next::Open(5, 9))
+            parse_next_chunk("ledger_5-9.committed_prefix", 5),
+            Ok(NextChunk::Open(5, 9))
         ));
         for other in [
             "ledger_4-9.committed",
@@ -436,7 +445,7 @@ mod tests {
             "ledger_1-9.committed_prefix",
         ] {
             assert!(
-                matches!(next_file(other, 5), Err(BackupError::Boundary { .. })),
+                matches!(parse_next_chunk(other, 5), Err(BackupError::Boundary { .. })),
                 "{other}"
             );
         }
@@ -449,7 +458,10 @@ mod tests {
             "ledger_05-9.committed",
             "x",
         ] {
-            assert!(matches!(next_file(wrong, 5), Err(BackupError::Client(_))), "{wrong}");
+            assert!(
+                matches!(parse_next_chunk(wrong, 5), Err(BackupError::Client(_))),
+                "{wrong}"
+            );
         }
     }
 }

@@ -26,7 +26,7 @@ impl Ballot {
     }
 
     /// Returns whether `text` is this ballot's script, ignoring differences in whitespace.
-    pub(crate) fn is_script(&self, text: &str) -> bool {
+    pub(crate) fn matches_script(&self, text: &str) -> bool {
         self.script().split_whitespace().eq(text.split_whitespace())
     }
 

@@ -103,7 +103,7 @@ impl Service {
     /// # Errors
     /// See [`Self::application`]. Returns [`ClientError::Name`] if the contract ID is invalid.
     pub async fn changes(&self, kind: ChangeKind) -> Result<Vec<Change>> {
-        match self.pages_of_changes(&kind)?.all().await {
+        match self.change_pages(&kind)?.all().await {
             Err(ClientError::Refused { status: 404, .. }) => Ok(Vec::new()),
             changes => changes,
         }
@@ -115,7 +115,7 @@ impl Service {
     /// # Errors
     /// See [`Self::changes`].
     pub async fn last_change(&self, kind: ChangeKind) -> Result<Option<Change>> {
-        let mut pages = self.pages_of_changes(&kind)?;
+        let mut pages = self.change_pages(&kind)?;
         loop {
             match pages.next().await {
                 Ok(Some(page)) if page.is_empty() => {}
@@ -128,14 +128,14 @@ impl Service {
 
     /// Returns the first page of changes of a kind, which holds the newest changes, up to a thousand.
     pub(crate) async fn newest_changes(&self, kind: &ChangeKind) -> Result<Vec<Change>> {
-        match self.pages_of_changes(kind)?.next().await {
+        match self.change_pages(kind)?.next().await {
             Ok(page) => Ok(page.unwrap_or_default()),
             Err(ClientError::Refused { status: 404, .. }) => Ok(Vec::new()),
             Err(why) => Err(why),
         }
     }
 
-    fn pages_of_changes(&self, kind: &ChangeKind) -> Result<Pages<'_, Change>> {
+    fn change_pages(&self, kind: &ChangeKind) -> Result<Pages<'_, Change>> {
         kind.contract().map(path::contract).transpose()?;
         let query = path::query(&[("kind", Some(kind.name())), ("contract", kind.contract())])?;
         Ok(Pages::new(self, format!("/app/changes{query}"), "the list of changes"))

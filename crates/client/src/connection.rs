@@ -24,8 +24,8 @@ use crate::{
     request_filter, tls, writes,
 };
 
-pub(crate) use failover::{Lag, MAX_LAG};
-use nodes::{Learned, Published};
+pub(crate) use failover::{LagBackoff, MAX_LAG};
+use nodes::{LearnedEndpoints, PublishedUrls};
 
 /// Maximum number of node URLs for one service.
 pub(crate) const MAX_ADDRESSES: usize = 16;
@@ -45,7 +45,7 @@ impl ResponseStream {
         self.response
             .chunk()
             .await
-            .map_err(|error| tls::explain(&self.url, &error))
+            .map_err(|error| tls::to_client_error(&self.url, &error))
     }
 }
 
@@ -59,8 +59,8 @@ impl ResponseStream {
 pub struct Connection {
     first: Arc<Endpoint>,
     others: Vec<Arc<Endpoint>>,
-    learned: Learned,
-    published: Arc<Published>,
+    learned: LearnedEndpoints,
+    published: Arc<PublishedUrls>,
     /// Index of the node that receives requests. 0 is `first`, followed by the entries in `others` and `learned`.
     current: AtomicUsize,
     /// Index of the node that responded most recently.
@@ -80,7 +80,7 @@ pub struct Connection {
 
 /// Determines whether a request can be retried on another node if the first node does not respond.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Repeat {
+enum RetryPolicy {
     /// Always retry. If no response arrives, the caller does not need to know whether the request took effect.
     Always,
     /// Always retry, because the request is an idempotent write. If no response arrives, the error indicates whether a
@@ -99,7 +99,7 @@ impl Connection {
         Ok(Self {
             first: Arc::new(Endpoint::new(url, &service, identity.as_ref(), None)?),
             others: Vec::new(),
-            learned: Learned::default(),
+            learned: LearnedEndpoints::default(),
             published: Arc::default(),
             current: AtomicUsize::new(0),
             answered: AtomicUsize::new(0),
@@ -130,7 +130,7 @@ impl Connection {
     pub fn requiring(mut self, policy: NodePolicy) -> Result<Self> {
         self.policy = Some(policy);
         self.redirected = Mutex::default();
-        self.learned = Learned::default();
+        self.learned = LearnedEndpoints::default();
         self.first = match self.others.is_empty() {
             true => Endpoint::new(
                 self.first.url(),
@@ -139,12 +139,12 @@ impl Connection {
                 self.policy.as_ref(),
             )?
             .into(),
-            false => self.endpoint_among_others(self.first.url())?,
+            false => self.failover_endpoint(self.first.url())?,
         };
         self.others = self
             .others
             .iter()
-            .map(|other| self.endpoint_among_others(other.url()))
+            .map(|other| self.failover_endpoint(other.url()))
             .collect::<Result<_>>()?;
         Ok(self)
     }
@@ -169,17 +169,17 @@ impl Connection {
         for url in urls {
             let url = endpoint::base_url(url.as_ref())?;
             if self.urls().count() < MAX_ADDRESSES && self.urls().all(|known| known != url) {
-                self.others.push(self.endpoint_among_others(&url)?);
+                self.others.push(self.failover_endpoint(&url)?);
             }
         }
         if !self.others.is_empty() {
-            self.first = self.endpoint_among_others(self.first.url())?;
+            self.first = self.failover_endpoint(self.first.url())?;
         }
         Ok(self)
     }
 
-    fn endpoint_among_others(&self, url: &str) -> Result<Arc<Endpoint>> {
-        Endpoint::among_others(url, &self.service, self.identity.as_ref(), self.policy.as_ref()).map(Arc::new)
+    fn failover_endpoint(&self, url: &str) -> Result<Arc<Endpoint>> {
+        Endpoint::for_failover(url, &self.service, self.identity.as_ref(), self.policy.as_ref()).map(Arc::new)
     }
 
     /// Inherits the transactions seen by a previous connection, so that
@@ -212,8 +212,8 @@ impl Connection {
     }
 
     /// Records the TLS certificate of the node that sent `response`.
-    fn note_peer(&self, response: &Response) {
-        *self.peer.lock().unwrap_or_else(PoisonError::into_inner) = endpoint::peer(response);
+    fn record_peer(&self, response: &Response) {
+        *self.peer.lock().unwrap_or_else(PoisonError::into_inner) = endpoint::peer_certificate_der(response);
     }
 
     /// Returns the pinned service certificate.
@@ -224,8 +224,8 @@ impl Connection {
 
     /// Returns whether the caller's key is in a hardware token or vault, so that a new connection may require user
     /// interaction.
-    pub(crate) fn may_need_person(&self) -> bool {
-        self.first.is_slow()
+    pub(crate) fn may_need_user_interaction(&self) -> bool {
+        self.first.handshake_may_block()
     }
 
     /// Returns the caller's member identity.
@@ -251,13 +251,13 @@ impl Connection {
 
     /// Requires subsequent responses to be at least as recent as `tx_id`. A node that lacks the transaction delays its
     /// response or defers to another node.
-    pub(crate) fn expect(&self, tx_id: TxId) {
+    pub(crate) fn require_at_least(&self, tx_id: TxId) {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         *known = (*known).max(Some(tx_id));
     }
 
     /// Returns the latest transaction known to the client. Responses must be at least this recent.
-    fn seen(&self) -> Option<TxId> {
+    fn min_response_tx(&self) -> Option<TxId> {
         self.highest_seen()
             .max(*self.known.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -295,9 +295,9 @@ impl Connection {
     /// [`ClientError::NotProven`] or [`ClientError::TooLong`].
     pub async fn send(&self, method: Method, path: &str, body: Body) -> Result<Answer> {
         let repeat = match (&method, &body) {
-            (&Method::GET, _) => Repeat::Always,
-            (_, Body::Cose(_)) => Repeat::Change,
-            _ => Repeat::IfNotSent,
+            (&Method::GET, _) => RetryPolicy::Always,
+            (_, Body::Cose(_)) => RetryPolicy::Change,
+            _ => RetryPolicy::IfNotSent,
         };
         self.exchange(self.request(method, path, body), repeat).await
     }
@@ -307,7 +307,8 @@ impl Connection {
     /// # Errors
     /// See [`Self::send`].
     pub async fn send_repeatable(&self, method: Method, path: &str, body: Body) -> Result<Answer> {
-        self.exchange(self.request(method, path, body), Repeat::Change).await
+        self.exchange(self.request(method, path, body), RetryPolicy::Change)
+            .await
     }
 
     /// Like [`Self::send`], but for an idempotent request whose outcome does not matter if the response is lost.
@@ -315,7 +316,8 @@ impl Connection {
     /// # Errors
     /// See [`Self::send`]. Never returns [`ClientError::OutcomeUnknown`].
     pub async fn send_idempotent(&self, method: Method, path: &str, body: Body) -> Result<Answer> {
-        self.exchange(self.request(method, path, body), Repeat::Always).await
+        self.exchange(self.request(method, path, body), RetryPolicy::Always)
+            .await
     }
 
     /// Like [`Self::send`], but authenticates with a bearer token (RFC 6750).
@@ -324,9 +326,9 @@ impl Connection {
     /// See [`Self::send`].
     pub async fn send_as(&self, token: &str, method: Method, path: &str, body: Body) -> Result<Answer> {
         let repeat = if method == Method::GET {
-            Repeat::Always
+            RetryPolicy::Always
         } else {
-            Repeat::IfNotSent
+            RetryPolicy::IfNotSent
         };
         self.exchange_as(token, self.request(method, path, body), repeat).await
     }
@@ -336,11 +338,11 @@ impl Connection {
     /// # Errors
     /// See [`Self::send`].
     pub async fn send_repeatable_as(&self, token: &str, method: Method, path: &str, body: Body) -> Result<Answer> {
-        self.exchange_as(token, self.request(method, path, body), Repeat::Change)
+        self.exchange_as(token, self.request(method, path, body), RetryPolicy::Change)
             .await
     }
 
-    async fn exchange_as(&self, token: &str, request: NodeRequest<'_>, repeat: Repeat) -> Result<Answer> {
+    async fn exchange_as(&self, token: &str, request: NodeRequest<'_>, repeat: RetryPolicy) -> Result<Answer> {
         let request = NodeRequest {
             token: Some(token),
             ..request
@@ -352,9 +354,9 @@ impl Connection {
     pub(crate) async fn open_stream(&self, path: &str) -> Result<ResponseStream> {
         let mut request = self.request(Method::GET, path, Body::Empty);
         request.timeout = Some(STREAM_TIMEOUT);
-        let (response, endpoint) = self.respond(&mut request, Repeat::Always).await?;
+        let (response, endpoint) = self.dispatch_request(&mut request, RetryPolicy::Always).await?;
         if response.status().is_client_error() || response.status().is_server_error() {
-            let answer = endpoint.answer(response, path).await?;
+            let answer = endpoint.read_response(response, path).await?;
             if answer.is_behind() {
                 self.use_next_node();
             }
@@ -376,29 +378,29 @@ impl Connection {
             body,
             token,
             timeout: None,
-            seen: self.seen(),
+            seen: self.min_response_tx(),
             headers: &[],
             lost: None,
         }
     }
 
     /// Sends a request to a node that has all the transactions seen in previous responses, and returns the response.
-    async fn exchange(&self, mut request: NodeRequest<'_>, repeat: Repeat) -> Result<Answer> {
+    async fn exchange(&self, mut request: NodeRequest<'_>, repeat: RetryPolicy) -> Result<Answer> {
         request_filter::check(&request.method, request.path)?;
-        if repeat == Repeat::IfNotSent {
-            self.leave_silent_node().await;
+        if repeat == RetryPolicy::IfNotSent {
+            self.leave_unresponsive_node().await;
         }
         let outcome = self.exchange_with_current_node(&mut request, repeat).await;
         // A 503 from one node says nothing about whether another node already executed the request.
         let says_nothing = outcome.as_ref().map_or(true, |answer| answer.status == 503);
-        match request.lost.filter(|_| says_nothing && repeat != Repeat::Always) {
+        match request.lost.filter(|_| says_nothing && repeat != RetryPolicy::Always) {
             Some(lost) => Err(error::unknown_outcome(lost, &request.method, request.path)),
             None => outcome,
         }
     }
 
-    async fn exchange_with_current_node(&self, request: &mut NodeRequest<'_>, repeat: Repeat) -> Result<Answer> {
-        let mut lag = Lag::new(MAX_LAG);
+    async fn exchange_with_current_node(&self, request: &mut NodeRequest<'_>, repeat: RetryPolicy) -> Result<Answer> {
+        let mut lag = LagBackoff::new(MAX_LAG);
         loop {
             let answer = self.exchange_once(request, repeat).await?;
             if !answer.is_behind() || !lag.use_next_node(self).await {
@@ -408,17 +410,17 @@ impl Connection {
     }
 
     /// Sends a request, reads the response and records its transaction ID.
-    async fn exchange_once(&self, request: &mut NodeRequest<'_>, repeat: Repeat) -> Result<Answer> {
+    async fn exchange_once(&self, request: &mut NodeRequest<'_>, repeat: RetryPolicy) -> Result<Answer> {
         let before = self.rollback_detector.highest();
-        let is_write = request.is_write || repeat != Repeat::Always;
-        let answer = self.read_answer(request, repeat).await?;
+        let is_write = request.is_write || repeat != RetryPolicy::Always;
+        let answer = self.read_response(request, repeat).await?;
         if is_write && answer.status < 300 {
             self.has_written.store(true, Relaxed);
         }
         if let Some(tx_id) = answer.tx_id.filter(|_| answer.status < 300) {
-            self.rollback_detector.note(tx_id, before);
+            self.rollback_detector.record(tx_id, before);
             if is_write {
-                writes::note(tx_id);
+                writes::record(tx_id);
             }
         }
         Ok(answer)
@@ -426,18 +428,18 @@ impl Connection {
 
     /// Sends a request and reads the entire response. Fails over to the next node if the connection is lost part way
     /// through.
-    async fn read_answer(&self, request: &mut NodeRequest<'_>, repeat: Repeat) -> Result<Answer> {
+    async fn read_response(&self, request: &mut NodeRequest<'_>, repeat: RetryPolicy) -> Result<Answer> {
         let mut nodes = self.urls().count();
         loop {
-            let (response, endpoint) = self.respond(request, repeat).await?;
-            let error = match endpoint.answer(response, request.path).await {
+            let (response, endpoint) = self.dispatch_request(request, repeat).await?;
+            let error = match endpoint.read_response(response, request.path).await {
                 Err(error @ ClientError::Unreachable { .. }) => error,
                 answer => return answer,
             };
-            request.note_lost(&error);
-            endpoint.note(false);
+            request.record_lost_response(&error);
+            endpoint.record_outcome(false);
             nodes = nodes.saturating_sub(1);
-            if repeat == Repeat::IfNotSent || nodes == 0 {
+            if repeat == RetryPolicy::IfNotSent || nodes == 0 {
                 return Err(error);
             }
             self.use_next_node();
@@ -461,7 +463,7 @@ impl Connection {
             timeout: Some(limit),
             ..self.request(Method::GET, path, Body::Empty)
         };
-        self.exchange(request, Repeat::Always).await?.success()
+        self.exchange(request, RetryPolicy::Always).await?.success()
     }
 
     /// Sends a POST request.
@@ -479,7 +481,7 @@ impl Connection {
     /// See [`Self::get`]. Can also return [`ClientError::OutcomeUnknown`].
     pub(crate) async fn post_once(&self, path: &str, body: Body) -> Result<Answer> {
         let request = self.request(Method::POST, path, body);
-        self.exchange(request, Repeat::IfNotSent).await?.success()
+        self.exchange(request, RetryPolicy::IfNotSent).await?.success()
     }
 
     /// Sends a POST request that is read-only or idempotent.

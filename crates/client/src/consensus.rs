@@ -18,7 +18,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// An endpoint that only the primary serves.
-const ON_PRIMARY: &str = "/app/nonce";
+const PRIMARY_ONLY_PATH: &str = "/app/nonce";
 
 /// A node's role in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -51,7 +51,7 @@ pub struct Consensus {
     #[serde(default)]
     leadership_state: String,
     #[serde(default)]
-    configs: Vec<Configuration>,
+    configs: Vec<RaftConfiguration>,
     #[serde(default)]
     learners: BTreeMap<String, Value>,
 }
@@ -67,7 +67,7 @@ pub struct Acknowledgement {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
-struct Configuration {
+struct RaftConfiguration {
     #[serde(default)]
     nodes: BTreeMap<String, Value>,
 }
@@ -108,17 +108,17 @@ impl Consensus {
 }
 
 #[derive(Deserialize)]
-struct NodeAnswer<T> {
+struct DetailsResponse<T> {
     details: T,
 }
 
 #[derive(Deserialize)]
 struct NodeList {
-    nodes: Vec<NodeName>,
+    nodes: Vec<NodeListEntry>,
 }
 
 #[derive(Deserialize)]
-struct NodeName {
+struct NodeListEntry {
     node_id: String,
 }
 
@@ -142,7 +142,7 @@ impl Service {
         loop {
             let mut seen = None;
             for _ in self.connection().urls() {
-                let NodeAnswer::<Consensus> { details } = self.connection().get(path).await?.json(path)?;
+                let DetailsResponse::<Consensus> { details } = self.connection().get(path).await?.json(path)?;
                 if details.is_from_primary() {
                     return Ok(details);
                 }
@@ -167,7 +167,7 @@ impl Service {
             // A single-node cluster does not report `has_quorum`.
             return Ok(consensus.has_quorum != Some(false));
         }
-        match self.connection().get(ON_PRIMARY).await {
+        match self.connection().get(PRIMARY_ONLY_PATH).await {
             Err(ClientError::Refused { status: 503, .. }) => Ok(false),
             // Any other error response still counts, because the application may not be open yet.
             Ok(_) | Err(ClientError::Refused { .. }) => Ok(true),
@@ -202,12 +202,12 @@ impl Service {
 // State, attestation evidence and transactions of an individual node.
 
 #[derive(serde::Deserialize)]
-struct TransactionId {
+struct CommitResponse {
     transaction_id: String,
 }
 
 #[derive(serde::Deserialize)]
-struct Status {
+struct TxStatusResponse {
     status: String,
 }
 
@@ -244,7 +244,7 @@ impl Service {
     /// # Errors
     /// See [`Self::network`].
     pub async fn commit(&self) -> Result<TxId> {
-        let answer: TransactionId = self.connection().get("/node/commit").await?.json("/node/commit")?;
+        let answer: CommitResponse = self.connection().get("/node/commit").await?.json("/node/commit")?;
         answer
             .transaction_id
             .parse()
@@ -257,7 +257,7 @@ impl Service {
     /// See [`Self::network`].
     pub async fn transaction_status(&self, tx_id: TxId) -> Result<String> {
         let path = format!("/node/tx?transaction_id={tx_id}");
-        let answer: Status = self.connection().get(&path).await?.json("/node/tx")?;
+        let answer: TxStatusResponse = self.connection().get(&path).await?.json("/node/tx")?;
         Ok(answer.status)
     }
 

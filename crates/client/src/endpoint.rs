@@ -22,10 +22,10 @@ use reqwest::{RequestBuilder, Response};
 use tower::{Layer, Service};
 
 use crate::{
-    Answer, Body, ClientError, Identity, NodePolicy, Result, identity::Key, node_attestation::AttestedKeys, tls,
+    Answer, Body, ClientError, Identity, NodePolicy, Result, identity::IdentityKey, node_attestation::AttestedKeys, tls,
 };
 
-pub(crate) use gate::Gate;
+pub(crate) use gate::AttestationGate;
 
 /// Maximum size of a response body, in bytes.
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
@@ -40,27 +40,27 @@ const SLOW_CONNECT_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Maximum time that sent TCP data can remain unacknowledged. A node's kernel acknowledges data however busy the node
 /// is, so exceeding this limit means that the machine or the network path is down.
-const SILENCE_LIMIT: Duration = Duration::from_secs(5);
+const TCP_UNACKED_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Idle time before the first TCP keep-alive probe, and the interval between probes.
 const KEEPALIVE: Duration = Duration::from_secs(2);
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-const TRANSACTION_ID: &str = "x-ms-ccf-transaction-id";
+const TRANSACTION_ID_HEADER: &str = "x-ms-ccf-transaction-id";
 
 /// How long an endpoint stays last in the failover order after a connection to it fails.
 const FAILURE_MEMORY: Duration = Duration::from_secs(10);
 
 /// How long after a response a node is assumed to still be alive.
-const ANSWER_MEMORY: Duration = Duration::from_secs(2);
+const RESPONSE_MEMORY: Duration = Duration::from_secs(2);
 
 /// Path used for liveness probes. Every node responds to it immediately, however busy the service is.
-const SIGN_OF_LIFE: &str = "/node/commit";
+const LIVENESS_PATH: &str = "/node/commit";
 
 /// Request header carrying the highest transaction ID that the client has seen. The response must not reflect an older
 /// state.
-const SEEN: &str = "x-cgs-seen";
+const SEEN_HEADER: &str = "x-cgs-seen";
 
 /// A request that can be sent to any node of the service.
 #[derive(Debug)]
@@ -99,7 +99,7 @@ impl<'a> NodeRequest<'a> {
     }
 
     /// Records that a node may have received the request although no response arrived.
-    pub(crate) fn note_lost(&mut self, error: &ClientError) {
+    pub(crate) fn record_lost_response(&mut self, error: &ClientError) {
         if let (None, ClientError::Unreachable { url, why }) = (&self.lost, error) {
             let url = url.clone();
             let why = why.clone();
@@ -110,13 +110,13 @@ impl<'a> NodeRequest<'a> {
 
 /// The error for a request that got no response.
 #[derive(Debug)]
-pub(crate) struct Failure {
+pub(crate) struct SendFailure {
     pub(crate) error: ClientError,
     /// Whether the node may have received the request.
     pub(crate) was_sent: bool,
 }
 
-impl Failure {
+impl SendFailure {
     fn before_sending(error: ClientError) -> Self {
         Self { error, was_sent: false }
     }
@@ -128,10 +128,10 @@ pub(crate) struct Endpoint {
     url: String,
     http: reqwest::Client,
     route: Route,
-    gate: Option<Gate>,
+    gate: Option<AttestationGate>,
     /// Whether the caller's key is in a hardware token or vault, in which case a TLS handshake may block.
     blocks: bool,
-    contact: Contact,
+    contact: ConnectedFlag,
     /// The time and outcome of the most recent request.
     last: Mutex<Option<LastRequest>>,
 }
@@ -155,23 +155,23 @@ impl Endpoint {
         identity: Option<&Identity>,
         policy: Option<&NodePolicy>,
     ) -> Result<Self> {
-        Self::with_limit(url, service, identity, policy, CONNECT_TIMEOUT)
+        Self::with_connect_timeout(url, service, identity, policy, CONNECT_TIMEOUT)
     }
 
     /// Like [`Self::new`], but with a short connect timeout, for use when there are other nodes to fail over to.
     ///
     /// # Errors
     /// See [`Self::new`].
-    pub(crate) fn among_others(
+    pub(crate) fn for_failover(
         url: &str,
         service: &Certificate,
         identity: Option<&Identity>,
         policy: Option<&NodePolicy>,
     ) -> Result<Self> {
-        Self::with_limit(url, service, identity, policy, QUICK_CONNECT_TIMEOUT)
+        Self::with_connect_timeout(url, service, identity, policy, QUICK_CONNECT_TIMEOUT)
     }
 
-    fn with_limit(
+    fn with_connect_timeout(
         url: &str,
         service: &Certificate,
         identity: Option<&Identity>,
@@ -180,15 +180,15 @@ impl Endpoint {
     ) -> Result<Self> {
         let url = base_url(url)?;
         let gate = match policy {
-            Some(policy) => Some(Gate::new(
-                Self::with_limit(&url, service, None, None, limit)?,
+            Some(policy) => Some(AttestationGate::new(
+                Self::with_connect_timeout(&url, service, None, None, limit)?,
                 policy.clone(),
             )),
             None => None,
         };
-        let proven = gate.as_ref().map(Gate::proven);
-        let contact = gate.as_ref().map(Gate::contact).unwrap_or_default();
-        let blocks = identity.is_some_and(|identity| matches!(identity.key(), Key::External(_)));
+        let proven = gate.as_ref().map(AttestationGate::attested_keys);
+        let contact = gate.as_ref().map(AttestationGate::contact).unwrap_or_default();
+        let blocks = identity.is_some_and(|identity| matches!(identity.key(), IdentityKey::External(_)));
         let limit = if blocks { SLOW_CONNECT_TIMEOUT } else { limit };
         let route = route(&url)?;
         let http = http_client(&url, tls::config(service, identity, proven)?, limit, &contact, &route)?;
@@ -209,8 +209,8 @@ impl Endpoint {
     ///
     /// # Errors
     /// See [`Self::new`].
-    pub(crate) fn of_unknown_service(url: &str, proven: Option<Arc<AttestedKeys>>) -> Result<Self> {
-        Self::without_identity(url, tls::unknown_service(proven)?, CONNECT_TIMEOUT)
+    pub(crate) fn for_unknown_service(url: &str, proven: Option<Arc<AttestedKeys>>) -> Result<Self> {
+        Self::without_identity(url, tls::unknown_service_config(proven)?, CONNECT_TIMEOUT)
     }
 
     /// Creates an endpoint that accepts any node of `service`, even if the node's certificate has expired or is for
@@ -218,13 +218,13 @@ impl Endpoint {
     ///
     /// # Errors
     /// See [`Self::new`].
-    pub(crate) fn of_any_node(url: &str, service: &Certificate) -> Result<Self> {
-        Self::without_identity(url, tls::any_node(service)?, QUICK_CONNECT_TIMEOUT)
+    pub(crate) fn for_any_node(url: &str, service: &Certificate) -> Result<Self> {
+        Self::without_identity(url, tls::any_node_config(service)?, QUICK_CONNECT_TIMEOUT)
     }
 
     fn without_identity(url: &str, tls: rustls::ClientConfig, limit: Duration) -> Result<Self> {
         let url = base_url(url)?;
-        let contact = Contact::default();
+        let contact = ConnectedFlag::default();
         let route = route(&url)?;
         let http = http_client(&url, tls, limit, &contact, &route)?;
         Ok(Self {
@@ -245,22 +245,22 @@ impl Endpoint {
 
     /// Returns whether the caller's key is in a hardware token or vault, so that connecting may wait for user
     /// interaction.
-    pub(crate) fn is_slow(&self) -> bool {
+    pub(crate) fn handshake_may_block(&self) -> bool {
         self.blocks
     }
 
     /// Returns the flag that records whether this endpoint has ever connected.
-    pub(crate) fn contact(&self) -> &Contact {
+    pub(crate) fn contact(&self) -> &ConnectedFlag {
         &self.contact
     }
 
     /// Attempts a TCP connection and returns whether it was accepted.
-    pub(crate) async fn knock(&self) -> bool {
+    pub(crate) async fn probe_tcp(&self) -> bool {
         self.route.accepts_connections().await
     }
 
     /// Records whether the node responded in time.
-    pub(crate) fn note(&self, has_answered: bool) {
+    pub(crate) fn record_outcome(&self, has_answered: bool) {
         let at = Instant::now();
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(LastRequest { has_answered, at });
     }
@@ -270,28 +270,28 @@ impl Endpoint {
     }
 
     /// Returns whether the last request failed within `FAILURE_MEMORY`.
-    pub(crate) fn has_just_failed(&self) -> bool {
+    pub(crate) fn failed_recently(&self) -> bool {
         self.last()
             .is_some_and(|last| !last.has_answered && last.at.elapsed() < FAILURE_MEMORY)
     }
 
-    /// Returns whether the last request got a response within `ANSWER_MEMORY`.
-    pub(crate) fn has_just_answered(&self) -> bool {
+    /// Returns whether the last request got a response within `RESPONSE_MEMORY`.
+    pub(crate) fn responded_recently(&self) -> bool {
         self.last()
-            .is_some_and(|last| last.has_answered && last.at.elapsed() < ANSWER_MEMORY)
+            .is_some_and(|last| last.has_answered && last.at.elapsed() < RESPONSE_MEMORY)
     }
 
     /// Returns whether the node responds to a liveness probe within `limit`.
-    pub(crate) async fn shows_life(&self, limit: Duration) -> bool {
+    pub(crate) async fn is_responsive(&self, limit: Duration) -> bool {
         let question = NodeRequest {
             timeout: Some(limit),
-            ..NodeRequest::get(SIGN_OF_LIFE)
+            ..NodeRequest::get(LIVENESS_PATH)
         };
         self.send(&question).await.is_ok()
     }
 
     /// Builds the error for a failed attestation of this node.
-    pub(crate) fn not_proven(&self, why: impl ToString) -> ClientError {
+    pub(crate) fn attestation_error(&self, why: impl ToString) -> ClientError {
         ClientError::NotProven {
             url: self.url.clone(),
             why: why.to_string(),
@@ -299,18 +299,18 @@ impl Endpoint {
     }
 
     /// Attests the node if required, then sends a request and returns the response, whatever its status.
-    pub(crate) async fn send(&self, request: &NodeRequest<'_>) -> Result<Response, Failure> {
+    pub(crate) async fn send(&self, request: &NodeRequest<'_>) -> Result<Response, SendFailure> {
         let Some(gate) = &self.gate else {
             return self.transmit(request).await;
         };
-        gate.open().await.map_err(Failure::before_sending)?;
+        gate.ensure_attested().await.map_err(SendFailure::before_sending)?;
         match self.transmit(request).await {
             // The request was not sent. A different node may now be serving this URL, so repeat the attestation.
-            Err(Failure {
+            Err(SendFailure {
                 error: ClientError::NotProven { .. },
                 ..
             }) => {
-                gate.prove().await.map_err(Failure::before_sending)?;
+                gate.attest().await.map_err(SendFailure::before_sending)?;
                 self.transmit(request).await
             }
             response => response,
@@ -324,14 +324,14 @@ impl Endpoint {
             .transmit(&NodeRequest::get(path))
             .await
             .map_err(|failure| failure.error)?;
-        let peer = peer(&response).and_then(|der| Certificate::from_der(&der).ok());
-        Ok((self.answer(response, path).await?, peer))
+        let peer = peer_certificate_der(&response).and_then(|der| Certificate::from_der(&der).ok());
+        Ok((self.read_response(response, path).await?, peer))
     }
 
-    async fn transmit(&self, request: &NodeRequest<'_>) -> Result<Response, Failure> {
-        let failed = |error: reqwest::Error| Failure {
+    async fn transmit(&self, request: &NodeRequest<'_>) -> Result<Response, SendFailure> {
+        let failed = |error: reqwest::Error| SendFailure {
             was_sent: !error.is_connect(),
-            error: match tls::explain(&self.url, &error) {
+            error: match tls::to_client_error(&self.url, &error) {
                 ClientError::Unreachable { url, why } => ClientError::Unreachable {
                     url,
                     why: self.route.explain(why),
@@ -350,7 +350,7 @@ impl Endpoint {
         };
         tls::send_with_external_key(request)
             .await
-            .ok_or_else(|| Failure {
+            .ok_or_else(|| SendFailure {
                 was_sent: true,
                 error: panicked(),
             })?
@@ -370,7 +370,7 @@ impl Endpoint {
         let builder = request
             .seen
             .into_iter()
-            .fold(builder, |builder, seen| builder.header(SEEN, seen.to_string()));
+            .fold(builder, |builder, seen| builder.header(SEEN_HEADER, seen.to_string()));
         match &request.body {
             Body::Empty => builder,
             Body::Json(value) => builder
@@ -381,11 +381,11 @@ impl Endpoint {
     }
 
     /// Reads the entire response body, along with the status and relevant headers.
-    pub(crate) async fn answer(&self, response: Response, path: &str) -> Result<Answer> {
+    pub(crate) async fn read_response(&self, response: Response, path: &str) -> Result<Answer> {
         let status = response.status().as_u16();
-        let tx_id = header(response.headers(), TRANSACTION_ID).and_then(|text| text.parse().ok());
+        let tx_id = header(response.headers(), TRANSACTION_ID_HEADER).and_then(|text| text.parse().ok());
         let retry_after = header(response.headers(), "retry-after").and_then(|text| text.parse().ok());
-        let body = self.read(response, path).await?;
+        let body = self.read_body(response, path).await?;
         Ok(Answer {
             status,
             tx_id,
@@ -394,12 +394,12 @@ impl Endpoint {
         })
     }
 
-    async fn read(&self, mut response: Response, path: &str) -> Result<Bytes> {
+    async fn read_body(&self, mut response: Response, path: &str) -> Result<Bytes> {
         let mut body = BytesMut::new();
         while let Some(part) = response
             .chunk()
             .await
-            .map_err(|error| tls::explain(&self.url, &error))?
+            .map_err(|error| tls::to_client_error(&self.url, &error))?
         {
             if body.len() + part.len() > MAX_RESPONSE_BYTES {
                 return Err(ClientError::TooLong {
@@ -414,14 +414,14 @@ impl Endpoint {
 }
 
 /// Returns the DER-encoded TLS certificate of the node that sent the response.
-pub(crate) fn peer(response: &Response) -> Option<Vec<u8>> {
+pub(crate) fn peer_certificate_der(response: &Response) -> Option<Vec<u8>> {
     let info = response.extensions().get::<reqwest::tls::TlsInfo>()?;
     info.peer_certificate().map(<[u8]>::to_vec)
 }
 
 /// Returns the primary's base URL if the response is a redirect to the primary. Such a redirect keeps the request path,
 /// whereas a redirect to a file changes it.
-pub(crate) fn redirected_to(response: &Response) -> Option<String> {
+pub(crate) fn primary_redirect_url(response: &Response) -> Option<String> {
     let asked = response.url();
     let query = asked.query().map(|query| format!("?{query}")).unwrap_or_default();
     let location = header(response.headers(), "location").filter(|_| response.status().as_u16() == 307)?;
@@ -441,7 +441,7 @@ fn http_client(
     url: &str,
     tls: rustls::ClientConfig,
     connect_timeout: Duration,
-    contact: &Contact,
+    contact: &ConnectedFlag,
     route: &Route,
 ) -> Result<reqwest::Client> {
     route
@@ -451,7 +451,7 @@ fn http_client(
         .tls_info(true)
         .https_only(true)
         .connect_timeout(connect_timeout)
-        .tcp_user_timeout(SILENCE_LIMIT)
+        .tcp_user_timeout(TCP_UNACKED_TIMEOUT)
         .tcp_keepalive(KEEPALIVE)
         .tcp_keepalive_interval(KEEPALIVE)
         .timeout(REQUEST_TIMEOUT)
@@ -505,19 +505,19 @@ pub(crate) fn base_url(text: &str) -> Result<String> {
 /// A flag that is set once an endpoint completes its first connection, including the TLS handshake. Until then, no
 /// request can have been sent.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Contact(Arc<AtomicBool>);
+pub(crate) struct ConnectedFlag(Arc<AtomicBool>);
 
-impl Contact {
-    pub(crate) fn is_made(&self) -> bool {
+impl ConnectedFlag {
+    pub(crate) fn is_set(&self) -> bool {
         self.0.load(SeqCst)
     }
 }
 
-impl<S> Layer<S> for Contact {
-    type Service = Recording<S>;
+impl<S> Layer<S> for ConnectedFlag {
+    type Service = TrackingConnector<S>;
 
-    fn layer(&self, connector: S) -> Recording<S> {
-        Recording {
+    fn layer(&self, connector: S) -> TrackingConnector<S> {
+        TrackingConnector {
             connector,
             contact: self.clone(),
         }
@@ -526,12 +526,12 @@ impl<S> Layer<S> for Contact {
 
 /// A connector that sets the endpoint's connected flag before handing a connection to the HTTP client.
 #[derive(Debug, Clone)]
-pub(crate) struct Recording<S> {
+pub(crate) struct TrackingConnector<S> {
     connector: S,
-    contact: Contact,
+    contact: ConnectedFlag,
 }
 
-impl<S, Target> Service<Target> for Recording<S>
+impl<S, Target> Service<Target> for TrackingConnector<S>
 where
     S: Service<Target>,
     S::Future: Send + 'static,

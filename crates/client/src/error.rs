@@ -16,7 +16,7 @@ use signer::SignerError;
 pub use reference::{RefusalCause, plain_reason, script_trace};
 
 /// Error code that the service returns when it does not know whether a write was committed.
-const UNCERTAIN_CODE: &str = "TransactionReplicationFailed";
+const OUTCOME_UNKNOWN_CODE: &str = "TransactionReplicationFailed";
 
 /// The result type for all client calls.
 pub type Result<T, E = ClientError> = std::result::Result<T, E>;
@@ -44,7 +44,7 @@ pub enum ClientError {
     /// A write was sent but no response arrived, so the service may have executed it.
     #[error(
         "{url} did not respond to {request}: {why}. The outcome is unknown, so the request may have taken effect. {}",
-        how_to_look(*look)
+        retry_advice(*look)
     )]
     OutcomeUnknown {
         /// The service URL.
@@ -112,7 +112,7 @@ pub enum ClientError {
         why: String,
     },
     /// The service responded with an error status.
-    #[error("{status} {code}: {}", advised(self, message))]
+    #[error("{status} {code}: {}", with_advice(self, message))]
     Refused {
         /// The HTTP status.
         status: u16,
@@ -201,7 +201,7 @@ pub enum ClientError {
     #[error(
         "nothing was sent, because the request contains {key}, which others could read in the ledger. Remove the \
          key{}",
-        if_example(key)
+        example_key_advice(key)
     )]
     PrivateKey {
         /// The location and format of the private key.
@@ -308,7 +308,7 @@ impl ClientError {
     /// unknown outcome, for example if it lost its primary before the request was committed.
     #[must_use]
     pub fn is_outcome_unknown(&self) -> bool {
-        matches!(self, Self::OutcomeUnknown { .. }) || self.code() == Some(UNCERTAIN_CODE)
+        matches!(self, Self::OutcomeUnknown { .. }) || self.code() == Some(OUTCOME_UNKNOWN_CODE)
     }
 
     /// Returns the OData error code if the error is [`Self::Refused`].
@@ -380,7 +380,7 @@ pub enum Fork {
     Alternates,
 }
 
-fn how_to_look(command: Option<&str>) -> String {
+fn retry_advice(command: Option<&str>) -> String {
     match command {
         Some(command) => format!("Check with `{command}` before you retry."),
         None => "Check the current state before you retry.".into(),
@@ -388,7 +388,7 @@ fn how_to_look(command: Option<&str>) -> String {
 }
 
 /// Returns extra advice for a PEM key, which may be quoted only as an example.
-fn if_example(key: &ExposedKey) -> &'static str {
+fn example_key_advice(key: &ExposedKey) -> &'static str {
     if key.form == "PEM" {
         ". If it is only an example, omit the lines between BEGIN and END"
     } else {
@@ -402,23 +402,23 @@ fn if_example(key: &ExposedKey) -> &'static str {
 /// advice.
 pub type Advise = fn(&ClientError) -> Option<String>;
 
-static ADVISE: OnceLock<Advise> = OnceLock::new();
+static ADVICE_HOOK: OnceLock<Advise> = OnceLock::new();
 
 /// Installs a process-wide callback that appends advice to error messages. Intended for programs that can suggest their
 /// own commands. Only the first call has an effect.
 pub fn advise_with(advise: Advise) {
     // Only the first callback is kept.
-    let _ = ADVISE.set(advise);
+    let _ = ADVICE_HOOK.set(advise);
 }
 
 /// Returns the installed callback's advice for an error, or `otherwise` if there is none.
 fn next_step(error: &ClientError, otherwise: &str) -> String {
-    let step = ADVISE.get().and_then(|advise| advise(error));
+    let step = ADVICE_HOOK.get().and_then(|advise| advise(error));
     step.unwrap_or_else(|| otherwise.to_owned())
 }
 
 /// Returns the service's error message, followed by any advice as a separate sentence.
-fn advised(error: &ClientError, message: &str) -> String {
+fn with_advice(error: &ClientError, message: &str) -> String {
     let message = plain_reason(message);
     let step = next_step(error, "");
     if step.is_empty() {
@@ -432,7 +432,7 @@ fn advised(error: &ClientError, message: &str) -> String {
 // Errors for requests that got no response from any node.
 
 /// Maps path fragments of write requests to the command that shows whether the write took effect. The first match wins.
-const LOOK: [(&str, &str); 9] = [
+const STATUS_COMMANDS: [(&str, &str); 9] = [
     ("/secrets/", "cgs secret list"),
     ("/events", "cgs event list"),
     ("/app/contracts/", "cgs contract show"),
@@ -450,7 +450,7 @@ pub(crate) fn unknown_outcome(error: ClientError, method: &Method, path: &str) -
         return error;
     };
     let path = path.split('?').next().unwrap_or_default();
-    let look = LOOK
+    let look = STATUS_COMMANDS
         .iter()
         .find(|(part, _)| path.contains(part))
         .map(|(_, command)| *command);
@@ -464,9 +464,9 @@ pub(crate) fn unknown_outcome(error: ClientError, method: &Method, path: &str) -
 
 /// Accumulates the errors from trying one request on several nodes.
 #[derive(Debug, Default)]
-pub(crate) struct Failures(Option<ClientError>);
+pub(crate) struct NodeFailures(Option<ClientError>);
 
-impl Failures {
+impl NodeFailures {
     pub(crate) fn add(&mut self, error: ClientError) {
         self.0 = Some(match self.0.take() {
             Some(earlier) => combine(earlier, error),
@@ -493,12 +493,12 @@ fn combine(first: ClientError, second: ClientError) -> ClientError {
                 why: format!("{why}; {other} is also unreachable: {also}"),
             }
         }
-        (first, second) if weight(&second) > weight(&first) => second,
+        (first, second) if informativeness(&second) > informativeness(&first) => second,
         (first, _) => first,
     }
 }
 
-fn weight(error: &ClientError) -> u8 {
+fn informativeness(error: &ClientError) -> u8 {
     match error {
         ClientError::Unreachable { .. } => 0,
         ClientError::TlsCertificate { .. } => 1,

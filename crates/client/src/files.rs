@@ -15,7 +15,7 @@ use crate::{ClientError, Result};
 const MAX_FILE_BYTES: u64 = 8 << 20;
 
 /// Returns a closure that wraps an I/O error together with the file's path.
-pub(crate) fn failed(path: &Path) -> impl Fn(std::io::Error) -> ClientError {
+pub(crate) fn io_error(path: &Path) -> impl Fn(std::io::Error) -> ClientError {
     move |source| ClientError::File {
         path: path.to_path_buf(),
         source,
@@ -23,25 +23,25 @@ pub(crate) fn failed(path: &Path) -> impl Fn(std::io::Error) -> ClientError {
 }
 
 /// Reads a file as text, in any encoding that [`strict_input::text`] supports.
-pub(crate) fn text(path: &Path) -> Result<String> {
+pub(crate) fn read_text(path: &Path) -> Result<String> {
     File::open(path)
         .and_then(|file| strict_input::text::read(file, MAX_FILE_BYTES))
-        .map_err(failed(path))
+        .map_err(io_error(path))
 }
 
 /// Reads and deserialises a JSON file. `what` describes the expected content in errors.
-pub(crate) fn json<T: DeserializeOwned>(path: &Path, what: &'static str) -> Result<T> {
+pub(crate) fn read_json<T: DeserializeOwned>(path: &Path, what: &'static str) -> Result<T> {
     let content = |why: serde_json::Error| ClientError::Content {
         path: path.to_path_buf(),
         what,
         why: why.to_string(),
     };
-    serde_json::from_str(&text(path)?).map_err(content)
+    serde_json::from_str(&read_text(path)?).map_err(content)
 }
 
 /// Reads a JSON file, returning `None` if it does not exist.
-pub(crate) fn optional_json<T: DeserializeOwned>(path: &Path, what: &'static str) -> Result<Option<T>> {
-    match json(path, what) {
+pub(crate) fn read_optional_json<T: DeserializeOwned>(path: &Path, what: &'static str) -> Result<Option<T>> {
+    match read_json(path, what) {
         Err(ClientError::File { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => Ok(None),
         result => result.map(Some),
     }
@@ -50,24 +50,24 @@ pub(crate) fn optional_json<T: DeserializeOwned>(path: &Path, what: &'static str
 /// Removes a file if it exists.
 pub(crate) fn remove(path: &Path) -> Result<()> {
     match fs::remove_file(path) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(failed(path)(error)),
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(io_error(path)(error)),
         _ => Ok(()),
     }
 }
 
 /// Creates a directory and any missing parents with mode 0700.
-pub(crate) fn private_directory(path: &Path) -> Result<()> {
+pub(crate) fn create_private_directory(path: &Path) -> Result<()> {
     fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)
         .create(path)
-        .map_err(failed(path))
+        .map_err(io_error(path))
 }
 
 /// Replaces a file atomically and durably, so that it has either the old or the new content after a power failure. The
 /// file is readable only by its owner.
 pub(crate) fn replace(path: &Path, content: &[u8]) -> Result<()> {
-    strict_input::text::replace(path, content, Access::Owner).map_err(failed(path))
+    strict_input::text::replace(path, content, Access::Owner).map_err(io_error(path))
 }
 
 /// Blocks until it acquires an exclusive lock on a file, creating the file if necessary. Dropping the returned file
@@ -79,7 +79,7 @@ pub(crate) fn lock(path: &Path) -> Result<File> {
         .truncate(false)
         .mode(0o600)
         .open(path)
-        .map_err(failed(path))?;
-    file.lock().map_err(failed(path))?;
+        .map_err(io_error(path))?;
+    file.lock().map_err(io_error(path))?;
     Ok(file)
 }

@@ -43,12 +43,12 @@ pub enum MemberRequest<'a> {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct StateDigest {
+struct StateDigestResponse {
     state_digest: String,
 }
 
 impl Service {
-    pub(crate) async fn gov(&self, path: &str) -> Result<Answer> {
+    pub(crate) async fn get_governance(&self, path: &str) -> Result<Answer> {
         self.connection().get(&format!("/gov/{path}?{API_VERSION}")).await
     }
 
@@ -132,7 +132,7 @@ impl Service {
     /// # Errors
     /// See [`ClientError`], which applies to every method.
     pub async fn service_info(&self) -> Result<ServiceInfo> {
-        self.gov("service/info").await?.json("/gov/service/info")
+        self.get_governance("service/info").await?.json("/gov/service/info")
     }
 
     /// Returns the constitution's source code, byte for byte (`GET /gov/service/constitution`).
@@ -140,7 +140,7 @@ impl Service {
     /// # Errors
     /// See [`Self::service_info`].
     pub async fn constitution(&self) -> Result<String> {
-        self.gov("service/constitution")
+        self.get_governance("service/constitution")
             .await?
             .text("/gov/service/constitution")
     }
@@ -150,7 +150,10 @@ impl Service {
     /// # Errors
     /// See [`Self::service_info`].
     pub async fn members(&self) -> Result<Vec<Member>> {
-        let mut members: Vec<Member> = self.gov("service/members").await?.list("/gov/service/members")?;
+        let mut members: Vec<Member> = self
+            .get_governance("service/members")
+            .await?
+            .list("/gov/service/members")?;
         members.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(members)
     }
@@ -161,7 +164,7 @@ impl Service {
     /// See [`Self::service_info`].
     pub async fn update_state_digest(&self) -> Result<String> {
         let answer = self.submit(MemberRequest::StateDigest).await?;
-        Ok(answer.json::<StateDigest>("the state digest")?.state_digest)
+        Ok(answer.json::<StateDigestResponse>("the state digest")?.state_digest)
     }
 
     /// Acknowledges a state digest, which makes an Accepted member Active.
@@ -178,7 +181,7 @@ impl Service {
         let digests = format!("members/state-digests/{}", self.connection().identity()?.id());
         let (update, ack) = (format!("{digests}:update"), format!("{digests}:ack"));
         let answer = self.sign_and_post(&update, "state_digest", b"").await?;
-        let digest = answer.json::<StateDigest>("the state digest")?.state_digest;
+        let digest = answer.json::<StateDigestResponse>("the state digest")?.state_digest;
         let payload = json!({ statement.field(): digest }).to_string();
         self.sign_and_post(&ack, "ack", payload.as_bytes()).await.map(drop)
     }
@@ -204,7 +207,9 @@ impl Service {
     /// # Errors
     /// See [`Self::service_info`].
     pub async fn proposals(&self) -> Result<Vec<Proposal>> {
-        self.gov("members/proposals").await?.list("/gov/members/proposals")
+        self.get_governance("members/proposals")
+            .await?
+            .list("/gov/members/proposals")
     }
 
     /// Returns the proposal with the given ID.
@@ -212,7 +217,7 @@ impl Service {
     /// # Errors
     /// See [`Self::service_info`].
     pub async fn proposal(&self, id: &str) -> Result<Proposal> {
-        let proposal: Proposal = self.gov(&proposal_path(id)?).await?.json("the proposal")?;
+        let proposal: Proposal = self.get_governance(&proposal_path(id)?).await?.json("the proposal")?;
         if proposal.id == id {
             return Ok(proposal);
         }
@@ -232,7 +237,7 @@ impl Service {
             #[serde(default)]
             actions: Vec<Action>,
         }
-        let answer = self.gov(&(proposal_path(id)? + "/actions")).await?;
+        let answer = self.get_governance(&(proposal_path(id)? + "/actions")).await?;
         Ok(answer.json::<Actions>("the proposal's actions")?.actions)
     }
 

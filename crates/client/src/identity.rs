@@ -29,7 +29,7 @@ pub const PASSPHRASE: &str = "CGS_PASSPHRASE";
 #[derive(Debug)]
 pub struct Identity {
     certificate: Certificate,
-    key: Key,
+    key: IdentityKey,
     id: Arc<str>,
     /// The key's location in a hardware token or vault, if the key was opened by reference.
     reference: Option<KeyReference>,
@@ -37,14 +37,14 @@ pub struct Identity {
 
 /// A member's private key.
 #[derive(Debug, Clone)]
-pub(crate) enum Key {
+pub(crate) enum IdentityKey {
     /// A key held in memory.
     Local(Arc<SigningKey>),
     /// A key held in a hardware token or vault.
     External(Arc<dyn ExternalKey>),
 }
 
-impl Key {
+impl IdentityKey {
     pub(crate) fn public(&self) -> &PublicKey {
         match self {
             Self::Local(key) => key.public(),
@@ -92,7 +92,7 @@ impl Identity {
     /// # Errors
     /// [`CryptoError::Key`] if the key does not match the certificate.
     pub fn new(certificate: Certificate, key: SigningKey) -> Result<Self> {
-        Self::with_key(certificate, Key::Local(Arc::new(key)))
+        Self::with_key(certificate, IdentityKey::Local(Arc::new(key)))
     }
 
     /// Creates an identity whose key stays in a hardware token or vault. The key signs requests and TLS handshakes on
@@ -101,10 +101,10 @@ impl Identity {
     /// # Errors
     /// See [`Self::new`].
     pub fn with_external_key(certificate: Certificate, key: Arc<dyn ExternalKey>) -> Result<Self> {
-        Self::with_key(certificate, Key::External(key))
+        Self::with_key(certificate, IdentityKey::External(key))
     }
 
-    fn with_key(certificate: Certificate, key: Key) -> Result<Self> {
+    fn with_key(certificate: Certificate, key: IdentityKey) -> Result<Self> {
         if certificate.public_key()? != *key.public() {
             let why = "the key does not match the certificate".into();
             return Err(CryptoError::Key {
@@ -134,7 +134,7 @@ impl Identity {
     /// [`ClientError::Signer`] for a key reference.
     pub fn read(certificate_file: &Path, key_file: &Path) -> Result<Self> {
         if let Some(reference) = KeyReference::parse(key_file) {
-            return Self::open(certificate_file, key_file, &reference?);
+            return Self::open_external(certificate_file, key_file, &reference?);
         }
         let of_member = |why| ClientError::key_file(certificate_file, "a member certificate", why);
         let keys = || read_key_file(key_file, PRIVATE_KEY);
@@ -165,7 +165,7 @@ impl Identity {
     }
 
     /// Opens a key in a hardware token or vault.
-    fn open(certificate_file: &Path, key_file: &Path, reference: &KeyReference) -> Result<Self> {
+    fn open_external(certificate_file: &Path, key_file: &Path, reference: &KeyReference) -> Result<Self> {
         let opened = signer::open(reference, &|| passphrase_for(key_file))?;
         if certificate_file == key_file {
             let missing = || {
@@ -232,7 +232,7 @@ impl Identity {
         &self.certificate
     }
 
-    pub(crate) fn key(&self) -> &Key {
+    pub(crate) fn key(&self) -> &IdentityKey {
         &self.key
     }
 
@@ -265,8 +265,8 @@ impl Identity {
     /// Decrypts an [`hpke`] message that was encrypted to this identity's key.
     pub(crate) async fn decrypt(&self, info: &[u8], sealed: Vec<u8>) -> Result<Zeroizing<Vec<u8>>> {
         match &self.key {
-            Key::Local(key) => Ok(hpke::open(key, info, &sealed)?),
-            Key::External(key) => {
+            IdentityKey::Local(key) => Ok(hpke::open(key, info, &sealed)?),
+            IdentityKey::External(key) => {
                 let key = key.clone();
                 let info = info.to_vec();
                 run_blocking(move || hpke::open_with(key.public(), &info, &sealed, |peer| Ok(key.agree(peer)?))).await
@@ -289,7 +289,7 @@ impl Identity {
             proposal_id,
             reason,
         };
-        if let Key::Local(_) = self.key {
+        if let IdentityKey::Local(_) = self.key {
             return self.key.sign(&header, payload);
         }
         let key = self.key.clone();
@@ -320,10 +320,10 @@ impl Identity {
 /// Reads a file that contains certificates or keys.
 pub(crate) fn read_key_file(path: &Path, what: &'static str) -> Result<KeyFile> {
     let mut bytes = Zeroizing::new(Vec::new());
-    let file = File::open(path).map_err(files::failed(path))?;
+    let file = File::open(path).map_err(files::io_error(path))?;
     file.take(MAX_KEY_FILE_BYTES + 1)
         .read_to_end(&mut bytes)
-        .map_err(files::failed(path))?;
+        .map_err(files::io_error(path))?;
     if bytes.len() as u64 > MAX_KEY_FILE_BYTES {
         return Err(ClientError::Content {
             path: path.to_path_buf(),

@@ -5,25 +5,25 @@ mod items;
 use crypto::shell_word;
 use serde::{Deserialize, Serialize};
 
-use crate::{Action, Member, Names, Proposal, Result, Service, concurrent::join_all, profile::short};
+use crate::{Action, Member, Names, Proposal, Result, Service, concurrent::join_all, profile::abbreviate_id};
 
 /// Summary line for an [`InboxKind::Membership`] item.
-const MEMBERSHIP: &str = "membership in the consortium";
+const MEMBERSHIP_SUMMARY: &str = "membership in the consortium";
 
 /// Summary line for an [`InboxKind::Resume`] item.
-const RESUME: &str = "service restart";
+const RESUME_SUMMARY: &str = "service restart";
 
 /// Length of an abbreviated proposal ID in a suggested command.
 const SHORT_ID_CHARS: usize = 12;
 
 /// Maximum number of actions listed in a proposal summary.
-const MAX_NAMED: usize = 3;
+const MAX_SUMMARY_ACTIONS: usize = 3;
 
 /// Maximum length of an action's subject in a summary, in characters.
 const MAX_SUBJECT_CHARS: usize = 40;
 
 /// The action arguments that identify what an action applies to.
-const SUBJECTS: [&str; 4] = ["contractId", "documentId", "member_id", "option"];
+const SUBJECT_ARGUMENTS: [&str; 4] = ["contractId", "documentId", "member_id", "option"];
 
 /// Everything that awaits the caller's decision, newest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -188,16 +188,16 @@ impl InboxItem {
 /// are strings supplied by the proposer.
 #[must_use]
 pub fn summarize_actions(actions: &[Action]) -> String {
-    summary_of(actions, actions.len())
+    summarize_first_actions(actions, actions.len())
 }
 
 /// Like [`summarize_actions`], where `actions` holds only the first actions of a proposal that has `count` in total.
-fn summary_of(actions: &[Action], count: usize) -> String {
+fn summarize_first_actions(actions: &[Action], count: usize) -> String {
     let words = actions.iter().map(|action| match subject(action) {
         Some(subject) => format!("{} {}", action.name, shorten(subject)),
         None => action.name.clone(),
     });
-    let named: Vec<String> = words.take(MAX_NAMED).collect();
+    let named: Vec<String> = words.take(MAX_SUMMARY_ACTIONS).collect();
     match count.saturating_sub(named.len()) {
         0 => named.join(", "),
         more => format!("{} and {more} more", named.join(", ")),
@@ -205,7 +205,7 @@ fn summary_of(actions: &[Action], count: usize) -> String {
 }
 
 /// Returns the ID of the contract that an action applies to.
-pub(crate) fn contract_of(action: &Action) -> Option<&str> {
+pub(crate) fn action_contract_id(action: &Action) -> Option<&str> {
     let args = action.args.as_ref()?;
     args.get("contractId")
         .or_else(|| args.get("document")?.get("contractId"))?
@@ -214,13 +214,13 @@ pub(crate) fn contract_of(action: &Action) -> Option<&str> {
 
 fn subject(action: &Action) -> Option<&str> {
     let args = action.args.as_ref()?;
-    let named = SUBJECTS.into_iter().find_map(|name| args.get(name)?.as_str());
+    let named = SUBJECT_ARGUMENTS.into_iter().find_map(|name| args.get(name)?.as_str());
     named.or_else(|| args.get("member_data")?.get("identifier")?.as_str())
 }
 
 fn shorten(subject: &str) -> String {
     if crypto::is_sha256(subject) {
-        return short(subject).to_owned();
+        return abbreviate_id(subject).to_owned();
     }
     let more = if subject.chars().nth(MAX_SUBJECT_CHARS).is_some() {
         "…"
@@ -236,7 +236,7 @@ impl Service {
     /// Builds the caller's inbox on the client. For an active voting member, it lists the open proposals that the
     /// member has not voted on and any restart that it has not confirmed. For an inactive member, it lists only the
     /// pending activation.
-    async fn awaiting_proposals(&self, members: &[Member]) -> Result<Vec<InboxItem>> {
+    async fn fallback_inbox_items(&self, members: &[Member]) -> Result<Vec<InboxItem>> {
         let me = self.connection().identity()?.id();
         let Some(member) = members.iter().find(|member| member.id == me) else {
             return Ok(Vec::new());
@@ -245,7 +245,7 @@ impl Service {
             return Ok(vec![InboxItem::new(
                 InboxKind::Membership,
                 me.to_owned(),
-                MEMBERSHIP.into(),
+                MEMBERSHIP_SUMMARY.into(),
             )]);
         }
         if !member.is_counted() {
@@ -254,12 +254,13 @@ impl Service {
         let names = Names::new(members);
         let open = self.proposals().await?.into_iter().filter(Proposal::is_open);
         let items = join_all(
-            open.map(|proposal| self.awaiting_proposal(proposal, me, &names))
+            open.map(|proposal| self.pending_proposal_item(proposal, me, &names))
                 .collect(),
         )
         .await;
         let resume = self.resume_status().await?.filter(|status| status.awaits(me));
-        let resume = resume.map(|status| InboxItem::new(InboxKind::Resume, status.counter.to_string(), RESUME.into()));
+        let resume =
+            resume.map(|status| InboxItem::new(InboxKind::Resume, status.counter.to_string(), RESUME_SUMMARY.into()));
         resume
             .map(Ok)
             .into_iter()
@@ -267,7 +268,7 @@ impl Service {
             .collect()
     }
 
-    async fn awaiting_proposal(&self, proposal: Proposal, me: &str, names: &Names) -> Result<Option<InboxItem>> {
+    async fn pending_proposal_item(&self, proposal: Proposal, me: &str, names: &Names) -> Result<Option<InboxItem>> {
         if self.ballot(&proposal.id, me).await?.is_some() {
             return Ok(None);
         }
@@ -276,7 +277,7 @@ impl Service {
             return Ok(None);
         }
         Ok(Some(InboxItem {
-            contract: actions.iter().find_map(contract_of).map(str::to_owned),
+            contract: actions.iter().find_map(action_contract_id).map(str::to_owned),
             by_name: Some(names.of(&proposal.proposer_id).to_owned()),
             by: Some(proposal.proposer_id),
             ..InboxItem::new(InboxKind::Proposal, proposal.id, summarize_actions(&actions))

@@ -5,9 +5,9 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use crate::{AppVersion, NodePolicy, Result, Service, files};
+use node_policy::fetch_node_policy;
 pub(crate) use node_policy::join_policy;
 pub use node_policy::trust_on_first_use;
-use node_policy::voted_policy;
 
 /// An invitation to become a member. It lists the properties that the invited party checks the service against (D42).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +46,7 @@ impl Invitation {
             true => None,
             false => Some(NodePolicy {
                 promised: true,
-                ..voted_policy(service.connection()).await?
+                ..fetch_node_policy(service.connection()).await?
             }),
         };
         Ok(Self {
@@ -65,7 +65,7 @@ impl Invitation {
     /// # Errors
     /// [`ClientError::File`](crate::ClientError::File) or [`ClientError::Content`](crate::ClientError::Content).
     pub fn read(path: &Path) -> Result<Self> {
-        files::json(path, "an invitation file created by `cgs member invite`")
+        files::read_json(path, "an invitation file created by `cgs member invite`")
     }
 
     /// Writes the invitation as indented JSON.
@@ -75,7 +75,7 @@ impl Invitation {
     pub fn write(&self, path: &Path) -> Result<()> {
         let text =
             serde_json::to_string_pretty(self).map_err(|why| crate::ClientError::malformed("the invitation", why))?;
-        std::fs::write(path, text + "\n").map_err(files::failed(path))
+        std::fs::write(path, text + "\n").map_err(files::io_error(path))
     }
 }
 

@@ -38,7 +38,7 @@ impl KnownService {
 
     /// Returns the updated cache after the profile has moved away from `url`. The published node URLs are demoted too,
     /// because they may belong to a service that a recovery has replaced.
-    pub(crate) fn leaving(self, url: &str) -> Self {
+    pub(crate) fn after_move(self, url: &str) -> Self {
         let mut left = vec![url.to_owned()];
         for known in self.addresses.into_iter().chain(self.left) {
             if left.len() < MAX_ADDRESSES && !left.contains(&known) {
@@ -55,7 +55,7 @@ impl KnownService {
 
     /// Merges in freshly fetched information, keeping the cached value for anything that could not be fetched. An older
     /// or busy service is not an error.
-    pub(crate) fn refreshed(
+    pub(crate) fn with_refreshed(
         self,
         addresses: Result<Vec<String>>,
         witnesses: Result<Witnesses>,

@@ -38,7 +38,7 @@ const RETRY_WINDOW: Duration = Duration::from_secs(3);
 
 /// How long to keep retrying a request whose response was lost. This leaves time for the nodes to elect a new primary,
 /// even if the old primary hung while handling the request.
-const LOST_ANSWER_WINDOW: Duration = Duration::from_secs(10);
+const LOST_RESPONSE_WINDOW: Duration = Duration::from_secs(10);
 
 /// An application's error type that can wrap a [`ClientError`].
 pub trait ServiceError: From<ClientError> + Send {
@@ -88,7 +88,7 @@ pub trait ServiceSource: Send + Sync {
 #[derive(Debug)]
 pub struct LiveService<S> {
     source: S,
-    opened: Mutex<Opened>,
+    opened: Mutex<OpenServiceState>,
     attempts: SingleFlight,
     /// Whether the latest check found that the service's ledger does not extend the pinned receipt.
     is_refused: Arc<AtomicBool>,
@@ -96,20 +96,20 @@ pub struct LiveService<S> {
 
 /// A future that opens or rechecks the service. It is boxed because callers nest it in their own futures, and the
 /// compiler limits the nesting depth of types.
-type Renewing<'a, E> = Pin<Box<dyn Future<Output = Result<Arc<Service>, E>> + Send + 'a>>;
+type RenewFuture<'a, E> = Pin<Box<dyn Future<Output = Result<Arc<Service>, E>> + Send + 'a>>;
 
 /// The most recently opened service.
 #[derive(Debug, Default)]
-struct Opened {
+struct OpenServiceState {
     service: Option<Arc<Service>>,
     /// Whether the service has presented a different certificate since it was opened.
     is_outdated: bool,
 }
 
-impl Opened {
+impl OpenServiceState {
     /// Returns whether the connection must be replaced, because the service has a new certificate or the connection
     /// cannot learn any more node URLs.
-    fn must_open_again(&self) -> bool {
+    fn must_reopen(&self) -> bool {
         let is_full = |service: &Arc<Service>| service.connection().is_full();
         self.is_outdated || self.service.as_ref().is_some_and(is_full)
     }
@@ -142,7 +142,7 @@ impl<S: ServiceSource> LiveService<S> {
     }
 
     /// Locks the state. The guard is never held across an await point.
-    fn lock(&self) -> MutexGuard<'_, Opened> {
+    fn lock(&self) -> MutexGuard<'_, OpenServiceState> {
         self.opened.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -153,34 +153,34 @@ impl<S: ServiceSource> LiveService<S> {
     /// Any error from [opening the service](ServiceSource::open). Callers that wait for the same attempt receive the
     /// same error.
     pub async fn service(&self) -> Result<Arc<Service>, S::Error> {
-        self.attempts.run(|| self.usable(), self.renewed()).await
+        self.attempts.run(|| self.usable_service(), self.renew()).await
     }
 
-    fn usable(&self) -> Result<Option<Arc<Service>>, S::Error> {
+    fn usable_service(&self) -> Result<Option<Arc<Service>>, S::Error> {
         if !self.source.admits()? {
             return Ok(None);
         }
         let opened = self.lock();
-        let current = opened.service.as_ref().filter(|_| !opened.must_open_again());
+        let current = opened.service.as_ref().filter(|_| !opened.must_reopen());
         Ok(current.filter(|service| !service.connection().is_doubtful()).cloned())
     }
 
     /// Rechecks the open service, or opens a new connection if necessary.
-    fn renewed(&self) -> Renewing<'_, S::Error> {
+    fn renew(&self) -> RenewFuture<'_, S::Error> {
         Box::pin(async {
             let earlier = self.opened();
-            let must_open_again = self.lock().must_open_again();
+            let must_open_again = self.lock().must_reopen();
             if let Some(service) = earlier.as_ref().filter(|_| !must_open_again)
                 && self.source.admits()?
             {
-                match self.judged(self.source.check(service).await) {
-                    Err(why) if has_changed(&why) && self.source.can_follow() => {}
+                match self.record_check(self.source.check(service).await) {
+                    Err(why) if is_service_changed(&why) && self.source.can_follow() => {}
                     checked => return checked.map(|()| service.clone()),
                 }
             }
-            let service = Arc::new(self.judged(self.source.open(earlier).await)?);
-            tokio::spawn(nodes::follow(Arc::downgrade(&service), self.is_refused.clone()));
-            *self.lock() = Opened {
+            let service = Arc::new(self.record_check(self.source.open(earlier).await)?);
+            tokio::spawn(nodes::track_nodes(Arc::downgrade(&service), self.is_refused.clone()));
+            *self.lock() = OpenServiceState {
                 service: Some(service.clone()),
                 is_outdated: false,
             };
@@ -195,13 +195,13 @@ impl<S: ServiceSource> LiveService<S> {
     /// [`ClientError::Forked`] if the service's ledger does not extend the pinned receipt.
     pub async fn keep_pin(&self) -> Result<(), S::Error> {
         match self.opened() {
-            Some(service) => self.judged(self.source.keep_pin(&service).await),
+            Some(service) => self.record_check(self.source.keep_pin(&service).await),
             None => Ok(()),
         }
     }
 
     /// Updates `is_refused` from the outcome of a pinned receipt check, and passes the outcome through.
-    fn judged<T>(&self, checked: Result<T, S::Error>) -> Result<T, S::Error> {
+    fn record_check<T>(&self, checked: Result<T, S::Error>) -> Result<T, S::Error> {
         match &checked {
             Ok(_) => self.is_refused.store(false, Relaxed),
             Err(why) if matches!(why.as_client_error(), Some(ClientError::Forked { .. })) => {
@@ -224,7 +224,7 @@ impl<S: ServiceSource> LiveService<S> {
     {
         let started = Instant::now();
         let mut backoff = MIN_BACKOFF;
-        let mut lost = LostAnswer::default();
+        let mut lost = LostResponse::default();
         for _ in 1..MAX_ATTEMPTS {
             let outcome = self.send_once(&request).await;
             let pause = match &outcome {
@@ -234,13 +234,13 @@ impl<S: ServiceSource> LiveService<S> {
                     .retry_after
                     .map_or(backoff, |seconds| Duration::from_secs(seconds).min(MAX_BACKOFF)),
                 Err(why) if is_repeatable && started.elapsed() < retry_window(why) => backoff,
-                _ => return lost.or(outcome),
+                _ => return lost.resolve(outcome),
             };
-            lost.note(&outcome);
+            lost.record(&outcome);
             tokio::time::sleep(pause).await;
             backoff *= 2;
         }
-        lost.or(self.send_once(&request).await)
+        lost.resolve(self.send_once(&request).await)
     }
 
     async fn send_once<F>(&self, request: &impl Fn(Arc<Service>) -> F) -> Result<Answer, S::Error>
@@ -249,19 +249,19 @@ impl<S: ServiceSource> LiveService<S> {
     {
         let mut service = self.service().await?;
         let mut answer = request(service.clone()).await;
-        if matches!(answer, Err(ClientError::ServiceChanged { .. })) && self.is_renewable(&service) {
+        if matches!(answer, Err(ClientError::ServiceChanged { .. })) && self.mark_certificate_changed(&service) {
             // The request was never sent, so it is safe to retry on the reopened service.
             service = self.service().await?;
             answer = request(service.clone()).await;
         }
         let answer = answer?;
-        self.check(&service).await?;
+        self.check_for_rollback(&service).await?;
         Ok(answer)
     }
 
     /// Records that `service` presented a different certificate, and returns whether the service can be reopened.
-    fn is_renewable(&self, service: &Arc<Service>) -> bool {
-        let is_current = |opened: &Opened| {
+    fn mark_certificate_changed(&self, service: &Arc<Service>) -> bool {
+        let is_current = |opened: &OpenServiceState| {
             opened
                 .service
                 .as_ref()
@@ -281,7 +281,7 @@ impl<S: ServiceSource> LiveService<S> {
 
     /// Checks that a restarted service still has its previous transactions. Runs before a response is returned to the
     /// caller.
-    async fn check(&self, service: &Service) -> Result<(), S::Error> {
+    async fn check_for_rollback(&self, service: &Service) -> Result<(), S::Error> {
         let settled = || {
             self.source.admits()?;
             Ok((!service.connection().is_doubtful()).then_some(Ok(())))
@@ -289,8 +289,8 @@ impl<S: ServiceSource> LiveService<S> {
         // Do not share a certificate change error with the requests waiting on this check, because they can reopen the
         // service.
         let check = async {
-            match self.judged(self.source.check(service).await) {
-                Err(why) if has_changed(&why) => Ok(Err(why)),
+            match self.record_check(self.source.check(service).await) {
+                Err(why) if is_service_changed(&why) => Ok(Err(why)),
                 checked => checked.map(Ok),
             }
         };
@@ -317,10 +317,10 @@ impl<S: ServiceSource> LiveService<S> {
 /// The error from an attempt that the service may have executed. It is retained because a later attempt's failure says
 /// nothing about that outcome.
 #[derive(Debug, Default)]
-struct LostAnswer(Option<ClientError>);
+struct LostResponse(Option<ClientError>);
 
-impl LostAnswer {
-    fn note<E: ServiceError>(&mut self, outcome: &Result<Answer, E>) {
+impl LostResponse {
+    fn record<E: ServiceError>(&mut self, outcome: &Result<Answer, E>) {
         let error = match outcome {
             Ok(answer) if is_uncertain(answer) => answer.refusal(),
             Ok(_) => return,
@@ -344,7 +344,7 @@ impl LostAnswer {
 
     /// Returns the final attempt's outcome, unless that attempt had no effect and a previous attempt may have been
     /// executed.
-    fn or<E: ServiceError>(self, outcome: Result<Answer, E>) -> Result<Answer, E> {
+    fn resolve<E: ServiceError>(self, outcome: Result<Answer, E>) -> Result<Answer, E> {
         let has_done_nothing = match &outcome {
             Ok(answer) => answer.status == 503,
             Err(why) => matches!(why.as_client_error(), Some(ClientError::Unreachable { .. })),
@@ -356,7 +356,7 @@ impl LostAnswer {
     }
 }
 
-fn has_changed(error: &impl ServiceError) -> bool {
+fn is_service_changed(error: &impl ServiceError) -> bool {
     matches!(error.as_client_error(), Some(ClientError::ServiceChanged { .. }))
 }
 
@@ -364,7 +364,7 @@ fn has_changed(error: &impl ServiceError) -> bool {
 fn retry_window(error: &impl ServiceError) -> Duration {
     match error.as_client_error() {
         Some(ClientError::Unreachable { .. }) => RETRY_WINDOW,
-        Some(ClientError::OutcomeUnknown { .. }) => LOST_ANSWER_WINDOW,
+        Some(ClientError::OutcomeUnknown { .. }) => LOST_RESPONSE_WINDOW,
         _ => Duration::ZERO,
     }
 }
@@ -466,12 +466,16 @@ impl SingleFlight {
             return Ok(ready);
         }
         if let Some(failed) = last.as_ref().filter(|failed| failed.at >= asked)
-            && let Some(error) = shared(&failed.error)
+            && let Some(error) = clone_if_shareable(&failed.error)
         {
             return Err(error.into());
         }
         let outcome = attempt.await;
-        let error = outcome.as_ref().err().and_then(E::as_client_error).and_then(shared);
+        let error = outcome
+            .as_ref()
+            .err()
+            .and_then(E::as_client_error)
+            .and_then(clone_if_shareable);
         *last = error.map(|error| FailedAttempt {
             at: Instant::now(),
             error,
@@ -482,7 +486,7 @@ impl SingleFlight {
 
 /// Clones an error that means that the service, or the caller's hardware token or vault, is unusable. Returns `None`
 /// for other errors, which occur quickly and need not be shared.
-fn shared(error: &ClientError) -> Option<ClientError> {
+fn clone_if_shareable(error: &ClientError) -> Option<ClientError> {
     Some(match error {
         ClientError::Unreachable { url, why } => ClientError::Unreachable {
             url: url.clone(),

@@ -138,7 +138,7 @@ impl Service {
     /// # Errors
     /// See [`Self::application`]. Returns [`ClientError::Id`] if the ID is invalid.
     pub async fn proposal_log(&self, proposal: &str) -> Result<Vec<LogEntry>> {
-        self.page_of_log(&LogFilter::of_proposal(proposal), MAX_PER_PAGE).await
+        self.log_page(&LogFilter::of_proposal(proposal), MAX_PER_PAGE).await
     }
 
     /// Returns the log entries for one transaction. The list is empty under the same conditions as for
@@ -148,13 +148,13 @@ impl Service {
     /// See [`Self::application`].
     pub async fn transaction_log(&self, transaction: TxId) -> Result<Vec<LogEntry>> {
         let mut entries = self
-            .page_of_log(&LogFilter::default().up_to(transaction.seqno), "1")
+            .log_page(&LogFilter::default().up_to(transaction.seqno), "1")
             .await?;
         entries.retain(|entry| entry.transaction_id == transaction.to_string());
         Ok(entries)
     }
 
-    async fn page_of_log(&self, filter: &LogFilter, limit: &str) -> Result<Vec<LogEntry>> {
+    async fn log_page(&self, filter: &LogFilter, limit: &str) -> Result<Vec<LogEntry>> {
         let answer = match self.connection().get(&filter.path(Some(limit))?).await {
             Err(ClientError::Refused {
                 status: 401 | 403 | 404 | 405,

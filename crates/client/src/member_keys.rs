@@ -13,7 +13,7 @@ use signer::{ExternalKey, KeyReference};
 
 use crate::{
     API_VERSION, Body, ClientError, Identity, Profiles, Result, Service,
-    identity::{Key, read_key_file},
+    identity::{IdentityKey, read_key_file},
     passphrase_for,
     witnesses::key_id,
 };
@@ -67,7 +67,7 @@ pub struct NextSpareKey {
 /// The statement that a new key signs as proof of possession.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Statement<'a> {
+struct KeyChangeStatement<'a> {
     member_id: &'a str,
     /// ID of the service key.
     service: String,
@@ -79,19 +79,19 @@ struct Statement<'a> {
 
 /// A member's second key, which can replace a lost or stolen signing key and signs nothing else.
 #[derive(Debug)]
-pub struct SpareKey(Key);
+pub struct SpareKey(IdentityKey);
 
 impl SpareKey {
     /// Creates a spare key from an in-memory key.
     #[must_use]
     pub fn new(key: SigningKey) -> Self {
-        Self(Key::Local(Arc::new(key)))
+        Self(IdentityKey::Local(Arc::new(key)))
     }
 
     /// Creates a spare key that stays in a hardware token or vault.
     #[must_use]
     pub fn external(key: Arc<dyn ExternalKey>) -> Self {
-        Self(Key::External(key))
+        Self(IdentityKey::External(key))
     }
 
     /// Reads a spare key from a file, or opens it through a [`KeyReference`]. The passphrase comes from
@@ -243,13 +243,13 @@ impl Service {
         member_id: &str,
         kind: &'static str,
         fields: Value,
-        new: &Key,
+        new: &IdentityKey,
         spare: Option<&SpareKey>,
     ) -> Result<MemberKeys> {
         let path = format!("/gov/members/keys/{member_id}?{API_VERSION}");
         let now: MemberKeys = self.connection().get(&path).await?.json("the member's keys")?;
         let service = key_id(self.connection().service())?;
-        let statement = Statement {
+        let statement = KeyChangeStatement {
             member_id,
             service,
             change: now.change + 1,

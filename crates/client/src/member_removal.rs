@@ -33,13 +33,13 @@ pub struct MemberContracts {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Leaving {
+struct MemberRemovalEntry {
     member_id: String,
     removal: Option<Removal>,
 }
 
 #[derive(Deserialize)]
-struct Party {
+struct MemberContractsResponse {
     contracts: Option<MemberContracts>,
 }
 
@@ -49,7 +49,10 @@ impl Service {
     /// # Errors
     /// See [`Self::service_info`].
     pub async fn removals(&self) -> Result<BTreeMap<String, Removal>> {
-        let members: Vec<Leaving> = self.gov("service/members").await?.list("/gov/service/members")?;
+        let members: Vec<MemberRemovalEntry> = self
+            .get_governance("service/members")
+            .await?
+            .list("/gov/service/members")?;
         Ok(members
             .into_iter()
             .filter_map(|member| Some((member.member_id, member.removal?)))
@@ -66,7 +69,10 @@ impl Service {
             segment("member", member)?
         );
         let answer = self.connection().get(&path).await?;
-        Ok(answer.json::<Party>("the member")?.contracts.unwrap_or_default())
+        Ok(answer
+            .json::<MemberContractsResponse>("the member")?
+            .contracts
+            .unwrap_or_default())
     }
 
     /// Cancels the caller's pending removal by voting on the removal proposal. Returns the proposal, or `None` if no

@@ -62,10 +62,10 @@ impl Answer {
     /// See [`Self::json`].
     pub fn list<T: DeserializeOwned>(&self, what: &'static str) -> Result<Vec<T>> {
         #[derive(Deserialize)]
-        struct List<T> {
+        struct ListResponse<T> {
             value: Vec<T>,
         }
-        Ok(self.json::<List<T>>(what)?.value)
+        Ok(self.json::<ListResponse<T>>(what)?.value)
     }
 
     /// Returns the body as a string.

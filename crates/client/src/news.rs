@@ -15,13 +15,13 @@ use crate::{
     now, summarize_actions,
 };
 
-const DAY: i64 = 86_400;
+const DAY_SECONDS: i64 = 86_400;
 
 /// Maximum age of a news item, in seconds.
-const MAX_AGE: i64 = 14 * DAY;
+const MAX_AGE: i64 = 14 * DAY_SECONDS;
 
 /// The parties are notified this many days before a contract expires.
-const DAYS_BEFORE_END: [i64; 3] = [1, 7, 30];
+const EXPIRY_NOTICE_DAYS: [i64; 3] = [1, 7, 30];
 
 /// Maximum number of changes of each kind to read, newest first.
 const MAX_CHANGES: usize = 50;
@@ -30,13 +30,13 @@ const MAX_CHANGES: usize = 50;
 const MAX_CONTRACTS: usize = 5000;
 
 /// Seconds for which the news feed is served from the cache, since several browsers may be showing the same inbox.
-const FRESH: i64 = 2;
+const FEED_CACHE_SECONDS: i64 = 2;
 
 /// Cache lifetime, in seconds, for drafts and for contracts that expire soon.
-const SOON: i64 = 60;
+const SHORT_CACHE_SECONDS: i64 = 60;
 
 /// Cache lifetime, in seconds, for contracts that do not expire soon.
-const LATER: i64 = 3600;
+const LONG_CACHE_SECONDS: i64 = 3600;
 
 /// An item in a member's news feed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,7 +114,7 @@ impl News {
         }
     }
 
-    fn of_change(kind: NewsKind, change: &Change, names: &Names) -> Self {
+    fn from_change(kind: NewsKind, change: &Change, names: &Names) -> Self {
         Self {
             by: change.by.clone(),
             by_name: change.by.as_deref().map(|by| names.of(by).to_owned()),
@@ -159,20 +159,20 @@ struct NewsState {
     whose: String,
     /// The most recently built feed, with the time at which it was built.
     latest: Option<(i64, Vec<News>)>,
-    drafts: Known<Draft>,
+    drafts: RecordCache<DraftSummary>,
     /// The contract ID for each document.
-    documents: Known<Option<String>>,
+    documents: RecordCache<Option<String>>,
     /// The contracts that recently changed documents belong to.
-    documented: Known<Draft>,
-    contracts: Known<InForce>,
-    decisions: Known<Option<Decision>>,
+    documented: RecordCache<DraftSummary>,
+    contracts: RecordCache<AcceptedContractSummary>,
+    decisions: RecordCache<Option<ProposalOutcome>>,
 }
 
 /// Cached values by record ID, each with the time at which it was read and the transaction that it reflects.
-type Known<T> = BTreeMap<String, Fact<T>>;
+type RecordCache<T> = BTreeMap<String, CachedRecord<T>>;
 
 #[derive(Debug, Clone)]
-struct Fact<T> {
+struct CachedRecord<T> {
     read: i64,
     event: String,
     value: T,
@@ -180,7 +180,7 @@ struct Fact<T> {
 
 /// Cached facts about a draft contract.
 #[derive(Debug, Clone, Copy)]
-struct Draft {
+struct DraftSummary {
     /// Whether the draft has not been proposed yet.
     is_open: bool,
     concerns_me: bool,
@@ -188,7 +188,7 @@ struct Draft {
 
 /// Cached facts about an accepted contract.
 #[derive(Debug, Clone, Copy)]
-struct InForce {
+struct AcceptedContractSummary {
     concerns_me: bool,
     /// The contract's expiry time, if the contract is in force.
     ends: Option<i64>,
@@ -196,7 +196,7 @@ struct InForce {
 
 /// The outcome of one of the caller's proposals.
 #[derive(Debug, Clone)]
-struct Decision {
+struct ProposalOutcome {
     state: String,
     actions: Vec<Action>,
 }
@@ -231,7 +231,11 @@ impl NewsReader {
                 ..NewsState::default()
             };
         }
-        if let Some((_, news)) = state.latest.as_ref().filter(|(at, _)| (0..FRESH).contains(&(now - at))) {
+        if let Some((_, news)) = state
+            .latest
+            .as_ref()
+            .filter(|(at, _)| (0..FEED_CACHE_SECONDS).contains(&(now - at)))
+        {
             return Ok(news.clone());
         }
         let members = service.members().await?;
@@ -255,35 +259,40 @@ impl NewsReader {
 impl NewsState {
     async fn read(&mut self, caller: &NewsCaller<'_>) -> Result<Vec<News>> {
         let (drafts, documents, accepted, decisions) = tokio::join!(
-            caller.latest(ChangeKind::Contracts),
-            caller.latest(ChangeKind::Documents),
-            caller.latest(ChangeKind::AcceptedContracts),
-            caller.latest(ChangeKind::Decisions),
+            caller.recent_changes(ChangeKind::Contracts),
+            caller.recent_changes(ChangeKind::Documents),
+            caller.recent_changes(ChangeKind::AcceptedContracts),
+            caller.recent_changes(ChangeKind::Decisions),
         );
-        let mut news = self.of_drafts(caller, drafts?).await?;
-        news.extend(self.of_documents(caller, documents?).await?);
-        let in_force = self.in_force(caller).await?;
+        let mut news = self.draft_news(caller, drafts?).await?;
+        news.extend(self.document_news(caller, documents?).await?);
+        let in_force = self.accepted_contracts(caller).await?;
         for change in accepted? {
             if in_force.get(&change.id).is_some_and(|contract| contract.concerns_me) {
                 news.push(News {
                     contract: Some(change.id.clone()),
-                    ..News::of_change(NewsKind::Accepted, &change, &caller.names)
+                    ..News::from_change(NewsKind::Accepted, &change, &caller.names)
                 });
             }
         }
-        news.extend(self.of_decisions(caller, decisions?).await?);
+        news.extend(self.decision_news(caller, decisions?).await?);
         news.sort_by_key(|item| std::cmp::Reverse(item.time));
-        news.extend(endings(&in_force, caller.now));
+        news.extend(expiry_news(&in_force, caller.now));
         Ok(news)
     }
 
-    async fn of_drafts(&mut self, caller: &NewsCaller<'_>, changes: Vec<Change>) -> Result<Vec<News>> {
+    async fn draft_news(&mut self, caller: &NewsCaller<'_>, changes: Vec<Change>) -> Result<Vec<News>> {
         let changes: Vec<Change> = changes
             .into_iter()
-            .filter(|change| caller.is_of_another(change))
+            .filter(|change| caller.is_by_someone_else(change))
             .collect();
         let drafts = caller
-            .know(&mut self.drafts, wanted(&changes), |_| SOON, |id| caller.draft(id))
+            .refresh_cache(
+                &mut self.drafts,
+                changed_records(&changes),
+                |_| SHORT_CACHE_SECONDS,
+                |id| caller.fetch_draft(id),
+            )
             .await?;
         let of_me = changes.iter().filter(|change| {
             let draft = drafts.get(&change.id);
@@ -291,29 +300,34 @@ impl NewsState {
         });
         let of_draft = |change: &Change| News {
             contract: Some(change.id.clone()),
-            ..News::of_change(NewsKind::Draft, change, &caller.names)
+            ..News::from_change(NewsKind::Draft, change, &caller.names)
         };
         Ok(of_me.map(of_draft).collect())
     }
 
     /// Returns news about comments and documents, with at most one item per author and contract, or per document.
-    async fn of_documents(&mut self, caller: &NewsCaller<'_>, changes: Vec<Change>) -> Result<Vec<News>> {
+    async fn document_news(&mut self, caller: &NewsCaller<'_>, changes: Vec<Change>) -> Result<Vec<News>> {
         let changes: Vec<Change> = changes
             .into_iter()
-            .filter(|change| caller.is_of_another(change))
+            .filter(|change| caller.is_by_someone_else(change))
             .collect();
         let contracts = caller
-            .know(
+            .refresh_cache(
                 &mut self.documents,
-                wanted(&changes),
+                changed_records(&changes),
                 |_| i64::MAX,
-                |id| caller.contract_of(id),
+                |id| caller.fetch_document_contract(id),
             )
             .await?;
         let documented: BTreeSet<&str> = contracts.values().flatten().map(String::as_str).collect();
         let wanted = documented.into_iter().map(|contract| (contract, "")).collect();
         let drafts = caller
-            .know(&mut self.documented, wanted, |_| SOON, |id| caller.draft(id))
+            .refresh_cache(
+                &mut self.documented,
+                wanted,
+                |_| SHORT_CACHE_SECONDS,
+                |id| caller.fetch_draft(id),
+            )
             .await?;
         let mut subjects = BTreeSet::new();
         let mut news = Vec::new();
@@ -333,7 +347,7 @@ impl NewsState {
             let one = News {
                 contract: Some(contract),
                 document: Some(change.id.clone()).filter(|_| !is_comment),
-                ..News::of_change(kind, change, &caller.names)
+                ..News::from_change(kind, change, &caller.names)
             };
             // Changes are sorted newest first, so this keeps the latest item for each subject.
             if is_wanted && subjects.insert(one.subject()) {
@@ -344,33 +358,45 @@ impl NewsState {
     }
 
     /// Returns the accepted contracts, by ID.
-    async fn in_force(&mut self, caller: &NewsCaller<'_>) -> Result<BTreeMap<String, InForce>> {
+    async fn accepted_contracts(
+        &mut self,
+        caller: &NewsCaller<'_>,
+    ) -> Result<BTreeMap<String, AcceptedContractSummary>> {
         let mut accepted = caller.service.contracts(Some(ContractState::Accepted)).await?;
         accepted.truncate(MAX_CONTRACTS);
         let wanted = accepted.iter().map(|id| (id.as_str(), "")).collect();
-        let age = |contract: &InForce| {
-            let ends_soon = contract.ends.is_some_and(|ends| step(ends, caller.now + DAY).is_some());
-            if ends_soon { SOON } else { LATER }
+        let age = |contract: &AcceptedContractSummary| {
+            let ends_soon = contract
+                .ends
+                .is_some_and(|ends| notice_days(ends, caller.now + DAY_SECONDS).is_some());
+            if ends_soon {
+                SHORT_CACHE_SECONDS
+            } else {
+                LONG_CACHE_SECONDS
+            }
         };
         caller
-            .know(&mut self.contracts, wanted, age, |id| caller.in_force(id))
+            .refresh_cache(&mut self.contracts, wanted, age, |id| {
+                caller.fetch_accepted_contract(id)
+            })
             .await
     }
 
-    async fn of_decisions(&mut self, caller: &NewsCaller<'_>, changes: Vec<Change>) -> Result<Vec<News>> {
+    async fn decision_news(&mut self, caller: &NewsCaller<'_>, changes: Vec<Change>) -> Result<Vec<News>> {
         let decisions = caller
-            .know(
+            .refresh_cache(
                 &mut self.decisions,
-                wanted(&changes),
+                changed_records(&changes),
                 |_| i64::MAX,
-                |id| caller.decision(id),
+                |id| caller.fetch_decision(id),
             )
             .await?;
         let mut news = Vec::new();
         for change in &changes {
             let decision = decisions.get(&change.id).cloned().flatten();
             // Skip decisions in which the caller cast the final vote, since it already knows the outcome.
-            let Some(Decision { state, actions }) = decision.filter(|_| caller.is_of_another(change)) else {
+            let Some(ProposalOutcome { state, actions }) = decision.filter(|_| caller.is_by_someone_else(change))
+            else {
                 continue;
             };
             // An accepted contract is reported as a separate kind of news.
@@ -379,11 +405,14 @@ impl NewsState {
                 continue;
             }
             news.push(News {
-                contract: actions.iter().find_map(crate::inbox::contract_of).map(str::to_owned),
+                contract: actions
+                    .iter()
+                    .find_map(crate::inbox::action_contract_id)
+                    .map(str::to_owned),
                 proposal: Some(change.id.clone()),
                 state: Some(state),
                 summary: Some(summarize_actions(&actions)),
-                ..News::of_change(NewsKind::Decision, change, &caller.names)
+                ..News::from_change(NewsKind::Decision, change, &caller.names)
             });
         }
         Ok(news)
@@ -391,7 +420,7 @@ impl NewsState {
 }
 
 /// Returns the record ID and transaction ID of each change.
-fn wanted(changes: &[Change]) -> Vec<(&str, &str)> {
+fn changed_records(changes: &[Change]) -> Vec<(&str, &str)> {
     let wanted = changes
         .iter()
         .map(|change| (change.id.as_str(), change.transaction_id.as_str()));
@@ -401,14 +430,14 @@ fn wanted(changes: &[Change]) -> Vec<(&str, &str)> {
 impl NewsCaller<'_> {
     /// Returns the latest changes of a kind that are younger than `MAX_AGE`. Changes have no timestamp, and are
     /// skipped, while the service is rebuilding its index.
-    async fn latest(&self, kind: ChangeKind) -> Result<Vec<Change>> {
+    async fn recent_changes(&self, kind: ChangeKind) -> Result<Vec<Change>> {
         let mut changes = self.service.newest_changes(&kind).await?;
         changes.retain(|change| change.time.is_some_and(|time| time > self.now - MAX_AGE));
         changes.truncate(MAX_CHANGES);
         Ok(changes)
     }
 
-    fn is_of_another(&self, change: &Change) -> bool {
+    fn is_by_someone_else(&self, change: &Change) -> bool {
         change.by.as_deref().is_some_and(|by| by != self.id)
     }
 
@@ -419,17 +448,18 @@ impl NewsCaller<'_> {
     /// Returns the values of the `wanted` records, given as pairs of record ID and transaction ID, and evicts all other
     /// records from the cache. Changed or stale records are fetched again. Records that have since been deleted are
     /// omitted.
-    async fn know<T: Clone, F: Future<Output = Result<T>>>(
+    async fn refresh_cache<T: Clone, F: Future<Output = Result<T>>>(
         &self,
-        known: &mut Known<T>,
+        known: &mut RecordCache<T>,
         wanted: Vec<(&str, &str)>,
         longest: impl Fn(&T) -> i64,
         read: impl Fn(String) -> F,
     ) -> Result<BTreeMap<String, T>> {
-        let mut kept = Known::new();
+        let mut kept = RecordCache::new();
         let mut unknown = Vec::new();
         for (id, event) in wanted {
-            let is_current = |fact: &Fact<T>| fact.event == event && self.now - fact.read < longest(&fact.value);
+            let is_current =
+                |fact: &CachedRecord<T>| fact.event == event && self.now - fact.read < longest(&fact.value);
             match known.remove(id).filter(is_current) {
                 Some(fact) => drop(kept.insert(id.to_owned(), fact)),
                 None => unknown.push((id.to_owned(), event.to_owned())),
@@ -442,45 +472,45 @@ impl NewsCaller<'_> {
                 value => value?,
             };
             let read = self.now;
-            kept.insert(id, Fact { read, event, value });
+            kept.insert(id, CachedRecord { read, event, value });
         }
         let values = kept.iter().map(|(id, fact)| (id.clone(), fact.value.clone())).collect();
         *known = kept;
         Ok(values)
     }
 
-    async fn draft(&self, id: String) -> Result<Draft> {
+    async fn fetch_draft(&self, id: String) -> Result<DraftSummary> {
         let contract = self.service.contract_json(&id).await?;
         let terms = contract.get("terms").cloned().unwrap_or_default();
         let terms: Option<Terms> = serde_json::from_value(terms).ok();
-        Ok(Draft {
+        Ok(DraftSummary {
             is_open: contract.get("state").and_then(Value::as_str) == Some("Draft"),
             concerns_me: self.is_party(terms.and_then(|terms| terms.parties).as_ref()),
         })
     }
 
     /// Returns the ID of the contract that a document belongs to.
-    async fn contract_of(&self, document: String) -> Result<Option<String>> {
+    async fn fetch_document_contract(&self, document: String) -> Result<Option<String>> {
         let document = self.service.member_document(&document).await?;
         Ok(Some(document.contract_id).filter(|contract| !contract.is_empty()))
     }
 
-    async fn in_force(&self, id: String) -> Result<InForce> {
+    async fn fetch_accepted_contract(&self, id: String) -> Result<AcceptedContractSummary> {
         let status = self.service.contract_terms(&id).await?;
         let terms = status.terms.unwrap_or_default();
-        Ok(InForce {
+        Ok(AcceptedContractSummary {
             concerns_me: self.is_party(terms.parties.as_ref()),
             ends: terms.end().filter(|_| status.live),
         })
     }
 
     /// Returns the outcome of a proposal, provided that the caller proposed it and it is neither open nor withdrawn.
-    async fn decision(&self, id: String) -> Result<Option<Decision>> {
+    async fn fetch_decision(&self, id: String) -> Result<Option<ProposalOutcome>> {
         let proposal = self.service.proposal(&id).await?;
         if proposal.is_open() || proposal.state == "Withdrawn" || proposal.proposer_id != self.id {
             return Ok(None);
         }
-        Ok(Some(Decision {
+        Ok(Some(ProposalOutcome {
             state: proposal.state,
             actions: self.service.proposal_actions(&id).await?,
         }))
@@ -489,18 +519,18 @@ impl NewsCaller<'_> {
 
 /// Returns the notice period, in days, that currently applies to a contract expiring at `ends`. Returns `None` if the
 /// expiry is too far away or has passed.
-fn step(ends: i64, now: i64) -> Option<i64> {
+fn notice_days(ends: i64, now: i64) -> Option<i64> {
     let left = ends - now;
-    let begun = DAYS_BEFORE_END.into_iter().find(|days| left <= days * DAY);
+    let begun = EXPIRY_NOTICE_DAYS.into_iter().find(|days| left <= days * DAY_SECONDS);
     begun.filter(|_| left > 0)
 }
 
 /// Returns news items for the caller's contracts that expire soon, earliest expiry first.
-fn endings(contracts: &BTreeMap<String, InForce>, now: i64) -> Vec<News> {
+fn expiry_news(contracts: &BTreeMap<String, AcceptedContractSummary>, now: i64) -> Vec<News> {
     let mine = contracts.iter().filter(|(_, contract)| contract.concerns_me);
-    let ending = |(id, contract): (&String, &InForce)| {
+    let ending = |(id, contract): (&String, &AcceptedContractSummary)| {
         let ends = contract.ends?;
-        let days = step(ends, now)?;
+        let days = notice_days(ends, now)?;
         Some(News {
             contract: Some(id.clone()),
             ends: Some(ends),
@@ -519,20 +549,24 @@ mod tests {
     #[test]
     fn parties_are_notified_three_times_before_contract_expires() {
         let contracts = |concerns_me| {
-            let contract = InForce {
+            let contract = AcceptedContractSummary {
                 concerns_me,
-                ends: Some(100 * DAY),
+                ends: Some(100 * DAY_SECONDS),
             };
             BTreeMap::from([("lease".to_owned(), contract)])
         };
-        let event = |day: i64| endings(&contracts(true), day * DAY).pop().map(|ending| ending.event);
+        let event = |day: i64| {
+            expiry_news(&contracts(true), day * DAY_SECONDS)
+                .pop()
+                .map(|ending| ending.event)
+        };
         assert_eq!(event(69), None);
         let events: BTreeSet<Option<String>> = (70..100).map(event).collect();
         assert_eq!(events.len(), 3, "{events:?}");
         assert_eq!(event(91), event(92));
         assert_ne!(event(92), event(93));
         assert_eq!(event(100), None, "it is over");
-        assert_eq!(endings(&contracts(false), 95 * DAY), []);
+        assert_eq!(expiry_news(&contracts(false), 95 * DAY_SECONDS), []);
     }
 
     #[test]

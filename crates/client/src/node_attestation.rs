@@ -140,7 +140,7 @@ pub(crate) struct JoinPolicy {
     #[serde(default)]
     signed_host_data: BTreeSet<String>,
     tcb_versions: BTreeMap<String, MinimumTcb>,
-    uvm_endorsements: BTreeMap<String, BTreeMap<String, Endorsed>>,
+    uvm_endorsements: BTreeMap<String, BTreeMap<String, UvmFeedRequirement>>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -149,7 +149,7 @@ struct MinimumTcb {
 }
 
 #[derive(Debug, Deserialize)]
-struct Endorsed {
+struct UvmFeedRequirement {
     svn: Value,
 }
 
@@ -193,7 +193,7 @@ impl NodePolicy {
             .uvm_endorsements
             .iter()
             .flat_map(|(did, feeds)| feeds.iter().map(move |feed| (did, feed)));
-        let endorsed = feeds.map(|(did, (feed, Endorsed { svn }))| {
+        let endorsed = feeds.map(|(did, (feed, UvmFeedRequirement { svn }))| {
             alternative(json!({ UVM_ISSUER: [did], UVM_FEED: [feed], "uvm_endorsements-svn": [svn] }))
         });
         let minimum_tcb = policy
@@ -219,7 +219,7 @@ impl NodePolicy {
         Ok(if explanation.met {
             self.check_tcb(proven)
         } else {
-            Err(difference(&explanation))
+            Err(describe_mismatch(&explanation))
         })
     }
 
@@ -249,7 +249,7 @@ impl NodePolicy {
 }
 
 /// Describes the unmet claims of the policy alternative that came closest to matching.
-fn difference(explanation: &Explanation) -> String {
+fn describe_mismatch(explanation: &Explanation) -> String {
     let misses = |claims: &[attestation::policy::Explained]| claims.iter().filter(|claim| !claim.met).count();
     let closest = explanation
         .alternatives

@@ -18,10 +18,10 @@ use serde::{Deserialize, Serialize};
 pub use crate::error::Fork;
 use crate::{Result, files};
 
-const WHAT: &str = "a pinned receipt";
+const PIN_DESCRIPTION: &str = "a pinned receipt";
 
 /// Maximum number of previous pins retained in a pin file.
-const MAX_EARLIER: usize = 4;
+const MAX_PREVIOUS_PINS: usize = 4;
 
 /// Maximum number of Raft views to track. A view change triggers a check of the previous views, so there are rarely
 /// more than two.
@@ -61,7 +61,7 @@ impl Pin {
     /// Reports the first field that differs.
     pub fn compare(&self, got: &Receipt) -> Result<(), Fork> {
         let tx_id = self.tx_id().unwrap_or_default();
-        let fields = fields(&self.receipt).into_iter().zip(fields(got));
+        let fields = ledger_fields(&self.receipt).into_iter().zip(ledger_fields(got));
         for ((field, pinned), (_, got)) in fields {
             if pinned != got {
                 return Err(Fork::Differs {
@@ -76,7 +76,7 @@ impl Pin {
     }
 }
 
-fn fields(receipt: &Receipt) -> [(&'static str, String); 7] {
+fn ledger_fields(receipt: &Receipt) -> [(&'static str, String); 7] {
     let absent = || String::from("absent");
     let part = |read: fn(&LeafComponents) -> Option<&String>| {
         receipt
@@ -100,7 +100,7 @@ fn fields(receipt: &Receipt) -> [(&'static str, String); 7] {
 
 /// The contents of a pin file.
 #[derive(Debug, Serialize, Deserialize)]
-struct Stored {
+struct PinFileContents {
     #[serde(flatten)]
     pin: Pin,
     /// The last pin from each previous Raft view since the caller last [confirmed](crate::resume) a restart. Each
@@ -110,14 +110,14 @@ struct Stored {
     earlier: Vec<Pin>,
 }
 
-impl Stored {
+impl PinFileContents {
     /// Returns the file contents after advancing to `pin`. If there are too many previous pins, the oldest ones and the
     /// newest one are retained.
-    fn advanced(self, pin: &Pin) -> Self {
+    fn advance_to(self, pin: &Pin) -> Self {
         let view = |pin: &Pin| pin.tx_id().map(|tx_id| tx_id.view);
         let mut earlier = self.earlier;
         if view(&self.pin) != view(pin) {
-            earlier.truncate(MAX_EARLIER - 1);
+            earlier.truncate(MAX_PREVIOUS_PINS - 1);
             earlier.push(self.pin);
         }
         Self {
@@ -139,18 +139,20 @@ impl PinFile {
     }
 
     pub(crate) fn read(&self) -> Result<Option<Pin>> {
-        Ok(self.stored()?.map(|stored| stored.pin))
+        Ok(self.read_contents()?.map(|stored| stored.pin))
     }
 
     /// Returns the previous pins, followed by the current pin.
     pub(crate) fn all(&self) -> Result<Vec<Pin>> {
-        Ok(self.stored()?.map_or(Vec::new(), |Stored { pin, earlier }| {
-            earlier.into_iter().chain([pin]).collect()
-        }))
+        Ok(self
+            .read_contents()?
+            .map_or(Vec::new(), |PinFileContents { pin, earlier }| {
+                earlier.into_iter().chain([pin]).collect()
+            }))
     }
 
-    fn stored(&self) -> Result<Option<Stored>> {
-        let stored: Option<Stored> = files::optional_json(&self.path, WHAT)?;
+    fn read_contents(&self) -> Result<Option<PinFileContents>> {
+        let stored: Option<PinFileContents> = files::read_optional_json(&self.path, PIN_DESCRIPTION)?;
         for pin in stored
             .iter()
             .flat_map(|stored| stored.earlier.iter().chain([&stored.pin]))
@@ -159,7 +161,7 @@ impl PinFile {
                 let why = format!("transaction_id is {:?}", pin.transaction_id);
                 return Err(crate::ClientError::Content {
                     path: self.path.clone(),
-                    what: WHAT,
+                    what: PIN_DESCRIPTION,
                     why,
                 });
             }
@@ -170,10 +172,10 @@ impl PinFile {
     /// Stores a pin, unless another process has already stored a higher one.
     pub(crate) fn advance(&self, pin: &Pin) -> Result<()> {
         let _lock = files::lock(&self.path.with_extension("lock"))?;
-        match self.stored()? {
+        match self.read_contents()? {
             Some(kept) if pin.tx_id() <= kept.pin.tx_id() => Ok(()),
-            Some(kept) => self.write(&kept.advanced(pin)),
-            None => self.write(&Stored {
+            Some(kept) => self.write(&kept.advance_to(pin)),
+            None => self.write(&PinFileContents {
                 pin: pin.clone(),
                 earlier: Vec::new(),
             }),
@@ -183,8 +185,8 @@ impl PinFile {
     /// Removes the pins from previous views, leaving only the current pin.
     pub(crate) fn forget_earlier(&self) -> Result<()> {
         let _lock = files::lock(&self.path.with_extension("lock"))?;
-        match self.stored()? {
-            Some(kept) if !kept.earlier.is_empty() => self.write(&Stored {
+        match self.read_contents()? {
+            Some(kept) if !kept.earlier.is_empty() => self.write(&PinFileContents {
                 earlier: Vec::new(),
                 ..kept
             }),
@@ -197,7 +199,7 @@ impl PinFile {
         files::remove(&self.path)
     }
 
-    fn write(&self, stored: &Stored) -> Result<()> {
+    fn write(&self, stored: &PinFileContents) -> Result<()> {
         files::replace(&self.path, serde_json::json!(stored).to_string().as_bytes())
     }
 }
@@ -209,10 +211,10 @@ impl PinFile {
 /// A service that restarts from an older disk continues in a new Raft view. Its new transaction IDs then sort above the
 /// lost transactions, so tracking only the highest ID would not detect the rollback.
 #[derive(Debug, Default)]
-pub(crate) struct RollbackDetector(Mutex<Views>);
+pub(crate) struct RollbackDetector(Mutex<SeenViews>);
 
 #[derive(Debug, Default)]
-struct Views {
+struct SeenViews {
     /// The highest sequence number seen in each Raft view.
     highest: BTreeMap<u64, u64>,
     /// Whether a response was older than a transaction that was already known when its request was sent.
@@ -221,7 +223,7 @@ struct Views {
 
 impl RollbackDetector {
     /// Records a response's transaction ID. `before` is the highest ID that was known when the request was sent.
-    pub(crate) fn note(&self, tx_id: TxId, before: Option<TxId>) {
+    pub(crate) fn record(&self, tx_id: TxId, before: Option<TxId>) {
         let mut views = self.views();
         views.went_back |= Some(tx_id) < before;
         let highest = views.highest.entry(tx_id.view).or_default();
@@ -247,7 +249,7 @@ impl RollbackDetector {
     }
 
     /// Returns the highest transaction ID seen in each Raft view.
-    pub(crate) fn all(&self) -> Vec<TxId> {
+    pub(crate) fn highest_per_view(&self) -> Vec<TxId> {
         self.views()
             .highest
             .iter()
@@ -265,7 +267,7 @@ impl RollbackDetector {
         views.went_back = false;
     }
 
-    fn views(&self) -> MutexGuard<'_, Views> {
+    fn views(&self) -> MutexGuard<'_, SeenViews> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -390,46 +392,49 @@ mod tests {
         }
     }
 
-    fn seen(tx_ids: &[(u64, u64)]) -> RollbackDetector {
+    fn detector_with(tx_ids: &[(u64, u64)]) -> RollbackDetector {
         let seen = RollbackDetector::default();
         tx_ids
             .iter()
-            .for_each(|(view, seqno)| seen.note(TxId::new(*view, *seqno), None));
+            .for_each(|(view, seqno)| seen.record(TxId::new(*view, *seqno), None));
         seen
     }
 
     #[test]
     fn d31_previous_views_are_tracked_until_confirmed() {
-        let seen = seen(&[(2, 150), (2, 149)]);
+        let seen = detector_with(&[(2, 150), (2, 149)]);
         assert_eq!((seen.highest(), seen.is_doubtful()), (Some(TxId::new(2, 150)), false));
-        seen.note(TxId::new(3, 121), seen.highest());
+        seen.record(TxId::new(3, 121), seen.highest());
         assert_eq!((seen.highest(), seen.is_doubtful()), (Some(TxId::new(3, 121)), true));
-        let all = seen.all();
+        let all = seen.highest_per_view();
         assert_eq!(all, [TxId::new(2, 150), TxId::new(3, 121)]);
         // A transaction that arrived after the check began is not confirmed.
-        seen.note(TxId::new(2, 151), None);
+        seen.record(TxId::new(2, 151), None);
         seen.confirm(&all);
-        assert_eq!(seen.all(), [TxId::new(2, 151), TxId::new(3, 121)]);
-        seen.confirm(&seen.all());
-        assert_eq!((seen.all(), seen.is_doubtful()), (vec![TxId::new(3, 121)], false));
+        assert_eq!(seen.highest_per_view(), [TxId::new(2, 151), TxId::new(3, 121)]);
+        seen.confirm(&seen.highest_per_view());
+        assert_eq!(
+            (seen.highest_per_view(), seen.is_doubtful()),
+            (vec![TxId::new(3, 121)], false)
+        );
     }
 
     #[test]
     fn d31_response_older_than_known_transaction_is_doubtful() {
-        let seen = seen(&[(2, 150)]);
+        let seen = detector_with(&[(2, 150)]);
         // An older response is fine if its request was sent before the newer response arrived.
-        seen.note(TxId::new(2, 120), Some(TxId::new(2, 119)));
+        seen.record(TxId::new(2, 120), Some(TxId::new(2, 119)));
         assert!(!seen.is_doubtful());
-        seen.note(TxId::new(2, 121), Some(TxId::new(2, 150)));
+        seen.record(TxId::new(2, 121), Some(TxId::new(2, 150)));
         assert!(seen.is_doubtful());
-        seen.confirm(&seen.all());
+        seen.confirm(&seen.highest_per_view());
         assert_eq!((seen.highest(), seen.is_doubtful()), (Some(TxId::new(2, 150)), false));
     }
 
     #[test]
     fn tracked_views_are_bounded_and_oldest_are_kept() {
-        let seen = seen(&(2..100).map(|view| (view, 10 * view)).collect::<Vec<_>>());
-        let all = seen.all();
+        let seen = detector_with(&(2..100).map(|view| (view, 10 * view)).collect::<Vec<_>>());
+        let all = seen.highest_per_view();
         assert_eq!(
             (all.len(), all[0], seen.highest()),
             (MAX_VIEWS, TxId::new(2, 20), Some(TxId::new(99, 990)))

@@ -15,17 +15,17 @@ use crate::{
     known_service::KnownService, pin::PinFile, rollback_file::RollbackFile, witnesses::key_id,
 };
 pub use display_names::Names;
-pub(crate) use display_names::short;
+pub(crate) use display_names::abbreviate_id;
 
-const PROFILE: &str = "profile.json";
+const PROFILE_FILE: &str = "profile.json";
 
-const PIN: &str = "pin.json";
+const PIN_FILE: &str = "pin.json";
 
-const ROLLBACK: &str = "rollback.json";
+const ROLLBACK_FILE: &str = "rollback.json";
 
-const SERVICE: &str = "service.json";
+const SERVICE_FILE: &str = "service.json";
 
-const CURRENT: &str = "current";
+const CURRENT_PROFILE_FILE: &str = "current";
 
 const MAX_PROFILE_NAME_CHARS: usize = 128;
 
@@ -123,12 +123,12 @@ impl Profiles {
     pub fn names(&self) -> Result<Vec<String>> {
         let entries = match std::fs::read_dir(&self.directory) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries.map_err(files::failed(&self.directory))?,
+            entries => entries.map_err(files::io_error(&self.directory))?,
         };
         let mut names = Vec::new();
         for entry in entries {
-            let entry = entry.map_err(files::failed(&self.directory))?;
-            if entry.path().join(PROFILE).is_file() {
+            let entry = entry.map_err(files::io_error(&self.directory))?;
+            if entry.path().join(PROFILE_FILE).is_file() {
                 names.extend(entry.file_name().into_string());
             }
         }
@@ -141,7 +141,7 @@ impl Profiles {
     /// # Errors
     /// [`ClientError::File`]
     pub fn current(&self) -> Result<Option<String>> {
-        match files::text(&self.directory.join(CURRENT)) {
+        match files::read_text(&self.directory.join(CURRENT_PROFILE_FILE)) {
             Err(ClientError::File { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => Ok(None),
             text => Ok(Some(text?.trim().to_owned())),
         }
@@ -152,7 +152,8 @@ impl Profiles {
     /// # Errors
     /// [`ClientError::NoProfile`], [`ClientError::File`] or [`ClientError::Content`].
     pub fn load(&self, name: &str) -> Result<Profile> {
-        let profile: Option<Profile> = files::optional_json(&self.of(name)?.join(PROFILE), "a profile")?;
+        let profile: Option<Profile> =
+            files::read_optional_json(&self.profile_dir(name)?.join(PROFILE_FILE), "a profile")?;
         let mut profile = profile.ok_or_else(|| ClientError::NoProfile {
             name: name.to_owned(),
             directory: self.directory.clone(),
@@ -163,7 +164,7 @@ impl Profiles {
             &mut profile.token_file,
         ];
         for file in files.into_iter().flatten() {
-            if let Some(copy) = self.copy_of(file) {
+            if let Some(copy) = self.find_relocated_file(file) {
                 *file = copy;
             }
         }
@@ -172,7 +173,7 @@ impl Profiles {
 
     /// Looks for a missing key or token file inside the profile directory. This lets profiles keep working after the
     /// directory, with the keys in it, was copied from another machine or user.
-    fn copy_of(&self, file: &Path) -> Option<PathBuf> {
+    fn find_relocated_file(&self, file: &Path) -> Option<PathBuf> {
         if !file.is_absolute() || file.exists() {
             return None;
         }
@@ -193,22 +194,22 @@ impl Profiles {
     /// # Errors
     /// [`ClientError::Name`] or [`ClientError::File`].
     pub fn save(&self, name: &str, profile: &Profile) -> Result<()> {
-        let directory = self.of(name)?;
-        files::private_directory(&directory)?;
-        let before: Option<Profile> = files::optional_json(&directory.join(PROFILE), "a profile")?;
+        let directory = self.profile_dir(name)?;
+        files::create_private_directory(&directory)?;
+        let before: Option<Profile> = files::read_optional_json(&directory.join(PROFILE_FILE), "a profile")?;
         match before {
             Some(before) if !before.has_service_of(profile).unwrap_or(false) => {
                 // The new service may be a recovered copy that lacks the pinned transaction, so record a possible
                 // rollback.
-                self.rollback_file(name)?.note(false)?;
+                self.rollback_file(name)?.record(false)?;
                 self.pin_file(name)?.forget()?;
-                self.forget(name, SERVICE)?;
+                self.forget(name, SERVICE_FILE)?;
             }
-            Some(before) if before.url != profile.url => self.leave_address(name, &before)?,
+            Some(before) if before.url != profile.url => self.retire_node_urls(name, &before)?,
             _ => {}
         }
-        self.remember(name, PROFILE, profile)?;
-        files::replace(&self.directory.join(CURRENT), name.as_bytes())
+        self.remember(name, PROFILE_FILE, profile)?;
+        files::replace(&self.directory.join(CURRENT_PROFILE_FILE), name.as_bytes())
     }
 
     /// Removes a profile and its pinned receipt, but not its key or token files. If it was the default profile, there
@@ -217,23 +218,23 @@ impl Profiles {
     /// # Errors
     /// [`ClientError::NoProfile`], [`ClientError::Name`] or [`ClientError::File`].
     pub fn remove(&self, name: &str) -> Result<()> {
-        let directory = self.of(name)?;
-        if !directory.join(PROFILE).is_file() {
+        let directory = self.profile_dir(name)?;
+        if !directory.join(PROFILE_FILE).is_file() {
             return Err(ClientError::NoProfile {
                 name: name.to_owned(),
                 directory: self.directory.clone(),
             });
         }
         if self.current()?.as_deref() == Some(name) {
-            files::remove(&self.directory.join(CURRENT))?;
+            files::remove(&self.directory.join(CURRENT_PROFILE_FILE))?;
         }
-        std::fs::remove_dir_all(&directory).map_err(files::failed(&directory))
+        std::fs::remove_dir_all(&directory).map_err(files::io_error(&directory))
     }
 
     /// Stops using a profile's cached node URLs when the profile's URL changes.
-    fn leave_address(&self, name: &str, before: &Profile) -> Result<()> {
+    fn retire_node_urls(&self, name: &str, before: &Profile) -> Result<()> {
         let known = self.known_service(name, before)?;
-        self.keep_known_service(name, &known.leaving(&before.url))
+        self.save_known_service(name, &known.after_move(&before.url))
     }
 
     /// Changes a profile's URL and discards the cached node URLs. Nothing else changes, including which profile is the
@@ -244,8 +245,8 @@ impl Profiles {
     pub fn set_address(&self, name: &str, url: &str) -> Result<()> {
         let url = base_url(url)?;
         let before = self.load(name)?;
-        self.leave_address(name, &before)?;
-        self.remember(name, PROFILE, &Profile { url, ..before })
+        self.retire_node_urls(name, &before)?;
+        self.remember(name, PROFILE_FILE, &Profile { url, ..before })
     }
 
     /// Overwrites a profile for the same service, for example after a certificate or key renewal. Nothing else changes,
@@ -254,7 +255,7 @@ impl Profiles {
     /// # Errors
     /// See [`Self::save`].
     pub fn replace(&self, name: &str, profile: &Profile) -> Result<()> {
-        self.remember(name, PROFILE, profile)
+        self.remember(name, PROFILE_FILE, profile)
     }
 
     /// Stores a value as a JSON file in the profile's directory.
@@ -264,7 +265,7 @@ impl Profiles {
     pub fn remember<T: Serialize>(&self, name: &str, file: &str, value: &T) -> Result<()> {
         let text =
             serde_json::to_string_pretty(value).map_err(|why| ClientError::malformed("the stored value", why))?;
-        files::replace(&self.of(name)?.join(file), text.as_bytes())
+        files::replace(&self.profile_dir(name)?.join(file), text.as_bytes())
     }
 
     /// Reads a value stored by [`Self::remember`], or returns `None` if there is none.
@@ -272,7 +273,7 @@ impl Profiles {
     /// # Errors
     /// [`ClientError::File`] or [`ClientError::Content`].
     pub fn recall<T: DeserializeOwned>(&self, name: &str, file: &str) -> Result<Option<T>> {
-        files::optional_json(&self.of(name)?.join(file), "a valid file for this cgs version")
+        files::read_optional_json(&self.profile_dir(name)?.join(file), "a valid file for this cgs version")
     }
 
     /// Removes a value stored by [`Self::remember`].
@@ -280,14 +281,14 @@ impl Profiles {
     /// # Errors
     /// [`ClientError::File`]
     pub fn forget(&self, name: &str, file: &str) -> Result<()> {
-        files::remove(&self.of(name)?.join(file))
+        files::remove(&self.profile_dir(name)?.join(file))
     }
 
     /// Reads the cached information about a profile's service. Returns an empty value if nothing is cached or the cache
     /// is for a different service.
     pub(crate) fn known_service(&self, name: &str, profile: &Profile) -> Result<KnownService> {
         let key = key_id(&profile.service()?)?;
-        let known: Option<KnownService> = self.recall(name, SERVICE)?;
+        let known: Option<KnownService> = self.recall(name, SERVICE_FILE)?;
         Ok(known
             .filter(|known| known.service_key == key)
             .unwrap_or_else(|| KnownService::new(key)))
@@ -295,7 +296,7 @@ impl Profiles {
 
     /// Returns every current or former URL that any profile in this directory has for the service with this
     /// certificate.
-    pub(crate) fn addresses_of(&self, service: &Certificate) -> Result<Vec<String>> {
+    pub(crate) fn urls_for_service(&self, service: &Certificate) -> Result<Vec<String>> {
         let mut addresses = Vec::new();
         for name in self.names()? {
             // Other profiles only supply extra URLs, so a corrupt profile can be skipped.
@@ -315,19 +316,19 @@ impl Profiles {
     }
 
     /// Stores the cached information about a profile's service.
-    pub(crate) fn keep_known_service(&self, name: &str, known: &KnownService) -> Result<()> {
-        self.remember(name, SERVICE, known)
+    pub(crate) fn save_known_service(&self, name: &str, known: &KnownService) -> Result<()> {
+        self.remember(name, SERVICE_FILE, known)
     }
 
     pub(crate) fn pin_file(&self, name: &str) -> Result<PinFile> {
-        Ok(PinFile::new(self.of(name)?.join(PIN)))
+        Ok(PinFile::new(self.profile_dir(name)?.join(PIN_FILE)))
     }
 
     pub(crate) fn rollback_file(&self, name: &str) -> Result<RollbackFile> {
-        Ok(RollbackFile::new(self.of(name)?.join(ROLLBACK)))
+        Ok(RollbackFile::new(self.profile_dir(name)?.join(ROLLBACK_FILE)))
     }
 
-    fn of(&self, name: &str) -> Result<PathBuf> {
+    fn profile_dir(&self, name: &str) -> Result<PathBuf> {
         let allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
         if name.is_empty() || name.len() > MAX_PROFILE_NAME_CHARS || name.starts_with('.') || !name.chars().all(allowed)
         {

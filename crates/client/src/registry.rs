@@ -112,7 +112,7 @@ impl Service {
     /// # Errors
     /// See [`Self::service_info`].
     pub async fn users(&self) -> Result<Vec<User>> {
-        let mut users: Vec<User> = self.gov("service/users").await?.list("/gov/service/users")?;
+        let mut users: Vec<User> = self.get_governance("service/users").await?.list("/gov/service/users")?;
         users.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(users)
     }
@@ -123,7 +123,7 @@ impl Service {
     /// # Errors
     /// See [`Self::service_info`]. Older services respond with 404.
     pub async fn exposed_records(&self) -> Result<Vec<ExposedRecord>> {
-        self.gov("service/private-keys")
+        self.get_governance("service/private-keys")
             .await?
             .list("/gov/service/private-keys")
     }
@@ -133,7 +133,7 @@ impl Service {
     /// # Errors
     /// See [`Self::service_info`].
     pub async fn nodes(&self) -> Result<Vec<NodeRecord>> {
-        let mut nodes: Vec<NodeRecord> = self.gov("service/nodes").await?.list("/gov/service/nodes")?;
+        let mut nodes: Vec<NodeRecord> = self.get_governance("service/nodes").await?.list("/gov/service/nodes")?;
         nodes.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(nodes)
     }
@@ -143,18 +143,18 @@ impl Service {
     /// # Errors
     /// See [`Self::service_info`].
     pub async fn token_issuers(&self) -> Result<TokenIssuers> {
-        self.gov("service/jwk").await?.json("/gov/service/jwk")
+        self.get_governance("service/jwk").await?.json("/gov/service/jwk")
     }
 }
 
 #[derive(Deserialize)]
-struct Issuers {
+struct IssuerAudiencesResponse {
     #[serde(default)]
-    issuers: BTreeMap<String, Issuer>,
+    issuers: BTreeMap<String, IssuerAudiences>,
 }
 
 #[derive(Deserialize)]
-struct Issuer {
+struct IssuerAudiences {
     #[serde(default)]
     audiences: Vec<String>,
 }
@@ -166,7 +166,7 @@ impl Service {
     /// # Errors
     /// See [`Self::service_info`].
     pub async fn token_audiences(&self) -> Result<BTreeMap<String, Vec<String>>> {
-        let known: Issuers = self.gov("service/jwk").await?.json("/gov/service/jwk")?;
+        let known: IssuerAudiencesResponse = self.get_governance("service/jwk").await?.json("/gov/service/jwk")?;
         Ok(known
             .issuers
             .into_iter()

@@ -27,9 +27,9 @@ use crate::{
     pin::{Fork, Pin},
 };
 
-const PATH: &str = "/node/service/resume";
+const RESUME_PATH: &str = "/node/service/resume";
 /// Message type of a signed restart confirmation.
-const MESSAGE: &str = "resume";
+const MESSAGE_TYPE: &str = "resume";
 /// Maximum number of attempts to check all pinned receipts against the same restart. The service can restart again
 /// between requests.
 const MAX_ATTEMPTS: usize = 3;
@@ -96,14 +96,14 @@ pub struct Signatures {
 }
 
 #[derive(Deserialize)]
-struct ResumeAnswer {
+struct ResumeResponse {
     resume: Option<Status>,
-    seen: Option<Seen>,
+    seen: Option<SeenTransaction>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Seen {
+struct SeenTransaction {
     transaction_id: String,
     receipt: Receipt,
 }
@@ -124,21 +124,21 @@ impl Status {
 impl Statement {
     /// Returns the last transaction before the restart and the transaction that recorded the restart.
     fn boundary(&self) -> Result<(TxId, TxId)> {
-        let parse = |text: &str| text.parse().map_err(|why| ClientError::malformed(PATH, why));
+        let parse = |text: &str| text.parse().map_err(|why| ClientError::malformed(RESUME_PATH, why));
         let last: TxId = parse(&self.previous_transaction_id)?;
         let first: TxId = parse(&self.transaction_id)?;
         if last.view < first.view && last.seqno < first.seqno {
             return Ok((last, first));
         }
         Err(ClientError::malformed(
-            PATH,
+            RESUME_PATH,
             format!("restart transaction {first} does not follow {last}"),
         ))
     }
 
     /// Checks that a transaction lies either before or after the restart. A transaction in the gap between them was
     /// lost.
-    fn check_has(&self, tx_id: TxId) -> Result<()> {
+    fn check_not_lost(&self, tx_id: TxId) -> Result<()> {
         let (last, first) = self.boundary()?;
         let is_before = tx_id.view <= last.view && tx_id.seqno <= last.seqno;
         if is_before || tx_id >= first && tx_id.seqno >= first.seqno {
@@ -157,10 +157,10 @@ impl Service {
     /// # Errors
     /// See [`Self::network`].
     pub async fn resume_status(&self) -> Result<Option<Status>> {
-        let answer = self.connection().send(Method::GET, PATH, Body::Empty).await?;
+        let answer = self.connection().send(Method::GET, RESUME_PATH, Body::Empty).await?;
         match answer.status {
             404 | 405 => Ok(None),
-            _ => Ok(answer.success()?.json::<ResumeAnswer>(PATH)?.resume),
+            _ => Ok(answer.success()?.json::<ResumeResponse>(RESUME_PATH)?.resume),
         }
     }
 
@@ -186,7 +186,7 @@ impl Service {
             // Transactions seen since the last pin have no stored receipt, but must also still be in the ledger.
             self.check_seen().await?;
             let pins = self.pins()?;
-            if self.has_all(&status.statement, &pins).await? {
+            if self.has_pinned_transactions(&status.statement, &pins).await? {
                 let (_, first) = status.statement.boundary()?;
                 let last_seen = pins
                     .iter()
@@ -205,23 +205,24 @@ impl Service {
 
     /// Checks that the ledger containing this restart has every pinned transaction. Returns false if a response refers
     /// to a different restart.
-    async fn has_all(&self, statement: &Statement, pins: &[Pin]) -> Result<bool> {
+    async fn has_pinned_transactions(&self, statement: &Statement, pins: &[Pin]) -> Result<bool> {
         for pin in pins {
             let tx_id = pin.tx_id().unwrap_or_default();
-            let answer: ResumeAnswer = self
-                .get_known(tx_id, &format!("{PATH}?seen={tx_id}"))
+            let answer: ResumeResponse = self
+                .get_for_known_tx(tx_id, &format!("{RESUME_PATH}?seen={tx_id}"))
                 .await?
-                .json(PATH)?;
+                .json(RESUME_PATH)?;
             if answer.resume.is_none_or(|now| now.statement != *statement) {
                 return Ok(false);
             }
             let seen = answer.seen.filter(|seen| seen.transaction_id == pin.transaction_id);
-            let seen =
-                seen.ok_or_else(|| ClientError::malformed(PATH, format!("the response has no receipt for {tx_id}")))?;
+            let seen = seen.ok_or_else(|| {
+                ClientError::malformed(RESUME_PATH, format!("the response has no receipt for {tx_id}"))
+            })?;
             pin.compare(&seen.receipt)
                 .map_err(|fork| ClientError::Forked { fork })?;
             self.verify_receipt(tx_id, &seen.receipt)?;
-            statement.check_has(tx_id)?;
+            statement.check_not_lost(tx_id)?;
         }
         Ok(true)
     }
@@ -233,12 +234,12 @@ impl Service {
     /// `ServiceNotResuming` if the signature is no longer needed.
     pub async fn witness_resume(&self, checked: &Checked) -> Result<Signatures> {
         if let Some(file) = self.rollback_file().filter(|_| checked.last_seen.is_none()) {
-            file.note(false)?;
+            file.record(false)?;
         }
         self.report_rollback().await?;
         let path = format!("resume/members/{}:witness", self.connection().identity()?.id());
         let statement = json!(checked.status.statement).to_string();
-        let answer = self.sign_and_post(&path, MESSAGE, statement.as_bytes()).await?;
+        let answer = self.sign_and_post(&path, MESSAGE_TYPE, statement.as_bytes()).await?;
         let signatures = answer.json("the restart signatures")?;
         self.forget_earlier_pins()?;
         Ok(signatures)
@@ -258,7 +259,7 @@ mod tests {
 
     #[test]
     fn transaction_in_gap_before_restart_is_reported_lost() {
-        let has = |view, seqno| statement().check_has(TxId::new(view, seqno));
+        let has = |view, seqno| statement().check_not_lost(TxId::new(view, seqno));
         for (view, seqno) in [(2, 1), (2, 17), (4, 18), (4, 40), (5, 41)] {
             has(view, seqno).unwrap();
         }

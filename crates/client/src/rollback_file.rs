@@ -34,7 +34,7 @@ impl RollbackFile {
 
     /// Records a rollback that has yet to be reported. Call this before discarding the pinned receipt, since a member
     /// agent may share the profile.
-    pub(crate) fn note(&self, is_recovery: bool) -> Result<()> {
+    pub(crate) fn record(&self, is_recovery: bool) -> Result<()> {
         let earlier = self.read().ok().flatten().unwrap_or_default();
         let is_pending = earlier.is_new || earlier.reported_to.is_none();
         self.write(&RollbackNote {
@@ -46,7 +46,7 @@ impl RollbackFile {
     }
 
     /// Records a rollback during an ongoing recovery, preserving the record of any report already made to that service.
-    pub(crate) fn note_in_recovery(&self) -> Result<()> {
+    pub(crate) fn record_in_recovery(&self) -> Result<()> {
         self.write(&RollbackNote {
             needs_hold: true,
             hold: None,
@@ -59,7 +59,7 @@ impl RollbackFile {
     }
 
     pub(crate) fn read(&self) -> Result<Option<RollbackNote>> {
-        files::optional_json(&self.0, "a record of an accepted rollback")
+        files::read_optional_json(&self.0, "a record of an accepted rollback")
     }
 
     pub(crate) fn write(&self, note: &RollbackNote) -> Result<()> {

@@ -12,7 +12,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::{
     Answer, Body, ClientError, Connection, Profiles, Result,
-    connection::{Lag, MAX_ADDRESSES, MAX_LAG},
+    connection::{LagBackoff, MAX_ADDRESSES, MAX_LAG},
     endpoint::{authority, base_url},
     known_service::KnownService,
     pin::{Fork, Pin, PinFile},
@@ -24,9 +24,9 @@ use crate::{
 /// Maximum number of attempts while the service responds with 202.
 const MAX_ATTEMPTS: u32 = 8;
 const MAX_RETRY_AFTER_SECONDS: u64 = 3;
-const NODES: &str = "/node/network/nodes";
+const NODES_PATH: &str = "/node/network/nodes";
 /// Status of a transaction that is not in the ledger and never will be.
-const INVALID: &str = "Invalid";
+const TX_STATUS_INVALID: &str = "Invalid";
 
 /// Determines how the pinned receipt is handled when a service is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,12 +87,12 @@ impl Service {
     }
 
     /// Records the recoveries that led to this service.
-    pub(crate) fn after(self, recovered: Vec<Recovered>) -> Self {
+    pub(crate) fn with_recoveries(self, recovered: Vec<Recovered>) -> Self {
         Self { recovered, ..self }
     }
 
     /// Sets the original service that this recovered service replaces.
-    pub(crate) fn replacing(self, predecessor: Option<Predecessor>) -> Self {
+    pub(crate) fn with_predecessor(self, predecessor: Option<Predecessor>) -> Self {
         Self { predecessor, ..self }
     }
 
@@ -131,7 +131,7 @@ impl Service {
         if !self.network().await?.is_recovering() {
             return Ok(None);
         }
-        Predecessor::of(self.connection(), profiles).await
+        Predecessor::for_recovering_service(self.connection(), profiles).await
     }
 
     /// Sets how long to wait for lagging nodes to report a transaction that the service has already shown. After that
@@ -142,8 +142,8 @@ impl Service {
     }
 
     /// Starts a backoff for waiting on a node that does not have a transaction yet.
-    pub(crate) fn lag(&self) -> Lag {
-        Lag::new(self.max_lag)
+    pub(crate) fn lag(&self) -> LagBackoff {
+        LagBackoff::new(self.max_lag)
     }
 
     /// Returns the underlying connection.
@@ -167,7 +167,7 @@ impl Service {
     /// rebuilding its index (D22).
     pub async fn check_pin(&self, pin: &Pin) -> Result<()> {
         let tx_id = pin.tx_id().unwrap_or_default();
-        self.connection.expect(tx_id);
+        self.connection.require_at_least(tx_id);
         let receipt = self.fetch_known_receipt(tx_id).await?;
         pin.compare(&receipt).map_err(|fork| ClientError::Forked { fork })?;
         self.verify_receipt(tx_id, &receipt)
@@ -198,14 +198,14 @@ impl Service {
     /// # Errors
     /// [`ClientError::Forked`] if a transaction is missing.
     pub async fn check_seen(&self) -> Result<()> {
-        let seen = self.connection.rollback_detector().all();
+        let seen = self.connection.rollback_detector().highest_per_view();
         let mut lag = self.lag();
         for tx_id in seen.iter().copied() {
             loop {
                 match self.transaction_status(tx_id).await? {
                     status if status == "Committed" => break,
-                    status if status != INVALID && lag.wait(&self.connection).await => {}
-                    code => return Err(self.missing(tx_id, code).await),
+                    status if status != TX_STATUS_INVALID && lag.wait(&self.connection).await => {}
+                    code => return Err(self.missing_tx_error(tx_id, code).await),
                 }
             }
         }
@@ -240,7 +240,7 @@ impl Service {
     /// invalid.
     pub async fn receipt(&self, tx_id: TxId) -> Result<Receipt> {
         if self.connection.highest_seen() == Some(tx_id) {
-            return self.shown_receipt(tx_id).await;
+            return self.known_receipt(tx_id).await;
         }
         let receipt = self.fetch_receipt(tx_id).await?;
         self.verify_receipt(tx_id, &receipt)?;
@@ -248,7 +248,7 @@ impl Service {
     }
 
     /// Returns the verified receipt for a transaction that appeared in a previous response.
-    pub(crate) async fn shown_receipt(&self, tx_id: TxId) -> Result<Receipt> {
+    pub(crate) async fn known_receipt(&self, tx_id: TxId) -> Result<Receipt> {
         let receipt = self.fetch_known_receipt(tx_id).await?;
         self.verify_receipt(tx_id, &receipt)?;
         Ok(receipt)
@@ -301,19 +301,21 @@ impl Service {
 
     /// Fetches, without verifying, the receipt for a transaction that appeared in a previous response.
     async fn fetch_known_receipt(&self, tx_id: TxId) -> Result<Receipt> {
-        self.get_known(tx_id, &receipt_path(tx_id)).await?.json("the receipt")
+        self.get_for_known_tx(tx_id, &receipt_path(tx_id))
+            .await?
+            .json("the receipt")
     }
 
     /// Sends a GET request whose response includes the receipt for a previously seen transaction. A node that does not
     /// have the transaction is assumed to be lagging. If all nodes lag for too long, or the transaction is invalid, the
     /// service was rolled back.
-    pub(crate) async fn get_known(&self, tx_id: TxId, path: &str) -> Result<Answer> {
+    pub(crate) async fn get_for_known_tx(&self, tx_id: TxId, path: &str) -> Result<Answer> {
         let mut lag = self.lag();
         loop {
             match self.get_when_available(path, &format!("the receipt for {tx_id}")).await {
                 Err(ClientError::Refused { status: 404, code, .. }) => {
                     if code != "TransactionPendingOrUnknown" || !lag.wait(&self.connection).await {
-                        return Err(self.missing(tx_id, code).await);
+                        return Err(self.missing_tx_error(tx_id, code).await);
                     }
                 }
                 answer => return answer,
@@ -323,7 +325,7 @@ impl Service {
 
     /// Builds the error for a transaction that the service does not have. A recovering service serves no receipts for
     /// previous transactions, so that case is not reported as a fork.
-    async fn missing(&self, tx_id: TxId, code: String) -> ClientError {
+    async fn missing_tx_error(&self, tx_id: TxId, code: String) -> ClientError {
         match self.network().await {
             Ok(network) if network.is_recovering() => ClientError::Recovering {
                 url: self.connection.url().to_owned(),
@@ -368,22 +370,22 @@ impl Service {
 // Node URL discovery.
 
 /// Maximum time to wait for each node during background node discovery.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Deserialize)]
-struct Nodes {
-    nodes: Vec<Node>,
+struct NetworkNodes {
+    nodes: Vec<NetworkNode>,
 }
 
 #[derive(Deserialize)]
-struct Node {
+struct NetworkNode {
     status: String,
     #[serde(default)]
-    rpc_interfaces: std::collections::BTreeMap<String, Interface>,
+    rpc_interfaces: std::collections::BTreeMap<String, NodeInterface>,
 }
 
 #[derive(Deserialize)]
-struct Interface {
+struct NodeInterface {
     #[serde(default)]
     published_address: String,
 }
@@ -396,8 +398,8 @@ impl Service {
     /// # Errors
     /// See [`Self::network`].
     pub async fn addresses(&self) -> Result<Vec<String>> {
-        let answer = self.connection().get(NODES).await?;
-        Ok(self.learn_addresses(&answer.json(NODES)?))
+        let answer = self.connection().get(NODES_PATH).await?;
+        Ok(self.learn_addresses(&answer.json(NODES_PATH)?))
     }
 
     /// Refreshes the node URLs like [`Self::addresses`], but with a short timeout. A slow node is skipped, and later
@@ -405,24 +407,24 @@ impl Service {
     ///
     /// # Errors
     /// See [`Self::network`].
-    pub(crate) async fn look_for_nodes(&self) -> Result<()> {
-        let answer = self.connection().get_within(NODES, LOOK_TIMEOUT).await?;
-        self.learn_addresses(&answer.json(NODES)?);
+    pub(crate) async fn refresh_node_urls(&self) -> Result<()> {
+        let answer = self.connection().get_within(NODES_PATH, DISCOVERY_TIMEOUT).await?;
+        self.learn_addresses(&answer.json(NODES_PATH)?);
         Ok(())
     }
 
-    fn learn_addresses(&self, nodes: &Nodes) -> Vec<String> {
+    fn learn_addresses(&self, nodes: &NetworkNodes) -> Vec<String> {
         let known: Vec<String> = self.connection().urls().map(authority).collect();
-        let addresses = nodes.at(&known);
+        let addresses = nodes.urls_on_interface(&known);
         if !addresses.is_empty() {
-            self.connection().learn(&addresses);
+            self.connection().update_published_urls(&addresses);
         }
         addresses
     }
 }
 
-impl Nodes {
-    fn at(&self, known: &[String]) -> Vec<String> {
+impl NetworkNodes {
+    fn urls_on_interface(&self, known: &[String]) -> Vec<String> {
         let trusted = || self.nodes.iter().filter(|node| node.status == "Trusted");
         let mut interfaces = trusted().flat_map(|node| &node.rpc_interfaces);
         let Some((name, _)) = interfaces.find(|(_, interface)| known.contains(&interface.published_address)) else {
@@ -451,12 +453,18 @@ mod tests {
             json!({ "status": status, "rpc_interfaces": { "inner": address(1), "outer": address(443) } })
         };
         let nodes = json!({ "nodes": [node("Trusted", "a"), node("Retired", "b"), node("Trusted", "c")] });
-        let nodes: Nodes = serde_json::from_value(nodes).unwrap();
-        assert_eq!(nodes.at(&[authority("https://c")]), ["https://a:443", "https://c:443"]);
-        assert_eq!(nodes.at(&[authority("https://a:1")]), ["https://a:1", "https://c:1"]);
+        let nodes: NetworkNodes = serde_json::from_value(nodes).unwrap();
+        assert_eq!(
+            nodes.urls_on_interface(&[authority("https://c")]),
+            ["https://a:443", "https://c:443"]
+        );
+        assert_eq!(
+            nodes.urls_on_interface(&[authority("https://a:1")]),
+            ["https://a:1", "https://c:1"]
+        );
         assert!(
             nodes
-                .at(&[authority("https://forwarded:1"), authority("https://b")])
+                .urls_on_interface(&[authority("https://forwarded:1"), authority("https://b")])
                 .is_empty()
         );
         assert_eq!(authority("https://[::1]"), "[::1]:443");

@@ -23,7 +23,7 @@ use tokio::{
     task::{JoinSet, block_in_place},
 };
 
-use crate::{ClientError, Identity, Result, identity::Key, node_attestation::AttestedKeys};
+use crate::{ClientError, Identity, Result, identity::IdentityKey, node_attestation::AttestedKeys};
 
 /// Timeout for a handshake signature. It is shorter than the ten seconds after which a node abandons the handshake, so
 /// that the caller sees the vault's error instead.
@@ -65,17 +65,17 @@ pub(crate) fn config(
             };
             builder
                 .dangerous()
-                .with_custom_certificate_verifier(Arc::new(PeerVerifier::of_servers(&provider, accepts)))
+                .with_custom_certificate_verifier(Arc::new(PeerVerifier::for_server_certs(&provider, accepts)))
         }
     };
     let mut config = match identity {
         Some(identity) => match identity.key() {
-            Key::Local(key) => {
+            IdentityKey::Local(key) => {
                 let chain = vec![CertificateDer::from(identity.certificate().der().to_vec())];
                 let key = PrivateKeyDer::Pkcs8(key.to_pkcs8_der()?.to_vec().into());
                 builder.with_client_auth_cert(chain, key).map_err(config_error)?
             }
-            Key::External(key) => builder.with_client_cert_resolver(resolver(identity.certificate(), key)),
+            IdentityKey::External(key) => builder.with_client_cert_resolver(resolver(identity.certificate(), key)),
         },
         None => builder.with_no_client_auth(),
     };
@@ -98,8 +98,8 @@ fn check_attested(proven: &AttestedKeys, certificate: &CertificateDer<'_>) -> Re
 ///
 /// # Errors
 /// See [`config`].
-pub(crate) fn unknown_service(proven: Option<Arc<AttestedKeys>>) -> Result<ClientConfig> {
-    anonymous(move |server| match &proven {
+pub(crate) fn unknown_service_config(proven: Option<Arc<AttestedKeys>>) -> Result<ClientConfig> {
+    anonymous_config(move |server| match &proven {
         Some(proven) => check_attested(proven, server.certificate),
         None => Ok(()),
     })
@@ -110,9 +110,9 @@ pub(crate) fn unknown_service(proven: Option<Arc<AttestedKeys>>) -> Result<Clien
 ///
 /// # Errors
 /// See [`config`].
-pub(crate) fn any_node(service: &Certificate) -> Result<ClientConfig> {
+pub(crate) fn any_node_config(service: &Certificate) -> Result<ClientConfig> {
     let service = service.clone();
-    anonymous(move |server| {
+    anonymous_config(move |server| {
         Certificate::from_der(server.certificate)
             .and_then(|node| node.verify_issued_by(&service))
             .map_err(|_| CertificateError::UnknownIssuer.into())
@@ -120,7 +120,7 @@ pub(crate) fn any_node(service: &Certificate) -> Result<ClientConfig> {
 }
 
 /// Creates a client configuration with no client certificate, using `accepts` to verify the server.
-fn anonymous(
+fn anonymous_config(
     accepts: impl Fn(&PresentedServer<'_>) -> Result<(), rustls::Error> + Send + Sync + 'static,
 ) -> Result<ClientConfig> {
     let provider = Arc::new(aws_lc_rs::default_provider());
@@ -129,7 +129,7 @@ fn anonymous(
         .map_err(config_error)?;
     let mut config = builder
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(PeerVerifier::of_servers(&provider, accepts)))
+        .with_custom_certificate_verifier(Arc::new(PeerVerifier::for_server_certs(&provider, accepts)))
         .with_no_client_auth();
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(config)
@@ -141,7 +141,7 @@ fn config_error(why: rustls::Error) -> ClientError {
 }
 
 /// Converts an HTTP client error into a [`ClientError`] with a readable explanation.
-pub(crate) fn explain(url: &str, error: &reqwest::Error) -> ClientError {
+pub(crate) fn to_client_error(url: &str, error: &reqwest::Error) -> ClientError {
     let url = url.to_owned();
     match find_tls_error(error) {
         Some(rustls::Error::InvalidCertificate(why)) => explain_certificate(url, why),
@@ -214,7 +214,7 @@ fn find_tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Er
 
 /// A dedicated runtime for connections that authenticate with a hardware token or vault key. `None` if the runtime
 /// could not be started.
-static CONNECTIONS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
+static EXTERNAL_KEY_RUNTIME: LazyLock<Option<Runtime>> = LazyLock::new(|| {
     Builder::new_multi_thread()
         .worker_threads(1)
         .thread_name("cgs-tls")
@@ -228,7 +228,7 @@ static CONNECTIONS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
 ///
 /// Returns `None` if the request task panicked.
 pub(crate) async fn send_with_external_key(request: RequestBuilder) -> Option<reqwest::Result<Response>> {
-    let Some(runtime) = &*CONNECTIONS else {
+    let Some(runtime) = &*EXTERNAL_KEY_RUNTIME else {
         return Some(request.send().await);
     };
     // Dropping the `JoinSet` cancels the request.

@@ -44,7 +44,7 @@ pub struct Witness {
 
 impl Witnesses {
     /// Returns the same members, associated with the successor service's key.
-    pub(crate) fn moved_to(self, successor: &Certificate) -> Result<Self> {
+    pub(crate) fn for_successor(self, successor: &Certificate) -> Result<Self> {
         Ok(Self {
             service_key: key_id(successor)?,
             ..self

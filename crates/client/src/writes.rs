@@ -19,7 +19,7 @@ pub async fn with_writes<T>(requests: impl Future<Output = T>) -> (T, Vec<TxId>)
 }
 
 /// Records the transaction ID of a successful write request.
-pub(crate) fn note(transaction: TxId) {
+pub(crate) fn record(transaction: TxId) {
     // The task-local list exists only inside `with_writes`, so a failure here is expected.
     let _ = WRITES.try_with(|writes| writes.lock().unwrap_or_else(PoisonError::into_inner).push(transaction));
 }

@@ -10,9 +10,9 @@ use zeroize::Zeroizing;
 use crate::{CryptoError, Result, random_bytes};
 pub use stream::{GcmOpened, GcmStream};
 
-const TAG: usize = 16;
+const TAG_LEN: usize = 16;
 
-const IV: usize = 12;
+const IV_LEN: usize = 12;
 
 /// An AES-256-GCM key. The caller chooses the IVs and must never reuse one.
 #[derive(Clone)]
@@ -62,7 +62,7 @@ impl AesKey {
     ///
     /// # Errors
     /// If the data is longer than GCM allows.
-    pub fn seal_in_place(&self, iv: &[u8; IV], aad: &[u8], data: &mut [u8]) -> Result<[u8; TAG]> {
+    pub fn seal_in_place(&self, iv: &[u8; IV_LEN], aad: &[u8], data: &mut [u8]) -> Result<[u8; TAG_LEN]> {
         let tag = self
             .key
             .seal_in_place_separate_tag(Nonce::assume_unique_for_key(*iv), Aad::from(aad), data)
@@ -74,7 +74,7 @@ impl AesKey {
     ///
     /// # Errors
     /// Returns [`CryptoError::Decryption`] if authentication fails, in which case `data` must not be used.
-    pub fn open_in_place(&self, iv: &[u8; IV], aad: &[u8], data: &mut Vec<u8>, tag: &[u8; TAG]) -> Result<()> {
+    pub fn open_in_place(&self, iv: &[u8; IV_LEN], aad: &[u8], data: &mut Vec<u8>, tag: &[u8; TAG_LEN]) -> Result<()> {
         data.extend_from_slice(tag);
         let opened = self
             .key
@@ -89,7 +89,7 @@ impl AesKey {
     ///
     /// # Errors
     /// Fails in the same cases as [`Self::seal_in_place`].
-    pub fn seal_blob(&self, iv: [u8; IV], aad: &[u8], plain: &[u8]) -> Result<Vec<u8>> {
+    pub fn seal_blob(&self, iv: [u8; IV_LEN], aad: &[u8], plain: &[u8]) -> Result<Vec<u8>> {
         let mut data = plain.to_vec();
         let tag = self.seal_in_place(&iv, aad, &mut data)?;
         Ok([&tag[..], &iv[..], &data].concat())
@@ -100,9 +100,9 @@ impl AesKey {
     /// # Errors
     /// Returns [`CryptoError::Decryption`] if authentication fails or the blob is too short.
     pub fn open_blob(&self, aad: &[u8], blob: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
-        let (tag, rest) = blob.split_first_chunk::<TAG>().ok_or(CryptoError::Decryption)?;
-        let (iv, data) = rest.split_first_chunk::<IV>().ok_or(CryptoError::Decryption)?;
-        let mut plain = Zeroizing::new(Vec::with_capacity(data.len() + TAG));
+        let (tag, rest) = blob.split_first_chunk::<TAG_LEN>().ok_or(CryptoError::Decryption)?;
+        let (iv, data) = rest.split_first_chunk::<IV_LEN>().ok_or(CryptoError::Decryption)?;
+        let mut plain = Zeroizing::new(Vec::with_capacity(data.len() + TAG_LEN));
         plain.extend_from_slice(data);
         self.open_in_place(iv, aad, &mut plain, tag)?;
         Ok(plain)

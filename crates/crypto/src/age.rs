@@ -20,12 +20,12 @@ use crate::{CryptoError, Result, random_bytes};
 pub use payload::{Decryptor, Encryptor, Parts};
 
 /// The Bech32 human-readable part of a recipient.
-const RECIPIENT: &str = "age";
+const RECIPIENT_HRP: &str = "age";
 
 /// The Bech32 human-readable part of an identity. Identities are encoded in upper case.
-const IDENTITY: &str = "age-secret-key-";
+const IDENTITY_HRP: &str = "age-secret-key-";
 
-const IDENTITY_START: &str = "AGE-SECRET-KEY-1";
+const IDENTITY_PREFIX: &str = "AGE-SECRET-KEY-1";
 
 /// An error from reading or writing an age file.
 #[derive(Debug, thiserror::Error)]
@@ -101,7 +101,7 @@ impl Identity {
     /// # Errors
     /// Does not fail for keys of this length. The `Result` only reflects the encoder's interface.
     pub fn to_text(&self) -> Result<Zeroizing<String>> {
-        let encoded = Hrp::parse(IDENTITY)
+        let encoded = Hrp::parse(IDENTITY_HRP)
             .ok()
             .and_then(|hrp| bech32::encode_upper::<Bech32>(hrp, &*self.secret).ok());
         encoded
@@ -151,7 +151,7 @@ impl FromStr for Identity {
     type Err = CryptoError;
 
     fn from_str(text: &str) -> Result<Self> {
-        let secret = decode(IDENTITY, text).filter(|_| text.starts_with(IDENTITY_START));
+        let secret = decode(IDENTITY_HRP, text).filter(|_| text.starts_with(IDENTITY_PREFIX));
         Self::from_secret(
             secret.ok_or_else(|| CryptoError::key("age key", "AGE-SECRET-KEY-1… is mistyped or truncated"))?,
         )
@@ -179,20 +179,22 @@ impl FromStr for Recipient {
 
     fn from_str(text: &str) -> Result<Self> {
         let invalid = || {
-            let why = if text.starts_with(IDENTITY_START) {
+            let why = if text.starts_with(IDENTITY_PREFIX) {
                 "this is a private key, which must be kept secret"
             } else {
                 "expected 62 characters starting with age1, as shown in the key file"
             };
             CryptoError::key("public age key", why)
         };
-        decode(RECIPIENT, text).map(|bytes| Self(*bytes)).ok_or_else(invalid)
+        decode(RECIPIENT_HRP, text)
+            .map(|bytes| Self(*bytes))
+            .ok_or_else(invalid)
     }
 }
 
 impl fmt::Display for Recipient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let hrp = Hrp::parse(RECIPIENT).map_err(|_| fmt::Error)?;
+        let hrp = Hrp::parse(RECIPIENT_HRP).map_err(|_| fmt::Error)?;
         bech32::encode_to_fmt::<Bech32, _>(f, hrp, &self.0).map_err(|_| fmt::Error)
     }
 }
@@ -206,7 +208,7 @@ impl fmt::Debug for Recipient {
 /// Returns whether any line of `text` starts like an age private key.
 #[must_use]
 pub fn is_key_file(text: &str) -> bool {
-    text.lines().any(|line| line.starts_with(IDENTITY_START))
+    text.lines().any(|line| line.starts_with(IDENTITY_PREFIX))
 }
 
 /// Parses a key file with one private key per line. Comments and empty lines are ignored.
@@ -219,7 +221,7 @@ pub fn read_key_file(text: &str) -> Result<Vec<Identity>> {
         .map(str::trim)
         .filter(|line| !line.is_empty() && !line.starts_with('#'));
     let keys = lines.map(|line| {
-        if line.starts_with(IDENTITY_START) {
+        if line.starts_with(IDENTITY_PREFIX) {
             return line.parse();
         }
         Err(CryptoError::key(

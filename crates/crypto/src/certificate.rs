@@ -10,7 +10,7 @@ use x509_parser::{
 use crate::{
     CryptoError, PeerPublicKey, PublicKey, Result, Scheme, peer_key,
     pem_file::{self, encode_pem},
-    public_key::refused,
+    public_key::public_key_error,
     sha256,
 };
 
@@ -24,7 +24,7 @@ pub const MAX_CERTIFICATES: usize = 256;
 pub const MAX_PEM_BYTES: usize = 512 << 10;
 
 /// Prefix of a URI that identifies an object by its SHA-256 digest (RFC 6920).
-pub(crate) const DIGEST_NAME: &str = "ni:///sha-256;";
+pub(crate) const DIGEST_URI_PREFIX: &str = "ni:///sha-256;";
 
 /// An X.509 certificate (RFC 5280), stored as DER together with its commonly used fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,7 +89,7 @@ impl Certificate {
     pub fn member_id(&self) -> String {
         parse(&self.der)
             .ok()
-            .and_then(|parsed| named_digest(&parsed))
+            .and_then(|parsed| digest_from_san(&parsed))
             .unwrap_or_else(|| self.id())
     }
 
@@ -129,8 +129,8 @@ impl Certificate {
     /// expiry, or the start of the last third of the validity period if that period is shorter than 90 days.
     #[must_use]
     pub fn expiry_warning_from(&self) -> i64 {
-        const NEAR: i64 = 30 * 86_400;
-        self.not_after - NEAR.min(self.not_after.saturating_sub(self.not_before) / 3)
+        const MAX_WARNING_SECONDS: i64 = 30 * 86_400;
+        self.not_after - MAX_WARNING_SECONDS.min(self.not_after.saturating_sub(self.not_before) / 3)
     }
 
     /// Renamed to [`Self::expiry_warning_from`].
@@ -187,11 +187,11 @@ pub fn certificates_from_pem(text: &str) -> Result<Vec<Certificate>> {
         .collect()
 }
 
-/// Returns the hex-encoded digest from a subject alternative name that starts with [`DIGEST_NAME`].
-fn named_digest(certificate: &X509Certificate<'_>) -> Option<String> {
+/// Returns the hex-encoded digest from a subject alternative name that starts with [`DIGEST_URI_PREFIX`].
+fn digest_from_san(certificate: &X509Certificate<'_>) -> Option<String> {
     let names = certificate.subject_alternative_name().ok()??;
     let digest = names.value.general_names.iter().find_map(|name| match name {
-        GeneralName::URI(name) => name.strip_prefix(DIGEST_NAME),
+        GeneralName::URI(name) => name.strip_prefix(DIGEST_URI_PREFIX),
         _ => None,
     });
     let digest = BASE64_URL_SAFE_NO_PAD.decode(digest?).ok()?;
@@ -280,7 +280,7 @@ impl Certificate {
     pub fn verify_peer(&self, issuer: &Self) -> Result<()> {
         let parsed = parse(&self.der)?;
         let signed = parsed.tbs_certificate.as_ref();
-        let outer = unsigned_algorithm(&self.der, signed, &parsed.signature_value.data);
+        let outer = outer_signature_algorithm(&self.der, signed, &parsed.signature_value.data);
         let outer = outer.ok_or_else(|| CryptoError::Certificate("it is not DER around its signed part".into()))?;
         let is_same = !outer.is_empty() && signed.windows(outer.len()).any(|inner| inner == outer);
         if !is_same || parsed.signature_algorithm != parsed.tbs_certificate.signature {
@@ -310,11 +310,11 @@ impl PeerPublicKey {
     /// Returns [`CryptoError::Key`] in the same cases as [`Self::from_spki_der`], or [`CryptoError::Certificate`] for a
     /// malformed certificate.
     pub fn from_pem(text: &str) -> Result<Self> {
-        let block = pem_file::parse_first(text).map_err(refused)?;
+        let block = pem_file::parse_first(text).map_err(public_key_error)?;
         match block.tag() {
             "CERTIFICATE" => Certificate::from_der(block.contents())?.peer_public_key(),
             "PUBLIC KEY" => Self::from_spki_der(block.contents()),
-            tag => Err(refused(format!("PEM block is a {tag:?}"))),
+            tag => Err(public_key_error(format!("PEM block is a {tag:?}"))),
         }
     }
 }
@@ -322,9 +322,9 @@ impl PeerPublicKey {
 /// Returns the certificate's outer `signatureAlgorithm` bytes, or `None` if the encoding around the signed part is not
 /// strict DER. The check is needed because the parser accepts other tags and lengths there, and the signature does not
 /// cover those bytes.
-fn unsigned_algorithm<'a>(der: &'a [u8], signed: &[u8], signature: &[u8]) -> Option<&'a [u8]> {
-    let bits = [der_head(0x03, signature.len() + 1), vec![0], signature.to_vec()].concat();
-    let heads = (2..=5).filter_map(|length| Some(der_head(0x30, der.len().checked_sub(length)?)));
+fn outer_signature_algorithm<'a>(der: &'a [u8], signed: &[u8], signature: &[u8]) -> Option<&'a [u8]> {
+    let bits = [der_header(0x03, signature.len() + 1), vec![0], signature.to_vec()].concat();
+    let heads = (2..=5).filter_map(|length| Some(der_header(0x30, der.len().checked_sub(length)?)));
     let head = heads.into_iter().find(|head| der.starts_with(head))?;
     der.strip_prefix(head.as_slice())?
         .strip_prefix(signed)?
@@ -332,7 +332,7 @@ fn unsigned_algorithm<'a>(der: &'a [u8], signed: &[u8], signature: &[u8]) -> Opt
 }
 
 /// Encodes the tag and length of a DER value.
-fn der_head(tag: u8, length: usize) -> Vec<u8> {
+fn der_header(tag: u8, length: usize) -> Vec<u8> {
     let bytes: Vec<u8> = length.to_be_bytes().into_iter().skip_while(|byte| *byte == 0).collect();
     match bytes.as_slice() {
         [] => vec![tag, 0],
@@ -401,11 +401,11 @@ mod tests {
 
     /// Created with `openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost -addext
     /// subjectAltName=DNS:localhost`.
-    const OF_OPENSSL: &str = include_str!("certificate/server-and-authority.pem");
+    const OPENSSL_CERTIFICATE: &str = include_str!("certificate/server-and-authority.pem");
 
     #[test]
     fn self_signed_ca_used_as_server_certificate_is_detected() {
-        let server = Certificate::from_pem(OF_OPENSSL).unwrap();
+        let server = Certificate::from_pem(OPENSSL_CERTIFICATE).unwrap();
         assert!(server.is_server_and_authority());
         assert!(!server.may_sign_certificates(), "it has no keyUsage");
         let key = SigningKey::generate(Curve::P256).unwrap();
@@ -449,7 +449,7 @@ mod tests {
 
     #[test]
     fn der_lengths_are_minimal() {
-        let heads = [0, 0x7f, 0x80, 0xff, 0x100, 0x1_0000].map(|length| hex::encode(der_head(0x30, length)));
+        let heads = [0, 0x7f, 0x80, 0xff, 0x100, 0x1_0000].map(|length| hex::encode(der_header(0x30, length)));
         assert_eq!(heads, ["3000", "307f", "308180", "3081ff", "30820100", "3083010000"]);
     }
 }

@@ -18,7 +18,7 @@ const BAG: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 0x0c, 0x0a, 1];
 
 const X509_CERTIFICATE: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 9, 0x16, 1];
 
-const VERSION_OF_PKCS12: u32 = 3;
+const PKCS12_VERSION: u32 = 3;
 
 const SET: u8 = 0x31;
 
@@ -29,7 +29,7 @@ const EXPLICIT_0: u8 = 0xa0;
 const IMPLICIT_0: u8 = 0x80;
 
 #[derive(Default)]
-pub(crate) struct Contents {
+pub(crate) struct Pkcs12Contents {
     /// DER-encoded certificates.
     pub(crate) certificates: Vec<Vec<u8>>,
     /// Private keys in PKCS#8 DER.
@@ -38,7 +38,7 @@ pub(crate) struct Contents {
 
 /// Returns whether `bytes` starts like a PKCS#12 file.
 pub(crate) fn is_pkcs12(bytes: &[u8]) -> bool {
-    safe(bytes).is_some() || is_streamed(bytes)
+    authenticated_safe(bytes).is_some() || is_streamed(bytes)
 }
 
 /// Detects BER with indefinite lengths, which Firefox and macOS write.
@@ -47,9 +47,9 @@ fn is_streamed(bytes: &[u8]) -> bool {
 }
 
 /// Extracts the `AuthenticatedSafe` structure from a PKCS#12 file.
-fn safe(bytes: &[u8]) -> Option<Der<'_>> {
+fn authenticated_safe(bytes: &[u8]) -> Option<Der<'_>> {
     let mut file = Der::only_sequence(bytes)?;
-    file.number().filter(|version| *version == VERSION_OF_PKCS12)?;
+    file.number().filter(|version| *version == PKCS12_VERSION)?;
     let mut info = file.sequence()?;
     info.take(OID)?.strip_prefix(PKCS7).filter(|kind| *kind == [1])?;
     Der::only_sequence(Der(info.take(EXPLICIT_0)?).take(OCTET_STRING)?)
@@ -57,9 +57,9 @@ fn safe(bytes: &[u8]) -> Option<Der<'_>> {
 
 /// Decrypts a PKCS#12 file. The MAC is not verified, because a wrong passphrase or a damaged file does not yield a
 /// certificate anyway.
-pub(crate) fn pkcs12(bytes: &[u8], passphrase: &str) -> Result<Contents, DecryptError> {
-    let mut safe = safe(bytes).ok_or(DecryptError::Algorithm)?;
-    let mut contents = Contents::default();
+pub(crate) fn decrypt_pkcs12(bytes: &[u8], passphrase: &str) -> Result<Pkcs12Contents, DecryptError> {
+    let mut safe = authenticated_safe(bytes).ok_or(DecryptError::Algorithm)?;
+    let mut contents = Pkcs12Contents::default();
     while let Some(mut info) = safe.sequence() {
         let kind = info.take(OID).and_then(|oid| oid.strip_prefix(PKCS7));
         let mut content = Der(info.take(EXPLICIT_0).ok_or(DecryptError::Algorithm)?);
@@ -71,7 +71,7 @@ pub(crate) fn pkcs12(bytes: &[u8], passphrase: &str) -> Result<Contents, Decrypt
             }
             _ => return Err(DecryptError::Algorithm),
         };
-        bags(
+        read_bags(
             Der::only_sequence(&opened).ok_or(DecryptError::Passphrase)?,
             passphrase,
             &mut contents,
@@ -88,7 +88,7 @@ fn encrypted_data(mut content: Der<'_>) -> Option<(Der<'_>, &[u8])> {
     Some((info.sequence()?, info.take(IMPLICIT_0)?))
 }
 
-fn bags(mut bags: Der<'_>, passphrase: &str, contents: &mut Contents) -> Result<(), DecryptError> {
+fn read_bags(mut bags: Der<'_>, passphrase: &str, contents: &mut Pkcs12Contents) -> Result<(), DecryptError> {
     while let Some(mut bag) = bags.sequence() {
         let kind = bag.take(OID).and_then(|oid| oid.strip_prefix(BAG));
         let value = bag.take(EXPLICIT_0).ok_or(DecryptError::Algorithm)?;

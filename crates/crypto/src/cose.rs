@@ -352,8 +352,8 @@ pub fn attach_proof(
 
 fn whole_seconds(seconds: f64) -> Option<i64> {
     /// 2^53, the limit up to which an `f64` represents every integer exactly.
-    const LATEST: f64 = 9_007_199_254_740_992.0;
-    let is_kept = (0.0..=LATEST).contains(&seconds);
+    const MAX_SECONDS: f64 = 9_007_199_254_740_992.0;
+    let is_kept = (0.0..=MAX_SECONDS).contains(&seconds);
     #[expect(
         clippy::cast_possible_truncation,
         reason = "others are not returned, and fractions are ignored"

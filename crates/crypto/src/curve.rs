@@ -55,7 +55,7 @@ impl Curve {
     /// signature's length is wrong for this curve.
     #[must_use]
     pub fn signature_to_der(self, signature: &[u8]) -> Option<Vec<u8>> {
-        der_of_fixed(signature, self.signature_length() / 2)
+        fixed_signature_to_der(signature, self.signature_length() / 2)
     }
 
     /// Hashes a message with this curve's hash function: SHA-256, SHA-384 or SHA-512.
@@ -73,7 +73,7 @@ impl Curve {
         }
     }
 
-    pub(crate) fn fixed(self) -> &'static EcdsaSigningAlgorithm {
+    pub(crate) fn fixed_signing_algorithm(self) -> &'static EcdsaSigningAlgorithm {
         match self {
             Self::P256 => &signature::ECDSA_P256_SHA256_FIXED_SIGNING,
             Self::P384 => &signature::ECDSA_P384_SHA384_FIXED_SIGNING,
@@ -81,7 +81,7 @@ impl Curve {
         }
     }
 
-    pub(crate) fn der(self) -> &'static EcdsaSigningAlgorithm {
+    pub(crate) fn der_signing_algorithm(self) -> &'static EcdsaSigningAlgorithm {
         match self {
             Self::P256 => &signature::ECDSA_P256_SHA256_ASN1_SIGNING,
             Self::P384 => &signature::ECDSA_P384_SHA384_ASN1_SIGNING,
@@ -102,7 +102,7 @@ impl Curve {
 }
 
 /// Converts a signature r ‖ s, each of `length` bytes, to a DER sequence of two integers (RFC 3279 section 2.2.3).
-pub(crate) fn der_of_fixed(signature: &[u8], length: usize) -> Option<Vec<u8>> {
+pub(crate) fn fixed_signature_to_der(signature: &[u8], length: usize) -> Option<Vec<u8>> {
     if signature.len() != length.checked_mul(2)? {
         return None;
     }
@@ -131,9 +131,9 @@ mod tests {
     proptest! {
         #[test]
         fn encoded_length_matches_the_contents(numbers: [u8; 32]) {
-            let der = der_of_fixed(&[numbers, numbers].concat(), 32).unwrap();
+            let der = fixed_signature_to_der(&[numbers, numbers].concat(), 32).unwrap();
             prop_assert_eq!(der.len(), usize::from(der[1]) + 2);
-            prop_assert_eq!(der_of_fixed(&numbers, 32), None);
+            prop_assert_eq!(fixed_signature_to_der(&numbers, 32), None);
         }
     }
 }

@@ -25,7 +25,7 @@ use crate::{
 pub use version::{DataVersion, ExchangedData, VersionedFile};
 
 /// Prefix of the key file line that specifies the granted version.
-const LINE: &str = "cgs-data: ";
+const GRANT_LINE_PREFIX: &str = "cgs-data: ";
 
 /// Metadata stored in an encrypted file. It is readable only with the decryption key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,8 +70,8 @@ impl DataLabel {
         Some(Self {
             name: value.get("name")?.as_str()?.to_owned(),
             number: value.get("number")?.as_u64()?,
-            description: text(&value, "description"),
-            contract: text(&value, "contract"),
+            description: string_field(&value, "description"),
+            contract: string_field(&value, "contract"),
         })
     }
 
@@ -186,15 +186,15 @@ impl DataGrant {
             GrantedFiles::Since { first, is_asked } => {
                 let mark = if *is_asked { "" } else { "# " };
                 let DataLabel { name, number, .. } = first;
-                format!("{mark}{LINE}{}", json!({ "name": name, "since": number }))
+                format!("{mark}{GRANT_LINE_PREFIX}{}", json!({ "name": name, "since": number }))
             }
-            GrantedFiles::Only(version) => format!("{LINE}{}", version.to_json()),
+            GrantedFiles::Only(version) => format!("{GRANT_LINE_PREFIX}{}", version.to_json()),
             // Older sidecars ignore `contract` and `description`, but still check the name and version number.
             GrantedFiles::Table(table) => {
                 let value = json!({
                     "name": table.name, "since": table.since, "contract": table.contract, "description": table.description,
                 });
-                format!("{LINE}{value}")
+                format!("{GRANT_LINE_PREFIX}{value}")
             }
         };
         let end = if key_file.ends_with('\n') { "" } else { "\n" };
@@ -209,11 +209,13 @@ impl DataGrant {
         let mut files = GrantedFiles::Any;
         let mut keys = Zeroizing::new(String::with_capacity(text.len()));
         for line in text.lines() {
-            let asked = line.strip_prefix(LINE);
-            let noted = line.strip_prefix("# ").and_then(|line| line.strip_prefix(LINE));
+            let asked = line.strip_prefix(GRANT_LINE_PREFIX);
+            let noted = line
+                .strip_prefix("# ")
+                .and_then(|line| line.strip_prefix(GRANT_LINE_PREFIX));
             match (asked, noted) {
-                (Some(value), _) => files = granted(value, true).ok_or_else(unknown)?,
-                (_, Some(value)) => files = granted(value, false).unwrap_or_default(),
+                (Some(value), _) => files = parse_granted_files(value, true).ok_or_else(unsupported_grant_error)?,
+                (_, Some(value)) => files = parse_granted_files(value, false).unwrap_or_default(),
                 _ => {
                     keys.push_str(line);
                     keys.push('\n');
@@ -227,14 +229,14 @@ impl DataGrant {
     }
 }
 
-fn unknown() -> CryptoError {
+fn unsupported_grant_error() -> CryptoError {
     CryptoError::key(
         "granted key",
         "the grant identifies its data version in a format that this cgs version does not support",
     )
 }
 
-fn granted(value: &str, is_asked: bool) -> Option<GrantedFiles> {
+fn parse_granted_files(value: &str, is_asked: bool) -> Option<GrantedFiles> {
     let value: Value = serde_json::from_str(value).ok()?;
     if let Some(version) = DataVersion::from_json(&value) {
         return Some(GrantedFiles::Only(Arc::new(version)));
@@ -246,12 +248,12 @@ fn granted(value: &str, is_asked: bool) -> Option<GrantedFiles> {
     Some(GrantedFiles::Table(TableGrant {
         name: first.name,
         since: first.number,
-        contract: text(&value, "contract")?,
-        description: text(&value, "description")?,
+        contract: string_field(&value, "contract")?,
+        description: string_field(&value, "description")?,
     }))
 }
 
-fn text(value: &Value, member: &str) -> Option<String> {
+fn string_field(value: &Value, member: &str) -> Option<String> {
     value.get(member)?.as_str().map(str::to_owned)
 }
 

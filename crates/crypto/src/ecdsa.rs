@@ -31,7 +31,7 @@ impl SigningKey {
     /// # Errors
     /// Fails if the crypto provider cannot generate a key.
     pub fn generate(curve: Curve) -> Result<Self> {
-        let key = EcdsaKeyPair::generate(curve.fixed()).map_err(|_| CryptoError::Randomness)?;
+        let key = EcdsaKeyPair::generate(curve.fixed_signing_algorithm()).map_err(|_| CryptoError::Randomness)?;
         let pkcs8 = key.to_pkcs8v1().map_err(|_| CryptoError::Randomness)?;
         Self::from_pkcs8_der(pkcs8.as_ref())
     }
@@ -78,11 +78,11 @@ impl SigningKey {
         der: &[u8],
         parse: impl Fn(&'static EcdsaSigningAlgorithm, &[u8]) -> Result<EcdsaKeyPair, E>,
     ) -> Option<Self> {
-        let fixed = parse(curve.fixed(), der).ok()?;
+        let fixed = parse(curve.fixed_signing_algorithm(), der).ok()?;
         let public = PublicKey::from_point(curve, fixed.public_key().as_ref()).ok()?;
         Some(Self {
             curve,
-            der: parse(curve.der(), der).ok()?,
+            der: parse(curve.der_signing_algorithm(), der).ok()?,
             fixed,
             public,
         })

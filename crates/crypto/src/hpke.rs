@@ -13,9 +13,9 @@ use zeroize::Zeroizing;
 use crate::{AesKey, CryptoError, Curve, PublicKey, Result, SigningKey, hmac_sha256};
 
 const VERSION: &[u8] = b"HPKE-v1";
-const TAG: usize = 16;
+const TAG_LEN: usize = 16;
 /// Base mode, without a pre-shared key.
-const BASE: u8 = 0;
+const MODE_BASE: u8 = 0;
 /// The HPKE algorithm IDs for HKDF-SHA256 and AES-256-GCM.
 const KDF_AND_AEAD: [u8; 4] = [0, 1, 0, 2];
 
@@ -25,7 +25,7 @@ const KDF_AND_AEAD: [u8; 4] = [0, 1, 0, 2];
 /// # Errors
 /// Returns [`CryptoError::Encryption`] if the crypto provider fails.
 pub fn seal(recipient: &PublicKey, info: &[u8], plain: &[u8]) -> Result<Vec<u8>> {
-    let kem = Kem::of(recipient.curve());
+    let kem = Kem::for_curve(recipient.curve());
     let ephemeral = PrivateKey::generate(kem.agreement).map_err(|_| CryptoError::Encryption)?;
     let encapsulated = ephemeral.compute_public_key().map_err(|_| CryptoError::Encryption)?;
     let parties = [encapsulated.as_ref(), recipient.point()];
@@ -44,7 +44,7 @@ pub fn seal(recipient: &PublicKey, info: &[u8], plain: &[u8]) -> Result<Vec<u8>>
 /// Returns [`CryptoError::Decryption`] if the key or `info` is wrong, or the data was modified.
 pub fn open(recipient: &SigningKey, info: &[u8], sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
     open_with(recipient.public(), info, sealed, |peer| {
-        let kem = Kem::of(recipient.curve());
+        let kem = Kem::for_curve(recipient.curve());
         let private = PrivateKey::from_private_key_der(kem.agreement, &recipient.to_pkcs8_der()?);
         let private = private.map_err(|_| CryptoError::Decryption)?;
         kem.agree(&private, peer.point()).ok_or(CryptoError::Decryption)
@@ -62,17 +62,17 @@ pub fn open_with<E: From<CryptoError>>(
     sealed: &[u8],
     agree: impl FnOnce(&PublicKey) -> Result<Zeroizing<Vec<u8>>, E>,
 ) -> Result<Zeroizing<Vec<u8>>, E> {
-    let kem = Kem::of(recipient.curve());
+    let kem = Kem::for_curve(recipient.curve());
     let own = recipient.point();
     let (encapsulated, rest) = sealed.split_at_checked(own.len()).ok_or(CryptoError::Decryption)?;
-    let (data, tag) = rest.split_last_chunk::<TAG>().ok_or(CryptoError::Decryption)?;
+    let (data, tag) = rest.split_last_chunk::<TAG_LEN>().ok_or(CryptoError::Decryption)?;
     let ephemeral = PublicKey::from_point(recipient.curve(), encapsulated).map_err(|_| CryptoError::Decryption)?;
     ephemeral.check_point().map_err(|_| CryptoError::Decryption)?;
     let secret = agree(&ephemeral)?;
     let (key, iv) = kem
         .schedule(&secret, [encapsulated, own], info)
         .ok_or(CryptoError::Decryption)?;
-    let mut plain = Zeroizing::new(Vec::with_capacity(data.len() + TAG));
+    let mut plain = Zeroizing::new(Vec::with_capacity(data.len() + TAG_LEN));
     plain.extend_from_slice(data);
     key.open_in_place(&iv, b"", &mut plain, tag)?;
     Ok(plain)
@@ -88,7 +88,7 @@ struct Kem {
 }
 
 impl Kem {
-    fn of(curve: Curve) -> Self {
+    fn for_curve(curve: Curve) -> Self {
         let (id, agreement, hash, secret) = match curve {
             Curve::P256 => (0x10, &ECDH_P256, HKDF_SHA256, 32),
             Curve::P384 => (0x11, &ECDH_P384, HKDF_SHA384, 48),
@@ -116,7 +116,12 @@ impl Kem {
         let shared = expand(&extracted, &suite, b"shared_secret", &parties.concat(), self.secret)?;
         let suite = [b"HPKE", &self.id[..], &KDF_AND_AEAD].concat();
         let digest = |label: &[u8], value: &[u8]| hmac_sha256(b"", &[VERSION, &suite, label, value].concat());
-        let context = [&[BASE][..], &digest(b"psk_id_hash", b""), &digest(b"info_hash", info)].concat();
+        let context = [
+            &[MODE_BASE][..],
+            &digest(b"psk_id_hash", b""),
+            &digest(b"info_hash", info),
+        ]
+        .concat();
         let secret = extract(HKDF_SHA256, &shared, &suite, b"secret", b"");
         let key = expand(&secret, &suite, b"key", &context, 32)?;
         let iv = expand(&secret, &suite, b"base_nonce", &context, 12)?;

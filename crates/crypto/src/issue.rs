@@ -15,7 +15,9 @@ use rcgen::{
 use time::{Duration, OffsetDateTime};
 use x509_parser::{asn1_rs::Tag, prelude::AttributeTypeAndValue};
 
-use crate::{Certificate, CryptoError, Curve, PublicKey, Result, SigningKey, certificate::DIGEST_NAME, random_bytes};
+use crate::{
+    Certificate, CryptoError, Curve, PublicKey, Result, SigningKey, certificate::DIGEST_URI_PREFIX, random_bytes,
+};
 pub use authority::{
     Leaf, Period, authority, authority_of_services, certify_service, endorse_earlier_service, serial_from, signer,
     successor_certificate,
@@ -28,7 +30,7 @@ pub use subject::Validity;
 /// # Errors
 /// Returns [`CryptoError::Certificate`] if the subject or a date cannot be represented in X.509.
 pub fn service_certificate(key: &SigningKey, common_name: &str, validity: Validity) -> Result<Certificate> {
-    of_service(key, subject::of_common_name(common_name)?, validity)
+    self_sign_service(key, subject::from_common_name(common_name)?, validity)
 }
 
 /// Renews the self-signed service certificate with the same key and subject and a new validity period.
@@ -36,18 +38,18 @@ pub fn service_certificate(key: &SigningKey, common_name: &str, validity: Validi
 /// # Errors
 /// Returns [`CryptoError::Certificate`] if `current` does not match `key`, or a date cannot be represented in X.509.
 pub fn renew_service_certificate(key: &SigningKey, current: &Certificate, validity: Validity) -> Result<Certificate> {
-    check_owner(key, current)?;
-    let renewed = of_service(key, subject_of(current)?, validity)?;
+    check_certificate_matches_key(key, current)?;
+    let renewed = self_sign_service(key, subject_of(current)?, validity)?;
     if raw_subject(&renewed)? == raw_subject(current)? {
         return Ok(renewed);
     }
-    Err(failed(format!(
+    Err(certificate_error(format!(
         "the subject {} cannot be re-encoded unchanged",
         current.subject()
     )))
 }
 
-fn check_owner(key: &SigningKey, certificate: &Certificate) -> Result<()> {
+fn check_certificate_matches_key(key: &SigningKey, certificate: &Certificate) -> Result<()> {
     if certificate.public_key()? == *key.public() {
         return Ok(());
     }
@@ -56,7 +58,7 @@ fn check_owner(key: &SigningKey, certificate: &Certificate) -> Result<()> {
     ))
 }
 
-fn of_service(key: &SigningKey, name: DistinguishedName, validity: Validity) -> Result<Certificate> {
+fn self_sign_service(key: &SigningKey, name: DistinguishedName, validity: Validity) -> Result<Certificate> {
     finish(service_params(name, validity)?.self_signed(&key_pair(key)?))
 }
 
@@ -111,7 +113,7 @@ pub fn statement_certificate(
     let days = (node.not_after() + 1 - node.not_before()) / DAY;
     let validity = Validity {
         from: node.not_before(),
-        days: days.try_into().map_err(failed)?,
+        days: days.try_into().map_err(certificate_error)?,
     };
     let name = subject_of(node)?;
     endorse(
@@ -148,19 +150,19 @@ fn signed_by(
     params: &CertificateParams,
     spki_der: &[u8],
 ) -> Result<Certificate> {
-    check_owner(issuer, certificate)?;
-    let issuer = Issuer::from_ca_cert_der(&certificate.der().into(), key_pair(issuer)?).map_err(failed)?;
-    let subject = rcgen::SubjectPublicKeyInfo::from_der(spki_der).map_err(failed)?;
+    check_certificate_matches_key(issuer, certificate)?;
+    let issuer = Issuer::from_ca_cert_der(&certificate.der().into(), key_pair(issuer)?).map_err(certificate_error)?;
+    let subject = rcgen::SubjectPublicKeyInfo::from_der(spki_der).map_err(certificate_error)?;
     finish(params.signed_by(&subject, &issuer))
 }
 
 fn params(name: DistinguishedName, validity: Validity) -> Result<CertificateParams> {
     let mut params = CertificateParams::default();
-    params.not_before = OffsetDateTime::from_unix_timestamp(validity.from).map_err(failed)?;
+    params.not_before = OffsetDateTime::from_unix_timestamp(validity.from).map_err(certificate_error)?;
     let length = Duration::days(validity.days.into()) - Duration::seconds(1);
     let end = params.not_before.checked_add(length);
     params.not_after = end.ok_or_else(|| {
-        failed(format!(
+        certificate_error(format!(
             "a validity period of {} days would end after the year 9999",
             validity.days
         ))
@@ -186,8 +188,8 @@ fn distinguished_name(common_name: &str) -> DistinguishedName {
 
 fn subject_alt_names(names: &[String]) -> Result<Vec<SanType>> {
     let parse = |name: &String| match name.split_once(':') {
-        Some(("iPAddress", ip)) => ip.parse().map(SanType::IpAddress).map_err(failed),
-        Some(("dNSName", dns)) => dns.try_into().map(SanType::DnsName).map_err(failed),
+        Some(("iPAddress", ip)) => ip.parse().map(SanType::IpAddress).map_err(certificate_error),
+        Some(("dNSName", dns)) => dns.try_into().map(SanType::DnsName).map_err(certificate_error),
         _ => Err(CryptoError::Certificate(format!(
             "{name:?} is not a valid subject alternative name. Use iPAddress:… or dNSName:…"
         ))),
@@ -205,15 +207,15 @@ fn algorithm(curve: Curve) -> &'static SignatureAlgorithm {
 
 fn key_pair(key: &SigningKey) -> Result<KeyPair> {
     let pkcs8 = key.to_pkcs8_der()?;
-    KeyPair::from_pkcs8_der_and_sign_algo(&pkcs8.as_slice().into(), algorithm(key.curve())).map_err(failed)
+    KeyPair::from_pkcs8_der_and_sign_algo(&pkcs8.as_slice().into(), algorithm(key.curve())).map_err(certificate_error)
 }
 
 fn finish(made: Result<rcgen::Certificate, rcgen::Error>) -> Result<Certificate> {
-    Certificate::from_der(made.map_err(failed)?.der())
+    Certificate::from_der(made.map_err(certificate_error)?.der())
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "signature required by map_err")]
-fn failed(why: impl ToString) -> CryptoError {
+fn certificate_error(why: impl ToString) -> CryptoError {
     CryptoError::Certificate(why.to_string())
 }
 
@@ -234,7 +236,7 @@ pub fn carrier(spki_der: &[u8], common_name: &str, validity: Validity) -> Result
 
 /// Copies a certificate's subject, attribute by attribute.
 fn subject_of(certificate: &Certificate) -> Result<DistinguishedName> {
-    let (_, parsed) = x509_parser::parse_x509_certificate(certificate.der()).map_err(failed)?;
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate.der()).map_err(certificate_error)?;
     let mut name = DistinguishedName::new();
     for attribute in parsed.subject().iter_attributes() {
         let number: Vec<u64> = attribute.attr_type().iter().into_iter().flatten().collect();
@@ -245,15 +247,15 @@ fn subject_of(certificate: &Certificate) -> Result<DistinguishedName> {
 
 /// Returns the subject's raw bytes, which verifiers compare when matching an issuer to a subject.
 fn raw_subject(certificate: &Certificate) -> Result<Vec<u8>> {
-    let (_, parsed) = x509_parser::parse_x509_certificate(certificate.der()).map_err(failed)?;
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate.der()).map_err(certificate_error)?;
     Ok(parsed.subject().as_raw().to_vec())
 }
 
 fn attribute_value(attribute: &AttributeTypeAndValue<'_>) -> Result<DnValue> {
-    let text = attribute.as_str().map_err(failed)?;
+    let text = attribute.as_str().map_err(certificate_error)?;
     match attribute.attr_value().tag() {
-        Tag::PrintableString => text.try_into().map(DnValue::PrintableString).map_err(failed),
-        Tag::Ia5String => text.try_into().map(DnValue::Ia5String).map_err(failed),
+        Tag::PrintableString => text.try_into().map(DnValue::PrintableString).map_err(certificate_error),
+        Tag::Ia5String => text.try_into().map(DnValue::Ia5String).map_err(certificate_error),
         _ => Ok(DnValue::Utf8String(text.to_owned())),
     }
 }
@@ -291,9 +293,9 @@ pub fn member_certificate(
     let mut params = params(distinguished_name(common_name), validity)?;
     params.is_ca = IsCa::ExplicitNoCa;
     if let Some(id) = member_id {
-        let digest = hex::decode(id).map_err(failed)?;
-        let name = format!("{DIGEST_NAME}{}", BASE64_URL_SAFE_NO_PAD.encode(digest));
-        params.subject_alt_names = vec![SanType::URI(name.try_into().map_err(failed)?)];
+        let digest = hex::decode(id).map_err(certificate_error)?;
+        let name = format!("{DIGEST_URI_PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(digest));
+        params.subject_alt_names = vec![SanType::URI(name.try_into().map_err(certificate_error)?)];
     }
     finish(params.self_signed(&RemoteKey { key, sign }))
 }

@@ -41,14 +41,14 @@ impl JweRecipient {
     /// Returns [`CryptoError::Key`] if the algorithm is unsupported, a field is missing or malformed, or the key cannot
     /// be used for encryption.
     pub fn from_jwk(jwk: &Value) -> Result<Self> {
-        let text = |name| jwk::text(jwk, name).map_err(refused);
+        let text = |name| jwk::text(jwk, name).map_err(session_key_error);
         let (kind, algorithm) = (text("kty")?, text("alg")?);
         if ![("EC", ECDH), ("RSA", RSA)].contains(&(kind, algorithm)) {
-            return Err(refused(format!(
+            return Err(session_key_error(format!(
                 "keys of type {kind:?} with the algorithm {algorithm:?} are not supported; use {ECDH} or {RSA}"
             )));
         }
-        let key = PeerPublicKey::from_parts(jwk::read(jwk).map_err(refused)?)?;
+        let key = PeerPublicKey::from_parts(jwk::read(jwk).map_err(session_key_error)?)?;
         if let Some(key) = key.as_ecdsa() {
             return Ok(Self(RecipientKey::Ec(key.clone())));
         }
@@ -88,7 +88,7 @@ impl JweRecipient {
     }
 }
 
-fn agreement_of(curve: Curve) -> &'static Algorithm {
+fn ecdh_algorithm(curve: Curve) -> &'static Algorithm {
     match curve {
         Curve::P256 => &ECDH_P256,
         Curve::P384 => &ECDH_P384,
@@ -100,9 +100,9 @@ fn agreement_of(curve: Curve) -> &'static Algorithm {
 fn wrap_by_agreement(recipient: &PublicKey, content_key: &[u8; 32]) -> Result<(String, Vec<u8>)> {
     let failed = |_| CryptoError::Encryption;
     let curve = recipient.curve();
-    let ephemeral = PrivateKey::generate(agreement_of(curve)).map_err(failed)?;
+    let ephemeral = PrivateKey::generate(ecdh_algorithm(curve)).map_err(failed)?;
     let public = ephemeral.compute_public_key().map_err(failed)?;
-    let peer = UnparsedPublicKey::new(agreement_of(curve), recipient.point());
+    let peer = UnparsedPublicKey::new(ecdh_algorithm(curve), recipient.point());
     let agreed = agreement::agree(&ephemeral, peer, CryptoError::Encryption, |secret| Ok(derive(secret)))?;
     let kek = AesKek::new(&AES_256, &*agreed).map_err(failed)?;
     let mut wrapped = vec![0; content_key.len() + 8];
@@ -118,14 +118,22 @@ fn wrap_by_agreement(recipient: &PublicKey, content_key: &[u8; 32]) -> Result<(S
 /// party information (RFC 7518 section 4.6.2).
 fn derive(secret: &[u8]) -> Zeroizing<[u8; 32]> {
     const ROUND: [u8; 4] = 1_u32.to_be_bytes();
-    const LENGTH: [u8; 4] = 14_u32.to_be_bytes();
-    const NOTHING: [u8; 4] = [0; 4];
+    const ALGORITHM_ID_LENGTH: [u8; 4] = 14_u32.to_be_bytes();
+    const EMPTY_PARTY_INFO: [u8; 4] = [0; 4];
     const BITS: [u8; 4] = 256_u32.to_be_bytes();
-    let parts = [&ROUND[..], secret, &LENGTH, ECDH.as_bytes(), &NOTHING, &NOTHING, &BITS];
+    let parts = [
+        &ROUND[..],
+        secret,
+        &ALGORITHM_ID_LENGTH,
+        ECDH.as_bytes(),
+        &EMPTY_PARTY_INFO,
+        &EMPTY_PARTY_INFO,
+        &BITS,
+    ];
     Zeroizing::new(sha256_parts(&parts))
 }
 
-fn refused(why: String) -> CryptoError {
+fn session_key_error(why: String) -> CryptoError {
     CryptoError::key("session key", why)
 }
 
@@ -152,7 +160,7 @@ mod tests {
                     .unwrap()
             };
             let peer = [&[4][..], &number("x"), &number("y")].concat();
-            let algorithm = agreement_of(own.curve());
+            let algorithm = ecdh_algorithm(own.curve());
             let private = PrivateKey::from_private_key(algorithm, &own.scalar().unwrap()).unwrap();
             let peer = UnparsedPublicKey::new(algorithm, peer);
             let agreed = agreement::agree(&private, peer, CryptoError::Decryption, |secret| Ok(derive(secret)))?;

@@ -9,9 +9,9 @@ use crate::{
     Certificate, CryptoError, KeyParts, PeerPublicKey, PublicKey, RsaKey, SigningKey, containers,
     der::{Der, INTEGER, SEQUENCE},
     key_kind,
-    key_leak_scan::form_of_der,
+    key_leak_scan::der_key_format,
     password::DecryptError,
-    pem_file::{self, Block, encode_pem},
+    pem_file::{self, PemBlock, encode_pem},
     wrap,
 };
 
@@ -47,7 +47,7 @@ const RSA_LABEL: &str = "RSA PRIVATE KEY";
 
 /// The certificates and keys in a file: PEM, DER, PKCS#7 or PKCS#12.
 pub struct KeyFile {
-    names: FileNames,
+    names: ConversionPaths,
     certificates: Vec<Certificate>,
     /// SubjectPublicKeyInfo DER.
     public_keys: Vec<Vec<u8>>,
@@ -79,22 +79,22 @@ enum PrivateKey {
 
 /// Shell-quoted input and output paths for the conversion commands that error messages suggest.
 #[derive(Clone)]
-struct FileNames {
+struct ConversionPaths {
     from: String,
     to: String,
 }
 
-impl FileNames {
+impl ConversionPaths {
     /// The output path uses the extension `new.pem`, so that converting `ada.pfx` does not overwrite an existing
     /// `ada.pem`.
-    fn of(path: &Path) -> Self {
+    fn for_path(path: &Path) -> Self {
         Self {
             from: shell_path(path),
             to: shell_path(&path.with_extension("new.pem")),
         }
     }
 
-    fn for_another_encryption(&self) -> String {
+    fn unsupported_encryption_message(&self) -> String {
         let Self { from, to } = self;
         format!(
             "the key uses an unsupported encryption scheme. Convert it with: openssl pkcs8 -topk8 -in {from} -out \
@@ -133,7 +133,7 @@ impl KeyFile {
     /// Fails if the format is unknown, the file is damaged, or the file is encrypted and no passphrase is available.
     pub fn read(path: &Path, bytes: &[u8], passphrase: AskPassphrase<'_>) -> Result<Self> {
         let mut file = Self {
-            names: FileNames::of(path),
+            names: ConversionPaths::for_path(path),
             certificates: Vec::new(),
             public_keys: Vec::new(),
             private_keys: Vec::new(),
@@ -165,8 +165,8 @@ impl KeyFile {
         Ok(())
     }
 
-    fn take_block(&mut self, block: Block) -> Result<()> {
-        let FileNames { from, to } = &self.names;
+    fn take_block(&mut self, block: PemBlock) -> Result<()> {
+        let ConversionPaths { from, to } = &self.names;
         match block.label.as_str() {
             "CERTIFICATE" | "X509 CERTIFICATE" => self.certificates.push(Certificate::from_der(&block.contents)?),
             "TRUSTED CERTIFICATE" => {
@@ -184,7 +184,7 @@ impl KeyFile {
             "ENCRYPTED PRIVATE KEY" => self.private_keys.push(PrivateKey::Sealed(block.contents)),
             _ if block.has_old_encryption => {
                 self.private_keys
-                    .push(PrivateKey::Other(self.names.for_another_encryption()));
+                    .push(PrivateKey::Other(self.names.unsupported_encryption_message()));
             }
             "PRIVATE KEY" => self.private_keys.push(PrivateKey::Pkcs8(block.contents)),
             "EC PRIVATE KEY" => self.private_keys.push(PrivateKey::Sec1(block.contents)),
@@ -210,7 +210,7 @@ impl KeyFile {
             return self.take_pkcs7(bytes, "der");
         }
         let owned = || Zeroizing::new(bytes.to_vec());
-        match form_of_der(bytes) {
+        match der_key_format(bytes) {
             Some("PKCS#8") => self.private_keys.push(PrivateKey::Pkcs8(owned())),
             Some("PKCS#8, encrypted") => self.private_keys.push(PrivateKey::Sealed(owned())),
             Some("SEC 1") => self.private_keys.push(PrivateKey::Sec1(owned())),
@@ -241,8 +241,8 @@ impl KeyFile {
 
     fn take_pkcs12(&mut self, bytes: &[u8], passphrase: AskPassphrase<'_>) -> Result<()> {
         // Try an empty passphrase first, because key vaults export files without one.
-        let opened = match containers::pkcs12(bytes, "") {
-            Err(DecryptError::Passphrase) => containers::pkcs12(bytes, &ask(passphrase)?),
+        let opened = match containers::decrypt_pkcs12(bytes, "") {
+            Err(DecryptError::Passphrase) => containers::decrypt_pkcs12(bytes, &ask(passphrase)?),
             opened => opened,
         };
         let contents = opened.map_err(|closed| match closed {
@@ -281,7 +281,7 @@ impl KeyFile {
         let issued_another = |issuer: &Certificate| {
             self.certificates
                 .iter()
-                .any(|other| other != issuer && names_issuer(other, issuer))
+                .any(|other| other != issuer && issuer_name_matches(other, issuer))
         };
         let mut meant: Vec<&Certificate> = self.certificates.iter().filter(|cert| !issued_another(cert)).collect();
         meant.dedup();
@@ -290,7 +290,7 @@ impl KeyFile {
             ([], Some(first)) => Ok(first),
             ([], None) => Err(KeyFileError::Content(format!(
                 "expected a certificate, but the file contains {}",
-                self.holds()
+                self.describe_contents()
             ))),
             (many, _) => Err(KeyFileError::Content(format!(
                 "the file contains {} certificates that do not form a chain. Write the first certificate ({}) to a \
@@ -303,7 +303,7 @@ impl KeyFile {
     }
 
     fn command_for_first(&self) -> String {
-        let FileNames { from, to } = &self.names;
+        let ConversionPaths { from, to } = &self.names;
         match self.pkcs7 {
             Some(encoding) => {
                 format!("openssl pkcs7 -inform {encoding} -print_certs -in {from} | openssl x509 -out {to}")
@@ -337,7 +337,7 @@ impl KeyFile {
     pub fn signing_key(&self, passphrase: AskPassphrase<'_>) -> Result<SigningKey> {
         let mut why = KeyFileError::Content(format!(
             "expected a private key, but the file contains {}",
-            self.holds()
+            self.describe_contents()
         ));
         for key in &self.private_keys {
             match key.open(&self.names, passphrase) {
@@ -355,13 +355,13 @@ impl KeyFile {
     pub fn decryption_key(&self, passphrase: AskPassphrase<'_>) -> Result<Zeroizing<String>> {
         let mut why = KeyFileError::Content(format!(
             "expected an RSA private key, but the file contains {}",
-            self.holds()
+            self.describe_contents()
         ));
         for key in &self.private_keys {
             let pem = match key {
                 PrivateKey::Pkcs1(der) => pem_of(RSA_LABEL, der),
                 PrivateKey::Pkcs8(der) => pem_of("PRIVATE KEY", der),
-                PrivateKey::Sealed(sealed) => match open_sealed(sealed, &self.names, passphrase) {
+                PrivateKey::Sealed(sealed) => match decrypt_pkcs8(sealed, &self.names, passphrase) {
                     Ok(der) => pem_of("PRIVATE KEY", &der),
                     Err(error) => {
                         why = error;
@@ -396,7 +396,7 @@ impl KeyFile {
             };
             return Err(KeyFileError::Content(format!(
                 "expected a public key, but the file contains {}{how}",
-                self.holds()
+                self.describe_contents()
             )));
         };
         let usable = keys.find_map(|spki| {
@@ -428,7 +428,7 @@ impl KeyFile {
     }
 
     /// Describes the file's contents for an error message.
-    fn holds(&self) -> &'static str {
+    fn describe_contents(&self) -> &'static str {
         match (
             self.certificates.is_empty(),
             self.private_keys.is_empty(),
@@ -444,7 +444,7 @@ impl KeyFile {
 }
 
 impl PrivateKey {
-    fn open(&self, names: &FileNames, passphrase: AskPassphrase<'_>) -> Result<SigningKey> {
+    fn open(&self, names: &ConversionPaths, passphrase: AskPassphrase<'_>) -> Result<SigningKey> {
         match self {
             Self::Pkcs8(der) => Ok(SigningKey::from_pkcs8_der(der)?),
             Self::Sec1(der) => Ok(SigningKey::from_sec1_der(der)?),
@@ -452,16 +452,16 @@ impl PrivateKey {
                 "the key type is {RSA_LABEL:?}, but {SIGNING_CURVES}"
             ))),
             Self::Other(why) => Err(KeyFileError::Content(why.clone())),
-            Self::Sealed(sealed) => Ok(SigningKey::from_pkcs8_der(&open_sealed(sealed, names, passphrase)?)?),
+            Self::Sealed(sealed) => Ok(SigningKey::from_pkcs8_der(&decrypt_pkcs8(sealed, names, passphrase)?)?),
         }
     }
 }
 
 /// Decrypts a PKCS#8 key.
-fn open_sealed(sealed: &[u8], names: &FileNames, passphrase: AskPassphrase<'_>) -> Result<Zeroizing<Vec<u8>>> {
+fn decrypt_pkcs8(sealed: &[u8], names: &ConversionPaths, passphrase: AskPassphrase<'_>) -> Result<Zeroizing<Vec<u8>>> {
     containers::open_key(sealed, &ask(passphrase)?).map_err(|closed| match closed {
         DecryptError::Passphrase => KeyFileError::Passphrase("key"),
-        DecryptError::Algorithm => KeyFileError::Content(names.for_another_encryption()),
+        DecryptError::Algorithm => KeyFileError::Content(names.unsupported_encryption_message()),
     })
 }
 
@@ -489,7 +489,7 @@ pub fn check_member_key(certificate: &Certificate) -> Result<()> {
 }
 
 /// Returns whether `certificate`'s issuer name equals `issuer`'s subject. The signature is not checked.
-fn names_issuer(certificate: &Certificate, issuer: &Certificate) -> bool {
+fn issuer_name_matches(certificate: &Certificate, issuer: &Certificate) -> bool {
     let parse = |certificate: &Certificate| -> Option<(Vec<u8>, Vec<u8>)> {
         let (_, parsed) = X509Certificate::from_der(certificate.der()).ok()?;
         Some((parsed.issuer().as_raw().to_vec(), parsed.subject().as_raw().to_vec()))

@@ -27,7 +27,7 @@ const BEGIN_IN_BASE64: &str = "LS0tLS1CRUdJTi";
 const AGE_FORM: &str = "age";
 const ENCODED_AGE_FORM: &str = "age in base64";
 /// Prefix of an age private key, the kind of key that decrypts data.
-const AGE_KEY: &str = "AGE-SECRET-KEY-";
+const AGE_KEY_PREFIX: &str = "AGE-SECRET-KEY-";
 /// Base64-encoded prefixes of an age private key, and of the comments that start key files written by `age-keygen` and
 /// `cgs data keygen`.
 const AGE_IN_BASE64: [&str; 3] = ["QUdFLVNFQ1JFVC1LRVkt", "IyBjcmVhdGVk", "IyBwdWJsaWMga2V5"];
@@ -37,7 +37,7 @@ const SIGNED_IN_BASE64: &str = "0oR";
 /// labels, plus base64-encoded OIDs at each of the three alignments. The OIDs also occur in public keys.
 const KEY_MARKERS: [&str; 17] = [
     "PRIVATE KEY",
-    AGE_KEY,
+    AGE_KEY_PREFIX,
     AGE_IN_BASE64[0],
     AGE_IN_BASE64[1],
     AGE_IN_BASE64[2],
@@ -104,7 +104,7 @@ impl ExposedKey {
         [AGE_FORM, ENCODED_AGE_FORM].contains(&self.form)
     }
 
-    fn of(form: &'static str) -> Self {
+    fn with_format(form: &'static str) -> Self {
         Self {
             place: String::new(),
             form,
@@ -113,7 +113,7 @@ impl ExposedKey {
 
     fn in_bytes(bytes: &[u8], layers: u8) -> Option<Self> {
         let Ok(text) = std::str::from_utf8(bytes) else {
-            return form_of_der(bytes).map(Self::of);
+            return der_key_format(bytes).map(Self::with_format);
         };
         if !may_hold_key(bytes) {
             return None;
@@ -127,12 +127,12 @@ impl ExposedKey {
     fn in_json<'a>(value: &'a Value, path: &mut Vec<PathStep<'a>>, layers: u8) -> Option<Self> {
         let found = match value {
             Value::String(text) => Self::in_text(text, layers),
-            Value::Object(members) if is_secret_jwk(members) => Some(Self::of("JSON Web Key")),
+            Value::Object(members) if is_secret_jwk(members) => Some(Self::with_format("JSON Web Key")),
             Value::Object(members) => {
                 return members.iter().find_map(|(name, value)| {
                     path.push(PathStep::Member(name));
                     let found = Self::in_text(name, layers).map(|key| Self {
-                        place: place(path),
+                        place: format_path(path),
                         ..key
                     });
                     let found = found.or_else(|| Self::in_json(value, path, layers));
@@ -151,7 +151,7 @@ impl ExposedKey {
             _ => None,
         };
         found.map(|key| Self {
-            place: place(path),
+            place: format_path(path),
             ..key
         })
     }
@@ -159,20 +159,20 @@ impl ExposedKey {
     fn in_text(text: &str, layers: u8) -> Option<Self> {
         let layers = layers.checked_sub(1)?;
         if has_pem(text) {
-            return Some(Self::of("PEM"));
+            return Some(Self::with_format("PEM"));
         }
         if has_age_key(text) {
-            return Some(Self::of(AGE_FORM));
+            return Some(Self::with_format(AGE_FORM));
         }
         let whole = text.trim();
         if (whole.starts_with('M') || whole.starts_with(SIGNED_IN_BASE64)) && !whole.contains(' ') {
             let bytes = decode(whole);
-            let form = bytes.as_deref().and_then(form_of_der);
+            let form = bytes.as_deref().and_then(der_key_format);
             let signed = bytes.as_deref().and_then(|bytes| Sign1::from_bytes(bytes).ok());
             let signed = signed
                 .as_ref()
                 .and_then(|message| Self::in_bytes(message.payload()?, layers));
-            return form.map(Self::of).or(signed);
+            return form.map(Self::with_format).or(signed);
         }
         if whole.starts_with(['{', '[']) && whole.contains("\"kty\"") {
             let value = serde_json::from_str(whole).ok()?;
@@ -186,10 +186,10 @@ impl ExposedKey {
             })
         };
         if encoded(BEGIN_IN_BASE64, has_pem) {
-            return Some(Self::of("PEM in base64"));
+            return Some(Self::with_format("PEM in base64"));
         }
         let has_age_file = AGE_IN_BASE64.iter().any(|beginning| encoded(beginning, has_age_key));
-        has_age_file.then(|| Self::of(ENCODED_AGE_FORM))
+        has_age_file.then(|| Self::with_format(ENCODED_AGE_FORM))
     }
 }
 
@@ -201,7 +201,7 @@ enum PathStep<'a> {
 
 /// Formats a JSON path in JavaScript syntax. Field names that are not plain identifiers are redacted, because they
 /// could contain the private key.
-fn place(path: &[PathStep<'_>]) -> String {
+fn format_path(path: &[PathStep<'_>]) -> String {
     let mut place = String::new();
     for step in path {
         let plain =
@@ -243,7 +243,7 @@ fn has_pem(text: &str) -> bool {
 
 /// Returns whether `text` contains an age private key, even a truncated key.
 fn has_age_key(text: &str) -> bool {
-    text.split(AGE_KEY).skip(1).any(|rest| {
+    text.split(AGE_KEY_PREFIX).skip(1).any(|rest| {
         let run = rest.split(|c: char| !c.is_ascii_alphanumeric() && c != '-').next();
         run.is_some_and(is_key_material)
     })
@@ -275,7 +275,7 @@ fn is_secret_jwk(members: &serde_json::Map<String, Value>) -> bool {
 }
 
 /// Returns the format of a DER-encoded private key, or `None` if `bytes` is not a private key.
-pub(crate) fn form_of_der(bytes: &[u8]) -> Option<&'static str> {
+pub(crate) fn der_key_format(bytes: &[u8]) -> Option<&'static str> {
     if containers::is_pkcs12(bytes) {
         return Some("PKCS#12");
     }
@@ -299,7 +299,7 @@ mod tests {
     use super::*;
     use crate::{Curve, RsaKey, SigningKey, age::Identity, cose, wrap::generate_rsa_pair};
 
-    fn found(value: &Value) -> Option<String> {
+    fn describe_exposed_key(value: &Value) -> Option<String> {
         ExposedKey::find(value.to_string().as_bytes()).map(|key| key.to_string())
     }
 
@@ -332,15 +332,18 @@ mod tests {
         ] {
             let value = json!({"actions": [{"name": "x", "args": {"cert": text}}]});
             assert_eq!(
-                found(&value),
+                describe_exposed_key(&value),
                 Some(format!("a private key ({form}) in actions[0].args.cert")),
                 "{form}"
             );
         }
         let jwk = json!({"keys": [{"kty": "RSA", "n": "AQ"}, {"kty": "oct", "k": "c2VjcmV0LXNlY3JldC1zZWNyZXQ"}]});
-        assert_eq!(found(&jwk).unwrap(), "a private key (JSON Web Key) in keys[1]");
         assert_eq!(
-            found(&json!({ pem.as_str(): 1 })).unwrap(),
+            describe_exposed_key(&jwk).unwrap(),
+            "a private key (JSON Web Key) in keys[1]"
+        );
+        assert_eq!(
+            describe_exposed_key(&json!({ pem.as_str(): 1 })).unwrap(),
             "a private key (PEM) in …",
             "names are not repeated"
         );
@@ -361,7 +364,7 @@ mod tests {
             json!({"a": pem}).to_string().as_bytes(),
         );
         assert_eq!(
-            found(&json!(BASE64.encode(signed.unwrap()))).unwrap(),
+            describe_exposed_key(&json!(BASE64.encode(signed.unwrap()))).unwrap(),
             "a private key (PEM)"
         );
     }
@@ -390,15 +393,19 @@ mod tests {
             "M",
             "",
         ] {
-            assert_eq!(found(&json!({"text": text, "x5c": [text]})), None, "{text}");
+            assert_eq!(
+                describe_exposed_key(&json!({"text": text, "x5c": [text]})),
+                None,
+                "{text}"
+            );
             assert_eq!(ExposedKey::find(text.as_bytes()), None, "{text}");
         }
         assert_eq!(
-            found(&json!({"kty": "EC", "x": "A".repeat(43), "y": "A".repeat(43), "d": "…"})),
+            describe_exposed_key(&json!({"kty": "EC", "x": "A".repeat(43), "y": "A".repeat(43), "d": "…"})),
             None
         );
         assert_eq!(
-            found(&json!({"d": "A".repeat(43), "k": "A".repeat(43)})),
+            describe_exposed_key(&json!({"d": "A".repeat(43), "k": "A".repeat(43)})),
             None,
             "not a JSON Web Key"
         );

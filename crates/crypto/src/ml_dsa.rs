@@ -3,7 +3,7 @@ use coset::cbor::{Value, de::from_reader_with_recursion_limit};
 
 use crate::{CryptoError, Result, sha256};
 
-const KEY: &str = "ML-DSA public key";
+const KEY_DESCRIPTION: &str = "ML-DSA public key";
 /// COSE key labels (RFC 9052, RFC 9964) for the key type, the algorithm and the public key bytes.
 const KEY_LABELS: [i64; 3] = [1, 3, -1];
 /// The COSE key type `AKP` (Algorithm Key Pair), for keys whose format is determined by their algorithm.
@@ -11,7 +11,7 @@ const KEY_TYPE: i64 = 7;
 
 /// An ML-DSA parameter set.
 #[derive(Debug, PartialEq, Eq)]
-struct Parameters {
+struct ParameterSet {
     /// The last component of the OID 2.16.840.1.101.3.4.3.x.
     oid: u8,
     /// The COSE algorithm ID.
@@ -20,20 +20,20 @@ struct Parameters {
     algorithm: &'static PqdsaVerificationAlgorithm,
 }
 
-static ALL: [Parameters; 3] = [
-    Parameters {
+static PARAMETER_SETS: [ParameterSet; 3] = [
+    ParameterSet {
         oid: 17,
         cose: [-48],
         key_bytes: 1312,
         algorithm: &ML_DSA_44,
     },
-    Parameters {
+    ParameterSet {
         oid: 18,
         cose: [-49],
         key_bytes: 1952,
         algorithm: &ML_DSA_65,
     },
-    Parameters {
+    ParameterSet {
         oid: 19,
         cose: [-50],
         key_bytes: 2592,
@@ -44,7 +44,7 @@ static ALL: [Parameters; 3] = [
 /// A public key for ML-DSA (FIPS 204), a post-quantum signature scheme.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MlDsaKey {
-    parameters: &'static Parameters,
+    parameters: &'static ParameterSet,
     key: Vec<u8>,
 }
 
@@ -54,7 +54,7 @@ impl MlDsaKey {
     /// # Errors
     /// Returns [`CryptoError::Key`] if the input is not an ML-DSA key.
     pub fn from_spki_der(der: &[u8]) -> Result<Self> {
-        let with = |parameters: &'static Parameters| {
+        let with = |parameters: &'static ParameterSet| {
             let key = der
                 .len()
                 .checked_sub(parameters.key_bytes.into())
@@ -64,9 +64,9 @@ impl MlDsaKey {
                 key: key.to_vec(),
             })
         };
-        let mut keys = ALL.iter().filter_map(with);
+        let mut keys = PARAMETER_SETS.iter().filter_map(with);
         keys.find(|key| key.spki_der() == der)
-            .ok_or_else(|| CryptoError::key(KEY, "the key has a different type"))
+            .ok_or_else(|| CryptoError::key(KEY_DESCRIPTION, "the key has a different type"))
     }
 
     /// Parses a COSE key (RFC 9964).
@@ -74,7 +74,7 @@ impl MlDsaKey {
     /// # Errors
     /// Returns [`CryptoError::Key`] if the input is not an ML-DSA key.
     pub fn from_cose_key(bytes: &[u8]) -> Result<Self> {
-        let malformed = || CryptoError::key(KEY, "expected an ML-DSA COSE key");
+        let malformed = || CryptoError::key(KEY_DESCRIPTION, "expected an ML-DSA COSE key");
         let mut rest = bytes;
         let decoded: Value = from_reader_with_recursion_limit(&mut rest, 4).map_err(|_| malformed())?;
         let fields = decoded.as_map().filter(|_| rest.is_empty()).ok_or_else(malformed)?;
@@ -88,7 +88,7 @@ impl MlDsaKey {
         if kind != Some(&Value::from(KEY_TYPE)) {
             return Err(malformed());
         }
-        let parameters = ALL
+        let parameters = PARAMETER_SETS
             .iter()
             .find(|candidate| candidate.cose.iter().any(|cose| algorithm == Some(&Value::from(*cose))));
         let found = parameters.zip(key.and_then(Value::as_bytes));

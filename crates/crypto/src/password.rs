@@ -43,12 +43,12 @@ const DES_EDE3_CBC: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 3, 7];
 
 /// OID prefix for PKCS#12 password-based encryption. The next byte selects the cipher: 3 is triple DES, and 5 and 6 are
 /// RC2 with 128 and 40 bits.
-const OF_PKCS12: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 0x0c, 1];
+const PKCS12_PBE: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 0x0c, 1];
 
 /// Number of key derivation iterations used when encrypting (OWASP's recommendation for PBKDF2 with HMAC-SHA-256).
 const ROUNDS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
 
-const BLOCK: usize = 16;
+const AES_BLOCK_LEN: usize = 16;
 
 const NULL: u8 = 5;
 
@@ -66,7 +66,7 @@ type Plain = Zeroizing<Vec<u8>>;
 pub(crate) fn is_password_based(mut algorithm: Der<'_>) -> bool {
     algorithm
         .take(OID)
-        .is_some_and(|oid| oid == PBES2 || oid.starts_with(OF_PKCS12))
+        .is_some_and(|oid| oid == PBES2 || oid.starts_with(PKCS12_PBE))
 }
 
 /// Decrypts data with a passphrase. `algorithm` is the contents of the `AlgorithmIdentifier` sequence that specifies
@@ -79,7 +79,7 @@ pub(crate) fn decrypt(mut algorithm: Der<'_>, encrypted: &[u8], passphrase: &str
             .ok_or(DecryptError::Algorithm)?
             .ok_or(DecryptError::Passphrase);
     }
-    let kind = oid.strip_prefix(OF_PKCS12).ok_or(DecryptError::Algorithm)?;
+    let kind = oid.strip_prefix(PKCS12_PBE).ok_or(DecryptError::Algorithm)?;
     let mut secrets = vec![utf_16(passphrase)];
     if passphrase.is_empty() {
         // Some tools encode an empty passphrase as zero bytes, while others include the NUL terminator. Try both.
@@ -284,7 +284,7 @@ fn encrypt(plain: &[u8], passphrase: &str) -> Result<Vec<u8>> {
     );
     let key = UnboundCipherKey::new(&AES_256, key.as_slice()).and_then(PaddedBlockEncryptingKey::cbc_pkcs7);
     // Reserve space for the padding, so that a reallocation cannot leave a copy of the private key in memory.
-    let mut buffer = Vec::with_capacity(plain.len() + BLOCK);
+    let mut buffer = Vec::with_capacity(plain.len() + AES_BLOCK_LEN);
     buffer.extend_from_slice(plain);
     let context = key.and_then(|key| key.encrypt(&mut buffer)).map_err(failed)?;
     let DecryptionContext::Iv128(iv) = &context else {

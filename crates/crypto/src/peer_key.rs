@@ -9,7 +9,7 @@ use x509_parser::{
 
 use crate::{
     CryptoError, Curve, Hash, PublicKey, Result, pem_file,
-    public_key::{KeyParts, OkpCurve, bits, refused, without_zeros},
+    public_key::{KeyParts, OkpCurve, bit_length, public_key_error, strip_leading_zeros},
 };
 
 /// Supported RSA key sizes, in bits.
@@ -75,7 +75,7 @@ impl PeerPublicKey {
             KeyParts::Okp {
                 curve: OkpCurve::X25519,
                 ..
-            } => Err(misfit()),
+            } => Err(scheme_mismatch_error()),
         }
     }
 
@@ -85,22 +85,24 @@ impl PeerPublicKey {
     /// Returns [`CryptoError::Key`] unless the modulus has 2048 to 8192 bits and the exponent is an odd number from 3
     /// to 2^33 - 1.
     pub fn from_rsa(modulus: &[u8], exponent: &[u8]) -> Result<Self> {
-        let n = without_zeros(modulus);
-        let e = without_zeros(exponent);
-        let bits = bits(n);
+        let n = strip_leading_zeros(modulus);
+        let e = strip_leading_zeros(exponent);
+        let bits = bit_length(n);
         if !RSA_BITS.contains(&bits) {
             let why = format!(
                 "the RSA key has {bits} bits, but must have between {} and {}",
                 RSA_BITS.start(),
                 RSA_BITS.end()
             );
-            return Err(refused(why));
+            return Err(public_key_error(why));
         }
         if n.last().is_none_or(|last| last % 2 == 0) {
-            return Err(refused("the RSA modulus must be odd"));
+            return Err(public_key_error("the RSA modulus must be odd"));
         }
-        if !is_exponent(e) {
-            return Err(refused("the RSA exponent must be an odd number from 3 to 2^33 - 1"));
+        if !is_supported_exponent(e) {
+            return Err(public_key_error(
+                "the RSA exponent must be an odd number from 3 to 2^33 - 1",
+            ));
         }
         let spki = KeyParts::Rsa {
             n: n.to_vec(),
@@ -161,13 +163,13 @@ impl PeerPublicKey {
                 key.verify_fixed(hash, message, signature)
             }
             (PeerKeyKind::Ed25519(key), Scheme::Ed25519) => verify(&signature::ED25519, key, message, signature),
-            _ => Err(misfit()),
+            _ => Err(scheme_mismatch_error()),
         }
     }
 }
 
-fn misfit() -> CryptoError {
-    refused("the key does not support this signature algorithm")
+fn scheme_mismatch_error() -> CryptoError {
+    public_key_error("the key does not support this signature algorithm")
 }
 
 fn verify(algorithm: &'static dyn VerificationAlgorithm, key: &[u8], message: &[u8], signature: &[u8]) -> Result<()> {
@@ -177,7 +179,7 @@ fn verify(algorithm: &'static dyn VerificationAlgorithm, key: &[u8], message: &[
 }
 
 /// Returns whether the crypto provider supports this RSA exponent, which must be odd and 2 to 33 bits long.
-fn is_exponent(e: &[u8]) -> bool {
+fn is_supported_exponent(e: &[u8]) -> bool {
     let value = e.iter().try_fold(0_u64, |value, byte| {
         value.checked_mul(256).map(|value| value + u64::from(*byte))
     });

@@ -23,7 +23,7 @@ const MAX_LABEL_BYTES: usize = 64;
 /// Maximum PEM tag length, in bytes. The longest known tag has 23.
 const MAX_TAG_BYTES: usize = 64;
 
-pub(crate) struct Block {
+pub(crate) struct PemBlock {
     /// The label on the BEGIN line, such as `CERTIFICATE`.
     pub(crate) label: String,
     pub(crate) contents: Zeroizing<Vec<u8>>,
@@ -51,7 +51,7 @@ pub(crate) fn text(bytes: &[u8]) -> Option<Cow<'_, str>> {
 }
 
 /// Parses all PEM blocks in `text`, in order.
-pub(crate) fn blocks(text: &str) -> Result<Vec<Block>, String> {
+pub(crate) fn blocks(text: &str) -> Result<Vec<PemBlock>, String> {
     let mut blocks = Vec::new();
     let mut rest = text;
     while let Some((_, begun)) = rest.split_once("-----BEGIN ") {
@@ -69,7 +69,7 @@ pub(crate) fn blocks(text: &str) -> Result<Vec<Block>, String> {
     Ok(blocks)
 }
 
-fn block(label: &str, body: &str) -> Result<Block, String> {
+fn block(label: &str, body: &str) -> Result<PemBlock, String> {
     let body = Zeroizing::new(body.replace("\\r", "").replace("\\n", "\n"));
     let lines = || body.lines().map(str::trim);
     // Headers (RFC 1421) contain a colon, which is not a base64 character.
@@ -82,7 +82,7 @@ fn block(label: &str, body: &str) -> Result<Block, String> {
     let contents = BASE64
         .decode(encoded.as_bytes())
         .map_err(|_| format!("the block {label:?} is not base64"))?;
-    Ok(Block {
+    Ok(PemBlock {
         label: label.to_owned(),
         contents: Zeroizing::new(contents),
         has_old_encryption: lines().any(|line| line.starts_with("Proc-Type:") && line.ends_with("ENCRYPTED")),

@@ -10,7 +10,7 @@ use x509_parser::{
 
 use crate::{
     CryptoError, Curve, Digest, Hash, Result,
-    curve::der_of_fixed,
+    curve::fixed_signature_to_der,
     pem_file::{self, encode_pem},
     sha256,
 };
@@ -23,7 +23,7 @@ const P384_PREFIX: &str = "3076301006072a8648ce3d020106052b81040022036200";
 const P521_PREFIX: &str = "30819b301006072a8648ce3d020106052b8104002303818600";
 
 /// Maximum size of an RSA modulus, in bytes.
-const RSA_BYTES: usize = 2048;
+const MAX_RSA_MODULUS_BYTES: usize = 2048;
 
 /// SubjectPublicKeyInfo prefixes (RFC 8410). The 32-byte key follows the prefix.
 const ED25519_PREFIX: [u8; 12] = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
@@ -44,9 +44,9 @@ impl PublicKey {
     /// # Errors
     /// Returns [`CryptoError::Key`] if the input is not an ECDSA key on P-256, P-384 or P-521.
     pub fn from_spki_der(der: &[u8]) -> Result<Self> {
-        let (rest, info) = SubjectPublicKeyInfo::from_der(der).map_err(refused)?;
+        let (rest, info) = SubjectPublicKeyInfo::from_der(der).map_err(public_key_error)?;
         if !rest.is_empty() {
-            return Err(refused("trailing bytes after the key"));
+            return Err(public_key_error("trailing bytes after the key"));
         }
         let oid = info
             .algorithm
@@ -58,7 +58,7 @@ impl PublicKey {
             Some(oid) if oid == oid_registry::OID_NIST_EC_P384 => Curve::P384,
             Some(oid) if oid == oid_registry::OID_NIST_EC_P521 => Curve::P521,
             _ => {
-                return Err(refused("not an ECDSA key on P-256, P-384 or P-521"));
+                return Err(public_key_error("not an ECDSA key on P-256, P-384 or P-521"));
             }
         };
         Self::from_point(curve, &info.subject_public_key.data)
@@ -69,7 +69,7 @@ impl PublicKey {
     /// # Errors
     /// Fails in the same cases as [`Self::from_spki_der`].
     pub fn from_pem(text: &str) -> Result<Self> {
-        Self::from_spki_der(&der_in(text)?)
+        Self::from_spki_der(&spki_from_pem(text)?)
     }
 
     /// Creates a key from an uncompressed point (SEC 1). Use [`Self::check_point`] to check that the point is on the
@@ -84,9 +84,9 @@ impl PublicKey {
             Curve::P521 => (P521_PREFIX, 133),
         };
         if point.len() != length || point.first() != Some(&4) {
-            return Err(refused("not an uncompressed curve point"));
+            return Err(public_key_error("not an uncompressed curve point"));
         }
-        let mut spki = hex::decode(prefix).map_err(refused)?;
+        let mut spki = hex::decode(prefix).map_err(public_key_error)?;
         spki.extend_from_slice(point);
         Ok(Self {
             curve,
@@ -101,7 +101,7 @@ impl PublicKey {
     /// Returns [`CryptoError::Key`] if a coordinate has the wrong length or the point is not on the curve.
     pub fn from_coordinates(curve: Curve, x: &[u8], y: &[u8]) -> Result<Self> {
         if x.len() != y.len() {
-            return Err(refused("the coordinates have different lengths"));
+            return Err(public_key_error("the coordinates have different lengths"));
         }
         let key = Self::from_point(curve, &[&[4], x, y].concat())?;
         key.check_point()?;
@@ -115,7 +115,9 @@ impl PublicKey {
     /// Returns [`CryptoError::Key`] if the point is not on the curve.
     pub fn check_point(&self) -> Result<()> {
         let parsed = ParsedPublicKey::new(self.algorithm(), &self.point);
-        parsed.map(|_| ()).map_err(|_| refused("the point is not on the curve"))
+        parsed
+            .map(|_| ())
+            .map_err(|_| public_key_error("the point is not on the curve"))
     }
 
     /// Returns the point's x and y coordinates.
@@ -182,7 +184,7 @@ impl PublicKey {
     /// # Errors
     /// Returns [`CryptoError::Signature`] if the signature is invalid.
     pub fn verify(&self, message: &[u8], raw: &[u8]) -> Result<()> {
-        self.with(self.algorithm())
+        self.verifier(self.algorithm())
             .verify(message, raw)
             .map_err(|_| CryptoError::Signature)
     }
@@ -192,20 +194,20 @@ impl PublicKey {
     /// # Errors
     /// Returns [`CryptoError::Signature`] if the signature is invalid.
     pub fn verify_digest_der(&self, root: &Digest, der: &[u8]) -> Result<()> {
-        self.with(self.der_algorithm(self.curve.hash_function()))
+        self.verifier(self.der_algorithm(self.curve.hash_function()))
             .verify_digest(&self.curve.prehashed(root)?, der)
             .map_err(|_| CryptoError::Signature)
     }
 
     /// Verifies an r ‖ s signature using `hash`, which can differ from the curve's default hash function.
     pub(crate) fn verify_fixed(&self, hash: Hash, message: &[u8], raw: &[u8]) -> Result<()> {
-        let der = der_of_fixed(raw, self.point.len() / 2).ok_or(CryptoError::Signature)?;
+        let der = fixed_signature_to_der(raw, self.point.len() / 2).ok_or(CryptoError::Signature)?;
         self.verify_der(hash, message, &der)
     }
 
     /// Like [`Self::verify_fixed`], but for a DER signature.
     pub(crate) fn verify_der(&self, hash: Hash, message: &[u8], der: &[u8]) -> Result<()> {
-        self.with(self.der_algorithm(hash))
+        self.verifier(self.der_algorithm(hash))
             .verify(message, der)
             .map_err(|_| CryptoError::Signature)
     }
@@ -234,7 +236,7 @@ impl PublicKey {
         }
     }
 
-    fn with(&self, algorithm: &'static EcdsaVerificationAlgorithm) -> UnparsedPublicKey<&[u8]> {
+    fn verifier(&self, algorithm: &'static EcdsaVerificationAlgorithm) -> UnparsedPublicKey<&[u8]> {
         UnparsedPublicKey::new(algorithm, &self.point)
     }
 }
@@ -282,7 +284,7 @@ impl KeyParts {
     /// # Errors
     /// Returns [`CryptoError::Key`] if the key type is unsupported.
     pub fn from_pem(text: &str) -> Result<Self> {
-        Self::from_spki_der(&der_in(text)?)
+        Self::from_spki_der(&spki_from_pem(text)?)
     }
 
     /// Parses a key from SubjectPublicKeyInfo DER.
@@ -298,20 +300,20 @@ impl KeyParts {
                 return Ok(Self::Okp { curve, x });
             }
         }
-        let (rest, info) = SubjectPublicKeyInfo::from_der(der).map_err(refused)?;
+        let (rest, info) = SubjectPublicKeyInfo::from_der(der).map_err(public_key_error)?;
         if !rest.is_empty() {
-            return Err(refused("trailing bytes after the key"));
+            return Err(public_key_error("trailing bytes after the key"));
         }
         match info.parsed() {
             Ok(Parsed::RSA(key)) => Ok(Self::Rsa {
-                n: without_zeros(key.modulus).to_vec(),
-                e: without_zeros(key.exponent).to_vec(),
+                n: strip_leading_zeros(key.modulus).to_vec(),
+                e: strip_leading_zeros(key.exponent).to_vec(),
             }),
-            _ => Self::of_ec(&PublicKey::from_spki_der(der)?),
+            _ => Self::from_ec(&PublicKey::from_spki_der(der)?),
         }
     }
 
-    fn of_ec(key: &PublicKey) -> Result<Self> {
+    fn from_ec(key: &PublicKey) -> Result<Self> {
         key.check_point()?;
         let (x, y) = key.coordinates();
         Ok(Self::Ec {
@@ -328,7 +330,7 @@ impl KeyParts {
     pub fn to_spki_der(&self) -> Result<Vec<u8>> {
         match self {
             Self::Ec { curve, x, y } => PublicKey::from_coordinates(*curve, x, y).map(|key| key.spki_der().to_vec()),
-            Self::Rsa { n, e } => rsa_spki(without_zeros(n), without_zeros(e)),
+            Self::Rsa { n, e } => rsa_spki(strip_leading_zeros(n), strip_leading_zeros(e)),
             Self::Okp { curve, x } => Ok([curve.prefix(), x].concat()),
         }
     }
@@ -362,7 +364,7 @@ pub fn key_kind(spki_der: &[u8]) -> String {
     let parameters = info.algorithm.parameters.as_ref();
     match algorithm.as_str() {
         "1.2.840.113549.1.1.1" => match info.parsed() {
-            Ok(Parsed::RSA(key)) => format!("RSA with {} bits", bits(key.modulus)),
+            Ok(Parsed::RSA(key)) => format!("RSA with {} bits", bit_length(key.modulus)),
             _ => "RSA".into(),
         },
         "1.2.840.113549.1.1.10" => "RSA-PSS".into(),
@@ -387,39 +389,39 @@ pub fn key_kind(spki_der: &[u8]) -> String {
 }
 
 fn rsa_spki(n: &[u8], e: &[u8]) -> Result<Vec<u8>> {
-    if n.is_empty() || e.is_empty() || n.len() > RSA_BYTES || e.len() > n.len() {
-        return Err(refused(format!(
-            "an RSA key must have a modulus of 1 to {RSA_BYTES} bytes and a shorter exponent"
+    if n.is_empty() || e.is_empty() || n.len() > MAX_RSA_MODULUS_BYTES || e.len() > n.len() {
+        return Err(public_key_error(format!(
+            "an RSA key must have a modulus of 1 to {MAX_RSA_MODULUS_BYTES} bytes and a shorter exponent"
         )));
     }
     let der: Result<PublicKeyX509Der<'_>, _> = RsaPublicKeyComponents { n, e }.as_der();
     der.map(|der| der.as_ref().to_vec())
-        .map_err(|_| refused("not an RSA key"))
+        .map_err(|_| public_key_error("not an RSA key"))
 }
 
 /// Strips leading zero bytes from a big-endian integer.
-pub(crate) fn without_zeros(number: &[u8]) -> &[u8] {
+pub(crate) fn strip_leading_zeros(number: &[u8]) -> &[u8] {
     let zeros = number.iter().take_while(|byte| **byte == 0).count();
     number.get(zeros..).unwrap_or_default()
 }
 
 /// Returns the DER contents of a `PUBLIC KEY` PEM block.
-fn der_in(pem: &str) -> Result<Vec<u8>> {
-    let block = pem_file::parse_first(pem).map_err(refused)?;
+fn spki_from_pem(pem: &str) -> Result<Vec<u8>> {
+    let block = pem_file::parse_first(pem).map_err(public_key_error)?;
     match block.tag() {
         "PUBLIC KEY" => Ok(block.contents().to_vec()),
-        tag => Err(refused(format!("unexpected PEM block {tag:?}"))),
+        tag => Err(public_key_error(format!("unexpected PEM block {tag:?}"))),
     }
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "signature required by map_err")]
-pub(crate) fn refused(why: impl ToString) -> CryptoError {
+pub(crate) fn public_key_error(why: impl ToString) -> CryptoError {
     CryptoError::key("public key", why.to_string())
 }
 
 /// Returns the length of a big-endian integer in bits.
-pub(crate) fn bits(number: &[u8]) -> usize {
-    let number = without_zeros(number);
+pub(crate) fn bit_length(number: &[u8]) -> usize {
+    let number = strip_leading_zeros(number);
     number
         .first()
         .map_or(0, |first| number.len() * 8 - first.leading_zeros() as usize)
@@ -487,7 +489,7 @@ mod tests {
                 e: vec![3],
             },
             KeyParts::Rsa {
-                n: vec![0xff; RSA_BYTES + 1],
+                n: vec![0xff; MAX_RSA_MODULUS_BYTES + 1],
                 e: vec![3],
             },
             KeyParts::Rsa {
@@ -511,7 +513,7 @@ mod tests {
         fn arbitrary_key_input_round_trips_or_fails_without_panic(der: Vec<u8>, n: Vec<u8>, e: Vec<u8>) {
             let _ = KeyParts::from_spki_der(&der);
             if let Ok(der) = (KeyParts::Rsa { n: n.clone(), e: e.clone() }).to_spki_der() {
-                prop_assert_eq!(KeyParts::from_spki_der(&der).unwrap(), KeyParts::Rsa { n: without_zeros(&n).to_vec(), e: without_zeros(&e).to_vec() });
+                prop_assert_eq!(KeyParts::from_spki_der(&der).unwrap(), KeyParts::Rsa { n: strip_leading_zeros(&n).to_vec(), e: strip_leading_zeros(&e).to_vec() });
             }
         }
     }

@@ -15,13 +15,13 @@ use zeroize::Zeroizing;
 use crate::{AesKey, CryptoError, Digest, Hasher, Result, hkdf_sha256, random_bytes};
 
 /// Length of an encrypted segment including its tag, in bytes.
-const SEGMENT: usize = 1 << 20;
+const SEGMENT_LEN: usize = 1 << 20;
 /// Size in bytes of the ciphertext chunks that [`Decryption`] accepts. The final chunk can be shorter.
-pub const PIECE: usize = SEGMENT;
-const TAG: usize = 16;
-const SALT: usize = 32;
-const PREFIX: usize = 7;
-const HEADER: usize = 1 + SALT + PREFIX;
+pub const PIECE: usize = SEGMENT_LEN;
+const TAG_LEN: usize = 16;
+const SALT_LEN: usize = 32;
+const IV_PREFIX_LEN: usize = 7;
+const HEADER_LEN: usize = 1 + SALT_LEN + IV_PREFIX_LEN;
 
 /// The length and SHA-256 digest of a file's plaintext.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,9 +38,9 @@ impl Plaintext {
     /// # Errors
     /// Propagates errors from the reader.
     pub fn of(mut input: impl Read) -> io::Result<Self> {
-        let mut measure = Measure::default();
+        let mut measure = PlaintextHasher::default();
         loop {
-            let part = read_full(&mut input, SEGMENT)?;
+            let part = read_full(&mut input, SEGMENT_LEN)?;
             if part.is_empty() {
                 return Ok(measure.finish());
             }
@@ -52,8 +52,10 @@ impl Plaintext {
 /// Returns the encrypted length of a file with `plain` bytes of plaintext.
 #[must_use]
 pub fn encrypted_length(plain: u64) -> u64 {
-    let segments = (plain + HEADER as u64).div_ceil((SEGMENT - TAG) as u64).max(1);
-    plain + HEADER as u64 + segments * TAG as u64
+    let segments = (plain + HEADER_LEN as u64)
+        .div_ceil((SEGMENT_LEN - TAG_LEN) as u64)
+        .max(1);
+    plain + HEADER_LEN as u64 + segments * TAG_LEN as u64
 }
 
 /// Encrypts a file and returns the plaintext's length and digest.
@@ -63,7 +65,7 @@ pub fn encrypted_length(plain: u64) -> u64 {
 pub fn encrypt(key: &[u8; 32], input: impl Read, output: impl Write) -> io::Result<Plaintext> {
     let salt = random_bytes().map_err(invalid)?;
     let prefix = random_bytes().map_err(invalid)?;
-    encrypt_segments(key, (&salt, prefix), SEGMENT, input, output)
+    encrypt_segments(key, (&salt, prefix), SEGMENT_LEN, input, output)
 }
 
 /// Like [`encrypt`], but deterministic: the same salt produces the same ciphertext. The key must not be used to encrypt
@@ -72,7 +74,7 @@ pub fn encrypt(key: &[u8; 32], input: impl Read, output: impl Write) -> io::Resu
 /// # Errors
 /// Fails in the same cases as [`encrypt`].
 pub fn encrypt_once(key: &[u8; 32], salt: &[u8; 32], input: impl Read, output: impl Write) -> io::Result<Plaintext> {
-    encrypt_segments(key, (salt, [0; PREFIX]), SEGMENT, input, output)
+    encrypt_segments(key, (salt, [0; IV_PREFIX_LEN]), SEGMENT_LEN, input, output)
 }
 
 /// Decrypts a file. Only authenticated data is written, but truncation or modification is not detected until decryption
@@ -82,22 +84,22 @@ pub fn encrypt_once(key: &[u8; 32], salt: &[u8; 32], input: impl Read, output: i
 /// Returns [`io::ErrorKind::InvalidData`] if the key is wrong or the file was modified or truncated. Propagates errors
 /// from the reader and the writer.
 pub fn decrypt(key: &[u8; 32], input: impl Read, output: impl Write) -> io::Result<Plaintext> {
-    decrypt_segments(key, SEGMENT, input, output)
+    decrypt_segments(key, SEGMENT_LEN, input, output)
 }
 
 fn encrypt_segments(
     key: &[u8; 32],
-    (salt, prefix): (&[u8; SALT], [u8; PREFIX]),
+    (salt, prefix): (&[u8; SALT_LEN], [u8; IV_PREFIX_LEN]),
     length: usize,
     mut input: impl Read,
     mut output: impl Write,
 ) -> io::Result<Plaintext> {
     let mut cipher = SegmentCipher::new(key, salt, prefix).map_err(invalid)?;
-    output.write_all(&[&[u8::try_from(HEADER).unwrap_or(u8::MAX)][..], salt, &prefix].concat())?;
-    let mut measure = Measure::default();
-    let mut segment = read_full(&mut input, length - HEADER - TAG)?;
+    output.write_all(&[&[u8::try_from(HEADER_LEN).unwrap_or(u8::MAX)][..], salt, &prefix].concat())?;
+    let mut measure = PlaintextHasher::default();
+    let mut segment = read_full(&mut input, length - HEADER_LEN - TAG_LEN)?;
     loop {
-        let next = read_full(&mut input, length - TAG)?;
+        let next = read_full(&mut input, length - TAG_LEN)?;
         measure.add(&segment);
         let iv = cipher.next_iv(next.is_empty()).map_err(invalid)?;
         let tag = cipher.key.seal_in_place(&iv, b"", &mut segment).map_err(invalid)?;
@@ -135,7 +137,7 @@ pub struct Decryption {
     key: Zeroizing<[u8; 32]>,
     /// The file's segment cipher, available once the header has arrived.
     cipher: Option<SegmentCipher>,
-    measure: Measure,
+    measure: PlaintextHasher,
 }
 
 opaque!(Decryption);
@@ -147,7 +149,7 @@ impl Decryption {
         Self {
             key: Zeroizing::new(*key),
             cipher: None,
-            measure: Measure::default(),
+            measure: PlaintextHasher::default(),
         }
     }
 
@@ -159,17 +161,17 @@ impl Decryption {
         let cipher = match &mut self.cipher {
             Some(cipher) => cipher,
             empty => {
-                let cipher = SegmentCipher::of_header(&self.key, &piece)?;
-                piece.drain(..HEADER);
+                let cipher = SegmentCipher::from_header(&self.key, &piece)?;
+                piece.drain(..HEADER_LEN);
                 empty.insert(cipher)
             }
         };
         let iv = cipher.next_iv(is_last).map_err(invalid)?;
         let tag = piece
-            .last_chunk::<TAG>()
+            .last_chunk::<TAG_LEN>()
             .copied()
             .ok_or_else(|| invalid(CryptoError::Decryption))?;
-        let end = piece.len() - TAG;
+        let end = piece.len() - TAG_LEN;
         piece.truncate(end);
         cipher.key.open_in_place(&iv, b"", &mut piece, &tag).map_err(invalid)?;
         self.measure.add(&piece);
@@ -186,24 +188,24 @@ impl Decryption {
 /// A file's derived key and the state needed to generate its segment IVs.
 struct SegmentCipher {
     key: AesKey,
-    prefix: [u8; PREFIX],
+    prefix: [u8; IV_PREFIX_LEN],
     /// Index of the next segment, or `None` once the counter is exhausted.
     next: Option<u32>,
 }
 
 impl SegmentCipher {
     /// Creates the cipher from the salt and IV prefix in an encrypted file's header.
-    fn of_header(key: &[u8; 32], piece: &[u8]) -> io::Result<Self> {
-        let header = piece.first_chunk::<HEADER>();
+    fn from_header(key: &[u8; 32], piece: &[u8]) -> io::Result<Self> {
+        let header = piece.first_chunk::<HEADER_LEN>();
         let parts = header.and_then(|[first, rest @ ..]| {
-            let (salt, prefix) = rest.split_first_chunk::<SALT>()?;
-            (usize::from(*first) == HEADER).then_some((salt, <[u8; PREFIX]>::try_from(prefix).ok()?))
+            let (salt, prefix) = rest.split_first_chunk::<SALT_LEN>()?;
+            (usize::from(*first) == HEADER_LEN).then_some((salt, <[u8; IV_PREFIX_LEN]>::try_from(prefix).ok()?))
         });
         let (salt, prefix) = parts.ok_or_else(|| invalid(CryptoError::Decryption))?;
         Self::new(key, salt, prefix).map_err(invalid)
     }
 
-    fn new(key: &[u8; 32], salt: &[u8; SALT], prefix: [u8; PREFIX]) -> Result<Self> {
+    fn new(key: &[u8; 32], salt: &[u8; SALT_LEN], prefix: [u8; IV_PREFIX_LEN]) -> Result<Self> {
         Ok(Self {
             key: AesKey::from_bytes(hkdf_sha256(key, salt, b"")?)?,
             prefix,
@@ -223,12 +225,12 @@ impl SegmentCipher {
 
 /// Tracks the running length and digest of the plaintext.
 #[derive(Default)]
-struct Measure {
+struct PlaintextHasher {
     size: u64,
     hasher: Hasher,
 }
 
-impl Measure {
+impl PlaintextHasher {
     fn add(&mut self, part: &[u8]) {
         self.size += part.len() as u64;
         self.hasher.update(part);
@@ -246,7 +248,7 @@ impl Measure {
 fn read_full(input: &mut impl Read, length: usize) -> io::Result<Zeroizing<Vec<u8>>> {
     // Reserve space for the tag that decryption appends, because a reallocation would leave a copy of the data in
     // memory.
-    let mut bytes = Zeroizing::new(Vec::with_capacity(length + TAG));
+    let mut bytes = Zeroizing::new(Vec::with_capacity(length + TAG_LEN));
     input.take(length as u64).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
@@ -266,7 +268,7 @@ mod tests {
         (0..251).cycle().take(length).collect()
     }
 
-    fn opened(sealed: &[u8], length: usize) -> io::Result<Vec<u8>> {
+    fn decrypt_to_vec(sealed: &[u8], length: usize) -> io::Result<Vec<u8>> {
         let mut out = Vec::new();
         decrypt_segments(&KEY, length, sealed, &mut out).map(|_| out)
     }
@@ -275,7 +277,10 @@ mod tests {
     #[test]
     fn decrypts_files_encrypted_by_tink() {
         for (length, sealed) in [(0, TINK_EMPTY), (73, TINK_TWO_SEGMENTS)] {
-            assert_eq!(opened(&hex::decode(sealed).unwrap(), 128).unwrap(), data(length));
+            assert_eq!(
+                decrypt_to_vec(&hex::decode(sealed).unwrap(), 128).unwrap(),
+                data(length)
+            );
         }
     }
 
@@ -283,7 +288,14 @@ mod tests {
     fn files_of_any_length_round_trip() {
         for length in [0, 1, 71, 72, 73, 183, 184, 185, 300] {
             let mut sealed = Vec::new();
-            let read = encrypt_segments(&KEY, (&[7; SALT], [1; PREFIX]), 128, &*data(length), &mut sealed).unwrap();
+            let read = encrypt_segments(
+                &KEY,
+                (&[7; SALT_LEN], [1; IV_PREFIX_LEN]),
+                128,
+                &*data(length),
+                &mut sealed,
+            )
+            .unwrap();
             assert_eq!(
                 read,
                 Plaintext {
@@ -291,14 +303,19 @@ mod tests {
                     digest: crate::sha256(&data(length))
                 }
             );
-            assert_eq!(opened(&sealed, 128).unwrap(), data(length), "{length}");
+            assert_eq!(decrypt_to_vec(&sealed, 128).unwrap(), data(length), "{length}");
         }
-        for length in [0, SEGMENT - HEADER - TAG, SEGMENT - HEADER - TAG + 1, 3 * SEGMENT] {
+        for length in [
+            0,
+            SEGMENT_LEN - HEADER_LEN - TAG_LEN,
+            SEGMENT_LEN - HEADER_LEN - TAG_LEN + 1,
+            3 * SEGMENT_LEN,
+        ] {
             let mut sealed = Vec::new();
             encrypt(&KEY, &*data(length), &mut sealed).unwrap();
             assert_eq!(encrypted_length(length as u64), sealed.len() as u64, "{length}");
         }
-        let long = data(3 * SEGMENT);
+        let long = data(3 * SEGMENT_LEN);
         let mut sealed = Vec::new();
         let mut out = Vec::new();
         let read = encrypt(&KEY, &*long, &mut sealed).unwrap();
@@ -315,8 +332,15 @@ mod tests {
     #[test]
     fn modified_truncated_and_reordered_files_are_rejected() {
         let mut sealed = Vec::new();
-        encrypt_segments(&KEY, (&[7; SALT], [1; PREFIX]), 128, &*data(300), &mut sealed).unwrap();
-        let refused = |sealed: &[u8]| opened(sealed, 128).unwrap_err().kind() == io::ErrorKind::InvalidData;
+        encrypt_segments(
+            &KEY,
+            (&[7; SALT_LEN], [1; IV_PREFIX_LEN]),
+            128,
+            &*data(300),
+            &mut sealed,
+        )
+        .unwrap();
+        let refused = |sealed: &[u8]| decrypt_to_vec(sealed, 128).unwrap_err().kind() == io::ErrorKind::InvalidData;
         for at in 0..sealed.len() {
             let mut changed = sealed.clone();
             changed[at] ^= 1;

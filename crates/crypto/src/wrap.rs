@@ -45,7 +45,7 @@ pub fn rsa_oaep_encrypt(public_key_pem: &str, data: &[u8]) -> Result<Vec<u8>> {
 /// Returns [`CryptoError::Key`] for an invalid public key, or [`CryptoError::Encryption`] if `data` is empty.
 pub fn wrap_for(public_key_pem: &str, key: &[u8; 32], data: &[u8]) -> Result<Vec<u8>> {
     let mut wrapped = rsa_oaep_encrypt(public_key_pem, key)?;
-    let mut out = vec![0; data.len() + 2 * BLOCK];
+    let mut out = vec![0; data.len() + 2 * KEY_WRAP_BLOCK_LEN];
     let kek = AesKek::new(&AES_256, key).map_err(|_| CryptoError::Encryption)?;
     let behind = kek
         .wrap_with_padding(data, &mut out)
@@ -65,7 +65,7 @@ pub fn unwrap_with(private_key_pem: &str, wrapped: &[u8]) -> Result<Zeroizing<Ve
         .ok_or(CryptoError::Decryption)?;
     let key = decrypt(&private, head)?;
     let kek = AesKek::new(&AES_256, &key).map_err(|_| CryptoError::Decryption)?;
-    let mut out = Zeroizing::new(vec![0; behind.len() + BLOCK]);
+    let mut out = Zeroizing::new(vec![0; behind.len() + KEY_WRAP_BLOCK_LEN]);
     let length = kek
         .unwrap_with_padding(behind, &mut out)
         .map(|data| data.len())
@@ -75,7 +75,7 @@ pub fn unwrap_with(private_key_pem: &str, wrapped: &[u8]) -> Result<Zeroizing<Ve
 }
 
 /// Block size of AES key wrap, in bytes.
-const BLOCK: usize = 8;
+const KEY_WRAP_BLOCK_LEN: usize = 8;
 
 /// Decrypts with a PEM RSA private key in PKCS#8 format, or in the PKCS#1 format that older OpenSSL versions write.
 ///

@@ -381,7 +381,7 @@ mod tests {
         (written, disk.crash(seed).read(path).ok())
     }
 
-    fn holds(seed: u64, ignored: Option<&'static str>) -> bool {
+    fn atomicity_holds(seed: u64, ignored: Option<&'static str>) -> bool {
         match after_crash(seed, ignored) {
             (true, left) => left.as_deref() == Some(NEW),
             (false, left) => left.as_deref() == Some(OLD) || left.as_deref() == Some(NEW),
@@ -391,7 +391,7 @@ mod tests {
     #[test]
     fn atomic_write_leaves_old_or_new_content_after_crash() {
         for seed in 0..500 {
-            assert!(holds(seed, None), "seed {seed}");
+            assert!(atomicity_holds(seed, None), "seed {seed}");
         }
     }
 
@@ -403,7 +403,7 @@ mod tests {
         assert_eq!(syncs.len(), 2);
         for what in syncs {
             assert!(
-                (0..500).any(|seed| !holds(seed, Some(what))),
+                (0..500).any(|seed| !atomicity_holds(seed, Some(what))),
                 "not detected when omitted: {what}"
             );
         }

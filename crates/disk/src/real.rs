@@ -11,7 +11,7 @@ use crate::{Disk, DiskError, DiskFile, FileAhead, Lock, Result, parent};
 
 /// Number of bytes written per sync when creating a file in the background. Small steps keep other syncs from waiting
 /// behind a large write.
-const AHEAD_STEP: u64 = 1 << 20;
+const BACKGROUND_WRITE_STEP: u64 = 1 << 20;
 
 /// Lowers the calling thread's CPU priority, and with it its I/O priority, to the level used for script hosts. Intended
 /// for background work that no request is waiting for.
@@ -46,7 +46,7 @@ impl Disk for RealDisk {
             let mut file = RealDisk.create_new(&created)?;
             let mut end = 0;
             while end < len {
-                end = len.min(end + AHEAD_STEP);
+                end = len.min(end + BACKGROUND_WRITE_STEP);
                 file.preallocate(end)?;
                 file.sync_data("zeros of a file that is created ahead")?;
             }
@@ -172,7 +172,7 @@ impl RealFile {
         result.map_err(|e| DiskError::io(action, &self.path, e))
     }
 
-    fn synced(&mut self, what: &'static str, result: io::Result<()>) -> Result<()> {
+    fn record_sync_result(&mut self, what: &'static str, result: io::Result<()>) -> Result<()> {
         self.poisoned = result.is_err();
         result.map_err(|e| sync_failed(&self.path, what, e))
     }
@@ -200,13 +200,13 @@ impl DiskFile for RealFile {
     fn sync_data(&mut self, what: &'static str) -> Result<()> {
         self.writable()?;
         let result = self.file.sync_data();
-        self.synced(what, result)
+        self.record_sync_result(what, result)
     }
 
     fn sync_all(&mut self, what: &'static str) -> Result<()> {
         self.writable()?;
         let result = self.file.sync_all();
-        self.synced(what, result)
+        self.record_sync_result(what, result)
     }
 }
 
@@ -282,7 +282,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("next");
         std::fs::write(&path, "left by a crash").unwrap();
-        let len = AHEAD_STEP + 10;
+        let len = BACKGROUND_WRITE_STEP + 10;
         let file = RealDisk.create_ahead(&path, len).unwrap().finish().unwrap();
         assert_eq!(file.len().unwrap(), len);
         assert!(RealDisk.read(&path).unwrap().iter().all(|byte| *byte == 0));

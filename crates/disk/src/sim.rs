@@ -17,7 +17,7 @@ pub use faults::DiskFault;
 use state::{DiskState, FileId};
 
 /// The size of an atomic disk write, in bytes.
-const SECTOR: usize = 512;
+const SECTOR_SIZE: usize = 512;
 
 /// An in-memory disk for crash tests. Clones share the same disk.
 ///
@@ -42,14 +42,14 @@ impl SimDisk {
     /// Creates a disk that contains only the empty root directory `/`.
     #[must_use]
     pub fn new() -> Self {
-        Self::with(DiskState::new())
+        Self::from_state(DiskState::new())
     }
 
     /// Simulates a power loss and returns the disk as the next process would find it. All further calls on this handle
     /// fail.
     #[must_use]
     pub fn crash(&self, seed: u64) -> Self {
-        Self::with(self.take().after_power_loss(&mut Rng::with_seed(seed)))
+        Self::from_state(self.take().after_power_loss(&mut Rng::with_seed(seed)))
     }
 
     /// Simulates killing and restarting the process while the machine keeps running. Unsynced data stays visible but
@@ -58,7 +58,7 @@ impl SimDisk {
     pub fn restart(&self) -> Self {
         let mut state = self.take();
         state.repair();
-        Self::with(state)
+        Self::from_state(state)
     }
 
     /// Copies the disk, including its durable and unsynced state, as a malicious host could. Both disks remain usable.
@@ -66,7 +66,7 @@ impl SimDisk {
     pub fn copy(&self) -> Self {
         let mut state = self.state().clone();
         state.repair();
-        Self::with(state)
+        Self::from_state(state)
     }
 
     /// Allows `operations` more changes (writes, creations, renames, removals and syncs) to succeed, then fails all
@@ -150,7 +150,7 @@ impl SimDisk {
         self.state().faults.operations()
     }
 
-    fn with(state: DiskState) -> Self {
+    fn from_state(state: DiskState) -> Self {
         Self {
             state: Arc::new(Mutex::new(state)),
         }
@@ -385,19 +385,19 @@ impl Content {
     fn after_power_loss(self, random: &mut Rng) -> Self {
         Self::durable(match random.usize(..5) {
             0 => self.synced,
-            1 => self.with_all(),
-            2 => self.with_beginning(random),
-            _ => self.with_sectors(random),
+            1 => self.keep_all_changes(),
+            2 => self.keep_prefix(random),
+            _ => self.keep_random_sectors(random),
         })
     }
 
-    fn with_all(mut self) -> Vec<u8> {
+    fn keep_all_changes(mut self) -> Vec<u8> {
         self.sync();
         self.synced
     }
 
     /// Applies a random prefix of the pending changes. The last write in the prefix may be truncated.
-    fn with_beginning(mut self, random: &mut Rng) -> Vec<u8> {
+    fn keep_prefix(mut self, random: &mut Rng) -> Vec<u8> {
         let whole = random.usize(..self.pending.len() + 1);
         for (number, mut change) in self.pending.drain(..).enumerate().take(whole + 1) {
             if number == whole {
@@ -413,7 +413,7 @@ impl Content {
 
     /// Simulates independent writeback of each sector, so that each sector reflects a random prefix of its pending
     /// changes, possibly none.
-    fn with_sectors(mut self, random: &mut Rng) -> Vec<u8> {
+    fn keep_random_sectors(mut self, random: &mut Rng) -> Vec<u8> {
         let ages = self.pending.len() + 1;
         let mut age_of = BTreeMap::new();
         for (number, change) in self.pending.iter().enumerate() {
@@ -422,7 +422,7 @@ impl Content {
                 ContentChange::SetLen(_) => {}
                 ContentChange::Write { offset, bytes } => {
                     for (at, piece) in sectors(*offset, bytes) {
-                        let age = *age_of.entry(at / SECTOR).or_insert_with(|| random.usize(..ages));
+                        let age = *age_of.entry(at / SECTOR_SIZE).or_insert_with(|| random.usize(..ages));
                         if number < age {
                             overwrite(&mut self.synced, at, piece);
                         }
@@ -439,7 +439,9 @@ fn sectors(offset: usize, bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])> 
     let mut at = offset;
     let mut rest = bytes;
     std::iter::from_fn(move || {
-        let (piece, remaining) = rest.split_at_checked(SECTOR - at % SECTOR).unwrap_or((rest, &[]));
+        let (piece, remaining) = rest
+            .split_at_checked(SECTOR_SIZE - at % SECTOR_SIZE)
+            .unwrap_or((rest, &[]));
         let here = at;
         at += piece.len();
         rest = remaining;

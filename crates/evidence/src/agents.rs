@@ -18,7 +18,7 @@ use crate::{
 pub use guest_components::KataAgent;
 
 /// The string whose digest is used as the quote nonce when there is no service nonce to bind, matching Azure CGS.
-const NONCE: &[u8] = b"azure-cleanroom";
+const DEFAULT_NONCE_INPUT: &[u8] = b"azure-cleanroom";
 
 /// A client for the attestation agent in a confidential container group (`POST /attest/combined`).
 #[derive(Debug, Clone)]
@@ -91,7 +91,7 @@ impl Source for SkrAgent {
                     why,
                 });
             }
-            self.0.ask(Platform::SnpCaci, &request).await
+            self.0.request_evidence(Platform::SnpCaci, &request).await
         })
     }
 }
@@ -99,10 +99,10 @@ impl Source for SkrAgent {
 impl Source for CvmAgent {
     fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
         let report_data = report_data_of(public_key_pem, nonce);
-        let quoted = nonce.map_or_else(|| sha256(NONCE), |_| quote_nonce_of(&report_data));
+        let quoted = nonce.map_or_else(|| sha256(DEFAULT_NONCE_INPUT), |_| quote_nonce_of(&report_data));
         let request =
             json!({"nonce": BASE64_STANDARD.encode(quoted), "reportData": BASE64_STANDARD.encode(report_data)});
-        Box::pin(async move { self.0.ask(Platform::SnpCvm, &request).await })
+        Box::pin(async move { self.0.request_evidence(Platform::SnpCvm, &request).await })
     }
 }
 
@@ -114,7 +114,7 @@ impl Agent {
         })
     }
 
-    async fn ask(&self, platform: Platform, request: &Value) -> Result<Document> {
+    async fn request_evidence(&self, platform: Platform, request: &Value) -> Result<Document> {
         let answer = self.http.post(&self.url, Some(request)).await?;
         let json = from_unique_json(&answer).map_err(|why| EvidenceError::malformed(&self.url, why))?;
         Document::of_platform(platform, json).map_err(|why| EvidenceError::malformed(&self.url, why))

@@ -71,7 +71,7 @@ impl Canned {
 
 impl Canned {
     /// Returns the recorded evidence, provided that it binds `public_key_pem` and no nonce is requested.
-    fn parsed(&self, public_key_pem: &[u8], nonce: Option<&[u8; 32]>) -> Result<Box<dyn ParsedEvidence>> {
+    fn evidence_for_key(&self, public_key_pem: &[u8], nonce: Option<&[u8; 32]>) -> Result<Box<dyn ParsedEvidence>> {
         if self.public_key.as_bytes() != public_key_pem {
             return Err(EvidenceError::OtherKey {
                 path: self.path.clone(),
@@ -90,7 +90,7 @@ impl Canned {
 
 impl Source for Canned {
     fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
-        let document = self.parsed(public_key_pem, nonce);
+        let document = self.evidence_for_key(public_key_pem, nonce);
         let document = document.and_then(|evidence| {
             let document = evidence.into_document();
             document.ok_or(EvidenceError::NoDocument("this file"))
@@ -99,7 +99,7 @@ impl Source for Canned {
     }
 
     fn any_evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> ObtainingAny<'a> {
-        Box::pin(std::future::ready(self.parsed(public_key_pem, nonce)))
+        Box::pin(std::future::ready(self.evidence_for_key(public_key_pem, nonce)))
     }
 }
 

@@ -21,11 +21,11 @@ use attestation::{
 use crypto::{Certificate, certificates_from_pem};
 
 use crate::{EvidenceError, Result, http::Http};
-use online::Asking;
+use online::ChainRequest;
 pub use online::{Online, Server};
 
 /// Maximum number of cached chains, each about 7 KiB.
-const CACHED_CHAINS: usize = 16;
+const MAX_CACHED_CHAINS: usize = 16;
 
 /// Finds the certificate chain for an attestation report by trying the in-memory cache, the directory and then each
 /// server in order. A chain is returned and cached only if it verifies the report. Otherwise, the next source is tried.
@@ -36,7 +36,7 @@ const CACHED_CHAINS: usize = 16;
 /// service.
 #[derive(Debug)]
 pub struct Certificates {
-    directory: Option<Directory>,
+    directory: Option<CertificateDirectory>,
     servers: Vec<Server>,
     http: Http,
     cache: Cache,
@@ -53,10 +53,10 @@ impl Certificates {
         // contain no secrets.
         let http = Http::trusting_anybody(limit)?;
         Ok(Self {
-            directory: directory.map(Directory),
+            directory: directory.map(CertificateDirectory),
             servers,
             http,
-            cache: Cache::new(CACHED_CHAINS),
+            cache: Cache::new(MAX_CACHED_CHAINS),
         })
     }
 
@@ -66,7 +66,8 @@ impl Certificates {
     /// # Errors
     /// Returns [`EvidenceError::Malformed`] if the response cannot be parsed.
     pub fn knowing(self, answer: &[u8]) -> Result<Self> {
-        self.cache.keep(online::chain_in("the host's certificates", answer)?);
+        self.cache
+            .insert(online::parse_thim_chain("the host's certificates", answer)?);
         Ok(self)
     }
 
@@ -99,10 +100,10 @@ impl Certificates {
         if let Some(chain) = self.cache.find(|chain| check(report, chain).is_ok()) {
             return Ok(chain);
         }
-        match Wanted::of(report) {
-            Ok(wanted) => match self.look(report, &wanted, given, chip, &mut failures).await {
+        match ChainQuery::from_report(report) {
+            Ok(wanted) => match self.search_sources(report, &wanted, given, chip, &mut failures).await {
                 Some(chain) => {
-                    self.cache.keep(chain.clone());
+                    self.cache.insert(chain.clone());
                     Ok(chain)
                 }
                 None => Err(EvidenceError::all(failures)),
@@ -116,10 +117,10 @@ impl Certificates {
 
     /// Tries each source in order and returns the first chain that verifies the report. Errors from the sources tried
     /// before it are appended to `failures`.
-    async fn look(
+    async fn search_sources(
         &self,
         report: &[u8],
-        wanted: &Wanted,
+        wanted: &ChainQuery,
         given: Option<&str>,
         chip: Option<&Certificate>,
         failures: &mut Vec<EvidenceError>,
@@ -137,11 +138,11 @@ impl Certificates {
             return Some(chain);
         }
         for (number, server) in self.servers.iter().enumerate() {
-            let asking = Asking {
+            let asking = ChainRequest {
                 http: &self.http,
                 wanted,
                 chip,
-                complete: &|chip| self.complete(report, wanted, given, chip),
+                complete: &|chip| self.complete_chain(report, wanted, given, chip),
                 is_last: number + 1 == self.servers.len(),
             };
             let chain = server.chain(&asking).await;
@@ -160,7 +161,13 @@ impl Certificates {
 
     /// Builds a chain from a chip's certificate and previously seen CA certificates, which are the same for all CPUs in
     /// a family. The CA certificates can come from cached chains, the directory or the host's outdated chain.
-    fn complete(&self, report: &[u8], wanted: &Wanted, given: Option<&str>, chip: &Certificate) -> Option<String> {
+    fn complete_chain(
+        &self,
+        report: &[u8],
+        wanted: &ChainQuery,
+        given: Option<&str>,
+        chip: &Certificate,
+    ) -> Option<String> {
         let in_directory = self
             .directory
             .as_ref()
@@ -172,14 +179,14 @@ impl Certificates {
             .chain(given.and_then(authorities_of));
         let known = of_chains.map(String::into_bytes).chain(in_directory);
         known
-            .map(|authorities| joined(chip, &authorities))
+            .map(|authorities| join_chain(chip, &authorities))
             .find(|chain| check(report, chain).is_ok())
     }
 
     /// Saves a chain to the directory, so that the next process does not have to query the servers again.
-    fn write(&self, wanted: &Wanted, chain: &str) {
+    fn write(&self, wanted: &ChainQuery, chain: &str) {
         let Some(directory) = &self.directory else { return };
-        if let Err(why) = directory.keep(wanted, chain) {
+        if let Err(why) = directory.store(wanted, chain) {
             tracing::warn!(directory = %directory.0.display(), %why, "failed to cache the processor certificates");
         }
     }
@@ -199,15 +206,15 @@ fn check(report: &[u8], chain: &str) -> attestation::Result<()> {
 }
 
 /// Identifies the CPU and TCB version for which a certificate chain is needed.
-struct Wanted {
+struct ChainQuery {
     family: Family,
     key: ChipKey,
     chip_id: Vec<u8>,
     tcb: Tcb,
 }
 
-impl Wanted {
-    fn of(bytes: &[u8]) -> Result<Self> {
+impl ChainQuery {
+    fn from_report(bytes: &[u8]) -> Result<Self> {
         let report = Report::parse(bytes, &mut Trail::new());
         let report = report.map_err(|why| EvidenceError::malformed("the report", why))?;
         let family = report.family();
@@ -246,13 +253,13 @@ impl Wanted {
     }
 
     /// Returns the path of the CA certificates in AMD's Key Distribution Service.
-    fn authorities(&self) -> String {
+    fn ca_chain_path(&self) -> String {
         format!("{}/v1/{}/cert_chain", self.kind(), self.family)
     }
 
     /// Returns the chip ID and TCB version as Azure's servers expect them: in hexadecimal, with no leading zeros in the
     /// version.
-    fn in_azure(&self) -> (String, String) {
+    fn azure_parameters(&self) -> (String, String) {
         (
             hex::encode(&self.chip_id),
             self.tcb.to_hex().trim_start_matches('0').to_owned(),
@@ -261,7 +268,7 @@ impl Wanted {
 }
 
 /// Concatenates a chip's certificate and its PEM CA certificates into a chain.
-fn joined(chip: &Certificate, authorities: &[u8]) -> String {
+fn join_chain(chip: &Certificate, authorities: &[u8]) -> String {
     format!("{}{}", chip.to_pem(), String::from_utf8_lossy(authorities))
 }
 
@@ -318,7 +325,7 @@ impl Cache {
         self.lock().iter().filter_map(|chain| authorities_of(chain)).collect()
     }
 
-    fn keep(&self, chain: String) {
+    fn insert(&self, chain: String) {
         let mut chains = self.lock();
         chains.retain(|cached| *cached != chain);
         chains.push_back(chain);
@@ -347,12 +354,12 @@ fn authorities_of(chain: &str) -> Option<String> {
 const MAX_FILE_BYTES: u64 = 32 << 10;
 
 #[derive(Debug)]
-struct Directory(PathBuf);
+struct CertificateDirectory(PathBuf);
 
-impl Directory {
+impl CertificateDirectory {
     /// Reads a CPU's certificate chain. For a VLEK, the certificate must be passed as `chip`, because it is never
     /// stored in the directory.
-    fn chain(&self, wanted: &Wanted, chip: Option<&Certificate>) -> Result<String> {
+    fn chain(&self, wanted: &ChainQuery, chip: Option<&Certificate>) -> Result<String> {
         let chip = match (chip_file(wanted), chip) {
             (Some(file), _) => {
                 let file = self.0.join(file);
@@ -366,22 +373,22 @@ impl Directory {
                 ));
             }
         };
-        Ok(joined(&chip, &self.authorities(wanted)?))
+        Ok(join_chain(&chip, &self.authorities(wanted)?))
     }
 
     /// Reads the CA certificates for a CPU family.
-    fn authorities(&self, wanted: &Wanted) -> Result<Vec<u8>> {
-        read(&self.0.join(wanted.authorities()))
+    fn authorities(&self, wanted: &ChainQuery) -> Result<Vec<u8>> {
+        read(&self.0.join(wanted.ca_chain_path()))
     }
 
     /// Saves a chain obtained from another source, for use by later processes.
-    fn keep(&self, wanted: &Wanted, chain: &str) -> io::Result<()> {
+    fn store(&self, wanted: &ChainQuery, chain: &str) -> io::Result<()> {
         let certificates = certificates_from_pem(chain).map_err(io::Error::other)?;
         let Some((chip, authorities)) = certificates.split_first() else {
             return Ok(());
         };
         let authorities: String = authorities.iter().map(Certificate::to_pem).collect();
-        replace(&self.0.join(wanted.authorities()), authorities.as_bytes())?;
+        replace(&self.0.join(wanted.ca_chain_path()), authorities.as_bytes())?;
         match chip_file(wanted) {
             Some(file) => replace(&self.0.join(file), chip.der()),
             None => Ok(()),
@@ -390,7 +397,7 @@ impl Directory {
 }
 
 /// Returns the relative path of a chip's VCEK certificate, or `None` for a VLEK.
-fn chip_file(wanted: &Wanted) -> Option<PathBuf> {
+fn chip_file(wanted: &ChainQuery) -> Option<PathBuf> {
     let chip = hex::encode(&wanted.chip_id);
     let version = wanted.tcb.to_hex();
     (wanted.key == ChipKey::Vcek).then(|| PathBuf::from(format!("vcek/v1/{}/{chip}-{version}.der", wanted.family)))
@@ -464,7 +471,7 @@ mod tests {
     fn cache_evicts_oldest_chain() {
         let cache = Cache::new(2);
         for chain in ["a", "b", "a", "c"] {
-            cache.keep(chain.into());
+            cache.insert(chain.into());
         }
         assert_eq!(cache.lock().iter().collect::<Vec<_>>(), ["a", "c"]);
         assert_eq!(cache.find(|_| true).as_deref(), Some("c"));

@@ -60,12 +60,12 @@ fn request(_: KeyInputs) -> Result<Zeroizing<[u8; 32]>, String> {
 fn message(inputs: KeyInputs) -> sev::firmware::guest::DerivedKey {
     use sev::firmware::guest::{DerivedKey, GuestFieldSelect};
 
-    const IS_OF_MIGRATION_AGENT: bool = false;
+    const USE_MIGRATION_AGENT_KEY: bool = false;
     let mut fields = GuestFieldSelect::default();
     fields.set_guest_policy(true);
     fields.set_measurement(true);
     fields.set_tcb_version(true);
-    DerivedKey::new(IS_OF_MIGRATION_AGENT, fields, inputs.vmpl, 0, inputs.tcb, None)
+    DerivedKey::new(USE_MIGRATION_AGENT_KEY, fields, inputs.vmpl, 0, inputs.tcb, None)
 }
 
 #[cfg(all(test, target_os = "linux"))]

@@ -9,44 +9,48 @@ use crate::Result;
 
 /// The age at which a cached document is refreshed. Vendors re-sign their documents at least monthly, and immediately
 /// after a vulnerability.
-const LIFE: Duration = Duration::from_secs(12 * 60 * 60);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(12 * 60 * 60);
 
 /// Maximum number of cached documents. A clean room needs only its own machine's documents, while a node fetches
 /// documents for the pods that call it.
-const KEPT: usize = 8;
+const MAX_DOCUMENTS: usize = 8;
 
 /// A cache of documents keyed by subject. Each document is refreshed once it is too old.
 #[derive(Debug)]
-pub(crate) struct Documents<S, D> {
+pub(crate) struct DocumentCache<S, D> {
     life: Duration,
-    kept: Mutex<Vec<Kept<S, D>>>,
+    kept: Mutex<Vec<CachedDocument<S, D>>>,
 }
 
 /// A cached document and the time at which it was fetched.
 #[derive(Debug, Clone)]
-struct Kept<S, D> {
+struct CachedDocument<S, D> {
     at: Instant,
     subject: S,
     document: D,
 }
 
-impl<S, D> Default for Documents<S, D> {
+impl<S, D> Default for DocumentCache<S, D> {
     fn default() -> Self {
         Self {
-            life: LIFE,
+            life: REFRESH_INTERVAL,
             kept: Mutex::default(),
         }
     }
 }
 
-impl<S: Clone + PartialEq, D: Clone> Documents<S, D> {
+impl<S: Clone + PartialEq, D: Clone> DocumentCache<S, D> {
     /// Returns the document for `subject`, using `request` to fetch it from the vendor if it is missing or too old. If
     /// the request fails, the previous document is returned, and remains usable for as long as policies accept its age.
     ///
     /// # Errors
     /// Returns the request's error if no previous document is cached.
     pub(crate) async fn get(&self, subject: &S, request: impl Future<Output = Result<D>>) -> Result<D> {
-        let known = self.kept().iter().find(|entry| entry.subject == *subject).cloned();
+        let known = self
+            .lock_entries()
+            .iter()
+            .find(|entry| entry.subject == *subject)
+            .cloned();
         if let Some(known) = &known
             && known.at.elapsed() < self.life
         {
@@ -54,7 +58,7 @@ impl<S: Clone + PartialEq, D: Clone> Documents<S, D> {
         }
         match (request.await, known) {
             (Ok(document), _) => {
-                self.keep(subject.clone(), document.clone());
+                self.insert(subject.clone(), document.clone());
                 Ok(document)
             }
             (Err(why), Some(earlier)) => {
@@ -70,20 +74,20 @@ impl<S: Clone + PartialEq, D: Clone> Documents<S, D> {
 
     /// Caches a document, replacing the previous document for its subject. Evicts the oldest document if the cache is
     /// full.
-    fn keep(&self, subject: S, document: D) {
-        let mut kept = self.kept();
+    fn insert(&self, subject: S, document: D) {
+        let mut kept = self.lock_entries();
         kept.retain(|entry| entry.subject != subject);
-        if kept.len() >= KEPT {
+        if kept.len() >= MAX_DOCUMENTS {
             kept.remove(0);
         }
-        kept.push(Kept {
+        kept.push(CachedDocument {
             at: Instant::now(),
             subject,
             document,
         });
     }
 
-    fn kept(&self) -> MutexGuard<'_, Vec<Kept<S, D>>> {
+    fn lock_entries(&self) -> MutexGuard<'_, Vec<CachedDocument<S, D>>> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -95,9 +99,9 @@ mod tests {
 
     #[tokio::test]
     async fn stale_document_is_used_when_refresh_fails() {
-        let documents = Documents {
+        let documents = DocumentCache {
             life: Duration::ZERO,
-            ..Documents::default()
+            ..DocumentCache::default()
         };
         let silent = async || Err(EvidenceError::NotFound("no answer".into()));
         assert!(documents.get(&1, silent()).await.is_err());
@@ -109,11 +113,14 @@ mod tests {
 
     #[tokio::test]
     async fn fresh_document_is_served_from_cache_until_evicted() {
-        let documents = Documents::default();
-        for subject in 0..=KEPT {
+        let documents = DocumentCache::default();
+        for subject in 0..=MAX_DOCUMENTS {
             assert_eq!(documents.get(&subject, async { Ok(subject) }).await.unwrap(), subject);
         }
-        assert_eq!(documents.get(&KEPT, async { Ok(0) }).await.unwrap(), KEPT);
+        assert_eq!(
+            documents.get(&MAX_DOCUMENTS, async { Ok(0) }).await.unwrap(),
+            MAX_DOCUMENTS
+        );
         assert_eq!(
             documents.get(&0, async { Ok(7) }).await.unwrap(),
             7,

@@ -14,10 +14,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use strict_input::json::from_unique_json;
 
-use crate::{EvidenceError, Http, Result, documents::Documents, http::REQUEST_TIMEOUT};
+use crate::{EvidenceError, Http, Result, documents::DocumentCache, http::REQUEST_TIMEOUT};
 
 /// The NVIDIA driver's control device.
-const DEVICE: &str = "/dev/nvidiactl";
+const DEVICE_PATH: &str = "/dev/nvidiactl";
 
 /// Timeout for collecting the reports from all GPUs.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -33,12 +33,12 @@ pub struct NvidiaReferences {
     http: Http,
     url: String,
     /// Cached reference documents, keyed by the name under which NVIDIA publishes them.
-    documents: Arc<Documents<String, String>>,
+    documents: Arc<DocumentCache<String, String>>,
 }
 
 /// A response from NVIDIA's RIM service, containing a base64-encoded document.
 #[derive(Deserialize)]
-struct Published {
+struct RimResponse {
     rim: String,
 }
 
@@ -54,7 +54,7 @@ impl NvidiaReferences {
         // The server does not need to be authenticated, because NVIDIA signs the documents and requests contain no
         // secrets.
         Ok(Self {
-            http: Http::trusting_anybody(REQUEST_TIMEOUT)?.patient(),
+            http: Http::trusting_anybody(REQUEST_TIMEOUT)?.with_retries(),
             url: url.trim_end_matches('/').to_owned(),
             documents: Arc::default(),
         })
@@ -72,7 +72,7 @@ impl NvidiaReferences {
     }
 
     /// Fetches the reference documents for `gpus`, an evidence list in the format of NVIDIA's SDK.
-    async fn of(&self, gpus: &Value) -> Result<Vec<String>> {
+    async fn fetch_for_gpus(&self, gpus: &Value) -> Result<Vec<String>> {
         let names = gpu_reference_names(gpus.clone()).map_err(|why| EvidenceError::malformed("the GPUs", why))?;
         let mut documents = Vec::new();
         for name in names {
@@ -85,7 +85,7 @@ impl NvidiaReferences {
         let url = format!("{}/v1/rim/{name}", self.url);
         let answer = self.http.get(&url, &[]).await?;
         let odd = |why: String| EvidenceError::malformed(&url, why);
-        let published: Published = serde_json::from_slice(&answer).map_err(|why| odd(why.to_string()))?;
+        let published: RimResponse = serde_json::from_slice(&answer).map_err(|why| odd(why.to_string()))?;
         let document = BASE64_STANDARD
             .decode(published.rim)
             .map_err(|why| odd(why.to_string()))?;
@@ -98,8 +98,8 @@ impl NvidiaReferences {
 
 /// The output of `nvidia-smi`, lowercased and without spaces, when developer mode is off and on. Developer mode lets
 /// the host read GPU memory, and GPU reports do not reveal it.
-const GOOD_MODE: &str = "devtoolsmode:off";
-const DEVELOPER_MODE: &str = "devtoolsmode:on";
+const DEVELOPER_MODE_OFF: &str = "devtoolsmode:off";
+const DEVELOPER_MODE_ON: &str = "devtoolsmode:on";
 
 /// Maximum number of characters of unrecognised driver output to include in an error.
 const MAX_SHOWN_CHARACTERS: usize = 200;
@@ -145,7 +145,7 @@ impl NvidiaTool {
     /// Finds `nvattest` in `PATH`. Returns `None` if it is not installed or the machine has no NVIDIA GPUs.
     #[must_use]
     pub fn find() -> Option<Self> {
-        if !Path::new(DEVICE).exists() {
+        if !Path::new(DEVICE_PATH).exists() {
             return None;
         }
         let path = std::env::var_os("PATH")?;
@@ -181,10 +181,10 @@ impl NvidiaTool {
         };
         let gpus = tokio::task::spawn_blocking(ask).await;
         let gpus = gpus
-            .map_err(|why| self.odd(&why.to_string()))?
-            .map_err(|why| self.odd(&why))?;
+            .map_err(|why| self.tool_error(&why.to_string()))?
+            .map_err(|why| self.tool_error(&why))?;
         let references = match &self.references {
-            Some(service) => service.of(&gpus).await,
+            Some(service) => service.fetch_for_gpus(&gpus).await,
             None => Ok(Vec::new()),
         };
         // Continue without reference values, because the attestation policy decides whether they are required. They are
@@ -202,10 +202,10 @@ impl NvidiaTool {
             .platform()
             .kind()
             .parse(json)
-            .map_err(|why| self.odd(&why.to_string()))
+            .map_err(|why| self.tool_error(&why.to_string()))
     }
 
-    fn odd(&self, why: &str) -> EvidenceError {
+    fn tool_error(&self, why: &str) -> EvidenceError {
         EvidenceError::malformed(self.program.display().to_string(), why)
     }
 }
@@ -219,10 +219,10 @@ fn check_mode(driver: &Path) -> Result<(), String> {
         .lines()
         .map(|line| line.split_whitespace().collect::<String>().to_lowercase());
     let modes: Vec<String> = modes.filter(|mode| !mode.is_empty()).collect();
-    if modes.iter().any(|mode| mode == DEVELOPER_MODE) {
+    if modes.iter().any(|mode| mode == DEVELOPER_MODE_ON) {
         return Err("the GPUs are in developer mode, which lets the host read their memory".to_owned());
     }
-    if !modes.is_empty() && modes.iter().all(|mode| mode == GOOD_MODE) {
+    if !modes.is_empty() && modes.iter().all(|mode| mode == DEVELOPER_MODE_OFF) {
         return Ok(());
     }
     let shown: String = answer.chars().take(MAX_SHOWN_CHARACTERS).collect();

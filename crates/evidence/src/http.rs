@@ -76,16 +76,16 @@ impl Http {
     /// Creates a client for an agent that listens on a Unix socket.
     pub(crate) fn on_socket(socket: &Path) -> Result<Self> {
         let builder = Trust::System.builder()?.unix_socket(socket);
-        Self::with(builder, Trust::System, true, REQUEST_TIMEOUT)
+        Self::from_builder(builder, Trust::System, true, REQUEST_TIMEOUT)
     }
 
     fn build(trust: Trust, is_beside: bool, limit: Duration) -> Result<Self> {
-        Self::with(trust.builder()?, trust, is_beside, limit)
+        Self::from_builder(trust.builder()?, trust, is_beside, limit)
     }
 
     /// Creates a client that uses `builder` for direct connections.
-    fn with(builder: ClientBuilder, trust: Trust, is_beside: bool, limit: Duration) -> Result<Self> {
-        let client = builder.no_proxy().timeout(limit).build().map_err(impossible)?;
+    fn from_builder(builder: ClientBuilder, trust: Trust, is_beside: bool, limit: Duration) -> Result<Self> {
+        let client = builder.no_proxy().timeout(limit).build().map_err(client_build_error)?;
         Ok(Self {
             client,
             trust,
@@ -97,7 +97,7 @@ impl Http {
 
     /// Enables retries after a temporary error status, unless the server asks for a long delay. Intended for services
     /// that have no fallback.
-    pub(crate) fn patient(self) -> Self {
+    pub(crate) fn with_retries(self) -> Self {
         Self {
             retries: RETRIES,
             ..self
@@ -121,7 +121,7 @@ impl Http {
             .configure(self.trust.builder()?)
             .timeout(self.limit)
             .build()
-            .map_err(impossible)?;
+            .map_err(client_build_error)?;
         Ok((client, Some(route)))
     }
 
@@ -169,7 +169,7 @@ impl Http {
     ///
     /// # Errors
     /// Fails in the same cases as [`Self::get`].
-    pub(crate) async fn authorized(
+    pub(crate) async fn send_with_api_key(
         &self,
         url: &str,
         (header, key): (&'static str, &HeaderValue),
@@ -215,8 +215,8 @@ impl Http {
             if accepted.contains(&response.status().as_u16()) {
                 return Ok(response);
             }
-            let why = refusal(url, &mut response).await;
-            let pause = why.pause(refusals).filter(|pause| *pause <= MAX_PAUSE);
+            let why = status_error(url, &mut response).await;
+            let pause = why.retry_delay(refusals).filter(|pause| *pause <= MAX_PAUSE);
             let Some((copy, pause)) = copy.zip(pause) else {
                 return Err(why);
             };
@@ -261,7 +261,7 @@ impl Trust {
         let builder = net::proxy::client_builder().default_headers(headers);
         match self {
             Self::System => {
-                let tls = net::proxy::tls_for_public_servers().map_err(impossible)?;
+                let tls = net::proxy::tls_for_public_servers().map_err(client_build_error)?;
                 Ok(builder.tls_backend_preconfigured(tls))
             }
             Self::Anybody => {
@@ -276,7 +276,7 @@ impl Trust {
 
 /// Builds the error for a response with an unexpected status. The body is included only for 4xx and 5xx statuses,
 /// because other responses could contain a secret.
-async fn refusal(url: &str, response: &mut Response) -> EvidenceError {
+async fn status_error(url: &str, response: &mut Response) -> EvidenceError {
     let status = response.status();
     let retry_after = net::proxy::retry_after(response.headers());
     let mut said = Vec::new();
@@ -294,13 +294,13 @@ async fn refusal(url: &str, response: &mut Response) -> EvidenceError {
     EvidenceError::Refused {
         url: url.to_owned(),
         status: status.as_u16(),
-        said: shown(&said),
+        said: escape_for_display(&said),
         retry_after,
     }
 }
 
 /// Formats untrusted text on one line, escaping control and invisible characters.
-fn shown(text: &[u8]) -> String {
+fn escape_for_display(text: &[u8]) -> String {
     let text = String::from_utf8_lossy(text);
     let text = text.trim();
     let mut shown = String::new();
@@ -316,7 +316,7 @@ fn shown(text: &[u8]) -> String {
     shown
 }
 
-fn impossible(why: impl std::fmt::Display) -> EvidenceError {
+fn client_build_error(why: impl std::fmt::Display) -> EvidenceError {
     EvidenceError::Unreachable {
         url: "any address".into(),
         why: why.to_string(),

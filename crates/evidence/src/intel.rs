@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::{
     EvidenceError, Obtaining, ObtainingAny, Result, Source,
-    documents::Documents,
+    documents::DocumentCache,
     http::{Http, REQUEST_TIMEOUT},
     tsm,
 };
@@ -21,7 +21,7 @@ const PROVIDER: &str = "tdx_guest";
 
 /// URL of the revocation list for Intel's root CA. Intel hosts it separately from its Provisioning Certification
 /// Service.
-const ROOT_LIST: &str = "https://certificates.trustedservices.intel.com/IntelSGXRootCA.der";
+const ROOT_CRL_URL: &str = "https://certificates.trustedservices.intel.com/IntelSGXRootCA.der";
 
 /// A client for Intel's *Provisioning Certification Service*, or for a caching service (PCCS) such as cloud providers
 /// run.
@@ -29,7 +29,7 @@ const ROOT_LIST: &str = "https://certificates.trustedservices.intel.com/IntelSGX
 pub struct IntelService {
     http: Http,
     url: String,
-    collateral: Documents<Processor, Collateral>,
+    collateral: DocumentCache<Processor, Collateral>,
 }
 
 impl IntelService {
@@ -47,9 +47,9 @@ impl IntelService {
         // The server does not need to be authenticated, because Intel signs the collateral and requests contain no
         // secrets.
         Ok(Self {
-            http: Http::trusting_anybody(REQUEST_TIMEOUT)?.patient(),
+            http: Http::trusting_anybody(REQUEST_TIMEOUT)?.with_retries(),
             url: url.to_owned(),
-            collateral: Documents::default(),
+            collateral: DocumentCache::default(),
         })
     }
 
@@ -94,7 +94,7 @@ impl IntelService {
             )
             .await?;
         let root_list = if self.url == Self::DEFAULT_URL {
-            ROOT_LIST.to_owned()
+            ROOT_CRL_URL.to_owned()
         } else {
             format!("{}/sgx/certification/v4/rootcacrl", self.url)
         };

@@ -224,7 +224,7 @@ impl EvidenceError {
 
     /// Returns the delay before the next retry, or `None` if retrying cannot help or the server asks for too long a
     /// delay. For temporary error statuses, the delay doubles with each of the `earlier` failures.
-    fn pause(&self, earlier: u32) -> Option<Duration> {
+    fn retry_delay(&self, earlier: u32) -> Option<Duration> {
         match self {
             Self::Unreachable { .. } | Self::Slow { .. } => Some(RETRY_PAUSE),
             // Azure's metadata service responds with 410 while it is being updated (`instance-metadata-service.md`,
@@ -308,7 +308,7 @@ mod tests {
             said: String::new(),
             retry_after: retry_after.map(Duration::from_secs),
         };
-        let seconds = |why: &EvidenceError, earlier| why.pause(earlier).map(|pause| pause.as_secs());
+        let seconds = |why: &EvidenceError, earlier| why.retry_delay(earlier).map(|pause| pause.as_secs());
         let pauses: Vec<_> = (0..7)
             .filter_map(|earlier| seconds(&refused(429, None), earlier))
             .collect();

@@ -18,7 +18,7 @@ const ARK: &str = "c0b406a4a803495297433fb6014cd0ae";
 
 /// The untrusted certificate table that the host provides to its guest along with a report.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Table {
+pub(crate) struct CertificateTable {
     /// The certificate for the key that signed the report (a VCEK or VLEK).
     pub(crate) chip: Option<Certificate>,
     /// The intermediate CA certificate that issued the chip's certificate.
@@ -32,10 +32,10 @@ pub(crate) struct Table {
 #[must_use]
 pub fn extended_report(bytes: &[u8]) -> Option<(&[u8], String)> {
     let (report, table) = bytes.split_at_checked(snp::SIZE)?;
-    Some((report, Table::read(table).ok()?.chain()?))
+    Some((report, CertificateTable::read(table).ok()?.chain()?))
 }
 
-impl Table {
+impl CertificateTable {
     /// Parses a certificate table, which may be empty. Unknown certificate types are ignored.
     pub(crate) fn read(bytes: &[u8]) -> Result<Self> {
         let mut table = Self::default();
@@ -121,23 +121,23 @@ pub(crate) mod tests {
     #[test]
     fn table_certificates_are_ordered_into_chain() {
         let (bytes, chain) = genuine("genoa");
-        let read = Table::read(&bytes).unwrap();
+        let read = CertificateTable::read(&bytes).unwrap();
         assert_eq!(read.chain(), Some(chain.clone()));
         let extended = [&[1; snp::SIZE][..], &bytes].concat();
         assert_eq!(extended_report(&extended), Some((&[1; snp::SIZE][..], chain.clone())));
         assert_eq!(extended_report(&[1; snp::SIZE]), None);
         let pem = crypto::Certificate::from_pem(&chain).unwrap().to_pem() + "\0";
-        let lent = Table::read(&table(&[(VLEK, pem.into_bytes())])).unwrap();
+        let lent = CertificateTable::read(&table(&[(VLEK, pem.into_bytes())])).unwrap();
         assert_eq!((lent.chip, lent.intermediate, lent.root), (read.chip, None, None));
     }
 
     #[test]
     fn empty_and_malformed_tables_are_handled() {
-        assert_eq!(Table::read(&[]).unwrap(), Table::default());
-        assert_eq!(Table::read(&[0; 4096]).unwrap(), Table::default());
-        assert_eq!(Table::read(&[1; 23]).unwrap().chain(), None);
+        assert_eq!(CertificateTable::read(&[]).unwrap(), CertificateTable::default());
+        assert_eq!(CertificateTable::read(&[0; 4096]).unwrap(), CertificateTable::default());
+        assert_eq!(CertificateTable::read(&[1; 23]).unwrap().chain(), None);
         let (bytes, _) = genuine("genoa");
-        let found = |bytes: &[u8]| Table::read(bytes).unwrap_err().to_string();
+        let found = |bytes: &[u8]| CertificateTable::read(bytes).unwrap_err().to_string();
         assert!(found(&bytes[..bytes.len() - 1]).contains("are missing"));
         assert!(found(&table(&[(VCEK, vec![0x30])])).contains("the host's certificates"));
         let mut far = table(&[(VCEK, Vec::new())]);
@@ -146,8 +146,8 @@ pub(crate) mod tests {
         // Entries beyond the maximum are ignored.
         let many = table(&vec![("92f81bc358114d3d97ffd19f88dc67ea", Vec::new()); 16]);
         assert_eq!(
-            Table::read(&[&many[..16 * ENTRY_BYTES], &far].concat()).unwrap(),
-            Table::default()
+            CertificateTable::read(&[&many[..16 * ENTRY_BYTES], &far].concat()).unwrap(),
+            CertificateTable::default()
         );
     }
 }

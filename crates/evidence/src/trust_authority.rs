@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The header that carries the customer's API key.
-const KEY: &str = "x-api-key";
+const API_KEY_HEADER: &str = "x-api-key";
 
 /// An evidence source that submits a TDX guest's quote to Intel Trust Authority.
 ///
@@ -40,7 +40,7 @@ struct Nonce {
 }
 
 #[derive(Deserialize)]
-struct Appraised {
+struct AppraisalResponse {
     token: String,
 }
 
@@ -61,7 +61,7 @@ impl TrustAuthority {
             HeaderValue::from_str(key).map_err(|why| EvidenceError::malformed("TRUSTAUTHORITY_API_KEY", why))?;
         key.set_sensitive(true);
         Ok(Self {
-            http: Http::new(REQUEST_TIMEOUT)?.patient(),
+            http: Http::new(REQUEST_TIMEOUT)?.with_retries(),
             quotes,
             api: api.trim_end_matches('/').to_owned(),
             portal: portal.trim_end_matches('/').to_owned(),
@@ -88,7 +88,7 @@ impl TrustAuthority {
 
     async fn token(&self, report_data: [u8; 64]) -> Result<VerifierToken> {
         let url = format!("{}/appraisal/v2/nonce", self.api);
-        let nonce: Nonce = self.ask(&url, None).await?;
+        let nonce: Nonce = self.call_api(&url, None).await?;
         let decode = |text: &str| {
             BASE64_STANDARD
                 .decode(text)
@@ -104,15 +104,18 @@ impl TrustAuthority {
             "quote": BASE64_STANDARD.encode(quote), "runtime_data": BASE64_STANDARD.encode(report_data), "verifier_nonce": nonce,
         });
         let url = format!("{}/appraisal/v2/attest", self.api);
-        let appraised: Appraised = self.ask(&url, Some(&json!({ "tdx": evidence }))).await?;
+        let appraised: AppraisalResponse = self.call_api(&url, Some(&json!({ "tdx": evidence }))).await?;
         let url = format!("{}/certs", self.portal);
         let keys = self.http.get(&url, &[("accept", "application/json")]).await?;
         let keys: Value = serde_json::from_slice(&keys).map_err(|why| EvidenceError::malformed(&url, why))?;
         Ok(VerifierToken::new(appraised.token, Some(keys)))
     }
 
-    async fn ask<T: for<'a> Deserialize<'a>>(&self, url: &str, body: Option<&Value>) -> Result<T> {
-        let answer = self.http.authorized(url, (KEY, &self.key), body).await?;
+    async fn call_api<T: for<'a> Deserialize<'a>>(&self, url: &str, body: Option<&Value>) -> Result<T> {
+        let answer = self
+            .http
+            .send_with_api_key(url, (API_KEY_HEADER, &self.key), body)
+            .await?;
         serde_json::from_slice(&answer).map_err(|why| EvidenceError::malformed(url, why))
     }
 }

@@ -15,7 +15,7 @@ use std::{
 
 use attestation::{Caci, Document, report_data_of, snp};
 
-use crate::{Certificates, EvidenceError, Obtaining, Result, Source, table::Table};
+use crate::{Certificates, EvidenceError, Obtaining, Result, Source, table::CertificateTable};
 
 /// The kernel's name for the SEV-SNP report provider.
 const PROVIDER: &str = "sev_guest";
@@ -54,9 +54,9 @@ impl KernelReports {
 
     async fn obtain(&self, report_data: [u8; 64], filled: impl FnOnce(&Path) + Send + 'static) -> Result<Document> {
         let directory = self.directory.clone();
-        let asked = tokio::task::spawn_blocking(move || ask(&directory, &report_data, filled)).await;
+        let asked = tokio::task::spawn_blocking(move || request_report(&directory, &report_data, filled)).await;
         let blobs = asked.map_err(|why| EvidenceError::NotFound(why.to_string()))??;
-        let table = Table::read(&blobs.table);
+        let table = CertificateTable::read(&blobs.table);
         let (given, chip) = table
             .as_ref()
             .map(|table| (table.chain(), table.chip.as_ref()))
@@ -89,7 +89,7 @@ impl Source for KernelReports {
 pub(crate) async fn report(directory: &Path, provider: &'static str, report_data: [u8; 64]) -> Result<Vec<u8>> {
     let directory = directory.to_path_buf();
     let asked = tokio::task::spawn_blocking(move || {
-        let entry = Entry::create(&directory)?;
+        let entry = ReportRequestDir::create(&directory)?;
         entry.check_provider(provider)?;
         entry.write("inblob", &report_data)?;
         entry.read("outblob")
@@ -98,14 +98,14 @@ pub(crate) async fn report(directory: &Path, provider: &'static str, report_data
 }
 
 /// The configfs-tsm directory for one report request. It is removed on drop.
-struct Entry {
+struct ReportRequestDir {
     path: PathBuf,
 }
 
 /// Requests an SEV-SNP report and reads the result. `filled` is called once the request directory exists, so that tests
 /// can populate it.
-fn ask(directory: &Path, report_data: &[u8; 64], filled: impl FnOnce(&Path)) -> Result<Blobs> {
-    let entry = Entry::create(directory)?;
+fn request_report(directory: &Path, report_data: &[u8; 64], filled: impl FnOnce(&Path)) -> Result<Blobs> {
+    let entry = ReportRequestDir::create(directory)?;
     filled(&entry.path);
     entry.check_provider(PROVIDER)?;
     let before = entry.generation()?;
@@ -120,15 +120,15 @@ fn ask(directory: &Path, report_data: &[u8; 64], filled: impl FnOnce(&Path)) -> 
     // request.
     let written = entry.generation()?;
     if written != before + 1 + u64::from(level.is_some()) {
-        return Err(entry.odd(format!("the generation counter changed from {before} to {written}")));
+        return Err(entry.kernel_error(format!("the generation counter changed from {before} to {written}")));
     }
     if report.len() != snp::SIZE {
-        return Err(entry.odd(format!("the report has an unexpected size of {} bytes", report.len())));
+        return Err(entry.kernel_error(format!("the report has an unexpected size of {} bytes", report.len())));
     }
     Ok(Blobs { report, table })
 }
 
-impl Entry {
+impl ReportRequestDir {
     /// Creates a uniquely named request directory.
     fn create(directory: &Path) -> Result<Self> {
         static NUMBER: AtomicU64 = AtomicU64::new(0);
@@ -144,7 +144,7 @@ impl Entry {
             return Ok(());
         }
         let found = String::from_utf8_lossy(&provider).trim().to_owned();
-        Err(self.odd(format!("unexpected provider {found:?}")))
+        Err(self.kernel_error(format!("unexpected provider {found:?}")))
     }
 
     fn read(&self, name: &str) -> Result<Vec<u8>> {
@@ -166,7 +166,7 @@ impl Entry {
             .and_then(|mut file| io::Write::write(&mut file, bytes));
         match written.map_err(failed)? {
             length if length == bytes.len() => Ok(()),
-            length => Err(self.odd(format!("{name} accepted only {length} of {} bytes", bytes.len()))),
+            length => Err(self.kernel_error(format!("{name} accepted only {length} of {} bytes", bytes.len()))),
         }
     }
 
@@ -176,7 +176,7 @@ impl Entry {
             .ok()
             .and_then(|text| text.trim().parse().ok());
         number.ok_or_else(|| {
-            self.odd(format!(
+            self.kernel_error(format!(
                 "invalid generation counter {:?}",
                 String::from_utf8_lossy(&text)
             ))
@@ -196,14 +196,14 @@ impl Entry {
             .and_then(|text| text.trim().parse().ok());
         match level.filter(|level| *level <= MAX_LEVEL) {
             Some(level) => Ok(Some(level).filter(|level| *level > 0)),
-            None => Err(self.odd(format!(
+            None => Err(self.kernel_error(format!(
                 "invalid privlevel_floor {:?}",
                 String::from_utf8_lossy(&floor).trim()
             ))),
         }
     }
 
-    fn odd(&self, found: String) -> EvidenceError {
+    fn kernel_error(&self, found: String) -> EvidenceError {
         EvidenceError::Kernel {
             path: self.path.clone(),
             found,
@@ -211,7 +211,7 @@ impl Entry {
     }
 }
 
-impl Drop for Entry {
+impl Drop for ReportRequestDir {
     fn drop(&mut self) {
         // Ignore errors, because a leftover request costs the kernel only a few bytes.
         let _ = fs::remove_dir(&self.path);
@@ -232,7 +232,7 @@ mod tests {
 
     /// The contents that a mock kernel writes into a request directory.
     #[derive(Clone)]
-    struct Kernel {
+    struct MockKernel {
         provider: &'static str,
         report: Vec<u8>,
         table: Vec<u8>,
@@ -242,8 +242,8 @@ mod tests {
         floor: Option<&'static str>,
     }
 
-    impl Kernel {
-        fn of(name: &str) -> Self {
+    impl MockKernel {
+        fn for_sample(name: &str) -> Self {
             Self {
                 provider: "sev_guest\n",
                 report: report(name),
@@ -296,7 +296,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let wanted = report_data_of(b"key", None);
         let obtained = reports(directory.path())
-            .obtain(wanted, Kernel::of("genoa").fill())
+            .obtain(wanted, MockKernel::for_sample("genoa").fill())
             .await;
         let Document::Caci(evidence) = obtained.unwrap() else {
             panic!("a report")
@@ -322,10 +322,10 @@ mod tests {
     async fn report_uses_kernel_vmpl_under_svsm() {
         for (floor, counts, written) in [("0\n", 1, ""), ("1\n", 2, "1"), ("3\n", 2, "3")] {
             let directory = tempfile::tempdir().unwrap();
-            let kernel = Kernel {
+            let kernel = MockKernel {
                 floor: Some(floor),
                 counts,
-                ..Kernel::of("genoa")
+                ..MockKernel::for_sample("genoa")
             };
             reports(directory.path()).obtain([7; 64], kernel.fill()).await.unwrap();
             let entry = fs::read_dir(directory.path()).unwrap().next().unwrap().unwrap().path();
@@ -340,9 +340,9 @@ mod tests {
     #[tokio::test]
     async fn outdated_host_certificates_are_replaced() {
         let directory = tempfile::tempdir().unwrap();
-        let kernel = || Kernel {
+        let kernel = || MockKernel {
             table: genuine("milan-v2").0,
-            ..Kernel::of("genoa")
+            ..MockKernel::for_sample("genoa")
         };
         let error = reports(directory.path())
             .obtain([7; 64], kernel().fill())
@@ -371,33 +371,36 @@ mod tests {
     async fn unexpected_kernel_content_is_reported() {
         for (change, expected) in [
             (
-                Box::new(|kernel: &mut Kernel| kernel.provider = "tdx_guest") as Box<dyn Fn(&mut Kernel)>,
+                Box::new(|kernel: &mut MockKernel| kernel.provider = "tdx_guest") as Box<dyn Fn(&mut MockKernel)>,
                 "unexpected provider \"tdx_guest\"",
             ),
             (
-                Box::new(|kernel: &mut Kernel| kernel.report.truncate(1183)),
+                Box::new(|kernel: &mut MockKernel| kernel.report.truncate(1183)),
                 "an unexpected size of 1183 bytes",
             ),
             (
-                Box::new(|kernel: &mut Kernel| kernel.report.resize(1 << 20, 0)),
+                Box::new(|kernel: &mut MockKernel| kernel.report.resize(1 << 20, 0)),
                 "an unexpected size of 65536 bytes",
             ),
             (
-                Box::new(|kernel: &mut Kernel| kernel.counts = 2),
+                Box::new(|kernel: &mut MockKernel| kernel.counts = 2),
                 "the generation counter changed from 0 to 2",
             ),
             (
-                Box::new(|kernel: &mut Kernel| kernel.floor = Some("4\n")),
+                Box::new(|kernel: &mut MockKernel| kernel.floor = Some("4\n")),
                 "invalid privlevel_floor \"4\"",
             ),
             (
-                Box::new(|kernel: &mut Kernel| kernel.floor = Some("1\n")),
+                Box::new(|kernel: &mut MockKernel| kernel.floor = Some("1\n")),
                 "the generation counter changed from 0 to 1",
             ),
-            (Box::new(|kernel: &mut Kernel| kernel.table.truncate(40)), "are missing"),
+            (
+                Box::new(|kernel: &mut MockKernel| kernel.table.truncate(40)),
+                "are missing",
+            ),
         ] {
             let directory = tempfile::tempdir().unwrap();
-            let mut kernel = Kernel::of("genoa");
+            let mut kernel = MockKernel::for_sample("genoa");
             change(&mut kernel);
             let obtained = reports(directory.path()).obtain([7; 64], kernel.fill()).await;
             let error = obtained.unwrap_err().to_string();
@@ -408,9 +411,9 @@ mod tests {
     #[tokio::test]
     async fn missing_chain_without_fallback_source_is_not_found() {
         let directory = tempfile::tempdir().unwrap();
-        let kernel = Kernel {
+        let kernel = MockKernel {
             table: Vec::new(),
-            ..Kernel::of("genoa")
+            ..MockKernel::for_sample("genoa")
         };
         let error = reports(directory.path())
             .obtain([7; 64], kernel.fill())

@@ -83,12 +83,12 @@ impl<'a, B> From<&'a Input> for Request<'a, B> {
 
 /// An unvalidated request field, documented as a `T` in OpenAPI. The handler validates the field itself, so that the
 /// order and wording of errors match Azure CGS. A missing field is treated as null.
-pub struct Sent<T = Value> {
+pub struct UncheckedField<T = Value> {
     value: Value,
     described_as: PhantomData<fn() -> T>,
 }
 
-impl<T> Sent<T> {
+impl<T> UncheckedField<T> {
     /// Returns the value, or `None` if the field is missing or would be falsy in JavaScript.
     #[must_use]
     pub fn truthy(&self) -> Option<&Value> {
@@ -110,7 +110,7 @@ impl<T> Sent<T> {
     }
 }
 
-impl<T> Deref for Sent<T> {
+impl<T> Deref for UncheckedField<T> {
     type Target = Value;
 
     fn deref(&self) -> &Value {
@@ -118,7 +118,7 @@ impl<T> Deref for Sent<T> {
     }
 }
 
-impl<'de, T> Deserialize<'de> for Sent<T> {
+impl<'de, T> Deserialize<'de> for UncheckedField<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let value = Option::deserialize(deserializer)?.unwrap_or_default();
         let described_as = PhantomData;
@@ -128,38 +128,38 @@ impl<'de, T> Deserialize<'de> for Sent<T> {
 
 /// Stored JSON that is copied verbatim into a response, documented as a `T` in OpenAPI. Free-form values must use this
 /// type, because [`to_js_text`] has to put their fields in JavaScript order.
-pub struct Stored<T = Value> {
+pub struct StoredJson<T = Value> {
     json: Box<RawValue>,
     described_as: PhantomData<fn() -> T>,
 }
 
-impl<T> From<Box<RawValue>> for Stored<T> {
+impl<T> From<Box<RawValue>> for StoredJson<T> {
     fn from(json: Box<RawValue>) -> Self {
         let described_as = PhantomData;
         Self { json, described_as }
     }
 }
 
-impl<T> From<&Value> for Stored<T> {
+impl<T> From<&Value> for StoredJson<T> {
     fn from(value: &Value) -> Self {
         // `to_js_text` produces valid JSON, so this cannot fail.
         RawValue::from_string(to_js_text(value)).unwrap_or_default().into()
     }
 }
 
-impl<T> From<Stored<T>> for Box<RawValue> {
-    fn from(stored: Stored<T>) -> Self {
+impl<T> From<StoredJson<T>> for Box<RawValue> {
+    fn from(stored: StoredJson<T>) -> Self {
         stored.json
     }
 }
 
-impl<T> fmt::Debug for Stored<T> {
+impl<T> fmt::Debug for StoredJson<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.json.fmt(f)
     }
 }
 
-impl<T> Serialize for Stored<T> {
+impl<T> Serialize for StoredJson<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.json.serialize(serializer)
     }
@@ -212,7 +212,7 @@ macro_rules! described_as_its_parameter {
     )+};
 }
 
-described_as_its_parameter!(Sent Stored);
+described_as_its_parameter!(UncheckedField StoredJson);
 
 /// All entries, without pagination.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -224,21 +224,21 @@ pub struct List<T> {
 
 /// Marks an [`Output`] whose body has no schema.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Untyped {}
+pub enum UntypedBody {}
 
 /// Provides the OpenAPI schema for the body type of an [`Output`].
-pub trait Described: 'static {
+pub trait ResponseSchema: 'static {
     /// Returns the body's schema, or `None` for an untyped body.
     fn schema(generator: &mut SchemaGenerator) -> Option<Schema>;
 }
 
-impl Described for Untyped {
+impl ResponseSchema for UntypedBody {
     fn schema(_: &mut SchemaGenerator) -> Option<Schema> {
         None
     }
 }
 
-impl<T: JsonSchema + 'static> Described for T {
+impl<T: JsonSchema + 'static> ResponseSchema for T {
     fn schema(generator: &mut SchemaGenerator) -> Option<Schema> {
         Some(generator.subschema_for::<T>())
     }
@@ -249,16 +249,16 @@ impl<T: Serialize> Output<T> {
     ///
     /// # Errors
     /// Returns 500 if the value contains a map with non-string keys.
-    pub fn of(value: &T) -> Result<Self> {
-        Self::of_length(value, 0)
+    pub fn from_body(value: &T) -> Result<Self> {
+        Self::from_body_with_capacity(value, 0)
     }
 
-    /// Like [`Self::of`], but preallocates `length` bytes to avoid reallocations while serialising a large response.
+    /// Like [`Self::from_body`], but preallocates `length` bytes to avoid reallocations while serialising a large response.
     ///
     /// # Errors
-    /// Fails in the same cases as [`Self::of`].
-    pub fn of_length(value: &T, length: usize) -> Result<Self> {
-        crate::json::typed_to_js_text_of(value, length).map(Self::with_json)
+    /// Fails in the same cases as [`Self::from_body`].
+    pub fn from_body_with_capacity(value: &T, length: usize) -> Result<Self> {
+        crate::json::typed_to_js_text_with_capacity(value, length).map(Self::with_json)
     }
 }
 
@@ -272,13 +272,13 @@ mod tests {
     #[derive(Debug, Deserialize)]
     struct Draft {
         name: String,
-        data: Sent,
-        version: Option<Sent<String>>,
-        #[serde(default, deserialize_with = "Sent::or_null")]
-        labels: Option<Sent>,
+        data: UncheckedField,
+        version: Option<UncheckedField<String>>,
+        #[serde(default, deserialize_with = "UncheckedField::or_null")]
+        labels: Option<UncheckedField>,
     }
 
-    impl<T> fmt::Debug for Sent<T> {
+    impl<T> fmt::Debug for UncheckedField<T> {
         fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             self.value.fmt(f)
         }
@@ -298,7 +298,7 @@ mod tests {
         let draft = read(r#"{"name":"n","version":null,"labels":null,"other":1}"#).unwrap();
         assert_eq!((draft.name.as_str(), draft.data.truthy()), ("n", None));
         assert!(draft.version.is_none());
-        assert_eq!(draft.labels.map(Sent::into_value), Some(Value::Null));
+        assert_eq!(draft.labels.map(UncheckedField::into_value), Some(Value::Null));
         let draft = read(r#"{"name":"n","data":[1],"version":2.5}"#).unwrap();
         assert_eq!(draft.data.into_value(), json!([1]));
         assert_eq!(draft.version.as_deref(), Some(&json!(2.5)));
@@ -321,15 +321,15 @@ mod tests {
     #[test]
     fn responses_use_javascript_formatting() {
         #[derive(Serialize)]
-        struct Answer {
-            b: Stored,
+        struct ExampleResponse {
+            b: StoredJson,
             a: Option<f64>,
         }
-        let answer = Answer {
-            b: Stored::from(&json!({"x": 1.0, "1": "é"})),
+        let answer = ExampleResponse {
+            b: StoredJson::from(&json!({"x": 1.0, "1": "é"})),
             a: Some(2.0),
         };
         let text = r#"{"b":{"1":"é","x":1},"a":2}"#;
-        assert_eq!(Output::of(&answer).unwrap().body, Body::Json(text.into()));
+        assert_eq!(Output::from_body(&answer).unwrap().body, Body::Json(text.into()));
     }
 }

@@ -9,7 +9,7 @@ use serde_json::{
 use crate::{ApiError, Result};
 
 /// 2^53, the limit up to which JavaScript represents every integer exactly.
-const MAX_EXACT: u64 = 1 << 53;
+const MAX_EXACT_INTEGER: u64 = 1 << 53;
 /// 2^32 - 2, the largest property name that JavaScript treats as an array index.
 const MAX_INDEX: u32 = u32::MAX - 1;
 
@@ -19,7 +19,7 @@ const MAX_INDEX: u32 = u32::MAX - 1;
 #[must_use]
 pub fn to_js_text(value: &Value) -> String {
     // Serialisation cannot fail: the writer is in memory, all keys are strings, and the output is UTF-8.
-    let mut text = write(in_order(value).as_ref(), length(value)).unwrap_or_else(|_| value.to_string());
+    let mut text = write(to_js_key_order(value).as_ref(), estimate_length(value)).unwrap_or_else(|_| value.to_string());
     // Release spare capacity, because the string may be stored for a long time.
     text.shrink_to_fit();
     text
@@ -30,41 +30,41 @@ pub fn to_js_text(value: &Value) -> String {
 /// # Errors
 /// Returns 500 if the value contains a map with non-string keys.
 pub fn typed_to_js_text<T: Serialize>(value: &T) -> Result<String> {
-    typed_to_js_text_of(value, 0)
+    typed_to_js_text_with_capacity(value, 0)
 }
 
 /// Like [`typed_to_js_text`], but preallocates `length` bytes for the output.
-pub(crate) fn typed_to_js_text_of<T: Serialize>(value: &T, length: usize) -> Result<String> {
+pub(crate) fn typed_to_js_text_with_capacity<T: Serialize>(value: &T, length: usize) -> Result<String> {
     write(value, length).map_err(|why| ApiError::internal(format!("failed to serialise the response: {why}")))
 }
 
 fn write<T: Serialize>(value: &T, capacity: usize) -> serde_json::Result<String> {
     let mut text = Vec::with_capacity(capacity);
-    value.serialize(&mut Serializer::with_formatter(&mut text, JavaScript))?;
+    value.serialize(&mut Serializer::with_formatter(&mut text, JavaScriptFormatter))?;
     String::from_utf8(text).map_err(serde_json::Error::custom)
 }
 
 /// Estimates the serialised length of a value. The estimate is exact for strings that need no escaping.
-fn length(value: &Value) -> usize {
+fn estimate_length(value: &Value) -> usize {
     match value {
         Value::Null | Value::Bool(_) | Value::Number(_) => 5,
         Value::String(text) => text.len() + 2,
-        Value::Array(items) => 1 + items.iter().map(|item| length(item) + 1).sum::<usize>().max(1),
+        Value::Array(items) => 1 + items.iter().map(|item| estimate_length(item) + 1).sum::<usize>().max(1),
         Value::Object(members) => {
             1 + members
                 .iter()
-                .map(|(name, item)| name.len() + 4 + length(item))
+                .map(|(name, item)| name.len() + 4 + estimate_length(item))
                 .sum::<usize>()
                 .max(1)
         }
     }
 }
 
-struct JavaScript;
+struct JavaScriptFormatter;
 
-impl Formatter for JavaScript {
+impl Formatter for JavaScriptFormatter {
     fn write_i64<W: ?Sized + io::Write>(&mut self, writer: &mut W, value: i64) -> io::Result<()> {
-        if value.unsigned_abs() <= MAX_EXACT {
+        if value.unsigned_abs() <= MAX_EXACT_INTEGER {
             return CompactFormatter.write_i64(writer, value);
         }
         #[expect(clippy::cast_precision_loss, reason = "as JavaScript does")]
@@ -72,7 +72,7 @@ impl Formatter for JavaScript {
     }
 
     fn write_u64<W: ?Sized + io::Write>(&mut self, writer: &mut W, value: u64) -> io::Result<()> {
-        if value <= MAX_EXACT {
+        if value <= MAX_EXACT_INTEGER {
             return CompactFormatter.write_u64(writer, value);
         }
         #[expect(clippy::cast_precision_loss, reason = "as JavaScript does")]
@@ -80,13 +80,13 @@ impl Formatter for JavaScript {
     }
 
     fn write_f64<W: ?Sized + io::Write>(&mut self, writer: &mut W, value: f64) -> io::Result<()> {
-        writer.write_all(number(value).as_bytes())
+        writer.write_all(format_number(value).as_bytes())
     }
 }
 
 /// Formats a number like `Number.prototype.toString` (ECMA-262, Number::toString), using the fewest digits that
 /// round-trip.
-fn number(value: f64) -> String {
+fn format_number(value: f64) -> String {
     let shortest = format!("{:e}", value.abs());
     let (mantissa, exponent) = shortest.split_once('e').unwrap_or((&shortest, "0"));
     let digits = mantissa.replace('.', "");
@@ -109,15 +109,15 @@ fn number(value: f64) -> String {
 }
 
 /// Returns the value with all object keys in JavaScript's property order.
-fn in_order(value: &Value) -> Cow<'_, Value> {
+fn to_js_key_order(value: &Value) -> Cow<'_, Value> {
     if has_index(value) {
-        Cow::Owned(reordered(value))
+        Cow::Owned(reorder_keys(value))
     } else {
         Cow::Borrowed(value)
     }
 }
 
-fn index(name: &str) -> Option<u32> {
+fn parse_array_index(name: &str) -> Option<u32> {
     let plain = name == "0" || (name.starts_with(|first: char| first.is_ascii_digit()) && !name.starts_with('0'));
     name.parse().ok().filter(|index| plain && *index <= MAX_INDEX)
 }
@@ -127,21 +127,21 @@ fn has_index(value: &Value) -> bool {
         Value::Array(items) => items.iter().any(has_index),
         Value::Object(members) => members
             .iter()
-            .any(|(name, item)| index(name).is_some() || has_index(item)),
+            .any(|(name, item)| parse_array_index(name).is_some() || has_index(item)),
         _ => false,
     }
 }
 
-fn reordered(value: &Value) -> Value {
+fn reorder_keys(value: &Value) -> Value {
     match value {
-        Value::Array(items) => items.iter().map(reordered).collect(),
+        Value::Array(items) => items.iter().map(reorder_keys).collect(),
         Value::Object(members) => {
             let mut members: Vec<(&String, &Value)> = members.iter().collect();
-            members.sort_by_key(|(name, _)| index(name).map_or((true, 0), |index| (false, index)));
+            members.sort_by_key(|(name, _)| parse_array_index(name).map_or((true, 0), |index| (false, index)));
             Value::Object(
                 members
                     .into_iter()
-                    .map(|(name, item)| (name.clone(), reordered(item)))
+                    .map(|(name, item)| (name.clone(), reorder_keys(item)))
                     .collect(),
             )
         }
@@ -153,7 +153,7 @@ fn reordered(value: &Value) -> Value {
 mod tests {
     use super::*;
 
-    fn rewritten(text: &str) -> String {
+    fn reserialise(text: &str) -> String {
         to_js_text(&serde_json::from_str(text).unwrap())
     }
 
@@ -176,7 +176,7 @@ mod tests {
             ),
             ("[123456.789,0.1]", "[123456.789,0.1]"),
         ] {
-            assert_eq!(rewritten(given), written);
+            assert_eq!(reserialise(given), written);
         }
     }
 
@@ -188,7 +188,7 @@ mod tests {
             "0.9768813373382741",
             "2.225073858507201e-308",
         ] {
-            assert_eq!(rewritten(exact), exact);
+            assert_eq!(reserialise(exact), exact);
         }
     }
 
@@ -196,7 +196,7 @@ mod tests {
     fn array_index_keys_are_serialised_first() {
         let given = r#"{"b":{"1":1,"0":2},"10":[{"2":1,"x":2,"1":3}],"2":3,"01":4,"-1":5,"4294967295":6,"4294967294":7,"+1":8}"#;
         assert_eq!(
-            rewritten(given),
+            reserialise(given),
             r#"{"2":3,"10":[{"1":3,"2":1,"x":2}],"4294967294":7,"b":{"0":2,"1":1},"01":4,"-1":5,"4294967295":6,"+1":8}"#
         );
     }

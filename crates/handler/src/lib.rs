@@ -11,13 +11,13 @@ use std::{fmt, marker::PhantomData};
 
 use bytes::Bytes;
 use kv::TxId;
-use limiter::Exceeded;
+use limiter::LimitExceeded;
 use protocol::{Principal, PrincipalKind, terms::InvalidTerms};
 use serde::Serialize;
 use serde_json::{Map, Value};
-pub use strict_input::json::{ChangedNumber, NotKept, changed_number, from_kept_json, from_unique_json};
+pub use strict_input::json::{ChangedNumber, StorableJsonError, changed_number, from_storable_json, from_unique_json};
 
-pub use bodies::{Described, List, Nullable, Request, Sent, Stored, Untyped};
+pub use bodies::{List, Nullable, Request, ResponseSchema, StoredJson, UncheckedField, UntypedBody};
 pub use json::{to_js_text, typed_to_js_text};
 pub use protocol::is_truthy;
 
@@ -219,13 +219,15 @@ impl Input {
     /// the number that cannot be stored exactly.
     pub fn json(&self) -> Result<Value> {
         let text = self.body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&self.body);
-        from_kept_json(text).map_err(|why| {
+        from_storable_json(text).map_err(|why| {
             let message = match why {
-                NotKept::Json(_) if text.starts_with(b"\xff\xfe") || text.starts_with(b"\xfe\xff") => {
+                StorableJsonError::Json(_) if text.starts_with(b"\xff\xfe") || text.starts_with(b"\xfe\xff") => {
                     "The request body must be encoded as UTF-8, not UTF-16.".to_owned()
                 }
-                NotKept::Json(why) => format!("The request body is not valid JSON: {why}."),
-                NotKept::Number(number) => format!("The request body cannot be stored exactly as written. {number}."),
+                StorableJsonError::Json(why) => format!("The request body is not valid JSON: {why}."),
+                StorableJsonError::Number(number) => {
+                    format!("The request body cannot be stored exactly as written. {number}.")
+                }
             };
             ApiError::bad_request("InvalidInput", message)
         })
@@ -249,7 +251,7 @@ pub enum Body {
 
 /// A successful response with a JSON body of type `T`. The transaction is committed only if the status is 2xx.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Output<T = Untyped> {
+pub struct Output<T = UntypedBody> {
     pub status: u16,
     pub body: Body,
     /// Additional response headers, with lowercase names.
@@ -425,8 +427,8 @@ impl From<InvalidTerms> for ApiError {
 }
 
 /// Converts an exceeded limit into a 503 response. The request changed nothing, so the caller can retry it.
-impl From<Exceeded> for ApiError {
-    fn from(exceeded: Exceeded) -> Self {
+impl From<LimitExceeded> for ApiError {
+    fn from(exceeded: LimitExceeded) -> Self {
         let text = format!("The request was not processed because {exceeded}. Try again later.");
         Self::new(503, "TooManyPendingTransactions", text)
             .with_header("retry-after", exceeded.limit.retry_after.to_string())

@@ -302,7 +302,7 @@ mod tests {
         }
     }
 
-    fn of(entries: &MapEntries) -> Vec<(Bytes, Versioned)> {
+    fn collect_entries(entries: &MapEntries) -> Vec<(Bytes, Versioned)> {
         entries
             .iter()
             .map(|(key, value)| (key.clone(), value.clone()))
@@ -342,7 +342,7 @@ mod tests {
                 for number in 0..2000 {
                     prop_assert_eq!(entries.get(&key(number)), model.get(&key(number)));
                 }
-                prop_assert_eq!(of(&entries), model.into_iter().collect::<Vec<_>>());
+                prop_assert_eq!(collect_entries(&entries), model.into_iter().collect::<Vec<_>>());
             }
         }
     }

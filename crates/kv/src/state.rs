@@ -286,7 +286,7 @@ mod tests {
         TxId::new(2, seqno)
     }
 
-    fn begun() -> StateBuilder {
+    fn builder_with_entry() -> StateBuilder {
         let mut builder = StateBuilder::new(at(9));
         builder.map("m", at(7)).unwrap();
         builder.entry("k".into(), "v".into(), at(7)).unwrap();
@@ -297,14 +297,17 @@ mod tests {
     fn invalid_entries_are_rejected() {
         let entry = |builder: &mut StateBuilder, seqno| builder.entry("k".into(), "v".into(), at(seqno));
         assert_eq!(entry(&mut StateBuilder::new(at(9)), 1), Err(RestoreError::NoMap));
-        assert_eq!(entry(&mut begun(), 3), Err(RestoreError::KeyTwice("m".into())));
+        assert_eq!(
+            entry(&mut builder_with_entry(), 3),
+            Err(RestoreError::KeyTwice("m".into()))
+        );
         for seqno in [0, 8] {
             let refused = RestoreError::Written {
                 map: "m".into(),
                 written: at(seqno),
                 changed: at(7),
             };
-            assert_eq!(entry(&mut begun(), seqno), Err(refused));
+            assert_eq!(entry(&mut builder_with_entry(), seqno), Err(refused));
         }
         for seqno in [0, 10] {
             let refused = RestoreError::Changed {
@@ -312,10 +315,13 @@ mod tests {
                 changed: at(seqno),
                 last: at(9),
             };
-            assert_eq!(begun().map("n", at(seqno)), Err(refused));
+            assert_eq!(builder_with_entry().map("n", at(seqno)), Err(refused));
         }
-        assert_eq!(begun().map("m", at(8)), Err(RestoreError::MapTwice("m".into())));
-        let mut builder = begun();
+        assert_eq!(
+            builder_with_entry().map("m", at(8)),
+            Err(RestoreError::MapTwice("m".into()))
+        );
+        let mut builder = builder_with_entry();
         assert_eq!(builder.so_far().len("m"), 1);
         assert_eq!(entry(&mut builder, 3), Err(RestoreError::NoMap), "the map is complete");
         builder.map("n", at(8)).unwrap();

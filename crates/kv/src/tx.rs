@@ -156,7 +156,7 @@ struct KeyRead {
 }
 
 impl KeyReads {
-    const FIRST: usize = 32;
+    const INITIAL_CAPACITY: usize = 32;
 
     fn push(&mut self, map: &str, key: &[u8], version: Option<TxId>) {
         if self.reads.len() == self.reads.capacity() {
@@ -176,7 +176,7 @@ impl KeyReads {
     fn remove_duplicates(&mut self) {
         let distinct: BTreeMap<_, _> = self.iter().map(|(map, key, version)| ((map, key), version)).collect();
         let mut kept = Self::default();
-        kept.reads.reserve(Self::FIRST.max(2 * distinct.len()));
+        kept.reads.reserve(Self::INITIAL_CAPACITY.max(2 * distinct.len()));
         for ((map, key), version) in distinct {
             kept.push(map, key, version);
         }

@@ -22,7 +22,7 @@ const RECOVERY: &str = ".recovery";
 const IGNORED: &str = ".ignored";
 /// Suffixes of files that CCF leaves in the ledger directory and never reads again. These are chunks that a CCF 1
 /// recovery could not use, and copies of a chunk's committed prefix (CCF 7).
-const UNUSED: [&str; 2] = [".corrupted", ".committed_prefix"];
+const UNUSED_SUFFIXES: [&str; 2] = [".corrupted", ".committed_prefix"];
 
 /// The name of a chunk file: `ledger_<start>[-<end>][.committed][.recovery][.ignored]`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -68,7 +68,7 @@ impl ChunkName {
     /// unused-file suffixes. It is an error for such a name to be malformed.
     #[must_use]
     pub fn is_chunk(name: &str) -> bool {
-        name.starts_with(PREFIX) && !UNUSED.iter().any(|suffix| name.ends_with(suffix))
+        name.starts_with(PREFIX) && !UNUSED_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
     }
 }
 

@@ -112,7 +112,7 @@ pub fn read_snapshot(directory: &Path, name: SnapshotName) -> Result<Snapshot> {
 pub fn open(directory: &Path, name: ChunkName) -> Result<ChunkReader<File>> {
     let open = |name: ChunkName| File::open(directory.join(name.to_string()));
     match open(name) {
-        Err(error) if error.kind() == ErrorKind::NotFound => match renamed(directory, name)? {
+        Err(error) if error.kind() == ErrorKind::NotFound => match find_renamed(directory, name)? {
             Some(name) => ChunkReader::open(name, open(name).map_err(|error| LedgerError::io(name, error))?),
             None => Err(LedgerError::io(name, error)),
         },
@@ -121,7 +121,7 @@ pub fn open(directory: &Path, name: ChunkName) -> Result<ChunkReader<File>> {
 }
 
 /// Returns the committed name of a chunk that was still open or uncommitted when it was listed as `earlier`.
-fn renamed(directory: &Path, earlier: ChunkName) -> Result<Option<ChunkName>> {
+fn find_renamed(directory: &Path, earlier: ChunkName) -> Result<Option<ChunkName>> {
     let names = names(directory)?;
     let is_it = |name: &ChunkName| {
         let is_complete = name.committed && !earlier.committed;
@@ -145,7 +145,7 @@ mod tests {
     #[test]
     fn chunk_completed_after_listing_is_found() {
         let directory = directory(&["ledger_1-9.committed", "ledger_10-20.committed"]);
-        let found = |name| renamed(directory.path(), name).unwrap();
+        let found = |name| find_renamed(directory.path(), name).unwrap();
         assert_eq!(found(ChunkName::open(10)), Some(ChunkName::committed(10, 20)));
         assert_eq!(
             (found(ChunkName::open(5)), found(ChunkName::committed(1, 8))),

@@ -15,11 +15,11 @@ use serde::{Deserialize, Serialize};
 use crate::{
     LedgerError, Result, entry,
     merkle::{Step, Tree, root_from_proof},
-    signature::{NodeSignature, digest},
+    signature::{NodeSignature, parse_digest},
 };
 
 /// Maximum number of steps in a proof, which corresponds to a tree with 2^64 leaves.
-const MAX_PROOF: usize = 64;
+const MAX_PROOF_STEPS: usize = 64;
 /// Maximum number of service identities between the identity that signed a receipt and the current service.
 const MAX_ENDORSEMENTS: usize = 1024;
 
@@ -175,8 +175,8 @@ impl Receipt {
 
     fn steps(&self) -> Result<Vec<Step>> {
         let step = |step: &ProofStep| match step {
-            ProofStep::Left(hex) => digest("proof", hex).map(Step::Left),
-            ProofStep::Right(hex) => digest("proof", hex).map(Step::Right),
+            ProofStep::Left(hex) => parse_digest("proof", hex).map(Step::Left),
+            ProofStep::Right(hex) => parse_digest("proof", hex).map(Step::Right),
         };
         self.proof.iter().map(step).collect()
     }
@@ -192,10 +192,10 @@ impl Receipt {
         let claims = parts
             .claims_digest
             .as_deref()
-            .map(|hex| digest("claims_digest", hex))
+            .map(|hex| parse_digest("claims_digest", hex))
             .transpose()?;
         Ok(Some(Components {
-            write_set_digest: digest("write_set_digest", &parts.write_set_digest)?,
+            write_set_digest: parse_digest("write_set_digest", &parts.write_set_digest)?,
             commit_evidence: parts.commit_evidence.clone(),
             claims_digest: claims,
         }))
@@ -204,7 +204,7 @@ impl Receipt {
     /// Returns the Merkle leaf, the transaction ID from the commit evidence, and the claims digest.
     fn leaf(&self) -> Result<(Digest, Option<TxId>, Option<Digest>)> {
         match (&self.leaf, self.components()?) {
-            (Some(leaf), None) => Ok((digest("leaf", leaf)?, None, None)),
+            (Some(leaf), None) => Ok((parse_digest("leaf", leaf)?, None, None)),
             (None, Some(parts)) => Ok((parts.leaf(), Some(parts.tx_id()?), parts.claims_digest)),
             _ => Err(LedgerError::malformed(
                 "receipt",
@@ -347,7 +347,7 @@ fn check_bounds(receipt: &Receipt) -> Result {
             Ok(())
         }
     };
-    bound("number of steps in the proof", receipt.proof.len(), MAX_PROOF)?;
+    bound("number of steps in the proof", receipt.proof.len(), MAX_PROOF_STEPS)?;
     bound(
         "number of service_endorsements",
         receipt.service_endorsements.len(),

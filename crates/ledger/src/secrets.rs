@@ -299,68 +299,69 @@ mod tests {
         assert!(LedgerSecrets::from_keys([(1, key()), (1, key())]).is_err());
     }
 
-    fn other(byte: u8) -> AesKey {
+    fn filled_key(byte: u8) -> AesKey {
         AesKey::from_bytes([byte; 32]).unwrap()
     }
 
     fn record(previous: (u64, u8), next: u8, next_version: Option<u64>) -> HistoricalSecret {
         let (version, previous) = previous;
-        let sealed = PreviousSecret::seal((version, &other(previous)), &other(next), [next; 12], None).unwrap();
+        let sealed =
+            PreviousSecret::seal((version, &filled_key(previous)), &filled_key(next), [next; 12], None).unwrap();
         HistoricalSecret {
             next_version,
             previous_ledger_secret: Some(sealed),
         }
     }
 
-    fn unknown(result: Result<(), LedgerError>) -> bool {
+    fn is_unknown_secret(result: Result<(), LedgerError>) -> bool {
         matches!(result, Err(LedgerError::UnknownSecret { .. }))
     }
 
     #[test]
     fn rekey_selects_candidate_that_decrypts_record() {
-        let start = LedgerSecrets::from_keys([(1, other(1)), (7, other(2))]).unwrap();
+        let start = LedgerSecrets::from_keys([(1, filled_key(1)), (7, filled_key(2))]).unwrap();
         let rekey = record((7, 2), 3, None);
         let mut secrets = start.clone();
         secrets
-            .apply_record(20, &rekey, &[other(9), other(3), other(8)])
+            .apply_record(20, &rekey, &[filled_key(9), filled_key(3), filled_key(8)])
             .unwrap();
         assert_eq!(
             secrets.latest().map(|latest| (latest.version(), latest.key().clone())),
-            Some((21, other(3)))
+            Some((21, filled_key(3)))
         );
         // Applying the record again needs no candidates.
         secrets.apply_record(20, &rekey, &[]).unwrap();
         assert_eq!(secrets.iter().count(), 3);
         assert_eq!(secrets.up_to(20).iter().count(), 2);
-        for candidates in [vec![], vec![other(9)]] {
+        for candidates in [vec![], vec![filled_key(9)]] {
             assert!(
-                unknown(start.clone().apply_record(20, &rekey, &candidates)),
+                is_unknown_secret(start.clone().apply_record(20, &rekey, &candidates)),
                 "no candidate opens it"
             );
         }
         assert!(
-            unknown(start.clone().apply_record(5, &rekey, &[other(3)])),
+            is_unknown_secret(start.clone().apply_record(5, &rekey, &[filled_key(3)])),
             "the secret before is another one there"
         );
     }
 
     #[test]
     fn records_that_do_not_continue_the_chain_are_rejected() {
-        let mut secrets = LedgerSecrets::from_keys([(1, other(1)), (7, other(2))]).unwrap();
+        let mut secrets = LedgerSecrets::from_keys([(1, filled_key(1)), (7, filled_key(2))]).unwrap();
         assert!(
-            unknown(secrets.apply_record(20, &record((7, 1), 3, None), &[other(3)])),
+            is_unknown_secret(secrets.apply_record(20, &record((7, 1), 3, None), &[filled_key(3)])),
             "another key"
         );
         assert!(
-            unknown(secrets.apply_record(20, &record((1, 2), 3, None), &[other(3)])),
+            is_unknown_secret(secrets.apply_record(20, &record((1, 2), 3, None), &[filled_key(3)])),
             "another version"
         );
         assert!(
-            unknown(secrets.apply_record(20, &record((7, 2), 1, None), &[other(1)])),
+            is_unknown_secret(secrets.apply_record(20, &record((7, 2), 1, None), &[filled_key(1)])),
             "a secret that was used before"
         );
         assert!(
-            unknown(secrets.apply_record(20, &record((7, 2), 3, Some(21)), &[other(3)])),
+            is_unknown_secret(secrets.apply_record(20, &record((7, 2), 3, Some(21)), &[filled_key(3)])),
             "only a rekey takes candidates"
         );
         assert_eq!(secrets.iter().count(), 2);
@@ -368,14 +369,14 @@ mod tests {
 
     #[test]
     fn restart_record_must_refer_to_known_secret() {
-        let mut secrets = LedgerSecrets::from_keys([(1, other(1)), (7, other(2))]).unwrap();
+        let mut secrets = LedgerSecrets::from_keys([(1, filled_key(1)), (7, filled_key(2))]).unwrap();
         secrets.apply_record(7, &record((1, 1), 2, Some(7)), &[]).unwrap();
         assert!(
-            unknown(secrets.apply_record(7, &record((1, 1), 3, Some(7)), &[other(3)])),
+            is_unknown_secret(secrets.apply_record(7, &record((1, 1), 3, Some(7)), &[filled_key(3)])),
             "another secret is kept for it"
         );
         assert!(
-            unknown(secrets.apply_record(9, &record((7, 2), 3, Some(9)), &[other(3)])),
+            is_unknown_secret(secrets.apply_record(9, &record((7, 2), 3, Some(9)), &[filled_key(3)])),
             "none is kept for it"
         );
         let opening = HistoricalSecret {

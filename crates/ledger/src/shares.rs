@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroize;
 
 use crate::{LedgerError, Result, error::parse_record, tables};
-use field::{add, contains, invert, mul, reduce, sub};
+use field::{add, invert, is_field_element, mul, reduce, sub};
 
 /// Number of field elements in a secret.
 const LIMBS: usize = 10;
@@ -23,7 +23,7 @@ const LIMBS: usize = 10;
 pub const SHARE_LEN: usize = 4 + 4 * LIMBS;
 
 /// The x coordinate of an owner's share. At this point the polynomials evaluate to the secret itself.
-const OWNER: u32 = 0;
+const OWNER_X: u32 = 0;
 
 /// Maximum number of recovery participants. Every participant is a consortium member.
 const MAX_PARTICIPANTS: usize = 10_000;
@@ -71,7 +71,12 @@ impl Share {
             x: u32::from_le_bytes(*x),
             y: y.map(u32::from_le_bytes),
         };
-        if share.y.iter().chain([&share.x]).any(|element| !contains(*element)) {
+        if share
+            .y
+            .iter()
+            .chain([&share.x])
+            .any(|element| !is_field_element(*element))
+        {
             return Err(LedgerError::Shares {
                 reason: "a value is out of range (it must be less than 2^31 - 1)".into(),
             });
@@ -89,7 +94,7 @@ impl Share {
     /// Returns whether this is an owner's share, which contains the secret itself.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.x == OWNER
+        self.x == OWNER_X
     }
 }
 
@@ -119,7 +124,7 @@ impl SharedSecret {
     /// Returns the share for a recovery owner, which contains the secret itself.
     #[must_use]
     pub fn owner_share(&self) -> Share {
-        Share { x: OWNER, y: self.0 }
+        Share { x: OWNER_X, y: self.0 }
     }
 
     /// Encrypts the latest ledger secret. The result is stored, base64-encoded, as `wrapped_latest_ledger_secret`.
@@ -218,7 +223,7 @@ pub fn combine(shares: &[Share]) -> Result<SharedSecret> {
     }
     let mut secret = SharedSecret([0; LIMBS]);
     for share in shares {
-        let weight = weight(share, shares)?;
+        let weight = lagrange_coefficient(share, shares)?;
         secret
             .0
             .iter_mut()
@@ -235,7 +240,7 @@ fn bad_length(bytes: &[u8]) -> LedgerError {
 }
 
 /// Returns the Lagrange coefficient of a share at 0.
-fn weight(share: &Share, shares: &[Share]) -> Result<u32> {
+fn lagrange_coefficient(share: &Share, shares: &[Share]) -> Result<u32> {
     let mut numerator = 1;
     let mut denominator = 1;
     let mut others = 0;

@@ -211,7 +211,7 @@ pub fn record(entry: &Entry<'_>, filter: &Filter<'_>) -> Result<Option<Record>> 
         .filter(|(name, _)| wanted(name))
         .map(|(name, writes)| Table {
             name: name.to_owned(),
-            writes: writes.iter().map(write).collect(),
+            writes: writes.iter().map(decode_write).collect(),
         })
         .collect();
     if tables.is_empty() && filter.table.is_some() {
@@ -228,7 +228,7 @@ pub fn record(entry: &Entry<'_>, filter: &Filter<'_>) -> Result<Option<Record>> 
     }))
 }
 
-fn write((key, value): (&bytes::Bytes, &Option<bytes::Bytes>)) -> Write {
+fn decode_write((key, value): (&bytes::Bytes, &Option<bytes::Bytes>)) -> Write {
     Write {
         key: Shown::from(key.as_ref()),
         value: value.as_ref().map(|value| Shown::from(value.as_ref())),

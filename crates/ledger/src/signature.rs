@@ -86,7 +86,7 @@ impl NodeSignature {
     /// # Errors
     /// Fails if the root is not 64 hex digits.
     pub fn root(&self) -> Result<Digest> {
-        digest("signed root", &self.root)
+        parse_digest("signed root", &self.root)
     }
 
     /// Verifies that `key` signed the Merkle root in this record.
@@ -174,7 +174,7 @@ pub(crate) fn check_cose(cose: &[u8], key: &impl Verifier, root: &Digest, tx_id:
         ));
     }
     message.verify_detached(root, key)?;
-    let named = named_tx_id(&message)
+    let named = header_tx_id(&message)
         .or_else(|| message.text_header("ccf.txid"))
         .unwrap_or_default();
     if named != tx_id.to_string() {
@@ -184,7 +184,7 @@ pub(crate) fn check_cose(cose: &[u8], key: &impl Verifier, root: &Digest, tx_id:
 }
 
 /// Returns `txid` in the protected header `ccf.v1`.
-fn named_tx_id(message: &cose::Sign1) -> Option<&str> {
+fn header_tx_id(message: &cose::Sign1) -> Option<&str> {
     let fields = message.header("ccf.v1")?.as_map()?;
     fields
         .iter()
@@ -194,7 +194,7 @@ fn named_tx_id(message: &cose::Sign1) -> Option<&str> {
 }
 
 /// Parses a digest from 64 hex digits. Only lower case is accepted, as CCF writes it.
-pub(crate) fn digest(field: &'static str, text: &str) -> Result<Digest> {
+pub(crate) fn parse_digest(field: &'static str, text: &str) -> Result<Digest> {
     let mut digest = [0; 32];
     hex::decode_to_slice(text, &mut digest).map_err(|error| LedgerError::malformed(field, error))?;
     if text.bytes().any(|byte| byte.is_ascii_uppercase()) {
@@ -302,7 +302,7 @@ mod tests {
             assert!(cose_bytes(bad.as_bytes()).is_err(), "{bad}");
         }
         assert!(NodeSignature::from_json(b"{}").is_err());
-        assert!(digest("root", &"A".repeat(64)).is_err());
-        assert!(digest("root", &"a".repeat(62)).is_err());
+        assert!(parse_digest("root", &"A".repeat(64)).is_err());
+        assert!(parse_digest("root", &"a".repeat(62)).is_err());
     }
 }

@@ -46,13 +46,13 @@ use crate::{
 pub use contents::{Contents, Sealed};
 use restored::frontier;
 pub use restored::{Restored, restore, restore_of_any_identity};
-use scan::Scan;
+use scan::ScannedSnapshot;
 
 /// Size in bytes of the blocks in which a snapshot is read, encrypted, hashed and written.
-const PIECE: usize = 1 << 16;
+const BLOCK_LEN: usize = 1 << 16;
 
 /// Maximum receipt size in bytes, enough for the certificates of several service identities.
-const MAX_RECEIPT: u64 = 1 << 20;
+const MAX_RECEIPT_LEN: u64 = 1 << 20;
 
 const PREFIX: &str = "snapshot_";
 
@@ -191,7 +191,7 @@ pub struct Snapshot {
     pub(crate) digest: Digest,
     /// Merkle leaf of the last transaction in the snapshot.
     pub(crate) leaf: Digest,
-    pub(crate) receipt: Option<Proof>,
+    pub(crate) receipt: Option<SnapshotReceipt>,
     /// The public tables needed to verify a ledger that starts after this snapshot.
     pub(crate) tables: State,
 }
@@ -203,13 +203,13 @@ impl Snapshot {
     /// # Errors
     /// Fails if a field is invalid or an I/O error occurs.
     pub fn read(name: SnapshotName, reader: impl Read) -> Result<Self> {
-        let Scan {
+        let ScannedSnapshot {
             digest,
             leaf,
             receipt,
             maps,
             ..
-        } = Scan::read(name, reader, None)?;
+        } = ScannedSnapshot::read(name, reader, None)?;
         Ok(Self {
             name,
             digest,
@@ -254,7 +254,7 @@ impl<R: Read> FieldReader<R> {
         self.name
     }
 
-    fn left(&self) -> u64 {
+    fn remaining(&self) -> u64 {
         self.left
     }
 
@@ -281,7 +281,7 @@ impl<R: Read> FieldReader<R> {
             return Err(LedgerError::Truncated { field });
         }
         let len = usize::try_from(len).map_err(|_| LedgerError::Truncated { field })?;
-        let mut bytes = vec![0; len.min(PIECE)];
+        let mut bytes = vec![0; len.min(BLOCK_LEN)];
         self.fill(&mut bytes, field)?;
         while bytes.len() < len {
             let read = bytes.len();
@@ -294,7 +294,7 @@ impl<R: Read> FieldReader<R> {
     }
 
     /// Reads `len` bytes and consumes the zero padding that follows them.
-    fn padded(&mut self, len: u64, field: &'static str) -> Result<Vec<u8>> {
+    fn read_padded(&mut self, len: u64, field: &'static str) -> Result<Vec<u8>> {
         let bytes = self.bytes(len, field)?;
         let mut zeros = [0; 8];
         let zeros = zeros
@@ -325,14 +325,14 @@ impl<R: Read> FieldReader<R> {
 
 /// The receipt of a committed snapshot.
 #[derive(Debug, Clone)]
-pub(crate) enum Proof {
+pub(crate) enum SnapshotReceipt {
     /// A JSON receipt signed by a node (CCF 2.0 and later).
     Node(Box<Receipt>),
     /// A COSE receipt signed by the service (CCF 7.0 and later).
     Service(Vec<u8>),
 }
 
-impl Proof {
+impl SnapshotReceipt {
     /// Parses a snapshot's receipt and runs the checks that need no certificate.
     fn read(name: SnapshotName, bytes: Vec<u8>, digest: &Digest) -> Result<Self> {
         if bytes.first() == Some(&COSE_SIGN1) {

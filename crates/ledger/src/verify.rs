@@ -29,10 +29,10 @@ use crate::{
     snapshot::Snapshot,
 };
 pub use network::{ServiceSeen, WrongService};
-use snapshot::verify_alone;
+use snapshot::verify_snapshot_receipt;
 pub use snapshot::{SnapshotSeen, Voucher};
 pub use validator::Validator;
-use walk::Walk;
+use walk::LedgerWalk;
 
 /// Options for verifying a ledger.
 #[derive(Debug, Clone, Copy, Default)]
@@ -203,7 +203,7 @@ pub fn verify_directories(
     options: Options<'_>,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Report, VerifyError> {
-    let (names, snapshots) = files_of(directory, snapshots, options.selection)?;
+    let (names, snapshots) = load_chunks_and_snapshots(directory, snapshots, options.selection)?;
     verify_chunks(
         &names,
         |name| files::open(directory, name),
@@ -240,22 +240,22 @@ pub fn verify_and_read_with(
     progress: &mut dyn FnMut(Progress),
     take: &mut dyn FnMut(&[EntrySeen<'_>]),
 ) -> Result<Report, VerifyError> {
-    let (names, snapshots) = files_of(directory, snapshots, options.selection)?;
-    let walk = Walk::new(&names, snapshots, options, progress).passing_to(take);
+    let (names, snapshots) = load_chunks_and_snapshots(directory, snapshots, options.selection)?;
+    let walk = LedgerWalk::new(&names, snapshots, options, progress).with_consumer(take);
     verify_with(walk, &names, |name| files::open(directory, name))
 }
 
 /// Lists the ledger chunks in `directory`, and reads the snapshots there and in the `snapshots` directories.
-fn files_of(
+fn load_chunks_and_snapshots(
     directory: &Path,
     snapshots: &[&Path],
     selection: Selection,
 ) -> Result<(Vec<ChunkName>, Vec<Snapshot>), VerifyError> {
-    files::check_ledger(directory).map_err(|source| fault(directory, source))?;
-    let names = files::chunks(directory, selection).map_err(|source| fault(directory, source))?;
+    files::check_ledger(directory).map_err(|source| directory_error(directory, source))?;
+    let names = files::chunks(directory, selection).map_err(|source| directory_error(directory, source))?;
     let mut read = Vec::new();
     for directory in [directory].iter().chain(snapshots) {
-        for name in files::snapshots(directory).map_err(|source| fault(directory, source))? {
+        for name in files::snapshots(directory).map_err(|source| directory_error(directory, source))? {
             let snapshot = files::read_snapshot(directory, name);
             read.push(snapshot.map_err(|source| VerifyError::new(name, Some(name.seqno), source))?);
         }
@@ -263,7 +263,7 @@ fn files_of(
     Ok((names, read))
 }
 
-fn fault(directory: &Path, source: LedgerError) -> VerifyError {
+fn directory_error(directory: &Path, source: LedgerError) -> VerifyError {
     VerifyError::new(directory.display(), None, source)
 }
 
@@ -278,18 +278,18 @@ pub fn verify_chunks<R: Read + Seek>(
     options: Options<'_>,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Report, VerifyError> {
-    verify_with(Walk::new(names, snapshots, options, progress), names, open)
+    verify_with(LedgerWalk::new(names, snapshots, options, progress), names, open)
 }
 
 fn verify_with<R: Read + Seek>(
-    mut walk: Walk<'_, '_>,
+    mut walk: LedgerWalk<'_, '_>,
     names: &[ChunkName],
     mut open: impl FnMut(ChunkName) -> Result<ChunkReader<R>>,
 ) -> Result<Report, VerifyError> {
     walk.check_start()?;
     for name in names {
         let reader = open(*name).map_err(|source| walk.fault(*name, None, source))?;
-        walk.chunk(reader)?;
+        walk.verify_chunk(reader)?;
     }
     walk.finish()
 }
@@ -342,7 +342,7 @@ impl Continuation {
     /// Fails if the snapshot lacks the records needed to continue verification.
     pub fn after(snapshot: &Snapshot) -> Result<Self> {
         Ok(Self {
-            validator: Validator::after(snapshot, Options::default())?,
+            validator: Validator::from_snapshot(snapshot, Options::default())?,
         })
     }
 
@@ -359,9 +359,9 @@ impl Continuation {
     pub fn add<R: Read + Seek>(&mut self, chunk: ChunkReader<R>) -> Result<(), VerifyError> {
         let names: [ChunkName; 1] = [chunk.name()];
         let mut progress = |_| {};
-        let mut walk = Walk::new(&names, Vec::new(), Options::default(), &mut progress);
+        let mut walk = LedgerWalk::new(&names, Vec::new(), Options::default(), &mut progress);
         walk.continue_from(self.validator.clone());
-        walk.chunk(chunk)?;
+        walk.verify_chunk(chunk)?;
         self.validator = walk.into_validator()?;
         Ok(())
     }
@@ -394,5 +394,5 @@ pub fn verify_snapshot(snapshot: &Snapshot, services: &[Certificate]) -> Result 
         .receipt
         .as_ref()
         .ok_or_else(|| LedgerError::malformed("snapshot", "the receipt is missing"))?;
-    verify_alone(snapshot, receipt, services)
+    verify_snapshot_receipt(snapshot, receipt, services)
 }

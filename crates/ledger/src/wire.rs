@@ -50,7 +50,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads a field that must be 0 in every version of the format.
-    pub(crate) fn zero(&mut self, field: &'static str) -> Result {
+    pub(crate) fn expect_zero(&mut self, field: &'static str) -> Result {
         match self.u64(field)? {
             0 => Ok(()),
             got => Err(LedgerError::differs(field, 0, got)),

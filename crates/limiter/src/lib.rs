@@ -82,11 +82,11 @@ impl Limit {
 /// Admits work within a [`Limit`]. Clones share the same usage counters.
 #[derive(Debug, Clone)]
 pub struct Limiter {
-    shared: Arc<Shared>,
+    shared: Arc<LimiterState>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct LimiterState {
     limit: Limit,
     slots: AtomicUsize,
     bytes: AtomicU64,
@@ -97,7 +97,7 @@ struct Shared {
 /// A permit for one unit of work. Dropping it releases its slot and bytes.
 #[derive(Debug)]
 pub struct Permit {
-    shared: Arc<Shared>,
+    shared: Arc<LimiterState>,
     position: usize,
     bytes: u64,
     caller: Option<String>,
@@ -105,7 +105,7 @@ pub struct Permit {
 
 /// The error returned when admitting work would exceed a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Exceeded {
+pub struct LimitExceeded {
     pub limit: Limit,
     /// The bound that would have been exceeded.
     pub bound: Bound,
@@ -127,7 +127,7 @@ impl Limiter {
     pub fn new(limit: Limit) -> Self {
         let (slots, bytes, callers) = Default::default();
         Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new(LimiterState {
                 limit,
                 slots,
                 bytes,
@@ -139,8 +139,8 @@ impl Limiter {
     /// Admits one unit of work.
     ///
     /// # Errors
-    /// Returns [`Exceeded`] if all slots are in use.
-    pub fn admit(&self) -> Result<Permit, Exceeded> {
+    /// Returns [`LimitExceeded`] if all slots are in use.
+    pub fn admit(&self) -> Result<Permit, LimitExceeded> {
         self.admit_bytes(0)
     }
 
@@ -148,8 +148,8 @@ impl Limiter {
     /// so it is admitted only if no other bytes are held.
     ///
     /// # Errors
-    /// Returns [`Exceeded`] if all slots are in use or the bytes are not available.
-    pub fn admit_bytes(&self, bytes: u64) -> Result<Permit, Exceeded> {
+    /// Returns [`LimitExceeded`] if all slots are in use or the bytes are not available.
+    pub fn admit_bytes(&self, bytes: u64) -> Result<Permit, LimitExceeded> {
         let position = self.shared.take_slot()?;
         let mut permit = Permit {
             shared: self.shared.clone(),
@@ -164,8 +164,8 @@ impl Limiter {
     /// Admits one unit of work on behalf of `caller`.
     ///
     /// # Errors
-    /// Returns [`Exceeded`] if all slots, or all of this caller's slots, are in use.
-    pub fn admit_caller(&self, caller: impl Into<String>) -> Result<Permit, Exceeded> {
+    /// Returns [`LimitExceeded`] if all slots, or all of this caller's slots, are in use.
+    pub fn admit_caller(&self, caller: impl Into<String>) -> Result<Permit, LimitExceeded> {
         let caller = caller.into();
         self.shared.take_share(&caller)?;
         match self.admit() {
@@ -187,9 +187,9 @@ impl Limiter {
     }
 }
 
-impl Shared {
+impl LimiterState {
     /// Takes a slot and returns the number of slots now in use.
-    fn take_slot(&self) -> Result<usize, Exceeded> {
+    fn take_slot(&self) -> Result<usize, LimitExceeded> {
         let next = |used: usize| (used < self.limit.slots).then_some(used + 1);
         let before = self
             .slots
@@ -198,7 +198,7 @@ impl Shared {
         Ok(before + 1)
     }
 
-    fn take_share(&self, caller: &str) -> Result<(), Exceeded> {
+    fn take_share(&self, caller: &str) -> Result<(), LimitExceeded> {
         let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
         match callers.get_mut(caller) {
             Some(used) if *used >= self.limit.slots_per_caller => Err(self.exceeded(Bound::SlotsPerCaller)),
@@ -221,8 +221,8 @@ impl Shared {
         }
     }
 
-    fn exceeded(&self, bound: Bound) -> Exceeded {
-        Exceeded {
+    fn exceeded(&self, bound: Bound) -> LimitExceeded {
+        LimitExceeded {
             limit: self.limit,
             bound,
         }
@@ -239,8 +239,8 @@ impl Permit {
     /// Increases the bytes held by this permit to `bytes`. Does nothing if the permit already holds at least that many.
     ///
     /// # Errors
-    /// Returns [`Exceeded`] if the bytes are not available, leaving the permit unchanged.
-    pub fn grow_to(&mut self, bytes: u64) -> Result<(), Exceeded> {
+    /// Returns [`LimitExceeded`] if the bytes are not available, leaving the permit unchanged.
+    pub fn grow_to(&mut self, bytes: u64) -> Result<(), LimitExceeded> {
         let limit = self.shared.limit.bytes;
         let more = bytes.min(limit).saturating_sub(self.bytes);
         if more == 0 {
@@ -266,7 +266,7 @@ impl Drop for Permit {
     }
 }
 
-impl fmt::Display for Exceeded {
+impl fmt::Display for LimitExceeded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Limit {
             name,
@@ -283,7 +283,7 @@ impl fmt::Display for Exceeded {
     }
 }
 
-impl std::error::Error for Exceeded {}
+impl std::error::Error for LimitExceeded {}
 
 #[cfg(test)]
 mod tests {

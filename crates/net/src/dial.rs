@@ -19,7 +19,7 @@ use tokio::{
 };
 
 /// Delay before the next address is tried in parallel with the pending attempts (RFC 8305 section 5).
-const NEXT_AFTER: Duration = Duration::from_millis(250);
+const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Resolves a target such as `node.example:8080`, and connects to whichever of its addresses accepts first.
 ///
@@ -35,7 +35,7 @@ pub async fn connect(target: impl ToSocketAddrs) -> io::Result<TcpStream> {
 /// # Errors
 /// Returns the last attempt's error if no address accepts a connection.
 pub async fn connect_to_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
-    let mut next = interleaved(addresses).into_iter();
+    let mut next = interleave_families(addresses).into_iter();
     // Dropping the `JoinSet` cancels the slower attempts.
     let mut attempts = JoinSet::new();
     let mut failure = io::Error::new(ErrorKind::NotFound, "the host name did not resolve to any address");
@@ -51,13 +51,13 @@ pub async fn connect_to_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
                 Some(Err(why)) => failure = io::Error::other(why),
                 None => return Err(failure),
             },
-            () = sleep(NEXT_AFTER), if has_next => {}
+            () = sleep(CONNECTION_ATTEMPT_DELAY), if has_next => {}
         }
     }
 }
 
 /// Reorders addresses to alternate between IPv6 and IPv4, starting with the family that the resolver prefers.
-fn interleaved(addresses: &[SocketAddr]) -> Vec<SocketAddr> {
+fn interleave_families(addresses: &[SocketAddr]) -> Vec<SocketAddr> {
     let prefers_v6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
     let (preferred, others): (Vec<SocketAddr>, Vec<SocketAddr>) =
         addresses.iter().partition(|address| address.is_ipv6() == prefers_v6);
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn address_families_alternate_in_resolver_order() {
-        let found = interleaved(&addresses(&[
+        let found = interleave_families(&addresses(&[
             "[::1]:1",
             "[::2]:1",
             "[::3]:1",
@@ -95,21 +95,21 @@ mod tests {
         let expected = addresses(&["[::1]:1", "127.0.0.1:1", "[::2]:1", "127.0.0.2:1", "[::3]:1"]);
         assert_eq!(found, expected);
         assert_eq!(
-            interleaved(&addresses(&["127.0.0.1:1", "[::1]:1"])),
+            interleave_families(&addresses(&["127.0.0.1:1", "[::1]:1"])),
             addresses(&["127.0.0.1:1", "[::1]:1"])
         );
-        assert_eq!(interleaved(&[]), []);
+        assert_eq!(interleave_families(&[]), []);
     }
 
     /// Creates a listener that never responds to new connections because its accept queue is full. Returns its address,
     /// plus the connections and listener that must stay alive to keep the queue full.
-    async fn silent() -> (SocketAddr, Vec<TcpStream>, TcpListener) {
+    async fn unresponsive_listener() -> (SocketAddr, Vec<TcpStream>, TcpListener) {
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let listener = socket.listen(1).unwrap();
         let address = listener.local_addr().unwrap();
         let mut waiting = Vec::new();
-        while let Ok(Ok(stream)) = tokio::time::timeout(NEXT_AFTER, TcpStream::connect(address)).await {
+        while let Ok(Ok(stream)) = tokio::time::timeout(CONNECTION_ATTEMPT_DELAY, TcpStream::connect(address)).await {
             waiting.push(stream);
         }
         (address, waiting, listener)
@@ -117,13 +117,13 @@ mod tests {
 
     #[tokio::test]
     async fn unresponsive_address_delays_connection_only_briefly() {
-        let (dead, _waiting, _listener) = silent().await;
+        let (dead, _waiting, _listener) = unresponsive_listener().await;
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let live = listener.local_addr().unwrap();
         let begin = Instant::now();
         let stream = connect_to_any(&[dead, live]).await.unwrap();
         assert_eq!(stream.peer_addr().unwrap(), live);
-        assert!((NEXT_AFTER..Duration::from_secs(1)).contains(&begin.elapsed()));
+        assert!((CONNECTION_ATTEMPT_DELAY..Duration::from_secs(1)).contains(&begin.elapsed()));
     }
 
     #[tokio::test(start_paused = true)]
@@ -142,7 +142,7 @@ mod tests {
             connect_to_any(&[closed, live]).await.unwrap().peer_addr().unwrap(),
             live
         );
-        assert!(begin.elapsed() < NEXT_AFTER);
+        assert!(begin.elapsed() < CONNECTION_ATTEMPT_DELAY);
         let refused = connect_to_any(&[closed]).await.unwrap_err();
         assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
         assert_eq!(connect_to_any(&[]).await.unwrap_err().kind(), ErrorKind::NotFound);

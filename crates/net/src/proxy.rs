@@ -22,7 +22,7 @@ use reqwest::{
 
 use connect::Tunnel;
 pub use connect::tls_for_public_servers;
-pub use settings::direct_on_this_machine;
+pub use settings::bypass_proxy_for_loopback;
 use settings::{Target, proxy_for};
 
 /// Returns the base builder for every HTTP client. Redirects are disabled. Even if the caller enables them, no
@@ -151,7 +151,7 @@ impl Route {
     #[must_use]
     pub fn explain(&self, why: String) -> String {
         let Some(proxy) = &self.proxy else { return why };
-        let said = self.tunnel.as_ref().and_then(Tunnel::problem);
+        let said = self.tunnel.as_ref().and_then(Tunnel::take_error);
         said.unwrap_or_else(|| format!("{why} (through the proxy {proxy})"))
     }
 

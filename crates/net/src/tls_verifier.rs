@@ -43,7 +43,7 @@ where
     C: Fn(&PresentedServer<'_>) -> Result<(), Error> + Send + Sync,
 {
     /// Creates a verifier with which a client checks server certificates.
-    pub fn of_servers(provider: &CryptoProvider, accepts: C) -> Self {
+    pub fn for_server_certs(provider: &CryptoProvider, accepts: C) -> Self {
         Self::new(provider, accepts)
     }
 }
@@ -54,7 +54,7 @@ where
 {
     /// Creates a verifier with which a server checks client certificates. Every client must present a certificate,
     /// unless the verifier is made [optional](Self::optional).
-    pub fn of_clients(provider: &CryptoProvider, accepts: C) -> Self {
+    pub fn for_client_certs(provider: &CryptoProvider, accepts: C) -> Self {
         Self::new(provider, accepts)
     }
 
@@ -222,12 +222,12 @@ mod tests {
     use super::*;
 
     /// A test peer's private key and the certificate that it presents.
-    struct Party {
+    struct TestIdentity {
         key: SigningKey,
         certificate: Certificate,
     }
 
-    impl Party {
+    impl TestIdentity {
         fn new(name: &str) -> Self {
             let key = SigningKey::generate(Curve::P384).unwrap();
             let validity = issue::Validity {
@@ -256,26 +256,26 @@ mod tests {
     }
 
     /// Returns a verifier that accepts only servers with the `expected` certificate.
-    fn of_server(expected: &Certificate) -> impl ServerCertVerifier + 'static {
+    fn pinned_server_verifier(expected: &Certificate) -> impl ServerCertVerifier + 'static {
         let accepts = pinned(expected);
-        PeerVerifier::of_servers(&aws_lc_rs::default_provider(), move |server: &PresentedServer<'_>| {
+        PeerVerifier::for_server_certs(&aws_lc_rs::default_provider(), move |server: &PresentedServer<'_>| {
             accepts(server.certificate)
         })
     }
 
     /// Returns a verifier that accepts only clients with the `expected` certificate.
-    fn of_client(
+    fn pinned_client_verifier(
         expected: &Certificate,
     ) -> PeerVerifier<impl Fn(&CertificateDer<'_>) -> Result<(), Error> + Send + Sync + 'static> {
-        PeerVerifier::of_clients(&aws_lc_rs::default_provider(), pinned(expected))
+        PeerVerifier::for_client_certs(&aws_lc_rs::default_provider(), pinned(expected))
     }
 
     /// Performs an in-memory handshake and returns the first error. `client` and `server` each pair an identity with
     /// the verifier that the other side uses to check it.
     fn handshake(
         version: &'static SupportedProtocolVersion,
-        client: (Option<&Party>, impl ClientCertVerifier + 'static),
-        server: (&Party, impl ServerCertVerifier + 'static),
+        client: (Option<&TestIdentity>, impl ClientCertVerifier + 'static),
+        server: (&TestIdentity, impl ServerCertVerifier + 'static),
     ) -> Result<(), Error> {
         let provider = Arc::new(aws_lc_rs::default_provider());
         let builder = ClientConfig::builder_with_provider(provider.clone())
@@ -309,22 +309,22 @@ mod tests {
 
     #[test]
     fn both_sides_need_accepted_certificate_and_matching_key() {
-        let client = Party::new("CN=client");
-        let server = Party::new("CN=server");
-        let other = Party::new("CN=other");
+        let client = TestIdentity::new("CN=client");
+        let server = TestIdentity::new("CN=server");
+        let other = TestIdentity::new("CN=other");
         // An impostor presents the owner's certificate without holding its private key.
-        let impostor_of = |owner: &Party| Party {
+        let impostor_of = |owner: &TestIdentity| TestIdentity {
             key: SigningKey::generate(Curve::P384).unwrap(),
             certificate: owner.certificate.clone(),
         };
         let refused = Err(CertificateError::ApplicationVerificationFailure.into());
         let unproven = Err(CertificateError::BadSignature.into());
         for version in [&TLS12, &TLS13] {
-            let run = |shown_client: &Party, shown_server: &Party| {
+            let run = |shown_client: &TestIdentity, shown_server: &TestIdentity| {
                 handshake(
                     version,
-                    (Some(shown_client), of_client(&client.certificate)),
-                    (shown_server, of_server(&server.certificate)),
+                    (Some(shown_client), pinned_client_verifier(&client.certificate)),
+                    (shown_server, pinned_server_verifier(&server.certificate)),
                 )
             };
             assert_eq!(run(&client, &server), Ok(()), "{version:?}");
@@ -337,23 +337,30 @@ mod tests {
 
     #[test]
     fn client_certificate_is_required_unless_optional() {
-        let server = Party::new("CN=server");
+        let server = TestIdentity::new("CN=server");
         let known = &server.certificate;
-        let shown = || (&server, of_server(known));
-        assert_eq!(handshake(&TLS13, (None, of_client(known).optional()), shown()), Ok(()));
+        let shown = || (&server, pinned_server_verifier(known));
         assert_eq!(
-            handshake(&TLS13, (None, of_client(known)), shown()),
+            handshake(&TLS13, (None, pinned_client_verifier(known).optional()), shown()),
+            Ok(())
+        );
+        assert_eq!(
+            handshake(&TLS13, (None, pinned_client_verifier(known)), shown()),
             Err(Error::NoCertificatesPresented)
         );
     }
 
     #[test]
     fn tls13_only_rejects_tls12() {
-        let party = Party::new("CN=both");
+        let party = TestIdentity::new("CN=both");
         let known = &party.certificate;
         let run = |version| {
-            let clients = of_client(known).tls13_only();
-            handshake(version, (Some(&party), clients), (&party, of_server(known)))
+            let clients = pinned_client_verifier(known).tls13_only();
+            handshake(
+                version,
+                (Some(&party), clients),
+                (&party, pinned_server_verifier(known)),
+            )
         };
         assert_eq!(run(&TLS13), Ok(()));
         assert!(matches!(run(&TLS12), Err(Error::General(_))));

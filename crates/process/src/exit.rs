@@ -75,13 +75,13 @@ pub fn help(before: &str) -> String {
     let mut text = format!("{before}\nExit codes:\n");
     for (code, meaning) in MEANINGS {
         // Writing to a String cannot fail.
-        let _ = writeln!(text, "  {code:>3}  {}", wrapped(meaning));
+        let _ = writeln!(text, "  {code:>3}  {}", wrap_meaning(meaning));
     }
     text
 }
 
 /// Wraps an exit code's description that is too long for one line of help, and indents the continuation.
-fn wrapped(meaning: &str) -> String {
+fn wrap_meaning(meaning: &str) -> String {
     const WIDTH: usize = 92;
     let space = meaning.get(..=WIDTH).and_then(|first| first.rfind(' '));
     match space.map(|at| meaning.split_at(at)) {

@@ -36,13 +36,13 @@ pub fn main(run: fn() -> ExitCode) -> ExitCode {
         ));
         return Exit::Failed.into();
     }
-    let exit = catch_unwind(run).unwrap_or_else(end_of_panic);
+    let exit = catch_unwind(run).unwrap_or_else(flush_and_resume_panic);
     logging::flush();
     exit
 }
 
 /// Flushes the log after a panic on the main thread, then resumes unwinding.
-fn end_of_panic(panic: Box<dyn Any + Send>) -> ExitCode {
+fn flush_and_resume_panic(panic: Box<dyn Any + Send>) -> ExitCode {
     logging::flush();
     resume_unwind(panic)
 }

@@ -23,7 +23,7 @@ use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 use crate::signals::ignore_hangup;
 
 /// Maximum total size of the queued lines, in bytes.
-const MAX_WAITING: usize = 1 << 20;
+const MAX_QUEUED_BYTES: usize = 1 << 20;
 
 /// Maximum time to wait for a slow reader when the process exits.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -42,7 +42,7 @@ const VARIABLE: &str = "CGS_LOG";
 
 /// The default log filter. openraft is silenced because it logs every message that an unreachable node fails to answer,
 /// and cgs already logs that the node is unreachable.
-const DEFAULT: &str = "info,openraft=off";
+const DEFAULT_FILTER: &str = "info,openraft=off";
 
 /// The format of log entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -166,11 +166,11 @@ impl Write for StandardError {
 
 /// A bounded queue of log lines waiting to be written.
 struct Queue {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<QueueState>,
     changed: Condvar,
 }
 
-struct Waiting {
+struct QueueState {
     text: Vec<u8>,
     /// Number of lines dropped after `text` because the queue was full.
     dropped: usize,
@@ -180,7 +180,7 @@ struct Waiting {
 
 impl Queue {
     const fn new() -> Self {
-        let waiting = Waiting {
+        let waiting = QueueState {
             text: Vec::new(),
             dropped: 0,
             is_writing: false,
@@ -191,7 +191,7 @@ impl Queue {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
+    fn lock(&self) -> MutexGuard<'_, QueueState> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -199,8 +199,8 @@ impl Queue {
     /// too until the queue is drained, so that the gap is contiguous.
     fn add(&self, text: &[u8]) {
         let mut waiting = self.lock();
-        if waiting.dropped > 0 || waiting.text.len() + text.len() > MAX_WAITING {
-            waiting.dropped += lines(text);
+        if waiting.dropped > 0 || waiting.text.len() + text.len() > MAX_QUEUED_BYTES {
+            waiting.dropped += count_lines(text);
         } else {
             waiting.text.extend_from_slice(text);
         }
@@ -219,7 +219,7 @@ impl Queue {
         let mut waiting = self.lock();
         waiting.is_writing = false;
         self.changed.notify_all();
-        let is_idle = |waiting: &mut Waiting| waiting.text.is_empty() && waiting.dropped == 0;
+        let is_idle = |waiting: &mut QueueState| waiting.text.is_empty() && waiting.dropped == 0;
         let mut waiting = self
             .changed
             .wait_while(waiting, is_idle)
@@ -245,12 +245,12 @@ impl Queue {
 
     /// Waits up to `limit` for all queued lines to be written.
     fn flush(&self, limit: Duration) {
-        let is_busy = |waiting: &mut Waiting| waiting.is_writing || !waiting.text.is_empty() || waiting.dropped > 0;
+        let is_busy = |waiting: &mut QueueState| waiting.is_writing || !waiting.text.is_empty() || waiting.dropped > 0;
         drop(self.changed.wait_timeout_while(self.lock(), limit, is_busy));
     }
 }
 
-fn lines(text: &[u8]) -> usize {
+fn count_lines(text: &[u8]) -> usize {
     text.iter().filter(|byte| **byte == b'\n').count()
 }
 
@@ -268,7 +268,7 @@ impl<W: Write> LogOutput<W> {
         self.report_lost();
         // If earlier losses still could not be reported, count these lines as lost too.
         self.lost += if self.lost > 0 {
-            lines(text)
+            count_lines(text)
         } else {
             self.write_part(text)
         };
@@ -304,7 +304,7 @@ impl<W: Write> LogOutput<W> {
                 Err(_) => break,
             }
         }
-        lines(rest)
+        count_lines(rest)
     }
 }
 
@@ -312,16 +312,16 @@ impl<W: Write> LogOutput<W> {
 
 /// Maps module paths that logged in older versions to their current paths. The longest path that contains a target
 /// applies.
-const MOVED: &str = include_str!("logging/moved.txt");
+const MOVED_MODULES: &str = include_str!("logging/moved.txt");
 
 fn moved() -> impl Iterator<Item = (&'static str, &'static str)> {
-    MOVED.lines().filter_map(|line| line.split_once(' '))
+    MOVED_MODULES.lines().filter_map(|line| line.split_once(' '))
 }
 
 /// Returns the filter specified by `CGS_LOG`, for example `debug` or `node=debug,warn`. Falls back to the default
 /// filter if the variable is unset or invalid.
 pub fn from_environment() -> EnvFilter {
-    from_environment_or(DEFAULT)
+    from_environment_or(DEFAULT_FILTER)
 }
 
 /// Like [`from_environment`], but falls back to the `default` filter.
@@ -345,7 +345,7 @@ fn translate(directives: &str) -> String {
     let mut translated = Vec::new();
     for directive in directives.split(',') {
         let (target, filter) = directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()));
-        let present = present(target);
+        let present = current_path(target);
         // A directive still applies to modules that have moved out of its target. Their directives go first, because
         // the last directive for a module takes precedence.
         let left = moved().filter(|(earlier, now)| contains(target, earlier) && !contains(&present, now));
@@ -356,7 +356,7 @@ fn translate(directives: &str) -> String {
     inner.join(",")
 }
 
-fn present(target: &str) -> String {
+fn current_path(target: &str) -> String {
     let moved = moved()
         .filter(|(earlier, _)| contains(earlier, target))
         .max_by_key(|(earlier, _)| earlier.len());
@@ -445,11 +445,11 @@ mod tests {
         let writing = queue.clone();
         thread::spawn(move || writing.write_to(Pipe(pipe)));
         let line = [b"x".repeat(1023), b"\n".to_vec()].concat();
-        let added = 3 * MAX_WAITING / line.len();
+        let added = 3 * MAX_QUEUED_BYTES / line.len();
         for _ in 0..added {
             queue.add(&line);
         }
-        assert!(queue.lock().text.len() <= MAX_WAITING);
+        assert!(queue.lock().text.len() <= MAX_QUEUED_BYTES);
         queue.flush(Duration::from_millis(10));
         let mut read = String::new();
         let mut missing = 0;

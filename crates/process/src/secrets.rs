@@ -3,18 +3,18 @@
 use std::ffi::OsString;
 
 /// Options after which a user might mistakenly type a secret, although they take no value.
-const BEFORE_SECRET: [&str; 4] = ["--passphrase", "--password", "--pin", "--secret"];
+const SECRET_OPTIONS: [&str; 4] = ["--passphrase", "--password", "--pin", "--secret"];
 
 /// Returns the arguments that may be secrets, because they follow an option such as `--passphrase`.
 pub(crate) fn typed_secrets(typed: &[OsString]) -> Vec<String> {
     let words: Vec<String> = typed.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let after = words.iter().zip(words.iter().skip(1));
     let after = after
-        .filter(|(option, _)| BEFORE_SECRET.contains(&option.as_str()))
+        .filter(|(option, _)| SECRET_OPTIONS.contains(&option.as_str()))
         .map(|(_, word)| word.clone());
     let joined = words.iter().filter_map(|word| {
         let (option, value) = word.split_once('=')?;
-        BEFORE_SECRET.contains(&option).then(|| value.to_owned())
+        SECRET_OPTIONS.contains(&option).then(|| value.to_owned())
     });
     after.chain(joined).collect()
 }

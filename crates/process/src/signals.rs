@@ -26,9 +26,9 @@ pub async fn stop_requested() -> io::Result<()> {
 
 /// A signal that a server should shut down.
 #[derive(Debug, Clone)]
-pub struct Stop(watch::Receiver<bool>);
+pub struct StopSignal(watch::Receiver<bool>);
 
-impl Stop {
+impl StopSignal {
     /// Waits until a shutdown is requested.
     pub async fn requested(mut self) {
         // An error means that the sender was dropped because the process is exiting.
@@ -37,7 +37,7 @@ impl Stop {
 }
 
 /// Runs a server until a signal arrives, then lets it drain in-flight responses unless a second signal arrives.
-pub async fn serve_until_stopped<F, E>(serve: impl FnOnce(Stop) -> F) -> Result<(), E>
+pub async fn serve_until_stopped<F, E>(serve: impl FnOnce(StopSignal) -> F) -> Result<(), E>
 where
     F: Future<Output = Result<(), E>>,
     E: From<io::Error>,
@@ -49,7 +49,7 @@ where
         stop_requested().await
     };
     tokio::select! {
-        served = serve(Stop(stopped)) => served,
+        served = serve(StopSignal(stopped)) => served,
         asked_again = signals => Ok(asked_again?),
     }
 }

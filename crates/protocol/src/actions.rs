@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// The data fields of the actions in `constitution/actions.js`, as JSON. A test generates the included file.
-const TEXT: &str = include_str!("actions.json");
+const ACTIONS_JSON: &str = include_str!("actions.json");
 
 static ACTIONS: LazyLock<BTreeMap<String, ShippedAction>> =
-    LazyLock::new(|| serde_json::from_str(TEXT).unwrap_or_default());
+    LazyLock::new(|| serde_json::from_str(ACTIONS_JSON).unwrap_or_default());
 
 /// Metadata about an action of the built-in constitution. The fields are explained in `constitution/actions.js`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

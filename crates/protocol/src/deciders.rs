@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Name of the action that only asserts the service identity. It does not affect who must approve a proposal.
-const NO_DECISION: &str = "assert_service_identity";
+const ASSERT_SERVICE_IDENTITY: &str = "assert_service_identity";
 
 /// A borrowed view of an action in a proposal.
 #[derive(Debug, Clone, Copy)]
@@ -92,7 +92,7 @@ impl<'a> Matter<'a> {
         let actions: Vec<ActionView<'a>> = actions
             .into_iter()
             .map(Into::into)
-            .filter(|action| action.name != NO_DECISION)
+            .filter(|action| action.name != ASSERT_SERVICE_IDENTITY)
             .collect();
         let new = actions
             .iter()
@@ -109,7 +109,7 @@ impl<'a> Matter<'a> {
         let changed = self.actions.iter().filter_map(ActionView::contract);
         let changed = changed.filter(|contract| !self.new.contains_key(contract));
         changed
-            .chain(self.new.values().filter_map(|terms| replaced(terms)))
+            .chain(self.new.values().filter_map(|terms| replaced_contract(terms)))
             .collect()
     }
 
@@ -124,7 +124,7 @@ impl<'a> Matter<'a> {
         };
         for action in &self.actions {
             let parties = action.contract().and_then(|contract| match self.new.get(contract) {
-                Some(terms) => parties_of_new(terms, &of_contract),
+                Some(terms) => parties_for_new_contract(terms, &of_contract),
                 None => of_contract(contract),
             });
             match parties {
@@ -137,7 +137,10 @@ impl<'a> Matter<'a> {
         }
         // The parties of a replaced contract must approve its termination, even if the consortium decides on the new
         // contract.
-        let replaced = self.new.values().filter_map(|terms| of_contract(replaced(terms)?));
+        let replaced = self
+            .new
+            .values()
+            .filter_map(|terms| of_contract(replaced_contract(terms)?));
         deciders.parties.extend(replaced.flatten());
         deciders
     }
@@ -172,15 +175,15 @@ impl Deciders {
 
 /// Returns the parties that must approve a new contract. If it replaces another contract, these are the parties of
 /// both. If either contract lists no parties, the consortium decides.
-fn parties_of_new(terms: &Value, of_contract: &dyn Fn(&str) -> Parties) -> Parties {
+fn parties_for_new_contract(terms: &Value, of_contract: &dyn Fn(&str) -> Parties) -> Parties {
     let parties = parties_in(terms)?;
-    match replaced(terms) {
+    match replaced_contract(terms) {
         None => Some(parties),
         Some(earlier) => Some([parties, of_contract(earlier)?].concat()),
     }
 }
 
-fn replaced(terms: &Value) -> Option<&str> {
+fn replaced_contract(terms: &Value) -> Option<&str> {
     terms.get(key::REPLACES)?.as_str()
 }
 

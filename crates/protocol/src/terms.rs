@@ -88,7 +88,8 @@ pub const MAX_AMOUNT: u64 = 1_000_000_000_000;
 /// Maximum number of key releases in a limit, and maximum length of a limit's window in seconds.
 pub const MAX_NUMBER: u64 = 1_000_000_000;
 
-const FORM: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]Z");
+const TIMESTAMP_FORMAT: &[BorrowedFormatItem<'_>] =
+    format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]Z");
 
 /// The contract terms that the service enforces.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -196,14 +197,14 @@ impl Budget {
     #[must_use]
     pub fn total(&self) -> Amount {
         let exact = self.exact_most.as_ref().map(|exact| exact.amount);
-        exact.unwrap_or(Amount::of_thousandths(self.most))
+        exact.unwrap_or(Amount::from_thousandths(self.most))
     }
 
     /// Reads a budget and ignores unknown fields. Returns `None` if a known field is missing or has the wrong type.
     fn from_json_lossy(json: &Value) -> Option<Self> {
         let most = json.number("most")?;
         let exact = |text: String| ExactAmount {
-            amount: Amount::of_record(most, Some(&text)),
+            amount: Amount::from_record(most, Some(&text)),
             text,
         };
         Some(Self {
@@ -285,7 +286,8 @@ impl TryFrom<String> for Moment {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        let parsed = PrimitiveDateTime::parse(&text, FORM).map(|time| Self(time.assume_utc().unix_timestamp()));
+        let parsed =
+            PrimitiveDateTime::parse(&text, TIMESTAMP_FORMAT).map(|time| Self(time.assume_utc().unix_timestamp()));
         let parsed = parsed.ok().filter(|moment| moment.to_string() == text);
         parsed.ok_or_else(|| format!("{text:?} is not a valid UTC time. Use the format 2027-06-30T00:00:00Z"))
     }
@@ -300,7 +302,7 @@ impl Serialize for Moment {
 impl fmt::Display for Moment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let time = time::OffsetDateTime::from_unix_timestamp(self.0).ok();
-        match time.and_then(|time| time.format(FORM).ok()) {
+        match time.and_then(|time| time.format(TIMESTAMP_FORMAT).ok()) {
             Some(text) => f.pad(&text),
             None => write!(f, "{} seconds after 1970", self.0),
         }

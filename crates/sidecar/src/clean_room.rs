@@ -8,7 +8,7 @@ use percent_encoding::percent_decode_str;
 
 use crate::{
     Credentials, Link, Result, SidecarError, link::Retry, path, pending_retries::UnansweredRequests,
-    question_cache::KeptQuestions,
+    question_cache::QuestionCache,
 };
 
 /// Initial delay between attempts to prepare the clean room. The delay doubles up to `MAX_BACKOFF`.
@@ -23,7 +23,7 @@ pub struct CleanRoom {
     pub(crate) link: Arc<Link>,
     pub(crate) credentials: Arc<Credentials>,
     pub(crate) unanswered: Arc<UnansweredRequests>,
-    pub(crate) kept_questions: Arc<KeptQuestions>,
+    pub(crate) kept_questions: Arc<QuestionCache>,
     prefix: Option<Arc<str>>,
 }
 

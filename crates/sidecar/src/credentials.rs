@@ -22,7 +22,7 @@ pub(crate) type BodyFields = Map<String, Value>;
 
 /// A clean room's key, and the attestation evidence or token that authenticates it.
 pub struct Credentials {
-    key: Key,
+    key: CleanRoomKey,
     authentication: Authentication,
     /// Paths of the statements that the software's publisher has signed.
     software_statements: Vec<PathBuf>,
@@ -45,8 +45,8 @@ impl Credentials {
     /// if its key is not an RSA key.
     pub fn canned(file: &Path) -> Result<Self> {
         let canned = Canned::read(file)?;
-        let key = Key::new(canned.public_key_pem().to_owned(), canned.private_key_pem().clone())?;
-        Ok(Self::showing(key, canned))
+        let key = CleanRoomKey::new(canned.public_key_pem().to_owned(), canned.private_key_pem().clone())?;
+        Ok(Self::from_key_and_source(key, canned))
     }
 
     /// Generates a new key, for which `source` will supply attestation evidence. `source` is not used until the first
@@ -55,10 +55,10 @@ impl Credentials {
     /// # Errors
     /// Returns [`crate::SidecarError::Key`] if key generation fails.
     pub fn fresh(source: impl Source + 'static) -> Result<Self> {
-        Ok(Self::showing(Key::generate()?, source))
+        Ok(Self::from_key_and_source(CleanRoomKey::generate()?, source))
     }
 
-    fn showing(key: Key, source: impl Source + 'static) -> Self {
+    fn from_key_and_source(key: CleanRoomKey, source: impl Source + 'static) -> Self {
         Self {
             key,
             authentication: Authentication::Evidence(CachedEvidence::new(source)),
@@ -79,7 +79,7 @@ impl Credentials {
     }
 
     /// Reads the software statements and returns them as a request body field, if there are any.
-    fn signed_software(&self) -> Result<Option<(String, Value)>> {
+    fn software_statements_field(&self) -> Result<Option<(String, Value)>> {
         let read = |file: &PathBuf| {
             let failed = |source| EvidenceError::File {
                 path: file.clone(),
@@ -98,7 +98,7 @@ impl Credentials {
     /// Returns [`crate::SidecarError::Key`] if key generation fails.
     pub fn with_tokens(issuer: LocalIdp) -> Result<Self> {
         Ok(Self {
-            key: Key::generate()?,
+            key: CleanRoomKey::generate()?,
             authentication: Authentication::Token(issuer),
             software_statements: Vec::new(),
         })
@@ -118,7 +118,7 @@ impl Credentials {
             return Ok(BodyFields::new());
         };
         let mut members = evidence.current(self.key.public_pem()).await?;
-        members.extend(self.signed_software()?);
+        members.extend(self.software_statements_field()?);
         Ok(members)
     }
 
@@ -172,14 +172,14 @@ impl Credentials {
 }
 
 /// A clean room's RSA key, used to sign requests and decrypt responses.
-pub(crate) struct Key {
+pub(crate) struct CleanRoomKey {
     /// The PEM public key, byte for byte as the evidence binds it.
     public_pem: String,
     private_pem: Zeroizing<String>,
     signing: RsaKey,
 }
 
-impl Key {
+impl CleanRoomKey {
     pub(crate) fn new(public_pem: String, private_pem: Zeroizing<String>) -> Result<Self> {
         let signing = RsaKey::from_pem(&private_pem)?;
         Ok(Self {
@@ -210,15 +210,17 @@ impl Key {
         let wrapped = answer
             .get("value")
             .and_then(Value::as_str)
-            .ok_or_else(|| SidecarError::answer("the value is missing"))?;
-        let wrapped = BASE64_STANDARD.decode(wrapped).map_err(SidecarError::answer)?;
+            .ok_or_else(|| SidecarError::invalid_response("the value is missing"))?;
+        let wrapped = BASE64_STANDARD
+            .decode(wrapped)
+            .map_err(SidecarError::invalid_response)?;
         wrap::unwrap_with(&self.private_pem, &wrapped)
             .map(Secret::from)
-            .map_err(SidecarError::answer)
+            .map_err(SidecarError::invalid_response)
     }
 }
 
-impl fmt::Debug for Key {
+impl fmt::Debug for CleanRoomKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Key(…)")
     }
@@ -235,7 +237,7 @@ pub struct LocalIdp {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct KeyAnswer<'a> {
+struct AccessTokenResponse<'a> {
     access_token: &'a str,
 }
 
@@ -267,7 +269,7 @@ impl LocalIdp {
             .map(Zeroizing::new)
             .map_err(|why| failed(why.to_string()))?;
         // Discard the parser's error, which could quote the token.
-        let answer: KeyAnswer<'_> = serde_json::from_slice(&answer)
+        let answer: AccessTokenResponse<'_> = serde_json::from_slice(&answer)
             .map_err(|_| failed("the response is not a JSON object with an accessToken field".into()))?;
         let is_token = |c: u8| c.is_ascii_alphanumeric() || b"-._~+/=".contains(&c);
         if !answer.access_token.bytes().all(is_token) {
@@ -328,8 +330,8 @@ mod tests {
 
     #[test]
     fn wrapped_value_decrypts_only_with_matching_key() {
-        let key = Key::generate().unwrap();
-        let other = Key::generate().unwrap();
+        let key = CleanRoomKey::generate().unwrap();
+        let other = CleanRoomKey::generate().unwrap();
         let wrapped = wrap::wrap_for(key.public_pem(), &[7; 32], b"secret").unwrap();
         let answer = json!({ "value": BASE64_STANDARD.encode(wrapped) });
         assert_eq!(key.unwrap(&answer).unwrap().as_text().unwrap(), "secret");

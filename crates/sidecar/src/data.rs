@@ -21,12 +21,12 @@ use tokio::task::spawn_blocking;
 use crate::{CleanRoom, Result, SidecarError};
 pub use file::DataPlace;
 use file::ReadSeek;
-pub(crate) use file::{DataPlaces, EncryptedFile, FoundFiles};
-pub(crate) use open_files::KeptFiles;
-use remote::Unreachable;
+pub(crate) use file::{CandidateFiles, DataPlaces, EncryptedFile};
+pub(crate) use open_files::OpenFileCache;
+use remote::StorageUnreachable;
 
 /// Size in bytes of the chunks in which data is read.
-const PIECE: usize = 256 << 10;
+const CHUNK_LEN: usize = 256 << 10;
 
 /// The error code that the HTTP routes report with status 404.
 pub(crate) const NOT_FOUND: &str = "DataNotFound";
@@ -37,15 +37,15 @@ pub(crate) const NOT_FOUND: &str = "DataNotFound";
 /// Returns [`SidecarError::Input`] if the secret is not a data key, or if it is restricted to one version of the data.
 /// Use [`CleanRoom::open_data`] for such a key, since it enforces the restriction.
 pub fn data_keys(secret: &str) -> Result<Vec<Identity>> {
-    parsed(secret, read_key_file)
+    parse_secret(secret, read_key_file)
 }
 
 /// Parses a secret into its data keys and the files to which the owner has granted access.
-fn grant(secret: &str) -> Result<DataGrant> {
-    parsed(secret, DataGrant::read)
+fn parse_grant(secret: &str) -> Result<DataGrant> {
+    parse_secret(secret, DataGrant::read)
 }
 
-fn parsed<T>(secret: &str, parse: impl Fn(&str) -> crypto::Result<T>) -> Result<T> {
+fn parse_secret<T>(secret: &str, parse: impl Fn(&str) -> crypto::Result<T>) -> Result<T> {
     let invalid = |why: &dyn std::fmt::Display| {
         let message = format!("The secret is not a data key created by `cgs data keygen`: {why}.");
         SidecarError::input("DataKeyInvalid", message)
@@ -96,10 +96,10 @@ pub async fn open_granted(secret: &str, file: &Path) -> Result<OpenData> {
 
 /// Opens whichever of the candidate files the granted key decrypts. Runs on a blocking thread, since the storage may be
 /// slow.
-pub(crate) async fn open(secret: &str, found: FoundFiles) -> Result<OpenData> {
-    let grant = grant(secret)?;
+pub(crate) async fn open(secret: &str, found: CandidateFiles) -> Result<OpenData> {
+    let grant = parse_grant(secret)?;
     let opened = spawn_blocking(move || OpenData::one_of(&grant, found)).await;
-    opened.unwrap_or_else(|why| Err(SidecarError::answer(why)))
+    opened.unwrap_or_else(|why| Err(SidecarError::invalid_response(why)))
 }
 
 /// A reader that decrypts data as a stream, holding only one chunk in memory.
@@ -124,7 +124,7 @@ pub(crate) struct OpenedFile {
 
 impl OpenData {
     /// Opens the one candidate file that matches the grant.
-    fn one_of(grant: &DataGrant, found: FoundFiles) -> Result<Self> {
+    fn one_of(grant: &DataGrant, found: CandidateFiles) -> Result<Self> {
         let names: Vec<String> = found.files.iter().map(ToString::to_string).collect();
         let mut opened = Vec::new();
         let mut refused = None;
@@ -150,10 +150,10 @@ impl OpenData {
 
     fn new(grant: &DataGrant, file: EncryptedFile) -> Result<Self> {
         let name = file.to_string();
-        let fault = |why: io::Error| fault(&name, &why);
+        let fault = |why: io::Error| read_error(&name, &why);
         let length = file.length().map_err(fault)?;
         let input = file.open(None).map_err(fault)?;
-        let input = versioned(input, length, &grant.files).map_err(fault)?;
+        let input = with_version_check(input, length, &grant.files).map_err(fault)?;
         let content = Decryptor::new(&grant.keys, input).map_err(|why| fault(why.into()))?;
         granted::check(&grant.files, content.label(), &file)?;
         let opened = length.filter(|_| file.can_seek()).map(|length| {
@@ -195,9 +195,9 @@ impl OpenData {
     }
 
     /// Reads the next chunk, up to `most` bytes. Returns an empty chunk at the end of the data.
-    pub(crate) fn piece(&mut self, most: u64) -> io::Result<Vec<u8>> {
-        let most = most.min(PIECE as u64);
-        let mut piece = Vec::with_capacity(usize::try_from(most).unwrap_or(PIECE));
+    pub(crate) fn read_chunk(&mut self, most: u64) -> io::Result<Vec<u8>> {
+        let most = most.min(CHUNK_LEN as u64);
+        let mut piece = Vec::with_capacity(usize::try_from(most).unwrap_or(CHUNK_LEN));
         self.content.by_ref().take(most).read_to_end(&mut piece)?;
         Ok(piece)
     }
@@ -224,13 +224,13 @@ impl OpenedFile {
     /// immediately.
     pub(crate) fn read_from(&self, offset: u64, end: Option<u64>) -> Result<OpenData> {
         let name = self.file.to_string();
-        let fault = |why: io::Error| fault(&name, &why);
+        let fault = |why: io::Error| read_error(&name, &why);
         let length = self.file.length().map_err(fault)?;
         // For a version-restricted grant, whole chunks must be verified, so do not limit the fetched range.
         let is_versioned = matches!(self.files, GrantedFiles::Only(_));
         let end = end.filter(|_| !is_versioned).map(|end| self.parts.end_in_file(end));
         let input = self.file.open(end).map_err(fault)?;
-        let input = versioned(input, length, &self.files).map_err(fault)?;
+        let input = with_version_check(input, length, &self.files).map_err(fault)?;
         let content = self.parts.read_from(offset, input).map_err(|why| fault(why.into()))?;
         Ok(OpenData {
             name: name.clone(),
@@ -242,7 +242,11 @@ impl OpenedFile {
 }
 
 /// Wraps `input` so that every chunk is verified, if the grant is restricted to one version of the file.
-fn versioned(input: Box<dyn ReadSeek>, length: Option<u64>, files: &GrantedFiles) -> io::Result<Box<dyn ReadSeek>> {
+fn with_version_check(
+    input: Box<dyn ReadSeek>,
+    length: Option<u64>,
+    files: &GrantedFiles,
+) -> io::Result<Box<dyn ReadSeek>> {
     let GrantedFiles::Only(version) = files else {
         return Ok(input);
     };
@@ -252,7 +256,7 @@ fn versioned(input: Box<dyn ReadSeek>, length: Option<u64>, files: &GrantedFiles
 }
 
 /// Converts an I/O error from reading `file` into a sidecar error with a machine-readable code.
-pub(crate) fn fault(file: &str, why: &io::Error) -> SidecarError {
+pub(crate) fn read_error(file: &str, why: &io::Error) -> SidecarError {
     let cause = why.get_ref();
     if let Some(why) = cause.and_then(|cause| cause.downcast_ref::<ExchangedData>()) {
         let message = format!(
@@ -261,7 +265,7 @@ pub(crate) fn fault(file: &str, why: &io::Error) -> SidecarError {
         );
         return SidecarError::input("DataExchanged", message);
     }
-    if let Some(why) = cause.and_then(|cause| cause.downcast_ref::<Unreachable>()) {
+    if let Some(why) = cause.and_then(|cause| cause.downcast_ref::<StorageUnreachable>()) {
         let file = file.to_owned();
         let why = why.to_string();
         return SidecarError::Storage { file, why };

@@ -43,7 +43,7 @@ pub struct Digests {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct DiscoveryAnswer {
+struct DiscoveryResponse {
     report: Option<Value>,
     report_data_payload: String,
 }
@@ -105,7 +105,7 @@ impl Discovery {
     }
 
     fn check(&self, answer: &[u8], host_data: &[String]) -> Result<Certificate, String> {
-        let answer: DiscoveryAnswer =
+        let answer: DiscoveryResponse =
             serde_json::from_slice(answer).map_err(|why| format!("invalid response: {why}"))?;
         let payload = BASE64_STANDARD
             .decode(&answer.report_data_payload)
@@ -187,7 +187,7 @@ mod tests {
 
     /// Returns genuine evidence and the payload that it binds. The payload is a public key rather than a certificate,
     /// so discovery verifies the report but then fails to parse the payload.
-    fn genuine() -> (Value, String) {
+    fn genuine_evidence() -> (Value, String) {
         let data = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation/caci/encryption");
         let canned: Value = serde_json::from_slice(&std::fs::read(data.join("attestation.json")).unwrap()).unwrap();
         (
@@ -196,7 +196,7 @@ mod tests {
         )
     }
 
-    fn answer(report: &Value, payload: &str) -> Vec<u8> {
+    fn response_body(report: &Value, payload: &str) -> Vec<u8> {
         json!({"platform": "snp", "report": report, "reportDataPayload": BASE64_STANDARD.encode(payload)})
             .to_string()
             .into()
@@ -204,10 +204,10 @@ mod tests {
 
     #[test]
     fn discovery_requires_expected_host_data_and_bound_payload() {
-        let (report, bound) = genuine();
+        let (report, bound) = genuine_evidence();
         let refused = |host_data: &str, report: &Value, payload: &str| {
             discovery(host_data)
-                .check(&answer(report, payload), &[host_data.into()])
+                .check(&response_body(report, payload), &[host_data.into()])
                 .unwrap_err()
         };
         assert!(
@@ -218,7 +218,11 @@ mod tests {
         assert!(refused(ALLOW_ALL[1], &report, &bound).contains("x-ms-sevsnpvm-hostdata is"));
         assert!(refused(&"0".repeat(64), &Value::Null, "{}").contains("did not present any evidence"));
         let several = ALLOW_ALL.map(String::from);
-        let of_several = |report| discovery("").check(&answer(report, &bound), &several).unwrap_err();
+        let of_several = |report| {
+            discovery("")
+                .check(&response_body(report, &bound), &several)
+                .unwrap_err()
+        };
         assert!(
             of_several(&report).starts_with("invalid payload: "),
             "one of the host data is enough"
@@ -248,7 +252,7 @@ mod tests {
         let payload = json!({
             "serviceCert": certificate.to_pem(), "constitutionDigest": "sha256:1", "jsappBundleDigest": "sha256:2",
         });
-        let answer = answer(&Value::Null, &payload.to_string());
+        let answer = response_body(&Value::Null, &payload.to_string());
         let mut discovery = discovery(ALLOW_ALL[1]);
         assert_eq!(discovery.check(&answer, &[ALLOW_ALL[1].into()]).unwrap(), certificate);
         let digests = |constitution: &str, two: &str| {

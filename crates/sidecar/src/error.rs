@@ -17,7 +17,7 @@ pub type Result<T, E = SidecarError> = std::result::Result<T, E>;
 pub enum SidecarError {
     /// A request to the service failed. The message distinguishes rejected evidence, a history that does not match the
     /// pinned receipt, and an unreachable service.
-    #[error("{}", of_service(.0))]
+    #[error("{}", service_error_message(.0))]
     Service(#[from] ClientError),
     /// The attestation evidence could not be obtained.
     #[error("attestation evidence is required but could not be obtained: {0}")]
@@ -76,7 +76,7 @@ pub enum SidecarError {
 
 /// Formats a client error for a clean room. The client's default advice does not apply, because a clean room has no
 /// profile and cannot run `cgs login`.
-fn of_service(error: &ClientError) -> String {
+fn service_error_message(error: &ClientError) -> String {
     match error {
         ClientError::Refused { code, .. } if code == EVIDENCE_REFUSED => {
             format!("the service rejected this clean room's evidence: {error}")
@@ -144,11 +144,11 @@ impl SidecarError {
     }
 
     /// Returns whether the service requires evidence that binds a new nonce.
-    pub(crate) fn wants_nonce(&self) -> bool {
+    pub(crate) fn needs_nonce(&self) -> bool {
         matches!(self, Self::Service(why) if matches!(why.code(), Some("NonceMissing" | "NonceUnknown")))
     }
 
-    pub(crate) fn answer(why: impl std::fmt::Display) -> Self {
+    pub(crate) fn invalid_response(why: impl std::fmt::Display) -> Self {
         Self::Answer(why.to_string())
     }
 }

@@ -21,7 +21,7 @@ pub(crate) async fn obtain(
 ) -> Result<Box<dyn ParsedEvidence>> {
     let key = public_pem.as_bytes();
     let machine = match source.any_evidence(key, nonce).await {
-        Err(why) if is_unreachable(&why) => match of_machine()? {
+        Err(why) if is_unreachable(&why) => match builtin_source()? {
             Some(machine) => machine.any_evidence(key, nonce).await?,
             None => return Err(why),
         },
@@ -51,9 +51,9 @@ fn is_unreachable(why: &EvidenceError) -> bool {
 
 /// Returns the machine's built-in evidence source, if any. One instance is shared by all requests, because it caches
 /// Intel's collateral.
-fn of_machine() -> Result<Option<&'static dyn Source>> {
+fn builtin_source() -> Result<Option<&'static dyn Source>> {
     static FOUND: OnceLock<Box<dyn Source>> = OnceLock::new();
-    Ok(find_once(&FOUND, find)?.map(|source| &**source))
+    Ok(find_once(&FOUND, detect_builtin_source)?.map(|source| &**source))
 }
 
 /// Returns NVIDIA's attestation tool if the machine has GPUs. One instance is shared by all requests, because it caches
@@ -76,7 +76,7 @@ fn find_once<T>(found: &OnceLock<T>, find: impl FnOnce() -> Result<Option<T>>) -
 
 /// Detects a built-in evidence source: the Google Confidential Space launcher, or the kernel of a TDX guest. TDX quotes
 /// are sent to Intel Trust Authority if the environment has an API key for it.
-fn find() -> Result<Option<Box<dyn Source>>> {
+fn detect_builtin_source() -> Result<Option<Box<dyn Source>>> {
     let launcher = Path::new(ConfidentialSpace::DEFAULT_SOCKET);
     if launcher.exists() {
         return Ok(Some(Box::new(ConfidentialSpace::at(launcher)?)));

@@ -22,7 +22,7 @@ use http::Method;
 use tokio::sync::Notify;
 
 use crate::{Discovery, Result, Secret, SidecarError};
-use identity::{Anchor, Identity};
+use identity::{KnownIdentity, TrustAnchor};
 
 /// Maximum duration of one attempt to connect to the service or check its history.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -207,7 +207,7 @@ impl Link {
         let answer = self.live.send(retry == Retry::Idempotent, request).await?;
         match answer.success() {
             Err(ClientError::Refused { status, code, message }) if code == RESUMING_CODE => {
-                let message = match self.awaited().await {
+                let message = match self.unconfirmed_members().await {
                     Some(names) => format!("{message} Awaited: {names}."),
                     None => message,
                 };
@@ -218,7 +218,7 @@ impl Link {
     }
 
     /// Returns the names of the members that have not yet confirmed the service's last restart.
-    async fn awaited(&self) -> Option<String> {
+    async fn unconfirmed_members(&self) -> Option<String> {
         let service = self.live.service().await.ok()?;
         let (status, members) = tokio::join!(service.resume_status(), service.members());
         let awaited = status.ok()??.awaited;
@@ -243,13 +243,13 @@ struct PinnedSource {
 
 #[derive(Debug, Default)]
 struct SourceState {
-    identity: Identity,
+    identity: KnownIdentity,
     /// The node URLs that the service published when it was last opened, or the URLs inherited from a previous clean
     /// room.
     addresses: Vec<String>,
     pin: Option<Pin>,
     /// The fork that was detected, if any. While it applies, no requests are sent.
-    refusal: Option<Refusal>,
+    refusal: Option<ForkBlock>,
 }
 
 impl ServiceError for SidecarError {
@@ -276,7 +276,7 @@ impl ServiceSource for PinnedSource {
                 opened => opened,
             }
         };
-        self.in_time(opening).await
+        self.with_timeout(opening).await
     }
 
     async fn keep_pin(&self, service: &Service) -> Result<()> {
@@ -299,7 +299,7 @@ impl ServiceSource for PinnedSource {
             self.restarted.notify_one();
             self.remember_fork(checked)
         };
-        self.in_time(check).await
+        self.with_timeout(check).await
     }
 
     /// Blocks requests to a service that has lost transactions.
@@ -308,7 +308,7 @@ impl ServiceSource for PinnedSource {
     /// requests are sent until the process is restarted without the pinned receipt.
     fn admits(&self) -> Result<bool> {
         match &self.state().refusal {
-            Some(refusal) if refusal.holds() => Err(ClientError::Forked {
+            Some(refusal) if refusal.is_in_effect() => Err(ClientError::Forked {
                 fork: refusal.fork().clone(),
             }
             .into()),
@@ -322,7 +322,7 @@ impl ServiceSource for PinnedSource {
 }
 
 impl PinnedSource {
-    async fn in_time<T>(&self, attempt: impl Future<Output = Result<T>>) -> Result<T> {
+    async fn with_timeout<T>(&self, attempt: impl Future<Output = Result<T>>) -> Result<T> {
         let late = |_| ClientError::Unreachable {
             url: self.url.clone(),
             why: format!("the service was not ready within {ATTEMPT_TIMEOUT:?}"),
@@ -330,7 +330,7 @@ impl PinnedSource {
         tokio::time::timeout(ATTEMPT_TIMEOUT, attempt).await.map_err(late)?
     }
 
-    async fn open_with(&self, anchor: Anchor, earlier: Option<&Service>) -> Result<Service> {
+    async fn open_with(&self, anchor: TrustAnchor, earlier: Option<&Service>) -> Result<Service> {
         let mut connection = Connection::new(&self.url, anchor.certificate.clone(), None)?
             .requiring_if_given(self.nodes.as_ref())?
             .also_at(&self.others)?;
@@ -363,7 +363,7 @@ impl PinnedSource {
         if let Err(ClientError::Forked { fork }) = &outcome {
             tracing::error!(%fork, "the service's history does not match the pinned receipt; blocking requests");
             let mut state = self.state();
-            state.refusal = Some(Refusal::new(fork.clone(), state.refusal.take()));
+            state.refusal = Some(ForkBlock::new(fork.clone(), state.refusal.take()));
         }
         Ok(outcome?)
     }
@@ -399,20 +399,20 @@ async fn newer_pin(service: &Service, pin: Option<&Pin>) -> client::Result<Optio
 /// The only requests sent are periodic rechecks, since a missing transaction may still appear, for example if a node is
 /// lagging. A conflicting receipt proves a fork and makes the block permanent.
 #[derive(Debug)]
-struct Refusal {
+struct ForkBlock {
     fork: Fork,
     pause: Duration,
     since: Instant,
 }
 
-impl Refusal {
+impl ForkBlock {
     /// Records a detected fork, taking over the backoff from the `earlier` block, if any.
     fn new(fork: Fork, earlier: Option<Self>) -> Self {
         let since = Instant::now();
         match earlier {
             Some(earlier) if earlier.is_final() => earlier,
             // Do not increase the delay, since several callers may report the result of the same check.
-            Some(earlier) if earlier.holds() => Self { fork, ..earlier },
+            Some(earlier) if earlier.is_in_effect() => Self { fork, ..earlier },
             Some(earlier) => Self {
                 fork,
                 pause: (earlier.pause * 2).min(MAX_PAUSE),
@@ -432,7 +432,7 @@ impl Refusal {
     }
 
     /// Returns whether the block is still in effect, so that no recheck is due.
-    fn holds(&self) -> bool {
+    fn is_in_effect(&self) -> bool {
         self.is_final() || self.since.elapsed() < self.pause
     }
 
@@ -454,8 +454,8 @@ mod tests {
         }
     }
 
-    fn expired(refusal: Refusal) -> Refusal {
-        Refusal {
+    fn expired(refusal: ForkBlock) -> ForkBlock {
+        ForkBlock {
             since: Instant::now().checked_sub(refusal.pause).unwrap(),
             ..refusal
         }
@@ -463,18 +463,18 @@ mod tests {
 
     #[test]
     fn missing_transaction_is_rechecked_with_backoff() {
-        let mut refusal = Refusal::new(missing(), None);
+        let mut refusal = ForkBlock::new(missing(), None);
         let mut pauses = Vec::new();
         for _ in 0..8 {
-            assert!(refusal.holds());
+            assert!(refusal.is_in_effect());
             pauses.push(refusal.pause.as_secs());
             let again = expired(refusal);
-            assert!(!again.holds());
-            refusal = Refusal::new(missing(), Some(again));
+            assert!(!again.is_in_effect());
+            refusal = ForkBlock::new(missing(), Some(again));
         }
         assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 60, 60]);
         let pause = refusal.pause;
-        assert_eq!(Refusal::new(missing(), Some(refusal)).pause, pause, "the same check");
+        assert_eq!(ForkBlock::new(missing(), Some(refusal)).pause, pause, "the same check");
     }
 
     #[test]
@@ -486,8 +486,8 @@ mod tests {
             pinned: field("a"),
             got: field("b"),
         };
-        let refusal = expired(Refusal::new(differs.clone(), Some(Refusal::new(missing(), None))));
-        assert!(refusal.holds());
-        assert_eq!(Refusal::new(missing(), Some(refusal)).fork(), &differs);
+        let refusal = expired(ForkBlock::new(differs.clone(), Some(ForkBlock::new(missing(), None))));
+        assert!(refusal.is_in_effect());
+        assert_eq!(ForkBlock::new(missing(), Some(refusal)).fork(), &differs);
     }
 }

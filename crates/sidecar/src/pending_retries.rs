@@ -11,7 +11,7 @@ use client::ClientError;
 use crate::{Result, SidecarError};
 
 /// How long the service recognises a repeated request ID.
-pub(crate) const REPEATABLE: Duration = Duration::from_secs(600);
+pub(crate) const DEDUPLICATION_WINDOW: Duration = Duration::from_secs(600);
 
 /// Maximum number of unanswered requests to remember.
 const MAX_REQUESTS: usize = 256;
@@ -39,12 +39,12 @@ pub(crate) struct PendingRequest<'a> {
     requests: &'a UnansweredRequests,
     item: &'a str,
     pub(crate) request: CountedRequest,
-    progress: Progress,
+    progress: AttemptStatus,
 }
 
 /// What is known about the outcome of the current attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Progress {
+enum AttemptStatus {
     /// The service may have processed the attempt. This is the initial state, because the workload can cancel at any
     /// time and ask again.
     Unknown,
@@ -84,13 +84,13 @@ impl UnansweredRequests {
             requests: self,
             item,
             request,
-            progress: Progress::Unknown,
+            progress: AttemptStatus::Unknown,
         }
     }
 
     fn remember(&self, item: &str, request: CountedRequest) {
         let mut requests = self.lock();
-        requests.retain(|_, earlier| earlier.since.elapsed() < REPEATABLE);
+        requests.retain(|_, earlier| earlier.since.elapsed() < DEDUPLICATION_WINDOW);
         if requests.len() < MAX_REQUESTS {
             requests.insert(item.to_owned(), request);
         }
@@ -112,7 +112,7 @@ impl PendingRequest<'_> {
     /// returns [`ClientError::OutcomeUnknown`] instead.
     pub(crate) fn settle<T>(mut self, outcome: Result<T>) -> Result<T> {
         self.progress = match &outcome {
-            Ok(_) => Progress::Answered,
+            Ok(_) => AttemptStatus::Answered,
             Err(why) => progress_after(why),
         };
         match outcome {
@@ -132,26 +132,26 @@ impl PendingRequest<'_> {
 
 impl Drop for PendingRequest<'_> {
     fn drop(&mut self) {
-        self.request.may_be_done |= self.progress == Progress::Unknown;
-        if self.request.may_be_done && self.progress != Progress::Answered {
+        self.request.may_be_done |= self.progress == AttemptStatus::Unknown;
+        if self.request.may_be_done && self.progress != AttemptStatus::Answered {
             self.requests.remember(self.item, self.request.clone());
         }
     }
 }
 
 /// Infers from an error whether the service may have processed the attempt.
-fn progress_after(why: &SidecarError) -> Progress {
+fn progress_after(why: &SidecarError) -> AttemptStatus {
     match why {
-        SidecarError::Service(why) if why.is_outcome_unknown() => Progress::Unknown,
+        SidecarError::Service(why) if why.is_outcome_unknown() => AttemptStatus::Unknown,
         // Like a 4xx status, a 503 response guarantees that the request had no effect.
         SidecarError::Service(ClientError::Refused {
             status: ..=499 | 503, ..
-        }) => Progress::Nothing,
+        }) => AttemptStatus::Nothing,
         SidecarError::Service(
             ClientError::Refused { .. } | ClientError::Malformed { .. } | ClientError::TooLong { .. },
         )
-        | SidecarError::Answer(_) => Progress::Unknown,
-        _ => Progress::Nothing,
+        | SidecarError::Answer(_) => AttemptStatus::Unknown,
+        _ => AttemptStatus::Nothing,
     }
 }
 
@@ -189,7 +189,7 @@ mod tests {
     /// Simulates a request for `item` with the given outcome. Returns the request ID and the error that the workload
     /// would see.
     fn ask(requests: &UnansweredRequests, item: &str, outcome: Result<()>) -> (String, Option<SidecarError>) {
-        let pending = requests.next(item, format!("/{item}"), REPEATABLE).unwrap();
+        let pending = requests.next(item, format!("/{item}"), DEDUPLICATION_WINDOW).unwrap();
         let id = pending.request.id.clone();
         (id, pending.settle(outcome).err())
     }
@@ -204,7 +204,7 @@ mod tests {
         for outcome in [lost(), unsent(), refused(403), refused(503), refused(500), Ok(())] {
             assert_eq!(ask(&requests, "a", outcome).0, first);
         }
-        let next = requests.next("a", String::new(), REPEATABLE).unwrap();
+        let next = requests.next("a", String::new(), DEDUPLICATION_WINDOW).unwrap();
         assert_ne!(next.request.id, first);
         let other = ask(&requests, "a", Ok(())).0;
         assert_ne!(other, next.request.id, "two requests at the same time are two");
@@ -235,7 +235,7 @@ mod tests {
     fn cancelled_request_counts_as_unanswered() {
         let requests = UnansweredRequests::default();
         let given_up = requests
-            .next("a", String::new(), REPEATABLE)
+            .next("a", String::new(), DEDUPLICATION_WINDOW)
             .unwrap()
             .request
             .id

@@ -11,34 +11,34 @@ use client::Question;
 use crate::Committed;
 
 /// How long to cache a contract's open questions if the service requires fresh evidence for every request.
-const KEPT_FOR: Duration = Duration::from_secs(10);
+const CACHE_TTL: Duration = Duration::from_secs(10);
 
 /// Maximum number of contracts whose questions are cached.
 const MAX_CONTRACTS: usize = 64;
 
 /// Caches the open questions that were fetched with fresh evidence, keyed by request path.
 #[derive(Debug, Default)]
-pub(crate) struct KeptQuestions(Mutex<BTreeMap<String, ReadQuestions>>);
+pub(crate) struct QuestionCache(Mutex<BTreeMap<String, QuestionCacheEntry>>);
 
 #[derive(Debug)]
-struct ReadQuestions {
+struct QuestionCacheEntry {
     questions: Committed<Vec<Question>>,
     since: Instant,
 }
 
-impl KeptQuestions {
+impl QuestionCache {
     pub(crate) fn get(&self, path: &str) -> Option<Committed<Vec<Question>>> {
         let kept = self.lock();
         let read = kept.get(path)?;
-        (read.since.elapsed() < KEPT_FOR).then(|| read.questions.clone())
+        (read.since.elapsed() < CACHE_TTL).then(|| read.questions.clone())
     }
 
-    pub(crate) fn keep(&self, path: String, questions: Committed<Vec<Question>>) {
+    pub(crate) fn insert(&self, path: String, questions: Committed<Vec<Question>>) {
         let mut kept = self.lock();
-        kept.retain(|_, read| read.since.elapsed() < KEPT_FOR);
+        kept.retain(|_, read| read.since.elapsed() < CACHE_TTL);
         if kept.len() < MAX_CONTRACTS {
             let since = Instant::now();
-            kept.insert(path, ReadQuestions { questions, since });
+            kept.insert(path, QuestionCacheEntry { questions, since });
         }
     }
 
@@ -46,7 +46,7 @@ impl KeptQuestions {
         self.lock().remove(path);
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, ReadQuestions>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, QuestionCacheEntry>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -57,12 +57,12 @@ mod tests {
 
     #[test]
     fn questions_are_cached_until_invalidated() {
-        let kept = KeptQuestions::default();
+        let kept = QuestionCache::default();
         let none = Committed {
             value: Vec::new(),
             transaction: None,
         };
-        kept.keep("/trial".into(), none.clone());
+        kept.insert("/trial".into(), none.clone());
         assert_eq!(kept.get("/trial"), Some(none));
         assert_eq!(kept.get("/study"), None);
         kept.forget("/trial");

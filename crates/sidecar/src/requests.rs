@@ -18,7 +18,7 @@ use crate::{
     credentials::BodyFields,
     link::Retry,
     path::{query, segment},
-    pending_retries::{PendingRequest, REPEATABLE},
+    pending_retries::{DEDUPLICATION_WINDOW, PendingRequest},
 };
 pub use budgets::{AnalysisRun, AnalysisText, Charged};
 pub use results::{Announced, NewResult};
@@ -80,7 +80,7 @@ impl CleanRoom {
     pub async fn store_secret(&self, name: &str, value: &str) -> Result<Committed<String>> {
         #[derive(Deserialize)]
         #[serde(rename_all = "camelCase")]
-        struct Stored {
+        struct StoreSecretResponse {
             secret_id: String,
         }
         let path = format!("secrets/{}", segment("secret name", name)?);
@@ -92,7 +92,7 @@ impl CleanRoom {
                 Retry::Idempotent,
             )
             .await?;
-        Ok(parse::<Stored>(&answer)?.map(|stored| stored.secret_id))
+        Ok(parse::<StoreSecretResponse>(&answer)?.map(|stored| stored.secret_id))
     }
 
     /// Adds claims to or removes claims from a delegate's policy.
@@ -182,7 +182,7 @@ impl CleanRoom {
             .collect();
         let path = self.path(&format!("events{}", query(&given)?))?;
         let item = format!("{path} {}", hex::encode(crypto::sha256(data.to_string().as_bytes())));
-        let body = self.credentials.signed_body(data, since_1970().as_millis()).await?;
+        let body = self.credentials.signed_body(data, unix_time().as_millis()).await?;
         match self.send_once(&item, path.clone(), body.clone(), request).await {
             Err(SidecarError::Service(ClientError::Refused {
                 status: METHOD_NOT_ALLOWED,
@@ -215,9 +215,9 @@ impl CleanRoom {
     /// See [`Self::secret`].
     pub async fn certificate(&self, wanted: &Value) -> Result<Committed<Value>> {
         let path = self.path("ca/generateEndorsedCert")?;
-        let body = self.credentials.signed_body(wanted, since_1970().as_millis()).await?;
+        let body = self.credentials.signed_body(wanted, unix_time().as_millis()).await?;
         let answer = self
-            .send_counted(&format!("{path} {wanted}"), path, body, REPEATABLE)
+            .send_counted(&format!("{path} {wanted}"), path, body, DEDUPLICATION_WINDOW)
             .await?;
         self.unwrap(&answer)?.try_map(json)
     }
@@ -231,7 +231,7 @@ impl CleanRoom {
         body.insert("payload".into(), BASE64_STANDARD.encode(payload).into());
         let path = self.path("signing/sign")?;
         let item = format!("{path} {}", hex::encode(crypto::sha256(payload)));
-        let answer = self.send_counted(&item, path, body, REPEATABLE).await?;
+        let answer = self.send_counted(&item, path, body, DEDUPLICATION_WINDOW).await?;
         self.unwrap(&answer)
     }
 
@@ -263,7 +263,8 @@ impl CleanRoom {
         let told = self.fetch_wrapped("text").await?.try_map(json)?;
         told.try_map(|sealed| {
             let document = sealed.get("document").and_then(Value::as_str).unwrap_or_default();
-            serde_json::from_str(document).map_err(|_| SidecarError::answer("the contract text is not valid JSON"))
+            serde_json::from_str(document)
+                .map_err(|_| SidecarError::invalid_response("the contract text is not valid JSON"))
         })
     }
 
@@ -299,7 +300,12 @@ impl CleanRoom {
     async fn fetch_wrapped(&self, rest: &str) -> Result<Committed<Secret>> {
         let path = self.path(rest)?;
         let answer = self
-            .send_counted(&path.clone(), path, self.credentials.body_with_key().await?, REPEATABLE)
+            .send_counted(
+                &path.clone(),
+                path,
+                self.credentials.body_with_key().await?,
+                DEDUPLICATION_WINDOW,
+            )
             .await?;
         self.unwrap(&answer)
     }
@@ -316,7 +322,7 @@ impl CleanRoom {
     /// Like [`Self::send_counted`], but uses the workload's own request ID if it supplied one.
     async fn send_once(&self, item: &str, path: String, body: BodyFields, id: Option<&str>) -> Result<Answer> {
         let Some(id) = id else {
-            return self.send_counted(item, path, body, REPEATABLE).await;
+            return self.send_counted(item, path, body, DEDUPLICATION_WINDOW).await;
         };
         if id.is_empty() || id.len() > MAX_ID_BYTES {
             let message = format!("requestId must be 1 to {MAX_ID_BYTES} bytes long.");
@@ -325,7 +331,7 @@ impl CleanRoom {
         // Hash the workload's ID, because the service accepts only hex digits.
         let id = hex::encode(crypto::sha256(id.as_bytes()));
         let item = format!("{item} {id}");
-        let pending = self.unanswered.next_with_id(&item, path, REPEATABLE, id);
+        let pending = self.unanswered.next_with_id(&item, path, DEDUPLICATION_WINDOW, id);
         self.send_pending(pending, body).await
     }
 
@@ -350,7 +356,7 @@ impl CleanRoom {
     /// Sends signed data with evidence.
     async fn send_signed(&self, method: Method, rest: &str, data: &Value, retry: Retry) -> Result<Answer> {
         let path = self.path(rest)?;
-        let body = self.credentials.signed_body(data, since_1970().as_millis()).await?;
+        let body = self.credentials.signed_body(data, unix_time().as_millis()).await?;
         self.send(method, &path, body, retry).await
     }
 
@@ -390,7 +396,7 @@ impl CleanRoom {
         };
         for _ in 0..MAX_NONCES {
             match send(body).await {
-                Err(why) if why.wants_nonce() => body.extend(self.credentials.fresh_proof(&self.nonce().await?).await?),
+                Err(why) if why.needs_nonce() => body.extend(self.credentials.fresh_proof(&self.nonce().await?).await?),
                 settled => return settled,
             }
         }
@@ -400,7 +406,7 @@ impl CleanRoom {
     /// Requests a single-use nonce, which is valid for a few minutes.
     async fn nonce(&self) -> Result<[u8; 32]> {
         #[derive(Deserialize)]
-        struct Given {
+        struct NonceResponse {
             nonce: String,
         }
         let answer = self
@@ -408,11 +414,11 @@ impl CleanRoom {
             .send((Method::GET, "/app/nonce"), Body::Empty, None, Retry::Idempotent)
             .await?;
         let nonce = BASE64_STANDARD
-            .decode(parse::<Given>(&answer)?.value.nonce)
-            .map_err(SidecarError::answer)?;
+            .decode(parse::<NonceResponse>(&answer)?.value.nonce)
+            .map_err(SidecarError::invalid_response)?;
         nonce
             .try_into()
-            .map_err(|_| SidecarError::answer("the nonce is not 32 bytes long"))
+            .map_err(|_| SidecarError::invalid_response("the nonce is not 32 bytes long"))
     }
 
     fn unwrap(&self, answer: &Answer) -> Result<Committed<Secret>> {
@@ -420,7 +426,7 @@ impl CleanRoom {
     }
 }
 
-fn since_1970() -> Duration {
+fn unix_time() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
@@ -436,10 +442,10 @@ fn without_value(answer: &Answer) -> Committed<()> {
 fn recorded_event(answer: &Answer) -> Result<Committed<()>> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
-    struct Recorded {
+    struct RecordEventResponse {
         transaction_id: Option<String>,
     }
-    let recorded: Recorded = answer.json("the response")?;
+    let recorded: RecordEventResponse = answer.json("the response")?;
     let earlier = recorded.transaction_id.and_then(|id| id.parse().ok());
     Ok(Committed {
         value: (),
@@ -457,7 +463,8 @@ fn parse<T: DeserializeOwned>(answer: &Answer) -> Result<Committed<T>> {
 #[expect(clippy::needless_pass_by_value, reason = "the shape that try_map wants")]
 fn json(secret: Secret) -> Result<Value> {
     // Discard the parser's error, which could quote the secret.
-    serde_json::from_slice(secret.as_bytes()).map_err(|_| SidecarError::answer("the decrypted value is not valid JSON"))
+    serde_json::from_slice(secret.as_bytes())
+        .map_err(|_| SidecarError::invalid_response("the decrypted value is not valid JSON"))
 }
 
 impl<T> Committed<T> {
@@ -486,14 +493,15 @@ impl CleanRoom {
     /// matches `owner`.
     pub async fn secret_of(&self, owner: &str, name: &str) -> Result<Committed<Secret>> {
         let members = self.members().await?.value;
-        self.secret(&format!("{}_{name}", id_of(owner, &members)?)).await
+        self.secret(&format!("{}_{name}", resolve_member_id(owner, &members)?))
+            .await
     }
 }
 
-fn id_of(owner: &str, members: &Value) -> Result<String> {
+fn resolve_member_id(owner: &str, members: &Value) -> Result<String> {
     let members = members.get("value").cloned().unwrap_or_default();
-    let members: Vec<Member> =
-        serde_json::from_value(members).map_err(|_| SidecarError::answer("the list of members is invalid"))?;
+    let members: Vec<Member> = serde_json::from_value(members)
+        .map_err(|_| SidecarError::invalid_response("the list of members is invalid"))?;
     if members.iter().any(|member| member.id == owner) {
         return Ok(owner.to_owned());
     }
@@ -534,12 +542,12 @@ mod tests {
             member("c4", "a1"),
         ];
         let members = json!({ "value": members });
-        assert_eq!(id_of("ada", &members).unwrap(), "a1");
-        assert_eq!(id_of("a1", &members).unwrap(), "a1");
+        assert_eq!(resolve_member_id("ada", &members).unwrap(), "a1");
+        assert_eq!(resolve_member_id("a1", &members).unwrap(), "a1");
         for (unclear, count) in [("birch", "More than one"), ("cedar", "No member")] {
-            let said = id_of(unclear, &members).unwrap_err().to_string();
+            let said = resolve_member_id(unclear, &members).unwrap_err().to_string();
             assert!(said.contains(count), "{said}");
         }
-        assert!(id_of("ada", &json!({})).is_err());
+        assert!(resolve_member_id("ada", &json!({})).is_err());
     }
 }

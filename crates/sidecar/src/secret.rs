@@ -22,7 +22,8 @@ impl Secret {
     /// # Errors
     /// Returns [`SidecarError::Answer`] if the secret is not valid UTF-8.
     pub fn as_text(&self) -> Result<&str> {
-        std::str::from_utf8(&self.0).map_err(|_| SidecarError::answer("the decrypted value is not valid UTF-8"))
+        std::str::from_utf8(&self.0)
+            .map_err(|_| SidecarError::invalid_response("the decrypted value is not valid UTF-8"))
     }
 }
 

@@ -27,7 +27,7 @@ use prometheus_client::{
 };
 use serde::Serialize;
 use serde_json::{Value, json};
-use strict_input::json::{NotKept, from_kept_json};
+use strict_input::json::{StorableJsonError, from_storable_json};
 use tokio::{net::TcpListener, sync::Notify};
 
 use crate::{
@@ -105,7 +105,7 @@ pub async fn serve_data_from(
         stop.await;
         stopped.notify_one();
     };
-    let app = routes::router(room.clone(), places, Arc::new(Guard::default()));
+    let app = routes::router(room.clone(), places, Arc::new(RequestGuard::default()));
     let grace = async {
         stopping.notified().await;
         tokio::time::sleep(SHUTDOWN_GRACE).await;
@@ -141,12 +141,12 @@ async fn keep_ready(room: &CleanRoom) {
 // Concurrency limits and metrics.
 
 /// Shared state of the middleware that limits concurrent requests and records metrics.
-struct Guard {
+struct RequestGuard {
     limiter: Limiter,
     metrics: Metrics,
 }
 
-impl Default for Guard {
+impl Default for RequestGuard {
     fn default() -> Self {
         Self {
             limiter: Limiter::new(REQUESTS),
@@ -155,7 +155,7 @@ impl Default for Guard {
     }
 }
 
-async fn guard(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
+async fn guard(State(guard): State<Arc<RequestGuard>>, request: Request, next: Next) -> Response {
     let route = request
         .extensions()
         .get::<MatchedPath>()
@@ -206,7 +206,7 @@ impl Metrics {
             .inc();
     }
 
-    fn page(&self) -> String {
+    fn render_page(&self) -> String {
         let mut page = String::new();
         // Writing to a String cannot fail.
         let _ = prometheus_text::encode(&mut page, &self.registry);
@@ -235,7 +235,7 @@ fn empty(committed: &Committed<()>) -> Response {
 }
 
 /// An error response from the sidecar's local API.
-struct Refusal {
+struct SidecarErrorResponse {
     status: StatusCode,
     code: String,
     message: String,
@@ -243,7 +243,7 @@ struct Refusal {
     is_unsent: bool,
 }
 
-impl Refusal {
+impl SidecarErrorResponse {
     fn new(status: StatusCode, code: impl Into<String>, message: impl Into<String>) -> Self {
         Self {
             status,
@@ -254,7 +254,7 @@ impl Refusal {
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for SidecarErrorResponse {
     /// Serialises the error in the same JSON format that the service uses.
     fn into_response(self) -> Response {
         let mut error = json!({ "code": self.code, "message": self.message });
@@ -267,7 +267,7 @@ impl IntoResponse for Refusal {
 
 /// Builds an error response in the same JSON format that the service uses.
 fn refuse(status: StatusCode, code: &str, message: &str) -> Response {
-    Refusal::new(status, code, message).into_response()
+    SidecarErrorResponse::new(status, code, message).into_response()
 }
 
 fn json_text(status: StatusCode, text: String) -> Response {
@@ -281,7 +281,7 @@ fn with_transaction(mut response: Response, transaction: Option<TxId>) -> Respon
     response
 }
 
-impl From<SidecarError> for Refusal {
+impl From<SidecarError> for SidecarErrorResponse {
     /// Passes on the status, code and message of errors from the service. Failures between the sidecar and the service
     /// become 502 or 503, or 504 if the service may have processed the request.
     fn from(why: SidecarError) -> Self {
@@ -318,7 +318,7 @@ impl From<SidecarError> for Refusal {
 
 impl IntoResponse for SidecarError {
     fn into_response(self) -> Response {
-        Refusal::from(self).into_response()
+        SidecarErrorResponse::from(self).into_response()
     }
 }
 
@@ -337,9 +337,9 @@ fn error_code(why: &ClientError) -> &'static str {
 // Request extractors.
 
 /// Extracts the clean room client for the contract that the request selects.
-struct RoomOfRequest(CleanRoom);
+struct RequestCleanRoom(CleanRoom);
 
-impl FromRequestParts<CleanRoom> for RoomOfRequest {
+impl FromRequestParts<CleanRoom> for RequestCleanRoom {
     type Rejection = SidecarError;
 
     async fn from_request_parts(parts: &mut Parts, room: &CleanRoom) -> Result<Self, SidecarError> {
@@ -366,9 +366,9 @@ impl<T: serde::de::DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Par
 }
 
 /// Extracts a JSON request body, regardless of its content type.
-struct Document(Value);
+struct JsonBody(Value);
 
-impl<S: Send + Sync> FromRequest<S> for Document {
+impl<S: Send + Sync> FromRequest<S> for JsonBody {
     type Rejection = Response;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Response> {
@@ -390,8 +390,8 @@ impl<S: Send + Sync> FromRequest<S> for Document {
 
 /// Parses JSON, rejecting numbers that would not round-trip. A leading byte order mark is ignored, as it is by the
 /// service.
-fn parse(body: &[u8]) -> Result<Value, NotKept> {
-    from_kept_json(body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body))
+fn parse(body: &[u8]) -> Result<Value, StorableJsonError> {
+    from_storable_json(body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body))
 }
 
 /// Extracts the bearer token from a request's `Authorization` header.
@@ -416,7 +416,7 @@ mod tests {
 
     use super::*;
 
-    async fn asked(address: std::net::SocketAddr) -> String {
+    async fn get_root(address: std::net::SocketAddr) -> String {
         let mut client = TcpStream::connect(address).await.unwrap();
         client
             .write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")
@@ -429,7 +429,7 @@ mod tests {
 
     #[tokio::test]
     async fn requests_over_limit_are_rejected_immediately() {
-        let watched = Arc::new(Guard::default());
+        let watched = Arc::new(RequestGuard::default());
         let app = Router::new()
             .route("/", get(async || "served"))
             .layer(from_fn_with_state(watched.clone(), guard));
@@ -438,14 +438,14 @@ mod tests {
         tokio::spawn(async move { axum::serve(listener, app).await });
 
         let others = std::iter::from_fn(|| watched.limiter.admit().ok()).collect::<Vec<_>>();
-        let refused = asked(address).await;
+        let refused = get_root(address).await;
         assert!(
             refused.starts_with("HTTP/1.1 503") && refused.contains("retry-after: 1"),
             "{refused}"
         );
         assert!(refused.contains("TooManyRequests"), "{refused}");
         drop(others);
-        assert!(asked(address).await.ends_with("served"));
+        assert!(get_root(address).await.ends_with("served"));
     }
 
     #[test]
@@ -456,7 +456,7 @@ mod tests {
                 code: code.into(),
                 message: String::new(),
             };
-            let refusal = Refusal::from(SidecarError::from(why));
+            let refusal = SidecarErrorResponse::from(SidecarError::from(why));
             (refusal.status.as_u16(), refusal.code)
         };
         assert_eq!(refused("TransactionReplicationFailed"), (504, "OutcomeUnknown".into()));

@@ -106,7 +106,7 @@ impl TokenFile {
             );
             invalid_path(&self.path, &why)
         };
-        let fresh = fresh(&self.path);
+        let fresh = temporary_path(&self.path);
         drop(create(&fresh, self.group).map_err(refused)?);
         fs::remove_file(&fresh).map_err(refused)?;
         Ok(self)
@@ -128,11 +128,11 @@ impl TokenFile {
                 tracing::warn!(%file, %why, "failed to renew the token file; retrying in {:?}", self.retry)
             }
         }
-        self.due = Instant::now() + self.pause(&outcome);
+        self.due = Instant::now() + self.next_delay(&outcome);
     }
 
     /// Returns the delay until the next renewal: half the token's lifetime, or the current backoff after an error.
-    fn pause(&mut self, outcome: &Result<Duration>) -> Duration {
+    fn next_delay(&mut self, outcome: &Result<Duration>) -> Duration {
         match outcome {
             Ok(lifetime) => {
                 self.retry = MIN_BACKOFF;
@@ -197,7 +197,7 @@ fn directory(path: &Path) -> &Path {
 }
 
 /// Returns the temporary path to which a token is written before being renamed into place.
-fn fresh(path: &Path) -> PathBuf {
+fn temporary_path(path: &Path) -> PathBuf {
     let mut name = std::ffi::OsString::from(".");
     name.push(path.file_name().unwrap_or_default());
     name.push(format!(".{}", std::process::id()));
@@ -228,7 +228,7 @@ fn create(fresh: &Path, group: Option<u32>) -> io::Result<File> {
 }
 
 fn write(path: &Path, token: &Secret, group: Option<u32>) -> io::Result<()> {
-    let fresh = fresh(path);
+    let fresh = temporary_path(path);
     let mut file = create(&fresh, group)?;
     let written = file.write_all(token.as_bytes()).and_then(|()| fs::rename(&fresh, path));
     if written.is_err() {
@@ -324,8 +324,8 @@ mod tests {
     #[test]
     fn token_renews_at_half_lifetime_and_retries_with_backoff() {
         let mut file = TokenFile::new("token", request()).unwrap();
-        let seconds = |file: &mut TokenFile, outcome| file.pause(&outcome).as_secs();
-        let failure = || Err(SidecarError::answer("x"));
+        let seconds = |file: &mut TokenFile, outcome| file.next_delay(&outcome).as_secs();
+        let failure = || Err(SidecarError::invalid_response("x"));
         assert_eq!(file.lifetime.as_secs(), 300);
         assert_eq!(seconds(&mut file, Ok(DEFAULT_LIFETIME)), 150);
         let pauses: Vec<_> = (0..7).map(|_| seconds(&mut file, failure())).collect();

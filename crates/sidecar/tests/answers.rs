@@ -7,7 +7,7 @@ mod common;
 
 use std::{net::SocketAddr, path::Path};
 
-use common::{Answers, Keys, SILENCE, Server};
+use common::{CannedResponses, Keys, MockServer, NO_RESPONSE};
 use serde_json::{Value, json};
 use sidecar::{CleanRoom, Credentials, Link, Trust, serve};
 use tokio::{
@@ -18,7 +18,7 @@ use tokio::{
 const EVENTS: &str = "/app/contracts/trial/events";
 
 /// Starts a sidecar that is connected to the mock `service`, and returns its address.
-async fn sidecar(service: &Server, keys: &Keys) -> SocketAddr {
+async fn sidecar(service: &MockServer, keys: &Keys) -> SocketAddr {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation/caci/encryption");
     let credentials = Credentials::canned(&data.join("attestation.json")).unwrap();
     let link = Link::new(&service.url, Trust::Certificate(keys.service.clone()), None).unwrap();
@@ -52,19 +52,24 @@ async fn event(sidecar: SocketAddr, query: &str, body: &str) -> (u16, Value) {
 #[tokio::test]
 async fn event_error_shows_whether_event_may_be_recorded() {
     let keys = Keys::generate();
-    let service = Server::start(&keys, Answers::new()).await;
+    let service = MockServer::start(&keys, CannedResponses::new()).await;
     let sidecar = sidecar(&service, &keys).await;
     let becomes = |status, body: &str| {
         let answer = (status, "", body.to_owned());
-        service.become_node(&keys, Answers::from([(EVENTS.into(), answer)]));
+        service.replace_node(&keys, CannedResponses::from([(EVENTS.into(), answer)]));
     };
     let unsent = (502, json!({"code": "ServiceUnreachable", "isSent": false}));
     let unknown = (504, json!({"code": "OutcomeUnknown"}));
 
-    becomes(SILENCE, "");
+    becomes(NO_RESPONSE, "");
     assert_eq!(event(sidecar, "", "1").await, unknown);
     assert!(
-        service.asked().iter().filter(|path| *path == EVENTS).count() > 1,
+        service
+            .take_requested_paths()
+            .iter()
+            .filter(|path| *path == EVENTS)
+            .count()
+            > 1,
         "it is repeated"
     );
     becomes("200 OK", r#"{"transactionId":"2.7"}"#);
@@ -78,7 +83,7 @@ async fn event_error_shows_whether_event_may_be_recorded() {
 #[tokio::test]
 async fn request_without_body_is_rejected() {
     let keys = Keys::generate();
-    let service = Server::start(&keys, Answers::new()).await;
+    let service = MockServer::start(&keys, CannedResponses::new()).await;
     let sidecar = sidecar(&service, &keys).await;
     assert_eq!(event(sidecar, "", "").await, (400, json!({"code": "InvalidInput"})));
 }

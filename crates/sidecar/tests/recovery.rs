@@ -14,8 +14,8 @@ use std::{path::Path, time::Duration};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{ClientError, Receipt, pin::Pin};
 use common::{
-    Answers, Keys, SILENCE, Server,
-    consortium::{Consortium, Opening, endorsed, recoveries, recovery},
+    CannedResponses, Keys, MockServer, NO_RESPONSE,
+    consortium::{Consortium, OpenServiceProposal, recoveries, recovery, with_endorsements},
     receipt, receipt_path,
 };
 use serde_json::{Value, json};
@@ -44,7 +44,7 @@ async fn refusal(room: &CleanRoom) -> ClientError {
 }
 
 /// Modifies the mock responses so that the service no longer has the pinned transaction.
-fn without_pinned(mut answers: Answers) -> Answers {
+fn without_pinned(mut answers: CannedResponses) -> CannedResponses {
     let invalid = json!({ "error": { "code": "TransactionInvalid", "message": "Invalid" } }).to_string();
     answers.insert(receipt_path("2.5"), ("404 NOT_FOUND", "", invalid));
     answers
@@ -55,23 +55,26 @@ async fn requests_resume_once_service_has_pinned_receipt() {
     let keys = Keys::generate();
     let consortium = Consortium::new();
     let pinned = receipt(&keys, 1);
-    let answers = || consortium.answers(&keys.service, &pinned);
-    let server = Server::start(&keys, without_pinned(answers())).await;
+    let answers = || consortium.responses(&keys.service, &pinned);
+    let server = MockServer::start(&keys, without_pinned(answers())).await;
     let room = clean_room(link(&server.url, &keys, &pinned));
     assert!(matches!(refusal(&room).await, ClientError::Forked { .. }));
-    server.asked();
+    server.take_requested_paths();
     assert!(matches!(refusal(&room).await, ClientError::Forked { .. }));
-    assert!(server.asked().is_empty(), "no request is sent during the pause");
-    server.become_node(&keys, answers());
+    assert!(
+        server.take_requested_paths().is_empty(),
+        "no request is sent during the pause"
+    );
+    server.replace_node(&keys, answers());
     tokio::time::sleep(PAUSE).await;
     room.members().await.unwrap();
 
-    server.become_node(&keys, consortium.answers(&keys.service, &receipt(&keys, 2)));
+    server.replace_node(&keys, consortium.responses(&keys.service, &receipt(&keys, 2)));
     assert!(matches!(
         room.pin().await.unwrap_err(),
         SidecarError::Service(ClientError::Forked { .. })
     ));
-    server.become_node(&keys, answers());
+    server.replace_node(&keys, answers());
     tokio::time::sleep(PAUSE).await;
     assert!(
         matches!(refusal(&room).await, ClientError::Forked { .. }),
@@ -85,17 +88,17 @@ async fn clean_room_follows_recovered_service() {
     let next = Keys::generate();
     let consortium = Consortium::new();
     let pinned = receipt(&keys, 1);
-    let mut before = consortium.answers(&keys.service, &pinned);
-    let signed = json!(consortium.signed_by(&keys)).to_string();
+    let mut before = consortium.responses(&keys.service, &pinned);
+    let signed = json!(consortium.signed_witnesses(&keys)).to_string();
     before.insert("/node/service/witnesses".into(), ("200 OK", "", signed));
-    let server = Server::start(&keys, before).await;
+    let server = MockServer::start(&keys, before).await;
     let running = clean_room(link(&server.url, &keys, &pinned));
     running.pin().await.unwrap();
     let witnesses = running.link().witnesses().unwrap();
-    let opening = Opening::proposed(&consortium.operator, &keys, &next);
-    let mut after = consortium.answers(&next.service, &endorsed(&pinned, &[&keys], &next));
+    let opening = OpenServiceProposal::new(&consortium.operator, &keys, &next);
+    let mut after = consortium.responses(&next.service, &with_endorsements(&pinned, &[&keys], &next));
     after.extend([recoveries(&[recovery(1, &keys, &next, &opening.requests)])]);
-    server.become_node(&next, after);
+    server.replace_node(&next, after);
     running.members().await.unwrap();
     assert_eq!(
         running.link().witnesses().as_ref(),
@@ -111,7 +114,7 @@ async fn clean_room_follows_recovered_service() {
         .unwrap();
     let unsigned = clean_room(link(&server.url, &keys, &pinned));
     assert!(matches!(refusal(&unsigned).await, ClientError::ServiceChanged { .. }));
-    let forged = link(&server.url, &keys, &pinned).with_witnesses(consortium.signed_by(&next));
+    let forged = link(&server.url, &keys, &pinned).with_witnesses(consortium.signed_witnesses(&next));
     assert!(matches!(
         refusal(&clean_room(forged)).await,
         ClientError::ServiceChanged { .. }
@@ -125,18 +128,18 @@ async fn clean_room_prefers_live_service_over_recovered_copy() {
     let next = Keys::generate();
     let consortium = Consortium::new();
     let pinned = receipt(&keys, 1);
-    let opening = Opening::proposed(&consortium.operator, &keys, &next);
-    let mut recovered = consortium.answers(&next.service, &endorsed(&pinned, &[&keys], &next));
+    let opening = OpenServiceProposal::new(&consortium.operator, &keys, &next);
+    let mut recovered = consortium.responses(&next.service, &with_endorsements(&pinned, &[&keys], &next));
     recovered.extend([recoveries(&[recovery(1, &keys, &next, &opening.requests)])]);
-    let copy = Server::start(&next, recovered).await;
-    let silent = (SILENCE, "", String::new());
+    let copy = MockServer::start(&next, recovered).await;
+    let silent = (NO_RESPONSE, "", String::new());
     let lives = ("200 OK", "", "{}".to_owned());
     let busy = [(receipt_path("2.5"), silent), ("/node/commit".into(), lives)];
-    let service = Server::start(&keys, Answers::from(busy)).await;
-    let link = link(&copy.url, &keys, &pinned).with_witnesses(consortium.signed_by(&keys));
+    let service = MockServer::start(&keys, CannedResponses::from(busy)).await;
+    let link = link(&copy.url, &keys, &pinned).with_witnesses(consortium.signed_witnesses(&keys));
     let room = clean_room(link.also_at(std::slice::from_ref(&service.url)).unwrap());
     assert!(matches!(refusal(&room).await, ClientError::ServiceChanged { .. }));
-    service.become_node(&keys, consortium.answers(&keys.service, &pinned));
+    service.replace_node(&keys, consortium.responses(&keys.service, &pinned));
     room.members().await.unwrap();
 }
 
@@ -148,7 +151,7 @@ async fn discovery_after_recovery_requires_member_endorsement() {
     let consortium = Consortium::new();
     let pinned = receipt(&keys, 1);
     let answers = |keys: &Keys, receipt: &Receipt, all: &[Value]| {
-        let mut answers = consortium.answers(&keys.service, receipt);
+        let mut answers = consortium.responses(&keys.service, receipt);
         let payload = STANDARD.encode(json!({ "serviceCert": keys.service.to_pem() }).to_string());
         answers.insert(
             "/report".into(),
@@ -157,7 +160,7 @@ async fn discovery_after_recovery_requires_member_endorsement() {
         answers.extend([recoveries(all)]);
         answers
     };
-    let server = Server::start(&keys, answers(&keys, &pinned, &[])).await;
+    let server = MockServer::start(&keys, answers(&keys, &pinned, &[])).await;
     let discovery = Discovery {
         url: format!("{}/report", server.url),
         host_data: ANY_SOFTWARE.into(),
@@ -165,11 +168,11 @@ async fn discovery_after_recovery_requires_member_endorsement() {
     };
     let room = clean_room(Link::new(&server.url, Trust::Discovery(discovery), None).unwrap());
     room.pin().await.unwrap();
-    let endorsed = endorsed(&pinned, &[&keys], &next);
-    server.become_node(&next, answers(&next, &endorsed, &[]));
+    let endorsed = with_endorsements(&pinned, &[&keys], &next);
+    server.replace_node(&next, answers(&next, &endorsed, &[]));
     assert!(matches!(refusal(&room).await, ClientError::ServiceChanged { .. }));
-    let opening = Opening::proposed(&consortium.operator, &keys, &next);
-    server.become_node(
+    let opening = OpenServiceProposal::new(&consortium.operator, &keys, &next);
+    server.replace_node(
         &next,
         answers(&next, &endorsed, &[recovery(1, &keys, &next, &opening.requests)]),
     );

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use crate::{Result, SignerError, azure::now};
 
 /// Lifetime of an assertion, in seconds. Each assertion is used once, immediately after it is signed.
-const VALIDITY: u64 = 300;
+const VALIDITY_SECONDS: u64 = 300;
 
 /// Adds `iat` and `exp` to `claims` and returns them as a signed JWT that is valid for a few minutes.
 ///
@@ -25,7 +25,7 @@ pub(crate) fn sign(
     };
     let now = now();
     claims.insert("iat".into(), now.into());
-    claims.insert("exp".into(), (now + VALIDITY).into());
+    claims.insert("exp".into(), (now + VALIDITY_SECONDS).into());
     let encode = |value: &Value| BASE64_URL_SAFE_NO_PAD.encode(value.to_string());
     let text = format!("{}.{}", encode(header), encode(&claims.into()));
     let signature = sign(text.as_bytes()).map_err(failed)?;

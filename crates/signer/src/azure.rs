@@ -30,13 +30,13 @@ pub use application::{Application, ApplicationCredential};
 
 const SIGN_IN: &str = "Azure sign-in";
 
-const AUTHORITY: &str = "https://login.microsoftonline.com";
+const DEFAULT_AUTHORITY: &str = "https://login.microsoftonline.com";
 
 /// Characters that are percent-encoded in a tenant name.
 const TENANT_ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.');
 
 /// A cached token is refreshed this long before it expires.
-const MARGIN: Duration = Duration::from_secs(300);
+const REFRESH_MARGIN: Duration = Duration::from_secs(300);
 
 /// Assumed lifetime of a token whose expiry is unknown.
 const UNKNOWN_VALIDITY: Duration = Duration::from_secs(600);
@@ -45,18 +45,18 @@ const UNKNOWN_VALIDITY: Duration = Duration::from_secs(600);
 const MAX_ASSERTION_BYTES: u64 = 1 << 16;
 
 /// Cache of access tokens, keyed by scope and requested tenant.
-static TOKENS: Mutex<BTreeMap<(String, Option<String>), Token>> = Mutex::new(BTreeMap::new());
+static TOKEN_CACHE: Mutex<BTreeMap<(String, Option<String>), Token>> = Mutex::new(BTreeMap::new());
 
 /// Timeout for the Azure CLI, which takes several seconds just to start.
 const CLI_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Scopes that Microsoft's libraries add to every request. `openid` is needed for the response to include an ID token,
 /// and `offline_access` for a refresh token.
-const USUAL_SCOPES: &str = "openid profile offline_access";
+const STANDARD_SCOPES: &str = "openid profile offline_access";
 
 /// Maximum total backoff while the identity provider is overloaded. It is short because a client is waiting for the
 /// member agent to respond in the meantime.
-const PATIENCE: Duration = Duration::from_secs(3);
+const MAX_REFRESH_BACKOFF: Duration = Duration::from_secs(3);
 
 #[derive(Clone)]
 pub(crate) struct Token {
@@ -81,18 +81,18 @@ pub async fn azure_token(scope: &str) -> Result<Zeroizing<String>> {
 /// tenant that the machine is signed in to.
 pub(crate) async fn token(scope: &str, tenant: Option<&str>) -> Result<Zeroizing<String>> {
     let name = (scope.to_owned(), tenant.map(str::to_owned));
-    let known = TOKENS
+    let known = TOKEN_CACHE
         .lock()
         .unwrap_or_else(PoisonError::into_inner)
         .get(&name)
         .cloned();
-    if let Some(known) = known.filter(|known| known.expires > now() + MARGIN.as_secs()) {
+    if let Some(known) = known.filter(|known| known.expires > now() + REFRESH_MARGIN.as_secs()) {
         return Ok(known.text);
     }
-    let source = Source::from(|name| env::var(name).ok().filter(|value| !value.is_empty()))?;
+    let source = TokenSource::from(|name| env::var(name).ok().filter(|value| !value.is_empty()))?;
     let token = source.token(scope, tenant).await?;
     let text = token.text.clone();
-    TOKENS
+    TOKEN_CACHE
         .lock()
         .unwrap_or_else(PoisonError::into_inner)
         .insert(name, token);
@@ -102,7 +102,7 @@ pub(crate) async fn token(scope: &str, tenant: Option<&str>) -> Result<Zeroizing
 /// Evicts a rejected token from the cache. Returns the tenant that issued it, if known.
 pub(crate) fn forget(scope: &str, tenant: Option<&str>) -> Option<String> {
     let name = (scope.to_owned(), tenant.map(str::to_owned));
-    TOKENS
+    TOKEN_CACHE
         .lock()
         .unwrap_or_else(PoisonError::into_inner)
         .remove(&name)?
@@ -112,7 +112,7 @@ pub(crate) fn forget(scope: &str, tenant: Option<&str>) -> Option<String> {
 /// Extracts the tenant from the challenge that a vault sends when it rejects a token: `Bearer
 /// authorization="https://login.microsoftonline.com/TENANT", resource="…"`. The rest of the challenge is ignored,
 /// because the vault must not control where credentials are sent.
-pub(crate) fn tenant_in(challenge: &str) -> Option<&str> {
+pub(crate) fn tenant_from_challenge(challenge: &str) -> Option<&str> {
     let (_, authority) = challenge.split_once("authorization")?;
     let (_, address) = authority.split_once("://")?;
     let tenant = address.split(['/', '"', ',', ' ']).nth(1)?;
@@ -123,7 +123,7 @@ pub(crate) fn tenant_in(challenge: &str) -> Option<&str> {
 
 /// A source of Azure access tokens.
 #[derive(Debug, PartialEq, Eq)]
-enum Source {
+enum TokenSource {
     /// Exchanges a token issued by the platform for an Azure token.
     WorkloadIdentity {
         authority: String,
@@ -145,7 +145,7 @@ enum Source {
     },
 }
 
-impl Source {
+impl TokenSource {
     /// Selects a token source from the environment variables that the Azure SDKs use.
     fn from(variable: impl Fn(&str) -> Option<String>) -> Result<Self> {
         let missing = |name: &str| SignerError::NotFound(format!("{SIGN_IN} requires the environment variable {name}"));
@@ -224,7 +224,10 @@ impl Source {
                         .header("metadata", "true")
                         .header("x-identity-header", secret)
                 };
-                token_from_answer(SIGN_IN, &http::send(SIGN_IN, true, http::PATIENCE, request).await?)
+                token_from_response(
+                    SIGN_IN,
+                    &http::send(SIGN_IN, true, http::MAX_TOTAL_BACKOFF, request).await?,
+                )
             }
             Self::CommandLine { program, unused } => {
                 let program = program.clone();
@@ -232,7 +235,7 @@ impl Source {
                 let tenant = tenant.map(str::to_owned);
                 let run = tokio::task::spawn_blocking(move || token_from_cli(&program, &scope, tenant.as_deref()));
                 let answer = run.await.map_err(|_| refused("the sign-in task panicked".into()))?;
-                token_from_json(SIGN_IN, &answer.map_err(|why| with_unused(why, *unused))?)
+                token_from_json(SIGN_IN, &answer.map_err(|why| note_unsupported_identity(why, *unused))?)
             }
         }
     }
@@ -296,7 +299,7 @@ impl FederatedApplication {
     }
 
     async fn exchange(&self, id_token: &str, scope: &str) -> Result<Token> {
-        self.request(&proof_by_assertion(id_token.trim()), scope).await
+        self.request(&assertion_parameters(id_token.trim()), scope).await
     }
 
     /// Requests a token with the client credentials grant. `proof` holds the URL-encoded form parameters that
@@ -314,10 +317,10 @@ impl FederatedApplication {
                 .header("content-type", "application/x-www-form-urlencoded");
             post.body(form.to_string())
         };
-        let answer = http::send(SIGN_IN, url.starts_with("http://"), http::PATIENCE, request).await?;
+        let answer = http::send(SIGN_IN, url.starts_with("http://"), http::MAX_TOTAL_BACKOFF, request).await?;
         Ok(Token {
             tenant: Some(self.tenant.clone()),
-            ..token_from_answer(SIGN_IN, &answer)?
+            ..token_from_response(SIGN_IN, &answer)?
         })
     }
 
@@ -330,7 +333,7 @@ impl FederatedApplication {
 }
 
 /// Returns the form parameters for client authentication with a signed assertion (RFC 7523 section 2.2).
-fn proof_by_assertion(assertion: &str) -> Zeroizing<String> {
+fn assertion_parameters(assertion: &str) -> Zeroizing<String> {
     Zeroizing::new(format!(
         "client_assertion_type={}&client_assertion={}",
         encode("urn:ietf:params:oauth:client-assertion-type:jwt-bearer"),
@@ -341,12 +344,12 @@ fn proof_by_assertion(assertion: &str) -> Zeroizing<String> {
 /// Returns the Entra authority URL. `AZURE_AUTHORITY_HOST` overrides the default for national clouds.
 fn authority(variable: &dyn Fn(&str) -> Option<String>) -> Result<String> {
     const NAME: &str = "AZURE_AUTHORITY_HOST";
-    server(NAME, &variable(NAME).unwrap_or_else(|| AUTHORITY.into()))
+    validate_server_url(NAME, &variable(NAME).unwrap_or_else(|| DEFAULT_AUTHORITY.into()))
 }
 
 /// Validates the URL of a server that will receive a secret. It must be `https://HOST` or the loopback URL
 /// `http://127.0.0.1:PORT`.
-fn server(name: &str, url: &str) -> Result<String> {
+fn validate_server_url(name: &str, url: &str) -> Result<String> {
     let url = url.trim_end_matches('/');
     if http::is_safe_for_secrets(url) {
         return Ok(url.into());
@@ -367,7 +370,7 @@ fn refused(why: String) -> SignerError {
 
 /// Adds a note to `error` that the platform's managed identity is unsupported, since the user may have expected it to
 /// be used.
-fn with_unused(error: SignerError, platform: Option<&str>) -> SignerError {
+fn note_unsupported_identity(error: SignerError, platform: Option<&str>) -> SignerError {
     let Some(platform) = platform else { return error };
     let note = format!(". This machine uses a managed identity from {platform}, which is not supported");
     match error {
@@ -378,7 +381,7 @@ fn with_unused(error: SignerError, platform: Option<&str>) -> SignerError {
 }
 
 /// Parses a token from an HTTP response. `from` identifies the token source in errors.
-pub(crate) fn token_from_answer(from: &str, answer: &http::HttpAnswer) -> Result<Token> {
+pub(crate) fn token_from_response(from: &str, answer: &http::BufferedResponse) -> Result<Token> {
     if !answer.status.is_success() {
         return Err(SignerError::Refused {
             key: from.into(),
@@ -406,7 +409,7 @@ fn token_from_json(from: &str, answer: &Value) -> Result<Token> {
             .and_then(|value| value.as_u64().or_else(|| value.as_str()?.parse().ok()))
     };
     let expires = number("expires_on").or_else(|| Some(now() + number("expires_in")?));
-    let expires = expires.unwrap_or_else(|| now() + (MARGIN + UNKNOWN_VALIDITY).as_secs());
+    let expires = expires.unwrap_or_else(|| now() + (REFRESH_MARGIN + UNKNOWN_VALIDITY).as_secs());
     let tenant = answer.get("tenant").and_then(Value::as_str).map(str::to_owned);
     Ok(Token {
         text: Zeroizing::new(text.to_owned()),
@@ -521,7 +524,7 @@ async fn redeem(token: &RefreshToken) -> Result<RenewedSignIn> {
     let form = Zeroizing::new(format!(
         "grant_type=refresh_token&client_id={}&scope={}&refresh_token={}",
         encode(&token.client),
-        encode(&format!("{} {USUAL_SCOPES}", token.scope)),
+        encode(&format!("{} {STANDARD_SCOPES}", token.scope)),
         encode(&token.secret),
     ));
     let request = |client: &reqwest::Client| {
@@ -530,9 +533,9 @@ async fn redeem(token: &RefreshToken) -> Result<RenewedSignIn> {
             .header("content-type", "application/x-www-form-urlencoded");
         post.body(form.to_string())
     };
-    let answer = http::send(SIGN_IN, url.starts_with("http://"), PATIENCE, request).await?;
+    let answer = http::send(SIGN_IN, url.starts_with("http://"), MAX_REFRESH_BACKOFF, request).await?;
     if answer.status.is_success() {
-        return renewed_from_answer(&answer);
+        return parse_refresh_response(&answer);
     }
     let error = answer
         .json(SIGN_IN)
@@ -548,7 +551,7 @@ async fn redeem(token: &RefreshToken) -> Result<RenewedSignIn> {
     Err(refused(answer.error()))
 }
 
-fn renewed_from_answer(answer: &http::HttpAnswer) -> Result<RenewedSignIn> {
+fn parse_refresh_response(answer: &http::BufferedResponse) -> Result<RenewedSignIn> {
     let body = answer.json(SIGN_IN)?;
     let token = |name: &str| {
         let text = body.get(name)?.as_str()?;

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     AccessToken, Result, SignerError, assertion,
-    azure::{encode, token_from_answer},
+    azure::{encode, token_from_response},
     http,
 };
 
@@ -82,8 +82,8 @@ impl ServiceAccount {
                     .header("content-type", "application/x-www-form-urlencoded");
                 post.body(form.to_string())
             };
-            let answer = http::send(SIGN_IN, url.starts_with("http://"), http::PATIENCE, request).await?;
-            token_from_answer(SIGN_IN, &answer)
+            let answer = http::send(SIGN_IN, url.starts_with("http://"), http::MAX_TOTAL_BACKOFF, request).await?;
+            token_from_response(SIGN_IN, &answer)
         });
         Ok(token.await?.into())
     }

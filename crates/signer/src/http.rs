@@ -22,10 +22,10 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 const MAX_RESPONSE_BYTES: usize = 1 << 18;
 /// Delay before the first retry when a service is overloaded. The delay doubles with each retry, as Azure Key Vault's
 /// throttling guidance recommends.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 /// Default limit on the total backoff, which allows delays of 1, 2, 4 and 8 seconds. Key Vault's rate limits use
 /// ten-second windows.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
+pub(crate) const MAX_TOTAL_BACKOFF: Duration = Duration::from_secs(15);
 const MAX_SHOWN_CHARS: usize = 300;
 
 /// Runtime on which all requests run, so that they share connections. `None` if its thread could not be spawned.
@@ -97,14 +97,14 @@ fn internal(why: &str) -> SignerError {
 }
 
 /// A buffered HTTP response, which can have any status code.
-pub(crate) struct HttpAnswer {
+pub(crate) struct BufferedResponse {
     pub(crate) status: StatusCode,
     /// The `WWW-Authenticate` header.
     pub(crate) challenge: Option<String>,
     body: Zeroizing<Vec<u8>>,
 }
 
-impl HttpAnswer {
+impl BufferedResponse {
     /// Parses the body of a successful response as JSON. `from` identifies the server in errors.
     pub(crate) fn json(&self, from: &str) -> Result<Value> {
         let malformed = |_| SignerError::Refused {
@@ -157,7 +157,7 @@ pub(crate) async fn send(
     is_local: bool,
     patience: Duration,
     request: impl Fn(&Client) -> RequestBuilder + Send + Sync,
-) -> Result<HttpAnswer> {
+) -> Result<BufferedResponse> {
     let unreachable = |why: String| SignerError::Unreachable {
         key: to.to_owned(),
         why,
@@ -165,14 +165,14 @@ pub(crate) async fn send(
     let [remote, local] = CLIENTS.as_ref().map_err(|why| unreachable(why.clone()))?;
     let client = if is_local { local } else { remote };
     let mut left = patience;
-    let mut next = FIRST_PAUSE;
+    let mut next = INITIAL_BACKOFF;
     loop {
         let response = request(client).send().await.map_err(|why| unreachable(explain(&why)))?;
         let status = response.status();
         let challenge = response.headers().get(WWW_AUTHENTICATE);
         let challenge = challenge.and_then(|value| value.to_str().ok()).map(str::to_owned);
         let asked = net::proxy::retry_after(response.headers());
-        let answer = HttpAnswer {
+        let answer = BufferedResponse {
             status,
             challenge,
             body: read(response).await.map_err(unreachable)?,

@@ -62,7 +62,7 @@ fn malformed(text: &str, why: impl Into<String>) -> SignerError {
 }
 
 /// PKCS#11 URI attributes that never contain a secret. Errors omit the values of all other attributes.
-const SHOWN: [&str; 8] = [
+const NON_SECRET_ATTRIBUTES: [&str; 8] = [
     "token",
     "manufacturer",
     "model",
@@ -82,7 +82,7 @@ fn without_secrets(text: &str) -> String {
         None => {
             let (scheme, attributes) = text.split_once(':').unwrap_or(("", text));
             let shown = attributes.split(';').map(|part| match part.split_once('=') {
-                Some((name, _)) if SHOWN.contains(&name) => part.to_owned(),
+                Some((name, _)) if NON_SECRET_ATTRIBUTES.contains(&name) => part.to_owned(),
                 Some((name, _)) => format!("{name}=…"),
                 None if part.is_empty() => String::new(),
                 None => "…".to_owned(),

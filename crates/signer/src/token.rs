@@ -24,7 +24,7 @@ use crate::{AskPin, ExternalKey, KeyReference, OpenKey, Result, SignerError, Tok
 use module::Access;
 use objects::PublicKeys;
 
-type Called<T> = cryptoki::error::Result<T>;
+type Pkcs11Result<T> = cryptoki::error::Result<T>;
 type SharedSession = Arc<Mutex<Option<KeySession>>>;
 
 /// The PKCS#11 session of each opened key, keyed by reference. Sessions are held here so that they stay open, because a
@@ -73,7 +73,7 @@ struct KeySession {
 /// Opens a key, and also loads its certificate if the token contains one.
 pub(crate) fn open(reference: &TokenReference, pin: AskPin<'_>) -> Result<OpenKey> {
     let module = module::load(&reference.module)?;
-    let (session, pin) = module::log_in(&module, reference, Access::Read, &|| module::pin_of(reference, pin))?;
+    let (session, pin) = module::log_in(&module, reference, Access::Read, &|| module::obtain_pin(reference, pin))?;
     let opened = KeySession::find(session, reference)?;
     let refused = |why| explain(reference, &why);
     let public = opened.public_key(reference, pin.as_ref())?;
@@ -110,10 +110,12 @@ pub(crate) fn generate(reference: &TokenReference, pin: AskPin<'_>) -> Result<Op
         ));
     };
     let module = module::load(&reference.module)?;
-    let (session, pin) = module::log_in(&module, reference, Access::Write, &|| module::pin_of(reference, pin))?;
+    let (session, pin) = module::log_in(&module, reference, Access::Write, &|| {
+        module::obtain_pin(reference, pin)
+    })?;
     let refused = |why| explain(reference, &why);
     // Reject a duplicate label or ID, which would no longer identify a single key.
-    for (part, what) in reference.parts() {
+    for (part, what) in reference.split_by_attribute() {
         let taken = objects::private_keys(&session, &part).map_err(refused)?;
         if !taken.is_empty() {
             let taken = objects::describe(&session, &taken).map_err(refused)?;
@@ -185,7 +187,7 @@ impl KeySession {
                 return Err(SignerError::NotFound(why));
             }
         };
-        let asks_always = objects::asks_always(&session, key).map_err(refused)?;
+        let asks_always = objects::requires_pin_per_signature(&session, key).map_err(refused)?;
         Ok(Self {
             session,
             key,
@@ -218,7 +220,7 @@ impl KeySession {
         Err(unsuitable(reference, why))
     }
 
-    fn sign(&self, curve: Curve, message: &[u8], pin: Option<&Pin>) -> Called<Vec<u8>> {
+    fn sign(&self, curve: Curve, message: &[u8], pin: Option<&Pin>) -> Pkcs11Result<Vec<u8>> {
         let hash = curve.hash(message);
         if !self.asks_always {
             return self.session.sign(&Mechanism::Ecdsa, self.key, &hash);
@@ -244,7 +246,7 @@ impl KeySession {
 
     /// Signs with a multi-part operation and a context-specific login, for keys that require the PIN for every
     /// signature.
-    fn sign_in_parts(&self, mechanism: &Mechanism<'_>, data: &[u8], pin: Option<&Pin>) -> Called<Vec<u8>> {
+    fn sign_in_parts(&self, mechanism: &Mechanism<'_>, data: &[u8], pin: Option<&Pin>) -> Pkcs11Result<Vec<u8>> {
         self.session.sign_init(mechanism, self.key)?;
         self.session
             .login(UserType::ContextSpecific, pin.map(Pin::secret).as_ref())?;
@@ -252,7 +254,7 @@ impl KeySession {
         self.session.sign_final()
     }
 
-    fn agree(&self, peer: &PublicKey) -> Called<Option<Zeroizing<Vec<u8>>>> {
+    fn agree(&self, peer: &PublicKey) -> Pkcs11Result<Option<Zeroizing<Vec<u8>>>> {
         let length = peer.curve().signature_length() / 2;
         let template = [
             Attribute::Class(ObjectClass::SECRET_KEY),
@@ -275,7 +277,7 @@ impl KeySession {
 
 impl TokenKey {
     /// Runs `work` with the key's session, and opens a new session if the previous one has ended.
-    fn with_session<T>(&self, work: impl Fn(&KeySession) -> Called<T>) -> Result<T> {
+    fn with_session<T>(&self, work: impl Fn(&KeySession) -> Pkcs11Result<T>) -> Result<T> {
         let mut session = self.session.lock().unwrap_or_else(PoisonError::into_inner);
         loop {
             let (open, is_new) = match session.take() {
@@ -283,10 +285,15 @@ impl TokenKey {
                 None => (self.open_session()?, true),
             };
             match work(&open) {
-                Err(Error::Pkcs11(why, _)) if has_ended(why) && !is_new => {}
+                Err(Error::Pkcs11(why, _)) if is_session_lost(why) && !is_new => {}
                 // Drop the session, because its unfinished signing operation would block the next signature.
                 Err(why @ Error::Pkcs11(_, Function::Login)) => {
-                    return Err(module::refused(&self.module, &self.reference, self.pin.as_ref(), &why));
+                    return Err(module::handle_pin_rejection(
+                        &self.module,
+                        &self.reference,
+                        self.pin.as_ref(),
+                        &why,
+                    ));
                 }
                 done => {
                     *session = Some(open);
@@ -347,7 +354,7 @@ fn is_unsupported(why: &Error) -> bool {
 }
 
 /// Returns whether an error means that the session is no longer valid, although a new session may succeed.
-fn has_ended(why: RvError) -> bool {
+fn is_session_lost(why: RvError) -> bool {
     matches!(
         why,
         RvError::SessionHandleInvalid
@@ -379,7 +386,7 @@ fn pin_error(token: &str, why: impl Into<String>) -> SignerError {
 fn explain(reference: &TokenReference, error: &Error) -> SignerError {
     let key = reference.to_string();
     match error {
-        Error::Pkcs11(why, function) if has_ended(*why) => SignerError::Unreachable {
+        Error::Pkcs11(why, function) if is_session_lost(*why) => SignerError::Unreachable {
             key,
             why: format!("the token reported {why:?} in {function:?}. Check that it is plugged in."),
         },

@@ -23,7 +23,7 @@ const MAX_VERSIONS: usize = 16;
 /// Maximum number of pages to read when listing versions. Each page holds 25 versions.
 const MAX_PAGES: usize = 40;
 
-const API: &str = "api-version=7.4";
+const API_VERSION_PARAMETER: &str = "api-version=7.4";
 
 /// Placeholder bearer token for emulators, which require a token but accept any value.
 const EMULATOR_TOKEN: &str = "emulator";
@@ -41,7 +41,7 @@ struct VaultKey {
 /// Opens a vault key, or the key that belongs to a vault certificate.
 pub(crate) fn open(reference: &VaultReference) -> Result<OpenKey> {
     if !reference.is_certificate {
-        let key = from_answer(reference, &read(reference)?)?;
+        let key = key_from_response(reference, &read(reference)?)?;
         let reference = KeyReference::Vault(key.reference.clone());
         return Ok(OpenKey {
             key: Arc::new(key),
@@ -50,7 +50,7 @@ pub(crate) fn open(reference: &VaultReference) -> Result<OpenKey> {
         });
     }
     let answer = read(reference)?;
-    let certificate = certificate_in(reference, &answer)?;
+    let certificate = certificate_from_response(reference, &answer)?;
     let key = answer
         .get("kid")
         .and_then(Value::as_str)
@@ -58,7 +58,7 @@ pub(crate) fn open(reference: &VaultReference) -> Result<OpenKey> {
     let key = key.ok_or_else(|| unsuitable(reference, "the vault did not return the key for this certificate"))?;
     let public = certificate.public_key().map_err(|why| unsuitable(reference, why))?;
     let key = Arc::new(VaultKey { reference: key, public });
-    let reference = KeyReference::Vault(version_in(reference, &answer)?);
+    let reference = KeyReference::Vault(version_from_response(reference, &answer)?);
     Ok(OpenKey {
         key,
         certificate: Some(certificate),
@@ -74,14 +74,14 @@ pub(crate) fn certificate(reference: &VaultReference) -> Result<Certificate> {
             "this key has no certificate in the vault. Specify a certificate file",
         ));
     }
-    certificate_in(reference, &read(reference)?)
+    certificate_from_response(reference, &read(reference)?)
 }
 
 /// Pins `reference` to the version that it currently refers to.
 pub(crate) fn resolve(reference: &VaultReference) -> Result<VaultReference> {
     match reference.version {
         Some(_) => Ok(reference.clone()),
-        None => version_in(reference, &read(reference)?),
+        None => version_from_response(reference, &read(reference)?),
     }
 }
 
@@ -101,7 +101,7 @@ pub(crate) fn versions(reference: &VaultReference) -> Result<Vec<VaultReference>
             ..VaultRequest::get(&newest, "/versions")
         };
         let answer = request.call()?;
-        versions.extend(versions_in(reference, &answer));
+        versions.extend(parse_versions_page(reference, &answer));
         page = next_page(&answer);
     }
     versions.sort_by_key(|(created, _)| std::cmp::Reverse(*created));
@@ -110,7 +110,7 @@ pub(crate) fn versions(reference: &VaultReference) -> Result<Vec<VaultReference>
 }
 
 /// Parses one page of a version list into creation times and references.
-fn versions_in(reference: &VaultReference, answer: &Value) -> Vec<(Option<i64>, VaultReference)> {
+fn parse_versions_page(reference: &VaultReference, answer: &Value) -> Vec<(Option<i64>, VaultReference)> {
     let listed = answer.get("value").and_then(Value::as_array).into_iter().flatten();
     let versions = listed.filter_map(|item| {
         let created = item.pointer("/attributes/created").and_then(Value::as_i64);
@@ -160,7 +160,7 @@ pub(crate) fn generate(reference: &VaultReference) -> Result<OpenKey> {
     let kind = if reference.is_hsm() { "EC-HSM" } else { "EC" };
     let wanted = json!({ "kty": kind, "crv": Curve::P384.name(), "key_ops": ["sign", "verify"] });
     let answer = VaultRequest::post(reference, "/create", wanted).call()?;
-    let key = from_answer(reference, &answer)?;
+    let key = key_from_response(reference, &answer)?;
     let reference = KeyReference::Vault(key.reference.clone());
     Ok(OpenKey {
         key: Arc::new(key),
@@ -174,7 +174,7 @@ fn read(reference: &VaultReference) -> Result<Value> {
 }
 
 /// Returns a reference to the version that the vault returned in its response.
-fn version_in(reference: &VaultReference, answer: &Value) -> Result<VaultReference> {
+fn version_from_response(reference: &VaultReference, answer: &Value) -> Result<VaultReference> {
     let pointer = if reference.is_certificate { "/id" } else { "/key/kid" };
     let id = answer.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
     let version = if reference.is_certificate {
@@ -187,7 +187,7 @@ fn version_in(reference: &VaultReference, answer: &Value) -> Result<VaultReferen
 
 /// Parses the public key and version from a vault response. Later signatures use this version even if a newer one has
 /// been created.
-fn from_answer(reference: &VaultReference, answer: &Value) -> Result<VaultKey> {
+fn key_from_response(reference: &VaultReference, answer: &Value) -> Result<VaultKey> {
     let jwk = answer.get("key").unwrap_or(&Value::Null);
     let text = |name| jwk.get(name).and_then(Value::as_str);
     let curve = text("crv").and_then(Curve::named).ok_or_else(|| {
@@ -214,12 +214,12 @@ fn from_answer(reference: &VaultReference, answer: &Value) -> Result<VaultKey> {
         .and_then(|(x, y)| PublicKey::from_coordinates(curve, &x, &y).ok());
     let public = public.ok_or_else(|| unsuitable(reference, "the vault did not return a valid public key"))?;
     Ok(VaultKey {
-        reference: version_in(reference, answer)?,
+        reference: version_from_response(reference, answer)?,
         public,
     })
 }
 
-fn certificate_in(reference: &VaultReference, answer: &Value) -> Result<Certificate> {
+fn certificate_from_response(reference: &VaultReference, answer: &Value) -> Result<Certificate> {
     let der = answer
         .get("cer")
         .and_then(Value::as_str)
@@ -239,7 +239,7 @@ impl ExternalKey for VaultKey {
     }
 
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>> {
-        self.sign_within(message, client::PATIENCE)
+        self.sign_within(message, client::MAX_TOTAL_BACKOFF)
     }
 
     fn sign_within(&self, message: &[u8], limit: Duration) -> Result<Vec<u8>> {
@@ -298,7 +298,7 @@ impl VaultRequest {
             operation,
             parameters: String::new(),
             body: None,
-            patience: client::PATIENCE,
+            patience: client::MAX_TOTAL_BACKOFF,
         }
     }
 
@@ -319,7 +319,7 @@ impl VaultRequest {
             {
                 // The access token may have been revoked, or issued by a tenant other than the vault's.
                 let issuer = azure::forget(scope, self.tenant().as_deref());
-                let wanted = answer.challenge.as_deref().and_then(azure::tenant_in);
+                let wanted = answer.challenge.as_deref().and_then(azure::tenant_from_challenge);
                 if let Some(wanted) = wanted.filter(|wanted| issuer.as_deref() != Some(wanted)) {
                     let mut tenants = TENANTS.lock().unwrap_or_else(PoisonError::into_inner);
                     tenants.insert(self.reference.base.clone(), wanted.to_owned());
@@ -333,7 +333,7 @@ impl VaultRequest {
     /// Limits the total time spent waiting for an overloaded vault.
     fn within(self, limit: Duration) -> Self {
         Self {
-            patience: limit.min(client::PATIENCE),
+            patience: limit.min(client::MAX_TOTAL_BACKOFF),
             ..self
         }
     }
@@ -347,12 +347,15 @@ impl VaultRequest {
             .cloned()
     }
 
-    async fn send(&self) -> Result<client::HttpAnswer> {
+    async fn send(&self) -> Result<client::BufferedResponse> {
         let token = match self.reference.scope {
             Some(scope) => azure::token(scope, self.tenant().as_deref()).await?,
             None => Zeroizing::new(EMULATOR_TOKEN.to_owned()),
         };
-        let url = format!("{}{}?{API}{}", self.reference, self.operation, self.parameters);
+        let url = format!(
+            "{}{}?{API_VERSION_PARAMETER}{}",
+            self.reference, self.operation, self.parameters
+        );
         let request = |client: &reqwest::Client| {
             let request = client.request(self.method.clone(), &url).bearer_auth(token.as_str());
             match &self.body {
@@ -363,14 +366,14 @@ impl VaultRequest {
         client::send(&self.reference.base, self.reference.is_local(), self.patience, request).await
     }
 
-    fn read(&self, answer: &client::HttpAnswer) -> Result<Value> {
+    fn read(&self, answer: &client::BufferedResponse) -> Result<Value> {
         let key = self.reference.to_string();
         let why = answer.error();
         match answer.status {
             StatusCode::OK => answer.json(&key),
             StatusCode::NOT_FOUND => Err(SignerError::NotFound(format!("{key} does not exist: {why}"))),
             StatusCode::UNAUTHORIZED => {
-                let tenant = answer.challenge.as_deref().and_then(azure::tenant_in);
+                let tenant = answer.challenge.as_deref().and_then(azure::tenant_from_challenge);
                 let advice = tenant.map(|tenant| format!(" The vault only accepts sign-ins to tenant {tenant}"));
                 Err(SignerError::Refused {
                     key,
@@ -388,7 +391,7 @@ impl VaultRequest {
 
     /// Returns advice for an HTTP 403 response, which can be caused by the caller's roles, the caller's IP address or
     /// the key's state.
-    fn remedy(&self, answer: &client::HttpAnswer) -> String {
+    fn remedy(&self, answer: &client::BufferedResponse) -> String {
         let message = answer.text("/error/message").unwrap_or_default();
         let cause = answer.text("/error/innererror/code").unwrap_or_default();
         let is_about = |words: &str| message.contains(words);

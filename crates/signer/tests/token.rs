@@ -32,7 +32,7 @@ const PIN: &str = "864213";
 
 /// Runs `test` in a child process, because SoftHSM2 reads its configuration, including the token directory, only once
 /// per process.
-fn alone(name: &str, test: impl FnOnce(&Token)) {
+fn run_isolated(name: &str, test: impl FnOnce(&Token)) {
     let module = env::var_os(MODULE).map_or_else(|| PathBuf::from("/usr/lib/softhsm/libsofthsm2.so"), PathBuf::from);
     assert!(module.exists(), "SoftHSM2 is not at {}", module.display());
     if env::var_os(CONFIGURATION).is_some_and(|file| file.to_string_lossy().ends_with(&format!("{name}.conf"))) {
@@ -89,7 +89,7 @@ impl Token {
 
     /// Returns this token behind a wrapper module that supports multi-part signing. Smart card modules support it, but
     /// SoftHSM2 does not.
-    fn taking_parts(&self) -> Self {
+    fn with_multipart_signing(&self) -> Self {
         let configuration = PathBuf::from(env::var_os(CONFIGURATION).unwrap());
         let source = configuration.with_file_name("parts.c");
         fs::write(&source, include_str!("parts.c")).unwrap();
@@ -135,7 +135,7 @@ fn pin() -> std::result::Result<Zeroizing<String>, String> {
 #[test]
 #[ignore = "needs SoftHSM2"]
 fn token_key_signs_and_decrypts() {
-    alone("token_key_signs_and_decrypts", |token| {
+    run_isolated("token_key_signs_and_decrypts", |token| {
         let public = token.generate("ada");
         let opened = token.open("object=ada").unwrap();
         assert_eq!((opened.key.public(), opened.certificate.is_none()), (&public, true));
@@ -172,7 +172,7 @@ fn token_key_signs_and_decrypts() {
 #[test]
 #[ignore = "needs SoftHSM2"]
 fn p256_key_from_other_tool_signs() {
-    alone("p256_key_from_other_tool_signs", |token| {
+    run_isolated("p256_key_from_other_tool_signs", |token| {
         create_key(&token.session(), &[]);
         let opened = token.open("id=%01").unwrap();
         assert_eq!(opened.key.public().curve(), crypto::Curve::P256);
@@ -192,7 +192,7 @@ fn p256_key_from_other_tool_signs() {
 #[test]
 #[ignore = "needs SoftHSM2"]
 fn keys_sharing_id_are_distinguished_by_label_and_public_key() {
-    alone("keys_sharing_id_are_distinguished_by_label_and_public_key", |token| {
+    run_isolated("keys_sharing_id_are_distinguished_by_label_and_public_key", |token| {
         let session = token.session();
         session.login(UserType::User, Some(&PIN.into())).unwrap();
         let curve = vec![0x06, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7];
@@ -244,7 +244,7 @@ fn create_key(session: &Session, further: &[Attribute]) {
 #[test]
 #[ignore = "needs SoftHSM2"]
 fn session_object_certificates_are_ignored() {
-    alone("session_object_certificates_are_ignored", |token| {
+    run_isolated("session_object_certificates_are_ignored", |token| {
         let session = token.session();
         create_key(&session, &[]);
         let key = token.open("id=%01").unwrap().key;
@@ -287,10 +287,10 @@ fn session_object_certificates_are_ignored() {
 #[test]
 #[ignore = "needs SoftHSM2"]
 fn always_authenticate_key_gets_pin_for_each_signature() {
-    alone("always_authenticate_key_gets_pin_for_each_signature", |token| {
+    run_isolated("always_authenticate_key_gets_pin_for_each_signature", |token| {
         let session = token.session();
         create_key(&session, &[Attribute::AlwaysAuthenticate(true)]);
-        let key = token.taking_parts().open("object=ada").unwrap().key;
+        let key = token.with_multipart_signing().open("object=ada").unwrap().key;
         for message in [b"first", b"later"] {
             key.public().verify(message, &key.sign(message).unwrap()).unwrap();
         }
@@ -307,7 +307,7 @@ fn always_authenticate_key_gets_pin_for_each_signature() {
 #[test]
 #[ignore = "needs SoftHSM2"]
 fn always_authenticate_key_fails_without_multipart_signing() {
-    alone("always_authenticate_key_fails_without_multipart_signing", |token| {
+    run_isolated("always_authenticate_key_fails_without_multipart_signing", |token| {
         create_key(&token.session(), &[Attribute::AlwaysAuthenticate(true)]);
         let error = token.open("object=ada").unwrap().key.sign(b"message").unwrap_err();
         assert!(matches!(error, SignerError::Unsuitable { .. }), "{error:?}");
@@ -323,7 +323,7 @@ fn always_authenticate_key_fails_without_multipart_signing() {
 #[test]
 #[ignore = "needs SoftHSM2"]
 fn key_id_accepts_hex_formats_of_other_tools() {
-    alone("key_id_accepts_hex_formats_of_other_tools", |token| {
+    run_isolated("key_id_accepts_hex_formats_of_other_tools", |token| {
         let new = signer::generate(&token.reference("object=ada;id=ca6e01"), &pin).unwrap();
         for id in ["ca6e01", "CA:6E:01", "%ca%6e%01"] {
             assert_eq!(
@@ -345,7 +345,7 @@ fn key_id_accepts_hex_formats_of_other_tools() {
 #[test]
 #[ignore = "needs SoftHSM2"]
 fn signing_continues_after_session_ends() {
-    alone("signing_continues_after_session_ends", |token| {
+    run_isolated("signing_continues_after_session_ends", |token| {
         token.generate("ada");
         let key = token.open("object=ada").unwrap().key;
         let other = token.session();
@@ -366,7 +366,7 @@ fn signing_continues_after_session_ends() {
 #[test]
 #[ignore = "needs SoftHSM2"]
 fn removed_token_is_reported_in_error() {
-    alone("removed_token_is_reported_in_error", |token| {
+    run_isolated("removed_token_is_reported_in_error", |token| {
         token.generate("ada");
         let key = token.open("object=ada").unwrap().key;
         let configuration = PathBuf::from(env::var_os(CONFIGURATION).unwrap());
@@ -385,7 +385,7 @@ fn removed_token_is_reported_in_error() {
 #[test]
 #[ignore = "needs SoftHSM2"]
 fn wrong_pin_is_tried_only_once() {
-    alone("wrong_pin_is_tried_only_once", |token| {
+    run_isolated("wrong_pin_is_tried_only_once", |token| {
         token.generate("ada");
         let open = |pin: &'static str| signer::open(&token.reference("object=ada"), &|| Ok(Zeroizing::new(pin.into())));
         let error = open("1111").unwrap_err().to_string();
@@ -410,7 +410,7 @@ fn wrong_pin_is_tried_only_once() {
 #[test]
 #[ignore = "needs SoftHSM2"]
 fn pin_is_read_from_file() {
-    alone("pin_is_read_from_file", |token| {
+    run_isolated("pin_is_read_from_file", |token| {
         token.generate("ada");
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(file.path(), format!("{PIN}\nnote\n")).unwrap();
@@ -433,7 +433,7 @@ fn pin_is_read_from_file() {
 #[test]
 #[ignore = "needs SoftHSM2"]
 fn missing_token_or_key_error_lists_available_ones() {
-    alone("missing_token_or_key_error_lists_available_ones", |token| {
+    run_isolated("missing_token_or_key_error_lists_available_ones", |token| {
         let error = token.open("object=ada").unwrap_err().to_string();
         assert!(
             error.starts_with("the private key pkcs11:token=cgs;object=ada"),

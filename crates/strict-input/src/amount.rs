@@ -23,7 +23,7 @@ impl Amount {
 
     /// Creates an amount from a number of thousandths, saturating at [`Self::MAX`].
     #[must_use]
-    pub const fn of_thousandths(thousandths: u64) -> Self {
+    pub const fn from_thousandths(thousandths: u64) -> Self {
         let amount = thousandths.saturating_mul(THOUSANDTH);
         if amount > Self::MAX.0 { Self::MAX } else { Self(amount) }
     }
@@ -45,8 +45,10 @@ impl Amount {
     /// Creates an amount from its representation in records and responses: a number of thousandths, plus an `exact`
     /// decimal string if more precision is needed.
     #[must_use]
-    pub fn of_record(thousandths: u64, exact: Option<&str>) -> Self {
-        exact.and_then(Self::parse).unwrap_or(Self::of_thousandths(thousandths))
+    pub fn from_record(thousandths: u64, exact: Option<&str>) -> Self {
+        exact
+            .and_then(Self::parse)
+            .unwrap_or(Self::from_thousandths(thousandths))
     }
 
     /// Returns the amount in thousandths, rounded down.
@@ -86,7 +88,7 @@ impl Amount {
 
     /// Returns whether this amount is at least `percent` percent of `whole`.
     #[must_use]
-    pub fn is_share_of(self, whole: Self, percent: u64) -> bool {
+    pub fn is_at_least_percent_of(self, whole: Self, percent: u64) -> bool {
         u128::from(self.0) * 100 >= u128::from(whole.0) * u128::from(percent)
     }
 }
@@ -122,7 +124,7 @@ impl<'de> Deserialize<'de> for Amount {
         let wrong = "an amount must be an integer (in thousandths) or a string with up to nine decimal places, such as \
              \"0.000001\"";
         let read = match Written::deserialize(deserializer).map_err(|_| D::Error::custom(wrong))? {
-            Written::Thousandths(number) => (number <= Self::MAX.thousandths()).then(|| Self::of_thousandths(number)),
+            Written::Thousandths(number) => (number <= Self::MAX.thousandths()).then(|| Self::from_thousandths(number)),
             Written::Text(text) => Self::parse(&text),
         };
         read.ok_or_else(|| D::Error::custom(wrong))
@@ -180,6 +182,6 @@ mod tests {
         assert_eq!(one.plus(one).to_string(), "0.000002");
         assert_eq!(Amount::MAX.plus(one), Amount::MAX);
         assert_eq!(one.minus(Amount::MAX), Amount::default());
-        assert!(one.is_share_of(one.plus(one), 50) && !one.is_share_of(one.plus(one), 51));
+        assert!(one.is_at_least_percent_of(one.plus(one), 50) && !one.is_at_least_percent_of(one.plus(one), 51));
     }
 }

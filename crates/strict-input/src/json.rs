@@ -22,7 +22,7 @@ pub use numbers::{ChangedNumber, changed_number};
 /// # Errors
 /// Returns any `serde_json` parse error, or `duplicate member "…"` for a duplicate key.
 pub fn from_unique_json(text: &[u8]) -> Result<Value, serde_json::Error> {
-    serde_json::from_slice::<Unique>(text).map(|unique| unique.0)
+    serde_json::from_slice::<UniqueKeysValue>(text).map(|unique| unique.0)
 }
 
 /// Parses JSON that will be stored. Works like [`from_unique_json`], but also rejects numbers that do not round-trip
@@ -32,30 +32,30 @@ pub fn from_unique_json(text: &[u8]) -> Result<Value, serde_json::Error> {
 /// [`from_unique_json`].
 ///
 /// # Errors
-/// Returns [`NotKept`] if the input is rejected.
-pub fn from_kept_json(text: &[u8]) -> Result<Value, NotKept> {
+/// Returns [`StorableJsonError`] if the input is rejected.
+pub fn from_storable_json(text: &[u8]) -> Result<Value, StorableJsonError> {
     match from_unique_json(text) {
-        Ok(value) => changed_number(text).map_or(Ok(value), |number| Err(NotKept::Number(number))),
+        Ok(value) => changed_number(text).map_or(Ok(value), |number| Err(StorableJsonError::Number(number))),
         Err(why) if why.to_string().starts_with(OUT_OF_RANGE) => {
-            Err(changed_number(text).map_or(NotKept::Json(why), NotKept::Number))
+            Err(changed_number(text).map_or(StorableJsonError::Json(why), StorableJsonError::Number))
         }
-        Err(why) => Err(NotKept::Json(why)),
+        Err(why) => Err(StorableJsonError::Json(why)),
     }
 }
 
 /// Start of the `serde_json` error message for a number that is too large for a double.
 const OUT_OF_RANGE: &str = "number out of range";
 
-/// The reason why [`from_kept_json`] rejected its input.
+/// The reason why [`from_storable_json`] rejected its input.
 #[derive(Debug)]
-pub enum NotKept {
+pub enum StorableJsonError {
     /// The input is not valid JSON, or an object has duplicate keys.
     Json(serde_json::Error),
     /// A number does not round-trip through a double.
     Number(ChangedNumber),
 }
 
-impl fmt::Display for NotKept {
+impl fmt::Display for StorableJsonError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Json(why) => why.fmt(f),
@@ -64,23 +64,23 @@ impl fmt::Display for NotKept {
     }
 }
 
-impl Error for NotKept {}
+impl Error for StorableJsonError {}
 
 /// Maximum length of a key quoted in an error, in characters.
 const MAX_SHOWN_CHARS: usize = 64;
 
-struct Unique(Value);
+struct UniqueKeysValue(Value);
 
-impl<'de> Deserialize<'de> for Unique {
+impl<'de> Deserialize<'de> for UniqueKeysValue {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(Members).map(Self)
+        deserializer.deserialize_any(UniqueKeysVisitor).map(Self)
     }
 }
 
 /// A serde visitor that builds a JSON value and rejects duplicate keys.
-struct Members;
+struct UniqueKeysVisitor;
 
-impl<'de> DeserializeSeed<'de> for Members {
+impl<'de> DeserializeSeed<'de> for UniqueKeysVisitor {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
@@ -88,7 +88,7 @@ impl<'de> DeserializeSeed<'de> for Members {
     }
 }
 
-impl<'de> Visitor<'de> for Members {
+impl<'de> Visitor<'de> for UniqueKeysVisitor {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -127,7 +127,7 @@ impl<'de> Visitor<'de> for Members {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
         let mut list = Vec::new();
-        while let Some(item) = items.next_element_seed(Members)? {
+        while let Some(item) = items.next_element_seed(UniqueKeysVisitor)? {
             list.push(item);
         }
         Ok(Value::Array(list))
@@ -140,7 +140,7 @@ impl<'de> Visitor<'de> for Members {
                 let shown: String = name.chars().take(MAX_SHOWN_CHARS).collect();
                 return Err(de::Error::custom(format_args!("duplicate member {shown:?}")));
             }
-            object.insert(name, members.next_value_seed(Members)?);
+            object.insert(name, members.next_value_seed(UniqueKeysVisitor)?);
         }
         Ok(Value::Object(object))
     }
@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn storable_json_rejects_numbers_that_do_not_round_trip() {
         assert_eq!(
-            from_kept_json(br#"{"a":[1.50,1e3]}"#).unwrap(),
+            from_storable_json(br#"{"a":[1.50,1e3]}"#).unwrap(),
             serde_json::json!({"a": [1.5, 1000.0]})
         );
         for (text, says) in [
@@ -178,7 +178,7 @@ mod tests {
             (r#"{"a":9007199254740993"#, "EOF while parsing an object at line 1"),
             (r#"{"a":1,"a":1}"#, "duplicate member"),
         ] {
-            let error = from_kept_json(text.as_bytes()).unwrap_err().to_string();
+            let error = from_storable_json(text.as_bytes()).unwrap_err().to_string();
             assert!(error.starts_with(says), "{text}: {error}");
         }
     }

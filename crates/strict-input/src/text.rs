@@ -106,7 +106,7 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, NotText> {
     if text.contains('\0') {
         Err(NotText::Binary)
     } else {
-        Ok(with_plain_line_ends(text))
+        Ok(normalise_line_endings(text))
     }
 }
 
@@ -145,7 +145,7 @@ fn utf16(bytes: &[u8]) -> Option<Result<String, NotText>> {
 }
 
 /// Converts Windows (CR LF) and classic Mac OS (CR) line endings to `\n`.
-fn with_plain_line_ends(text: String) -> String {
+fn normalise_line_endings(text: String) -> String {
     match (text.contains('\r'), text.contains('\n')) {
         (false, _) => text,
         (true, true) => text.replace("\r\n", "\n"),

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 /// same value.
 #[must_use]
 pub fn visible_in_json(json: &str) -> Cow<'_, str> {
-    escaped(json, |c, shown| {
+    escape_deceptive(json, |c, shown| {
         shown.extend(c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")));
     })
 }
@@ -27,7 +27,7 @@ const MAX_INDENT: usize = 120;
 
 /// Indents every line except the first, so that text from another party cannot imitate this program's output.
 #[must_use]
-pub fn set_in(text: &str, by: usize) -> String {
+pub fn indent_continuation_lines(text: &str, by: usize) -> String {
     text.replace('\n', &format!("\n{}", " ".repeat(by.min(MAX_INDENT))))
 }
 
@@ -38,21 +38,21 @@ pub fn set_in(text: &str, by: usize) -> String {
 /// scripts and within emoji, and directional marks in right-to-left lines.
 #[must_use]
 pub fn visible(text: &str) -> Cow<'_, str> {
-    escaped(text, |c, shown| shown.extend(c.escape_unicode()))
+    escape_deceptive(text, |c, shown| shown.extend(c.escape_unicode()))
 }
 
 /// Replaces each deceptive character with the output of `escape`.
-fn escaped(text: &str, escape: impl Fn(char, &mut String)) -> Cow<'_, str> {
+fn escape_deceptive(text: &str, escape: impl Fn(char, &mut String)) -> Cow<'_, str> {
     if !text.contains(is_deceptive) {
         return Cow::Borrowed(text);
     }
     let mut shown = String::with_capacity(text.len() + 16);
     for line in text.split_inclusive('\n') {
-        let is_rtl = line.contains(MARKS) && is_right_to_left(line) == Some(true);
+        let is_rtl = line.contains(DIRECTIONAL_MARKS) && is_right_to_left(line) == Some(true);
         let mut before = None;
         let mut rest = line.chars().peekable();
         while let Some(c) = rest.next() {
-            let is_kept = (is_rtl && MARKS.contains(&c)) || is_spelling(before, c, rest.peek().copied());
+            let is_kept = (is_rtl && DIRECTIONAL_MARKS.contains(&c)) || is_spelling(before, c, rest.peek().copied());
             if is_deceptive(c) && !is_kept {
                 escape(c, &mut shown);
             } else {
@@ -85,18 +85,18 @@ fn is_deceptive(c: char) -> bool {
 }
 
 /// Directional marks, which word processors insert into right-to-left text.
-const MARKS: [char; 3] = ['\u{200e}', '\u{200f}', '\u{61c}'];
+const DIRECTIONAL_MARKS: [char; 3] = ['\u{200e}', '\u{200f}', '\u{61c}'];
 
 /// Returns whether an invisible character is part of the normal spelling of the surrounding word.
 fn is_spelling(before: Option<char>, c: char, after: Option<char>) -> bool {
     let Some(before) = before else { return false };
     match c {
         // A zero-width joiner or non-joiner controls whether adjacent letters are connected.
-        '\u{200c}' | '\u{200d}' if joins(before) => true,
+        '\u{200c}' | '\u{200d}' if is_joining_script(before) => true,
         '\u{200d}' => is_symbol(before) && after.is_some_and(is_symbol),
         // A soft hyphen marks where a long word can be broken.
         '\u{ad}' => before.is_alphabetic() && after.is_none_or(|after| after.is_alphabetic() || after == '\n'),
-        '\u{200b}' => has_no_blanks(before) && after.is_some_and(has_no_blanks),
+        '\u{200b}' => is_unspaced_script(before) && after.is_some_and(is_unspaced_script),
         '\u{34f}' => ('\u{591}'..='\u{5f4}').contains(&before),
         '\u{180b}'..='\u{180f}' => ('\u{1820}'..='\u{18aa}').contains(&before),
         '\u{fe0e}' | '\u{fe0f}' => is_symbol(before),
@@ -106,14 +106,14 @@ fn is_spelling(before: Option<char>, c: char, after: Option<char>) -> bool {
 }
 
 /// Returns whether a letter belongs to a joining script, such as Arabic, Syriac, the Indic scripts or Mongolian.
-fn joins(c: char) -> bool {
+fn is_joining_script(c: char) -> bool {
     matches!(c, '\u{600}'..='\u{8ff}' | '\u{900}'..='\u{dff}' | '\u{1000}'..='\u{109f}' | '\u{1780}'..='\u{18af}'
         | '\u{fb50}'..='\u{fdff}' | '\u{fe70}'..='\u{fefc}' | '\u{11000}'..='\u{11fff}')
         && !c.is_numeric()
 }
 
 /// Returns whether a letter belongs to a script that has no spaces between words.
-fn has_no_blanks(c: char) -> bool {
+fn is_unspaced_script(c: char) -> bool {
     matches!(c, '\u{e00}'..='\u{eff}' | '\u{1000}'..='\u{109f}' | '\u{1780}'..='\u{17ff}')
 }
 
@@ -121,12 +121,12 @@ fn has_no_blanks(c: char) -> bool {
 fn is_symbol(c: char) -> bool {
     matches!(c, '©' | '®' | '\u{200d}' | '\u{2010}'..='\u{2bff}' | '\u{3030}' | '\u{303d}' | '\u{3297}' | '\u{3299}' | '\u{fe0f}'
         | '\u{1f000}'..='\u{1faff}')
-        && !is_deceptive_alone(c)
+        && !is_always_deceptive(c)
 }
 
 /// Returns whether a character in the Unicode symbol ranges is deceptive in any context, for example because it changes
 /// the text direction or breaks the line.
-fn is_deceptive_alone(c: char) -> bool {
+fn is_always_deceptive(c: char) -> bool {
     matches!(c, '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{2800}')
 }
 

@@ -1,7 +1,7 @@
 //! Panic handling for background tasks and their shared state.
 //!
 //! A panic terminates only the task in which it occurs. A task that runs for the lifetime of its process is never
-//! joined, so the process would silently continue without it. [`restarted`] restarts such a task.
+//! joined, so the process would silently continue without it. [`restart_on_panic`] restarts such a task.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -14,7 +14,7 @@ use std::{
 use tokio::time::{Instant, sleep};
 
 /// Minimum and maximum delay before a task is restarted.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+const RESTART_DELAYS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 
 /// A mutex that ignores poisoning. After a panic, it can still be locked, and its value is whatever the panicking code
 /// left.
@@ -35,20 +35,20 @@ impl<T> Mutex<T> {
 /// A task panicked. The panic hook has already logged the location and message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("internal error: a task panicked (see log)")]
-pub struct Panicked;
+pub struct TaskPanicError;
 
 /// Awaits a future and converts a panic into an error.
 ///
 /// # Errors
-/// Returns [`Panicked`] if the future panics. Any state that it shares may then be inconsistent.
-pub async fn caught<T>(work: impl Future<Output = T>) -> Result<T, Panicked> {
+/// Returns [`TaskPanicError`] if the future panics. Any state that it shares may then be inconsistent.
+pub async fn catch_panic<T>(work: impl Future<Output = T>) -> Result<T, TaskPanicError> {
     let mut work = pin!(work);
     std::future::poll_fn(|context| {
         let polled = catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context)));
         match polled {
             Ok(Poll::Pending) => Poll::Pending,
             Ok(Poll::Ready(output)) => Poll::Ready(Ok(output)),
-            Err(_) => Poll::Ready(Err(Panicked)),
+            Err(_) => Poll::Ready(Err(TaskPanicError)),
         }
     })
     .await
@@ -56,12 +56,12 @@ pub async fn caught<T>(work: impl Future<Output = T>) -> Result<T, Panicked> {
 
 /// Runs `work` until it returns. If it panics, logs the failure and restarts it after a delay that grows with each
 /// consecutive panic.
-pub async fn restarted<T, F: Future<Output = T>>(name: &str, mut work: impl FnMut() -> F) -> T {
-    let (shortest, longest) = PAUSES;
+pub async fn restart_on_panic<T, F: Future<Output = T>>(name: &str, mut work: impl FnMut() -> F) -> T {
+    let (shortest, longest) = RESTART_DELAYS;
     let mut pause = shortest;
     loop {
         let started = Instant::now();
-        if let Ok(output) = caught(async { work().await }).await {
+        if let Ok(output) = catch_panic(async { work().await }).await {
             return output;
         }
         if started.elapsed() > longest {
@@ -81,12 +81,12 @@ mod tests {
 
     #[tokio::test]
     async fn panic_becomes_error() {
-        assert_eq!(caught(async { 7 }).await, Ok(7));
+        assert_eq!(catch_panic(async { 7 }).await, Ok(7));
         let panics = async {
             tokio::task::yield_now().await;
             panic!("as the test wants it");
         };
-        assert_eq!(caught(panics).await, Err::<(), _>(Panicked));
+        assert_eq!(catch_panic(panics).await, Err::<(), _>(TaskPanicError));
     }
 
     #[test]
@@ -109,7 +109,7 @@ mod tests {
             assert!(starts.get() > 3, "as the test wants it");
             async { "done" }
         };
-        assert_eq!(restarted("test", work).await, "done");
+        assert_eq!(restart_on_panic("test", work).await, "done");
         assert_eq!((starts.get(), begin.elapsed().as_secs()), (4, 1 + 2 + 4));
     }
 }

@@ -2,7 +2,7 @@
 
 mod matching;
 
-pub(crate) use matching::{Added, Aligned};
+pub(crate) use matching::{ClauseAlignment, InsertedClause};
 
 /// A paragraph, or a part of a paragraph that starts with its own number.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,7 +32,7 @@ impl Clause<'_> {
 /// each line is a clause.
 #[must_use]
 pub fn clauses(text: &str) -> Vec<Clause<'_>> {
-    let starts = starts(text);
+    let starts = clause_offsets(text);
     let has_numbers = starts
         .iter()
         .any(|start| text.get(*start..).is_some_and(|rest| first_number(rest).is_some()));
@@ -64,15 +64,15 @@ pub fn clauses(text: &str) -> Vec<Clause<'_>> {
 }
 
 /// Returns the byte offset at which each clause starts.
-fn starts(text: &str) -> Vec<usize> {
+fn clause_offsets(text: &str) -> Vec<usize> {
     let has_gaps = text.trim().lines().any(|line| line.trim().is_empty());
-    let is_list = !has_gaps && !text.lines().any(|line| number(line).is_some());
+    let is_list = !has_gaps && !text.lines().any(|line| leading_number(line).is_some());
     let mut starts = Vec::new();
     let mut at = 0;
     let mut is_after_gap = true;
     for line in text.split_inclusive('\n') {
         let is_empty = line.trim().is_empty();
-        if !is_empty && (is_after_gap || is_list || number(line).is_some()) {
+        if !is_empty && (is_after_gap || is_list || leading_number(line).is_some()) {
             starts.push(at);
         }
         is_after_gap = is_empty;
@@ -82,11 +82,11 @@ fn starts(text: &str) -> Vec<usize> {
 }
 
 fn first_number(clause: &str) -> Option<(&str, usize)> {
-    clause.lines().next().and_then(number)
+    clause.lines().next().and_then(leading_number)
 }
 
 /// Lower-case words that can precede the number in a clause heading.
-const HEADINGS: [&str; 14] = [
+const HEADING_KEYWORDS: [&str; 14] = [
     "article",
     "art.",
     "artikel",
@@ -108,11 +108,11 @@ const MAX_HEADING_CHARS: usize = 120;
 
 /// Returns the number in a heading such as `Article 1 – Purpose`. Returns `None` for a sentence that refers to another
 /// clause, such as `Article 5 applies.`
-pub(crate) fn heading(line: &str) -> Option<&str> {
+pub(crate) fn heading_number(line: &str) -> Option<&str> {
     let line = line.trim();
     let (word, rest) = line.split_once(char::is_whitespace)?;
     let word = word.to_lowercase();
-    if !HEADINGS.contains(&word.as_str()) || line.chars().count() > MAX_HEADING_CHARS {
+    if !HEADING_KEYWORDS.contains(&word.as_str()) || line.chars().count() > MAX_HEADING_CHARS {
         return None;
     }
     let rest = rest.trim_start();
@@ -129,8 +129,8 @@ pub(crate) fn heading(line: &str) -> Option<&str> {
 
 /// Returns the clause number at the start of a line, and the length of the whole prefix including whitespace (such as
 /// `3. `, `3.1) ` or `§ 3 `). For a heading the length is 0, because the heading remains part of the clause text.
-fn number(line: &str) -> Option<(&str, usize)> {
-    if let Some(number) = heading(line) {
+fn leading_number(line: &str) -> Option<(&str, usize)> {
+    if let Some(number) = heading_number(line) {
         return Some((number, 0));
     }
     let blank = line.len() - line.trim_start().len();

@@ -4,7 +4,7 @@ mod text;
 
 use diffy::{ConflictStyle, IncompleteHunkStyle, MergeOptions};
 use serde_json::{Map, Value};
-use strict_input::json::NotKept;
+use strict_input::json::StorableJsonError;
 
 use crate::diff::{common_ends, editable};
 
@@ -56,7 +56,7 @@ pub fn combine(
         gap: "",
         decide,
     }
-    .value([Some(base), Some(mine), Some(theirs)])?;
+    .merge_value([Some(base), Some(mine), Some(theirs)])?;
     Ok(merged.unwrap_or_default())
 }
 
@@ -71,7 +71,7 @@ struct Merge<'a> {
 
 impl Merge<'_> {
     /// Merges the base, mine and theirs versions of a value. `None` means that the value is absent.
-    fn value(&mut self, values: [Option<&Value>; 3]) -> Result<Option<Value>, String> {
+    fn merge_value(&mut self, values: [Option<&Value>; 3]) -> Result<Option<Value>, String> {
         let [base, mine, theirs] = values;
         if mine == theirs || theirs == base {
             return Ok(mine.cloned());
@@ -81,49 +81,49 @@ impl Merge<'_> {
         }
         match (base, mine, theirs) {
             (Some(Value::Object(base)), Some(Value::Object(mine)), Some(Value::Object(theirs))) => {
-                self.object([base, mine, theirs]).map(Some)
+                self.merge_object([base, mine, theirs]).map(Some)
             }
             (Some(Value::Array(base)), Some(Value::Array(mine)), Some(Value::Array(theirs)))
                 if base.len() == mine.len() && mine.len() == theirs.len() =>
             {
-                self.array([base, mine, theirs]).map(Some)
+                self.merge_array([base, mine, theirs]).map(Some)
             }
             (Some(Value::String(base)), Some(Value::String(mine)), Some(Value::String(theirs)))
                 if [base, mine, theirs].iter().all(|text| !text.trim().is_empty()) =>
             {
-                Ok(Some(self.text([base, mine, theirs]).into()))
+                Ok(Some(self.merge_text([base, mine, theirs]).into()))
             }
-            _ => self.choice(values),
+            _ => self.resolve_value_conflict(values),
         }
     }
 
-    fn object(&mut self, [base, mine, theirs]: [&Map<String, Value>; 3]) -> Result<Value, String> {
+    fn merge_object(&mut self, [base, mine, theirs]: [&Map<String, Value>; 3]) -> Result<Value, String> {
         let added = theirs.keys().filter(|name| !mine.contains_key(*name));
         let mut merged = Map::new();
         for name in mine.keys().chain(added) {
-            let value = self.member(name, [base.get(name), mine.get(name), theirs.get(name)])?;
+            let value = self.merge_field(name, [base.get(name), mine.get(name), theirs.get(name)])?;
             merged.extend(value.map(|value| (name.clone(), value)));
         }
         Ok(merged.into())
     }
 
-    fn array(&mut self, [base, mine, theirs]: [&[Value]; 3]) -> Result<Value, String> {
+    fn merge_array(&mut self, [base, mine, theirs]: [&[Value]; 3]) -> Result<Value, String> {
         let mut merged = Vec::new();
         for (at, ((base, mine), theirs)) in base.iter().zip(mine).zip(theirs).enumerate() {
-            merged.extend(self.member(&(at + 1).to_string(), [Some(base), Some(mine), Some(theirs)])?);
+            merged.extend(self.merge_field(&(at + 1).to_string(), [Some(base), Some(mine), Some(theirs)])?);
         }
         Ok(merged.into())
     }
 
-    fn member(&mut self, name: &str, values: [Option<&Value>; 3]) -> Result<Option<Value>, String> {
+    fn merge_field(&mut self, name: &str, values: [Option<&Value>; 3]) -> Result<Option<Value>, String> {
         self.path.push(name.to_owned());
-        let value = self.value(values);
+        let value = self.merge_value(values);
         self.path.pop();
         value
     }
 
     /// Asks `decide` to resolve a conflict over an entire value.
-    fn choice(&mut self, values: [Option<&Value>; 3]) -> Result<Option<Value>, String> {
+    fn resolve_value_conflict(&mut self, values: [Option<&Value>; 3]) -> Result<Option<Value>, String> {
         let are_texts = values.iter().flatten().all(|value| value.is_string());
         let shown = |value: &Value| match value.as_str().filter(|_| are_texts) {
             Some(text) => text.to_owned(),
@@ -144,23 +144,23 @@ impl Merge<'_> {
             Decision::Theirs => Ok(their_value.cloned()),
             Decision::Text(text) if text.trim().is_empty() => Ok(None),
             Decision::Text(text) if are_texts => Ok(Some(text.into())),
-            Decision::Text(text) => strict_input::json::from_kept_json(text.as_bytes())
+            Decision::Text(text) => strict_input::json::from_storable_json(text.as_bytes())
                 .map(Some)
                 .map_err(|why| match why {
-                    NotKept::Json(why) => format!("the value is not valid JSON: {why}"),
-                    NotKept::Number(number) => number.to_string(),
+                    StorableJsonError::Json(why) => format!("the value is not valid JSON: {why}"),
+                    StorableJsonError::Number(number) => number.to_string(),
                 }),
         }
     }
 
     /// Merges three versions of a clause, and asks `decide` if they conflict. `None` means that the clause is absent.
-    fn decided(&mut self, number: &str, texts: [Option<String>; 3]) -> Option<String> {
+    fn merge_or_resolve(&mut self, number: &str, texts: [Option<String>; 3]) -> Option<String> {
         let [before, mine, theirs] = &texts;
         if mine == theirs || mine == before || theirs == before {
-            return either(texts);
+            return pick_changed(texts);
         }
         if let [Some(before), Some(mine), Some(theirs)] = &texts
-            && let Some((Ok(text), _)) = lines([before, mine, theirs], &mut self.effort)
+            && let Some((Ok(text), _)) = merge_lines([before, mine, theirs], &mut self.effort)
         {
             return Some(text);
         }
@@ -182,7 +182,7 @@ impl Merge<'_> {
 }
 
 /// Returns the version that differs from the base, preferring `mine` if both do.
-fn either<T: PartialEq>([before, mine, theirs]: [T; 3]) -> T {
+fn pick_changed<T: PartialEq>([before, mine, theirs]: [T; 3]) -> T {
     if mine == before { theirs } else { mine }
 }
 
@@ -194,11 +194,11 @@ fn either<T: PartialEq>([before, mine, theirs]: [T; 3]) -> T {
 const MAX_EFFORT: usize = 10_000 * 10_000;
 
 /// Minimum length of a conflict marker.
-const MARKER_LENGTH: usize = 7;
+const MIN_MARKER_LENGTH: usize = 7;
 
 /// The outcome of a three-way merge.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Merged {
+pub enum MergeOutcome {
     /// The merged document, containing both changes.
     Clean(Value),
     /// The changes conflict. Holds the text with conflict markers, and the length of those markers. If the text
@@ -210,24 +210,23 @@ pub enum Merged {
 
 /// Merges two changed versions of `base`. `other` labels the `theirs` side in conflict markers.
 #[must_use]
-pub fn merge(base: &Value, mine: &Value, theirs: &Value, other: &str) -> Merged {
+pub fn merge(base: &Value, mine: &Value, theirs: &Value, other: &str) -> MergeOutcome {
     let mut effort = MAX_EFFORT;
-    if let Some(Some(merged)) = by_member([Some(base), Some(mine), Some(theirs)], &mut effort) {
-        return Merged::Clean(merged);
+    if let Some(Some(merged)) = merge_by_field([Some(base), Some(mine), Some(theirs)], &mut effort) {
+        return MergeOutcome::Clean(merged);
     }
     let [base, mine, theirs] = [base, mine, theirs].map(editable);
     let are_texts = [&base, &mine, &theirs].iter().all(|(_, is_text)| *is_text);
     let texts = [base.0, mine.0, theirs.0];
     effort = MAX_EFFORT;
-    let Some((result, length)) = lines([&texts[0], &texts[1], &texts[2]], &mut effort) else {
-        return Merged::TooDifferent;
+    let Some((result, length)) = merge_lines([&texts[0], &texts[1], &texts[2]], &mut effort) else {
+        return MergeOutcome::TooDifferent;
     };
     match result {
-        Ok(text) if are_texts => Merged::Clean(text.into()),
-        Ok(text) => {
-            strict_input::json::from_kept_json(text.as_bytes()).map_or(Merged::Conflict(text, length), Merged::Clean)
-        }
-        Err(text) => Merged::Conflict(name_sides(&text, length, other), length),
+        Ok(text) if are_texts => MergeOutcome::Clean(text.into()),
+        Ok(text) => strict_input::json::from_storable_json(text.as_bytes())
+            .map_or(MergeOutcome::Conflict(text, length), MergeOutcome::Clean),
+        Err(text) => MergeOutcome::Conflict(label_markers(&text, length, other), length),
     }
 }
 
@@ -243,7 +242,7 @@ pub fn has_markers(text: &str, length: usize) -> bool {
 
 /// Merges JSON values field by field, and returns `None` if the changes conflict. The inner `None` represents an absent
 /// field.
-fn by_member(values: [Option<&Value>; 3], effort: &mut usize) -> Option<Option<Value>> {
+fn merge_by_field(values: [Option<&Value>; 3], effort: &mut usize) -> Option<Option<Value>> {
     let [base, mine, theirs] = values;
     if mine == theirs || theirs == base {
         return Some(mine.cloned());
@@ -256,13 +255,13 @@ fn by_member(values: [Option<&Value>; 3], effort: &mut usize) -> Option<Option<V
             let added = theirs.keys().filter(|name| !mine.contains_key(*name));
             let mut merged = Map::new();
             for name in mine.keys().chain(added) {
-                let value = by_member([base.get(name), mine.get(name), theirs.get(name)], effort)?;
+                let value = merge_by_field([base.get(name), mine.get(name), theirs.get(name)], effort)?;
                 merged.extend(value.map(|value| (name.clone(), value)));
             }
             Some(Some(merged.into()))
         }
         (Value::String(base), Value::String(mine), Value::String(theirs)) => {
-            let (merged, _) = lines([base, mine, theirs], effort)?;
+            let (merged, _) = merge_lines([base, mine, theirs], effort)?;
             merged.ok().map(|text| Some(text.into()))
         }
         _ => None,
@@ -271,12 +270,12 @@ fn by_member(values: [Option<&Value>; 3], effort: &mut usize) -> Option<Option<V
 
 /// Merges strings line by line. Returns the merged text (as `Err` if it contains conflicts) and the conflict marker
 /// length. Returns `None` if the merge would exceed the remaining `effort`.
-fn lines([base, mine, theirs]: [&str; 3], effort: &mut usize) -> Option<(Result<String, String>, usize)> {
+fn merge_lines([base, mine, theirs]: [&str; 3], effort: &mut usize) -> Option<(Result<String, String>, usize)> {
     let changed = changed_lines(base, mine).max(changed_lines(base, theirs));
     *effort = effort.checked_sub(changed.saturating_mul(changed))?;
-    let mut length = MARKER_LENGTH;
+    let mut length = MIN_MARKER_LENGTH;
     while [base, mine, theirs].iter().any(|text| has_markers(text, length)) {
-        length += MARKER_LENGTH;
+        length += MIN_MARKER_LENGTH;
     }
     let mut options = MergeOptions::new();
     options
@@ -296,7 +295,7 @@ fn changed_lines(one: &str, other: &str) -> usize {
 }
 
 /// Replaces the `ours` and `theirs` labels in conflict markers with readable descriptions.
-fn name_sides(text: &str, length: usize, other: &str) -> String {
+fn label_markers(text: &str, length: usize, other: &str) -> String {
     let [mine, theirs] = ['<', '>'].map(|mark| mark.to_string().repeat(length));
     let name = |line: &str| match line.trim_end_matches('\n') {
         marker if marker == format!("{mine} ours") => format!("{mine} your change\n"),

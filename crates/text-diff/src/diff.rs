@@ -59,7 +59,7 @@ fn render_both(old: Option<&Value>, new: Option<&Value>) -> [String; 2] {
     [old, new].map(|document| match document {
         None => String::new(),
         Some(document) if are_texts => lines(document),
-        Some(document) => nested(document) + "\n",
+        Some(document) => render_nested(document) + "\n",
     })
 }
 
@@ -149,7 +149,7 @@ const MAX_INDENT: usize = 16 * INDENT;
 pub fn lines(document: &Value) -> String {
     match document {
         Value::String(text) => text.clone(),
-        other => nested(other),
+        other => render_nested(other),
     }
 }
 
@@ -163,35 +163,35 @@ pub fn editable(document: &Value) -> (String, bool) {
 }
 
 /// Renders a value as it would appear inside another document, so that plain text is shown as a JSON string.
-pub(crate) fn nested(document: &Value) -> String {
+pub(crate) fn render_nested(document: &Value) -> String {
     let mut text = String::new();
-    write(&mut text, document, 0);
+    write_value(&mut text, document, 0);
     text
 }
 
-fn write(out: &mut String, value: &Value, indent: usize) {
+fn write_value(out: &mut String, value: &Value, indent: usize) {
     match value {
-        Value::String(text) if has_lines(value) => block(out, text, indent + INDENT),
+        Value::String(text) if is_multiline(value) => write_block(out, text, indent + INDENT),
         Value::Array(items) if !items.is_empty() => {
             let items = items.iter().map(|item| (None, item));
-            list(out, ('[', ']'), items, indent);
+            write_list(out, ('[', ']'), items, indent);
         }
         Value::Object(members) if !members.is_empty() => {
             let members = members.iter().map(|(name, item)| (Some(name), item));
-            list(out, ('{', '}'), members, indent);
+            write_list(out, ('{', '}'), members, indent);
         }
         other => *out += &other.to_string(),
     }
 }
 
 /// Returns whether `value` is a multi-line string.
-fn has_lines(value: &Value) -> bool {
+fn is_multiline(value: &Value) -> bool {
     value
         .as_str()
         .is_some_and(|text| text.trim_end_matches('\n').contains('\n'))
 }
 
-fn list<'a>(
+fn write_list<'a>(
     out: &mut String,
     (open, close): (char, char),
     items: impl ExactSizeIterator<Item = (Option<&'a String>, &'a Value)>,
@@ -200,26 +200,26 @@ fn list<'a>(
     let last = items.len();
     out.push(open);
     for (number, (name, item)) in (1..).zip(items) {
-        line(out, indent + INDENT);
+        start_line(out, indent + INDENT);
         if let Some(name) = name {
             *out += &format!("{}: ", Value::from(name.as_str()));
         }
-        write(out, item, indent + INDENT);
+        write_value(out, item, indent + INDENT);
         // Omit the comma after a multi-line string, where it would look like part of the string.
-        if number < last && !has_lines(item) {
+        if number < last && !is_multiline(item) {
             out.push(',');
         }
     }
-    line(out, indent);
+    start_line(out, indent);
     out.push(close);
 }
 
 /// Appends a multi-line string as `|`-prefixed lines, plus a note if it lacks a trailing newline.
-fn block(out: &mut String, text: &str, indent: usize) {
+fn write_block(out: &mut String, text: &str, indent: usize) {
     out.push('|');
     let whole = text.strip_suffix('\n');
     for part in whole.unwrap_or(text).split('\n') {
-        line(out, indent);
+        start_line(out, indent);
         out.push('|');
         if !part.is_empty() {
             out.push(' ');
@@ -227,12 +227,12 @@ fn block(out: &mut String, text: &str, indent: usize) {
         }
     }
     if whole.is_none() {
-        line(out, indent);
+        start_line(out, indent);
         *out += "\\ no trailing newline";
     }
 }
 
-fn line(out: &mut String, indent: usize) {
+fn start_line(out: &mut String, indent: usize) {
     out.push('\n');
     out.extend(std::iter::repeat_n(' ', indent.min(MAX_INDENT)));
 }

@@ -18,8 +18,8 @@ mod prose;
 pub mod text_table;
 
 pub use clauses::{Clause, clauses};
-pub use combine::{Conflict, Decision, Merged, combine, has_markers, merge};
+pub use combine::{Conflict, Decision, MergeOutcome, combine, has_markers, merge};
 pub use diff::{changes, changes_within, documents, editable, lines, texts};
 pub use outline::{Mark, Role, first_line, mark, roles, title};
 pub use prose::sentence;
-pub use strict_input::visible::{is_right_to_left, one_line, set_in, visible, visible_in_json};
+pub use strict_input::visible::{indent_continuation_lines, is_right_to_left, one_line, visible, visible_in_json};

@@ -1,7 +1,7 @@
 //! Detects the visible structure of a document: its title, headings and sub-clause markers. The structure is used only
 //! for layout and never affects what is compared or signed.
 
-use crate::clauses::{Clause, heading};
+use crate::clauses::{Clause, heading_number};
 
 /// Maximum length of a title or heading, in characters.
 const MAX_HEADLINE_CHARS: usize = 120;
@@ -11,7 +11,7 @@ const MAX_HEADLINE_CHARS: usize = 120;
 const MAX_FIRST_LINE_CHARS: usize = 60;
 
 /// Punctuation that ends a sentence or phrase. Titles and headings do not end with these characters.
-const ENDS: [char; 12] = ['.', ',', ';', ':', '!', '?', '…', '。', '、', '؟', '،', '؛'];
+const CLOSING_PUNCTUATION: [char; 12] = ['.', ',', ';', ':', '!', '?', '…', '。', '、', '؟', '،', '؛'];
 
 /// The structural role of a clause in its document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub fn roles(clauses: &[Clause<'_>]) -> Vec<Role> {
     let mut next: Option<Role> = None;
     for (clause, role) in clauses.iter().zip(&mut roles).rev() {
         let level = level(clause);
-        let is_marked = level > 0 || !has_numbers || is_capital(first_line(clause.text));
+        let is_marked = level > 0 || !has_numbers || is_all_caps(first_line(clause.text));
         let has_own_text = clause.text.trim_end().contains('\n');
         let has_text_below = has_own_text
             || match next {
@@ -92,7 +92,7 @@ fn is_headline(text: &str) -> bool {
     };
     let begins = line.chars().find(|c| c.is_alphabetic());
     begins.is_some_and(|c| !c.is_lowercase())
-        && !line.ends_with(ENDS)
+        && !line.ends_with(CLOSING_PUNCTUATION)
         && line.chars().count() <= most
         && !is_table(line)
 }
@@ -101,14 +101,14 @@ fn is_table(line: &str) -> bool {
     line.trim_start().contains('\t') || line.starts_with("| ")
 }
 
-fn is_capital(line: &str) -> bool {
+fn is_all_caps(line: &str) -> bool {
     line.chars().any(char::is_uppercase) && !line.chars().any(char::is_lowercase)
 }
 
 /// Returns the number of components in a clause's number: 2 for `4.1`, or 0 if the clause is unnumbered.
 fn level(clause: &Clause<'_>) -> usize {
     let parts = |number: &str| number.split('.').filter(|part| !part.is_empty()).count();
-    let own = clause.own_number().or_else(|| heading(first_line(clause.text)));
+    let own = clause.own_number().or_else(|| heading_number(first_line(clause.text)));
     let section = || {
         let mark = mark(clause.text).filter(|mark| mark.level == 0)?;
         clause.text.get(..mark.length)

@@ -6,11 +6,12 @@ use attestation::did::resolve;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use crypto::{Certificate, cose::Sign1, sha256};
 
-use super::{check, container};
+use super::{check, container_evidence};
 
 /// The certificate chain from a genuine UVM endorsement.
 static CHAIN: LazyLock<Vec<Certificate>> = LazyLock::new(|| {
-    let message = Sign1::from_bytes(container().uvm_endorsements.as_deref().expect("it has one")).expect("a message");
+    let message =
+        Sign1::from_bytes(container_evidence().uvm_endorsements.as_deref().expect("it has one")).expect("a message");
     let chain = message.x5chain().expect("certificates");
     chain
         .into_iter()
@@ -19,7 +20,7 @@ static CHAIN: LazyLock<Vec<Certificate>> = LazyLock::new(|| {
 });
 
 /// The did:x509 policies that the leaf certificate satisfies.
-const SATISFIED: [&str; 7] = [
+const SATISFIED_POLICIES: [&str; 7] = [
     "eku:1.3.6.1.4.1.311.76.59.1.1",
     "eku:1.3.6.1.4.1.311.76.59.1.2",
     "subject:C:US",
@@ -67,7 +68,8 @@ fn check_policies(policies: &str) {
     for policy in policies.split("::") {
         let is_subject = policy.starts_with("subject:");
         let values = ["US", "Washington", "Redmond", "Microsoft", "ContainerPlat", "%"];
-        let is_known = SATISFIED.contains(&policy) || is_subject && values.iter().any(|value| policy.contains(value));
+        let is_known =
+            SATISFIED_POLICIES.contains(&policy) || is_subject && values.iter().any(|value| policy.contains(value));
         assert!(is_known, "{policy:?}");
     }
 }

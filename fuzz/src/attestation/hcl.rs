@@ -6,7 +6,7 @@ use attestation::{
     snp::SIZE,
 };
 
-use super::{also_verifies_signature, check, machine, verify};
+use super::{also_verifies_signature, check, cvm_evidence, verify};
 
 /// Uses the input as a paravisor report, both alone and inside genuine evidence, and as runtime claims.
 ///
@@ -30,11 +30,11 @@ pub fn run(data: &[u8]) {
     }
     let changed = Document::Cvm(Cvm {
         hcl_report: data.to_vec(),
-        ..machine().clone()
+        ..cvm_evidence().clone()
     });
     if let Some(claims) = verify(&changed) {
-        assert_eq!(Some(claims), verify(&Document::Cvm(machine().clone())));
-        assert_eq!(parts(data, None), parts(&machine().hcl_report, None));
+        assert_eq!(Some(claims), verify(&Document::Cvm(cvm_evidence().clone())));
+        assert_eq!(parts(data, None), parts(&cvm_evidence().hcl_report, None));
     }
 }
 

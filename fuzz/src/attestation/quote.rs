@@ -5,11 +5,11 @@ use std::sync::LazyLock;
 use attestation::cvm::{Quote, RuntimeClaims, parts};
 use crypto::PeerPublicKey;
 
-use super::{check, machine};
+use super::{check, cvm_evidence};
 
 /// Key that signed the genuine quote.
 static KEY: LazyLock<PeerPublicKey> = LazyLock::new(|| {
-    let (_, claims) = parts(&machine().hcl_report, None).expect("it is genuine");
+    let (_, claims) = parts(&cvm_evidence().hcl_report, None).expect("it is genuine");
     RuntimeClaims::parse(claims)
         .expect("they are genuine")
         .attestation_key()
@@ -21,7 +21,7 @@ static KEY: LazyLock<PeerPublicKey> = LazyLock::new(|| {
 /// # Panics
 /// Panics if a quote verifies that the attestation key did not sign, or that covers different PCR values.
 pub fn run(data: &[u8]) {
-    let machine = machine();
+    let machine = cvm_evidence();
     let quote = match Quote::parse(data) {
         Ok(quote) => quote,
         Err(rejection) => return check(&rejection),

@@ -5,7 +5,7 @@ use attestation::{
     snp::{Family, Report, SIZE, Tcb},
 };
 
-use super::{also_verifies_signature, bare, check, verify, without_signature};
+use super::{also_verifies_signature, bare_report_evidence, check, verify, without_signature};
 
 /// Verifies the input as an attestation report, using a genuine report's certificate chain.
 ///
@@ -13,7 +13,7 @@ use super::{also_verifies_signature, bare, check, verify, without_signature};
 /// Panics if an invalid report is parsed, or if a report that the CPU did not sign verifies.
 pub fn run(data: &[u8]) {
     match Report::parse(data, &mut Trail::new()) {
-        Ok(report) => fields(&report, data),
+        Ok(report) => check_fields(&report, data),
         Err(rejection) => return check(&rejection),
     }
     if !also_verifies_signature(data) {
@@ -21,15 +21,15 @@ pub fn run(data: &[u8]) {
     }
     let changed = Document::Caci(Caci {
         report: data.to_vec(),
-        ..bare().clone()
+        ..bare_report_evidence().clone()
     });
     if let Some(claims) = verify(&changed) {
-        let genuine = verify(&Document::Caci(bare().clone())).expect("it is genuine");
+        let genuine = verify(&Document::Caci(bare_report_evidence().clone())).expect("it is genuine");
         assert_eq!(without_signature(claims), without_signature(genuine));
     }
 }
 
-fn fields(report: &Report, data: &[u8]) {
+fn check_fields(report: &Report, data: &[u8]) {
     assert_eq!(data.len(), SIZE);
     assert!(report.version() >= 2 && report.signing_key() < 8);
     assert_eq!(

@@ -9,10 +9,10 @@ use attestation::{
 use coset::cbor::{Value, ser::into_writer};
 use crypto::{Curve, SigningKey, cose::Sign1};
 
-use super::{check, container};
+use super::{check, container_evidence};
 
 static GENUINE: LazyLock<(Vec<u8>, Endorsement)> = LazyLock::new(|| {
-    let message = container().uvm_endorsements.clone().expect("it has one");
+    let message = container_evidence().uvm_endorsements.clone().expect("it has one");
     let endorsement = verify(&message, &mut Trail::new()).expect("it is genuine");
     (message, endorsement)
 });

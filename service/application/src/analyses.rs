@@ -21,7 +21,7 @@ use crate::{
     records::{self, ACCEPTED_CONTRACTS, JsonFields},
     runtime_options,
     terms::{
-        self, InForce, Moment, Terms,
+        self, EffectiveTerms, Moment, Terms,
         spending::{self, Amounts},
     },
 };
@@ -41,7 +41,7 @@ const MAX_SHOWN_CHARS: usize = 100;
 /// Largest integer that every JSON parser represents exactly.
 const MAX_INTEGER: i64 = (1 << 53) - 1;
 
-const DAY: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day]");
+const DATE_FORMAT: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day]");
 
 /// The definition of an analysis, as stored in its user document.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -76,7 +76,7 @@ impl Analysis {
     ///
     /// # Errors
     /// 400 `InvalidAnalysis`, identifying the invalid field.
-    fn of(data: &Value) -> Result<Option<Self>> {
+    fn from_document_data(data: &Value) -> Result<Option<Self>> {
         let fields = data.as_object().filter(|fields| fields.len() == 1);
         let Some(analysis) = fields.and_then(|fields| fields.get("analysis")?.as_object()) else {
             return Ok(None);
@@ -87,7 +87,7 @@ impl Analysis {
     }
 
     fn check(&self) -> Result<(), String> {
-        if !is_name(&self.language) {
+        if !is_identifier(&self.language) {
             return Err("language must be an identifier, such as sql".into());
         }
         if self.text.trim().is_empty() {
@@ -102,13 +102,13 @@ impl Analysis {
             ));
         }
         for (name, parameter) in &self.parameters {
-            if !is_name(name) {
+            if !is_identifier(name) {
                 return Err(format!(
                     "parameters: {name:?} is not a valid name. Use at most {MAX_NAME_BYTES} letters, digits and \
                      underscores"
                 ));
             }
-            Parameter::of(parameter).map_err(|why| format!("parameters.{name}: {why}"))?;
+            Parameter::from_json(parameter).map_err(|why| format!("parameters.{name}: {why}"))?;
         }
         let is_number = |askers: &BTreeSet<String>| (1..=MAX_ASKERS).contains(&askers.len());
         if !self.askers.as_ref().is_none_or(is_number) {
@@ -140,7 +140,8 @@ impl Analysis {
         }
         let mut checked = Map::new();
         for (name, parameter) in &self.parameters {
-            let parameter = Parameter::of(parameter).map_err(|why| records::invalid_record("an analysis", why))?;
+            let parameter =
+                Parameter::from_json(parameter).map_err(|why| records::invalid_record("an analysis", why))?;
             let value = given.get(name).unwrap_or(&Value::Null);
             if !parameter.admits(value) {
                 let found: String = value.to_string().chars().take(MAX_SHOWN_CHARS).collect();
@@ -149,7 +150,7 @@ impl Analysis {
                 } else {
                     format!("it is {found}")
                 };
-                let range = parameter.range();
+                let range = parameter.describe_range();
                 return Err(not_approved(format!(
                     "Parameter '{name}' must be {range}, but {found}."
                 )));
@@ -179,7 +180,7 @@ impl Analysis {
     }
 
     /// Returns the fields that a workload needs to run the analysis.
-    pub(crate) fn shown(&self) -> Value {
+    pub(crate) fn to_workload_json(&self) -> Value {
         let mut shown = json!({ "language": self.language, "text": self.text });
         if let (Some(shown), Some(smallest)) = (shown.as_object_mut(), self.smallest_group) {
             shown.insert("smallestGroup".into(), smallest.into());
@@ -199,10 +200,10 @@ impl Analysis {
 }
 
 impl Parameter {
-    fn of(value: &Value) -> Result<Self, String> {
+    fn from_json(value: &Value) -> Result<Self, String> {
         let parameter = Self::deserialize(value).map_err(|why| why.to_string())?;
         let is_right = match &parameter {
-            Self::Date { least, most } => is_day(least) && is_day(most) && least <= most,
+            Self::Date { least, most } => is_date(least) && is_date(most) && least <= most,
             Self::Integer { least, most } => {
                 [least, most].iter().all(|bound| bound.abs() <= MAX_INTEGER) && least <= most
             }
@@ -230,14 +231,14 @@ impl Parameter {
             // `YYYY-MM-DD` strings sort in chronological order.
             Self::Date { least, most } => value
                 .as_str()
-                .is_some_and(|day| is_day(day) && (least.as_str()..=most.as_str()).contains(&day)),
+                .is_some_and(|day| is_date(day) && (least.as_str()..=most.as_str()).contains(&day)),
             Self::Integer { least, most } => value.as_i64().is_some_and(|number| (*least..=*most).contains(&number)),
             Self::Text { choices } => value.as_str().is_some_and(|text| choices.contains(text)),
         }
     }
 
     /// Describes the approved values for use in an error message.
-    fn range(&self) -> String {
+    fn describe_range(&self) -> String {
         match self {
             Self::Date { least, most } => format!("a date from {least} to {most}"),
             Self::Integer { least, most } => format!("a whole number from {least} to {most}"),
@@ -250,14 +251,14 @@ impl Parameter {
 }
 
 /// Returns whether `text` is an ASCII identifier that any language can use as a variable name.
-fn is_name(text: &str) -> bool {
+fn is_identifier(text: &str) -> bool {
     let is_letter = |c: u8| c.is_ascii_alphabetic() || c == b'_';
     let has_letters = text.bytes().all(|c| is_letter(c) || c.is_ascii_digit());
     text.len() <= MAX_NAME_BYTES && has_letters && text.bytes().next().is_some_and(is_letter)
 }
 
-fn is_day(text: &str) -> bool {
-    Date::parse(text, DAY).is_ok_and(|day| day.to_string() == text)
+fn is_date(text: &str) -> bool {
+    Date::parse(text, DATE_FORMAT).is_ok_and(|day| day.to_string() == text)
 }
 
 /// Returns whether `amount` can be charged to a budget, which requires it to be non-zero.
@@ -288,13 +289,13 @@ fn not_approved(message: String) -> ApiError {
 /// # Errors
 /// 400 `InvalidAnalysis`, identifying the field, the budget or the missing approvers.
 pub(crate) fn check_document(tx: &mut Tx, contract: &str, data: &Value, approvers: &[Principal]) -> Result {
-    let Some(analysis) = Analysis::of(data)? else {
+    let Some(analysis) = Analysis::from_document_data(data)? else {
         return Ok(());
     };
     if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
         return Ok(());
     }
-    let terms = terms::of_contract(tx, contract)?;
+    let terms = terms::read_terms(tx, contract)?;
     let members: BTreeSet<String> = approvers
         .iter()
         .filter(|approver| approver.kind == PrincipalKind::Member)
@@ -309,7 +310,7 @@ pub(crate) fn check_document(tx: &mut Tx, contract: &str, data: &Value, approver
             )));
         }
     }
-    let parties = terms::deciders(tx, &terms)?;
+    let parties = terms::effective_parties(tx, &terms)?;
     if let Some(other) = analysis.askers.iter().flatten().find(|asker| !parties.contains(asker)) {
         let other: String = other.chars().take(MAX_SHOWN_CHARS).collect();
         return Err(invalid(format!(
@@ -334,7 +335,7 @@ fn check_owners(tx: &mut Tx, terms: &Terms, amounts: &Amounts, approvers: &BTree
         owners.extend(spending::owners(tx, terms, budget)?);
     }
     if amounts.is_empty() {
-        owners.extend(terms::deciders(tx, terms)?);
+        owners.extend(terms::effective_parties(tx, terms)?);
     }
     let missing: Vec<String> = owners
         .difference(approvers)
@@ -359,7 +360,7 @@ fn check_owners(tx: &mut Tx, terms: &Terms, amounts: &Amounts, approvers: &BTree
 
 /// An analysis that its approvers have accepted and currently consent to running.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Approved {
+pub(crate) struct ApprovedAnalysis {
     pub(crate) analysis: Analysis,
     /// Hex-encoded SHA-256 of the document's data, as serialised by the service.
     pub(crate) digest: String,
@@ -367,7 +368,7 @@ pub(crate) struct Approved {
     members: BTreeSet<String>,
 }
 
-impl Approved {
+impl ApprovedAnalysis {
     /// Reads an accepted analysis of a contract.
     ///
     /// # Errors
@@ -380,7 +381,7 @@ impl Approved {
             ApiError::forbidden("NotAnAnalysis", message)
         };
         // Documents accepted by older versions of cgs were not validated and may contain any data.
-        let analysis = Analysis::of(data).map_err(|why| other(&why.message))?;
+        let analysis = Analysis::from_document_data(data).map_err(|why| other(&why.message))?;
         let analysis = analysis.ok_or_else(|| other("its data must be {\"analysis\": {…}}, with no other fields."))?;
         Ok(Self {
             analysis,
@@ -398,7 +399,7 @@ impl Approved {
     ///
     /// # Errors
     /// 403 `OwnerNotAsked`
-    pub(crate) fn check_owners(&self, tx: &mut Tx, in_force: &InForce) -> Result {
+    pub(crate) fn check_owners(&self, tx: &mut Tx, in_force: &EffectiveTerms) -> Result {
         let now = |id: &String| in_force.former_parties.get(id).unwrap_or(id).clone();
         let members: BTreeSet<String> = self.members.iter().map(now).collect();
         check_owners(tx, &in_force.terms, &self.analysis.amounts, &members)
@@ -409,8 +410,8 @@ impl Approved {
     ///
     /// # Errors
     /// 403 `NotAsker`, listing the members that may ask.
-    pub(crate) fn check_asker(&self, tx: &mut Tx, in_force: &InForce, member: &str) -> Result {
-        let parties = terms::deciders(tx, &in_force.terms)?;
+    pub(crate) fn check_asker(&self, tx: &mut Tx, in_force: &EffectiveTerms, member: &str) -> Result {
+        let parties = terms::effective_parties(tx, &in_force.terms)?;
         let now = |id: &String| in_force.former_parties.get(id).unwrap_or(id).clone();
         let named = self.analysis.askers.as_ref();
         let askers: BTreeSet<String> = match named {
@@ -432,7 +433,7 @@ impl Approved {
 /// Returns the budget amounts that one run of an accepted analysis charges. The result is empty for any other document.
 pub(crate) fn amounts_of(tx: &mut Tx, document: &str) -> Result<Amounts> {
     let accepted = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())?.unwrap_or_default();
-    let analysis = Analysis::of(accepted.get("data").unwrap_or(&Value::Null)).unwrap_or_default();
+    let analysis = Analysis::from_document_data(accepted.get("data").unwrap_or(&Value::Null)).unwrap_or_default();
     Ok(analysis.map(|analysis| analysis.amounts).unwrap_or_default())
 }
 

@@ -42,8 +42,8 @@ pub(crate) use caches::SigningKeyCache;
 pub(crate) use input::AttestedRequest;
 pub use release::{AttestedOutput, AttestedResult, PendingRelease, ReleaseRecord};
 pub(crate) use release::{
-    ReleasedItem, charge_digest, policy_difference, proof_of, record_charge, release, release_public, release_result,
-    report_consent,
+    ReleasedItem, charge_digest, policy_difference, record_attestation, record_charge, release, release_public,
+    release_result, report_consent,
 };
 pub(crate) use request::{AdmittedRequest, KeyBinding, SessionProof, authorise_or_verify, is_clean_room};
 pub use statements::{CheckedStatement, UnverifiedStatement};
@@ -97,7 +97,7 @@ pub enum Dependency {
 }
 
 /// The result of resolving a [`Dependency`].
-pub enum Resolved {
+pub enum ResolvedDependency {
     /// Result of [`Dependency::Evidence`]. Contains an error if this service did not issue the nonce.
     Evidence(Result<VerifiedEvidence>),
     /// Result of [`Dependency::Statement`].
@@ -168,16 +168,16 @@ impl AttestedContext {
     }
 
     /// Stores a resolved dependency for the handler's next run.
-    pub fn supply(&mut self, resolved: Resolved) {
+    pub fn supply(&mut self, resolved: ResolvedDependency) {
         match resolved {
-            Resolved::Evidence(evidence) => self.evidence = Some(evidence),
-            Resolved::Statement(checked) => {
+            ResolvedDependency::Evidence(evidence) => self.evidence = Some(evidence),
+            ResolvedDependency::Statement(checked) => {
                 let CheckedStatement { id, outcome } = &checked;
                 self.caches.statements.insert(*id, outcome.clone(), 1);
                 self.statements.push(checked);
             }
-            Resolved::RsaKey(key) => self.rsa_key = Some(key),
-            Resolved::EcKey(key) => self.ec_key = Some(key),
+            ResolvedDependency::RsaKey(key) => self.rsa_key = Some(key),
+            ResolvedDependency::EcKey(key) => self.ec_key = Some(key),
         }
     }
 
@@ -211,7 +211,7 @@ impl AttestedContext {
     ///
     /// # Errors
     /// Any error from `parse`; [`HandlerError::Needs`] until the evidence has been verified.
-    pub(crate) fn verified_once(
+    pub(crate) fn verify_uncached(
         &self,
         parse: impl FnOnce() -> Result<Box<dyn ParsedEvidence>>,
     ) -> Result<VerifiedEvidence, HandlerError> {
@@ -219,7 +219,7 @@ impl AttestedContext {
             Some(evidence) => {
                 let verified = evidence.clone()?;
                 if let Ok(proven) = &verified.outcome {
-                    self.remember(proven, parse)?;
+                    self.cache_evidence_document(proven, parse)?;
                 }
                 Ok(verified)
             }
@@ -229,7 +229,11 @@ impl AttestedContext {
 
     /// Caches verified evidence so that [`crate::evidence::keep`] can store it. Calls `parse` only if the evidence is
     /// not already cached.
-    fn remember(&self, proven: &Proven, parse: impl FnOnce() -> Result<Box<dyn ParsedEvidence>>) -> Result {
+    fn cache_evidence_document(
+        &self,
+        proven: &Proven,
+        parse: impl FnOnce() -> Result<Box<dyn ParsedEvidence>>,
+    ) -> Result {
         if self.caches.documents.get(&proven.identity).is_some() {
             return Ok(());
         }
@@ -247,7 +251,7 @@ impl AttestedContext {
     /// # Errors
     /// Any error from `parse`; [`HandlerError::Needs`] until the evidence has been verified; [`HandlerError::Refused`]
     /// if this service did not issue the nonce.
-    fn verified(
+    fn verify_cached(
         &self,
         key: &EvidenceKey,
         nonce: Option<[u8; 32]>,
@@ -257,7 +261,7 @@ impl AttestedContext {
             let verified = evidence.clone()?;
             if let Ok(proven) = &verified.outcome {
                 self.caches.evidence.insert(key.digest, proven.clone(), key.bytes);
-                self.remember(proven, parse)?;
+                self.cache_evidence_document(proven, parse)?;
             }
             return Ok(verified);
         }

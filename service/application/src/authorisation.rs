@@ -24,7 +24,7 @@ pub fn authorise(tx: &mut Tx, caller: &Caller) -> Result {
         CallerPolicy::MemberCert | CallerPolicy::UserCert => Ok(()),
         CallerPolicy::Jwt => authorise_token(tx, caller),
         other => {
-            let message = format!("Validation for {} is not supported.", name(other));
+            let message = format!("Validation for {} is not supported.", policy_name(other));
             Err(ApiError::bad_request("UnknownAuthenticationPolicy", message))
         }
     }
@@ -82,8 +82,11 @@ fn authorise_token(tx: &mut Tx, caller: &Caller) -> Result {
         let message = format!("User {} is not authorized to invoke this endpoint.", caller.id);
         return Err(ApiError::forbidden("CallerNotAuthorized", message));
     };
-    let expected = identity.get("data").and_then(|data| data.get("tenantId")).map(text);
-    let tenant = caller.tenant().as_ref().map(text);
+    let expected = identity
+        .get("data")
+        .and_then(|data| data.get("tenantId"))
+        .map(claim_to_string);
+    let tenant = caller.tenant().as_ref().map(claim_to_string);
     if tenant == expected {
         return Ok(());
     }
@@ -97,11 +100,11 @@ fn authorise_token(tx: &mut Tx, caller: &Caller) -> Result {
 }
 
 /// Converts a claim to a string, so that a number compares equal to the string of its digits.
-fn text(value: &Value) -> String {
+fn claim_to_string(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-fn name(policy: CallerPolicy) -> &'static str {
+fn policy_name(policy: CallerPolicy) -> &'static str {
     match policy {
         CallerPolicy::MemberCert => "member_cert",
         CallerPolicy::UserCert => "user_cert",

@@ -28,7 +28,7 @@ use crate::{
 /// key request whose CA replaces earlier CAs with compromised keys.
 const SETTINGS: &str = "public:ccf.gov.ca";
 /// The common name (CN) of every contract CA.
-const NAME: &str = "Azure Clean Room CA";
+const CA_COMMON_NAME: &str = "Azure Clean Room CA";
 const DAY: i64 = 86_400;
 /// Validity period of a CA certificate, in days (D25).
 const AUTHORITY_DAYS: i64 = 5 * 365;
@@ -64,7 +64,7 @@ pub fn generate_key(
         let message = "CA support has not been enabled for this contract.";
         return Err(ApiError::new(405, "CANotEnabled", message).into());
     };
-    let response = Output::of(&AuthorityKey {
+    let response = Output::from_body(&AuthorityKey {
         request_id: request.clone(),
     })?;
     let replaced = Authority::read(tx, contract)?;
@@ -117,7 +117,7 @@ pub fn get_status(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<
         status.ca_cert = Some(authority.bundle(to_seconds(input.now)));
         status.public_key = Some(authority.public_pem);
     }
-    Output::of(&status)
+    Output::from_body(&status)
 }
 
 /// `POST /app/contracts/{contractId}/ca/generateEndorsedCert`: issues a certificate to a clean room that meets the
@@ -154,7 +154,7 @@ pub fn endorse(
     } = LeafRequest::parse(&data)?;
     let issuer = authority.certificate()?;
     let period = leaf_period(context, days, &issuer)?;
-    authority.note_issued(tx, contract, period.until)?;
+    authority.record_issued_until(tx, contract, period.until)?;
     let bundle = authority.bundle(seconds(context));
     let serial = serial_from(&context.random("serial of a leaf"));
     let statements = [("subject", subject), ("names", &names)];
@@ -198,7 +198,7 @@ fn new_certificate(key: &SigningKey, context: &AttestedContext) -> crypto::Resul
         until: from + (AUTHORITY_DAYS + 1) * DAY - 1,
     };
     let serial = serial_from(&context.random("serial of an authority"));
-    issue::authority(key, NAME, period, &serial)
+    issue::authority(key, CA_COMMON_NAME, period, &serial)
 }
 
 /// A clean room's request for a leaf certificate.

@@ -16,7 +16,7 @@ use serde::Serialize;
 use crate::{
     authorisation::authorise,
     drafts::{CONTRACT, MEMBER_DOCUMENT, USER_DOCUMENT},
-    history::{HistoryError, LedgerHistory, Transaction, encode, number, wrong},
+    history::{HistoryError, LedgerHistory, Transaction, encode_url_component, invalid_query_value, query_number},
     option_status::EXECUTION_STATUS,
     records::{
         self, ACCEPTANCES, FINALIZED, INVITATIONS, JsonFields, MEMBERS_INFO, PROPOSALS, PROPOSALS_INFO, RELEASES,
@@ -85,42 +85,42 @@ pub fn list_changes(
     let query = |name: &str| input.query.get(name).filter(|value| !value.is_empty());
     let kind = query("kind").unwrap_or_default();
     let contract = query("contract");
-    let listed = Listed::new(kind, contract)?;
-    let to = number(input, "to_seqno")?.unwrap_or(u64::MAX);
+    let listed = ChangeSource::new(kind, contract)?;
+    let to = query_number(input, "to_seqno")?.unwrap_or(u64::MAX);
     let (mut changes, mut next) = listed.newest(tx.base(), to);
     let authors = authors(tx, kind, &changes, ledger)?;
     if let Some(unread) = authors.unread {
         changes.retain(|change| change.written.seqno > unread);
         next = Some(unread);
     }
-    let contract = contract.map(|contract| format!("&contract={}", encode(contract)));
+    let contract = contract.map(|contract| format!("&contract={}", encode_url_component(contract)));
     let contract = contract.unwrap_or_default();
     let body = Changes {
         value: changes
             .into_iter()
-            .map(|change| dated(change, &authors, ledger))
+            .map(|change| with_time_and_author(change, &authors, ledger))
             .collect(),
         next_link: next.map(|next| format!("/app/changes?kind={kind}{contract}&to_seqno={next}")),
     };
-    Ok(Output::of(&body)?)
+    Ok(Output::from_body(&body)?)
 }
 
 /// The set of records whose last changes are listed.
-enum Listed {
+enum ChangeSource {
     /// Records spread over one or more tables that share the same keys.
     Tables(Vec<String>),
     /// Clean room policies, each of which is stored as its own table.
     Policies,
 }
 
-impl Listed {
+impl ChangeSource {
     /// Selects the records for a value of the `kind` query parameter.
     ///
     /// # Errors
     /// 400 `InvalidQueryParameterValue`
     fn new(kind: &str, contract: Option<&str>) -> Result<Self> {
         let of_contract = |prefix: &str| {
-            let missing = || wrong(&format!("contract is required when kind is {kind}"));
+            let missing = || invalid_query_value(&format!("contract is required when kind is {kind}"));
             contract
                 .map(|contract| format!("{prefix}{contract}"))
                 .ok_or_else(missing)
@@ -143,7 +143,7 @@ impl Listed {
             "secrets" => &[&of_contract("secrets-")?],
             "results" => &[&of_contract(RESULTS)?],
             "policies" => return Ok(Self::Policies),
-            _ => return Err(wrong(&format!("kind must be {KINDS}"))),
+            _ => return Err(invalid_query_value(&format!("kind must be {KINDS}"))),
         };
         Ok(Self::Tables(tables.iter().map(|&table| table.to_owned()).collect()))
     }
@@ -245,7 +245,7 @@ fn authors(tx: &mut Tx, kind: &str, changes: &[Change], ledger: &dyn LedgerHisto
     Ok(authors)
 }
 
-fn dated(Change { id, written }: Change, authors: &Authors, ledger: &dyn LedgerHistory) -> DatedChange {
+fn with_time_and_author(Change { id, written }: Change, authors: &Authors, ledger: &dyn LedgerHistory) -> DatedChange {
     let author = authors.by_id.get(&id).or_else(|| authors.by_seqno.get(&written.seqno));
     DatedChange {
         by: author.cloned(),

@@ -14,13 +14,15 @@ use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
 
 use crate::{
-    analyses::{self, Approved},
+    analyses::{self, ApprovedAnalysis},
     attested::{
         AdmittedRequest, AttestedContext, AttestedRequest, AttestedResult, HandlerError, authorise_or_verify,
         charge_digest, policy_difference, record_charge,
     },
     authorisation::authorise,
-    history::{HistoryError, Keys, LedgerHistory, Search, encode, number, page_size, parsed},
+    history::{
+        HistoryError, Keys, LedgerHistory, Search, encode_url_component, page_size, parse_or_null, query_number,
+    },
     idempotency::{self, Effect},
     option_status::{NOT_ACCEPTED, require_consent},
     records::{ACCEPTED_CONTRACTS, CHARGES, JsonFields, add_some, invalid, lossy},
@@ -35,7 +37,7 @@ use crate::{
 const MAX_PURPOSE_CHARS: usize = 500;
 
 /// Default number of charges per page.
-const PER_PAGE: usize = 100;
+const DEFAULT_PER_PAGE: usize = 100;
 const MAX_PER_PAGE: usize = 1000;
 
 /// `POST /app/contracts/{contractId}/budgets/charge`: charges budgets on behalf of a clean room that meets the
@@ -46,14 +48,14 @@ const MAX_PER_PAGE: usize = 1000;
 /// Evidence and signature errors; 400 `InvalidInput`; 404 `BudgetNotFound`; 403 `BudgetExhausted` or `AnalysisNeeded`;
 /// errors from checking consent and the contract's terms.
 pub fn charge_budgets(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
-    let (request, data) = signed_request(tx, caller, input, context)?;
-    let wanted = Wanted::read(&data)?;
+    let (request, data) = verify_signed_request(tx, caller, input, context)?;
+    let wanted = ChargeRequest::read(&data)?;
     let charge = Charge {
         amounts: wanted.amounts,
         purpose: wanted.purpose,
         run: None,
     };
-    charge.answer(tx, &request, context, Map::new())
+    charge.apply_and_respond(tx, &request, context, Map::new())
 }
 
 /// `POST /app/contracts/{contractId}/analyses/{documentId}/run`: charges one run of an approved analysis, and returns
@@ -63,15 +65,15 @@ pub fn charge_budgets(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut
 /// Any error from [`charge_budgets`]; 403 `UserDocumentNotAccepted`, `UserDocumentRuntimeOptionDisabled`,
 /// `NotAnAnalysis`, `OwnerNotAsked` or `ParameterNotApproved`.
 pub fn run_analysis(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
-    let (request, data) = signed_request(tx, caller, input, context)?;
+    let (request, data) = verify_signed_request(tx, caller, input, context)?;
     let given = match data.get("parameters") {
         None | Some(Value::Null) => Map::new(),
         Some(Value::Object(given)) => given.clone(),
         Some(_) => return Err(invalid("parameters must be an object that maps names to values.").into()),
     };
-    let run = Run::of(tx, request.contract(), input.param("documentId"), &given)?;
-    let answer = run.shown();
-    run.charge().answer(tx, &request, context, answer)
+    let run = AnalysisRun::for_analysis(tx, request.contract(), input.param("documentId"), &given)?;
+    let answer = run.response_fields();
+    run.charge().apply_and_respond(tx, &request, context, answer)
 }
 
 /// Charges the analysis run that answers a question, and returns the same response as [`run_analysis`].
@@ -82,11 +84,11 @@ pub(crate) fn begin_question(
     tx: &mut Tx,
     request: &AdmittedRequest,
     context: &AttestedContext,
-    asked: AskedRun<'_>,
+    asked: QuestionRun<'_>,
 ) -> AttestedResult {
-    let run = Run::of_question(tx, request.contract(), asked)?;
-    let answer = run.shown();
-    run.charge().answer(tx, request, context, answer)
+    let run = AnalysisRun::for_question(tx, request.contract(), asked)?;
+    let answer = run.response_fields();
+    run.charge().apply_and_respond(tx, request, context, answer)
 }
 
 /// Rebuilds the response of [`begin_question`] for a question that the transaction `charged` has already charged.
@@ -96,15 +98,15 @@ pub(crate) fn begin_question(
 pub(crate) fn repeat_question(
     tx: &mut Tx,
     lineage: &Lineage,
-    asked: AskedRun<'_>,
+    asked: QuestionRun<'_>,
     charged: Option<TxId>,
 ) -> AttestedResult {
-    let run = Run::of_question(tx, &lineage.contract, asked)?;
-    let mut answer = run.shown();
+    let run = AnalysisRun::for_question(tx, &lineage.contract, asked)?;
+    let mut answer = run.response_fields();
     let mut budgets = spending::status(tx, lineage)?;
     budgets.retain(|budget| run.approved.analysis.amounts().contains_key(&budget.name));
-    put_left(&mut answer, &budgets);
-    put_earlier(&mut answer, charged.map(|charged| charged.to_string()));
+    put_remaining(&mut answer, &budgets);
+    mark_repeated(&mut answer, charged.map(|charged| charged.to_string()));
     Ok(Output::json(&answer.into()).into())
 }
 
@@ -126,7 +128,7 @@ pub fn list_budgets(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut A
 
 /// Verifies a request's evidence and the signature over its data, and returns the admitted request and the data.
 /// Evidence alone cannot authorise a charge, because others may have seen it.
-pub(crate) fn signed_request(
+pub(crate) fn verify_signed_request(
     tx: &mut Tx,
     caller: &Caller,
     input: &Input,
@@ -142,12 +144,12 @@ pub(crate) fn signed_request(
 /// The signed payload of a request to charge budgets directly.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Wanted {
+struct ChargeRequest {
     amounts: Amounts,
     purpose: Option<String>,
 }
 
-impl Wanted {
+impl ChargeRequest {
     fn read(data: &Value) -> Result<Self> {
         let wrong = |why: serde_json::Error| {
             invalid(format!(
@@ -179,14 +181,14 @@ struct Charge {
     amounts: Amounts,
     /// Free-form purpose supplied by the workload.
     purpose: Option<String>,
-    run: Option<Run>,
+    run: Option<AnalysisRun>,
 }
 
 /// A run of an approved analysis.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Run {
+struct AnalysisRun {
     document: String,
-    approved: Approved,
+    approved: ApprovedAnalysis,
     parameters: Map<String, Value>,
     /// ID of the question that the run answers, if any.
     question: Option<String>,
@@ -194,7 +196,7 @@ struct Run {
 
 /// The analysis run that a question requests.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct AskedRun<'a> {
+pub(crate) struct QuestionRun<'a> {
     /// The question's ID.
     pub(crate) question: &'a str,
     /// ID of the user document that contains the analysis.
@@ -203,7 +205,7 @@ pub(crate) struct AskedRun<'a> {
 }
 
 /// The result of applying a charge to a contract's budgets.
-struct Charged {
+struct ChargeOutcome {
     /// The charged budgets, with their remaining amounts.
     budgets: Vec<RemainingBudget>,
     /// ID of the transaction that already charged a previous attempt of the same request, if any.
@@ -211,9 +213,9 @@ struct Charged {
     time: Moment,
 }
 
-impl Run {
-    fn of(tx: &mut Tx, contract: &str, document: &str, given: &Map<String, Value>) -> Result<Self> {
-        let approved = Approved::read(tx, contract, document)?;
+impl AnalysisRun {
+    fn for_analysis(tx: &mut Tx, contract: &str, document: &str, given: &Map<String, Value>) -> Result<Self> {
+        let approved = ApprovedAnalysis::read(tx, contract, document)?;
         let parameters = approved.analysis.check_parameters(given)?;
         Ok(Self {
             document: document.to_owned(),
@@ -223,8 +225,8 @@ impl Run {
         })
     }
 
-    fn of_question(tx: &mut Tx, contract: &str, asked: AskedRun<'_>) -> Result<Self> {
-        let run = Self::of(tx, contract, asked.document, asked.parameters)?;
+    fn for_question(tx: &mut Tx, contract: &str, asked: QuestionRun<'_>) -> Result<Self> {
+        let run = Self::for_analysis(tx, contract, asked.document, asked.parameters)?;
         Ok(Self {
             question: Some(asked.question.to_owned()),
             ..run
@@ -232,9 +234,9 @@ impl Run {
     }
 
     /// Returns the response fields that the workload needs to run the analysis.
-    fn shown(&self) -> Map<String, Value> {
+    fn response_fields(&self) -> Map<String, Value> {
         let mut shown = Map::new();
-        shown.insert("analysis".into(), self.approved.analysis.shown());
+        shown.insert("analysis".into(), self.approved.analysis.to_workload_json());
         shown.insert("parameters".into(), self.parameters.clone().into());
         shown.insert("digest".into(), self.approved.digest.as_str().into());
         let names = ["amounts", "exactAmounts"];
@@ -259,13 +261,13 @@ impl Charge {
     /// # Errors
     /// Errors from checking consent and the contract's terms; 404 `BudgetNotFound`; 403 `OwnerNotAsked`,
     /// `AnalysisNeeded` or `BudgetExhausted`.
-    fn count(
+    fn apply_to_budgets(
         &self,
         tx: &mut Tx,
         contract: &str,
         request: Option<&str>,
         (clock, uptime): (u64, Option<Uptime>),
-    ) -> Result<Charged> {
+    ) -> Result<ChargeOutcome> {
         let lineage = require_consent(tx, contract, clock)?;
         let terms = &lineage.in_force.terms;
         let time = terms::time_under(tx, terms, clock)?;
@@ -289,7 +291,7 @@ impl Charge {
         {
             let mut budgets = spending::status(tx, &lineage)?;
             budgets.retain(|budget| self.amounts.contains_key(&budget.name));
-            return Ok(Charged {
+            return Ok(ChargeOutcome {
                 budgets,
                 earlier: Some(earlier.to_string()),
                 time,
@@ -299,7 +301,7 @@ impl Charge {
         if let Some(request) = request {
             idempotency::remember(tx, Effect::Charge, contract, request, &now);
         }
-        Ok(Charged {
+        Ok(ChargeOutcome {
             budgets,
             earlier: None,
             time,
@@ -308,7 +310,7 @@ impl Charge {
 
     /// Applies and records the charge, unless a previous attempt already recorded it, and builds the response. `answer`
     /// holds additional response fields.
-    fn answer(
+    fn apply_and_respond(
         self,
         tx: &mut Tx,
         request: &AdmittedRequest,
@@ -316,28 +318,28 @@ impl Charge {
         mut answer: Map<String, Value>,
     ) -> AttestedResult {
         let contract = request.contract();
-        let mut record = self.statements();
-        if is_reviewed(tx, contract)? {
+        let mut record = self.record_fields();
+        if requires_result_review(tx, contract)? {
             record.shift_remove("purpose");
         }
         // A workload can choose a guessable request ID, so the digest covers only what the charge record already
         // discloses. A question needs no digest, because the question's own record ensures that it is charged once.
         let of_question = self.run.as_ref().is_some_and(|run| run.question.is_some());
         let digest = charge_digest(request, &to_js_text(&Value::Object(record.clone()))).filter(|_| !of_question);
-        let charged = self.count(tx, contract, digest.as_deref(), context.clocks())?;
-        put_left(&mut answer, &charged.budgets);
+        let charged = self.apply_to_budgets(tx, contract, digest.as_deref(), context.clocks())?;
+        put_remaining(&mut answer, &charged.budgets);
         let warnings: Vec<String> = charged.budgets.iter().filter_map(RemainingBudget::warning).collect();
         if !warnings.is_empty() {
             answer.insert("warnings".into(), json!(warnings));
         }
         if let Some(earlier) = charged.earlier {
-            put_earlier(&mut answer, Some(earlier));
+            mark_repeated(&mut answer, Some(earlier));
             return Ok(Output::json(&answer.into()).into());
         }
-        put_left(&mut record, &charged.budgets);
+        put_remaining(&mut record, &charged.budgets);
         record.insert("time".into(), charged.time.to_string().into());
         if digest.is_some() || of_question {
-            context.instant(charged.time).note_in(&mut record);
+            context.instant(charged.time).add_uptime_to(&mut record);
         }
         add_some(&mut record, "request", digest);
         Ok(record_charge(
@@ -350,7 +352,7 @@ impl Charge {
     }
 
     /// Returns the fields that describe the charge in its ledger record.
-    fn statements(&self) -> Map<String, Value> {
+    fn record_fields(&self) -> Map<String, Value> {
         let mut statements = Map::new();
         if let Some(run) = &self.run {
             statements.insert("analysis".into(), run.document.as_str().into());
@@ -384,14 +386,14 @@ fn put_amounts(into: &mut Map<String, Value>, [name, exact]: [&str; 2], amounts:
 }
 
 /// Adds the remaining amount of each budget, keyed by budget name.
-fn put_left(into: &mut Map<String, Value>, budgets: &[RemainingBudget]) {
+fn put_remaining(into: &mut Map<String, Value>, budgets: &[RemainingBudget]) {
     let left = budgets.iter().map(|budget| (budget.name.clone(), budget.rest()));
     put_amounts(into, ["left", "exactLeft"], &left.collect(), Amount::thousandths);
 }
 
 /// Marks a response as a repeat of an existing charge and adds that charge's transaction ID. The workload may already
 /// have output a result after the first response.
-fn put_earlier(into: &mut Map<String, Value>, transaction: Option<String>) {
+fn mark_repeated(into: &mut Map<String, Value>, transaction: Option<String>) {
     add_some(into, "transactionId", transaction);
     into.insert("repeated".into(), true.into());
 }
@@ -406,8 +408,8 @@ fn amounts_in(record: &Value, [name, exact]: [&str; 2]) -> Value {
 
 /// Returns whether the contract's results need review before they leave the clean room. If so, a charge's purpose is
 /// kept out of the ledger, because a workload could use it to leak a result.
-fn is_reviewed(tx: &mut Tx, contract: &str) -> Result<bool> {
-    Ok(terms::of_contract(tx, contract)?.results.is_some())
+fn requires_result_review(tx: &mut Tx, contract: &str) -> Result<bool> {
+    Ok(terms::read_terms(tx, contract)?.results.is_some())
 }
 
 /// Returns the exact amounts in a charge record, keyed by budget name.
@@ -417,7 +419,7 @@ pub fn exact_amounts(record: &Value) -> BTreeMap<String, Amount> {
 }
 
 /// Formats the amounts in a charge record, for example `0.500 of privacy of vitals-2025`.
-pub fn amounts_in_words(record: &Value) -> String {
+pub fn format_amounts(record: &Value) -> String {
     let amounts = exact_amounts(record);
     let amounts: Vec<String> = amounts
         .iter()
@@ -446,8 +448,8 @@ pub fn list_charges(
 ) -> Result<Output, HistoryError> {
     authorise(tx, caller)?;
     let contract = input.param("contractId");
-    let to = number(input, "to_seqno")?.unwrap_or(input.committed.seqno);
-    let limit = page_size(input, PER_PAGE, MAX_PER_PAGE)?;
+    let to = query_number(input, "to_seqno")?.unwrap_or(input.committed.seqno);
+    let limit = page_size(input, DEFAULT_PER_PAGE, MAX_PER_PAGE)?;
     let contracts: BTreeSet<Vec<u8>> = terms::lineage(tx, contract)?.into_iter().map(Into::into).collect();
     let keys = |table: &str| {
         if table == CHARGES {
@@ -475,7 +477,7 @@ pub fn list_charges(
         if charged != contract {
             charge.insert("contractId".into(), charged.into());
         }
-        if let Value::Object(record) = parsed(record) {
+        if let Value::Object(record) = parse_or_null(record) {
             charge.extend(record);
         }
         charges.push(Value::Object(charge));
@@ -485,7 +487,7 @@ pub fn list_charges(
     let link = |next| {
         format!(
             "/app/contracts/{}/charges?to_seqno={next}&limit={limit}",
-            encode(contract)
+            encode_url_component(contract)
         )
     };
     add_some(&mut body, "nextLink", next.map(link));
@@ -499,7 +501,7 @@ pub fn list_charges(
 ///
 /// # Errors
 /// 500 if a record is invalid.
-pub fn sums(tx: &mut Tx, contract: &str) -> Result<Vec<(RemainingBudget, Amount)>> {
+pub fn budget_totals(tx: &mut Tx, contract: &str) -> Result<Vec<(RemainingBudget, Amount)>> {
     let lineage = Lineage::read(tx, contract)?;
     let budgets = spending::status(tx, &lineage)?;
     let with_sum = |budget: RemainingBudget| Ok((budget.clone(), spending::spent(tx, &lineage, &budget.name)?));
@@ -520,11 +522,11 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
             "the record has no timestamp, or is dated before the latest signed request".into(),
         ));
     }
-    let charge = match recorded(tx, contract, record) {
+    let charge = match charge_from_record(tx, contract, record) {
         Ok(charge) => charge,
         Err(why) => return Ok(Some(why.message)),
     };
-    let stated = charge.statements();
+    let stated = charge.record_fields();
     if let Some((name, expected)) = stated
         .iter()
         .find(|(name, expected)| record.get(*name) != Some(*expected))
@@ -535,8 +537,8 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
         )));
     }
     let request = record.text("request");
-    let uptime = Instant::of_record(time.unwrap_or_default(), record).uptime;
-    let charged = match charge.count(tx, contract, request, (clock, uptime)) {
+    let uptime = Instant::from_record(time.unwrap_or_default(), record).uptime;
+    let charged = match charge.apply_to_budgets(tx, contract, request, (clock, uptime)) {
         Ok(charged) => charged,
         Err(why) => return Ok(Some(why.message)),
     };
@@ -544,7 +546,7 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
         return Ok(Some(format!("the request was already counted in {earlier}")));
     }
     let mut expected = Map::new();
-    put_left(&mut expected, &charged.budgets);
+    put_remaining(&mut expected, &charged.budgets);
     if let Some((name, expected)) = expected
         .iter()
         .find(|(name, expected)| record.get(*name) != Some(*expected))
@@ -558,17 +560,17 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
 }
 
 /// Reconstructs the charge that a ledger record describes.
-fn recorded(tx: &mut Tx, contract: &str, record: &Value) -> Result<Charge> {
+fn charge_from_record(tx: &mut Tx, contract: &str, record: &Value) -> Result<Charge> {
     if let Some(document) = record.text("analysis") {
         let none = Map::new();
         let given = record.get("parameters").and_then(Value::as_object).unwrap_or(&none);
-        let run = Run::of(tx, contract, document, given)?;
+        let run = AnalysisRun::for_analysis(tx, contract, document, given)?;
         let question = record.text("question").map(str::to_owned);
-        return Ok(Run { question, ..run }.charge());
+        return Ok(AnalysisRun { question, ..run }.charge());
     }
     let amounts = amounts_in(record, ["amounts", "exactAmounts"]);
     let purpose = record.text("purpose");
-    let Wanted { amounts, purpose } = Wanted::read(&json!({ "amounts": amounts, "purpose": purpose }))?;
+    let ChargeRequest { amounts, purpose } = ChargeRequest::read(&json!({ "amounts": amounts, "purpose": purpose }))?;
     Ok(Charge {
         amounts,
         purpose,

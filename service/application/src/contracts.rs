@@ -6,7 +6,7 @@ mod policy;
 
 use std::collections::BTreeSet;
 
-use handler::{ApiError, Caller, Input, List, Output, Request, Result, Stored};
+use handler::{ApiError, Caller, Input, List, Output, Request, Result, StoredJson};
 use kv::Tx;
 use protocol::Reason;
 use schemars::JsonSchema;
@@ -19,7 +19,7 @@ use crate::{
         matching::{self, AnnouncedPolicy},
     },
     authorisation::{authorise, require_active_member},
-    drafts::{self, CONTRACT, ContractDraft, Voted, VotedKind},
+    drafts::{self, CONTRACT, ContractDraft, VotedKind, VotedResource},
     option_status::NOT_ACCEPTED,
     proposals::{self, proposed},
     records::{self, ACCEPTED_CONTRACTS, CONTRACTS},
@@ -43,9 +43,9 @@ const VOTED: VotedKind<ContractContent> = VotedKind {
 #[schemars(rename = "Contract")]
 pub struct ContractContent {
     #[serde(skip_serializing_if = "Option::is_none")]
-    data: Option<Stored>,
+    data: Option<StoredJson>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    terms: Option<Stored<Terms>>,
+    terms: Option<StoredJson<Terms>>,
 }
 
 /// A contract ID.
@@ -72,7 +72,7 @@ pub fn put_contract(tx: &mut Tx, caller: &Caller, request: Request<'_, ContractD
             "data key must be present in contract payload.",
         ));
     };
-    let terms = terms::of_draft(terms.as_deref());
+    let terms = terms::non_empty_terms(terms.as_deref());
     terms::check_author(tx, caller, id, terms)?;
     sealed_text::check_draft(tx, id, text, terms)?;
     let mut draft = Map::from_iter([("data".to_owned(), data.into_value())]);
@@ -84,7 +84,7 @@ pub fn put_contract(tx: &mut Tx, caller: &Caller, request: Request<'_, ContractD
 ///
 /// # Errors
 /// Any error from [`authorise`]; 404 `ContractNotFound`.
-pub fn get_contract(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Voted<ContractContent>>> {
+pub fn get_contract(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<VotedResource<ContractContent>>> {
     authorise(tx, caller)?;
     VOTED.get(tx, input.param("contractId"))
 }
@@ -116,7 +116,7 @@ pub fn list_contracts(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Out
         }
     };
     let value = listed.into_iter().map(|id| ContractId { id }).collect();
-    Output::of(&List { value })
+    Output::from_body(&List { value })
 }
 
 // Endpoint for a contract's terms in force.
@@ -134,7 +134,7 @@ pub struct TermsInForce {
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<Reason>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    terms: Option<Stored<Terms>>,
+    terms: Option<StoredJson<Terms>>,
     /// Whether every voting member was a party when the contract was accepted.
     #[serde(skip_serializing_if = "Option::is_none")]
     unanimous: Option<bool>,
@@ -183,10 +183,10 @@ pub fn get_terms(
         replaced_by: None,
         left: None,
         budgets: None,
-        next_policy: matching::next(tx, contract, context.now())?.map(|next| next.shown()),
+        next_policy: matching::next(tx, contract, context.now())?.map(|next| next.into_announcement()),
     };
     if let Some(record) = records::get(tx, terms::CONTRACT_TERMS, contract.as_bytes())? {
-        status.terms = terms::terms_in(&record).map(|terms| Stored::from(&terms));
+        status.terms = terms::terms_in(&record).map(|terms| StoredJson::from(&terms));
         status.unanimous = Some(in_force.is_unanimous);
         status.left = Some(terms::limits_left(tx, contract, in_force, &context.instant(now))?);
         if !in_force.terms.budgets.is_empty() {
@@ -194,7 +194,7 @@ pub fn get_terms(
         }
         status.replaced_by.clone_from(&in_force.replaced_by);
     }
-    Ok(Output::of(&status)?.into())
+    Ok(Output::from_body(&status)?.into())
 }
 
 #[cfg(test)]

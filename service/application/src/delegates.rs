@@ -2,7 +2,7 @@
 //! certificate.
 
 use attestation::EvidenceKind;
-use handler::{Caller, Input, Output, Request, Result, Stored};
+use handler::{Caller, Input, Output, Request, Result, StoredJson};
 use kv::Tx;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -12,7 +12,7 @@ use crate::{
     attested::{
         AttestedContext, AttestedRequest, AttestedResult,
         bodies::WithSignedData,
-        delegation::{self, DelegatedPolicy, DelegatorStanding},
+        delegation::{self, DelegatedPolicy, DelegatorStatus},
         matching::{self, DelegateName},
     },
     authorisation::authorise,
@@ -58,7 +58,7 @@ pub struct DelegateId {
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "Delegate")]
 pub struct DelegateClaims {
-    claims: Stored<AcceptedClaims>,
+    claims: StoredJson<AcceptedClaims>,
 }
 
 /// `GET
@@ -70,7 +70,7 @@ pub struct DelegateClaims {
 pub fn list_delegates(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Delegates>> {
     authorise(tx, caller)?;
     let contract = input.param("contractId");
-    let voted = matching::of_contract(tx, contract, input.now)?;
+    let voted = matching::policy_in_force(tx, contract, input.now)?;
     let mut delegates = Delegates {
         value: Vec::new(),
         inactive: (input.query.get("inactive") == Some("true")).then(Vec::new),
@@ -85,14 +85,14 @@ pub fn list_delegates(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Out
                 reason,
             }));
         }
-        if stored.policy.standing != DelegatorStanding::Lapsed {
+        if stored.policy.standing != DelegatorStatus::Lapsed {
             delegates.value.push(DelegateId {
                 delegate_type: stored.kind,
                 delegate_id: stored.id,
             });
         }
     }
-    Output::of(&delegates)
+    Output::from_body(&delegates)
 }
 
 /// `POST /app/contracts/{contractId}/cleanroompolicy/delegates/{delegateType}/{delegateId}`: returns the claims in a
@@ -102,9 +102,9 @@ pub fn list_delegates(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Out
 /// Any error from [`authorise`].
 pub fn get_delegate(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<DelegateClaims>> {
     authorise(tx, caller)?;
-    let delegate = delegation::find(tx, input.param("contractId"), delegate(input), input.now)?;
-    Output::of(&DelegateClaims {
-        claims: Stored::from(&Value::from(delegate.claims)),
+    let delegate = delegation::find(tx, input.param("contractId"), delegate_from_path(input), input.now)?;
+    Output::from_body(&DelegateClaims {
+        claims: StoredJson::from(&Value::from(delegate.claims)),
     })
 }
 
@@ -124,14 +124,14 @@ pub fn put_delegate(
 ) -> AttestedResult {
     let request = AttestedRequest::read(caller, &input)?;
     let contract = input.param("contractId");
-    let delegate = delegate(&input);
+    let delegate = delegate_from_path(&input);
     let verified = request.verify(tx, context, contract, None)?;
     let data = request.signed_data()?;
     let (change, kind, claims) = parse_change(&data)?;
     require_consent(tx, contract, context.now())?;
-    let policy = matching::of_contract(tx, contract, context.now())?;
+    let policy = matching::policy_in_force(tx, contract, context.now())?;
     let mut delegated = delegation::find(tx, contract, delegate, context.now())?;
-    if change == PolicyChange::Add && delegated.standing != DelegatorStanding::Admitted {
+    if change == PolicyChange::Add && delegated.standing != DelegatorStatus::Admitted {
         // Start from an empty policy, so that the new delegator does not vouch for claims that an unendorsed machine
         // may have set.
         delegated = DelegatedPolicy::default();
@@ -146,14 +146,14 @@ pub fn put_delegate(
     }
     oidc::update_subject_index(tx, contract, delegate, !delegated.claims.is_empty())?;
     if !delegated.claims.is_empty() {
-        delegated.add_delegator(matching::named_claims(&policy, verified.kind(), verified.claims()))?;
+        delegated.add_delegator(matching::relevant_claims(&policy, verified.kind(), verified.claims()))?;
     }
     delegated.write(tx, contract, delegate);
     Ok(Output::empty().into())
 }
 
 /// Returns the delegate identified by the request path. The deprecated routes (D29) imply the delegate's kind.
-fn delegate(input: &Input) -> DelegateName<'_> {
+fn delegate_from_path(input: &Input) -> DelegateName<'_> {
     let deprecated = [("secrets", "secretId"), (oidc::FEDERATION, "subjectName")];
     let mut deprecated = deprecated.into_iter().map(|(kind, param)| DelegateName {
         kind,
@@ -276,7 +276,7 @@ fn remove(claims: &mut Map<String, Value>, name: &str, values: &[Value], policy_
     }
     for value in values.iter().filter(|value| !value.is_boolean()) {
         let Some(at) = stored.iter().position(|existing| existing == value) else {
-            return Err(invalid(missing_value(value, &stored)));
+            return Err(invalid(missing_value_message(value, &stored)));
         };
         stored.remove(at);
     }
@@ -288,7 +288,7 @@ fn remove(claims: &mut Map<String, Value>, name: &str, values: &[Value], policy_
     Ok(())
 }
 
-fn missing_value(value: &Value, stored: &[Value]) -> String {
+fn missing_value_message(value: &Value, stored: &[Value]) -> String {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let all: Vec<String> = stored.iter().map(text).collect();
     format!(

@@ -1,6 +1,9 @@
 //! Endpoints for member documents and user documents, which are attached to contracts.
 
-use handler::{ApiError, Caller, Input, Nullable, Output, Request, Result, Sent, Stored, to_js_text, typed_to_js_text};
+use handler::{
+    ApiError, Caller, Input, Nullable, Output, Request, Result, StoredJson, UncheckedField, to_js_text,
+    typed_to_js_text,
+};
 use kv::Tx;
 use protocol::Approver;
 use schemars::JsonSchema;
@@ -11,7 +14,7 @@ use crate::{
     analyses,
     attested::{AttestedContext, AttestedRequest, AttestedResult, release_public},
     authorisation::{authorise, authorise_write, require_active_member},
-    drafts::{CONTRACT, DraftState, MEMBER_DOCUMENT, USER_DOCUMENT, Voted, VotedKind},
+    drafts::{CONTRACT, DraftState, MEMBER_DOCUMENT, USER_DOCUMENT, VotedKind, VotedResource},
     principal::approvers,
     proposals,
     records::{self, JsonFields, RawObject, invalid},
@@ -38,20 +41,20 @@ const VOTED: VotedKind<MemberDocument> = VotedKind {
 #[serde(rename_all = "camelCase")]
 pub struct MemberDocument {
     #[serde(skip_serializing_if = "Option::is_none")]
-    contract_id: Option<Stored<String>>,
+    contract_id: Option<StoredJson<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    data: Option<Stored>,
+    data: Option<StoredJson>,
 }
 
 /// A new or updated draft of a member document.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberDocumentDraft {
-    contract_id: Sent<String>,
+    contract_id: UncheckedField<String>,
     /// Any JSON value except null, false, 0 or an empty string.
-    data: Sent,
+    data: UncheckedField,
     /// The version that you last read, as `<view>.<seqno>`. Required when updating an existing draft.
-    version: Option<Sent<String>>,
+    version: Option<UncheckedField<String>>,
 }
 
 /// A document ID.
@@ -80,7 +83,11 @@ pub fn put_member_document(tx: &mut Tx, caller: &Caller, request: Request<'_, Me
 ///
 /// # Errors
 /// Any error from [`authorise`]; 404 `DocumentNotFound`.
-pub fn get_member_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Voted<MemberDocument>>> {
+pub fn get_member_document(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: &Input,
+) -> Result<Output<VotedResource<MemberDocument>>> {
     authorise(tx, caller)?;
     VOTED.get(tx, input.param("documentId"))
 }
@@ -112,7 +119,7 @@ pub fn get_accepted_member_document(
 pub fn list_member_documents(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<Vec<DocumentId>>> {
     authorise(tx, caller)?;
     let ids = MEMBER_DOCUMENT.ids(tx).into_iter().map(|id| DocumentId { id });
-    Output::of(&ids.collect())
+    Output::from_body(&ids.collect())
 }
 
 // User documents. Members and users draft them, and each document is accepted by its own approvers.
@@ -124,16 +131,16 @@ pub fn list_member_documents(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct UserDocumentDraft {
-    contract_id: Sent<String>,
+    contract_id: UncheckedField<String>,
     /// Any JSON value except null, false, 0 or an empty string.
-    data: Sent,
+    data: UncheckedField,
     /// The version that you last read, as `<view>.<seqno>`. Required when updating an existing draft.
-    version: Option<Sent<String>>,
-    #[serde(default, deserialize_with = "Sent::or_null")]
-    labels: Option<Sent<Nullable<Labels>>>,
+    version: Option<UncheckedField<String>>,
+    #[serde(default, deserialize_with = "UncheckedField::or_null")]
+    labels: Option<UncheckedField<Nullable<Labels>>>,
     /// The document's approvers. If omitted, the proposer specifies them.
-    #[serde(default, deserialize_with = "Sent::or_null")]
-    approvers: Option<Sent<Nullable<Vec<Approver>>>>,
+    #[serde(default, deserialize_with = "UncheckedField::or_null")]
+    approvers: Option<UncheckedField<Nullable<Vec<Approver>>>>,
 }
 
 /// A user document.
@@ -158,19 +165,19 @@ pub struct AcceptedUserDocument {
     version: Option<String>,
     state: DraftState,
     #[serde(skip_serializing_if = "Option::is_none")]
-    contract_id: Option<Stored<String>>,
+    contract_id: Option<StoredJson<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    approvers: Option<Stored<Nullable<Vec<Approver>>>>,
+    approvers: Option<StoredJson<Nullable<Vec<Approver>>>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    data: Option<Stored>,
+    data: Option<StoredJson>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    labels: Option<Stored<Nullable<Labels>>>,
+    labels: Option<StoredJson<Nullable<Labels>>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    proposal_id: Option<Stored<String>>,
+    proposal_id: Option<StoredJson<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    proposer_id: Option<Stored<String>>,
+    proposer_id: Option<StoredJson<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    final_votes: Option<Stored<Vec<ApproverBallot>>>,
+    final_votes: Option<StoredJson<Vec<ApproverBallot>>>,
 }
 
 /// A proposed user document.
@@ -180,19 +187,19 @@ pub struct ProposedUserDocument {
     id: String,
     state: DraftState,
     #[serde(skip_serializing_if = "Option::is_none")]
-    contract_id: Option<Stored<String>>,
+    contract_id: Option<StoredJson<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    data: Option<Stored>,
+    data: Option<StoredJson>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    labels: Option<Stored<Nullable<Labels>>>,
+    labels: Option<StoredJson<Nullable<Labels>>>,
     /// The version of the proposed draft.
     #[serde(skip_serializing_if = "Option::is_none")]
-    version: Option<Stored<String>>,
+    version: Option<StoredJson<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    approvers: Option<Stored<Vec<Approver>>>,
+    approvers: Option<StoredJson<Vec<Approver>>>,
     proposal_id: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    proposer_id: Option<Stored<String>>,
+    proposer_id: Option<StoredJson<String>>,
 }
 
 /// A draft.
@@ -205,13 +212,13 @@ pub struct DraftedUserDocument {
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    contract_id: Option<Stored<String>>,
+    contract_id: Option<StoredJson<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    data: Option<Stored>,
+    data: Option<StoredJson>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    labels: Option<Stored<Nullable<Labels>>>,
+    labels: Option<StoredJson<Nullable<Labels>>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    approvers: Option<Stored<Nullable<Vec<Approver>>>>,
+    approvers: Option<StoredJson<Nullable<Vec<Approver>>>>,
     /// Always empty.
     proposal_id: String,
     /// Always empty.
@@ -229,7 +236,7 @@ pub struct UserDocuments {
 pub struct LabelledDocument {
     id: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    labels: Option<Stored<Nullable<Labels>>>,
+    labels: Option<StoredJson<Nullable<Labels>>>,
 }
 
 /// `PUT /app/contracts/{contractId}/userdocuments/{documentId}`: writes a draft.
@@ -270,14 +277,14 @@ pub fn put_user_document(tx: &mut Tx, caller: &Caller, request: Request<'_, User
 pub fn get_user_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<UserDocument>> {
     authorise(tx, caller)?;
     let id = input.param("documentId");
-    if let Some(accepted) = accepted(tx, id)? {
-        return Output::of(&UserDocument::Accepted(accepted));
+    if let Some(accepted) = read_accepted_user_document(tx, id)? {
+        return Output::from_body(&UserDocument::Accepted(accepted));
     }
-    if let Some(proposed) = proposed(tx, id)? {
-        return Output::of(&UserDocument::Proposed(proposed));
+    if let Some(proposed) = read_proposed_user_document(tx, id)? {
+        return Output::from_body(&UserDocument::Proposed(proposed));
     }
-    let draft = draft(tx, id)?.ok_or_else(|| USER_DOCUMENT.not_found())?;
-    Output::of(&UserDocument::Draft(draft))
+    let draft = read_user_document_draft(tx, id)?.ok_or_else(|| USER_DOCUMENT.not_found())?;
+    Output::from_body(&UserDocument::Draft(draft))
 }
 
 /// `POST /app/contracts/{contractId}/userdocuments/accepted/{documentId}`: returns one of the contract's accepted user
@@ -296,7 +303,7 @@ pub fn get_accepted_user_document(
         (caller, input, context),
         USER_DOCUMENT.unknown.0,
         "UserDocument",
-        accepted,
+        read_accepted_user_document,
     )
 }
 
@@ -323,10 +330,10 @@ pub fn list_user_documents(tx: &mut Tx, caller: &Caller, input: &Input) -> Resul
             value.push(LabelledDocument { id, labels });
         }
     }
-    Output::of(&UserDocuments { value })
+    Output::from_body(&UserDocuments { value })
 }
 
-fn accepted(tx: &mut Tx, id: &str) -> Result<Option<AcceptedUserDocument>> {
+fn read_accepted_user_document(tx: &mut Tx, id: &str) -> Result<Option<AcceptedUserDocument>> {
     let Some(record) = tx.get(USER_DOCUMENT.accepted, id.as_bytes()) else {
         return Ok(None);
     };
@@ -345,7 +352,7 @@ fn accepted(tx: &mut Tx, id: &str) -> Result<Option<AcceptedUserDocument>> {
     }))
 }
 
-fn proposed(tx: &mut Tx, id: &str) -> Result<Option<ProposedUserDocument>> {
+fn read_proposed_user_document(tx: &mut Tx, id: &str) -> Result<Option<ProposedUserDocument>> {
     let Some(proposal) = open_proposal_for(tx, id)? else {
         return Ok(None);
     };
@@ -357,13 +364,13 @@ fn proposed(tx: &mut Tx, id: &str) -> Result<Option<ProposedUserDocument>> {
         data: document.stored("data"),
         labels: document.stored("labels"),
         version: document.stored("version"),
-        approvers: proposal.action.get("approvers").map(Stored::from),
-        proposer_id: proposal.info.get("proposerId").map(Stored::from),
+        approvers: proposal.action.get("approvers").map(StoredJson::from),
+        proposer_id: proposal.info.get("proposerId").map(StoredJson::from),
         proposal_id: proposal.id,
     }))
 }
 
-fn draft(tx: &mut Tx, id: &str) -> Result<Option<DraftedUserDocument>> {
+fn read_user_document_draft(tx: &mut Tx, id: &str) -> Result<Option<DraftedUserDocument>> {
     let Some(record) = tx.get(USER_DOCUMENT.drafts, id.as_bytes()) else {
         return Ok(None);
     };
@@ -420,7 +427,12 @@ fn accepted_document<D: Serialize>(
 ///
 /// # Errors
 /// 400 `ContractIdMissing`, `DataMissing` or `InvalidInput`, 404 `ContractNotFound`.
-fn check_content<'a>(tx: &mut Tx, contract: &'a Sent<String>, data: &Sent, noun: &str) -> Result<&'a str> {
+fn check_content<'a>(
+    tx: &mut Tx,
+    contract: &'a UncheckedField<String>,
+    data: &UncheckedField,
+    noun: &str,
+) -> Result<&'a str> {
     let Some(contract) = contract.truthy() else {
         let message = format!("ContractId must be specified in {noun} payload.");
         return Err(ApiError::bad_request("ContractIdMissing", message));
@@ -468,7 +480,7 @@ impl LabelSelector {
     /// # Errors
     /// 400 `InvalidParameter`.
     fn parse(text: &str) -> Result<Self> {
-        let labels: Option<Vec<_>> = text.split(',').map(label).collect();
+        let labels: Option<Vec<_>> = text.split(',').map(parse_label).collect();
         labels.map(Self).ok_or_else(|| {
             let message = "labelSelector query parameter must be of the form labelName:labelValue.";
             ApiError::bad_request("InvalidParameter", message)
@@ -486,7 +498,7 @@ impl LabelSelector {
     }
 }
 
-fn label(part: &str) -> Option<(String, String)> {
+fn parse_label(part: &str) -> Option<(String, String)> {
     let (name, value) = part.split_once(':')?;
     let name = name.trim();
     let value = value.trim();

@@ -5,7 +5,7 @@ mod removal;
 
 use std::collections::BTreeSet;
 
-use handler::{ApiError, Caller, Output, Result, Sent, Stored, is_truthy, to_js_text};
+use handler::{ApiError, Caller, Output, Result, StoredJson, UncheckedField, is_truthy, to_js_text};
 use kv::{Tx, UNIT_KEY};
 use protocol::tables::{ACCEPTED_MEMBER_DOCUMENTS, ACCEPTED_USER_DOCUMENTS};
 use schemars::JsonSchema;
@@ -111,12 +111,12 @@ impl DraftKind {
             check_version(read, &current)?;
         }
         tx.put(self.drafts, id.to_owned(), to_js_text(draft));
-        self.note_author(tx, caller, id);
+        self.record_author(tx, caller, id);
         Ok(Output::empty())
     }
 
     /// Records the caller as the author of a change to a draft.
-    fn note_author(&self, tx: &mut Tx, caller: &Caller, draft: &str) {
+    fn record_author(&self, tx: &mut Tx, caller: &Caller, draft: &str) {
         let Principal { id, kind } = caller.principal();
         let author = json!({ "draftId": draft, "id": id, "idType": kind });
         tx.put(self.authors, UNIT_KEY.as_slice(), to_js_text(&author));
@@ -148,10 +148,10 @@ impl DraftKind {
 #[derive(Deserialize, JsonSchema)]
 pub struct ContractDraft {
     /// Any JSON value except null, false, 0 or an empty string.
-    pub(crate) data: Sent,
-    pub(crate) terms: Option<Sent<Terms>>,
+    pub(crate) data: UncheckedField,
+    pub(crate) terms: Option<UncheckedField<Terms>>,
     /// The version that you last read, as `<view>.<seqno>`. Required when updating an existing draft.
-    pub(crate) version: Option<Sent<String>>,
+    pub(crate) version: Option<UncheckedField<String>>,
 }
 
 /// The state of a contract or document.
@@ -171,11 +171,11 @@ pub enum DraftState {
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(untagged)]
 #[schemars(rename = "{C}")]
-pub enum Voted<C> {
+pub enum VotedResource<C> {
     /// The accepted version.
-    Accepted(Accepted<C>),
+    Accepted(AcceptedResource<C>),
     /// The proposed version.
-    Proposed(Proposed<C>),
+    Proposed(ProposedResource<C>),
     /// The draft.
     Draft(Draft<C>),
 }
@@ -184,7 +184,7 @@ pub enum Voted<C> {
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(rename = "Accepted{C}")]
-pub struct Accepted<C> {
+pub struct AcceptedResource<C> {
     id: String,
     /// The transaction that accepted it, as `<view>.<seqno>`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -193,7 +193,7 @@ pub struct Accepted<C> {
     #[serde(flatten)]
     content: C,
     #[serde(skip_serializing_if = "Option::is_none")]
-    proposal_id: Option<Stored<String>>,
+    proposal_id: Option<StoredJson<String>>,
     /// The votes, sorted by member ID.
     final_votes: Vec<FinalVote>,
 }
@@ -202,14 +202,14 @@ pub struct Accepted<C> {
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(rename = "Proposed{C}")]
-pub struct Proposed<C> {
+pub struct ProposedResource<C> {
     id: String,
     state: DraftState,
     #[serde(flatten)]
     content: C,
     /// The version of the proposed draft.
     #[serde(skip_serializing_if = "Option::is_none")]
-    version: Option<Stored<String>>,
+    version: Option<StoredJson<String>>,
     proposal_id: String,
 }
 
@@ -234,7 +234,7 @@ pub struct Draft<C> {
 #[serde(rename_all = "camelCase")]
 pub struct FinalVote {
     member_id: String,
-    vote: Stored<bool>,
+    vote: StoredJson<bool>,
 }
 
 /// A kind of resource that the consortium accepts by voting on a proposal.
@@ -250,27 +250,27 @@ impl<C: Serialize> VotedKind<C> {
     ///
     /// # Errors
     /// 404 with this resource kind's error code.
-    pub(crate) fn get(&self, tx: &mut Tx, id: &str) -> Result<Output<Voted<C>>> {
+    pub(crate) fn get(&self, tx: &mut Tx, id: &str) -> Result<Output<VotedResource<C>>> {
         if let Some(accepted) = self.accepted(tx, id)? {
-            return Output::of(&Voted::Accepted(accepted));
+            return Output::from_body(&VotedResource::Accepted(accepted));
         }
         if let Some(proposed) = self.proposed(tx, id)? {
-            return Output::of(&Voted::Proposed(proposed));
+            return Output::from_body(&VotedResource::Proposed(proposed));
         }
         let draft = self.draft(tx, id)?.ok_or_else(|| self.kind.not_found())?;
-        Output::of(&Voted::Draft(draft))
+        Output::from_body(&VotedResource::Draft(draft))
     }
 
     /// Returns the accepted resource, or `None` if it has not been accepted.
     ///
     /// # Errors
     /// 500 if the record is invalid.
-    pub(crate) fn accepted(&self, tx: &mut Tx, id: &str) -> Result<Option<Accepted<C>>> {
+    pub(crate) fn accepted(&self, tx: &mut Tx, id: &str) -> Result<Option<AcceptedResource<C>>> {
         let Some(record) = tx.get(self.kind.accepted, id.as_bytes()) else {
             return Ok(None);
         };
         let record = RawObject::read(self.kind.accepted, &record)?;
-        Ok(Some(Accepted {
+        Ok(Some(AcceptedResource {
             id: id.to_owned(),
             version: records::version(tx, self.kind.accepted, id),
             state: DraftState::Accepted,
@@ -280,12 +280,12 @@ impl<C: Serialize> VotedKind<C> {
         }))
     }
 
-    fn proposed(&self, tx: &mut Tx, id: &str) -> Result<Option<Proposed<C>>> {
+    fn proposed(&self, tx: &mut Tx, id: &str) -> Result<Option<ProposedResource<C>>> {
         let Some(proposed) = proposed(tx, self.action)?.remove(id) else {
             return Ok(None);
         };
         let content = RawObject::from(&proposed.content);
-        Ok(Some(Proposed {
+        Ok(Some(ProposedResource {
             id: id.to_owned(),
             state: DraftState::Proposed,
             content: (self.content)(&content),

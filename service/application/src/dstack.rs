@@ -18,7 +18,7 @@ use crate::{
         matching::{self, PolicyMismatch},
         report_consent,
     },
-    key_broker::differing_claims,
+    key_broker::describe_mismatched_claims,
     option_status::{EXECUTION, last_consent_change, require_consent},
     records::{self, ACCEPTED_CONTRACTS, invalid},
     terms,
@@ -30,14 +30,14 @@ const UP_TO_DATE: &str = "UpToDate";
 /// Platforms for which an empty TCB status counts as up to date. Nitro Enclaves have no status, and older versions of
 /// dstack send none for the other two. Without this exception, policies accepted without a status would stop admitting
 /// these platforms.
-const WITHOUT_STATUS: [&str; 3] = ["dstack-amd-sev-snp", "dstack-nitro-enclave", "dstack-aws-nitro-tpm"];
+const PLATFORMS_WITHOUT_TCB_STATUS: [&str; 3] = ["dstack-amd-sev-snp", "dstack-nitro-enclave", "dstack-aws-nitro-tpm"];
 
 /// Maximum number of characters of a request value to quote in a refusal.
-const MAX_SHOWN: usize = 64;
+const MAX_SHOWN_CHARS: usize = 64;
 
 /// The kind of dstack component that is booting and requesting keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Booting {
+enum BootTarget {
     Application,
     KeyService,
 }
@@ -69,7 +69,7 @@ struct BootInfo {
 /// # Errors
 /// 400 `InvalidInput` for a malformed request. A refused boot is a normal response, not an error.
 pub fn authorise_application(tx: &mut Tx, _: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
-    authorise(tx, input, context, Booting::Application)
+    authorise(tx, input, context, BootTarget::Application)
 }
 
 /// `POST /bootAuth/kms`, also served under `/app/contracts/{contractId}/dstack`: decides whether a dstack key
@@ -78,7 +78,7 @@ pub fn authorise_application(tx: &mut Tx, _: &Caller, input: &Input, context: &m
 /// # Errors
 /// The same as [`authorise_application`].
 pub fn authorise_key_service(tx: &mut Tx, _: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
-    authorise(tx, input, context, Booting::KeyService)
+    authorise(tx, input, context, BootTarget::KeyService)
 }
 
 /// `GET /` and `GET /app/contracts/{contractId}/dstack`: returns the metadata that a dstack key management service
@@ -88,21 +88,23 @@ pub fn authorise_key_service(tx: &mut Tx, _: &Caller, input: &Input, context: &m
 /// # Errors
 /// 500 if the policy is invalid.
 pub fn get_metadata(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output> {
-    let policy = Booting::Application.policy(tx, input.param("contractId"), input.now)?;
-    let gateway = first(&policy, GATEWAY).and_then(Value::as_str).unwrap_or_default();
+    let policy = BootTarget::Application.policy(tx, input.param("contractId"), input.now)?;
+    let gateway = first_allowed_value(&policy, GATEWAY_CLAIM)
+        .and_then(Value::as_str)
+        .unwrap_or_default();
     Ok(Output::json(&json!({
         "status": "ok", "kmsContractAddr": "", "gatewayAppId": gateway, "chainId": 0, "appImplementation": "",
     })))
 }
 
-fn authorise(tx: &mut Tx, input: &Input, context: &AttestedContext, booting: Booting) -> AttestedResult {
+fn authorise(tx: &mut Tx, input: &Input, context: &AttestedContext, booting: BootTarget) -> AttestedResult {
     let info = BootInfo::deserialize(input.json()?)
         .map_err(|why| invalid(format!("The request body must contain valid boot information: {why}.")))?;
     let contract = match input.param("contractId") {
         "" => find_contract(tx, &info, booting, context.now())?,
         contract => Ok(contract.to_owned()),
     };
-    let judged = contract.map(|contract| judge(tx, &contract, &info, booting, context));
+    let judged = contract.map(|contract| authorise_under_contract(tx, &contract, &info, booting, context));
     match judged {
         Ok(Ok(outcome)) => Ok(outcome),
         Err(reason) => Ok(refusal(&reason).into()),
@@ -121,7 +123,7 @@ fn refusal(reason: &str) -> Output {
 ///
 /// Any member can create a contract with itself as the only party and a policy for any software, so only contracts that
 /// all members voted on are considered.
-fn find_contract(tx: &mut Tx, info: &BootInfo, booting: Booting, clock: u64) -> Result<Result<String, String>> {
+fn find_contract(tx: &mut Tx, info: &BootInfo, booting: BootTarget, clock: u64) -> Result<Result<String, String>> {
     let mut found = Vec::new();
     let mut refusal = None;
     for (contract, _) in tx.entries(ACCEPTED_CONTRACTS) {
@@ -132,7 +134,7 @@ fn find_contract(tx: &mut Tx, info: &BootInfo, booting: Booting, clock: u64) -> 
             continue;
         }
         if let Err(why) = terms::require_unanimous(tx, &contract, "A webhook URL without a contract ID") {
-            refusal = Some(format!("{} {}", why.message, naming(&contract)));
+            refusal = Some(format!("{} {}", why.message, webhook_url_hint(&contract)));
             continue;
         }
         match info.check(booting, &policy) {
@@ -145,33 +147,33 @@ fn find_contract(tx: &mut Tx, info: &BootInfo, booting: Booting, clock: u64) -> 
         [] => Err(refusal.unwrap_or_else(|| {
             format!(
                 "No accepted contract has a policy that allows these values. {}",
-                booting.wanted_policy(info)
+                booting.required_policy_hint(info)
             )
         })),
         several => Err(format!(
             "More than one contract has a policy that allows these values: {}. {}",
             several.join(", "),
-            naming("CONTRACT")
+            webhook_url_hint("CONTRACT")
         )),
     })
 }
 
 /// Returns a hint that explains how to put the contract ID in the key management service's webhook URL.
-fn naming(contract: &str) -> String {
+fn webhook_url_hint(contract: &str) -> String {
     format!("Specify the contract in the webhook URL: https://NODE/app/contracts/{contract}/dstack.")
 }
 
-fn judge(
+fn authorise_under_contract(
     tx: &mut Tx,
     contract: &str,
     info: &BootInfo,
-    booting: Booting,
+    booting: BootTarget,
     context: &AttestedContext,
 ) -> Result<AttestedOutput> {
     let policy = booting.policy(tx, contract, context.now())?;
     let refused = |why: String| ApiError::forbidden("PolicyDeny", why);
     if policy.is_empty() {
-        let wanted = booting.wanted_policy(info);
+        let wanted = booting.required_policy_hint(info);
         return Err(refused(format!(
             "Contract '{contract}' has no policy for {}. {wanted}",
             booting.kind()?.holders
@@ -180,7 +182,7 @@ fn judge(
     info.check(booting, &policy).map_err(refused)?;
     let claims = info.claims(booting, &policy);
     let gateway = claims
-        .get(GATEWAY)
+        .get(GATEWAY_CLAIM)
         .and_then(Value::as_str)
         .unwrap_or_default()
         .to_owned();
@@ -191,12 +193,12 @@ fn judge(
         key: None,
         id: None,
     };
-    let verified = match AdmittedRequest::of_session(tx, contract, None, proof.clone(), context.now())? {
+    let verified = match AdmittedRequest::from_session(tx, contract, None, proof.clone(), context.now())? {
         Ok(verified) => verified,
         Err(why) => {
             let differing = match why {
                 PolicyMismatch::ClaimsDiffer => {
-                    differing_claims(tx, contract, (booting.described(), &proof), context.now())?
+                    describe_mismatched_claims(tx, contract, (booting.description(), &proof), context.now())?
                 }
                 _ => String::new(),
             };
@@ -208,13 +210,13 @@ fn judge(
     };
     require_consent(tx, contract, context.now())?;
     let (claim, id) = match booting {
-        Booting::Application => ("dstack-app-id", &info.app_id),
-        Booting::KeyService => ("dstack-kms-mr-aggregated", &info.mr_aggregated),
+        BootTarget::Application => ("dstack-app-id", &info.app_id),
+        BootTarget::KeyService => ("dstack-kms-mr-aggregated", &info.mr_aggregated),
     };
     // Unless the policy constrains the ID, it is arbitrary input from an unauthenticated caller, who could fill the
     // ledger by varying it.
     let id = if policy.contains_key(claim) {
-        plain(id)
+        normalise_hex(id)
     } else {
         booting.name().to_owned()
     };
@@ -231,9 +233,9 @@ fn judge(
 
 /// The policy claim that specifies the only gateway an application may use. The members choose its value, which never
 /// appears in evidence.
-const GATEWAY: &str = "dstack-app-gateway-id";
+const GATEWAY_CLAIM: &str = "dstack-app-gateway-id";
 
-impl Booting {
+impl BootTarget {
     fn kind(self) -> Result<&'static EvidenceKind> {
         EvidenceKind::named(self.name()).ok_or_else(|| ApiError::internal("no evidence kind is defined for dstack"))
     }
@@ -246,7 +248,7 @@ impl Booting {
         }
     }
 
-    fn described(self) -> &'static str {
+    fn description(self) -> &'static str {
         match self {
             Self::Application => "application",
             Self::KeyService => "key management service",
@@ -255,26 +257,26 @@ impl Booting {
 
     /// Returns a message describing the policy that the members must vote for to allow this boot. A key management
     /// service also requests authorisation for itself before it gives keys to any application.
-    fn wanted_policy(self, info: &BootInfo) -> String {
+    fn required_policy_hint(self, info: &BootInfo) -> String {
         let kind = self.name();
         let values = match self {
             Self::Application => format!(
                 "dstack-app-id {}, dstack-app-compose-hash {} and dstack-app-os-image-hash {}",
-                shown(&info.app_id),
-                shown(&info.compose_hash),
-                shown(&info.os_image_hash)
+                sanitise_for_message(&info.app_id),
+                sanitise_for_message(&info.compose_hash),
+                sanitise_for_message(&info.os_image_hash)
             ),
-            Self::KeyService => format!("dstack-kms-mr-aggregated {}", shown(&info.mr_aggregated)),
+            Self::KeyService => format!("dstack-kms-mr-aggregated {}", sanitise_for_message(&info.mr_aggregated)),
         };
         format!(
             "This {} needs a policy of kind {kind} with {values}. To propose one, run: cgs policy propose CONTRACT \
              --file FILE --kind {kind}.",
-            self.described()
+            self.description()
         )
     }
 
     fn policy(self, tx: &mut Tx, contract: &str, clock: u64) -> Result<Map<String, Value>> {
-        Ok(self.kind()?.part(&matching::of_contract(tx, contract, clock)?))
+        Ok(self.kind()?.part(&matching::policy_in_force(tx, contract, clock)?))
     }
 
     /// Checks that the policy pins the whole software stack. An application reports its own ID, so otherwise another
@@ -302,10 +304,10 @@ impl Booting {
 impl BootInfo {
     /// Checks that the policy pins the software. Unless the policy says otherwise, the firmware must also be up to date
     /// and have no security advisories.
-    fn check(&self, booting: Booting, policy: &Map<String, Value>) -> Result<(), String> {
+    fn check(&self, booting: BootTarget, policy: &Map<String, Value>) -> Result<(), String> {
         booting.check_software(policy)?;
         let prefix = booting.name();
-        let has_status = !WITHOUT_STATUS.contains(&self.tee_variant.as_str());
+        let has_status = !PLATFORMS_WITHOUT_TCB_STATUS.contains(&self.tee_variant.as_str());
         let is_current = self.tcb_status == UP_TO_DATE || (self.tcb_status.is_empty() && !has_status);
         if !policy.contains_key(&format!("{prefix}-tcb-status")) && !is_current {
             return Err(format!(
@@ -327,7 +329,7 @@ impl BootInfo {
 
     /// Returns the boot values for the claims that the policy lists, with hex values spelled as in the policy.
     /// Advisories have already been checked by [`Self::check`].
-    fn claims(&self, booting: Booting, policy: &Map<String, Value>) -> Claims {
+    fn claims(&self, booting: BootTarget, policy: &Map<String, Value>) -> Claims {
         let prefix = booting.name();
         let own = [
             ("id", &self.app_id),
@@ -345,16 +347,19 @@ impl BootInfo {
             let Some(accepted) = policy.get(&name).and_then(Value::as_array) else {
                 continue;
             };
-            let is_same = |one: &&Value| one.as_str().is_some_and(|candidate| plain(candidate) == plain(value));
+            let is_same = |one: &&Value| {
+                one.as_str()
+                    .is_some_and(|candidate| normalise_hex(candidate) == normalise_hex(value))
+            };
             let spelled = accepted.iter().find(is_same).cloned();
-            claims.insert(name, spelled.unwrap_or_else(|| plain(value).into()));
+            claims.insert(name, spelled.unwrap_or_else(|| normalise_hex(value).into()));
         }
         // A policy that contains only the advisory and gateway claims identifies no software, so it must admit nothing.
         if claims.is_empty() {
             return claims;
         }
-        for name in [format!("{prefix}-advisory-ids"), GATEWAY.to_owned()] {
-            let value = first(policy, &name).cloned();
+        for name in [format!("{prefix}-advisory-ids"), GATEWAY_CLAIM.to_owned()] {
+            let value = first_allowed_value(policy, &name).cloned();
             claims.extend(value.map(|value| (name, value)));
         }
         claims
@@ -362,22 +367,22 @@ impl BootInfo {
 }
 
 /// Returns the first value that the policy allows for `claim`.
-fn first<'a>(policy: &'a Map<String, Value>, claim: &str) -> Option<&'a Value> {
+fn first_allowed_value<'a>(policy: &'a Map<String, Value>, claim: &str) -> Option<&'a Value> {
     policy.get(claim)?.as_array()?.first()
 }
 
 /// Sanitises a request value for use in a message, truncating it to the length of a digest.
-fn shown(digits: &str) -> String {
-    let shown: String = plain(digits)
+fn sanitise_for_message(digits: &str) -> String {
+    let shown: String = normalise_hex(digits)
         .chars()
         .filter(char::is_ascii_alphanumeric)
-        .take(MAX_SHOWN)
+        .take(MAX_SHOWN_CHARS)
         .collect();
     if shown.is_empty() { "(none)".to_owned() } else { shown }
 }
 
 /// Converts hex digits to lower case and strips any `0x` prefix, as dstack's own webhook does before comparing them.
-fn plain(digits: &str) -> String {
+fn normalise_hex(digits: &str) -> String {
     let digits = digits.to_ascii_lowercase();
     digits.strip_prefix("0x").map(str::to_owned).unwrap_or(digits)
 }

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 
 use attestation::{Claims, policy::Kind};
 use crypto::{hmac_sha256, sha256};
-use handler::{ApiError, Caller, CallerPolicy, Described, Input, Output, Request, Result, to_js_text};
+use handler::{ApiError, Caller, CallerPolicy, Input, Output, Request, ResponseSchema, Result, to_js_text};
 use kv::{Tx, TxId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -21,7 +21,7 @@ use crate::{
         matching::{DelegateName, PolicyMismatch},
     },
     authorisation::authorise,
-    history::{HistoryEndpoint, HistoryError, HistoryPage, Write, WriteHistory, encode, read_page},
+    history::{HistoryEndpoint, HistoryError, HistoryPage, Write, WriteHistory, encode_url_component, read_page},
     idempotency::{self, Effect},
     records, terms,
 };
@@ -79,14 +79,14 @@ pub struct IsoTime([u8; 24]);
 struct StoredEvent<'a> {
     #[serde(borrow)]
     timestamp: Cow<'a, str>,
-    #[serde(borrow, default, deserialize_with = "present")]
+    #[serde(borrow, default, deserialize_with = "deserialize_present")]
     data: Option<&'a RawValue>,
     /// The event data, if it is stored encrypted.
     sealed: Option<String>,
 }
 
 /// Deserialises a field to `Some` even if it is `null`, to distinguish that from a missing field.
-fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawValue>, D::Error> {
+fn deserialize_present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawValue>, D::Error> {
     Deserialize::deserialize(deserializer).map(Some)
 }
 
@@ -133,9 +133,9 @@ pub fn post_event(
     input: Request<'_, NewEvent>,
     context: &mut AttestedContext,
 ) -> AttestedResult<RecordedEvent> {
-    let earlier = record(tx, caller, &input, context)?;
+    let earlier = record_event(tx, caller, &input, context)?;
     let transaction_id = earlier.map(|earlier| earlier.to_string());
-    Ok(Output::of(&RecordedEvent { transaction_id })?.into())
+    Ok(Output::from_body(&RecordedEvent { transaction_id })?.into())
 }
 
 /// `PUT /app/contracts/{contractId}/events?id=&scope=`: records an event from a clean room that meets the contract's
@@ -152,13 +152,13 @@ pub fn put_event(
     input: Request<'_, NewEvent>,
     context: &mut AttestedContext,
 ) -> AttestedResult {
-    record(tx, caller, &input, context)?;
+    record_event(tx, caller, &input, context)?;
     Ok(Output::no_content().into())
 }
 
 /// Records an event. If a previous attempt of the request already recorded it, returns the ID of that transaction
 /// instead.
-fn record(
+fn record_event(
     tx: &mut Tx,
     caller: &Caller,
     input: &Input,
@@ -187,7 +187,7 @@ fn record(
     let (table, key) = location(input);
     let sealing = sealing_key(tx, context, contract)?;
     if let Some(id) = request.id()? {
-        let now = context.instant(terms::of_clock(context.now()));
+        let now = context.instant(terms::moment_from_clock(context.now()));
         let digest = request_digest([id.as_bytes(), table.as_bytes(), &key], &data, sealing.as_ref());
         if let Some(earlier) = idempotency::find_earlier(tx, Effect::Event, contract, &digest, &now)? {
             return Ok(Some(earlier));
@@ -245,13 +245,16 @@ fn respond(tx: &mut Tx, caller: &Caller, input: &Input, writes: &dyn WriteHistor
             next_link: None,
         });
     }
-    let path = format!("/app/contracts/{}/events", encode(input.param("contractId")));
+    let path = format!(
+        "/app/contracts/{}/events",
+        encode_url_component(input.param("contractId"))
+    );
     let id = input
         .query
         .get("id")
-        .map(|id| format!("&id={}", encode(id)))
+        .map(|id| format!("&id={}", encode_url_component(id)))
         .unwrap_or_default();
-    let more = format!("{id}&scope={}", encode(scope(input)));
+    let more = format!("{id}&scope={}", encode_url_component(scope(input)));
     reader.respond(read_page(input, writes, &path, &more)?)
 }
 

@@ -19,12 +19,12 @@ use crate::{
     attested::Caches,
     authorisation::authorise,
     records::{self, lossy},
-    terms::{self, deciders},
+    terms::{self, effective_parties},
 };
 
 /// The evidence field that holds the hardware-signed report. The report differs for each clean room, whereas the
 /// certificates in the other fields are often identical.
-const SIGNED: &str = "evidence";
+const REPORT_FIELD: &str = "evidence";
 
 /// Minimum size, in bytes, at which a part of the evidence is deduplicated across a contract's evidence records.
 const MIN_PART_BYTES: usize = 1024;
@@ -34,8 +34,8 @@ const MAX_PARTS: usize = 256;
 
 /// Maximum number of evidence records per contract. When this limit or the size limit is exceeded, the oldest records
 /// are evicted, so a party that needs all evidence must export it regularly.
-const MAX_KEPT: usize = 1000;
-const MAX_KEPT_BYTES: usize = 4 << 20;
+const MAX_STORED_RECORDS: usize = 1000;
+const MAX_STORED_BYTES: usize = 4 << 20;
 
 /// An evidence digest, as it appears in key release and charge records.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -45,7 +45,7 @@ pub struct EvidenceDigest {
 
 /// Stored evidence. Parts shared with other records are in a separate table, and are referenced by digest.
 #[derive(Debug, Serialize, Deserialize)]
-struct Record {
+struct EvidenceRecord {
     kind: String,
     attestation: Value,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -54,7 +54,7 @@ struct Record {
 
 /// An entry in the queue that tracks the insertion order and size of evidence records for eviction.
 #[derive(Debug, Serialize, Deserialize)]
-struct Place {
+struct EvictionEntry {
     digest: String,
     bytes: usize,
 }
@@ -79,12 +79,12 @@ pub(crate) fn keep(tx: &mut Tx, contract: &str, digest: &Digest, caches: &Caches
         .as_object_mut()
         .map(|members| store_parts(tx, contract, members))
         .unwrap_or_default();
-    let record = to_js_text(&json!(Record {
+    let record = to_js_text(&json!(EvidenceRecord {
         kind,
         attestation,
         parts
     }));
-    note(tx, contract, digest, record.len())?;
+    enqueue_and_evict(tx, contract, digest, record.len())?;
     tx.put(&table, digest.to_vec(), record);
     Ok(())
 }
@@ -94,7 +94,7 @@ fn store_parts(tx: &mut Tx, contract: &str, members: &mut Map<String, Value>) ->
     let table = parts_table(contract);
     let mut known = tx.entries(&table).len();
     let mut parts = BTreeMap::new();
-    let shared = members.iter().filter(|(name, _)| *name != SIGNED);
+    let shared = members.iter().filter(|(name, _)| *name != REPORT_FIELD);
     let texts: Vec<(String, String)> = shared.map(|(name, part)| (name.clone(), to_js_text(part))).collect();
     for (name, text) in texts.into_iter().filter(|(_, text)| text.len() >= MIN_PART_BYTES) {
         let digest = sha256(text.as_bytes());
@@ -112,11 +112,12 @@ fn store_parts(tx: &mut Tx, contract: &str, members: &mut Map<String, Value>) ->
 }
 
 /// Appends a record to the eviction queue, and evicts the oldest records while the limits are exceeded.
-fn note(tx: &mut Tx, contract: &str, digest: &Digest, bytes: usize) -> Result {
+fn enqueue_and_evict(tx: &mut Tx, contract: &str, digest: &Digest, bytes: usize) -> Result {
     let order = order_table(contract);
     let mut places = Vec::new();
     for (key, place) in tx.entries(&order) {
-        let place: Place = serde_json::from_slice(&place).map_err(|why| records::invalid_record(&order, why))?;
+        let place: EvictionEntry =
+            serde_json::from_slice(&place).map_err(|why| records::invalid_record(&order, why))?;
         places.push((key, place));
     }
     places.sort_by(|(one, _), (other, _)| one.cmp(other));
@@ -127,7 +128,7 @@ fn note(tx: &mut Tx, contract: &str, digest: &Digest, bytes: usize) -> Result {
         .iter()
         .fold(bytes, |sum, (_, place)| sum.saturating_add(place.bytes));
     for (key, place) in places {
-        if count <= MAX_KEPT && total <= MAX_KEPT_BYTES {
+        if count <= MAX_STORED_RECORDS && total <= MAX_STORED_BYTES {
             break;
         }
         count -= 1;
@@ -139,7 +140,7 @@ fn note(tx: &mut Tx, contract: &str, digest: &Digest, bytes: usize) -> Result {
     tx.put(
         &order,
         next.to_be_bytes().to_vec(),
-        to_js_text(&json!(Place { digest, bytes })),
+        to_js_text(&json!(EvictionEntry { digest, bytes })),
     );
     Ok(())
 }
@@ -156,7 +157,7 @@ pub fn list_evidence(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
     let digest = |digest: &[u8]| EvidenceDigest {
         digest: hex::encode(digest),
     };
-    Output::of(&List {
+    Output::from_body(&List {
         value: digests.iter().map(|(key, _)| digest(key)).collect(),
     })
 }
@@ -179,8 +180,8 @@ pub fn get_evidence(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
         return Err(ApiError::not_found("EvidenceNotFound", message));
     };
     let invalid = |why: serde_json::Error| records::invalid_record(&table(contract), why);
-    let record: Record = serde_json::from_slice(&record).map_err(invalid)?;
-    let Record {
+    let record: EvidenceRecord = serde_json::from_slice(&record).map_err(invalid)?;
+    let EvidenceRecord {
         kind,
         mut attestation,
         parts,
@@ -192,13 +193,13 @@ pub fn get_evidence(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
             members.insert(name, part);
         }
     }
-    Output::of(&Evidence { kind, attestation })
+    Output::from_body(&Evidence { kind, attestation })
 }
 
 fn require_party(tx: &mut Tx, caller: &Caller, contract: &str) -> Result {
     authorise(tx, caller)?;
-    let terms = terms::of_contract(tx, contract)?;
-    if deciders(tx, &terms)?.contains(&caller.id) {
+    let terms = terms::read_terms(tx, contract)?;
+    if effective_parties(tx, &terms)?.contains(&caller.id) {
         return Ok(());
     }
     Err(terms::not_party(&caller.id, contract, "read clean room evidence"))

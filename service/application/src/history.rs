@@ -48,7 +48,7 @@ pub type LedgerHandler =
     &'static (dyn Fn(&mut Tx, &Caller, &Input, &dyn LedgerHistory) -> Result<Output, HistoryError> + Send + Sync);
 
 /// A [`LedgerHandler`] function whose response body has the type `T`.
-pub type LedgerAnswers<T> = fn(&mut Tx, &Caller, &Input, &dyn LedgerHistory) -> Result<Output<T>, HistoryError>;
+pub type TypedLedgerHandler<T> = fn(&mut Tx, &Caller, &Input, &dyn LedgerHistory) -> Result<Output<T>, HistoryError>;
 
 /// A committed write to one key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -186,7 +186,7 @@ pub(crate) fn read_page(
     path: &str,
     more: &str,
 ) -> Result<HistoryPage<Write>, HistoryError> {
-    let range = Range::parse(&input.query, writes.last()?, input.committed.seqno)?;
+    let range = SeqnoRange::parse(&input.query, writes.last()?, input.committed.seqno)?;
     let Page { mut writes, next } = read(writes, &range)?;
     writes.retain(|write| !write.value.is_empty());
     Ok(HistoryPage {
@@ -197,7 +197,7 @@ pub(crate) fn read_page(
 
 /// Converts a write to a page entry: the record's fields, plus the sequence number and ID of the transaction that wrote
 /// it.
-pub(crate) fn recorded(table: &str, write: &Write) -> Result<Value> {
+pub(crate) fn to_page_entry(table: &str, write: &Write) -> Result<Value> {
     let transaction = format!("{}.{}", write.view, write.seqno);
     let mut entry = Map::from_iter([("seqno".to_owned(), write.seqno.into())]);
     entry.insert("transactionId".into(), transaction.into());
@@ -208,7 +208,7 @@ pub(crate) fn recorded(table: &str, write: &Write) -> Result<Value> {
 }
 
 /// Reads the page that begins with the first write in the range.
-fn read(writes: &dyn WriteHistory, range: &Range) -> Result<Page, HistoryError> {
+fn read(writes: &dyn WriteHistory, range: &SeqnoRange) -> Result<Page, HistoryError> {
     let Some(first) = writes.first(range.from, range.to)? else {
         return Ok(Page::default());
     };
@@ -225,7 +225,7 @@ fn read(writes: &dyn WriteHistory, range: &Range) -> Result<Page, HistoryError> 
 
 /// Percent-encodes all but the unreserved characters of a URL component. `%` is left as it is, because path parameters
 /// are already encoded.
-pub(crate) fn encode(part: &str) -> String {
+pub(crate) fn encode_url_component(part: &str) -> String {
     let mut out = String::with_capacity(part.len());
     for byte in part.bytes() {
         match byte {
@@ -243,7 +243,7 @@ impl From<ApiError> for HistoryError {
 }
 
 /// Parses a JSON record from a past transaction, returning `null` if it is invalid.
-pub(crate) fn parsed(record: &[u8]) -> Value {
+pub(crate) fn parse_or_null(record: &[u8]) -> Value {
     serde_json::from_slice(record).unwrap_or_default()
 }
 
@@ -251,7 +251,7 @@ pub(crate) fn parsed(record: &[u8]) -> Value {
 
 /// The range of sequence numbers that a request selects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Range {
+struct SeqnoRange {
     from: u64,
     /// The last sequence number in the range, inclusive.
     to: u64,
@@ -259,23 +259,23 @@ struct Range {
     per_page: Option<u64>,
 }
 
-impl Range {
+impl SeqnoRange {
     /// Parses the range from the query parameters. By default, the range ends at the key's last write, or at the last
     /// committed transaction if the key was never written.
     fn parse(query: &Query, last_write: Option<u64>, committed: u64) -> Result<Self> {
-        let from = parameter(query, "from_seqno")?.unwrap_or(1);
-        let to = parameter(query, "to_seqno")?.unwrap_or(last_write.unwrap_or(committed));
-        let per_page = parameter(query, "max_seqno_per_page")?;
+        let from = parse_js_int_parameter(query, "from_seqno")?.unwrap_or(1);
+        let to = parse_js_int_parameter(query, "to_seqno")?.unwrap_or(last_write.unwrap_or(committed));
+        let per_page = parse_js_int_parameter(query, "max_seqno_per_page")?;
         for (name, value) in [("from_seqno", Some(from)), ("max_seqno_per_page", per_page)] {
             if value == Some(0) {
-                return Err(wrong(&format!("{name} must be at least 1")));
+                return Err(invalid_query_value(&format!("{name} must be at least 1")));
             }
         }
         if to < from {
-            return Err(wrong("to_seqno must be >= from_seqno"));
+            return Err(invalid_query_value("to_seqno must be >= from_seqno"));
         }
         if to > committed {
-            return Err(wrong(&format!(
+            return Err(invalid_query_value(&format!(
                 "End of range must be committed: to_seqno is {to}, but the last committed seqno is {committed}"
             )));
         }
@@ -299,29 +299,32 @@ impl Range {
 }
 
 /// Builds a 400 `InvalidQueryParameterValue` error.
-pub(crate) fn wrong(message: &str) -> ApiError {
+pub(crate) fn invalid_query_value(message: &str) -> ApiError {
     ApiError::bad_request("InvalidQueryParameterValue", message)
 }
 
 /// Parses a numeric query parameter. Returns `None` if it is absent or empty.
-pub(crate) fn number<T: FromStr>(input: &Input, name: &str) -> Result<Option<T>> {
+pub(crate) fn query_number<T: FromStr>(input: &Input, name: &str) -> Result<Option<T>> {
     let text = input.query.get(name).filter(|text| !text.is_empty());
-    let parsed = text.map(|text| text.parse().map_err(|_| wrong(&format!("{name} is not an integer"))));
+    let parsed = text.map(|text| {
+        text.parse()
+            .map_err(|_| invalid_query_value(&format!("{name} is not an integer")))
+    });
     parsed.transpose()
 }
 
 /// Parses the `limit` query parameter, which must be between 1 and `most`.
 pub(crate) fn page_size(input: &Input, default: usize, most: usize) -> Result<usize> {
-    let limit = number(input, "limit")?.unwrap_or(default);
+    let limit = query_number(input, "limit")?.unwrap_or(default);
     if !(1..=most).contains(&limit) {
-        return Err(wrong(&format!("limit must be between 1 and {most}")));
+        return Err(invalid_query_value(&format!("limit must be between 1 and {most}")));
     }
     Ok(limit)
 }
 
 /// Parses a numeric query parameter like JavaScript's `parseInt`, which ignores anything after the digits. An empty
 /// value counts as absent.
-fn parameter(query: &Query, name: &str) -> Result<Option<u64>> {
+fn parse_js_int_parameter(query: &Query, name: &str) -> Result<Option<u64>> {
     let Some(text) = query.get(name).map(str::trim_start).filter(|text| !text.is_empty()) else {
         return Ok(None);
     };
@@ -332,7 +335,7 @@ fn parameter(query: &Query, name: &str) -> Result<Option<u64>> {
     digits
         .parse()
         .map(Some)
-        .map_err(|_| wrong(&format!("{name} is not an integer")))
+        .map_err(|_| invalid_query_value(&format!("{name} is not an integer")))
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ pub(crate) const LAST_REPORTS: &str = "public:cgs.last_consents";
 
 /// How long a request can be retried without counting again, in seconds. The window is limited because a retry can have
 /// a new effect, such as issuing another certificate.
-const REPEATABLE_SECONDS: i64 = 600;
+const RETRY_WINDOW_SECONDS: i64 = 600;
 
 /// The side effect that a retried request must not repeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,8 +66,8 @@ pub(crate) fn find_earlier(
     };
     let since = record.get("since").and_then(Value::as_i64).unwrap_or_default();
     let is_same = record.text("request") == Some(request);
-    let passed = now.seconds_since(&Instant::of_record(Moment(since), &record));
-    let is_recent = passed.is_some_and(|passed| passed < REPEATABLE_SECONDS);
+    let passed = now.seconds_since(&Instant::from_record(Moment(since), &record));
+    let is_recent = passed.is_some_and(|passed| passed < RETRY_WINDOW_SECONDS);
     if is_same && is_recent {
         Ok(tx.written(table, &slot))
     } else {
@@ -82,6 +82,6 @@ pub(crate) fn remember(tx: &mut Tx, effect: Effect, contract: &str, request: &st
         ("request".to_owned(), request.into()),
         ("since".to_owned(), now.date.0.into()),
     ]);
-    now.note_in(&mut record);
+    now.add_uptime_to(&mut record);
     tx.put(table, slot, to_js_text(&record.into()));
 }

@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     authorisation::{PrincipalKind, authorise},
-    principal::is_counted,
+    principal::is_voting_member,
     proposals,
     records::{self, JsonFields, MEMBER_KEYS, MEMBERS_CERTS, MEMBERS_INFO, RESUME_WITNESSES},
     rehearsals, results, software,
@@ -24,7 +24,7 @@ use crate::{
 const MAX_ACTIONS: usize = 4;
 
 /// The action arguments that identify what an action applies to.
-const SUBJECTS: [&str; 4] = ["contractId", "documentId", "member_id", "option"];
+const SUBJECT_ARGS: [&str; 4] = ["contractId", "documentId", "member_id", "option"];
 
 /// Decisions that are waiting for the caller.
 #[derive(Debug, JsonSchema)]
@@ -109,7 +109,7 @@ pub fn get_inbox(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<I
     authorise(tx, caller)?;
     let me = caller.principal();
     let mut items = if me.kind == PrincipalKind::Member {
-        of_member(tx, &me.id, input.now)?
+        member_items(tx, &me.id, input.now)?
     } else {
         Vec::new()
     };
@@ -124,22 +124,22 @@ pub fn get_inbox(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<I
 /// Returns a member's inbox items. A member that is not yet Active gets only a reminder to activate. Otherwise the
 /// items include an unconfirmed restart and the proposals that need its vote. `clock` is the node's clock, in
 /// milliseconds since the Unix epoch.
-fn of_member(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
+fn member_items(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
     let info = records::get(tx, MEMBERS_INFO, me.as_bytes())?.unwrap_or_default();
     if info.get("status").is_some_and(|status| status == "Accepted") {
         return Ok(vec![json!({ "kind": "membership", "id": me })]);
     }
     // Operators cannot vote but can hold a recovery share, so they may have a recovery drill due.
-    let is_due = rehearsals::is_due(tx, me, terms::of_clock(clock).0)?;
+    let is_due = rehearsals::is_due(tx, me, terms::moment_from_clock(clock).0)?;
     let rehearsal = is_due.then(|| json!({ "kind": "rehearsal", "id": me }));
-    if !is_counted(tx, me)? {
+    if !is_voting_member(tx, me)? {
         return Ok(rehearsal.into_iter().collect());
     }
-    let mut items: Vec<Value> = restart(tx, me)?.into_iter().collect();
+    let mut items: Vec<Value> = restart_item(tx, me)?.into_iter().collect();
     items.extend(rehearsal);
-    items.extend(removals(tx, me)?);
-    items.extend(spare_key(tx, me, clock)?);
-    items.extend(upkeep::of_member(tx, me, clock)?);
+    items.extend(removal_items(tx, me)?);
+    items.extend(spare_key_item(tx, me, clock)?);
+    items.extend(upkeep::member_items(tx, me, clock)?);
     // One signature confirms the recovery for all contracts, so omit the per-contract items if there is already a
     // general one.
     let is_absent = items.iter().any(|item| {
@@ -151,17 +151,21 @@ fn of_member(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
     items.extend(terms::low_budgets(tx, me, clock)?.into_iter().map(|(contract, budget)| {
         json!({ "kind": "budget", "id": budget.name, "contractId": contract, "share": budget.warn_at })
     }));
-    items.extend(terms::low_limits(tx, me, clock)?.into_iter().map(low_limit));
-    items.extend(software::news(tx, me, clock)?.into_iter().map(|(contract, release)| {
-        json!({
-            "kind": "software",
-            "id": release.feed(),
-            "contractId": contract,
-            "version": release.svn(),
-            "digest": release.digest(),
-        })
-    }));
-    for proposal in proposals::without_ballot_of(tx, me)? {
+    items.extend(terms::low_limits(tx, me, clock)?.into_iter().map(low_limit_item));
+    items.extend(
+        software::recently_used_versions(tx, me, clock)?
+            .into_iter()
+            .map(|(contract, release)| {
+                json!({
+                    "kind": "software",
+                    "id": release.feed(),
+                    "contractId": contract,
+                    "version": release.svn(),
+                    "digest": release.digest(),
+                })
+            }),
+    );
+    for proposal in proposals::open_without_ballot(tx, me)? {
         if !needs_vote(tx, me, &proposal.actions)? {
             continue;
         }
@@ -174,7 +178,7 @@ fn of_member(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
             "id": proposal.id,
             "contractId": contract,
             "by": proposal.proposer,
-            "actions": proposal.actions.iter().take(MAX_ACTIONS).map(summary).collect::<Value>(),
+            "actions": proposal.actions.iter().take(MAX_ACTIONS).map(summarise_action).collect::<Value>(),
             "actionCount": proposal.actions.len(),
         }));
     }
@@ -182,7 +186,7 @@ fn of_member(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
 }
 
 /// Builds the inbox item for a key release limit that is nearly used up.
-fn low_limit(low: LowLimit) -> Value {
+fn low_limit_item(low: LowLimit) -> Value {
     let released = low.limit.kind.name();
     json!({
         "kind": "limit",
@@ -196,7 +200,7 @@ fn low_limit(low: LowLimit) -> Value {
 }
 
 /// Returns an inbox item for the last service restart if the voting member `me` has not signed its confirmation.
-fn restart(tx: &mut Tx, me: &str) -> Result<Option<Value>> {
+fn restart_item(tx: &mut Tx, me: &str) -> Result<Option<Value>> {
     let row = records::get(tx, RESUME_WITNESSES, me.as_bytes())?.filter(|row| row.get("request").is_none());
     let counter = row.as_ref().and_then(|row| row.get("counter"));
     Ok(counter.map(|counter| json!({ "kind": "resume", "id": counter.to_string() })))
@@ -204,7 +208,7 @@ fn restart(tx: &mut Tx, me: &str) -> Result<Option<Value>> {
 
 /// Returns an inbox item for each member that all the others have voted to remove, while that member can still cancel
 /// the removal.
-fn removals(tx: &mut Tx, me: &str) -> Result<Vec<Value>> {
+fn removal_items(tx: &mut Tx, me: &str) -> Result<Vec<Value>> {
     let mut items = Vec::new();
     for (proposal, wait) in unconfirmed_members::pending_removals(tx)? {
         for member in unconfirmed_members::removed_members(&wait) {
@@ -217,7 +221,7 @@ fn removals(tx: &mut Tx, me: &str) -> Result<Vec<Value>> {
 
 /// Returns an inbox item if the caller's spare key is about to be replaced, after it was declared lost with the signing
 /// key.
-fn spare_key(tx: &mut Tx, me: &str, clock: u64) -> Result<Option<Value>> {
+fn spare_key_item(tx: &mut Tx, me: &str, clock: u64) -> Result<Option<Value>> {
     let Some(record) = records::get(tx, MEMBER_KEYS, me.as_bytes())? else {
         return Ok(None);
     };
@@ -226,7 +230,7 @@ fn spare_key(tx: &mut Tx, me: &str, clock: u64) -> Result<Option<Value>> {
     };
     // A vote that resets the member's certificate voids both the current and the pending spare key.
     let is_void = tx.written(MEMBERS_CERTS, me.as_bytes()) > tx.written(MEMBER_KEYS, me.as_bytes());
-    let is_waiting = terms::of_clock(clock).0 < from && !is_void;
+    let is_waiting = terms::moment_from_clock(clock).0 < from && !is_void;
     Ok(is_waiting.then(|| json!({ "kind": "spareKey", "id": me, "until": from })))
 }
 
@@ -242,14 +246,14 @@ fn needs_vote(tx: &mut Tx, me: &str, actions: &[Value]) -> Result<bool> {
     Ok(matter.deciders(&in_force).includes(me))
 }
 
-fn name(action: &Value) -> &str {
+fn action_name(action: &Value) -> &str {
     action.text("name").unwrap_or_default()
 }
 
 /// Returns a copy of an action with only the arguments that identify its subject.
-fn summary(action: &Value) -> Value {
+fn summarise_action(action: &Value) -> Value {
     let args = |name: &str| action.get("args")?.text(name);
-    let mut named: Map<String, Value> = SUBJECTS
+    let mut named: Map<String, Value> = SUBJECT_ARGS
         .into_iter()
         .filter_map(|name| Some((name.to_owned(), args(name)?.into())))
         .collect();
@@ -259,7 +263,7 @@ fn summary(action: &Value) -> Value {
     {
         named.insert("member_data".into(), json!({ "identifier": identifier }));
     }
-    json!({ "name": name(action), "args": named })
+    json!({ "name": action_name(action), "args": named })
 }
 
 #[cfg(test)]
@@ -495,7 +499,7 @@ mod tests {
 
     /// Sets up a restarted service in which the member `active` has not confirmed the restart and all other members
     /// have voted to remove it.
-    fn restarted() -> Tx {
+    fn restarted_with_pending_removal() -> Tx {
         let mut tx = with_policy();
         tx.put(MEMBERS_INFO, "other", r#"{"status":"Active"}"#);
         for owner in ["active", "other"] {
@@ -533,7 +537,7 @@ mod tests {
     #[test]
     fn d43_leaving_member_data_is_withheld_until_it_confirms_restart() {
         let resuming = Err((503, "ServiceResuming"));
-        let mut tx = restarted();
+        let mut tx = restarted_with_pending_removal();
         assert_eq!(
             release(&mut tx, "other_s"),
             resuming,

@@ -4,7 +4,7 @@
 //! it. Members and users can read all invitations. Other callers can read and accept only the invitations that their
 //! token satisfies, and learn nothing about the rest (D11).
 
-use handler::{ApiError, Caller, Input, Output, Result, Stored, Token, to_js_text};
+use handler::{ApiError, Caller, Input, Output, Result, StoredJson, Token, to_js_text};
 use kv::Tx;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -37,11 +37,11 @@ struct Invitation {
 #[schemars(rename = "Invitation")]
 pub struct InvitationStatus {
     invitation_id: String,
-    account_type: Stored<String>,
-    claims: Stored<AcceptedClaims>,
+    account_type: StoredJson<String>,
+    claims: StoredJson<AcceptedClaims>,
     /// The user who accepted the invitation.
     #[serde(skip_serializing_if = "Option::is_none")]
-    user_info: Option<Stored<InvitedUser>>,
+    user_info: Option<StoredJson<InvitedUser>>,
     #[schemars(extend("enum" = ["Open", "Accepted", "Finalized"]))]
     status: String,
 }
@@ -58,7 +58,7 @@ pub struct Invitations {
 /// # Errors
 /// Any error from [`authorise`] whose status is not 403.
 pub fn list_invitations(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<Invitations>> {
-    let is_authorised = refusal(tx, caller)?.is_none();
+    let is_authorised = authorisation_refusal(tx, caller)?.is_none();
     let mut value = Vec::new();
     for id in ids(tx, INVITATIONS) {
         let Some(invitation) = Invitation::find(tx, &id)? else {
@@ -68,7 +68,7 @@ pub fn list_invitations(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Outpu
             value.push(invitation.summary());
         }
     }
-    Output::of(&Invitations { value })
+    Output::from_body(&Invitations { value })
 }
 
 /// `POST /app/users/invitations/{invitationId}`: returns one invitation.
@@ -77,13 +77,15 @@ pub fn list_invitations(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Outpu
 /// 404 `InvitationNotFound`; the error from [`authorise`] if the caller is not authorised and does not satisfy the
 /// invitation.
 pub fn get_invitation(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<InvitationStatus>> {
-    let refusal = refusal(tx, caller)?;
+    let refusal = authorisation_refusal(tx, caller)?;
     let id = input.param("invitationId");
     let found = Invitation::find(tx, id)?;
     match (found, refusal) {
-        (Some(invitation), None) => Output::of(&invitation.summary()),
+        (Some(invitation), None) => Output::from_body(&invitation.summary()),
         (None, None) => Err(not_found(id)),
-        (Some(invitation), Some(_)) if check_token(caller, &invitation).is_ok() => Output::of(&invitation.summary()),
+        (Some(invitation), Some(_)) if check_token(caller, &invitation).is_ok() => {
+            Output::from_body(&invitation.summary())
+        }
         (_, Some(refusal)) => Err(refusal),
     }
 }
@@ -116,7 +118,7 @@ pub fn accept_invitation(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<
 }
 
 /// Returns the 403 error if the caller is not authorised, or `None` if it is. Other errors are propagated.
-fn refusal(tx: &mut Tx, caller: &Caller) -> Result<Option<ApiError>> {
+fn authorisation_refusal(tx: &mut Tx, caller: &Caller) -> Result<Option<ApiError>> {
     match authorise(tx, caller) {
         Ok(()) => Ok(None),
         Err(refusal) if refusal.status == 403 => Ok(Some(refusal)),
@@ -177,9 +179,9 @@ impl Invitation {
             .and_then(|acceptance| acceptance.get("userInfo"));
         InvitationStatus {
             invitation_id: self.id.clone(),
-            account_type: Stored::from(&self.account_type),
-            claims: Stored::from(&Value::from(self.claims.clone())),
-            user_info: user.map(Stored::from),
+            account_type: StoredJson::from(&self.account_type),
+            claims: StoredJson::from(&Value::from(self.claims.clone())),
+            user_info: user.map(StoredJson::from),
             status: self.status().to_owned(),
         }
     }
@@ -198,7 +200,7 @@ fn check_token(caller: &Caller, invitation: &Invitation) -> Result {
         return Err(ApiError::bad_request("InvitationClaimsMissing", message));
     }
     let Some(token) = &caller.token else {
-        return Err(missing("iss"));
+        return Err(claim_missing("iss"));
     };
     check_account(token, &invitation.account_type)?;
     invitation
@@ -213,17 +215,17 @@ fn check_account(token: &Token, account_type: &Value) -> Result {
     if account_type == "microsoft" && token.of_entra {
         return Ok(());
     }
-    Err(mismatch("iss", token.payload.get("iss").unwrap_or(&Value::Null)))
+    Err(claim_mismatch("iss", token.payload.get("iss").unwrap_or(&Value::Null)))
 }
 
 fn check_claim(token: &Token, name: &str, values: &Value) -> Result {
     let name = name_in_token(token, name);
-    let claim = token.payload.get(name).ok_or_else(|| missing(name))?;
+    let claim = token.payload.get(name).ok_or_else(|| claim_missing(name))?;
     let values = values.as_array().map_or(&[][..], Vec::as_slice);
     if values.iter().any(|value| is_strictly_equal(value, claim)) {
         Ok(())
     } else {
-        Err(mismatch(name, claim))
+        Err(claim_mismatch(name, claim))
     }
 }
 
@@ -247,11 +249,11 @@ fn is_strictly_equal(value: &Value, claim: &Value) -> bool {
     }
 }
 
-fn missing(name: &str) -> ApiError {
+fn claim_missing(name: &str) -> ApiError {
     ApiError::forbidden("TokenClaimMissing", format!("Missing claim in incoming token: {name}"))
 }
 
-fn mismatch(name: &str, claim: &Value) -> ApiError {
+fn claim_mismatch(name: &str, claim: &Value) -> ApiError {
     let value = claim.as_str().map_or_else(|| to_js_text(claim), str::to_owned);
     let message = format!("Incoming claim {name}, value {value} does not match what the invitation expects.");
     ApiError::forbidden("TokenClaimMismatch", message)
@@ -267,12 +269,12 @@ pub struct Identity {
     id: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(required)]
-    account_type: Option<Stored<String>>,
+    account_type: Option<StoredJson<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    invitation_id: Option<Stored<String>>,
+    invitation_id: Option<StoredJson<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(required)]
-    data: Option<Stored<IdentityData>>,
+    data: Option<StoredJson<IdentityData>>,
 }
 
 /// The users who authenticate with tokens.
@@ -297,7 +299,7 @@ pub fn list_identities(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output
     for (id, record) in tx.entries(USER_IDENTITIES) {
         value.push(identity(tx, &records::lossy(&id), &record)?);
     }
-    Output::of(&Identities { value })
+    Output::from_body(&Identities { value })
 }
 
 /// `POST /app/users/identities/{identityId}`: returns one registered user identity.
@@ -309,7 +311,7 @@ pub fn get_identity(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
     let id = input.param("identityId");
     let unknown = || ApiError::not_found("UserIdentityNotFound", format!("User identity with ID {id} not found."));
     let record = tx.get(USER_IDENTITIES, id.as_bytes()).ok_or_else(unknown)?;
-    Output::of(&identity(tx, id, &record)?)
+    Output::from_body(&identity(tx, id, &record)?)
 }
 
 /// `POST /app/users/identities/self/status`: succeeds if the caller is a registered user.
@@ -318,14 +320,14 @@ pub fn get_identity(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
 /// Any error from [`authorise`].
 pub fn get_own_status(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<OwnStatus>> {
     authorise(tx, caller)?;
-    Output::of(&OwnStatus { active: true })
+    Output::from_body(&OwnStatus { active: true })
 }
 
 fn identity(tx: &mut Tx, id: &str, record: &[u8]) -> Result<Identity> {
     let has_digest = has_digest(record);
     let record = RawObject::read(USER_IDENTITIES, record)?;
     let data = match record.get("data").filter(|_| has_digest) {
-        Some(Value::Object(data)) => Some(Stored::from(&reveal_data(tx, id, data)?)),
+        Some(Value::Object(data)) => Some(StoredJson::from(&reveal_data(tx, id, data)?)),
         _ => record.stored("data"),
     };
     Ok(Identity {

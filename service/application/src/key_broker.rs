@@ -34,32 +34,32 @@ use crate::{
     secrets::{self, SecretId},
 };
 pub use authority::{AUTHORITY, AuthorityOfPods, PodAuthority, create_authority, get_authority};
-use evidence::{Attested, Tee, refused};
-use resource::Located;
+use evidence::{AttestationPayload, Tee, attestation_error};
+use resource::ResourceLocation;
 use session::{Challenge, MAX_TOKEN_BYTES, SessionKeys};
 
 /// The only supported version of the KBS protocol.
-const VERSION: &str = "0.4.0";
+const PROTOCOL_VERSION: &str = "0.4.0";
 
 /// Name of the cookie that holds the session ID.
-const COOKIE: &str = "kbs-session-id";
+const SESSION_COOKIE: &str = "kbs-session-id";
 
 /// `POST /kbs/v0/auth`: starts a session and returns the nonce that the evidence must bind.
 ///
 /// # Errors
 /// 401 `AttestationError` for a malformed request, or an unsupported protocol version or platform.
 pub fn begin_session(tx: &mut Tx, _: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
-    let request = read(input)?;
+    let request = parse_body(input)?;
     let version = text(&request, "/version")?;
-    if version != VERSION {
-        return Err(refused(format!(
-            "KBS Client Protocol Version Mismatch: expect ={VERSION} while the request is {version}. Guests use \
-             {VERSION} in Kata Containers 3.19 and later"
+    if version != PROTOCOL_VERSION {
+        return Err(attestation_error(format!(
+            "KBS Client Protocol Version Mismatch: expect ={PROTOCOL_VERSION} while the request is {version}. Guests use \
+             {PROTOCOL_VERSION} in Kata Containers 3.19 and later"
         ))
         .into());
     }
-    let tee = Tee::named(text(&request, "/tee")?).map_err(refused)?;
-    tee.check_service(tx).map_err(refused)?;
+    let tee = Tee::named(text(&request, "/tee")?).map_err(attestation_error)?;
+    tee.check_service(tx).map_err(attestation_error)?;
     let keys = SessionKeys::get_or_create(tx, context);
     let challenge = keys.challenge(tee, context);
     let body = json!({ "nonce": challenge.nonce(), "extra-params": "" });
@@ -74,20 +74,20 @@ pub fn begin_session(tx: &mut Tx, _: &Caller, input: &Input, context: &mut Attes
 /// # Errors
 /// 401 `AttestationError`, stating whether the problem is the session, the key, the evidence or its binding.
 pub fn attest(tx: &mut Tx, _: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
-    let request = read(input)?;
+    let request = parse_body(input)?;
     let nonce = text(&request, "/runtime-data/nonce")?;
-    let keys = SessionKeys::get(tx).ok_or_else(|| refused("unknown session".into()))?;
-    let challenge = keys.open(nonce, context.now()).map_err(refused)?;
+    let keys = SessionKeys::get(tx).ok_or_else(|| attestation_error("unknown session".into()))?;
+    let challenge = keys.open(nonce, context.now()).map_err(attestation_error)?;
     let session = keys.session(&challenge);
     if session_id(input) != Some(session.as_str()) {
-        return Err(refused(format!(
-            "the {COOKIE} cookie is missing or belongs to a different nonce"
+        return Err(attestation_error(format!(
+            "the {SESSION_COOKIE} cookie is missing or belongs to a different nonce"
         ))
         .into());
     }
     let key = request.pointer("/runtime-data/tee-pubkey").unwrap_or(&Value::Null);
-    JweRecipient::from_jwk(key).map_err(|why| refused(format!("tee-pubkey: {why}")))?;
-    let attested = Attested {
+    JweRecipient::from_jwk(key).map_err(|why| attestation_error(format!("tee-pubkey: {why}")))?;
+    let attested = AttestationPayload {
         nonce,
         key,
         evidence: request
@@ -101,7 +101,7 @@ pub fn attest(tx: &mut Tx, _: &Caller, input: &Input, context: &mut AttestedCont
     // than caching it and rejecting it on use.
     if token.len() > MAX_TOKEN_BYTES {
         let why = format!("tee-pubkey or the evidence is too large to fit in a token of {MAX_TOKEN_BYTES} bytes");
-        return Err(refused(why).into());
+        return Err(attestation_error(why).into());
     }
     let output = Output::json(&json!({ "token": token }));
     context.caches().sessions.insert(session, token, 1);
@@ -115,11 +115,11 @@ pub fn attest(tx: &mut Tx, _: &Caller, input: &Input, context: &mut AttestedCont
 /// 401 `TokenNotFound` or `TokenVerifierError`, after which the client attests again; 403 `PolicyDeny`, listing the
 /// mismatched claims; errors from checking consent and the terms; 404 `ResourceNotFound`; 409 `ResourceAmbiguous`.
 pub fn get_resource(tx: &mut Tx, _: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
-    let proof = shown_session(tx, input, context)?;
+    let proof = authenticate_session(tx, input, context)?;
     let contract = input.param("contractId");
-    let located = Located::find(tx, contract, input.param("type"), input.param("tag"))?;
+    let located = ResourceLocation::find(tx, contract, input.param("type"), input.param("tag"))?;
     let delegate = located.delegate();
-    let verified = AdmittedRequest::of_session(tx, contract, delegate, proof.clone(), context.now())?;
+    let verified = AdmittedRequest::from_session(tx, contract, delegate, proof.clone(), context.now())?;
     let verified = match verified {
         Ok(verified) => verified,
         Err(why) => {
@@ -132,7 +132,7 @@ pub fn get_resource(tx: &mut Tx, _: &Caller, input: &Input, context: &mut Attest
                      kbs:///CONTRACT/TYPE/TAG."
                 ),
                 PolicyMismatch::ClaimsDiffer => {
-                    why.message(false) + &differing_claims(tx, contract, ("pod", &proof), context.now())?
+                    why.message(false) + &describe_mismatched_claims(tx, contract, ("pod", &proof), context.now())?
                 }
                 _ => why.message(false),
             };
@@ -158,15 +158,18 @@ pub fn get_resource(tx: &mut Tx, _: &Caller, input: &Input, context: &mut Attest
 pub fn put_resource(tx: &mut Tx, caller: &Caller, input: &Input, _: &mut AttestedContext) -> AttestedResult<SecretId> {
     authorise_write(tx, caller)?;
     let owner = secrets::owner(caller)?;
-    let id = format!("{owner}_{}", resource::name(input.param("type"), input.param("tag")));
+    let id = format!(
+        "{owner}_{}",
+        resource::secret_name(input.param("type"), input.param("tag"))
+    );
     let record = resource::record(&input.body)?;
     secrets::store(tx, input, &id, &record)?;
-    Ok(Output::of(&SecretId::new(id))?.into())
+    Ok(Output::from_body(&SecretId::new(id))?.into())
 }
 
 /// Authenticates a request's session and returns its attestation result. Like the reference key broker, it tries the
 /// session cookie first, and it falls back to the bearer token if the cookie's session has expired.
-fn shown_session(tx: &mut Tx, input: &Input, context: &AttestedContext) -> Result<SessionProof> {
+fn authenticate_session(tx: &mut Tx, input: &Input, context: &AttestedContext) -> Result<SessionProof> {
     let of_cookie = session_id(input).and_then(|id| context.caches().sessions.get(id));
     let of_header = input.param("authorization").strip_prefix("Bearer ").map(str::to_owned);
     let missing = || ApiError::new(401, "TokenNotFound", "Attestation Token not found");
@@ -189,18 +192,18 @@ fn shown_session(tx: &mut Tx, input: &Input, context: &AttestedContext) -> Resul
 
 /// Describes the claims for which a machine fails the contract's policy, with the machine's actual values. The result
 /// is a sentence to append to an error message, in which `who` refers to the machine.
-pub(crate) fn differing_claims(
+pub(crate) fn describe_mismatched_claims(
     tx: &mut Tx,
     contract: &str,
     (who, proof): (&str, &SessionProof),
     clock: u64,
 ) -> Result<String> {
-    let claims = matching::of_contract(tx, contract, clock)?;
+    let claims = matching::policy_in_force(tx, contract, clock)?;
     if proof.kind.part(&claims).is_empty() {
         return Ok(format!(" The policy does not allow any {}.", proof.kind.holders));
     }
     let policy = matching::for_kind(&claims, proof.kind)?;
-    let present = matching::at_present(tx, (contract, &claims), (proof.kind, &proof.claims), clock)?;
+    let present = matching::claims_with_current_age(tx, (contract, &claims), (proof.kind, &proof.claims), clock)?;
     let explained = explain(&[(contract, &policy)], &present);
     let claims = explained.alternatives.into_iter().flat_map(|policy| policy.claims);
     let differing: Vec<String> = claims
@@ -217,25 +220,29 @@ pub(crate) fn differing_claims(
 }
 
 fn cookie(keys: &SessionKeys, challenge: &Challenge) -> String {
-    format!("{COOKIE}={}; Expires={}", keys.session(challenge), challenge.expiry())
+    format!(
+        "{SESSION_COOKIE}={}; Expires={}",
+        keys.session(challenge),
+        challenge.expiry()
+    )
 }
 
 /// Extracts the session ID from the request's cookies.
 fn session_id(input: &Input) -> Option<&str> {
     let mut cookies = input.param("cookie").split(';').map(str::trim);
-    cookies.find_map(|cookie| cookie.strip_prefix(COOKIE)?.strip_prefix('='))
+    cookies.find_map(|cookie| cookie.strip_prefix(SESSION_COOKIE)?.strip_prefix('='))
 }
 
 /// Parses a KBS request body. [`Input::json`] cannot be used, because it rejects the 64-bit integers that these bodies
 /// contain.
-fn read(input: &Input) -> Result<Value> {
-    from_unique_json(&input.body).map_err(|why| refused(format!("the request body is not valid JSON: {why}")))
+fn parse_body(input: &Input) -> Result<Value> {
+    from_unique_json(&input.body).map_err(|why| attestation_error(format!("the request body is not valid JSON: {why}")))
 }
 
 fn text<'a>(request: &'a Value, pointer: &str) -> Result<&'a str> {
     let text = request.pointer(pointer).and_then(Value::as_str);
     text.ok_or_else(|| {
-        refused(format!(
+        attestation_error(format!(
             "{} is missing or is not a string",
             pointer.trim_start_matches('/')
         ))

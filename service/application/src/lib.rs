@@ -71,7 +71,7 @@ mod withdrawals;
 
 pub use attested::{
     AttestedContext, AttestedOutput, AttestedResult, Caches, Dependency, HandlerError, PendingRelease, ReleaseRecord,
-    Resolved, VerifiedEvidence,
+    ResolvedDependency, VerifiedEvidence,
 };
 pub use authorisation::{authorise, authorise_write, require_active_member};
 pub use option_status::OptionStatus;

@@ -16,7 +16,10 @@ use serde_json::Value;
 use crate::{
     authorisation::authorise,
     drafts::{CONTRACT, MEMBER_DOCUMENT, USER_DOCUMENT},
-    history::{HistoryError, Keys, LedgerHistory, Search, encode, number, page_size, parsed, wrong},
+    history::{
+        HistoryError, Keys, LedgerHistory, Search, encode_url_component, invalid_query_value, page_size, parse_or_null,
+        query_number,
+    },
     option_status::EXECUTION_STATUS,
     records::{
         ACCEPTANCES, CHARGES, DELETED_SECRETS, JsonFields, MEMBER_KEYS, QUESTIONS, RELEASES, RESTARTS, RESULT_STEPS,
@@ -39,7 +42,7 @@ const MAX_TEXT_CHARS: usize = 500;
 const MAX_SUBJECT_CHARS: usize = 64;
 
 /// JSON pointers to the action arguments that identify what an action applies to.
-const SUBJECTS: [&str; 4] = ["/documentId", "/member_data/identifier", "/member_id", "/option"];
+const SUBJECT_POINTERS: [&str; 4] = ["/documentId", "/member_data/identifier", "/member_id", "/option"];
 
 /// Tables keyed by document ID.
 const BY_DOCUMENT: [&str; 2] = [MEMBER_DOCUMENT.drafts, USER_DOCUMENT.drafts];
@@ -103,12 +106,12 @@ pub fn list_entries(
     let contract = text("contract");
     let proposal = text("proposal");
     if contract.is_some() && proposal.is_some() {
-        return Err(wrong("contract and proposal cannot be used together").into());
+        return Err(invalid_query_value("contract and proposal cannot be used together").into());
     }
-    let since = number::<i64>(input, "since")?;
+    let since = query_number::<i64>(input, "since")?;
     let limit = page_size(input, DEFAULT_PER_PAGE, MAX_PER_PAGE)?;
-    let to = number::<u64>(input, "to_seqno")?.unwrap_or(input.committed.seqno);
-    let selection = Selection::new(tx, contract, proposal);
+    let to = query_number::<u64>(input, "to_seqno")?.unwrap_or(input.committed.seqno);
+    let selection = LogFilter::new(tx, contract, proposal);
     let keys = |table: &str| selection.keys(table);
     let (transactions, next) = ledger.search(&Search {
         to,
@@ -116,12 +119,12 @@ pub fn list_entries(
         at_most: limit,
         keys: &keys,
     })?;
-    let mut proposals = Proposals::default();
+    let mut proposals = ProposalSummaryCache::default();
     let mut entries = Vec::new();
     for transaction in &transactions {
         entries.extend(describe::describe(transaction, tx, &mut proposals, ledger)?);
     }
-    entries.retain(|entry| selection.has(entry));
+    entries.retain(|entry| selection.matches(entry));
     let next_link = next.map(|next| {
         let mut link = format!("/app/log?to_seqno={next}&limit={limit}");
         let since = since.map(|since| since.to_string());
@@ -130,7 +133,7 @@ pub fn list_entries(
             ("proposal", proposal),
             ("since", since.as_deref()),
         ] {
-            link.extend(value.map(|value| format!("&{name}={}", encode(value))));
+            link.extend(value.map(|value| format!("&{name}={}", encode_url_component(value))));
         }
         link
     });
@@ -138,14 +141,14 @@ pub fn list_entries(
         value: entries,
         next_link,
     };
-    Ok(Output::of(&log)?)
+    Ok(Output::from_body(&log)?)
 }
 
 // Proposal summaries.
 
 /// A proposal's actions and the contract that it concerns.
 #[derive(Debug, Clone, Default)]
-struct Summary {
+struct ProposalSummary {
     /// The action names, separated by commas.
     actions: String,
     contract: Option<String>,
@@ -154,22 +157,23 @@ struct Summary {
 /// A per-page cache of proposal summaries. Many ballots can refer to the same proposal, so each proposal is parsed only
 /// once.
 #[derive(Default)]
-struct Proposals(BTreeMap<String, Summary>);
+struct ProposalSummaryCache(BTreeMap<String, ProposalSummary>);
 
-impl Proposals {
+impl ProposalSummaryCache {
     /// Returns a proposal's summary, parsing the proposal on first use.
-    fn get(&mut self, tx: &Tx, id: &str) -> &Summary {
+    fn get(&mut self, tx: &Tx, id: &str) -> &ProposalSummary {
         self.0.entry(id.to_owned()).or_insert_with(|| {
             let text = tx.base().get(PROPOSALS, id.as_bytes());
-            text.map(|text| summary(&parsed(&text.value))).unwrap_or_default()
+            text.map(|text| summarise_proposal(&parse_or_null(&text.value)))
+                .unwrap_or_default()
         })
     }
 }
 
-fn summary(proposal: &Value) -> Summary {
-    let names: BTreeSet<String> = actions(proposal).filter_map(name).collect();
+fn summarise_proposal(proposal: &Value) -> ProposalSummary {
+    let names: BTreeSet<String> = actions(proposal).filter_map(action_label).collect();
     let actions = names.into_iter().collect::<Vec<_>>().join(", ");
-    Summary {
+    ProposalSummary {
         actions,
         contract: contracts_of_proposal(proposal).next().map(str::to_owned),
     }
@@ -177,10 +181,10 @@ fn summary(proposal: &Value) -> Summary {
 
 /// Returns an action's name followed by the document, member or option that it applies to, such as `set_member birch`.
 /// The contract is reported in a separate field.
-fn name(action: &Value) -> Option<String> {
+fn action_label(action: &Value) -> Option<String> {
     let name = action.text("name")?;
     let args = action.get("args");
-    let subject = SUBJECTS.into_iter().find_map(|at| args?.pointer(at)?.as_str());
+    let subject = SUBJECT_POINTERS.into_iter().find_map(|at| args?.pointer(at)?.as_str());
     let subject = subject.map(|subject| subject.chars().take(MAX_SUBJECT_CHARS).collect::<String>());
     Some(subject.map_or_else(|| name.to_owned(), |subject| format!("{name} {subject}")))
 }
@@ -207,7 +211,7 @@ const BY_CONTRACT: [&str; 6] = [
 ];
 
 /// The remaining tables whose writes appear in the log.
-const OTHERS: [&str; 8] = [
+const OTHER_TABLES: [&str; 8] = [
     MEMBERS_INFO,
     MEMBER_KEYS,
     SERVICE_INFO,
@@ -219,12 +223,12 @@ const OTHERS: [&str; 8] = [
 ];
 
 /// Name prefixes of the tables that exist once per contract.
-const OF_ONE_CONTRACT: [&str; 4] = [EVENTS[0], EVENTS[1], DELEGATES, QUESTIONS];
+const CONTRACT_TABLE_PREFIXES: [&str; 4] = [EVENTS[0], EVENTS[1], DELEGATES, QUESTIONS];
 
 type Set = BTreeSet<Vec<u8>>;
 
 /// A filter that selects the requested part of the log.
-enum Selection {
+enum LogFilter {
     All,
     /// Selects one contract, with the keys of all the records that belong to it.
     Contract {
@@ -241,7 +245,7 @@ enum Selection {
     },
 }
 
-impl Selection {
+impl LogFilter {
     /// Builds the filter, looking up the records that belong to the contract. Proposals are never deleted (D5) and
     /// accepted documents are kept, so the current state contains all of them.
     fn new(tx: &Tx, contract: Option<&str>, proposal: Option<&str>) -> Self {
@@ -256,8 +260,8 @@ impl Selection {
         let belongs = |record: &Value| record.text("contractId") == Some(id);
         let mut documents = Set::new();
         for kind in [&MEMBER_DOCUMENT, &USER_DOCUMENT] {
-            documents.extend(mentioning(state, kind.drafts, id, belongs));
-            documents.extend(mentioning(state, kind.accepted, id, belongs));
+            documents.extend(keys_mentioning(state, kind.drafts, id, belongs));
+            documents.extend(keys_mentioning(state, kind.accepted, id, belongs));
         }
         let document = |key: &[u8]| {
             key.iter()
@@ -269,13 +273,13 @@ impl Selection {
         Self::Contract {
             id: id.to_owned(),
             contract: Set::from([id.into()]),
-            proposals: mentioning(state, PROPOSALS, id, |text| {
+            proposals: keys_mentioning(state, PROPOSALS, id, |text| {
                 contracts_of_proposal(text).any(|named| named == id)
             }),
             document_consent: consent
                 .filter(|key| document(key).is_some_and(|id| documents.contains(&id)))
                 .collect(),
-            user_proposals: mentioning(state, user_proposals::PROPOSALS, id, |proposal| {
+            user_proposals: keys_mentioning(state, user_proposals::PROPOSALS, id, |proposal| {
                 proposal.pointer("/actions/0/args/document").is_some_and(belongs)
             }),
             documents,
@@ -285,16 +289,16 @@ impl Selection {
     /// Returns the keys of `table` whose writes belong in the filtered log.
     fn keys(&self, table: &str) -> Keys<'_> {
         let of_contract = |id: &str| {
-            let mut prefixes = OF_ONE_CONTRACT.iter();
+            let mut prefixes = CONTRACT_TABLE_PREFIXES.iter();
             prefixes.any(|prefix| table.strip_prefix(prefix) == Some(id))
         };
         match self {
             Self::All => {
-                let has_prefix = OF_ONE_CONTRACT.iter().any(|prefix| table.starts_with(prefix));
+                let has_prefix = CONTRACT_TABLE_PREFIXES.iter().any(|prefix| table.starts_with(prefix));
                 let exact = [
                     &BY_CONTRACT[..],
                     &BY_DOCUMENT,
-                    &OTHERS,
+                    &OTHER_TABLES,
                     &[PROPOSALS_INFO, user_proposals::PROPOSALS_INFO],
                 ];
                 if has_prefix || exact.iter().any(|tables| tables.contains(&table)) {
@@ -328,7 +332,7 @@ impl Selection {
 
     /// Returns whether a log entry passes the filter. Entries are checked individually, because one transaction can
     /// also decide unrelated proposals.
-    fn has(&self, entry: &LogEntry) -> bool {
+    fn matches(&self, entry: &LogEntry) -> bool {
         match self {
             Self::All => true,
             Self::Proposal { id, .. } => entry.proposal.as_ref() == Some(id),
@@ -345,7 +349,7 @@ impl Selection {
 
 /// Returns the keys of the records in `table` that contain `name` and satisfy `condition`. Records that do not contain
 /// `name` are not parsed, because there may be many large records.
-fn mentioning(state: &State, table: &str, name: &str, condition: impl Fn(&Value) -> bool) -> Set {
+fn keys_mentioning(state: &State, table: &str, name: &str, condition: impl Fn(&Value) -> bool) -> Set {
     let contains = |record: &[u8]| {
         let text = std::str::from_utf8(record);
         // JSON can encode any character as an escape, so a record that contains an escape might also match.
@@ -353,14 +357,14 @@ fn mentioning(state: &State, table: &str, name: &str, condition: impl Fn(&Value)
     };
     let records = state.iter(table).filter(|(_, record)| contains(&record.value));
     records
-        .filter(|(_, record)| condition(&parsed(&record.value)))
+        .filter(|(_, record)| condition(&parse_or_null(&record.value)))
         .map(|(key, _)| key.to_vec())
         .collect()
 }
 
 /// Extracts the contract ID from the name of a per-contract table.
-fn contract_of(table: &str) -> Option<String> {
-    OF_ONE_CONTRACT
+fn contract_from_table_name(table: &str) -> Option<String> {
+    CONTRACT_TABLE_PREFIXES
         .iter()
         .find_map(|prefix| table.strip_prefix(prefix))
         .map(|id| lossy(id.as_bytes()))

@@ -5,7 +5,7 @@ mod rotation;
 mod token;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use handler::{ApiError, Caller, CallerPolicy, Input, Output, Request, Result, Sent, Stored};
+use handler::{ApiError, Caller, CallerPolicy, Input, Output, Request, Result, StoredJson, UncheckedField};
 use kv::Tx;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -55,7 +55,7 @@ pub struct Discovery {
 pub fn get_discovery(tx: &mut Tx, _: &Caller, _: &Input) -> Result<Output<Discovery>> {
     let issuer = KEY.setting(tx, b"issuerUrl").unwrap_or_else(|| "{placeholder}".into());
     let jwks_uri = format!("{issuer}/keys");
-    Output::of(&Discovery {
+    Output::from_body(&Discovery {
         issuer,
         authorization_endpoint: AUTHORIZATION_ENDPOINT,
         jwks_uri,
@@ -94,10 +94,10 @@ pub fn get_keys(tx: &mut Tx, _: &Caller, _: &Input, context: &mut AttestedContex
     if let Some(next) = rotation::next_key(tx)? {
         keys.push(jwk(&next.pair.kid, &next.pair.public_pem)?);
     }
-    for retired in rotation::valid_retired_keys(tx, seconds(context))? {
+    for retired in rotation::valid_retired_keys(tx, now_seconds(context))? {
         keys.push(jwk(&retired.kid, &retired.public_pem)?);
     }
-    Ok(Output::of(&KeySet { keys })?.into())
+    Ok(Output::from_body(&KeySet { keys })?.into())
 }
 
 fn jwk(kid: &str, public_pem: &str) -> Result<RsaJwk> {
@@ -136,9 +136,9 @@ pub struct Issuer {
     #[schemars(extend("enum" = ["PS256", "RS256"]))]
     token_algorithm: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    token_lifetime_seconds: Option<Stored<u64>>,
+    token_lifetime_seconds: Option<StoredJson<u64>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    key_waiting_seconds: Option<Stored<u64>>,
+    key_waiting_seconds: Option<StoredJson<u64>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     next_key: Option<GeneratedKey>,
 }
@@ -156,7 +156,7 @@ pub struct TenantIssuer {
 ///
 /// # Errors
 /// Any error from [`authorise_write`]; 400 `InvalidInput` (D4), `InvalidUrl` or `NoTenantId`.
-pub fn set_issuer_url(tx: &mut Tx, caller: &Caller, request: Request<'_, Sent<IssuerUrl>>) -> Result<Output> {
+pub fn set_issuer_url(tx: &mut Tx, caller: &Caller, request: Request<'_, UncheckedField<IssuerUrl>>) -> Result<Output> {
     authorise_write(tx, caller)?;
     let body = request.read()?;
     // Older API specifications call this field `issuerUrl` (D29).
@@ -168,7 +168,7 @@ pub fn set_issuer_url(tx: &mut Tx, caller: &Caller, request: Request<'_, Sent<Is
     check_url(url)?;
     let message = "Cannot set issuer as tenantId information was not found in registered identity.";
     let tenant = tenant(tx, caller)?.ok_or_else(|| ApiError::bad_request("NoTenantId", message))?;
-    tx.put(table_of(caller), tenant, url.to_owned());
+    tx.put(issuer_table(caller), tenant, url.to_owned());
     Ok(Output::empty())
 }
 
@@ -181,12 +181,12 @@ pub fn get_issuer_info(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output
     authorise(tx, caller)?;
     let mut tenant_data = None;
     if let Some(tenant_id) = tenant(tx, caller)?
-        && let Some(url) = tx.get(table_of(caller), tenant_id.as_bytes())
+        && let Some(url) = tx.get(issuer_table(caller), tenant_id.as_bytes())
     {
         let issuer_url = records::lossy(&url);
         tenant_data = Some(TenantIssuer { tenant_id, issuer_url });
     }
-    Output::of(&Issuer {
+    Output::from_body(&Issuer {
         enabled: KEY.is_enabled(tx),
         issuer_url: KEY.setting(tx, b"issuerUrl"),
         tenant_data,
@@ -198,13 +198,13 @@ pub fn get_issuer_info(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output
 }
 
 /// Returns a voted issuer setting that is measured in seconds.
-fn seconds_setting(tx: &mut Tx, name: &[u8]) -> Option<Stored<u64>> {
+fn seconds_setting(tx: &mut Tx, name: &[u8]) -> Option<StoredJson<u64>> {
     let text = KEY.setting(tx, name)?;
     let value = text.parse::<u64>().map_or_else(|_| Value::from(text), Value::from);
-    Some(Stored::from(&value))
+    Some(StoredJson::from(&value))
 }
 
-fn table_of(caller: &Caller) -> &'static str {
+fn issuer_table(caller: &Caller) -> &'static str {
     if caller.policy == CallerPolicy::MemberCert {
         MEMBER_ISSUERS
     } else {
@@ -246,11 +246,11 @@ fn check_url(url: &str) -> Result {
     if plain && !host.is_empty() {
         Ok(())
     } else {
-        Err(invalid(format!("{} is not a valid URL.", shortened(url))))
+        Err(invalid(format!("{} is not a valid URL.", truncate_url(url))))
     }
 }
 
-fn shortened(url: &str) -> String {
+fn truncate_url(url: &str) -> String {
     url.chars().take(200).collect()
 }
 
@@ -268,7 +268,7 @@ const KEY: ServiceKey = ServiceKey {
 };
 
 /// Returns the request time in seconds since the Unix epoch.
-fn seconds(context: &AttestedContext) -> u64 {
+fn now_seconds(context: &AttestedContext) -> u64 {
     context.now() / 1000
 }
 

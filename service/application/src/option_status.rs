@@ -69,7 +69,7 @@ impl StatusMap {
     }
 
     /// Copies statuses from an older map for the principals that have no status in this map.
-    fn add_earlier(&mut self, earlier: Self) {
+    fn inherit_from(&mut self, earlier: Self) {
         let new = earlier
             .0
             .into_iter()
@@ -80,7 +80,7 @@ impl StatusMap {
 
     /// Transfers statuses to the new IDs of members whose ID has changed, unless a status is already set under the new
     /// ID. `successors` maps former IDs to new IDs.
-    pub(crate) fn follow(&mut self, successors: &BTreeMap<String, String>) {
+    pub(crate) fn transfer_to_successors(&mut self, successors: &BTreeMap<String, String>) {
         let mut moved = Vec::new();
         for (principal, status) in std::mem::take(&mut self.0) {
             match successors
@@ -97,7 +97,7 @@ impl StatusMap {
                 None => self.0.push((principal, status)),
             }
         }
-        self.add_earlier(Self(moved));
+        self.inherit_from(Self(moved));
     }
 
     /// Stores the status map under `key`.
@@ -286,7 +286,7 @@ pub(crate) fn has_consent(tx: &mut Tx, contract: &str, option: &str, clock: u64)
 /// 500 if a record is invalid.
 pub(crate) fn member_consents(tx: &mut Tx, contract: &str, member: &str) -> Result<bool> {
     let lineage = Lineage::read(tx, contract)?;
-    if lineage.in_force.replaced_by.is_some() || !lineage.in_force.has_consent(tx, member)? {
+    if lineage.in_force.replaced_by.is_some() || !lineage.in_force.requires_consent_from(tx, member)? {
         return Ok(false);
     }
     Ok(!execution_status(tx, &lineage)?.is_disabled_by(member))
@@ -335,13 +335,13 @@ fn execution_status(tx: &mut Tx, lineage: &Lineage) -> Result<OptionStatus> {
     let mut statuses = StatusMap::read(tx, &EXECUTION_STATUS, &lineage.contract)?;
     for (replaced, in_force) in &lineage.replaced {
         let mut earlier = StatusMap::read(tx, &EXECUTION_STATUS, replaced)?;
-        earlier.follow(&in_force.former_parties);
-        statuses.add_earlier(earlier);
+        earlier.transfer_to_successors(&in_force.former_parties);
+        statuses.inherit_from(earlier);
     }
-    statuses.follow(&lineage.in_force.former_parties);
+    statuses.transfer_to_successors(&lineage.in_force.former_parties);
     let mut disabled_by = Vec::new();
     for principal in statuses.disabled() {
-        if lineage.in_force.has_consent(tx, &principal.id)? {
+        if lineage.in_force.requires_consent_from(tx, &principal.id)? {
             disabled_by.push(principal);
         }
     }

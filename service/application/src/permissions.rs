@@ -62,7 +62,7 @@ pub fn list_permissions(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Outpu
     if let Ok(owner) = secrets::owner(caller) {
         permissions.extend(stored_secrets(tx, owner));
     }
-    Output::of(&Permissions {
+    Output::from_body(&Permissions {
         awaits_confirmation: is_member && unconfirmed_members::accepted_rollback(tx).contains(&me.id),
         value: permissions.into_iter().collect(),
     })

@@ -36,12 +36,12 @@ use crate::{
 const PEOPLE: &str = "people";
 
 /// Records are padded to a multiple of this many bytes, because the ledger reveals the length of private data.
-const BLOCK: usize = 256;
+const PADDING_BLOCK_BYTES: usize = 256;
 
 /// The prefix of a personal data digest, which is followed by 64 hex digits.
-const PREFIX: &str = "hmac-sha256:";
+const DIGEST_PREFIX: &str = "hmac-sha256:";
 
-const LENGTH: usize = PREFIX.len() + 64;
+const DIGEST_LENGTH: usize = DIGEST_PREFIX.len() + 64;
 
 /// Maximum number of digests in a proposal.
 pub const MAX_VALUES: usize = 1000;
@@ -51,13 +51,13 @@ pub const MAX_VALUE_BYTES: usize = 1024;
 
 /// A personal value, with the salt used for its digest.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Opening {
+struct SaltedValue {
     /// 32 bytes, hex-encoded.
     salt: String,
     value: String,
 }
 
-impl Opening {
+impl SaltedValue {
     /// Looks up the stored value and salt for a digest.
     fn find(tx: &mut Tx, digest: &str) -> Result<Option<Self>> {
         let Some(record) = tx.get(PEOPLE, digest.as_bytes()) else {
@@ -73,13 +73,13 @@ impl Opening {
         let mut record = json!(self).to_string();
         record.extend(std::iter::repeat_n(
             ' ',
-            record.len().next_multiple_of(BLOCK) - record.len(),
+            record.len().next_multiple_of(PADDING_BLOCK_BYTES) - record.len(),
         ));
         tx.put(PEOPLE, digest.to_owned(), record);
     }
 
     /// Returns whether `digest` is the digest of this value in `field`.
-    fn is_of(&self, field: &Field<'_>, digest: &str) -> bool {
+    fn matches_digest(&self, field: &Field<'_>, digest: &str) -> bool {
         let salt = hex::decode(&self.salt).ok().filter(|salt| salt.len() == 32);
         salt.is_some_and(|salt| field.digest(&salt, &self.value) == digest)
     }
@@ -93,7 +93,7 @@ pub(crate) fn reveal(tx: &mut Tx, field: &Field<'_>, content: Value) -> Result<O
     let mut reveal = |value: Value| match value.as_str().filter(|text| is_digest(text)) {
         None => Ok(Some(value)),
         Some(digest) => {
-            let opening = Opening::find(tx, digest)?.filter(|opening| opening.is_of(field, digest));
+            let opening = SaltedValue::find(tx, digest)?.filter(|opening| opening.matches_digest(field, digest));
             Ok(opening.map(|opening| opening.value.into()))
         }
     };
@@ -126,18 +126,18 @@ pub struct PersonalValue {
 ///
 /// # Errors
 /// 404 `ProposalNotFound`.
-pub fn get_of_proposal(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<List<PersonalValue>>> {
+pub fn get_proposal_personal_data(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<List<PersonalValue>>> {
     let id = input.param("proposalId");
     let unknown = || ApiError::not_found("ProposalNotFound", format!("Could not find proposal {id}."));
     let proposal = records::parse(PROPOSALS, &tx.get(PROPOSALS, id.as_bytes()).ok_or_else(unknown)?)?;
     let mut values = BTreeMap::new();
     for (_, digest) in personal_fields(&proposal) {
-        if let Some(Opening { salt, value }) = Opening::find(tx, digest)? {
+        if let Some(SaltedValue { salt, value }) = SaltedValue::find(tx, digest)? {
             let digest = digest.to_owned();
             values.insert(digest.clone(), PersonalValue { digest, salt, value });
         }
     }
-    Output::of(&List {
+    Output::from_body(&List {
         value: values.into_values().collect(),
     })
 }
@@ -170,7 +170,7 @@ impl Field<'_> {
             PersonalRecord::Identity => "identity",
         };
         let message = json!([kind, self.id, self.name, value]).to_string();
-        format!("{PREFIX}{}", hex::encode(hmac_sha256(salt, message.as_bytes())))
+        format!("{DIGEST_PREFIX}{}", hex::encode(hmac_sha256(salt, message.as_bytes())))
     }
 }
 
@@ -181,15 +181,15 @@ pub(crate) fn has_digest(record: &[u8]) -> bool {
 
 fn is_digest(text: &str) -> bool {
     let is_digit = |digit: u8| matches!(digit, b'0'..=b'9' | b'a'..=b'f');
-    text.strip_prefix(PREFIX)
+    text.strip_prefix(DIGEST_PREFIX)
         .is_some_and(|digits| digits.len() == 64 && digits.bytes().all(is_digit))
 }
 
 /// Finds the personal data digests in UTF-8 text, regardless of its format.
 fn find_digests(text: &[u8]) -> impl Iterator<Item = &str> {
     let text = std::str::from_utf8(text).unwrap_or_default();
-    text.match_indices(PREFIX)
-        .filter_map(|(at, _)| text.get(at..at + LENGTH))
+    text.match_indices(DIGEST_PREFIX)
+        .filter_map(|(at, _)| text.get(at..at + DIGEST_LENGTH))
         .filter(|digest| is_digest(digest))
 }
 
@@ -288,7 +288,7 @@ fn digests_in_use(tx: &mut Tx) -> Result<BTreeSet<String>> {
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct PersonalData {
     /// The values and their salts, keyed by digest.
-    values: BTreeMap<String, Opening>,
+    values: BTreeMap<String, SaltedValue>,
 }
 
 /// Prints only the number of values, to avoid exposing personal data.
@@ -326,7 +326,7 @@ impl PersonalData {
                 text.ok_or_else(|| invalid(format!("personalData[{at}].{name} must be a string.")))
             };
             let digest = text("digest")?;
-            let opening = Opening {
+            let opening = SaltedValue {
                 salt: text("salt")?,
                 value: text("value")?,
             };
@@ -389,7 +389,7 @@ pub fn check_proposal(tx: &mut Tx, payload: &[u8], proposal: &Value, sent: &Pers
         }
         let opening = match sent.values.get(digest) {
             Some(opening) => Some(opening.clone()),
-            None => Opening::find(tx, digest)?,
+            None => SaltedValue::find(tx, digest)?,
         };
         let refuse = |code, why: &str| Err(ApiError::bad_request(code, format!("{name} of {id:?}: {why}")));
         match opening {
@@ -399,7 +399,7 @@ pub fn check_proposal(tx: &mut Tx, payload: &[u8], proposal: &Value, sent: &Pers
                     "the proposal contains a digest, but the request does not include its value.",
                 );
             }
-            Some(opening) if !opening.is_of(&field, digest) => {
+            Some(opening) if !opening.matches_digest(&field, digest) => {
                 return refuse(
                     "PersonalDataMismatch",
                     "the digest does not match the value for this field and ID.",

@@ -48,7 +48,7 @@ pub(crate) fn stored_approvers(record: &Value) -> Result<Vec<Principal>> {
 }
 
 /// Returns whether `member` exists and is not an operator, so that its vote counts.
-pub(crate) fn is_counted(tx: &mut Tx, member: &str) -> Result<bool> {
+pub(crate) fn is_voting_member(tx: &mut Tx, member: &str) -> Result<bool> {
     let info = records::get(tx, MEMBERS_INFO, member.as_bytes())?;
     Ok(info.is_some_and(|info| info.get("member_data").is_none_or(protocol::is_counted)))
 }

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use handler::{Caller, Described, Input, Output, Result};
+use handler::{Caller, Input, Output, ResponseSchema, Result};
 use kv::Tx;
 use schemars::JsonSchema;
 use serde_json::{Value, json};
 
 use crate::{
     authorisation::authorise,
-    history::{HistoryEndpoint, HistoryError, HistoryPage, Write, WriteHistory, encode, respond_page},
+    history::{HistoryEndpoint, HistoryError, HistoryPage, Write, WriteHistory, encode_url_component, respond_page},
     records::{self, JsonFields, OPEN_PROPOSALS, PROPOSALS, PROPOSALS_INFO},
 };
 
@@ -82,7 +82,7 @@ pub(crate) struct OpenProposal {
 ///
 /// # Errors
 /// 500 if a record is invalid.
-pub(crate) fn without_ballot_of(tx: &mut Tx, member: &str) -> Result<Vec<OpenProposal>> {
+pub(crate) fn open_without_ballot(tx: &mut Tx, member: &str) -> Result<Vec<OpenProposal>> {
     let mut found = Vec::new();
     for (id, _) in tx.entries(OPEN_PROPOSALS) {
         let Some(info) = records::get(tx, PROPOSALS_INFO, &id)? else {
@@ -125,7 +125,7 @@ pub(crate) fn open_texts(tx: &mut Tx) -> Result<Vec<Bytes>> {
 pub(crate) fn open_actions(tx: &mut Tx, name: &str) -> Result<Vec<(String, Value)>> {
     let mut found = Vec::new();
     for (id, _) in tx.entries(OPEN_PROPOSALS) {
-        let Some(text) = tx.get(PROPOSALS, &id).filter(|text| may_have(text, name)) else {
+        let Some(text) = tx.get(PROPOSALS, &id).filter(|text| may_contain_action(text, name)) else {
             continue;
         };
         if is_open(tx, &id)? {
@@ -139,7 +139,7 @@ pub(crate) fn open_actions(tx: &mut Tx, name: &str) -> Result<Vec<(String, Value
 /// Returns whether a proposal might contain the given action, without parsing it. Unauthenticated callers can trigger
 /// reads of open proposals, each member may have megabytes of them, and a substring search is much faster than parsing.
 /// JSON can also encode a letter as a `\u` escape, so any proposal with such an escape might match.
-fn may_have(proposal: &[u8], action: &str) -> bool {
+fn may_contain_action(proposal: &[u8], action: &str) -> bool {
     std::str::from_utf8(proposal).map_or(true, |text| text.contains(action) || text.contains("\\u"))
 }
 
@@ -199,7 +199,10 @@ fn location(input: &Input) -> (String, Vec<u8>) {
 /// Any error from [`authorise`]; 400 `InvalidQueryParameterValue`, identifying the parameter (D4); a ledger error.
 fn respond(tx: &mut Tx, caller: &Caller, input: &Input, writes: &dyn WriteHistory) -> Result<Output, HistoryError> {
     authorise(tx, caller)?;
-    let path = format!("/app/proposals/{}/historical", encode(input.param("proposalId")));
+    let path = format!(
+        "/app/proposals/{}/historical",
+        encode_url_component(input.param("proposalId"))
+    );
     respond_page(input, writes, |write| entry(input, write), &path, "")
 }
 

@@ -10,7 +10,7 @@ use kv::Tx;
 use serde_json::Value;
 
 use crate::{
-    analyses::Approved,
+    analyses::ApprovedAnalysis,
     authorisation::PrincipalKind,
     drafts::USER_DOCUMENT,
     principal::stored_approvers,
@@ -34,7 +34,7 @@ pub(crate) fn require_data_consent(tx: &mut Tx, contract: &str, id: &str) -> Res
     let Some(question) = QuestionRecord::find(tx, contract, id)? else {
         return Ok(());
     };
-    let approved = Approved::read(tx, contract, &question.analysis)?;
+    let approved = ApprovedAnalysis::read(tx, contract, &question.analysis)?;
     let (language, text) = approved.analysis.source();
     let mut names = possible_table_names(language, text);
     // A parameter value can also be a table name.
@@ -46,7 +46,7 @@ pub(crate) fn require_data_consent(tx: &mut Tx, contract: &str, id: &str) -> Res
 }
 
 /// Checks the consent and the key for the data table `name`, if the contract has such a table.
-fn require_table_consent(tx: &mut Tx, contract: &str, name: &str, analysis: &Approved) -> Result {
+fn require_table_consent(tx: &mut Tx, contract: &str, name: &str, analysis: &ApprovedAnalysis) -> Result {
     let id = format!("{contract}.{name}");
     let document = records::get(tx, USER_DOCUMENT.accepted, id.as_bytes())?.unwrap_or_default();
     let data = document.pointer("/data/table/data").and_then(Value::as_str);

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::{
-    charges::AskedRun,
+    charges::QuestionRun,
     records::{self, QUESTIONS},
     signed_question::SignedQuestion,
     terms::Moment,
@@ -44,7 +44,8 @@ pub(crate) enum QuestionState {
 /// can see the code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(inline)]
-pub(crate) enum Failure {
+#[schemars(rename = "Failure")]
+pub(crate) enum FailureCode {
     /// The clean room cannot find a table's file.
     DataMissing,
     /// The key stored by the data owner does not decrypt the file.
@@ -82,7 +83,7 @@ pub(crate) struct QuestionRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) begun: Option<Moment>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) failure: Option<Failure>,
+    pub(crate) failure: Option<FailureCode>,
     /// The attestation details of the clean room that answered or failed the question, with the time. For the clean
     /// room that started the question, these details are in the charge record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -109,11 +110,11 @@ impl QuestionRecord {
 
     /// Returns the point in time at which the question was asked.
     pub(crate) fn asked_at(&self) -> Instant {
-        Instant::of_text(self.time, self.uptime.as_deref())
+        Instant::from_date_and_uptime(self.time, self.uptime.as_deref())
     }
 
     /// Returns a copy of the record, marked as started at `time`.
-    pub(crate) fn begun(&self, time: Moment) -> Self {
+    pub(crate) fn to_begun(&self, time: Moment) -> Self {
         Self {
             state: QuestionState::Begun,
             begun: Some(time),
@@ -122,7 +123,7 @@ impl QuestionRecord {
     }
 
     /// Returns whether both records describe the same question from the same member, ignoring the signature.
-    pub(crate) fn is_about_the_same(&self, other: &Self) -> bool {
+    pub(crate) fn is_same_question(&self, other: &Self) -> bool {
         self.by == other.by
             && self.analysis == other.analysis
             && self.digest == other.digest
@@ -134,7 +135,7 @@ impl QuestionRecord {
         let is_open = match self.state {
             QuestionState::Asked => now.is_within(SECONDS_TO_BEGIN, &self.asked_at()),
             QuestionState::Begun => {
-                let begun = Instant::of_text(self.begun.unwrap_or(self.time), None);
+                let begun = Instant::from_date_and_uptime(self.begun.unwrap_or(self.time), None);
                 now.is_within(SECONDS_TO_ANSWER, &begun)
             }
             settled => return settled,
@@ -158,8 +159,8 @@ impl QuestionRecord {
     }
 
     /// Returns the analysis run that the question requests.
-    pub(crate) fn run<'a>(&'a self, id: &'a str) -> AskedRun<'a> {
-        AskedRun {
+    pub(crate) fn run<'a>(&'a self, id: &'a str) -> QuestionRun<'a> {
+        QuestionRun {
             question: id,
             document: &self.analysis,
             parameters: &self.parameters,
@@ -281,5 +282,5 @@ pub struct QuestionStatus {
     begun: Option<String>,
     /// The reason why no clean room could start work on the question.
     #[serde(skip_serializing_if = "Option::is_none")]
-    failure: Option<Failure>,
+    failure: Option<FailureCode>,
 }

@@ -31,17 +31,17 @@ use schemars::JsonSchema;
 use serde::{Deserialize as _, Serialize};
 
 use crate::{
-    analyses::{self, Approved},
+    analyses::{self, ApprovedAnalysis},
     attested::{
         AdmittedRequest, AttestedContext, AttestedRequest, AttestedResult, KeyBinding,
         bodies::{WithEvidence, WithSignedData},
-        proof_of,
+        record_attestation,
     },
     authorisation::{authorise, require_active_member},
     charges,
     option_status::require_consent,
     question_consent::require_data_consent,
-    question_record::{Failure, QuestionRecord, QuestionState, QuestionStatus, is_asked},
+    question_record::{FailureCode, QuestionRecord, QuestionState, QuestionStatus, is_asked},
     records::{self, invalid},
     results, signed_message,
     signed_question::SignedQuestion,
@@ -95,14 +95,14 @@ pub fn ask(
     let contract = input.param("contractId");
     let id = input.param("questionId");
     results::check_id(id)?;
-    let request = signed_message::in_body(&records::read_body(&input)?, "question", MAX_REQUEST_BYTES)?;
-    let certificate = signed_message::certificate_of(tx, &caller.id);
+    let request = signed_message::decode_from_body(&records::read_body(&input)?, "question", MAX_REQUEST_BYTES)?;
+    let certificate = signed_message::member_certificate(tx, &caller.id);
     let signed = SignedQuestion::read(&request, (contract, id), &caller.id, &certificate).map_err(question_invalid)?;
     let time = terms::time(tx, contract, context.now())?;
     let now = context.instant(time);
     let asked = QuestionRecord::new(signed, &caller.id, &request, &now);
-    if let Some(known) = QuestionRecord::find(tx, contract, id)?.filter(|known| known.is_about_the_same(&asked)) {
-        return Ok(Output::of(&known.status(id, &now))?.into());
+    if let Some(known) = QuestionRecord::find(tx, contract, id)?.filter(|known| known.is_same_question(&asked)) {
+        return Ok(Output::from_body(&known.status(id, &now))?.into());
     }
     if is_asked(tx, contract, id) || results::is_announced(tx, contract, id) {
         let message =
@@ -111,7 +111,7 @@ pub fn ask(
     }
     let lineage = require_consent(tx, contract, context.now())?;
     check_new(tx, &lineage, &asked, &now)?;
-    let mut output = Output::of(&asked.status(id, &now))?;
+    let mut output = Output::from_body(&asked.status(id, &now))?;
     output.claims_digest = asked.write(tx, contract, id);
     Ok(output.into())
 }
@@ -127,9 +127,9 @@ fn question_invalid(why: String) -> ApiError {
 /// See [`ask`].
 fn check_new(tx: &mut Tx, lineage: &Lineage, question: &QuestionRecord, now: &Instant) -> Result {
     let contract = lineage.contract.as_str();
-    check(tx, lineage, question, now)?;
+    check_allowed(tx, lineage, question, now)?;
     results::check_pending(tx, contract)?;
-    let reserved = reserved(tx, contract, now)?;
+    let reserved = reserved_amounts(tx, contract, now)?;
     let amounts = analyses::amounts_of(tx, &question.analysis)?;
     spending::check_left(tx, lineage, &amounts, &reserved)
 }
@@ -139,9 +139,9 @@ fn check_new(tx: &mut Tx, lineage: &Lineage, question: &QuestionRecord, now: &In
 ///
 /// # Errors
 /// See [`ask`].
-fn check(tx: &mut Tx, lineage: &Lineage, question: &QuestionRecord, now: &Instant) -> Result {
+fn check_allowed(tx: &mut Tx, lineage: &Lineage, question: &QuestionRecord, now: &Instant) -> Result {
     let contract = lineage.contract.as_str();
-    let approved = Approved::read(tx, contract, &question.analysis)?;
+    let approved = ApprovedAnalysis::read(tx, contract, &question.analysis)?;
     if approved.digest != question.digest {
         return Err(question_invalid(format!(
             "refers to a different version of analysis {}, whose digest is {}",
@@ -159,7 +159,7 @@ fn check(tx: &mut Tx, lineage: &Lineage, question: &QuestionRecord, now: &Instan
 ///
 /// # Errors
 /// 403 `QuestionLimitReached` if there are too many unanswered questions; 500 if a record is invalid.
-fn reserved(tx: &mut Tx, contract: &str, now: &Instant) -> Result<Amounts> {
+fn reserved_amounts(tx: &mut Tx, contract: &str, now: &Instant) -> Result<Amounts> {
     let open = QuestionRecord::open(tx, contract, now)?;
     if open.len() >= MAX_OPEN {
         let message = format!("Contract {contract} already has {MAX_OPEN} unanswered questions, which is the limit.");
@@ -200,7 +200,7 @@ pub fn list_questions(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Out
         .iter()
         .map(|(id, question)| question.status(id, &now))
         .collect();
-    Output::of(&Questions { value })
+    Output::from_body(&Questions { value })
 }
 
 // Endpoints for the clean room.
@@ -222,7 +222,7 @@ pub fn list_open(
     let now = context.instant(terms::time(tx, contract, context.now())?);
     let open = QuestionRecord::open(tx, contract, &now)?;
     let value = open.iter().map(|(id, question)| question.status(id, &now)).collect();
-    Ok(Output::of(&Questions { value })?.into())
+    Ok(Output::from_body(&Questions { value })?.into())
 }
 
 /// `POST /app/contracts/{contractId}/questions/{questionId}/begin`: starts a question by charging its budgets, and
@@ -239,7 +239,7 @@ pub fn begin(
     input: Request<'_, WithSignedData>,
     context: &mut AttestedContext,
 ) -> AttestedResult {
-    let (request, _) = charges::signed_request(tx, caller, &input, context)?;
+    let (request, _) = charges::verify_signed_request(tx, caller, &input, context)?;
     let contract = request.contract();
     let id = input.param("questionId");
     let lineage = require_consent(tx, contract, context.now())?;
@@ -247,9 +247,9 @@ pub fn begin(
     let question = QuestionRecord::require(tx, contract, id)?;
     match question.state_at(&now) {
         QuestionState::Asked => {
-            check(tx, &lineage, &question, &now)?;
+            check_allowed(tx, &lineage, &question, &now)?;
             require_data_consent(tx, contract, id)?;
-            question.begun(now.date).write(tx, contract, id);
+            question.to_begun(now.date).write(tx, contract, id);
             charges::begin_question(tx, &request, context, question.run(id))
         }
         QuestionState::Begun => {
@@ -257,7 +257,7 @@ pub fn begin(
             let charged = QuestionRecord::written(tx, contract, id);
             charges::repeat_question(tx, &lineage, question.run(id), charged)
         }
-        over => Err(is_over(id, over).into()),
+        over => Err(question_closed_error(id, over).into()),
     }
 }
 
@@ -272,10 +272,10 @@ pub fn fail(
     input: Request<'_, WithSignedData>,
     context: &mut AttestedContext,
 ) -> AttestedResult<QuestionStatus> {
-    let (request, data) = charges::signed_request(tx, caller, &input, context)?;
+    let (request, data) = charges::verify_signed_request(tx, caller, &input, context)?;
     let code = data.get("code").cloned().unwrap_or_default();
     let failure =
-        Failure::deserialize(code).map_err(|why| invalid(format!("code is not a known failure code: {why}.")))?;
+        FailureCode::deserialize(code).map_err(|why| invalid(format!("code is not a known failure code: {why}.")))?;
     let contract = request.contract();
     let id = input.param("questionId");
     let now = context.instant(terms::time(tx, contract, context.now())?);
@@ -283,7 +283,7 @@ pub fn fail(
     match question.state_at(&now) {
         QuestionState::Asked => {}
         QuestionState::Failed if question.failure == Some(failure) => {
-            return Ok(Output::of(&question.status(id, &now))?.into());
+            return Ok(Output::from_body(&question.status(id, &now))?.into());
         }
         QuestionState::Begun => {
             let message = format!(
@@ -292,7 +292,7 @@ pub fn fail(
             );
             return Err(ApiError::new(409, "QuestionBegun", message).into());
         }
-        over => return Err(is_over(id, over).into()),
+        over => return Err(question_closed_error(id, over).into()),
     }
     let failed = QuestionRecord {
         state: QuestionState::Failed,
@@ -312,16 +312,16 @@ fn settle(
     now: &Instant,
 ) -> AttestedResult<QuestionStatus> {
     let question = QuestionRecord {
-        room: Some(proof_of(tx, context, request, now.date)?),
+        room: Some(record_attestation(tx, context, request, now.date)?),
         ..question
     };
-    let mut output = Output::of(&question.status(id, now))?;
+    let mut output = Output::from_body(&question.status(id, now))?;
     output.claims_digest = question.write(tx, request.contract(), id);
     Ok(output.into())
 }
 
 /// Builds the 409 error for a question that has been answered, has failed or has expired.
-fn is_over(id: &str, state: QuestionState) -> ApiError {
+fn question_closed_error(id: &str, state: QuestionState) -> ApiError {
     let (code, what) = match state {
         QuestionState::Answered => ("QuestionAnswered", "has already been answered"),
         QuestionState::Failed => ("QuestionFailed", "has already failed"),

@@ -3,7 +3,7 @@
 use std::{borrow::Cow, collections::BTreeMap, fmt::Display};
 
 use bytes::Bytes;
-use handler::{ApiError, Input, Output, Result, Stored, is_truthy};
+use handler::{ApiError, Input, Output, Result, StoredJson, is_truthy};
 use kv::Tx;
 pub(crate) use ledger::tables::{
     CONSTITUTION, COSE_HISTORY, MEMBERS_ACKS, MEMBERS_CERTS, MEMBERS_INFO, PROPOSALS, PROPOSALS_INFO, USERS_CERTS,
@@ -136,7 +136,7 @@ impl<'a> RawObject<'a> {
     }
 
     /// Copies a field's raw JSON for use in a response, or returns `None` if it is absent.
-    pub(crate) fn stored<T>(&self, name: &str) -> Option<Stored<T>> {
+    pub(crate) fn stored<T>(&self, name: &str) -> Option<StoredJson<T>> {
         Some(self.0.get(name)?.clone().into_owned().into())
     }
 }
@@ -146,7 +146,7 @@ impl From<&Value> for RawObject<'_> {
     /// fields.
     fn from(value: &Value) -> Self {
         let fields = value.as_object().into_iter().flatten();
-        let text = |value: &Value| Cow::Owned(Stored::<Value>::from(value).into());
+        let text = |value: &Value| Cow::Owned(StoredJson::<Value>::from(value).into());
         Self(fields.map(|(name, value)| (name.clone(), text(value))).collect())
     }
 }
@@ -208,7 +208,7 @@ pub struct Application {
 /// # Errors
 /// None.
 pub fn app_version(application: &Application) -> Result<Output<Application>> {
-    Output::of(application)
+    Output::from_body(application)
 }
 
 #[cfg(test)]

@@ -14,10 +14,10 @@ const REMIND_AFTER: i64 = 335 * 86_400;
 
 /// Time after a service's creation at which members get their first reminder, in seconds. The creation time is taken
 /// from the service certificate.
-const FIRST_AFTER: i64 = 30 * 86_400;
+const FIRST_REMINDER_AFTER: i64 = 30 * 86_400;
 
 /// Returns when a member last proved that its current key decrypts its recovery share, in seconds since the Unix epoch.
-fn last(tx: &mut Tx, member: &str) -> Result<Option<i64>> {
+fn last_drill_time(tx: &mut Tx, member: &str) -> Result<Option<i64>> {
     let Some(record) = tx.get(RECOVERY_REHEARSALS, member.as_bytes()) else {
         return Ok(None);
     };
@@ -36,13 +36,13 @@ pub(crate) fn is_due(tx: &mut Tx, member: &str, now: i64) -> Result<bool> {
     if !issued.is_some_and(|issued| issued.encrypted_shares.contains_key(member)) {
         return Ok(false);
     }
-    if let Some(last) = last(tx, member)? {
+    if let Some(last) = last_drill_time(tx, member)? {
         return Ok(now > last.saturating_add(REMIND_AFTER));
     }
     let service = records::get(tx, tables::SERVICE_INFO, &UNIT_KEY)?;
     let certificate = service.as_ref().and_then(|service| service.text("cert"));
     let began = certificate.and_then(|pem| Some(Certificate::from_pem(pem).ok()?.not_before()));
-    Ok(began.is_some_and(|began| now > began.saturating_add(FIRST_AFTER)))
+    Ok(began.is_some_and(|began| now > began.saturating_add(FIRST_REMINDER_AFTER)))
 }
 
 #[cfg(test)]
@@ -55,7 +55,7 @@ mod tests {
     const HOLDER: &str = "active";
 
     /// Sets up a service in which one member holds a recovery share and completed a recovery drill at the Unix epoch.
-    fn rehearsed() -> Tx {
+    fn with_completed_drill() -> Tx {
         let mut tx = world();
         let shares = json!({ "encrypted_shares": { HOLDER: "" }, "wrapped_latest_ledger_secret": "" });
         tx.put(tables::RECOVERY_SHARES, UNIT_KEY.to_vec(), shares.to_string());
@@ -67,12 +67,12 @@ mod tests {
 
     #[test]
     fn drill_is_due_after_eleven_months_and_voided_by_new_key() {
-        let mut tx = rehearsed();
+        let mut tx = with_completed_drill();
         assert_eq!(is_due(&mut tx, HOLDER, REMIND_AFTER), Ok(false));
         assert_eq!(is_due(&mut tx, HOLDER, REMIND_AFTER + 1), Ok(true));
         assert_eq!(is_due(&mut tx, "other", REMIND_AFTER + 1), Ok(false), "without a share");
-        assert_eq!(last(&mut tx, HOLDER), Ok(Some(0)));
+        assert_eq!(last_drill_time(&mut tx, HOLDER), Ok(Some(0)));
         tx.put(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, HOLDER, "another key");
-        assert_eq!(last(&mut tx, HOLDER), Ok(None));
+        assert_eq!(last_drill_time(&mut tx, HOLDER), Ok(None));
     }
 }

@@ -25,7 +25,7 @@ mod review;
 
 use std::collections::BTreeMap;
 
-use handler::{Caller, Described, Input, Output, Request, Result};
+use handler::{Caller, Input, Output, Request, ResponseSchema, Result};
 use kv::Tx;
 use protocol::ResultTerms;
 use schemars::JsonSchema;
@@ -35,13 +35,15 @@ use serde_json::{Value, json};
 use crate::{
     attested::{AttestedContext, AttestedResult, authorise_or_verify, bodies::WithEvidence},
     authorisation::{Principal, authorise},
-    history::{HistoryEndpoint, HistoryError, HistoryPage, WriteHistory, encode, recorded, respond_page},
+    history::{
+        HistoryEndpoint, HistoryError, HistoryPage, WriteHistory, encode_url_component, respond_page, to_page_entry,
+    },
     question_consent, question_record,
     records::{self, RESULT_STEPS, add_some},
     result_record::{Decision, ResultRecord, ResultState, Verdict, table},
     terms::{self, CONTRACT_TERMS},
 };
-use access::agreed;
+use access::require_result_terms;
 pub use announcement::announce;
 use announcement::{Description, PrivateRecord};
 pub(crate) use announcement::{check_id, check_pending};
@@ -88,16 +90,16 @@ impl ResultRecord {
 
     /// Returns whether `reader` may read the result's description and file. A reviewer that is not allowed early access
     /// can read them once its own approval is the only one missing.
-    fn admits(&self, terms: &ResultTerms, reader: &Principal) -> bool {
+    fn is_readable_by(&self, terms: &ResultTerms, reader: &Principal) -> bool {
         match self.state {
             ResultState::Approved => terms.is_reviewer(reader) || terms.recipients.contains(reader),
             ResultState::Rejected => terms.looks_early(reader),
-            ResultState::Pending => terms.looks_early(reader) || self.needs_only(terms, reader),
+            ResultState::Pending => terms.looks_early(reader) || self.awaits_only(terms, reader),
         }
     }
 
     /// Returns whether this reviewer's approval is the only one still needed.
-    fn needs_only(&self, terms: &ResultTerms, reviewer: &Principal) -> bool {
+    fn awaits_only(&self, terms: &ResultTerms, reviewer: &Principal) -> bool {
         let others = self.approvals().filter(|id| *id != reviewer.id).count();
         terms.is_reviewer(reviewer) && others + 1 >= terms.needed()
     }
@@ -110,7 +112,7 @@ impl ResultRecord {
 pub const HISTORY: HistoryEndpoint = HistoryEndpoint {
     location,
     respond,
-    entry: |_, _, _, write| recorded(RESULT_STEPS, write),
+    entry: |_, _, _, write| to_page_entry(RESULT_STEPS, write),
     body: HistoryPage::<ResultStep>::schema,
 };
 
@@ -185,8 +187,8 @@ pub struct Results {
 pub fn list_results(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Results>> {
     authorise(tx, caller)?;
     let contract = input.param("contractId");
-    let Some(terms) = terms::of_contract(tx, contract)?.results else {
-        return Output::of(&Results::default());
+    let Some(terms) = terms::read_terms(tx, contract)?.results else {
+        return Output::from_body(&Results::default());
     };
     let table = table(contract);
     let reader = caller.principal();
@@ -195,12 +197,12 @@ pub fn list_results(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
         let id = records::lossy(&id);
         let record = ResultRecord::parse(&table, &record)?;
         let mut result = record.status(tx, (contract, &id), &terms);
-        if record.admits(&terms, &reader) {
+        if record.is_readable_by(&terms, &reader) {
             result.name = Description::name(&PrivateRecord::read(tx, contract, &id)?.description);
         }
         value.push(result);
     }
-    Output::of(&Results { value })
+    Output::from_body(&Results { value })
 }
 
 /// Returns inbox items for the results that a member or user must review or can open. Results under replaced contracts
@@ -220,7 +222,7 @@ pub(crate) fn awaiting(tx: &mut Tx, reader: &Principal) -> Result<Vec<Value>> {
             continue;
         }
         let contract = records::lossy(&contract);
-        let Ok(Some(terms)) = terms::of_contract(tx, &contract).map(|terms| terms.results) else {
+        let Ok(Some(terms)) = terms::read_terms(tx, &contract).map(|terms| terms.results) else {
             continue;
         };
         let is_reviewer = terms.is_reviewer(reader);
@@ -240,7 +242,7 @@ pub(crate) fn awaiting(tx: &mut Tx, reader: &Principal) -> Result<Vec<Value>> {
                 _ => continue,
             };
             let mut item = json!({ "kind": kind, "id": id, "contractId": contract });
-            if let Some(item) = item.as_object_mut().filter(|_| record.admits(&terms, reader)) {
+            if let Some(item) = item.as_object_mut().filter(|_| record.is_readable_by(&terms, reader)) {
                 let name = Description::name(&PrivateRecord::read(tx, &contract, &id)?.description);
                 add_some(item, "name", name);
             }
@@ -266,10 +268,10 @@ pub fn get_result(
     let contract = input.param("contractId");
     let id = input.param("resultId");
     let is_clean_room = authorise_or_verify(tx, caller, &input, contract, context)?.is_some();
-    let terms = agreed(tx, contract)?;
+    let terms = require_result_terms(tx, contract)?;
     let record = ResultRecord::require(tx, contract, id)?;
     let mut result = record.status(tx, (contract, id), &terms);
-    if !is_clean_room && record.admits(&terms, &caller.principal()) {
+    if !is_clean_room && record.is_readable_by(&terms, &caller.principal()) {
         let private = PrivateRecord::read(tx, contract, id)?;
         // The description contains the answer's digest, from which a reader could recover a short answer by brute
         // force.
@@ -279,7 +281,7 @@ pub fn get_result(
         }
         result.reasons = Some(private.reasons);
     }
-    Ok(Output::of(&result)?.into())
+    Ok(Output::from_body(&result)?.into())
 }
 
 fn location(input: &Input) -> (String, Vec<u8>) {
@@ -292,8 +294,11 @@ fn location(input: &Input) -> (String, Vec<u8>) {
 /// Any error from [`authorise`]; 400 `InvalidQueryParameterValue`, identifying the parameter; a ledger error.
 fn respond(tx: &mut Tx, caller: &Caller, input: &Input, writes: &dyn WriteHistory) -> Result<Output, HistoryError> {
     authorise(tx, caller)?;
-    let path = format!("/app/contracts/{}/resultsteps", encode(input.param("contractId")));
-    respond_page(input, writes, |write| recorded(RESULT_STEPS, write), &path, "")
+    let path = format!(
+        "/app/contracts/{}/resultsteps",
+        encode_url_component(input.param("contractId"))
+    );
+    respond_page(input, writes, |write| to_page_entry(RESULT_STEPS, write), &path, "")
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use crate::{
     option_status::{self, EXECUTION, NOT_ACCEPTED, OptionStatus, StatusMap, StatusTable},
     principal::{is_registered, stored_approvers},
     records::{self, ACCEPTED_CONTRACTS, JsonFields},
-    terms::{self, InForce},
+    terms::{self, EffectiveTerms},
     unconfirmed_members,
     withdrawals::{Grant, Precondition},
 };
@@ -37,7 +37,7 @@ pub fn get_contract_option(
     context: &mut AttestedContext,
 ) -> AttestedResult<OptionStatus> {
     let contract = input.param("contractId");
-    let option = option(input);
+    let option = option_from_path(input);
     let verified = authorise_or_verify(tx, caller, input, contract, context)?;
     if ![EXECUTION, "logging", "telemetry"].contains(&option) {
         let message =
@@ -45,7 +45,7 @@ pub fn get_contract_option(
         return Err(ApiError::bad_request("InvalidOption", message).into());
     }
     let status = option_status::consent_status(tx, contract, option, context.now())?;
-    let output = Output::of(&status)?;
+    let output = Output::from_body(&status)?;
     let Some(request) = verified.filter(|_| status.is_enabled()) else {
         return Ok(output.into());
     };
@@ -81,7 +81,7 @@ pub fn disable_contract(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<O
 fn set_contract_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: bool) -> Result<Output> {
     require_active_member(tx, caller)?;
     let contract = input.param("contractId");
-    let option = option(input);
+    let option = option_from_path(input);
     if option != EXECUTION {
         let message =
             format!("The option value {option} is invalid. Use proposals for options other than 'execution'.");
@@ -109,7 +109,7 @@ fn set_contract_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
 /// Rejects a consent change if the caller is not a party, or if the contract has been replaced, because consent then
 /// belongs to the successor.
 fn check_terms(tx: &mut Tx, contract: &str, caller: &Caller) -> Result {
-    let in_force = InForce::read(tx, contract)?;
+    let in_force = EffectiveTerms::read(tx, contract)?;
     if let Some(successor) = in_force.replaced_by {
         let message = format!(
             "Contract '{contract}' was replaced by '{successor}'. Give or withdraw consent for that contract \
@@ -124,7 +124,7 @@ fn check_terms(tx: &mut Tx, contract: &str, caller: &Caller) -> Result {
 }
 
 /// Returns the option from the request path. The deprecated routes without an option (D29) mean `execution`.
-fn option(input: &Input) -> &str {
+fn option_from_path(input: &Input) -> &str {
     match input.param("option") {
         "" => EXECUTION,
         option => option,
@@ -156,7 +156,7 @@ pub fn get_service_option(tx: &mut Tx, caller: &Caller, input: &Input) -> Result
         ));
     }
     let status = option_status::voted(tx, SERVICE_OPTIONS, option)?;
-    Output::of(&OptionStatus::voted(status, None))
+    Output::from_body(&OptionStatus::voted(status, None))
 }
 
 // User document options, which any of the document's approvers can disable.
@@ -185,7 +185,7 @@ pub fn get_document_option(
     let contract = requested_contract(tx, input, document)?;
     let verified = authorise_or_verify(tx, caller, input, &contract, context)?;
     let status = document_status(tx, input, document, option)?;
-    let output = Output::of(&status)?;
+    let output = Output::from_body(&status)?;
     let Some(request) = verified.filter(|_| status.is_enabled()) else {
         return Ok(output.into());
     };
@@ -222,7 +222,7 @@ fn document_status(tx: &mut Tx, input: &Input, document: &str, option: &str) -> 
     };
     check_option(option)?;
     check_contract(input.param("contractId"), &accepted)?;
-    let successors = InForce::read(tx, contract_of(&accepted))?.former_parties;
+    let successors = EffectiveTerms::read(tx, contract_of(&accepted))?.former_parties;
     let status = approvers_consent(tx, document, option, &successors)?;
     match document_obstacle(tx, document, &accepted, &successors)? {
         Some(why) => Ok(status.overruled_by(&why)),
@@ -240,7 +240,7 @@ pub(crate) fn require_document_consent(tx: &mut Tx, contract: &str, document: &s
         return Err(ApiError::forbidden(DOCUMENT_NOT_ACCEPTED, not_accepted(document)));
     };
     check_contract(contract, &accepted)?;
-    let successors = InForce::read(tx, contract_of(&accepted))?.former_parties;
+    let successors = EffectiveTerms::read(tx, contract_of(&accepted))?.former_parties;
     if let Some(why) = document_obstacle(tx, document, &accepted, &successors)? {
         return Err(why);
     }
@@ -250,15 +250,15 @@ pub(crate) fn require_document_consent(tx: &mut Tx, contract: &str, document: &s
 
 /// Returns whether `principal` is an approver of an accepted document and is not known to have withdrawn its consent.
 pub(crate) fn approver_consents(tx: &mut Tx, document: &str, accepted: &Value, principal: &Principal) -> bool {
-    let in_force = InForce::read(tx, contract_of(accepted));
+    let in_force = EffectiveTerms::read(tx, contract_of(accepted));
     let successors = in_force.map(|in_force| in_force.former_parties).unwrap_or_default();
-    if !approvers_now(accepted, &successors).is_ok_and(|approvers| approvers.contains(principal)) {
+    if !current_approvers(accepted, &successors).is_ok_and(|approvers| approvers.contains(principal)) {
         return false;
     }
     let Ok(mut statuses) = StatusMap::read(tx, &OPTION_STATUS, &document_key(document, EXECUTION)) else {
         return true;
     };
-    statuses.follow(&successors);
+    statuses.transfer_to_successors(&successors);
     statuses.disabled().all(|approver| approver != *principal)
 }
 
@@ -273,7 +273,7 @@ fn document_obstacle(
     accepted: &Value,
     successors: &Successors,
 ) -> Result<Option<ApiError>> {
-    let approvers = approvers_now(accepted, successors)?;
+    let approvers = current_approvers(accepted, successors)?;
     let is_approver = |member: &str| approvers.iter().any(|approver| approver.is_member(member));
     unconfirmed_members::obstacle(tx, &format!("UserDocument {document}"), is_approver)
 }
@@ -281,7 +281,7 @@ fn document_obstacle(
 /// Returns the status of a document option, which is enabled only if no registered approver has disabled it.
 fn approvers_consent(tx: &mut Tx, document: &str, option: &str, successors: &Successors) -> Result<OptionStatus> {
     let mut statuses = StatusMap::read(tx, &OPTION_STATUS, &document_key(document, option))?;
-    statuses.follow(successors);
+    statuses.transfer_to_successors(successors);
     let mut disabled_by: Vec<Principal> = statuses.disabled().collect();
     disabled_by.retain(|approver| is_registered(tx, approver));
     let text = format!(
@@ -292,7 +292,7 @@ fn approvers_consent(tx: &mut Tx, document: &str, option: &str, successors: &Suc
 
 /// Returns an accepted document's approvers under their current IDs. A party whose ID has changed is an approver under
 /// its new ID, so the documents that it approved stay usable and it can still withdraw consent.
-fn approvers_now(accepted: &Value, successors: &Successors) -> Result<Vec<Principal>> {
+fn current_approvers(accepted: &Value, successors: &Successors) -> Result<Vec<Principal>> {
     let mut approvers = stored_approvers(accepted)?;
     for approver in approvers
         .iter_mut()
@@ -331,8 +331,8 @@ fn set_document_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
     let Some(accepted) = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())? else {
         return Err(ApiError::bad_request(DOCUMENT_NOT_ACCEPTED, not_accepted(document)));
     };
-    let successors = InForce::read(tx, contract_of(&accepted))?.former_parties;
-    let approvers = approvers_now(&accepted, &successors)?;
+    let successors = EffectiveTerms::read(tx, contract_of(&accepted))?.former_parties;
+    let approvers = current_approvers(&accepted, &successors)?;
     let principal = caller.principal();
     if approvers.is_empty() {
         let message = "An accepted UserDocument must have its approvers set.";

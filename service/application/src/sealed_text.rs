@@ -24,7 +24,7 @@ use crate::{
 /// Private table that maps a contract ID to `{document, salt}`.
 const TEXTS: &str = "sealed_texts";
 /// Records are padded to a multiple of this many bytes, because the ledger reveals the length of private data.
-const BLOCK: usize = 4096;
+const PADDING_BLOCK_BYTES: usize = 4096;
 
 /// A commitment that replaces a sealed text in drafts, proposals and ballots.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -56,7 +56,7 @@ pub fn put_text(
         )
         .into());
     };
-    let Some(sealing) = terms::of_draft(body.get("terms")).filter(|terms| is_sealed(terms)) else {
+    let Some(sealing) = terms::non_empty_terms(body.get("terms")).filter(|terms| is_sealed(terms)) else {
         let message = "This endpoint requires terms.sealed to be true. To write a public draft, use PUT \
              /app/contracts/{contractId}.";
         return Err(ApiError::bad_request("InvalidTerms", message).into());
@@ -71,10 +71,10 @@ pub fn put_text(
     let mut record = to_js_text(&json!({ "document": document, "salt": hex::encode(*salt) }));
     record.extend(std::iter::repeat_n(
         ' ',
-        record.len().next_multiple_of(BLOCK) - record.len(),
+        record.len().next_multiple_of(PADDING_BLOCK_BYTES) - record.len(),
     ));
     tx.put(TEXTS, id.to_owned(), record);
-    Ok(Output::of(&Commitment { commitment })?.into())
+    Ok(Output::from_body(&Commitment { commitment })?.into())
 }
 
 /// `POST /app/contracts/{contractId}/text`: returns the sealed text to a party as `{document, salt}`. Once the contract
@@ -90,7 +90,7 @@ pub fn get_text(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut Attes
         let request = AttestedRequest::read(caller, input)?;
         request.require_encryption_key()?;
         let verified = request.verify(tx, context, id, None)?;
-        let text = Zeroizing::new(to_js_text(&text(tx, id)?).into_bytes());
+        let text = Zeroizing::new(to_js_text(&read_sealed_text(tx, id)?).into_bytes());
         let item = ReleasedItem {
             kind: "text",
             id,
@@ -107,10 +107,10 @@ pub fn get_text(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut Attes
         || !parties.is_some_and(|parties| parties.iter().any(is_party))
     {
         // If the contract is not sealed, report that instead of `NotParty`, regardless of the caller.
-        text(tx, id)?;
+        read_sealed_text(tx, id)?;
         return Err(terms::not_party(&caller.id, id, "read the sealed text").into());
     }
-    Ok(Output::json(&text(tx, id)?).into())
+    Ok(Output::json(&read_sealed_text(tx, id)?).into())
 }
 
 /// Checks a draft that is submitted in plaintext. A draft with `terms.sealed` must repeat the stored commitment and
@@ -163,7 +163,7 @@ fn is_sealed(terms: &Value) -> bool {
 }
 
 /// Reads a contract's sealed text as `{document, salt}`.
-fn text(tx: &mut Tx, id: &str) -> Result<Value> {
+fn read_sealed_text(tx: &mut Tx, id: &str) -> Result<Value> {
     let message = || format!("Contract '{id}' has no sealed text. To read the contract, use POST /app/contracts/{id}.");
     let record = tx
         .get(TEXTS, id.as_bytes())

@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// Maximum length of a secret, in UTF-16 code units, matching Azure CGS.
-pub(crate) const MAX_UNITS: usize = 25_600;
+pub(crate) const MAX_UTF16_UNITS: usize = 25_600;
 /// The owner ID of secrets stored by clean rooms.
 pub(crate) const CLEAN_ROOM: &str = "cleanroom";
 
@@ -56,7 +56,7 @@ pub enum NewSecret {
     /// Stores the secret, replacing any existing value.
     Value {
         /// The secret value.
-        #[schemars(length(min = 1, max = MAX_UNITS))]
+        #[schemars(length(min = 1, max = MAX_UTF16_UNITS))]
         value: String,
         /// If the value is base64-encoded, pods receive the decoded bytes. Other clean rooms always receive the value
         /// as stored.
@@ -66,7 +66,7 @@ pub enum NewSecret {
     /// Stores the secret, but fails with 409 `SecretExists` if it already has a different value.
     ValueIfAbsent {
         /// The secret value.
-        #[schemars(rename = "valueIfAbsent", length(min = 1, max = MAX_UNITS))]
+        #[schemars(rename = "valueIfAbsent", length(min = 1, max = MAX_UTF16_UNITS))]
         value_if_absent: String,
         /// The encoding, with the same meaning as for `value`.
         #[schemars(extend("enum" = [BASE64]))]
@@ -113,7 +113,7 @@ pub fn put_secret(
         };
         store(tx, &input, &id, &record)?;
     }
-    Ok(Output::of(&SecretId::new(id))?.into())
+    Ok(Output::from_body(&SecretId::new(id))?.into())
 }
 
 /// Writes a secret's record, unless the secret was replaced or deleted after the caller last read the service state
@@ -249,7 +249,7 @@ pub fn list_secrets(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
     let id = |id: &Bytes| SecretId {
         secret_id: records::lossy(id),
     };
-    Output::of(&List {
+    Output::from_body(&List {
         value: ids.iter().map(id).collect(),
     })
 }
@@ -284,7 +284,7 @@ pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
     let by = caller.principal();
     let record = json!({ "secretId": id, "id": by.id, "idType": by.kind.name() });
     tx.put(DELETED_SECRETS, contract.to_owned(), to_js_text(&record));
-    Output::of(&SecretId::new(id))
+    Output::from_body(&SecretId::new(id))
 }
 
 /// Returns the IDs of a contract's own secrets, excluding secrets inherited from replaced contracts.
@@ -344,10 +344,11 @@ fn value(value: Option<&Value>) -> Result<&str> {
         .as_str()
         .ok_or_else(|| missing("Value must be supplied as a string in the 'value' field."))?;
     let units = text.encode_utf16().count();
-    if units <= MAX_UNITS {
+    if units <= MAX_UTF16_UNITS {
         return Ok(text);
     }
-    let message = format!("Length of the value should not exceed {MAX_UNITS} characters. Input is {units} characters.");
+    let message =
+        format!("Length of the value should not exceed {MAX_UTF16_UNITS} characters. Input is {units} characters.");
     Err(ApiError::bad_request("ValueTooLarge", message))
 }
 
@@ -474,13 +475,13 @@ mod tests {
             assert!(error.message.contains(named), "{error}");
         }
         let long = |text: &str, times: usize| format!(r#"{{"value":"{}"}}"#, text.repeat(times));
-        let error = put(&mut world(), &member("active"), "s", &long("x", MAX_UNITS + 1)).unwrap_err();
+        let error = put(&mut world(), &member("active"), "s", &long("x", MAX_UTF16_UNITS + 1)).unwrap_err();
         assert_eq!((error.status, error.code), (400, "ValueTooLarge"));
         assert_eq!(
             error.message,
             "Length of the value should not exceed 25600 characters. Input is 25601 characters."
         );
-        assert!(put(&mut world(), &member("active"), "s", &long("é", MAX_UNITS)).is_ok());
+        assert!(put(&mut world(), &member("active"), "s", &long("é", MAX_UTF16_UNITS)).is_ok());
         assert_eq!(
             refused(put(&mut world(), &member("active"), "s", &long("😀", 12_801))).1,
             "ValueTooLarge"

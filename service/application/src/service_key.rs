@@ -136,7 +136,7 @@ impl ServiceKey {
                 pair
             }
         };
-        Ok(Output::of(&pair.summary())?.into())
+        Ok(Output::from_body(&pair.summary())?.into())
     }
 
     /// Creates the key pair for a voted request, without storing it.

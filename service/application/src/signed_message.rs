@@ -14,7 +14,7 @@ use crate::records::{self, MEMBERS_CERTS, invalid};
 ///
 /// # Errors
 /// 400 `InvalidInput`
-pub(crate) fn in_body(body: &Value, what: &str, most: usize) -> Result<Vec<u8>> {
+pub(crate) fn decode_from_body(body: &Value, what: &str, most: usize) -> Result<Vec<u8>> {
     let request = body
         .get("request")
         .ok_or_else(|| invalid(format!("request is missing. It must contain the signed {what}.")))?;
@@ -30,7 +30,7 @@ pub(crate) fn in_body(body: &Value, what: &str, most: usize) -> Result<Vec<u8>> 
 }
 
 /// Returns a member's PEM certificate, or an empty string if it has none.
-pub(crate) fn certificate_of(tx: &mut Tx, member: &str) -> String {
+pub(crate) fn member_certificate(tx: &mut Tx, member: &str) -> String {
     let certificate = tx.get(MEMBERS_CERTS, member.as_bytes());
     certificate.map(|pem| records::lossy(&pem)).unwrap_or_default()
 }

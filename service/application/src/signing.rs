@@ -55,7 +55,7 @@ pub fn get_info(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<Signat
     authorise(tx, caller)?;
     let public_key_pem = KEY.current(tx)?.map(|pair| pair.public_pem).unwrap_or_default();
     let enabled = KEY.is_enabled(tx);
-    Output::of(&SignatureKey {
+    Output::from_body(&SignatureKey {
         enabled,
         public_key_pem,
     })

@@ -2,7 +2,7 @@
 //! has withdrawn, and the ledgers whose receipts are trusted.
 //!
 //! A policy can specify the software's publisher instead of its digest. `attested::statements` verifies the publisher's
-//! signed statement. Whichever policy matches, `attested::admission` then calls [`judge`] to check whether a party has
+//! signed statement. Whichever policy matches, `attested::admission` then calls [`check_admissible`] to check whether a party has
 //! blocked that version. The constitution writes the rules (`constitution/software.js`).
 
 use attestation::{Claims, EvidenceKind, did};
@@ -17,7 +17,7 @@ use crate::{
     attested::matching::{self, PolicyMismatch},
     authorisation::authorise,
     records::{self, JsonFields, RELEASES, invalid_record},
-    terms::{self, InForce},
+    terms::{self, EffectiveTerms},
 };
 
 /// Maps a contract ID to the software that its parties have withdrawn or put on hold, `{withdrawn?, heldBy?}`.
@@ -28,13 +28,13 @@ pub const CURRENT: &str = "public:cgs.current_software";
 
 /// Maximum number of software versions remembered per contract. While new versions are on hold pending a vote, an
 /// evicted version counts as new.
-const MAX_CURRENT: usize = 100;
+const MAX_KNOWN_VERSIONS: usize = 100;
 
 /// How long a newly used software version appears in the parties' inboxes, in seconds.
 const NEWS_SECONDS: i64 = 30 * 86_400;
 
 /// The parts of a signed software version that appear as claims, as passed to `EvidenceKind::release_claim`.
-const PARTS: [&str; 4] = ["issuer", "feed", "svn", "ledgers"];
+const RELEASE_CLAIM_PARTS: [&str; 4] = ["issuer", "feed", "svn", "ledgers"];
 
 /// A software version signed by its publisher.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -69,7 +69,7 @@ pub(crate) struct ProvenSoftware {
 /// The software versions that a contract's parties have withdrawn, and whether new versions are on hold.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct Rules {
+pub(crate) struct SoftwareRules {
     withdrawn: Vec<Withdrawal>,
     held_by: Option<String>,
     /// The software versions known to the contract, which map a digest to its version. Loaded only if something has
@@ -106,7 +106,7 @@ pub(crate) struct Withdrawal {
 }
 
 /// A software withdrawal that is locking out a contract's clean rooms.
-pub(crate) struct Stop {
+pub(crate) struct BlockingWithdrawal {
     pub(crate) contract: String,
     /// The withdrawn product line or digest.
     pub(crate) subject: String,
@@ -143,13 +143,13 @@ pub struct TrustedLedger {
 pub fn get_status(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<SoftwareStatus>> {
     authorise(tx, caller)?;
     let contract = input.param("contractId");
-    let rules = Rules::read(tx, contract)?.unwrap_or_default();
-    let mut value = known(tx, contract)?;
+    let rules = SoftwareRules::read(tx, contract)?.unwrap_or_default();
+    let mut value = known_versions(tx, contract)?;
     value.reverse();
     for release in &mut value {
         release.withdrawn = rules.has_withdrawn(&ProvenSoftware::from(release.clone()));
     }
-    Output::of(&SoftwareStatus {
+    Output::from_body(&SoftwareStatus {
         value,
         withdrawn: rules.withdrawn,
         held_by: rules.held_by,
@@ -171,7 +171,7 @@ pub fn list_ledgers(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<Li
             keys: keys.filter_map(Value::as_object).cloned().collect(),
         });
     }
-    Output::of(&List { value })
+    Output::from_body(&List { value })
 }
 
 /// Checks the software of evidence that has already met a policy. Returns the software to include in the key release
@@ -179,14 +179,14 @@ pub fn list_ledgers(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<Li
 ///
 /// # Errors
 /// 500 if a record is invalid.
-pub(crate) fn judge(
+pub(crate) fn check_admissible(
     tx: &mut Tx,
     contract: &str,
     policy: &Map<String, Value>,
     (kind, claims): (&EvidenceKind, &Claims),
 ) -> Result<Result<Option<ProvenSoftware>, PolicyMismatch>> {
-    let rules = Rules::read(tx, contract)?;
-    let Some(software) = ProvenSoftware::of(kind, claims) else {
+    let rules = SoftwareRules::read(tx, contract)?;
+    let Some(software) = ProvenSoftware::from_claims(kind, claims) else {
         let names = kind.software_claims();
         let is_in_doubt = !names.is_empty() && rules.is_some_and(|rules| !rules.withdrawn.is_empty());
         return Ok(if is_in_doubt {
@@ -198,7 +198,7 @@ pub(crate) fn judge(
     if rules.as_ref().is_some_and(|rules| rules.has_withdrawn(&software)) {
         return Ok(Err(PolicyMismatch::Withdrawn));
     }
-    if !demands_release(policy, kind) {
+    if !requires_signed_release(policy, kind) {
         return Ok(Ok(rules.map(|_| ProvenSoftware {
             release: None,
             ..software
@@ -212,7 +212,7 @@ pub(crate) fn judge(
 
 /// Returns whether a policy specifies the software's publisher, so that a clean room must present the publisher's
 /// signed statement.
-pub(crate) fn demands_release(policy: &Map<String, Value>, kind: &EvidenceKind) -> bool {
+pub(crate) fn requires_signed_release(policy: &Map<String, Value>, kind: &EvidenceKind) -> bool {
     kind.release_claim("issuer")
         .is_some_and(|claim| policy.contains_key(&claim))
 }
@@ -222,7 +222,7 @@ pub(crate) fn demands_release(policy: &Map<String, Value>, kind: &EvidenceKind) 
 ///
 /// # Errors
 /// 500 if a record is invalid.
-pub(crate) fn was_by_maker(tx: &mut Tx, contract: &str, seqno: u64) -> Result<bool> {
+pub(crate) fn admitted_by_publisher_before(tx: &mut Tx, contract: &str, seqno: u64) -> Result<bool> {
     let makers: Vec<String> = EvidenceKind::of_policies()
         .filter_map(|kind| kind.release_claim("issuer"))
         .collect();
@@ -249,31 +249,31 @@ pub(crate) fn was_by_maker(tx: &mut Tx, contract: &str, seqno: u64) -> Result<bo
 ///
 /// # Errors
 /// 500 if a record is invalid.
-pub(crate) fn note_use(
+pub(crate) fn record_first_use(
     tx: &mut Tx,
     contract: &str,
     (kind, claims): (&EvidenceKind, &Claims),
     is_by_maker: bool,
     clock: u64,
 ) -> Result {
-    let Some(release) = ProvenSoftware::of(kind, claims).and_then(|software| software.release) else {
+    let Some(release) = ProvenSoftware::from_claims(kind, claims).and_then(|software| software.release) else {
         return Ok(());
     };
-    let known = known(tx, contract)?;
-    if known.iter().any(|existing| existing.is(&release)) {
+    let known = known_versions(tx, contract)?;
+    if known.iter().any(|existing| existing.is_same_version(&release)) {
         return Ok(());
     }
-    let is_of_known_line = known.iter().any(|existing| existing.is_of_line(&release));
+    let is_of_known_line = known.iter().any(|existing| existing.is_same_product_line(&release));
     if !is_by_maker && (!is_of_known_line || is_held(tx, contract)?) {
         return Ok(());
     }
-    let since = terms::of_clock(clock).0;
-    let mut noted = noted(tx, contract)?;
+    let since = terms::moment_from_clock(clock).0;
+    let mut noted = recorded_versions(tx, contract)?;
     noted.push(SignedRelease {
         since: Some(since),
         ..release
     });
-    let forgotten = noted.len().saturating_sub(MAX_CURRENT);
+    let forgotten = noted.len().saturating_sub(MAX_KNOWN_VERSIONS);
     noted.drain(..forgotten);
     tx.put(CURRENT, contract.to_owned(), to_js_text(&json!(noted)));
     Ok(())
@@ -284,8 +284,8 @@ pub(crate) fn note_use(
 ///
 /// # Errors
 /// 500 if a record is invalid.
-pub(crate) fn news(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<(String, SignedRelease)>> {
-    let from = terms::of_clock(clock).0 - NEWS_SECONDS;
+pub(crate) fn recently_used_versions(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<(String, SignedRelease)>> {
+    let from = terms::moment_from_clock(clock).0 - NEWS_SECONDS;
     let mut news = Vec::new();
     for (earlier, _) in tx.entries(CURRENT) {
         let earlier = records::lossy(&earlier);
@@ -293,14 +293,17 @@ pub(crate) fn news(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<(String,
         let Ok(contract) = terms::latest(tx, &earlier) else {
             continue;
         };
-        let Ok(in_force) = InForce::read(tx, &contract) else {
+        let Ok(in_force) = EffectiveTerms::read(tx, &contract) else {
             continue;
         };
-        if !terms::deciders(tx, &in_force.terms)?.iter().any(|id| id == member) {
+        if !terms::effective_parties(tx, &in_force.terms)?
+            .iter()
+            .any(|id| id == member)
+        {
             continue;
         }
-        let rules = Rules::read(tx, &contract)?.unwrap_or_default();
-        for release in noted(tx, &earlier)?.into_iter().rev() {
+        let rules = SoftwareRules::read(tx, &contract)?.unwrap_or_default();
+        for release in recorded_versions(tx, &earlier)?.into_iter().rev() {
             let is_new = release.since.is_some_and(|since| since >= from);
             if is_new && !rules.has_withdrawn(&ProvenSoftware::from(release.clone())) {
                 news.push((contract.clone(), release));
@@ -315,8 +318,8 @@ pub(crate) fn news(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<(String,
 ///
 /// # Errors
 /// 500 if a record is invalid.
-pub(crate) fn stops(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<Stop>> {
-    let now = terms::of_clock(clock);
+pub(crate) fn blocking_withdrawals(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<BlockingWithdrawal>> {
+    let now = terms::moment_from_clock(clock);
     let mut stops = Vec::new();
     for (contract, _) in tx.entries(RULES) {
         let contract = records::lossy(&contract);
@@ -326,14 +329,16 @@ pub(crate) fn stops(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<Stop>> 
             continue;
         }
         // Skip a contract that cannot be read. It releases nothing, and must not hide the other contracts.
-        let Ok(in_force) = InForce::read(tx, &contract) else {
+        let Ok(in_force) = EffectiveTerms::read(tx, &contract) else {
             continue;
         };
-        let is_asked = terms::deciders(tx, &in_force.terms)?.iter().any(|id| id == member);
-        let last = Rules::read(tx, &contract)?.unwrap_or_default().withdrawn.pop();
+        let is_asked = terms::effective_parties(tx, &in_force.terms)?
+            .iter()
+            .any(|id| id == member);
+        let last = SoftwareRules::read(tx, &contract)?.unwrap_or_default().withdrawn.pop();
         let last = last.filter(|last| last.proposer.as_deref() != Some(member));
         if let Some(last) = last.filter(|_| is_asked && in_force.replaced_by.is_none()) {
-            stops.push(Stop {
+            stops.push(BlockingWithdrawal {
                 contract,
                 subject: last.feed.or(last.digest).unwrap_or_default(),
                 version: last.svn,
@@ -355,8 +360,8 @@ pub(crate) fn difference(
     (kind, policy): (&EvidenceKind, &Map<String, Value>),
     record: &Value,
 ) -> Result<Option<String>> {
-    let rules = Rules::read(tx, contract)?;
-    let needs_release = demands_release(policy, kind);
+    let rules = SoftwareRules::read(tx, contract)?;
+    let needs_release = requires_signed_release(policy, kind);
     if kind.software_claims().is_empty() || (rules.is_none() && !needs_release) {
         return Ok(None);
     }
@@ -385,21 +390,21 @@ pub(crate) fn difference(
 /// # Errors
 /// 500 if a record is invalid.
 pub fn is_held(tx: &mut Tx, contract: &str) -> Result<bool> {
-    Ok(Rules::read(tx, contract)?.is_some_and(|rules| rules.held_by.is_some()))
+    Ok(SoftwareRules::read(tx, contract)?.is_some_and(|rules| rules.held_by.is_some()))
 }
 
 /// Returns the software versions that clean rooms have run under a contract or the contracts that it replaced, oldest
 /// first.
-fn known(tx: &mut Tx, contract: &str) -> Result<Vec<SignedRelease>> {
+fn known_versions(tx: &mut Tx, contract: &str) -> Result<Vec<SignedRelease>> {
     let mut known = Vec::new();
     for contract in terms::lineage(tx, contract)?.iter().rev() {
-        known.extend(noted(tx, contract)?);
+        known.extend(recorded_versions(tx, contract)?);
     }
     Ok(known)
 }
 
 /// Returns the software versions recorded for this contract only, excluding replaced contracts.
-fn noted(tx: &mut Tx, contract: &str) -> Result<Vec<SignedRelease>> {
+fn recorded_versions(tx: &mut Tx, contract: &str) -> Result<Vec<SignedRelease>> {
     let record = records::get(tx, CURRENT, contract.as_bytes())?;
     let list = record.map(Vec::deserialize).transpose();
     list.map(Option::unwrap_or_default)
@@ -407,20 +412,20 @@ fn noted(tx: &mut Tx, contract: &str) -> Result<Vec<SignedRelease>> {
 }
 
 fn was_current(tx: &mut Tx, contract: &str, software: &ProvenSoftware) -> Result<bool> {
-    let known = known(tx, contract)?;
+    let known = known_versions(tx, contract)?;
     Ok(software
         .release
         .as_ref()
-        .is_some_and(|release| known.iter().any(|existing| existing.is(release))))
+        .is_some_and(|release| known.iter().any(|existing| existing.is_same_version(release))))
 }
 
 impl SignedRelease {
-    fn is_of_line(&self, other: &Self) -> bool {
+    fn is_same_product_line(&self, other: &Self) -> bool {
         (&self.issuer, &self.feed) == (&other.issuer, &other.feed)
     }
 
-    fn is(&self, other: &Self) -> bool {
-        self.is_of_line(other) && (self.svn, &self.digest) == (other.svn, &other.digest)
+    fn is_same_version(&self, other: &Self) -> bool {
+        self.is_same_product_line(other) && (self.svn, &self.digest) == (other.svn, &other.digest)
     }
 
     /// Returns the product line.
@@ -442,7 +447,7 @@ impl SignedRelease {
 impl ProvenSoftware {
     /// Extracts the attested software from evidence claims. Returns `None` for kinds of evidence that do not identify
     /// their software.
-    fn of(kind: &EvidenceKind, claims: &Claims) -> Option<Self> {
+    fn from_claims(kind: &EvidenceKind, claims: &Claims) -> Option<Self> {
         let digest = hex::encode(kind.software_digest(claims)?);
         let claim = |part: &str| claims.get(&kind.release_claim(part)?);
         let text = |part: &str| Some(claim(part)?.as_str()?.to_owned());
@@ -487,7 +492,7 @@ impl ProvenSoftware {
     fn claims(&self, kind: &EvidenceKind) -> Claims {
         let release = self.release.as_ref().map(|release| json!(release)).unwrap_or_default();
         let claim = |part: &str| Some((kind.release_claim(part)?, release.get(part)?.clone()));
-        PARTS.into_iter().filter_map(claim).collect()
+        RELEASE_CLAIM_PARTS.into_iter().filter_map(claim).collect()
     }
 }
 
@@ -500,7 +505,7 @@ impl From<SignedRelease> for ProvenSoftware {
     }
 }
 
-impl Rules {
+impl SoftwareRules {
     /// Reads a contract's software withdrawals and holds. Returns `None` if its parties have never made any.
     ///
     /// # Errors
@@ -510,15 +515,15 @@ impl Rules {
         let rules = record.map(Self::deserialize).transpose();
         let mut rules = rules.map_err(|why| invalid_record(RULES, why))?;
         if let Some(rules) = rules.as_mut().filter(|rules| !rules.withdrawn.is_empty()) {
-            rules.known = known(tx, contract)?;
+            rules.known = known_versions(tx, contract)?;
         }
         Ok(rules)
     }
 
     /// Returns whether a clean room with these claims runs withdrawn software, or might do so because the claims do not
     /// identify its software.
-    pub(crate) fn stops(&self, claims: &Claims) -> bool {
-        let is_stopped = |kind: &EvidenceKind| match ProvenSoftware::of(kind, claims) {
+    pub(crate) fn blocks(&self, claims: &Claims) -> bool {
+        let is_stopped = |kind: &EvidenceKind| match ProvenSoftware::from_claims(kind, claims) {
             Some(software) => self.has_withdrawn(&software),
             None => !kind.software_claims().is_empty() && claims.keys().all(|name| kind.has(name)),
         };
@@ -532,14 +537,14 @@ impl Rules {
         let releases: Vec<&SignedRelease> = software.release.iter().chain(same).collect();
         self.withdrawn.iter().any(|withdrawal| {
             withdrawal.digest.as_ref() == Some(&software.digest)
-                || releases.iter().any(|release| withdrawal.is_about(release))
+                || releases.iter().any(|release| withdrawal.covers(release))
         })
     }
 }
 
 impl Withdrawal {
     /// Returns whether this withdrawal covers `release` by its publisher, product line and version.
-    fn is_about(&self, release: &SignedRelease) -> bool {
+    fn covers(&self, release: &SignedRelease) -> bool {
         let is_earlier = |svn: u64| self.and_earlier == Some(true) && release.svn < svn;
         self.svn.is_some_and(|svn| release.svn == svn || is_earlier(svn))
             && self.feed.as_ref() == Some(&release.feed)

@@ -26,7 +26,7 @@ use serde_json::{Map, Value, value::RawValue};
 
 use crate::{
     authorisation::{Principal, authorise, authorise_write, require_active_member},
-    history::{encode, number},
+    history::{encode_url_component, query_number},
     records::{self, JsonFields, MEMBERS_INFO, RawObject, add_some, lossy},
     terms::RECOVERIES,
 };
@@ -130,7 +130,7 @@ pub struct Decision {
 ///
 /// # Errors
 /// Any error from [`authorise_write`] or `sign`; 404 `ProposalNotFound`; 409 `ProposalNotAccepted`.
-pub fn state_decision(
+pub fn register_decision(
     tx: &mut Tx,
     caller: &Caller,
     proposal: &str,
@@ -140,7 +140,7 @@ pub fn state_decision(
     if let Some(known) = tx.written(STATEMENTS, proposal.as_bytes()) {
         return Ok(Registration::Known(known));
     }
-    let decision = decision(tx, proposal)?;
+    let decision = compose_decision(tx, proposal)?;
     let message = sign(tx.base(), &decision)?;
     let statement = Statement::from_bytes(&message).map_err(ApiError::internal)?;
     let bytes = registered_bytes(&message)?;
@@ -186,8 +186,8 @@ pub fn check_record(statement: &[u8], record: &Value) -> Result<(), String> {
 /// reproduce it.
 ///
 /// # Errors
-/// See [`state_decision`].
-pub fn decision(tx: &mut Tx, proposal: &str) -> Result<Decision> {
+/// See [`register_decision`].
+pub fn compose_decision(tx: &mut Tx, proposal: &str) -> Result<Decision> {
     let missing = || ApiError::not_found("ProposalNotFound", format!("Could not find proposal {proposal}."));
     let info = records::get(tx, PROPOSALS_INFO, proposal.as_bytes())?.ok_or_else(missing)?;
     let state = info.text("state").unwrap_or_default();
@@ -204,7 +204,7 @@ pub fn decision(tx: &mut Tx, proposal: &str) -> Result<Decision> {
     } else {
         None
     };
-    let stated = Stated {
+    let stated = DecisionPayload {
         proposal_id: proposal,
         state,
         transaction_id: decided.map(|id| id.to_string()).unwrap_or_default(),
@@ -223,7 +223,7 @@ pub fn decision(tx: &mut Tx, proposal: &str) -> Result<Decision> {
 /// The JSON payload of a decision statement.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Stated<'a> {
+struct DecisionPayload<'a> {
     proposal_id: &'a str,
     state: &'a str,
     /// ID of the transaction that decided the proposal.
@@ -339,7 +339,7 @@ pub struct StatementList {
 pub fn list(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<StatementList>> {
     authorise(tx, caller)?;
     let wanted = input.query.get("subject").filter(|subject| !subject.is_empty());
-    let to = number(input, "to_seqno")?.unwrap_or(u64::MAX);
+    let to = query_number(input, "to_seqno")?.unwrap_or(u64::MAX);
     let mut found = Vec::new();
     for (key, value) in tx.entries(STATEMENTS) {
         let written = tx.written(STATEMENTS, &key).unwrap_or_default();
@@ -364,11 +364,11 @@ pub fn list(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Statem
     }
     found.sort_by_key(|(seqno, _)| std::cmp::Reverse(*seqno));
     let next_link = found.get(MAX_PER_PAGE).map(|(next, _)| {
-        let subject = wanted.map(|subject| format!("&subject={}", encode(&subject.replace('%', "%25"))));
+        let subject = wanted.map(|subject| format!("&subject={}", encode_url_component(&subject.replace('%', "%25"))));
         format!("/app/entries?to_seqno={next}{}", subject.unwrap_or_default())
     });
     let value = found.into_iter().take(MAX_PER_PAGE).map(|(_, entry)| entry).collect();
-    Output::of(&StatementList { value, next_link })
+    Output::from_body(&StatementList { value, next_link })
 }
 
 /// Rejects a submitted statement that claims to come from this service. The service's own statements are only ever

@@ -2,7 +2,7 @@
 //!
 //! Terms are a field of the draft next to `data`, and are voted on together with it. [`Terms`] parses them strictly, so
 //! that a misspelt `validUntil` cannot produce a contract that never expires. `drafts` decides who may write and
-//! propose terms. [`InForce`] holds an accepted contract's terms, which its parties can extend. `attested::release` and
+//! propose terms. [`EffectiveTerms`] holds an accepted contract's terms, which its parties can extend. `attested::release` and
 //! the execution consent check call [`Lineage::obstacle`] and [`charge`] before anything is released.
 //!
 //! **Invariant:** a term is accepted only if both this version of cgs and the constitution enforce it (see
@@ -31,12 +31,14 @@ use serde_json::Value;
 
 pub use crate::records::BUDGETS;
 use crate::{
-    principal::is_counted,
+    principal::is_voting_member,
     records::{self, ACCEPTED_CONTRACTS, JsonFields, MEMBERS_INFO},
 };
-pub(crate) use budget::{CountedRelease, LowLimit, charge, judged_at, left as limits_left, low as low_limits};
-pub(crate) use dates::{last_date_of, last_signed, of_clock, time, time_under};
-pub(crate) use drafts::{check_author, not_party, of_draft};
+pub(crate) use budget::{
+    CountedRelease, LowLimit, charge, evaluation_time, low as low_limits, remaining_releases as limits_left,
+};
+pub(crate) use dates::{last_signed, last_signed_date, moment_from_clock, time, time_under};
+pub(crate) use drafts::{check_author, non_empty_terms, not_party};
 pub use drafts::{check_features, check_proposal};
 pub(crate) use owners::Owners;
 pub(crate) use release_blockers::awaiting as awaiting_confirmation;
@@ -53,7 +55,7 @@ const MAX_RENEWALS: usize = 1000;
 
 /// The terms currently in force for an accepted contract.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct InForce {
+pub struct EffectiveTerms {
     /// The terms, including any extensions.
     pub terms: Terms,
     /// Whether every voting member was a party when the contract was accepted.
@@ -64,7 +66,7 @@ pub struct InForce {
     pub former_parties: BTreeMap<String, String>,
 }
 
-impl InForce {
+impl EffectiveTerms {
     /// Reads a contract's terms in force. A contract without terms gets empty terms, under which every voting member is
     /// a party.
     ///
@@ -92,8 +94,8 @@ impl InForce {
     ///
     /// # Errors
     /// 500 if a record is invalid.
-    pub(crate) fn has_consent(&self, tx: &mut Tx, member: &str) -> Result<bool> {
-        Ok(self.terms.has_party(member) != Some(false) && is_counted(tx, member)?)
+    pub(crate) fn requires_consent_from(&self, tx: &mut Tx, member: &str) -> Result<bool> {
+        Ok(self.terms.has_party(member) != Some(false) && is_voting_member(tx, member)?)
     }
 }
 
@@ -102,9 +104,9 @@ impl InForce {
 #[derive(Debug)]
 pub(crate) struct Lineage {
     pub(crate) contract: String,
-    pub(crate) in_force: InForce,
+    pub(crate) in_force: EffectiveTerms,
     /// The replaced contracts, most recent first.
-    pub(crate) replaced: Vec<(String, InForce)>,
+    pub(crate) replaced: Vec<(String, EffectiveTerms)>,
 }
 
 impl Lineage {
@@ -113,11 +115,11 @@ impl Lineage {
     /// # Errors
     /// 500 if a record is invalid.
     pub(crate) fn read(tx: &mut Tx, contract: &str) -> Result<Self> {
-        let in_force = InForce::read(tx, contract)?;
+        let in_force = EffectiveTerms::read(tx, contract)?;
         let mut next = in_force.terms.replaces.clone();
         let mut replaced = Vec::new();
         while let Some(earlier) = next.filter(|_| replaced.len() + 1 < MAX_RENEWALS) {
-            let terms = InForce::read(tx, &earlier)?;
+            let terms = EffectiveTerms::read(tx, &earlier)?;
             next = terms.terms.replaces.clone();
             replaced.push((earlier, terms));
         }
@@ -129,7 +131,7 @@ impl Lineage {
     }
 
     /// Returns the contract and the contracts that it replaced, each with its terms, most recent first.
-    pub(crate) fn all(&self) -> impl DoubleEndedIterator<Item = (&str, &InForce)> {
+    pub(crate) fn all(&self) -> impl DoubleEndedIterator<Item = (&str, &EffectiveTerms)> {
         let replaced = self.replaced.iter().map(|(contract, terms)| (contract.as_str(), terms));
         iter::once((self.contract.as_str(), &self.in_force)).chain(replaced)
     }
@@ -171,14 +173,14 @@ pub(crate) fn recorded_time(record: &Value) -> (Option<Moment>, u64) {
 ///
 /// # Errors
 /// 500 if the record is invalid.
-pub(crate) fn of_contract(tx: &mut Tx, contract: &str) -> Result<Terms> {
-    Ok(InForce::read(tx, contract)?.terms)
+pub(crate) fn read_terms(tx: &mut Tx, contract: &str) -> Result<Terms> {
+    Ok(EffectiveTerms::read(tx, contract)?.terms)
 }
 
 /// Returns the contracts still in force whose terms contain a field called `name`. Most contracts do not, and are
 /// skipped without being parsed. Unreadable contracts are skipped too, because they release nothing and must not hide
 /// the others.
-fn in_force_with(tx: &mut Tx, name: &str, now: Moment) -> Vec<(String, InForce)> {
+fn in_force_with(tx: &mut Tx, name: &str, now: Moment) -> Vec<(String, EffectiveTerms)> {
     let member = format!("\"{name}\"");
     let mut found = Vec::new();
     for (contract, record) in tx.entries(CONTRACT_TERMS) {
@@ -186,7 +188,7 @@ fn in_force_with(tx: &mut Tx, name: &str, now: Moment) -> Vec<(String, InForce)>
             continue;
         }
         let contract = records::lossy(&contract);
-        let Ok(in_force) = InForce::read(tx, &contract) else {
+        let Ok(in_force) = EffectiveTerms::read(tx, &contract) else {
             continue;
         };
         let is_over = in_force.terms.valid_until.is_some_and(|end| now >= end);
@@ -221,7 +223,7 @@ pub(crate) fn lineage(tx: &mut Tx, contract: &str) -> Result<Vec<String>> {
 pub(crate) fn latest(tx: &mut Tx, contract: &str) -> Result<String> {
     let mut latest = contract.to_owned();
     for _ in 0..MAX_RENEWALS {
-        let Some(successor) = InForce::read(tx, &latest)?.replaced_by else {
+        let Some(successor) = EffectiveTerms::read(tx, &latest)?.replaced_by else {
             break;
         };
         latest = successor;
@@ -230,7 +232,7 @@ pub(crate) fn latest(tx: &mut Tx, contract: &str) -> Result<String> {
 }
 
 /// Returns the parties listed in the terms, or all Active voting members if the terms list none.
-pub(crate) fn deciders(tx: &mut Tx, terms: &Terms) -> Result<Vec<String>> {
+pub(crate) fn effective_parties(tx: &mut Tx, terms: &Terms) -> Result<Vec<String>> {
     if let Some(parties) = &terms.parties {
         return Ok(parties.clone());
     }
@@ -238,7 +240,7 @@ pub(crate) fn deciders(tx: &mut Tx, terms: &Terms) -> Result<Vec<String>> {
     for (id, info) in tx.entries(MEMBERS_INFO) {
         let id = records::lossy(&id);
         let info = records::parse(MEMBERS_INFO, &info)?;
-        if info.get("status").is_some_and(|status| status == "Active") && is_counted(tx, &id)? {
+        if info.get("status").is_some_and(|status| status == "Active") && is_voting_member(tx, &id)? {
             members.push(id);
         }
     }
@@ -251,7 +253,7 @@ pub(crate) fn deciders(tx: &mut Tx, terms: &Terms) -> Result<Vec<String>> {
 /// # Errors
 /// 403 `NotParty`
 pub(crate) fn check_owner(tx: &mut Tx, contract: &str, table: &str, secret: &str) -> Result {
-    let in_force = InForce::read(tx, contract)?;
+    let in_force = EffectiveTerms::read(tx, contract)?;
     let is_of = |party: &String| {
         secret
             .strip_prefix(party.as_str())
@@ -280,7 +282,7 @@ pub(crate) fn check_owner(tx: &mut Tx, contract: &str, table: &str, secret: &str
 /// # Errors
 /// 403 `NotParty`
 pub(crate) fn require_unanimous(tx: &mut Tx, contract: &str, item: &str) -> Result {
-    if InForce::read(tx, contract)?.is_unanimous {
+    if EffectiveTerms::read(tx, contract)?.is_unanimous {
         return Ok(());
     }
     let message = format!(

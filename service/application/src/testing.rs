@@ -10,7 +10,7 @@ use kv::{State, Tx, TxId, WriteSet};
 use serde_json::{Map, Value, json};
 
 use crate::attested::{
-    AttestedContext, AttestedOutput, AttestedResult, Dependency, HandlerError, Resolved, VerifiedEvidence,
+    AttestedContext, AttestedOutput, AttestedResult, Dependency, HandlerError, ResolvedDependency, VerifiedEvidence,
 };
 
 /// Returns a service with two members: `active` (Active) and `accepted` (Accepted).
@@ -238,11 +238,11 @@ pub(crate) fn run_attested_at<T>(
                 let outcome = document
                     .verify(&mut Verifier::new(4), &mut Trail::default())
                     .map(Arc::new);
-                Resolved::Evidence(Ok(VerifiedEvidence { outcome, nonce }))
+                ResolvedDependency::Evidence(Ok(VerifiedEvidence { outcome, nonce }))
             }
-            Dependency::Statement(statement) => Resolved::Statement(statement.verify()),
-            Dependency::RsaKey => Resolved::RsaKey(Arc::new(RsaKey::generate().unwrap())),
-            Dependency::EcKey => Resolved::EcKey(Arc::new(SigningKey::generate(Curve::P384).unwrap())),
+            Dependency::Statement(statement) => ResolvedDependency::Statement(statement.verify()),
+            Dependency::RsaKey => ResolvedDependency::RsaKey(Arc::new(RsaKey::generate().unwrap())),
+            Dependency::EcKey => ResolvedDependency::EcKey(Arc::new(SigningKey::generate(Curve::P384).unwrap())),
         });
     }
     panic!("the handler has too many dependencies")

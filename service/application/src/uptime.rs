@@ -48,18 +48,18 @@ pub(crate) struct Instant {
 
 impl Instant {
     /// Creates an instant from `date` and the uptime stored in `record`.
-    pub(crate) fn of_record(date: Moment, record: &Value) -> Self {
-        Self::of_text(date, record.get(FIELD).and_then(Value::as_str))
+    pub(crate) fn from_record(date: Moment, record: &Value) -> Self {
+        Self::from_date_and_uptime(date, record.get(FIELD).and_then(Value::as_str))
     }
 
     /// Creates an instant from `date` and a serialised uptime.
-    pub(crate) fn of_text(date: Moment, uptime: Option<&str>) -> Self {
+    pub(crate) fn from_date_and_uptime(date: Moment, uptime: Option<&str>) -> Self {
         let uptime = uptime.and_then(Uptime::parse);
         Self { date, uptime }
     }
 
     /// Adds the uptime to `record`, if it is known.
-    pub(crate) fn note_in(&self, record: &mut Map<String, Value>) {
+    pub(crate) fn add_uptime_to(&self, record: &mut Map<String, Value>) {
         let uptime = self.uptime.as_ref();
         record.extend(uptime.map(|uptime| (FIELD.to_owned(), uptime.to_string().into())));
     }

@@ -8,7 +8,9 @@
 
 mod ballots;
 
-use handler::{ApiError, Caller, Input, Nullable, Output, Request, Result, Sent, Stored, is_truthy, to_js_text};
+use handler::{
+    ApiError, Caller, Input, Nullable, Output, Request, Result, StoredJson, UncheckedField, is_truthy, to_js_text,
+};
 use kv::Tx;
 use protocol::Approver;
 use schemars::JsonSchema;
@@ -88,18 +90,18 @@ pub struct UserProposalId {
 #[serde(rename_all = "camelCase")]
 pub struct UserProposal {
     proposal_id: String,
-    name: Stored<String>,
-    approvers: Stored<Vec<Approver>>,
-    args: Stored<Map<String, Value>>,
+    name: StoredJson<String>,
+    approvers: StoredJson<Vec<Approver>>,
+    args: StoredJson<Map<String, Value>>,
 }
 
 /// The state of a proposal and its ballots.
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct UserProposalStatus {
-    proposer_id: Stored<String>,
+    proposer_id: StoredJson<String>,
     #[schemars(extend("enum" = ["Open", "Accepted", "Rejected", "Withdrawn"]))]
-    state: Stored<String>,
+    state: StoredJson<String>,
     ballots: Vec<ApproverBallot>,
 }
 
@@ -115,7 +117,7 @@ pub struct UserProposalStatus {
 pub fn put_proposal(
     tx: &mut Tx,
     caller: &Caller,
-    request: Request<'_, Sent<NewUserProposal>>,
+    request: Request<'_, UncheckedField<NewUserProposal>>,
 ) -> Result<Output<UserProposalId>> {
     authorise_write(tx, caller)?;
     let id = request.param("proposalId");
@@ -133,7 +135,7 @@ pub fn put_proposal(
     tx.put(PROPOSALS, id.to_owned(), to_js_text(&json!({ "actions": [action] })));
     tx.put(PROPOSALS_INFO, id.to_owned(), to_js_text(&info));
     tx.put(OPEN_PROPOSALS, document_id, id.to_owned());
-    Output::of(&UserProposalId {
+    Output::from_body(&UserProposalId {
         proposal_id: id.to_owned(),
     })
 }
@@ -145,16 +147,16 @@ pub fn put_proposal(
 pub fn get_proposal(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<UserProposal>> {
     authorise(tx, caller)?;
     let Proposal { id, action, .. } = require_proposal(tx, input.param("proposalId"))?;
-    Output::of(&UserProposal {
+    Output::from_body(&UserProposal {
         proposal_id: id,
-        name: stored(&action, "name"),
-        approvers: stored(&action, "approvers"),
-        args: stored(&action, "args"),
+        name: field_or_null(&action, "name"),
+        approvers: field_or_null(&action, "approvers"),
+        args: field_or_null(&action, "args"),
     })
 }
 
 /// Copies a record's field for use in a response, using null if the field is absent.
-fn stored<T>(record: &Value, name: &str) -> Stored<T> {
+fn field_or_null<T>(record: &Value, name: &str) -> StoredJson<T> {
     record.get(name).unwrap_or(&Value::Null).into()
 }
 
@@ -164,7 +166,7 @@ fn stored<T>(record: &Value, name: &str) -> Stored<T> {
 /// The same as [`get_proposal`].
 pub fn get_status(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<UserProposalStatus>> {
     authorise(tx, caller)?;
-    Output::of(&require_proposal(tx, input.param("proposalId"))?.status())
+    Output::from_body(&require_proposal(tx, input.param("proposalId"))?.status())
 }
 
 /// `POST /app/users/proposals/{proposalId}/withdraw`: withdraws one of the caller's Open proposals.
@@ -180,7 +182,7 @@ pub fn withdraw(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Us
     }
     proposal.require_open()?;
     proposal.set_state(tx, "Withdrawn");
-    Output::of(&proposal.status())
+    Output::from_body(&proposal.status())
 }
 
 // Validation of new proposals.
@@ -337,8 +339,8 @@ impl Proposal {
     /// itself contains.
     fn status(&self) -> UserProposalStatus {
         UserProposalStatus {
-            proposer_id: stored(&self.info, "proposerId"),
-            state: stored(&self.info, "state"),
+            proposer_id: field_or_null(&self.info, "proposerId"),
+            state: field_or_null(&self.info, "state"),
             ballots: self.ballots_summary(),
         }
     }

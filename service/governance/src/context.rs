@@ -65,9 +65,9 @@ pub trait Issuer: Send + Sync {
 /// An issuer for cases in which the service key is unavailable or must not be used. Its certificates contain the
 /// requested keys and names, so they pass record validation. They are signed with a temporary key, so no client accepts
 /// them.
-pub struct StandIn(SigningKey);
+pub struct PlaceholderIssuer(SigningKey);
 
-impl StandIn {
+impl PlaceholderIssuer {
     /// Creates an issuer with a new temporary key.
     ///
     /// # Errors
@@ -77,7 +77,7 @@ impl StandIn {
     }
 }
 
-impl Issuer for StandIn {
+impl Issuer for PlaceholderIssuer {
     fn endorse(&self, request: &str, validity: Validity, service: &Certificate) -> crypto::Result<Certificate> {
         issue::endorse_request(
             request,
@@ -100,7 +100,7 @@ impl Issuer for StandIn {
 /// against the service configuration, but the check is repeated here because the script host is untrusted.
 pub(crate) fn issue_certificate(tx: &mut Tx, wanted: &CertificateRequest, issuer: &dyn Issuer) -> Result<String> {
     let service = service::record(tx)?.cert;
-    let service = Certificate::from_pem(&service).map_err(failed)?;
+    let service = Certificate::from_pem(&service).map_err(certificate_error)?;
     let limits = service::configuration(tx)?;
     let made = match wanted {
         CertificateRequest::Endorsed {
@@ -116,7 +116,7 @@ pub(crate) fn issue_certificate(tx: &mut Tx, wanted: &CertificateRequest, issuer
             issuer.renew(&service, validity("the service", valid_from, *days, most)?)
         }
     };
-    made.map(|certificate| certificate.to_pem()).map_err(failed)
+    made.map(|certificate| certificate.to_pem()).map_err(certificate_error)
 }
 
 fn validity(of: &'static str, from: &str, days: u32, most: Option<u64>) -> Result<Validity> {
@@ -124,11 +124,11 @@ fn validity(of: &'static str, from: &str, days: u32, most: Option<u64>) -> Resul
     if u64::from(days) > most {
         return Err(GovernanceError::Validity { of, days, most });
     }
-    Validity::starting(from, days).map_err(failed)
+    Validity::starting(from, days).map_err(certificate_error)
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "the shape that map_err wants")]
-fn failed(why: crypto::CryptoError) -> GovernanceError {
+fn certificate_error(why: crypto::CryptoError) -> GovernanceError {
     GovernanceError::Certificate(why.to_string())
 }
 

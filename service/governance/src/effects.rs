@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Name prefix of the private tables that hold each contract's secrets. A secret's ID starts with its owner's ID.
-const SECRETS: &str = "secrets-";
+const SECRETS_TABLE_PREFIX: &str = "secrets-";
 
 /// Executes one effect of an accepted proposal.
 ///
@@ -53,7 +53,7 @@ fn open_service(
     if previous.is_some() {
         return Err(GovernanceError::PreviousIdentity);
     }
-    if !recovery::is_same(next, &info.cert) {
+    if !recovery::is_same_certificate(next, &info.cert) {
         return Err(GovernanceError::NextIdentity {
             next: next.into(),
             current: info.cert,
@@ -104,7 +104,7 @@ fn delete_secrets(tx: &mut Tx, member_id: &str) {
         .base()
         .maps()
         .map(|(table, _)| table)
-        .filter(|table| table.starts_with(SECRETS));
+        .filter(|table| table.starts_with(SECRETS_TABLE_PREFIX));
     let of_contracts: Vec<String> = of_contracts.map(str::to_owned).collect();
     let own = format!("{member_id}_");
     for table in of_contracts {

@@ -21,9 +21,9 @@ use crate::{
     members::{self, Status},
     stored,
 };
-use framing::{ALG, CREATED_AT, Headers, KID, MSG_TYPE, PROPOSAL_ID, malformed, names, shown};
+use framing::{ALG, CREATED_AT, Headers, KID, MSG_TYPE, PROPOSAL_ID, format_label, is_label_for, malformed};
 pub use framing::{MAX_HEADER_BYTES, MAX_NESTING};
-pub use signed::{MAX_CREATED_AT, MessageType, Signed};
+pub use signed::{MAX_CREATED_AT, MessageType, SignedRequest};
 
 /// The only content type accepted for signed requests. Media type parameters are not allowed.
 pub const CONTENT_TYPE: &str = "application/cose";
@@ -64,7 +64,7 @@ impl Policy {
 /// it is given still holds the same certificate.
 #[derive(Debug, Clone)]
 pub struct VerifiedEnvelope {
-    signed: Signed,
+    signed: SignedRequest,
     policy: Policy,
     /// The key ID from the message: either a member ID or the fingerprint of a member's replacement certificate.
     kid: String,
@@ -98,12 +98,12 @@ impl VerifiedEnvelope {
             return Err(refuse(format!("Unsupported algorithm: {}", header.alg)));
         }
         let message = Sign1::from_bytes(body).map_err(|why| malformed(&why.to_string()))?;
-        let member_id = member_keys::named(tx, &header.kid);
+        let member_id = member_keys::resolve_member_id(tx, &header.kid);
         let keys = signer_keys(tx, &member_id, policy, expected)?;
         let (payload, signed_by) = verify_signature(&message, &member_id, &keys, policy)?;
         check_type(header.msg_type.as_deref(), expected).map_err(refuse)?;
         check_payload(payload, expected)?;
-        let signed = Signed {
+        let signed = SignedRequest {
             member_id,
             signed_by,
             msg_type: expected,
@@ -123,7 +123,7 @@ impl VerifiedEnvelope {
 
     /// Returns the request as authenticated against the state passed to [`Self::verify`].
     #[must_use]
-    pub fn signed(&self) -> &Signed {
+    pub fn signed(&self) -> &SignedRequest {
         &self.signed
     }
 
@@ -134,15 +134,15 @@ impl VerifiedEnvelope {
     /// # Errors
     /// Returns 401 if the signer is not a member, has the wrong status, or has a certificate that does not match the
     /// signature. Returns 500 if one of the member's records is corrupt.
-    pub fn authenticate(&self, tx: &mut Tx) -> Result<&Signed> {
-        let Signed {
+    pub fn authenticate(&self, tx: &mut Tx) -> Result<&SignedRequest> {
+        let SignedRequest {
             member_id,
             raw,
             msg_type,
             signed_by,
             ..
         } = &self.signed;
-        let named = member_keys::named(tx, &self.kid);
+        let named = member_keys::resolve_member_id(tx, &self.kid);
         let keys = signer_keys(tx, &named, self.policy, *msg_type)?;
         if keys == self.keys && named == *member_id {
             return Ok(&self.signed);
@@ -170,7 +170,7 @@ pub fn authenticate(
     content_type: Option<&str>,
     policy: Policy,
     expected: MessageType,
-) -> Result<Signed> {
+) -> Result<SignedRequest> {
     VerifiedEnvelope::verify(tx, body, content_type, policy, expected).map(|envelope| envelope.signed)
 }
 
@@ -280,35 +280,35 @@ const UNDERSTOOD: [&str; 6] = [ALG, KID, MSG_TYPE, CREATED_AT, PROPOSAL_ID, REAS
 /// # Errors
 /// Returns 400 if a critical parameter is unknown or missing, or if `crit` is unprotected or not a list of labels.
 pub fn check_critical(message: &[u8]) -> Result {
-    let Ok(Headers { protected, unprotected }) = framing::both(message) else {
+    let Ok(Headers { protected, unprotected }) = framing::decode_headers(message) else {
         return Ok(());
     };
-    if find(&unprotected).is_some() {
+    if find_crit(&unprotected).is_some() {
         return Err(malformed("crit must be in the protected header"));
     }
-    let Some(critical) = find(&protected) else {
+    let Some(critical) = find_crit(&protected) else {
         return Ok(());
     };
     let labels = critical.as_array().filter(|labels| !labels.is_empty());
     let labels = labels.ok_or_else(|| malformed("crit must be a non-empty list of labels"))?;
     for label in labels {
-        if !UNDERSTOOD.iter().any(|name| names(label, name)) {
+        if !UNDERSTOOD.iter().any(|name| is_label_for(label, name)) {
             return Err(malformed(&format!(
                 "the critical header parameter {} is not supported",
-                shown(label)
+                format_label(label)
             )));
         }
         if !protected.iter().any(|(present, _)| present == label) {
             return Err(malformed(&format!(
                 "the critical header parameter {} is missing",
-                shown(label)
+                format_label(label)
             )));
         }
     }
     Ok(())
 }
 
-fn find(fields: &[(Value, Value)]) -> Option<&Value> {
+fn find_crit(fields: &[(Value, Value)]) -> Option<&Value> {
     fields
         .iter()
         .find(|(label, _)| *label == Value::from(CRIT))

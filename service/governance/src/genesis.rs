@@ -208,7 +208,7 @@ mod tests {
     use crate::testing::genesis_input;
 
     /// Renders a write set as text for snapshot tests, replacing random values with the placeholders in `names`.
-    fn listed(writes: &WriteSet, names: &[(&str, &str)]) -> String {
+    fn render_writes(writes: &WriteSet, names: &[(&str, &str)]) -> String {
         let shown = |bytes: &[u8]| match std::str::from_utf8(bytes) {
             Ok(text) if !text.contains('\0') => text.to_owned(),
             _ => bytes.escape_ascii().to_string(),
@@ -240,7 +240,7 @@ mod tests {
             (node_key, "NODE_KEY"),
             (&input.service_certificate, "SERVICE_CERTIFICATE"),
         ];
-        insta::assert_snapshot!(listed(&genesis(&input).unwrap(), &names));
+        insta::assert_snapshot!(render_writes(&genesis(&input).unwrap(), &names));
     }
 
     #[test]

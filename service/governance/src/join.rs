@@ -25,7 +25,7 @@ use crate::{
     stored,
 };
 pub use policy::{
-    CLAIMS, Claims, HostDataStatement, JOIN_PROGRAM, Platform, UvmClaims, join_program, judge_statements,
+    CLAIMS, Claims, HostDataStatement, JOIN_PROGRAM, Platform, UvmClaims, evaluate_statements, join_program,
 };
 
 /// Maximum number of nodes that can be waiting for admission.
@@ -43,7 +43,7 @@ pub struct JoinRequest {
 }
 
 /// The existing node that handles a join request.
-pub struct Host<'a> {
+pub struct JoinResponder<'a> {
     pub node_id: &'a str,
     /// The responding node's PEM-encoded RSA key for receiving ledger secrets. A single-node service needs no such key,
     /// so it is recorded on a join if the ledger does not have it yet.
@@ -63,7 +63,7 @@ pub struct Host<'a> {
 /// - 400 `CSRPublicKeyInvalid`.
 /// - 403 `NodeRetired`.
 /// - 503 `ServiceRecovering` or `TooManyPendingNodes`.
-pub fn join(tx: &mut Tx, request: &JoinRequest, host: &Host<'_>) -> Result<NodeStatus> {
+pub fn join(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Result<NodeStatus> {
     let id = request.key.id();
     match status(tx, &id)? {
         None => {}
@@ -112,7 +112,7 @@ pub fn join(tx: &mut Tx, request: &JoinRequest, host: &Host<'_>) -> Result<NodeS
 
 /// Updates the software, addresses and keys in the record of a trusted node that has restarted. Fields that the members
 /// decided on are preserved.
-fn renew(tx: &mut Tx, request: &JoinRequest, host: &Host<'_>) -> Result {
+fn renew(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Result {
     let id = request.key.id();
     request
         .claims
@@ -242,7 +242,7 @@ fn check_pending_limit(tx: &mut Tx) -> Result {
 
 /// Records the responding node's encryption key if it is missing, as it can be for the first node. Once other nodes
 /// join, a rekey must be able to reach this node too.
-fn record_encryption_key(tx: &mut Tx, host: &Host<'_>) -> Result {
+fn record_encryption_key(tx: &mut Tx, host: &JoinResponder<'_>) -> Result {
     let own: Option<Value> = stored::json(tx, tables::NODES_INFO, host.node_id.as_bytes())?;
     let Some(Value::Object(mut own)) = own.filter(|own| own.get("encryption_pub_key").is_none()) else {
         return Ok(());

@@ -24,7 +24,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     GovernanceError, Result,
-    stored::{self, answer},
+    stored::{self, json_response},
 };
 use constraint::{admits, admits_discovered};
 pub use constraint::{is_entra, is_published_by, may_constrain, other_version};
@@ -72,7 +72,7 @@ pub fn remove_keys(tx: &mut Tx, issuer: &str) -> Result {
 
 /// Records whether fetching an issuer's keys succeeded. `now` is in Unix seconds. Writes nothing if the recorded
 /// outcome is unchanged.
-pub fn note_outcome(tx: &mut Tx, issuer: &str, is_fetched: bool, now: i64) {
+pub fn record_fetch_outcome(tx: &mut Tx, issuer: &str, is_fetched: bool, now: i64) {
     let is_noted = tx.has(FAILURES, issuer.as_bytes());
     let exists = tx.has(tables::JWT_ISSUERS, issuer.as_bytes());
     if is_noted && (is_fetched || !exists) {
@@ -91,8 +91,14 @@ pub fn note_outcome(tx: &mut Tx, issuer: &str, is_fetched: bool, now: i64) {
 ///
 /// # Errors
 /// See [`set_keys`].
-pub fn refresh_keys(tx: &mut Tx, name: &str, checked_with: &Bundle, jwks: &Value, discovered: &str) -> Result<bool> {
-    if Bundle::of(tx, name)?.as_ref() != Some(checked_with) {
+pub fn refresh_keys(
+    tx: &mut Tx,
+    name: &str,
+    checked_with: &IssuerCaBundle,
+    jwks: &Value,
+    discovered: &str,
+) -> Result<bool> {
+    if IssuerCaBundle::for_issuer(tx, name)?.as_ref() != Some(checked_with) {
         return Ok(false);
     }
     set_keys_from(tx, name, jwks, Some(discovered)).map(|()| true)
@@ -100,18 +106,18 @@ pub fn refresh_keys(tx: &mut Tx, name: &str, checked_with: &Bundle, jwks: &Value
 
 /// The CA certificates that authenticate connections to a token issuer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Bundle {
+pub struct IssuerCaBundle {
     pub name: String,
     /// The CA certificates, in PEM.
     pub text: String,
 }
 
-impl Bundle {
+impl IssuerCaBundle {
     /// Returns an issuer's CA bundle, or `None` if the issuer does not have `auto_refresh` enabled.
     ///
     /// # Errors
     /// Returns [`GovernanceError::Stored`] if a record is invalid or the bundle is missing.
-    pub fn of(tx: &mut Tx, name: &str) -> Result<Option<Self>> {
+    pub fn for_issuer(tx: &mut Tx, name: &str) -> Result<Option<Self>> {
         let Some(issuer) = issuer(tx, name)?.filter(|issuer| issuer.auto_refresh) else {
             return Ok(None);
         };
@@ -193,7 +199,8 @@ impl KeyRecord {
 
 /// The serialised form of a key record, with fields in alphabetical order as in CCF.
 #[derive(Serialize, Deserialize)]
-struct Stored {
+#[serde(rename = "Stored")]
+struct StoredKeyRecord {
     #[serde(skip_serializing_if = "Option::is_none")]
     constraint: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -223,8 +230,8 @@ pub fn ca_cert_bundle(tx: &mut Tx, name: &str) -> Result<Option<String>> {
 /// # Errors
 /// [`GovernanceError::Stored`]
 pub fn key_records(value: &[u8]) -> Result<Vec<KeyRecord>> {
-    let list: Vec<Stored> = serde_json::from_slice(value).map_err(|why| GovernanceError::stored(KEYS, why))?;
-    let read = |Stored {
+    let list: Vec<StoredKeyRecord> = serde_json::from_slice(value).map_err(|why| GovernanceError::stored(KEYS, why))?;
+    let read = |StoredKeyRecord {
                     constraint,
                     discovered_issuer,
                     issuer,
@@ -245,7 +252,7 @@ pub fn key_records(value: &[u8]) -> Result<Vec<KeyRecord>> {
 }
 
 fn to_text(records: &[KeyRecord]) -> String {
-    let write = |key: &KeyRecord| Stored {
+    let write = |key: &KeyRecord| StoredKeyRecord {
         constraint: key.constraint.clone(),
         discovered_issuer: key.discovered_issuer.clone(),
         issuer: key.issuer.clone(),
@@ -280,7 +287,7 @@ pub fn issuers(tx: &mut Tx) -> Result<Output<TokenIssuers>, ApiError> {
             issuer.insert("audiences".into(), audiences);
         }
     }
-    Ok(answer(&TokenIssuers {
+    Ok(json_response(&TokenIssuers {
         ca_cert_bundles: stored::object(tx, tables::TLS_CA_CERT_BUNDLES, &plain)?,
         issuers,
         keys: stored::object(tx, KEYS, &describe_keys)?,

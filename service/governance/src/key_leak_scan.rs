@@ -7,7 +7,7 @@ use kv::{State, is_public};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::stored::{self, answer};
+use crate::stored::{self, json_response};
 
 /// Maximum number of records in a response. `cgs ledger verify` lists every record.
 const MAX_RECORDS: usize = 100;
@@ -46,7 +46,7 @@ pub fn private_keys(state: &State) -> Output<ExposedKeys> {
             form: exposed.form,
         })
     });
-    answer(&ExposedKeys {
+    json_response(&ExposedKeys {
         value: found.take(MAX_RECORDS).collect(),
     })
 }

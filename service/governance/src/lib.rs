@@ -35,7 +35,7 @@ mod stored;
 pub mod users;
 mod wait_counters;
 
-pub use context::{Issuer, NodeEffect, ServiceContext, StandIn};
+pub use context::{Issuer, NodeEffect, PlaceholderIssuer, ServiceContext};
 pub use error::{GovernanceError, Result};
 pub use protocol::tables::{OPEN_PROPOSALS, SERVICE_OPTIONS as OPTIONS_OF_SERVICE};
 pub use rekey::{rekey_at_restart, send_to_nodes};

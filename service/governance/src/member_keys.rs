@@ -13,7 +13,7 @@
 //! itself immediately, so an attacker who steals the signing key cannot lock the member out.
 //!
 //! If the spare key is lost, the signing key can nominate a successor, which becomes the spare key after
-//! [`SPARE_WAITS_DAYS`]. Any use of the current spare key in the meantime cancels the replacement. Time is taken from
+//! [`SPARE_KEY_WAIT_DAYS`]. Any use of the current spare key in the meantime cancels the replacement. Time is taken from
 //! members' signed requests, which the node accepts only if they are consistent with its clock.
 
 mod records;
@@ -23,28 +23,28 @@ use crypto::{Certificate, PublicKey, check_member_key, cose::Sign1, wrap};
 use handler::{ApiError, Output, Result, from_unique_json};
 use kv::Tx;
 use ledger::tables;
-pub use records::SPARE_WAITS_DAYS;
+pub use records::SPARE_KEY_WAIT_DAYS;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use crate::{
     GovernanceError, ServiceContext,
-    envelope::Signed,
+    envelope::SignedRequest,
     members::{self, RecoveryRole, Status},
     proposals::note_request,
     recovery_shares,
     service::{self, ServiceStatus},
     signed_times,
-    stored::{self, answer},
+    stored::{self, json_response},
     wait_counters,
 };
 use records::{DAY, SpareKeys, last_change, put, spare_keys};
 pub use records::{
-    KeyChange, MEMBER_CERTIFICATES, MEMBER_KEYS, NextSpareKey, RENEWED_MEMBERS, SigningRole, member_with, named,
-    replaced_by, sets_renewed_member,
+    KeyChange, MEMBER_CERTIFICATES, MEMBER_KEYS, NextSpareKey, RENEWED_MEMBERS, SigningRole, member_for_fingerprint,
+    replaced_by, resolve_member_id, sets_renewed_member,
 };
-pub(crate) use records::{awaits_date, spare_key, successor_waits};
+pub(crate) use records::{has_pending_spare_key, spare_key, successor_wait_seconds};
 
 /// Maximum time between signing and submitting a request that starts the waiting period for a lost spare key, in
 /// seconds.
@@ -54,7 +54,8 @@ const MAX_DELAY_SECONDS: i64 = 15 * 60;
 /// fields for each kind of change.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Subject {
+#[serde(rename = "Subject")]
+struct KeyChangeSubject {
     member_id: String,
     /// The service key's ID, which is the hex-encoded SHA-256 of the public key.
     service: String,
@@ -91,9 +92,9 @@ struct NewSpare {
 /// - 403 `NoRecoveryShare` if a member without a recovery key tries to set one.
 /// - 409 `KeyChangeMismatch` if the request is a replay or is for another service.
 /// - 409 `CertificateInUse`.
-pub fn renew(tx: &mut Tx, signed: &Signed, member_id: &str, context: &ServiceContext<'_>) -> Result<Output> {
+pub fn renew(tx: &mut Tx, signed: &SignedRequest, member_id: &str, context: &ServiceContext<'_>) -> Result<Output> {
     signed.check_signer(member_id)?;
-    let message = inner(&signed.payload)?;
+    let message = parse_inner_message(&signed.payload)?;
     let new: NewCertificate = read(&message)?;
     let certificate = Certificate::from_pem(&new.certificate).map_err(|why| invalid("certificate", why))?;
     check_canonical("certificate", &new.certificate, &certificate.to_pem())?;
@@ -134,19 +135,19 @@ pub fn renew(tx: &mut Tx, signed: &Signed, member_id: &str, context: &ServiceCon
         recovery_shares::issue(tx, context)?;
     }
     note_request(tx, signed)?;
-    Ok(answer(&MemberKeys::after(member_id, Some(record))).untyped())
+    Ok(json_response(&MemberKeys::from_last_change(member_id, Some(record))).untyped())
 }
 
 /// Handles `POST /gov/members/keys/{memberId}:spare`, in which a member registers a spare key. If the member already
 /// has a spare key, that key must sign the request. If the statement declares the spare key lost (`isLost`), the
-/// member's signing key can sign instead, and the new spare key takes effect after [`SPARE_WAITS_DAYS`].
+/// member's signing key can sign instead, and the new spare key takes effect after [`SPARE_KEY_WAIT_DAYS`].
 ///
 /// # Errors
 /// Returns the same 400 and 409 errors as [`renew`]. Returns 403 `SpareKeyRequired` if the member has a spare key that
 /// is not declared lost and the request was signed by another key.
-pub fn name_spare(tx: &mut Tx, signed: &Signed, member_id: &str) -> Result<Output> {
+pub fn set_spare_key(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<Output> {
     signed.check_signer(member_id)?;
-    let message = inner(&signed.payload)?;
+    let message = parse_inner_message(&signed.payload)?;
     let new: NewSpare = read(&message)?;
     let key = PublicKey::from_pem(&new.spare_key).map_err(|why| invalid("spareKey", why))?;
     check_canonical("spareKey", &new.spare_key, &key.to_pem())?;
@@ -170,7 +171,7 @@ pub fn name_spare(tx: &mut Tx, signed: &Signed, member_id: &str) -> Result<Outpu
     let (spare_key, next_spare_key) = match present {
         Some(present) => {
             let since = signed.created_at.max(signed_times::latest(tx)?);
-            let from = since.saturating_add(SPARE_WAITS_DAYS * DAY);
+            let from = since.saturating_add(SPARE_KEY_WAIT_DAYS * DAY);
             (
                 present,
                 Some(NextSpareKey {
@@ -194,7 +195,7 @@ pub fn name_spare(tx: &mut Tx, signed: &Signed, member_id: &str) -> Result<Outpu
         wait_counters::begin(tx, member_id);
     }
     note_request(tx, signed)?;
-    Ok(answer(&MemberKeys::after(member_id, Some(record))).untyped())
+    Ok(json_response(&MemberKeys::from_last_change(member_id, Some(record))).untyped())
 }
 
 /// Rejects a request to replace a lost spare key if it was signed long before submission, because the waiting period
@@ -202,8 +203,8 @@ pub fn name_spare(tx: &mut Tx, signed: &Signed, member_id: &str) -> Result<Outpu
 ///
 /// # Errors
 /// 400 `InvalidCreatedAt`
-pub fn check_date(signed: &Signed, now: i64) -> Result {
-    let new = inner(&signed.payload).and_then(|message| read::<NewSpare>(&message));
+pub fn check_date(signed: &SignedRequest, now: i64) -> Result {
+    let new = parse_inner_message(&signed.payload).and_then(|message| read::<NewSpare>(&message));
     if signed.created_at >= now.saturating_sub(MAX_DELAY_SECONDS) || !new.is_ok_and(|new| new.is_lost) {
         return Ok(());
     }
@@ -220,8 +221,8 @@ pub fn check_date(signed: &Signed, now: i64) -> Result {
 ///
 /// # Errors
 /// Returns 500 if a record is corrupt.
-pub fn is_known(tx: &mut Tx, signed: &Signed) -> Result<bool> {
-    let subject = inner(&signed.payload).and_then(|message| read::<Subject>(&message));
+pub fn is_known(tx: &mut Tx, signed: &SignedRequest) -> Result<bool> {
+    let subject = parse_inner_message(&signed.payload).and_then(|message| read::<KeyChangeSubject>(&message));
     let Ok(subject) = subject else { return Ok(true) };
     Ok(subject.change != next_change(tx, &signed.member_id)?)
 }
@@ -230,7 +231,7 @@ pub fn is_known(tx: &mut Tx, signed: &Signed) -> Result<bool> {
 /// checks.
 #[must_use]
 pub fn statement(payload: &[u8]) -> Option<(Vec<u8>, Option<Certificate>)> {
-    let message = inner(payload).ok()?;
+    let message = parse_inner_message(payload).ok()?;
     let new = read::<NewCertificate>(&message).ok();
     let certificate = new.and_then(|new| Certificate::from_pem(&new.certificate).ok());
     Some((message.payload()?.to_vec(), certificate))
@@ -245,7 +246,7 @@ pub fn list(tx: &mut Tx) -> Result<Output<AllMemberKeys>> {
     for (id, _) in members::all(tx)? {
         value.push(read_one(tx, &id)?);
     }
-    Ok(answer(&AllMemberKeys { value }))
+    Ok(json_response(&AllMemberKeys { value }))
 }
 
 /// Handles `GET /gov/members/keys/{memberId}`, which returns a member's latest key change. `member_id` can be the
@@ -255,14 +256,14 @@ pub fn list(tx: &mut Tx) -> Result<Output<AllMemberKeys>> {
 /// 400 `InvalidResourceName`, 404 `ResourceNotFound`.
 pub fn get(tx: &mut Tx, member_id: &str) -> Result<Output<MemberKeys>> {
     stored::check("member", member_id)?;
-    let id = named(tx, member_id);
+    let id = resolve_member_id(tx, member_id);
     if members::info(tx, &id)?.is_none() {
         return Err(ApiError::not_found(
             "ResourceNotFound",
             format!("Member m[{member_id}] does not exist."),
         ));
     }
-    Ok(answer(&read_one(tx, &id)?))
+    Ok(json_response(&read_one(tx, &id)?))
 }
 
 fn read_one(tx: &mut Tx, member_id: &str) -> Result<MemberKeys, GovernanceError> {
@@ -276,7 +277,7 @@ fn read_one(tx: &mut Tx, member_id: &str) -> Result<MemberKeys, GovernanceError>
     let written = tx.written(MEMBER_KEYS, member_id.as_bytes());
     Ok(MemberKeys {
         transaction_id: written.map(|written| written.to_string()),
-        ..MemberKeys::after(member_id, last)
+        ..MemberKeys::from_last_change(member_id, last)
     })
 }
 
@@ -313,7 +314,7 @@ pub struct AllMemberKeys {
 }
 
 impl MemberKeys {
-    fn after(member_id: &str, last: Option<KeyChange>) -> Self {
+    fn from_last_change(member_id: &str, last: Option<KeyChange>) -> Self {
         let none = Self {
             member_id: member_id.to_owned(),
             change: 0,
@@ -371,7 +372,7 @@ fn check_unused(tx: &mut Tx, fingerprint: &str) -> Result {
 
 /// Checks that the new key signed the statement, and that the statement is for this member's next key change on this
 /// service. Returns the change number.
-fn check_subject(tx: &mut Tx, message: &Sign1, signed: &Signed, key: &PublicKey) -> Result<u64> {
+fn check_subject(tx: &mut Tx, message: &Sign1, signed: &SignedRequest, key: &PublicKey) -> Result<u64> {
     let kind = message.text_header("ccf.gov.msg.type");
     if message.verify(key).is_err() || kind != Some(signed.msg_type.as_str()) {
         return Err(invalid(
@@ -379,7 +380,7 @@ fn check_subject(tx: &mut Tx, message: &Sign1, signed: &Signed, key: &PublicKey)
             "the payload must be signed by the new key and have the same message type as the request",
         ));
     }
-    let subject: Subject = read(message)?;
+    let subject: KeyChangeSubject = read(message)?;
     let service = service_id(tx)?;
     let change = next_change(tx, &signed.member_id)?;
     if subject.member_id == signed.member_id && subject.service == service && subject.change == change {
@@ -407,7 +408,7 @@ fn next_change(tx: &mut Tx, member_id: &str) -> Result<u64, GovernanceError> {
 }
 
 /// Parses the inner COSE_Sign1 message, which the new key signs.
-fn inner(payload: &[u8]) -> Result<Sign1> {
+fn parse_inner_message(payload: &[u8]) -> Result<Sign1> {
     Sign1::from_bytes(payload).map_err(|why| {
         invalid(
             "payload",

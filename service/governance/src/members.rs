@@ -15,7 +15,7 @@ use crate::{
     key_leak_scan::without_private_keys,
     member_keys,
     proposals::{self, Wait},
-    stored::{self, answer},
+    stored::{self, json_response},
 };
 pub use records::{MemberInfo, RecoveryRole, Status, all, info, recovery_role};
 
@@ -83,7 +83,7 @@ pub fn list(tx: &mut Tx) -> Result<Output<Members>> {
         .iter()
         .map(|(id, info)| describe(tx, id, info, &waits))
         .collect();
-    Ok(answer(&Members { value }))
+    Ok(json_response(&Members { value }))
 }
 
 /// Returns the pending removal of a member, if all other members have decided to remove it.
@@ -104,7 +104,7 @@ fn removal(member_id: &str, waits: &[(String, Wait)]) -> Option<Removal> {
 /// 400 `InvalidResourceName`, 404 `ResourceNotFound`.
 pub fn read(tx: &mut Tx, member_id: &str, with_contracts: bool) -> Result<Output<Member>> {
     stored::check("member", member_id)?;
-    let member_id = &member_keys::named(tx, member_id);
+    let member_id = &member_keys::resolve_member_id(tx, member_id);
     let Some(info) = info(tx, member_id)? else {
         return Err(ApiError::not_found(
             "ResourceNotFound",
@@ -116,7 +116,7 @@ pub fn read(tx: &mut Tx, member_id: &str, with_contracts: bool) -> Result<Output
     if with_contracts {
         member.contracts = Some(contracts_of(tx, member_id, &info)?);
     }
-    Ok(answer(&member))
+    Ok(json_response(&member))
 }
 
 fn contracts_of(tx: &mut Tx, member_id: &str, info: &MemberInfo) -> Result<ContractsOfMember, GovernanceError> {
@@ -129,7 +129,7 @@ fn contracts_of(tx: &mut Tx, member_id: &str, info: &MemberInfo) -> Result<Contr
         }
         match record.pointer("/terms/parties").and_then(Value::as_array) {
             Some(parties) if parties.iter().any(|party| party == member_id) => named.push(stored::lossy(&contract)),
-            None if info.decides() => of_all.push(stored::lossy(&contract)),
+            None if info.is_voting_member() => of_all.push(stored::lossy(&contract)),
             _ => {}
         }
     }

@@ -15,7 +15,7 @@ use serde_json::{Map, Value, json};
 use crate::{
     GovernanceError, Result,
     join::{self, CLAIMS},
-    stored::{self, answer},
+    stored::{self, json_response},
 };
 
 /// A node.
@@ -56,7 +56,7 @@ pub fn list(tx: &mut Tx) -> Result<Output<Nodes>, ApiError> {
         let info = stored::parse(tables::NODES_INFO, &record)?;
         value.push(describe(tx, &stored::lossy(&id), &info));
     }
-    Ok(answer(&Nodes { value }))
+    Ok(json_response(&Nodes { value }))
 }
 
 /// Handles `GET /gov/service/nodes/{nodeId}`.
@@ -72,7 +72,7 @@ pub fn read(tx: &mut Tx, node_id: &str) -> Result<Output<Node>, ApiError> {
             format!("Node n[{node_id}] does not exist."),
         ));
     };
-    Ok(answer(&describe(tx, node_id, &info)))
+    Ok(json_response(&describe(tx, node_id, &info)))
 }
 
 /// Handles `DELETE /node/network/nodes/{nodeId}`, which removes the records of a node whose retirement has been
@@ -98,7 +98,7 @@ pub fn remove(tx: &mut Tx, node_id: &str) -> Result<Output<bool>, ApiError> {
     if tx.has(CLAIMS, node_id.as_bytes()) {
         tx.remove(CLAIMS, node_id.to_owned());
     }
-    Ok(answer(&true))
+    Ok(json_response(&true))
 }
 
 /// Marks retired nodes as having permanently left the cluster, so that their records can be removed. Nodes that are not
@@ -281,21 +281,21 @@ struct VirtualPolicy {
 /// Returns 500 if a record is corrupt.
 pub fn join_policy(tx: &mut Tx) -> Result<Output<JoinPolicy>, ApiError> {
     let plain = |record: Value| record;
-    Ok(answer(&JoinPolicy {
+    Ok(json_response(&JoinPolicy {
         sgx: SgxPolicy {
-            measurements: allowed(tx, tables::NODES_CODE_IDS),
+            measurements: allowed_to_join(tx, tables::NODES_CODE_IDS),
         },
         snp: SnpPolicy {
             host_data: stored::object(tx, tables::NODES_SNP_HOST_DATA, &plain)?,
             join_program: join::join_program(tx)?,
-            measurements: allowed(tx, tables::NODES_SNP_MEASUREMENTS),
+            measurements: allowed_to_join(tx, tables::NODES_SNP_MEASUREMENTS),
             signed_host_data: Some(signed_host_data(tx)?).filter(|signed| !signed.is_empty()),
             tcb_versions: stored::object(tx, tables::NODES_SNP_TCB_VERSIONS, &plain)?,
             uvm_endorsements: stored::object(tx, tables::NODES_SNP_UVM_ENDORSEMENTS, &plain)?,
         },
         unprotected: VirtualPolicy {
             host_data: keys(tx, tables::NODES_VIRTUAL_HOST_DATA),
-            measurements: allowed(tx, tables::NODES_VIRTUAL_MEASUREMENTS),
+            measurements: allowed_to_join(tx, tables::NODES_VIRTUAL_MEASUREMENTS),
         },
     }))
 }
@@ -322,7 +322,7 @@ fn keys(tx: &mut Tx, table: &'static str) -> Vec<String> {
 }
 
 /// Returns the keys in `table` whose value is `AllowedToJoin`.
-fn allowed(tx: &mut Tx, table: &'static str) -> Vec<String> {
+fn allowed_to_join(tx: &mut Tx, table: &'static str) -> Vec<String> {
     let entries = tx.entries(table);
     entries
         .iter()

@@ -25,20 +25,20 @@ use serde_json::{Map, Value};
 
 use crate::{
     NodeEffect,
-    envelope::Signed,
+    envelope::SignedRequest,
     member_keys, signed_times,
-    stored::{self, answer},
+    stored::{self, json_response},
 };
 pub use ballots::{check_quota as check_ballot_quota, is_known as is_known_ballot, submit as submit_ballot};
-pub use create::{Validated, check_numbers, create, validate};
+pub use create::{ValidatedProposal, check_numbers, create, validate};
 pub use preview::{Viewer, preview};
-pub(crate) use records::about;
 use records::not_found;
+pub(crate) use records::open_ids_for_subject;
 pub use records::{ProposalInfo, ProposalState, ScriptFailure, open_ids};
 pub use replay::check as check_new;
 pub use resolve::resolve_again;
 pub use waits::{WAITS, Wait, due, running as running_waits};
-pub(crate) use waits::{leaving, note_request};
+pub(crate) use waits::{members_pending_removal, note_request};
 
 /// The outcome of handling a governance request.
 #[derive(Debug, Clone, PartialEq)]
@@ -50,13 +50,13 @@ pub struct DecidedRequest {
 }
 
 /// Records a member's latest signed request in `cose_history`, as CCF does.
-fn record_history(tx: &mut Tx, signed: &Signed) {
+fn record_history(tx: &mut Tx, signed: &SignedRequest) {
     use base64::prelude::*;
     signed_times::put_history(tx, &signed.member_id, BASE64_STANDARD.encode(&signed.raw));
 }
 
 /// Checks that the proposal ID in the request path matches the ID in the signed header.
-fn check_signed_id(signed: &Signed, proposal_id: &str) -> Result {
+fn check_signed_id(signed: &SignedRequest, proposal_id: &str) -> Result {
     stored::check("proposal", proposal_id)?;
     if signed.proposal_id.as_deref() == Some(proposal_id) {
         return Ok(());
@@ -71,7 +71,7 @@ fn check_signed_id(signed: &Signed, proposal_id: &str) -> Result {
 ///
 /// # Errors
 /// Returns 500 if the proposal's record is corrupt.
-pub fn is_open(tx: &mut Tx, signed: &Signed) -> Result<bool> {
+pub fn is_open(tx: &mut Tx, signed: &SignedRequest) -> Result<bool> {
     let info = ProposalInfo::read(tx, signed.proposal_id.as_deref().unwrap_or_default())?;
     Ok(info.is_some_and(|info| info.state == ProposalState::Open))
 }
@@ -82,7 +82,7 @@ pub fn is_open(tx: &mut Tx, signed: &Signed) -> Result<bool> {
 /// # Errors
 /// 400 `InvalidResourceName`, 404 `ProposalNotFound` (D6), 403 `AuthorizationFailed` if the signer is not the proposer,
 /// 400 `ProposalNotOpen`.
-pub fn withdraw(tx: &mut Tx, signed: &Signed, proposal_id: &str) -> Result<Output> {
+pub fn withdraw(tx: &mut Tx, signed: &SignedRequest, proposal_id: &str) -> Result<Output> {
     check_signed_id(signed, proposal_id)?;
     let mut info = ProposalInfo::existing(tx, proposal_id)?;
     if info.proposer_id != signed.member_id {
@@ -103,12 +103,12 @@ pub fn withdraw(tx: &mut Tx, signed: &Signed, proposal_id: &str) -> Result<Outpu
         state => {
             let message = format!(
                 "Proposal {proposal_id} is currently in state {} and cannot be withdrawn.",
-                state.lower()
+                state.lowercase_name()
             );
             return Err(ApiError::bad_request("ProposalNotOpen", message));
         }
     }
-    Ok(info.answer(proposal_id).untyped())
+    Ok(info.to_response(proposal_id).untyped())
 }
 
 impl ProposalInfo {
@@ -125,8 +125,8 @@ impl ProposalInfo {
         }
     }
 
-    fn answer(&self, proposal_id: &str) -> Output<Proposal> {
-        answer(&self.describe(proposal_id))
+    fn to_response(&self, proposal_id: &str) -> Output<Proposal> {
+        json_response(&self.describe(proposal_id))
     }
 }
 
@@ -166,7 +166,7 @@ fn rewrite(tx: &mut Tx, proposal_id: &str) {
     }
 }
 
-fn text(tx: &mut Tx, proposal_id: &str) -> Result<String> {
+fn proposal_text(tx: &mut Tx, proposal_id: &str) -> Result<String> {
     stored::text(tx, tables::PROPOSALS, proposal_id.as_bytes()).ok_or_else(|| not_found(proposal_id))
 }
 
@@ -180,7 +180,7 @@ pub fn list(tx: &mut Tx) -> Result<Output<Proposals>> {
         let info: ProposalInfo = stored::parse(tables::PROPOSALS_INFO, &record)?;
         value.push(info.describe(&stored::lossy(&id)));
     }
-    Ok(answer(&Proposals { value }))
+    Ok(json_response(&Proposals { value }))
 }
 
 /// Handles `GET /gov/members/proposals/{proposalId}`.
@@ -190,7 +190,7 @@ pub fn list(tx: &mut Tx) -> Result<Output<Proposals>> {
 pub fn get(tx: &mut Tx, proposal_id: &str) -> Result<Output<Proposal>> {
     stored::check("proposal", proposal_id)?;
     let info = ProposalInfo::existing(tx, proposal_id)?;
-    Ok(info.answer(proposal_id))
+    Ok(info.to_response(proposal_id))
 }
 
 /// Handles `GET /gov/members/proposals/{proposalId}/actions`, which returns the proposal exactly as it was signed.
@@ -218,7 +218,7 @@ pub fn ballot(tx: &mut Tx, proposal_id: &str, member_id: &str) -> Result<Output>
             format!("Proposal {proposal_id} does not exist."),
         ));
     };
-    let Some(ballot) = info.ballots.get(&member_keys::named(tx, member_id)) else {
+    let Some(ballot) = info.ballots.get(&member_keys::resolve_member_id(tx, member_id)) else {
         let message = format!("Member m[{member_id}] has not voted for proposal {proposal_id}.");
         return Err(ApiError::not_found("VoteNotFound", message));
     };
@@ -232,7 +232,7 @@ pub fn ballot(tx: &mut Tx, proposal_id: &str, member_id: &str) -> Result<Output>
 /// 404 `ProposalNotFound`.
 pub fn classic(tx: &mut Tx, proposal_id: &str) -> Result<Output<Map<String, Value>>> {
     let record: Option<Map<String, Value>> = stored::json(tx, tables::PROPOSALS_INFO, proposal_id.as_bytes())?;
-    Ok(answer(&record.ok_or_else(|| not_found(proposal_id))?))
+    Ok(json_response(&record.ok_or_else(|| not_found(proposal_id))?))
 }
 
 #[cfg(test)]

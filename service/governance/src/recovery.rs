@@ -32,13 +32,13 @@ use crate::{
     recovery_shares, resume,
     secret_chain::{HISTORICAL, last_rekey},
     service::{self, ServiceInfo, ServiceStatus},
-    stored::{self, answer, put_single, sorted_text},
+    stored::{self, json_response, put_single, sorted_text},
 };
 pub use protocol::tables::{RECOVERIES, RECOVERY_CONFIRMATIONS as CONFIRMATIONS, UNCONFIRMED_RECOVERY as UNCONFIRMED};
-pub use rehearsal::{REHEARSALS, Rehearsal, Rehearsed, is_known_rehearsal, rehearse, valid_rehearsal};
+pub use rehearsal::{REHEARSALS, RecoveryDrillResponse, Rehearsal, is_known_rehearsal, rehearse, valid_rehearsal};
 pub(crate) use rollback::record_statement;
-pub use submit::{Submitted, SubmittedShare, submit_share};
-pub(crate) use submit::{is_same, keep as keep_request};
+pub use submit::{ShareSubmission, SubmittedShare, submit_share};
+pub(crate) use submit::{is_same_certificate, store_opening_request as keep_request};
 
 pub(crate) use acknowledgements::{confirm, note_ballot};
 
@@ -70,12 +70,12 @@ pub fn encrypted_share(tx: &mut Tx, member_id: &str) -> Result<Output<EncryptedS
         return Err(ApiError::internal("Failed to retrieve current recovery shares info"));
     };
     let record = RecoveryShares::from_json(&stored).map_err(ApiError::internal)?;
-    let member_id = &member_keys::named(tx, member_id);
+    let member_id = &member_keys::resolve_member_id(tx, member_id);
     let Some(share) = record.encrypted_shares.get(member_id) else {
         let message = format!("Recovery share not found for member m[{member_id}].");
         return Err(ApiError::not_found("ResourceNotFound", message));
     };
-    Ok(answer(&EncryptedShare {
+    Ok(json_response(&EncryptedShare {
         encrypted_share: share.clone(),
         member_id: member_id.clone(),
     }))
@@ -238,10 +238,10 @@ pub fn complete(tx: &mut Tx, input: &CompleteInput<'_>) -> Result {
             why: "a recovery can only be completed while the service is waiting for recovery shares",
         });
     }
-    let created = created(&info)?;
+    let created = creation_tx_id(&info)?;
     let (earlier, latest) = last_two(input.secrets, created)?;
     for member in submit::members(tx) {
-        acknowledgements::end_absence(tx, &member);
+        acknowledgements::record_participation(tx, &member);
     }
     submit::clear(tx);
     let iv = hmac_sha256(input.share_seed, IV_LABEL)
@@ -255,7 +255,7 @@ pub fn complete(tx: &mut Tx, input: &CompleteInput<'_>) -> Result {
     };
     tx.put(HISTORICAL, UNIT_KEY.to_vec(), chain.to_json()?);
     recovery_shares::issue_for(tx, latest.key(), input.share_seed)?;
-    let endorsement = endorsement::of_earlier_identity(tx, created, input)?;
+    let endorsement = endorsement::endorse_previous_identity(tx, created, input)?;
     tx.put(
         tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT,
         UNIT_KEY.to_vec(),
@@ -271,7 +271,7 @@ pub fn complete(tx: &mut Tx, input: &CompleteInput<'_>) -> Result {
 }
 
 /// Returns the ID of the recovered service's first transaction.
-fn created(info: &ServiceInfo) -> Result<TxId> {
+fn creation_tx_id(info: &ServiceInfo) -> Result<TxId> {
     let created = info
         .current_service_create_txid
         .as_deref()
@@ -297,13 +297,13 @@ pub(crate) fn accept_shares(tx: &mut Tx, info: ServiceInfo, previous: Option<&st
     let (Some(earlier), Some(previous)) = (earlier, previous) else {
         return Err(GovernanceError::BothIdentities);
     };
-    if !is_same(&earlier, previous) {
+    if !is_same_certificate(&earlier, previous) {
         return Err(GovernanceError::EarlierIdentity {
             earlier,
             proposed: previous.into(),
         });
     }
-    if !is_same(next, &info.cert) {
+    if !is_same_certificate(next, &info.cert) {
         return Err(GovernanceError::NextIdentity {
             next: next.into(),
             current: info.cert,
@@ -352,7 +352,7 @@ pub fn status(tx: &mut Tx) -> Result<Value> {
     recoveries.sort_by_key(|(number, _)| *number);
     for (number, record) in &mut recoveries {
         record.insert("recovery".into(), (*number).into());
-        record.insert("requests".into(), submit::of_recovery(tx, *number)?.into());
+        record.insert("requests".into(), submit::requests_for_recovery(tx, *number)?.into());
     }
     if service::status(tx)? == ServiceStatus::WaitingForRecoveryShares
         && let Some((_, current)) = recoveries.last_mut()
@@ -361,7 +361,7 @@ pub fn status(tx: &mut Tx) -> Result<Value> {
     }
     let recoveries: Vec<Value> = recoveries.into_iter().map(|(_, record)| record.into()).collect();
     let mut status = json!({ "recoveries": recoveries });
-    let rehearsals = rehearsal::all(tx)?;
+    let rehearsals = rehearsal::last_drill_times(tx)?;
     if let Some(status) = status.as_object_mut().filter(|_| !rehearsals.is_empty()) {
         status.insert("rehearsals".into(), json!(rehearsals));
     }
@@ -371,7 +371,7 @@ pub fn status(tx: &mut Tx) -> Result<Value> {
 /// Describes the shares in the current recovery: how many are needed, which members hold a share, which members' shares
 /// are sufficient on their own, and which members have submitted their shares.
 fn shares(tx: &mut Tx) -> Result<Value> {
-    let holders: Vec<String> = submit::issued(tx)?.encrypted_shares.into_keys().collect();
+    let holders: Vec<String> = submit::issued_shares(tx)?.encrypted_shares.into_keys().collect();
     let mut owners = Vec::new();
     for id in &holders {
         let role = members::info(tx, id)?.and_then(|info| info.recovery_role);

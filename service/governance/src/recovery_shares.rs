@@ -37,8 +37,8 @@ pub(crate) fn issue(tx: &mut Tx, context: &ServiceContext<'_>) -> Result {
 }
 
 /// Reissues the recovery shares after another share holder becomes active, which may also raise the recovery threshold.
-pub(crate) fn issue_to_more(tx: &mut Tx, context: &ServiceContext<'_>) -> Result {
-    let holders = Holders::of(tx)?.participants.len();
+pub(crate) fn reissue_for_new_holder(tx: &mut Tx, context: &ServiceContext<'_>) -> Result {
+    let holders = ShareHolders::load(tx)?.participants.len();
     service::raise_threshold(tx, holders)?;
     issue(tx, context)
 }
@@ -46,7 +46,7 @@ pub(crate) fn issue_to_more(tx: &mut Tx, context: &ServiceContext<'_>) -> Result
 /// Issues new recovery shares that protect the ledger secret `latest`, and records their digests. `share_seed` must not
 /// be reused in another transaction.
 pub(crate) fn issue_for(tx: &mut Tx, latest: &AesKey, share_seed: &[u8; 32]) -> Result {
-    let holders = Holders::of(tx)?;
+    let holders = ShareHolders::load(tx)?;
     let threshold = holders.threshold(service::recovery_threshold(tx)?);
     let (secret, shares) = ledger::shares::split(&seed(latest, share_seed), threshold, holders.participants.len())?;
     let mut encrypted = BTreeMap::new();
@@ -110,7 +110,7 @@ pub(crate) fn check(tx: &mut Tx) -> Result {
     if service::status(tx)? == ServiceStatus::Opening {
         return Ok(());
     }
-    let holders = Holders::of(tx)?;
+    let holders = ShareHolders::load(tx)?;
     let threshold = holders.threshold(service::recovery_threshold(tx)?);
     // Do a dry run with a dummy secret.
     ledger::shares::split(&[0; 32], threshold, holders.participants.len())?;
@@ -129,13 +129,13 @@ fn seed(latest: &AesKey, share_seed: &[u8; 32]) -> Zeroizing<[u8; 32]> {
 
 /// The IDs and encryption keys of the active recovery members, ordered by ID.
 #[derive(Default)]
-struct Holders {
+struct ShareHolders {
     participants: Vec<(String, String)>,
     owners: Vec<(String, String)>,
 }
 
-impl Holders {
-    fn of(tx: &mut Tx) -> Result<Self> {
+impl ShareHolders {
+    fn load(tx: &mut Tx) -> Result<Self> {
         let mut holders = Self::default();
         for (id, info) in members::all(tx)? {
             let role = members::recovery_role(tx, &id, &info);

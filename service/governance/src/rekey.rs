@@ -41,7 +41,7 @@ pub(crate) fn rekey(tx: &mut Tx, context: &ServiceContext<'_>) -> Result<Vec<Nod
     if is_rekeyed(tx) {
         return Ok(Vec::new());
     }
-    introduce(tx, context)?;
+    write_chain_record(tx, context)?;
     issue(tx, context)?;
     Ok(vec![NodeEffect::Rekey(context.next_secret.clone())])
 }
@@ -51,14 +51,14 @@ pub(crate) fn rekey(tx: &mut Tx, context: &ServiceContext<'_>) -> Result<Vec<Nod
 /// # Errors
 /// Fails if a stored record is invalid or the recovery shares cannot be issued.
 pub fn rekey_at_restart(tx: &mut Tx, context: &ServiceContext<'_>) -> Result {
-    introduce(tx, context)?;
+    write_chain_record(tx, context)?;
     if service::status(tx)? == ServiceStatus::Open {
         issue(tx, context)?;
     }
     Ok(())
 }
 
-fn introduce(tx: &mut Tx, context: &ServiceContext<'_>) -> Result {
+fn write_chain_record(tx: &mut Tx, context: &ServiceContext<'_>) -> Result {
     let previous = context.ledger_secret;
     let next = context.next_secret;
     let stored = last_rekey(tx);

@@ -27,17 +27,17 @@ use serde_json::{Value, json};
 
 use crate::{
     GovernanceError, Result,
-    envelope::Signed,
+    envelope::SignedRequest,
     members, nodes,
     proposals::{self, note_request},
-    stored::{self, answer},
+    stored::{self, json_response},
 };
 
 /// Field of a `nodes.info` record that states whether the node keeps its encryption key for ledger secrets across
 /// restarts.
-pub const KEEPS_KEY: &str = "keeps_encryption_key";
+pub const KEEPS_KEY_FIELD: &str = "keeps_encryption_key";
 /// Field of a [`RESUMES`] record that holds the new ledger secret, encrypted with the previous secret.
-pub const CARRIED: &str = "carriedSecret";
+pub const CARRIED_SECRET_FIELD: &str = "carriedSecret";
 
 /// A member's pending or completed restart confirmation, as stored in [`RESUME_WITNESSES`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,7 +60,7 @@ pub struct Confirmations {
 
 /// The result of handling a member's restart confirmation.
 #[derive(Debug, PartialEq)]
-pub struct Witnessed {
+pub struct WitnessOutcome {
     /// The HTTP response, which lists the members that have signed and the members that still must sign.
     pub output: Output,
     /// Whether this was the last signature that the service was waiting for.
@@ -92,7 +92,7 @@ pub fn begin(tx: &mut Tx, counter: u64) -> Result<usize> {
     clear(tx);
     let members: Vec<_> = members::all(tx)?
         .into_iter()
-        .filter(|(_, info)| info.decides())
+        .filter(|(_, info)| info.is_voting_member())
         .collect();
     for (id, _) in &members {
         put(tx, id, &Witness { counter, request: None });
@@ -108,7 +108,7 @@ pub fn begin(tx: &mut Tx, counter: u64) -> Result<usize> {
 /// - 400 `InvalidInput`.
 /// - 400 `ResumeMismatch` if the statement is about another restart.
 /// - 403 `ServiceNotResuming` if this member does not need to sign.
-pub fn witness(tx: &mut Tx, signed: &Signed, member_id: &str) -> Result<Witnessed, ApiError> {
+pub fn witness(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<WitnessOutcome, ApiError> {
     signed.check_signer(member_id)?;
     let row: Option<Witness> = stored::json(tx, RESUME_WITNESSES, member_id.as_bytes())?;
     let is_missing = missing(tx)?.iter().any(|missing| missing == member_id);
@@ -133,8 +133,8 @@ pub fn witness(tx: &mut Tx, signed: &Signed, member_id: &str) -> Result<Witnesse
         awaited: missing(tx)?,
         signed: signers(tx)?,
     };
-    Ok(Witnessed {
-        output: answer(&confirmations).untyped(),
+    Ok(WitnessOutcome {
+        output: json_response(&confirmations).untyped(),
         completed,
     })
 }
@@ -144,7 +144,7 @@ pub fn witness(tx: &mut Tx, signed: &Signed, member_id: &str) -> Result<Witnesse
 ///
 /// # Errors
 /// Returns 500 if a record is corrupt.
-pub fn is_known(tx: &mut Tx, signed: &Signed) -> Result<bool, ApiError> {
+pub fn is_known(tx: &mut Tx, signed: &SignedRequest) -> Result<bool, ApiError> {
     let row: Option<Witness> = stored::json(tx, RESUME_WITNESSES, signed.member_id.as_bytes())?;
     let Some(row) = row.filter(|row| row.request.is_none()) else {
         return Ok(true);
@@ -160,7 +160,7 @@ pub fn is_known(tx: &mut Tx, signed: &Signed) -> Result<bool, ApiError> {
 pub fn awaited(tx: &mut Tx) -> Result<Vec<String>> {
     let mut awaited = missing(tx)?;
     if !awaited.is_empty() {
-        let leaving = proposals::leaving(tx)?;
+        let leaving = proposals::members_pending_removal(tx)?;
         awaited.retain(|member| !leaving.contains(member));
     }
     Ok(awaited)
@@ -171,7 +171,7 @@ pub fn awaited(tx: &mut Tx) -> Result<Vec<String>> {
 fn missing(tx: &mut Tx) -> Result<Vec<String>> {
     let mut missing = Vec::new();
     for (id, _) in rows(tx)?.into_iter().filter(|(_, row)| row.request.is_none()) {
-        if members::info(tx, &id)?.is_some_and(|info| info.decides()) {
+        if members::info(tx, &id)?.is_some_and(|info| info.is_voting_member()) {
             missing.push(id);
         }
     }
@@ -205,16 +205,18 @@ pub fn check(tx: &mut Tx) -> Result<(), ApiError> {
 ///
 /// # Errors
 /// Fails if a node's record is invalid.
-pub fn carry_secret(tx: &mut Tx, previous: &Secret, next: &AesKey) -> Result<Option<String>> {
+pub fn encrypt_carried_secret(tx: &mut Tx, previous: &Secret, next: &AesKey) -> Result<Option<String>> {
     let trusted = nodes::with_status(tx, "Trusted")?;
-    let keeps_key = |(_, info): &(String, Value)| info.get(KEEPS_KEY) == Some(&Value::Bool(true));
+    let keeps_key = |(_, info): &(String, Value)| info.get(KEEPS_KEY_FIELD) == Some(&Value::Bool(true));
     if trusted.iter().all(keeps_key) {
         return Ok(None);
     }
     let seal = || {
-        previous
-            .key()
-            .seal_blob(crypto::random_bytes()?, CARRIED.as_bytes(), next.as_bytes())
+        previous.key().seal_blob(
+            crypto::random_bytes()?,
+            CARRIED_SECRET_FIELD.as_bytes(),
+            next.as_bytes(),
+        )
     };
     let blob = seal().map_err(LedgerError::from)?;
     Ok(Some(BASE64_STANDARD.encode(blob)))
@@ -225,7 +227,7 @@ pub fn carry_secret(tx: &mut Tx, previous: &Secret, next: &AesKey) -> Result<Opt
 ///
 /// # Errors
 /// Fails if the record is corrupt or the previous secret is unknown.
-pub fn carried_secret(writes: &WriteSet, known: &LedgerSecrets) -> Result<Option<AesKey>, LedgerError> {
+pub fn decrypt_carried_secret(writes: &WriteSet, known: &LedgerSecrets) -> Result<Option<AesKey>, LedgerError> {
     let malformed = |why: &str| LedgerError::Malformed {
         field: RESUMES,
         reason: why.to_owned(),
@@ -236,13 +238,13 @@ pub fn carried_secret(writes: &WriteSet, known: &LedgerSecrets) -> Result<Option
     let record = record
         .and_then(|record| serde_json::from_slice::<Value>(&record).ok())
         .unwrap_or_default();
-    let Some(carried) = record.text(CARRIED) else {
+    let Some(carried) = record.text(CARRIED_SECRET_FIELD) else {
         return Ok(None);
     };
     let blob = BASE64_STANDARD
         .decode(carried)
         .map_err(|_| malformed("the secret is not valid base64"))?;
-    let open = |secret: &Secret| secret.key().open_blob(CARRIED.as_bytes(), &blob).ok();
+    let open = |secret: &Secret| secret.key().open_blob(CARRIED_SECRET_FIELD.as_bytes(), &blob).ok();
     let plain = known.iter().collect::<Vec<_>>().into_iter().rev().find_map(open);
     let plain = plain.ok_or_else(|| malformed("the next ledger secret cannot be decrypted with any known secret"))?;
     let bytes = plain

@@ -24,7 +24,7 @@ pub fn add(tx: &mut Tx, seconds: i64) -> Result {
         let decision = decisions.iter().find(|(proposal, _)| *proposal == id);
         let needed = match decision {
             Some((_, wait)) => Some(wait.seconds()),
-            None => member_keys::successor_waits(tx, &id)?,
+            None => member_keys::successor_wait_seconds(tx, &id)?,
         };
         let ran = since(tx, &id)?.unwrap_or_default();
         match needed {

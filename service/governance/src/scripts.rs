@@ -18,7 +18,7 @@ use serde_json::Value;
 use crate::{
     OPEN_SUBJECTS, ServiceContext,
     context::{Issuer, issue_certificate},
-    envelope::Signed,
+    envelope::SignedRequest,
     proposals::{self, ScriptFailure},
     service, stored,
 };
@@ -31,14 +31,14 @@ const CONSTITUTION_MODULE: &str = "public:ccf.gov.constitution[0]";
 const JOIN_PROGRAM_MODULE: &str = "node_join_policy";
 
 /// Prefix of the tables that governance scripts may read, and that `apply` may also write.
-const GOVERNANCE: &str = "public:ccf.gov.";
+const GOVERNANCE_PREFIX: &str = "public:ccf.gov.";
 
 /// Prefix of the internal tables, which governance scripts may read but not write.
-const INTERNAL: &str = "public:ccf.internal.";
+const INTERNAL_PREFIX: &str = "public:ccf.internal.";
 
 /// Prefixes of the public tables reserved for CCF's and this service's own records. Apart from the governance tables,
 /// scripts must not write to them.
-const RESERVED: [&str; 2] = ["public:ccf.", "public:cgs."];
+const RESERVED_PREFIXES: [&str; 2] = ["public:ccf.", "public:cgs."];
 
 /// Value of `Retry-After` when all script hosts are busy.
 const BUSY_RETRY_SECONDS: &str = "1";
@@ -127,7 +127,7 @@ impl Scripts<'_> {
         let module = (JOIN_PROGRAM_MODULE.to_owned(), program.into());
         match self.run(tx, request, module, "apply", vec![statements], None) {
             Ok(outcome) => Ok(Ok(outcome.value)),
-            Err(fault) => Ok(Err(fault.failure_of("the program")?.reason)),
+            Err(fault) => Ok(Err(fault.into_failure("the program")?.reason)),
         }
     }
 
@@ -196,7 +196,7 @@ pub(crate) enum ScriptFault {
 impl ScriptFault {
     /// Converts the fault into a script failure attributed to `module`, or returns an API error if the service itself
     /// failed.
-    pub(crate) fn failure_of(self, module: &str) -> Result<ScriptFailure> {
+    pub(crate) fn into_failure(self, module: &str) -> Result<ScriptFailure> {
         match self {
             Self::Script(failure) | Self::Limit(failure) => Ok(failure),
             Self::Unusable(why) => Ok(ScriptFailure {
@@ -233,8 +233,8 @@ fn busy(error: &ScriptError) -> ApiError {
 /// The table permissions are checked again here, so that the sandbox is not the only defence for the service's records.
 pub(crate) fn put_writes(tx: &mut Tx, writes: Vec<TableWrite>) -> Result<(), ScriptFault> {
     for TableWrite { table, key, value } in writes {
-        let reserved = RESERVED.iter().any(|prefix| table.starts_with(prefix));
-        if !kv::is_public(&table) || (reserved && !table.starts_with(GOVERNANCE)) {
+        let reserved = RESERVED_PREFIXES.iter().any(|prefix| table.starts_with(prefix));
+        if !kv::is_public(&table) || (reserved && !table.starts_with(GOVERNANCE_PREFIX)) {
             let reason = format!("TypeError: Cannot write to table {table}, which is written by the service only.");
             return Err(ScriptFault::Script(ScriptFailure { reason, trace: None }));
         }
@@ -254,7 +254,7 @@ struct TxTables<'a> {
 }
 
 fn is_readable(table: &str) -> bool {
-    table.starts_with(GOVERNANCE) || table.starts_with(INTERNAL)
+    table.starts_with(GOVERNANCE_PREFIX) || table.starts_with(INTERNAL_PREFIX)
 }
 
 impl TxTables<'_> {
@@ -262,7 +262,7 @@ impl TxTables<'_> {
         if key == UNIT_KEY {
             return Some(b"true".to_vec());
         }
-        let ids = proposals::about(self.tx, std::str::from_utf8(key).ok()?).ok()?;
+        let ids = proposals::open_ids_for_subject(self.tx, std::str::from_utf8(key).ok()?).ok()?;
         Some(Value::from(ids).to_string().into_bytes())
     }
 }
@@ -342,7 +342,7 @@ pub fn script_budget(tx: &mut Tx, base: Duration) -> Budget {
 ///
 /// # Errors
 /// Returns 500 if the function fails, or 503 if no script host is available.
-pub fn features(tx: &mut Tx, signed: &Signed, scripts: &mut Scripts<'_>) -> Result<Option<Value>> {
+pub fn features(tx: &mut Tx, signed: &SignedRequest, scripts: &mut Scripts<'_>) -> Result<Option<Value>> {
     let request = ScriptRequest {
         member_id: &signed.member_id,
         created_at: signed.created_at,
@@ -423,7 +423,7 @@ mod tests {
         }
     }
 
-    fn with(options: &str) -> Tx {
+    fn tx_with_options(options: &str) -> Tx {
         let mut tx = Tx::new(State::default());
         tx.put(tables::JS_RUNTIME_OPTIONS, UNIT_KEY.to_vec(), options.to_owned());
         tx
@@ -434,16 +434,16 @@ mod tests {
         let options = json!({
             "max_heap_bytes": 200 << 20, "max_stack_bytes": 1, "max_execution_time_ms": 2000, "return_exception_details": true
         });
-        let limits = limits(&mut with(&options.to_string()));
+        let limits = limits(&mut tx_with_options(&options.to_string()));
         assert_eq!(limits, RuntimeLimits::clamped(200 << 20, 0, 2000));
         let base = Duration::from_millis(1000);
-        let budget = |options: &str| script_budget(&mut with(options), base).remaining();
+        let budget = |options: &str| script_budget(&mut tx_with_options(options), base).remaining();
         assert_eq!(budget(&options.to_string()), Duration::from_secs(2));
         assert_eq!(budget(r#"{"max_execution_time_ms":1}"#), base);
         assert_eq!(budget(r#"{"max_execution_time_ms":1000000}"#), Duration::from_secs(5));
         let longer = Duration::from_secs(3);
         assert_eq!(
-            script_budget(&mut with(&options.to_string()), longer).remaining(),
+            script_budget(&mut tx_with_options(&options.to_string()), longer).remaining(),
             longer
         );
         assert_eq!(
@@ -466,7 +466,7 @@ mod tests {
             r#"{"max_heap_bytes":"x"}"#,
             "\u{1}",
         ] {
-            assert_eq!(limits(&mut with(options)), RuntimeLimits::BASE, "{options}");
+            assert_eq!(limits(&mut tx_with_options(options)), RuntimeLimits::BASE, "{options}");
         }
     }
 }

@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     GovernanceError, Result,
-    stored::{self, answer},
+    stored::{self, json_response},
 };
 
 /// Default maximum validity of node and service certificates, in days, as in CCF.
@@ -201,9 +201,9 @@ pub fn info(tx: &mut Tx, view_of: &dyn Fn(u64) -> Option<u64>) -> Result<Output<
     let info = record(tx)?;
     let previous = info.previous_service_identity_version;
     let previous = previous.map(|seqno| TxId::new(view_of(seqno).unwrap_or_default(), seqno));
-    Ok(answer(&Service {
+    Ok(json_response(&Service {
         certificate: info.cert,
-        configuration: Limits::of(&configuration(tx)?),
+        configuration: Limits::from_configuration(&configuration(tx)?),
         creation_transaction_id: info.current_service_create_txid,
         previous_service_creation_transaction_id: previous.map(|id| id.to_string()),
         recovery_count: info.recovery_count,
@@ -213,7 +213,7 @@ pub fn info(tx: &mut Tx, view_of: &dyn Fn(u64) -> Option<u64>) -> Result<Output<
 }
 
 impl Limits {
-    fn of(configuration: &ServiceConfiguration) -> Self {
+    fn from_configuration(configuration: &ServiceConfiguration) -> Self {
         let validity = |days: Option<u64>| days.unwrap_or(DEFAULT_MAXIMUM_VALIDITY_DAYS);
         let recent = configuration.recent_cose_proposals_window_size;
         Self {
@@ -246,13 +246,13 @@ pub fn javascript_app(query: &Query) -> Result<Output<Map<String, Value>>, ApiEr
         let message = "Accepted values for the 'case' query parameter are: original";
         return Err(ApiError::bad_request("InvalidQueryParameterValue", message));
     }
-    Ok(answer(&Map::from_iter([("endpoints".to_owned(), json!({}))])))
+    Ok(json_response(&Map::from_iter([("endpoints".to_owned(), json!({}))])))
 }
 
 /// Handles `GET /gov/service/javascript-modules`. The list is always empty (D2).
 #[must_use]
 pub fn javascript_modules() -> Output<Map<String, Value>> {
-    answer(&Map::from_iter([("value".to_owned(), json!([]))]))
+    json_response(&Map::from_iter([("value".to_owned(), json!([]))]))
 }
 
 /// Handles `GET /gov/service/javascript-modules/{moduleName}`. `name` must already be percent-decoded.
@@ -288,7 +288,7 @@ pub fn transaction(text: &str, status: &dyn Fn(TxId) -> &'static str) -> Result<
         );
         return Err(ApiError::bad_request("InvalidQueryParameterValue", message));
     };
-    Ok(answer(&GovernedTransaction {
+    Ok(json_response(&GovernedTransaction {
         status: status(id),
         transaction_id: id.to_string(),
     }))
@@ -297,7 +297,7 @@ pub fn transaction(text: &str, status: &dyn Fn(TxId) -> &'static str) -> Result<
 /// Handles `GET /gov/service/transactions/commit`.
 #[must_use]
 pub fn transaction_commit(committed: TxId) -> Output<GovernedTransaction> {
-    answer(&GovernedTransaction {
+    json_response(&GovernedTransaction {
         status: "Committed",
         transaction_id: committed.to_string(),
     })

@@ -13,14 +13,14 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     GovernanceError, ServiceContext,
-    envelope::Signed,
+    envelope::SignedRequest,
     member_keys,
     members::{self, RecoveryRole, Status},
     proposals::note_request,
     recovery, recovery_shares, resume,
     service::{self, ServiceStatus},
     signed_times::{Ack, acknowledgement},
-    stored::{self, answer, sorted_text},
+    stored::{self, json_response, sorted_text},
 };
 
 /// The state digest that a member must acknowledge.
@@ -36,7 +36,7 @@ pub struct StateDigest {
 
 /// The result of handling a member's acknowledgement.
 #[derive(Debug, PartialEq)]
-pub struct Acknowledged {
+pub struct AckOutcome {
     /// The HTTP response, which is always 204.
     pub output: Output,
     /// Whether the acknowledgement activated the member. If so, the caller must resolve each open proposal again in its
@@ -51,7 +51,7 @@ pub struct Acknowledged {
 /// 400 `InvalidResourceName`, 404 `ResourceNotFound`.
 pub fn read(tx: &mut Tx, member_id: &str) -> Result<Output<StateDigest>> {
     stored::check("member", member_id)?;
-    let member_id = &member_keys::named(tx, member_id);
+    let member_id = &member_keys::resolve_member_id(tx, member_id);
     let ack =
         acknowledgement(tx, member_id)?.ok_or_else(|| ApiError::not_found("ResourceNotFound", no_record(member_id)))?;
     Ok(response(member_id, &ack))
@@ -63,7 +63,7 @@ pub fn read(tx: &mut Tx, member_id: &str) -> Result<Output<StateDigest>> {
 /// # Errors
 /// Returns 400 `InvalidAuthenticationInfo` if the path specifies another member, or 503 if the ledger has no signature
 /// yet.
-pub fn update(tx: &mut Tx, signed: &Signed, member_id: &str) -> Result<Output> {
+pub fn update(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<Output> {
     signed.check_signer(member_id)?;
     let mut ack = acknowledgement(tx, member_id)?.unwrap_or_default();
     ack.state_digest = last_signed_root(tx)?;
@@ -80,16 +80,16 @@ pub fn update(tx: &mut Tx, signed: &Signed, member_id: &str) -> Result<Output> {
 /// - 403 `AuthorizationFailed` if the member has no digest record, or if a non-voting member accepts a rollback.
 pub fn acknowledge(
     tx: &mut Tx,
-    signed: &Signed,
+    signed: &SignedRequest,
     member_id: &str,
     context: &ServiceContext<'_>,
-) -> Result<Acknowledged> {
+) -> Result<AckOutcome> {
     signed.check_signer(member_id)?;
     let mut ack = acknowledgement(tx, member_id)?
         .ok_or_else(|| ApiError::forbidden("AuthorizationFailed", no_record(member_id)))?;
     let statement = check_digest(&ack.state_digest, &signed.payload)?;
     if is_repeated(tx, &ack, signed)? {
-        return Ok(Acknowledged {
+        return Ok(AckOutcome {
             output: Output::no_content(),
             activated: false,
         });
@@ -103,10 +103,10 @@ pub fn acknowledge(
     put(tx, member_id, &ack);
     let activated = activate(tx, member_id)?;
     if activated && holder && status == ServiceStatus::Open {
-        recovery_shares::issue_to_more(tx, context)?;
+        recovery_shares::reissue_for_new_holder(tx, context)?;
     }
     note_request(tx, signed)?;
-    Ok(Acknowledged {
+    Ok(AckOutcome {
         output: Output::no_content(),
         activated,
     })
@@ -149,7 +149,7 @@ fn check_digest(expected: &str, payload: &[u8]) -> Result<AckStatement> {
 ///
 /// # Errors
 /// Returns 500 if a record is corrupt.
-pub fn is_known(tx: &mut Tx, signed: &Signed) -> Result<bool> {
+pub fn is_known(tx: &mut Tx, signed: &SignedRequest) -> Result<bool> {
     let Some(ack) = acknowledgement(tx, &signed.member_id)? else {
         return Ok(true);
     };
@@ -158,7 +158,7 @@ pub fn is_known(tx: &mut Tx, signed: &Signed) -> Result<bool> {
 
 /// Returns whether an active member has already sent this acknowledgement. Anyone who can read the ledger can replay an
 /// acknowledgement with unsigned headers of any size, and must not be able to grow the ledger that way.
-fn is_repeated(tx: &mut Tx, ack: &Ack, signed: &Signed) -> Result<bool> {
+fn is_repeated(tx: &mut Tx, ack: &Ack, signed: &SignedRequest) -> Result<bool> {
     let stored = ack
         .cose_sign1_req
         .as_ref()
@@ -212,7 +212,7 @@ fn put(tx: &mut Tx, member_id: &str, ack: &Ack) {
 }
 
 fn response(member_id: &str, ack: &Ack) -> Output<StateDigest> {
-    answer(&StateDigest {
+    json_response(&StateDigest {
         member_id: member_id.to_owned(),
         state_digest: ack.state_digest.clone(),
     })

@@ -78,7 +78,7 @@ pub(crate) fn sorted_text(value: &Value) -> String {
 }
 
 /// Builds a 200 response whose body is serialised with [`sorted_text`].
-pub(crate) fn answer<T: Serialize>(value: &T) -> Output<T> {
+pub(crate) fn json_response<T: Serialize>(value: &T) -> Output<T> {
     Output::with_json(sorted_text(&json!(value)))
 }
 

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use crate::{
     Issuer, Scripts, ServiceContext,
-    envelope::{MessageType, Signed},
+    envelope::{MessageType, SignedRequest},
     genesis::{Application, GenesisInput, GenesisMember, GenesisNode, ResumeMode, genesis},
     member_keys::SigningRole,
     service::ServiceConfiguration,
@@ -100,9 +100,9 @@ impl Consortium {
         msg_type: MessageType,
         proposal_id: Option<&str>,
         payload: impl Into<Bytes>,
-    ) -> Signed {
+    ) -> SignedRequest {
         let proposal_id = proposal_id.map(str::to_owned);
-        Signed {
+        SignedRequest {
             msg_type,
             proposal_id,
             payload: payload.into(),
@@ -119,8 +119,8 @@ impl Consortium {
     }
 }
 
-pub(crate) fn signed(member_id: &str) -> Signed {
-    Signed {
+pub(crate) fn signed(member_id: &str) -> SignedRequest {
+    SignedRequest {
         member_id: member_id.into(),
         signed_by: SigningRole::Certificate,
         msg_type: MessageType::Proposal,
@@ -281,12 +281,12 @@ type Script = Box<dyn Fn(&Call, &mut dyn Tables) -> Result<ScriptOutcome, Script
 
 /// A script engine that runs closures instead of JavaScript. Closures are selected by constitution function name or by
 /// ballot text.
-pub(crate) struct Closures {
+pub(crate) struct ClosureEngine {
     scripts: BTreeMap<&'static str, Script>,
     pub(crate) calls: Mutex<Vec<Call>>,
 }
 
-impl Closures {
+impl ClosureEngine {
     /// Returns a mock constitution that accepts a proposal once all active members have voted yes.
     pub(crate) fn unanimous() -> Self {
         Self {
@@ -319,7 +319,7 @@ impl Closures {
     }
 
     /// Returns the names of the scripts that have run since this method was last called.
-    pub(crate) fn ran(&self) -> Vec<String> {
+    pub(crate) fn take_executed_scripts(&self) -> Vec<String> {
         let name = |call: Call| {
             if call.function == "vote" {
                 call.module_text.to_string()
@@ -363,7 +363,7 @@ pub(crate) fn threw(reason: &str) -> ScriptError {
     }
 }
 
-impl Engine for Closures {
+impl Engine for ClosureEngine {
     fn run(
         &self,
         _who: &str,
@@ -389,7 +389,7 @@ impl Engine for Closures {
 }
 
 /// Calls `run` with a script runner that has a fresh time budget.
-pub(crate) fn with_scripts<T>(engine: &Closures, run: impl FnOnce(&mut Scripts<'_>) -> T) -> T {
+pub(crate) fn with_scripts<T>(engine: &ClosureEngine, run: impl FnOnce(&mut Scripts<'_>) -> T) -> T {
     run(&mut Scripts {
         engine,
         budget: Budget::default(),

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::{
     key_leak_scan::without_private_keys,
-    stored::{self, answer},
+    stored::{self, json_response},
 };
 
 /// A user who authenticates with a certificate.
@@ -39,7 +39,7 @@ pub fn list_users(tx: &mut Tx) -> Result<Output<Users>> {
     for (id, certificate) in tx.entries(tables::USERS_CERTS) {
         value.push(describe_user(tx, stored::lossy(&id), stored::lossy(&certificate))?);
     }
-    Ok(answer(&Users { value }))
+    Ok(json_response(&Users { value }))
 }
 
 /// Handles `GET /gov/service/users/{userId}`.
@@ -54,7 +54,7 @@ pub fn read_user(tx: &mut Tx, user_id: &str) -> Result<Output<User>> {
             format!("User u[{user_id}] does not exist."),
         ));
     };
-    Ok(answer(&describe_user(tx, user_id.to_owned(), certificate)?))
+    Ok(json_response(&describe_user(tx, user_id.to_owned(), certificate)?))
 }
 
 fn describe_user(tx: &mut Tx, user_id: String, certificate: String) -> Result<User> {

@@ -31,12 +31,12 @@ fn main() -> ExitCode {
     let tests: [(&str, fn()); 30] = [
         (
             "three_members_open_the_service_and_accept_a_contract",
-            three_members_open_the_service_and_accept_a_contract,
+            three_members_open_service_and_accept_contract,
         ),
-        ("a_contract_is_decided_once", a_contract_is_decided_once),
+        ("a_contract_is_decided_once", contract_is_decided_only_once),
         (
             "one_rejection_ends_a_contract_proposal",
-            one_rejection_ends_a_contract_proposal,
+            single_rejection_rejects_contract_proposal,
         ),
         (
             "d02_applications_are_not_installed_by_vote",
@@ -48,29 +48,29 @@ fn main() -> ExitCode {
         ),
         (
             "d04_errors_name_the_defect_of_a_proposal",
-            d04_errors_name_the_defect_of_a_proposal,
+            d04_errors_identify_proposal_defect,
         ),
         (
             "d05_a_new_constitution_drops_open_proposals",
-            scripts::d05_a_new_constitution_drops_open_proposals,
+            scripts::d05_new_constitution_drops_open_proposals,
         ),
         ("d06_empty_actions_are_refused", d06_empty_actions_are_refused),
         (
             "apply_gets_certificates_and_sets_keys",
-            scripts::apply_gets_certificates_and_sets_keys,
+            scripts::apply_can_request_certificates_and_set_keys,
         ),
         (
             "limits_of_scripts_are_raised_by_vote",
-            scripts::limits_of_scripts_are_raised_by_vote,
+            scripts::script_limits_can_be_raised_by_vote,
         ),
         (
             "d18_a_removed_members_ballot_is_ignored",
-            d18_a_removed_members_ballot_is_ignored,
+            d18_removed_member_ballot_is_ignored,
         ),
-        ("d19_a_failed_apply_is_recorded", d19_a_failed_apply_is_recorded),
+        ("d19_a_failed_apply_is_recorded", d19_failed_apply_is_recorded),
         (
             "d20_an_acknowledgement_resolves_waiting_proposals",
-            d20_an_acknowledgement_resolves_waiting_proposals,
+            d20_acknowledgement_resolves_waiting_proposals,
         ),
         (
             "proposals_do_not_wait_for_removed_members",
@@ -82,57 +82,57 @@ fn main() -> ExitCode {
         ),
         (
             "a_delegation_resolves_open_proposals",
-            a_delegation_resolves_open_proposals,
+            delegation_resolves_open_proposals,
         ),
         (
             "d39_scripts_see_the_time_of_the_request",
-            scripts::d39_scripts_see_the_time_of_the_request,
+            scripts::d39_scripts_see_request_signing_time,
         ),
         (
             "a_policy_is_replaced_from_a_date_on",
-            a_policy_is_replaced_from_a_date_on,
+            policy_replacement_takes_effect_on_scheduled_date,
         ),
         (
             "a_replaced_policy_accepts_no_kind_of_evidence",
-            a_replaced_policy_accepts_no_kind_of_evidence,
+            replacing_policy_clears_claims_of_all_evidence_kinds,
         ),
-        ("a_party_goes_on_under_a_new_id", a_party_goes_on_under_a_new_id),
+        ("a_party_goes_on_under_a_new_id", party_continues_under_new_id),
         (
             "a_contract_waits_seven_days_for_an_invited_member",
-            a_contract_waits_seven_days_for_an_invited_member,
+            contract_waits_seven_days_for_invited_member,
         ),
         (
             "d43_all_others_remove_a_member",
-            removals::all_others_remove_a_member_after_thirty_days,
+            removals::all_other_members_remove_member_after_30_days,
         ),
         (
             "d47_no_date_shortens_the_thirty_days",
-            removals::no_date_shortens_the_thirty_days,
+            removals::clock_changes_cannot_shorten_waiting_period,
         ),
         (
             "d43_backdated_requests",
-            removals::the_thirty_days_begin_after_the_last_request_of_the_member,
+            removals::waiting_period_starts_no_earlier_than_members_last_request,
         ),
         (
             "d43_a_signed_request_ends_the_removal",
-            removals::any_signed_request_of_the_member_ends_its_removal,
+            removals::any_signed_request_by_member_cancels_its_removal,
         ),
         (
             "d43_the_data_leave_with_the_member",
-            removals::a_member_removed_without_its_vote_takes_its_data_along,
+            removals::forced_removal_deletes_members_secrets_and_stops_its_contracts,
         ),
-        (
-            "d43_two_lost_keys",
-            removals::two_lost_keys_are_one_proposal_and_the_fewer_remove_nobody,
-        ),
+        ("d43_two_lost_keys", removals::minority_cannot_start_removal_wait),
         (
             "d43_the_last_share",
-            removals::all_others_together_take_the_place_of_the_last_holder,
+            removals::all_other_members_jointly_replace_last_share_holder,
         ),
-        ("d43_the_last_share_but_one", removals::nobody_opens_alone_what_took_two),
+        (
+            "d43_the_last_share_but_one",
+            removals::removal_cannot_let_one_member_recover_alone,
+        ),
         (
             "d41_an_endless_ballot_is_kept_and_counts_as_failed",
-            scripts::d41_an_endless_ballot_is_kept_and_counts_as_failed,
+            scripts::d41_endless_ballot_is_recorded_and_counts_as_failed,
         ),
     ];
     let filter = std::env::args()
@@ -155,14 +155,14 @@ fn set_contract(id: &str, contract: &Value) -> Value {
     )])
 }
 
-fn an_option() -> Value {
+fn set_option_action() -> Value {
     json!([action(
         "set_cgs_runtime_options",
         json!({ "option": "autoapprove-constitution-proposal", "status": "disabled" })
     )])
 }
 
-fn three_members_open_the_service_and_accept_a_contract() {
+fn three_members_open_service_and_accept_contract() {
     let mut world = World::opened();
     world.put_draft("1234", &json!({ "hello": "world" }));
     let draft = world.contract("1234");
@@ -182,7 +182,7 @@ fn three_members_open_the_service_and_accept_a_contract() {
     assert_eq!(accepted["finalVotes"].as_array().unwrap().len(), 3);
 }
 
-fn a_contract_is_decided_once() {
+fn contract_is_decided_only_once() {
     let mut world = World::opened();
     let contract = json!({ "data": 1 });
     assert_eq!(
@@ -195,7 +195,7 @@ fn a_contract_is_decided_once() {
     );
 }
 
-fn one_rejection_ends_a_contract_proposal() {
+fn single_rejection_rejects_contract_proposal() {
     let mut world = World::opened();
     let id = world.propose_open(0, &set_contract("c", &json!({ "data": 1 })));
     let rejected = world.vote(1, &id, REJECT).unwrap();
@@ -203,7 +203,7 @@ fn one_rejection_ends_a_contract_proposal() {
     assert_eq!(rejected["finalVotes"], json!({ world.member_id(1): false }));
 }
 
-fn d04_errors_name_the_defect_of_a_proposal() {
+fn d04_errors_identify_proposal_defect() {
     let mut world = World::opened();
     for (payload, word) in [
         ("nope{", "JSON"),
@@ -229,9 +229,9 @@ fn d06_empty_actions_are_refused() {
     assert_eq!((error.status, error.code), (400, "ProposalFailedToValidate"));
 }
 
-fn d18_a_removed_members_ballot_is_ignored() {
+fn d18_removed_member_ballot_is_ignored() {
     let mut world = World::opened();
-    let waiting = world.propose_open(0, &an_option());
+    let waiting = world.propose_open(0, &set_option_action());
     world.vote(2, &waiting, ACCEPT).unwrap();
     let removal = json!([action("remove_member", json!({ "member_id": world.member_id(2) }))]);
     world.pass(0, &removal, 3);
@@ -241,7 +241,7 @@ fn d18_a_removed_members_ballot_is_ignored() {
     assert_eq!(accepted["finalVotes"].as_object().unwrap().len(), 2);
 }
 
-fn d19_a_failed_apply_is_recorded() {
+fn d19_failed_apply_is_recorded() {
     let mut world = World::opened();
     let unknown = json!([action(
         "set_member_data",
@@ -263,7 +263,7 @@ fn d19_a_failed_apply_is_recorded() {
 }
 
 /// An invited member may never respond, and must not block the other members forever.
-fn a_contract_waits_seven_days_for_an_invited_member() {
+fn contract_waits_seven_days_for_invited_member() {
     let mut world = World::opened();
     let again = json!([action(
         "set_member",
@@ -283,7 +283,7 @@ fn a_contract_waits_seven_days_for_an_invited_member() {
     }
 }
 
-fn d20_an_acknowledgement_resolves_waiting_proposals() {
+fn d20_acknowledgement_resolves_waiting_proposals() {
     let mut world = World::opened();
     let contract = world.propose_open(0, &set_contract("c", &json!({ "data": 1 })));
     world.vote(2, &contract, ACCEPT).unwrap();
@@ -334,7 +334,7 @@ fn proposals_do_not_wait_for_removed_members() {
                 "set_clean_room_policy",
                 json!({ "contractId": "old", "type": "add", "claims": { "x-ms-sevsnpvm-hostdata": ["ab"] } })
             )]),
-            an_option(),
+            set_option_action(),
         ]
         .map(|actions| {
             let id = world.propose_open(0, &actions);
@@ -375,7 +375,7 @@ fn contracts_do_not_wait_for_withdrawn_invitations() {
     assert_eq!(world.resolve_open(1), [(contract, "Accepted".to_owned())]);
 }
 
-fn a_delegation_resolves_open_proposals() {
+fn delegation_resolves_open_proposals() {
     let mut world = World::opened();
     world.pass(0, &set_contract("old", &json!({ "data": 1 })), 3);
     let operator = json!({ "cgsRoles": { "contractOperator": "true" } });
@@ -391,7 +391,7 @@ fn a_delegation_resolves_open_proposals() {
     assert_eq!(world.resolve_open(1), [(open, "Accepted".to_owned())]);
 }
 
-fn a_policy_is_replaced_from_a_date_on() {
+fn policy_replacement_takes_effect_on_scheduled_date() {
     // 1 June and 1 July 2026.
     let june = 1_780_272_000;
     let july = 1_782_864_000;
@@ -447,7 +447,7 @@ fn a_policy_is_replaced_from_a_date_on() {
 
 /// Replacing a policy must remove the claims for every evidence kind. Otherwise, a token could still authorise the
 /// workload that was voted out.
-fn a_replaced_policy_accepts_no_kind_of_evidence() {
+fn replacing_policy_clears_claims_of_all_evidence_kinds() {
     let mut world = World::opened();
     world.pass(0, &set_contract("c", &json!({ "data": 1 })), 3);
     let claims = [
@@ -464,7 +464,7 @@ fn a_replaced_policy_accepts_no_kind_of_evidence() {
     assert_eq!(left, [None, None, Some(r#"["aa"]"#.to_owned())]);
 }
 
-fn a_party_goes_on_under_a_new_id() {
+fn party_continues_under_new_id() {
     let mut world = World::opened();
     let [first, second, third] = [0, 1, 2].map(|index| world.member_id(index).to_owned());
     let as_member = |id: &str| json!({ "id": id, "idType": "member" });

@@ -18,11 +18,11 @@ use crate::{
 };
 
 /// Maximum size of a response, in bytes.
-const MAX_ANSWER: usize = 256 << 20;
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// Maximum length of a peer's rejection message that is quoted in an error, in bytes.
-const MAX_REASON: usize = 1024;
+const MAX_REASON_BYTES: usize = 1024;
 /// Maximum number of connections that a call tries when they turn out to be closed before the request is sent.
-const ATTEMPTS: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 
 /// This node's connections to the other nodes of the service. Clones share the same connections.
 #[derive(Clone)]
@@ -75,7 +75,7 @@ impl Peers {
             why,
         };
         let link = self.link(node_id);
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_ATTEMPTS {
             let connection = timeout_at(deadline, link.connection(&self.dialer)).await;
             let connection = connection.map_err(|_| unreachable(format!("connection timed out after {limit:?}")))??;
             let exchange = timeout_at(deadline, exchange(&connection, node_id, kind, body.clone())).await;
@@ -110,7 +110,7 @@ impl Peers {
     /// Returns the number of connections opened to a node so far.
     #[cfg(test)]
     pub(crate) fn connections_opened(&self, node: &str) -> u64 {
-        self.link(node).opened()
+        self.link(node).opened_count()
     }
 
     fn forget(&self, node: &str) {
@@ -142,9 +142,9 @@ async fn exchange(
     };
     let status = response.status();
     let limit = if status == StatusCode::OK {
-        MAX_ANSWER
+        MAX_RESPONSE_BYTES
     } else {
-        MAX_REASON
+        MAX_REASON_BYTES
     };
     Some(match receive(response.into_body(), limit).await {
         Ok(answer) if status == StatusCode::OK => Ok(answer),

@@ -57,11 +57,11 @@ pub trait Service: Send + Sync + 'static {
     ///
     /// # Errors
     /// Returns a [`Refusal`] if the call was rejected without having any effect.
-    fn answer(&self, call: Call) -> Answering<'_>;
+    fn answer(&self, call: Call) -> PendingResponse<'_>;
 }
 
 /// The future returned by [`Service::answer`].
-pub type Answering<'a> = Pin<Box<dyn Future<Output = Result<Bytes, Refusal>> + Send + 'a>>;
+pub type PendingResponse<'a> = Pin<Box<dyn Future<Output = Result<Bytes, Refusal>> + Send + 'a>>;
 
 /// An incoming call from another node.
 #[derive(Debug, Clone)]

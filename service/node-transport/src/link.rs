@@ -35,10 +35,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Backoff after the first failed connection attempt. It doubles with each further failure, and calls made during the
 /// backoff fail immediately.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Maximum backoff between connection attempts, which bounds the delay before a restarted node is reached again.
-const LONGEST_PAUSE: Duration = Duration::from_millis(400);
+const MAX_BACKOFF: Duration = Duration::from_millis(400);
 
 /// Interval between HTTP/2 keep-alive pings.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
@@ -59,7 +59,7 @@ pub(crate) const MAX_FRAME: u32 = 64 << 10;
 pub(crate) const VERSIONS: RangeInclusive<u16> = 1..=1;
 
 /// Maximum size of a greeting (handshake message), in bytes.
-const MAX_BYTES: usize = 1024;
+const MAX_GREETING_BYTES: usize = 1024;
 
 #[derive(Clone)]
 pub(crate) struct Connection {
@@ -106,7 +106,7 @@ impl PeerLink {
     pub(crate) async fn connection(self: &Arc<Self>, dialer: &Arc<Dialer>) -> Result<Connection, PeerError> {
         let mut changes = self.status.subscribe();
         loop {
-            if self.begin() {
+            if self.try_start_connecting() {
                 let link = self.clone();
                 let dialer = dialer.clone();
                 dialer.runtime.clone().spawn(async move { link.open(&dialer).await });
@@ -123,7 +123,7 @@ impl PeerLink {
 
     /// Switches to `Connecting` and returns `true`, unless a connection is already open, an attempt is in progress or
     /// the backoff has not expired.
-    fn begin(&self) -> bool {
+    fn try_start_connecting(&self) -> bool {
         self.status.send_if_modified(|status| {
             let begins = match status {
                 Status::Closed => true,
@@ -139,7 +139,7 @@ impl PeerLink {
     }
 
     #[cfg(test)]
-    pub(crate) fn opened(&self) -> u64 {
+    pub(crate) fn opened_count(&self) -> u64 {
         self.opened.load(Relaxed)
     }
 
@@ -182,7 +182,7 @@ impl PeerLink {
             }
             Err(error) => {
                 let failures = self.failures.fetch_add(1, Relaxed);
-                let pause = FIRST_PAUSE.saturating_mul(1 << failures.min(8)).min(LONGEST_PAUSE);
+                let pause = INITIAL_BACKOFF.saturating_mul(1 << failures.min(8)).min(MAX_BACKOFF);
                 tracing::debug!(%error, "failed to connect");
                 Status::Failed {
                     until: Instant::now() + pause,
@@ -199,7 +199,7 @@ async fn connect(dialer: &Dialer, node: &str, address: &str) -> io::Result<SendR
         .directory
         .service()
         .ok_or_else(|| io::Error::other("this node is not part of a service yet"))?;
-    let tls = dialer.credentials.client(node).map_err(io::Error::other)?;
+    let tls = dialer.credentials.client_config(node).map_err(io::Error::other)?;
     let stream = net::dial::connect(address).await?;
     // Disable Nagle's algorithm, which could delay a small message until the previous one is acknowledged.
     stream.set_nodelay(true)?;
@@ -208,7 +208,7 @@ async fn connect(dialer: &Dialer, node: &str, address: &str) -> io::Result<SendR
     let mut stream = TlsConnector::from(tls)
         .connect(name, stream)
         .await
-        .map_err(|why| refused(&why, node))?;
+        .map_err(|why| explain_tls_rejection(&why, node))?;
     if !speaks_protocol(stream.get_ref().1.alpn_protocol()) {
         return Err(io::Error::other("the peer does not support the node-to-node protocol"));
     }
@@ -216,7 +216,7 @@ async fn connect(dialer: &Dialer, node: &str, address: &str) -> io::Result<SendR
     // rejection only surfaces here.
     exchange_greetings(&mut stream, service, &VERSIONS)
         .await
-        .map_err(|why| refused(&why, node))?;
+        .map_err(|why| explain_tls_rejection(&why, node))?;
     let (requests, connection) = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .initial_stream_window_size(STREAM_WINDOW)
@@ -238,7 +238,7 @@ async fn connect(dialer: &Dialer, node: &str, address: &str) -> io::Result<SendR
 }
 
 /// Replaces generic TLS certificate errors with messages that explain what they mean between nodes.
-fn refused(why: &io::Error, node: &str) -> io::Error {
+fn explain_tls_rejection(why: &io::Error, node: &str) -> io::Error {
     let error = why.get_ref().and_then(|why| why.downcast_ref::<rustls::Error>());
     io::Error::other(match error {
         Some(rustls::Error::AlertReceived(rustls::AlertDescription::AccessDenied)) => {
@@ -267,7 +267,7 @@ pub struct ServiceId {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Greeting {
+struct PeerGreeting {
     service: ServiceId,
     /// Lowest and highest supported protocol versions.
     versions: (u16, u16),
@@ -279,7 +279,7 @@ pub(crate) async fn exchange_greetings<S: AsyncRead + AsyncWrite + Unpin>(
     service: ServiceId,
     versions: &RangeInclusive<u16>,
 ) -> io::Result<u16> {
-    let own = Greeting {
+    let own = PeerGreeting {
         service,
         versions: (*versions.start(), *versions.end()),
     };
@@ -288,17 +288,17 @@ pub(crate) async fn exchange_greetings<S: AsyncRead + AsyncWrite + Unpin>(
     stream.write_all(&[&length.to_be_bytes()[..], &text].concat()).await?;
     stream.flush().await?;
     let length = usize::from(stream.read_u16().await?);
-    if length > MAX_BYTES {
+    if length > MAX_GREETING_BYTES {
         return Err(io::Error::other("the peer's handshake message is too long"));
     }
     let mut text = vec![0; length];
     stream.read_exact(&mut text).await?;
-    let theirs: Greeting =
+    let theirs: PeerGreeting =
         serde_json::from_slice(&text).map_err(|_| io::Error::other("the peer's handshake message is malformed"))?;
-    agree(&own, &theirs).map_err(io::Error::other)
+    negotiate_version(&own, &theirs).map_err(io::Error::other)
 }
 
-fn agree(own: &Greeting, theirs: &Greeting) -> Result<u16, String> {
+fn negotiate_version(own: &PeerGreeting, theirs: &PeerGreeting) -> Result<u16, String> {
     if own.service.key != theirs.service.key {
         return Err("the peer belongs to a different service".into());
     }

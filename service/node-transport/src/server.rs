@@ -69,7 +69,7 @@ impl Peers {
         let tls: Arc<ServerConfig> = self
             .dialer
             .credentials
-            .server(directory.clone())
+            .server_config(directory.clone())
             .map_err(SetupError::new)?;
         let server = Server {
             acceptor: tls.into(),
@@ -80,7 +80,7 @@ impl Peers {
         let server = Arc::new(server);
         Ok(async move {
             let listener = listener.await;
-            supervisor::restarted("listener for other nodes", || {
+            supervisor::restart_on_panic("listener for other nodes", || {
                 accept(&listener, server.clone(), stopping.clone())
             })
             .await;
@@ -96,14 +96,14 @@ async fn accept(listener: &TcpListener, server: Arc<Server>, mut stopping: watch
             accepted = listener.accept() => match accepted {
                 Ok((stream, address)) => {
                     let Ok(permit) = handshakes.admit_caller(address.ip().to_string()) else { continue };
-                    tasks.spawn(converse(stream, permit, server.clone(), stopping.clone()));
+                    tasks.spawn(serve_connection(stream, permit, server.clone(), stopping.clone()));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "failed to accept a connection from another node");
                     sleep(ACCEPT_RETRY_PAUSE).await;
                 }
             },
-            () = stopped(&mut stopping) => break,
+            () = wait_for_stop(&mut stopping) => break,
         }
         // Reap finished tasks so that the set does not grow without bound.
         while tasks.try_join_next().is_some() {}
@@ -114,14 +114,19 @@ async fn accept(listener: &TcpListener, server: Arc<Server>, mut stopping: watch
     }
 }
 
-async fn stopped(stopping: &mut watch::Receiver<bool>) {
+async fn wait_for_stop(stopping: &mut watch::Receiver<bool>) {
     // A dropped sender also counts as a stop signal.
     let _ = stopping.wait_for(|stop| *stop).await;
 }
 
 /// Serves a connection until it closes.
-async fn converse(stream: TcpStream, handshake: Permit, server: Arc<Server>, mut stopping: watch::Receiver<bool>) {
-    let welcomed = timeout(HANDSHAKE_TIMEOUT, welcome(stream, &server)).await;
+async fn serve_connection(
+    stream: TcpStream,
+    handshake: Permit,
+    server: Arc<Server>,
+    mut stopping: watch::Receiver<bool>,
+) {
+    let welcomed = timeout(HANDSHAKE_TIMEOUT, authenticate_peer(stream, &server)).await;
     let (stream, caller) = match welcomed {
         Ok(Ok(welcomed)) => welcomed,
         // Log at debug level only, because anyone who can reach the port can trigger this error.
@@ -132,7 +137,7 @@ async fn converse(stream: TcpStream, handshake: Permit, server: Arc<Server>, mut
     let Ok(_permit) = server.connections.admit_caller(caller.node.clone()) else {
         return;
     };
-    let service = service_fn(move |request| answer(request, caller.clone(), server.clone()));
+    let service = service_fn(move |request| handle_request(request, caller.clone(), server.clone()));
     let connection = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .auto_date_header(false)
@@ -147,7 +152,7 @@ async fn converse(stream: TcpStream, handshake: Permit, server: Arc<Server>, mut
     tokio::select! {
         // Ignore the outcome, because the calling node detects a lost connection itself.
         _ = connection.as_mut() => {}
-        () = stopped(&mut stopping) => {
+        () = wait_for_stop(&mut stopping) => {
             connection.as_mut().graceful_shutdown();
             let _ = connection.await;
         }
@@ -161,7 +166,7 @@ struct CallingNode {
 }
 
 /// Authenticates the peer of an incoming connection.
-async fn welcome(stream: TcpStream, server: &Server) -> io::Result<(TlsStream<TcpStream>, Arc<CallingNode>)> {
+async fn authenticate_peer(stream: TcpStream, server: &Server) -> io::Result<(TlsStream<TcpStream>, Arc<CallingNode>)> {
     let service = server
         .directory
         .service()
@@ -182,12 +187,12 @@ async fn welcome(stream: TcpStream, server: &Server) -> io::Result<(TlsStream<Tc
     Ok((stream, Arc::new(CallingNode { node, certificate })))
 }
 
-async fn answer(
+async fn handle_request(
     request: Request<Incoming>,
     caller: Arc<CallingNode>,
     server: Arc<Server>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
-    let (status, body) = match carry_out(request, &caller, &server).await {
+    let (status, body) = match execute_call(request, &caller, &server).await {
         Ok(answer) => (StatusCode::OK, answer),
         Err((status, why)) => (status, why.into()),
     };
@@ -196,7 +201,7 @@ async fn answer(
     Ok(response)
 }
 
-async fn carry_out(
+async fn execute_call(
     request: Request<Incoming>,
     caller: &CallingNode,
     server: &Server,

@@ -18,16 +18,16 @@ use tokio::{
 
 use crate::*;
 
-const LIMIT: Duration = Duration::from_secs(60);
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A [`Directory`] whose contents the tests can change.
 #[derive(Default)]
-struct Known {
+struct MockDirectory {
     addresses: Mutex<BTreeMap<String, String>>,
     admitted: Mutex<BTreeSet<String>>,
 }
 
-impl Directory for Known {
+impl Directory for MockDirectory {
     fn service(&self) -> Option<ServiceId> {
         Some(ServiceId {
             key: "aa".into(),
@@ -71,7 +71,7 @@ impl Service for Echo {
         })
     }
 
-    fn answer(&self, call: Call) -> Answering<'_> {
+    fn answer(&self, call: Call) -> PendingResponse<'_> {
         Box::pin(async move {
             self.answered.fetch_add(1, Relaxed);
             match call.kind.as_str() {
@@ -85,7 +85,7 @@ impl Service for Echo {
 
 struct Node {
     id: String,
-    known: Arc<Known>,
+    known: Arc<MockDirectory>,
     peers: Peers,
     service: Arc<Echo>,
 }
@@ -95,7 +95,7 @@ impl Node {
         let key = SigningKey::generate(Curve::P384).unwrap();
         let validity = issue::Validity { from: 0, days: 1 };
         let certificate = issue::self_signed(&key, "CN=node", &[], validity).unwrap();
-        let known = Arc::new(Known::default());
+        let known = Arc::new(MockDirectory::default());
         let peers = Peers::new(&key, &certificate, known.clone()).unwrap();
         let memory = Limiter::new(Limit::bytes("calls", 16 << 20));
         Self {
@@ -120,7 +120,7 @@ impl Node {
         (address, stop, tokio::spawn(serving))
     }
 
-    fn finds(&self, other: &Self, address: &str) {
+    fn set_peer_address(&self, other: &Self, address: &str) {
         self.known
             .addresses
             .lock()
@@ -133,7 +133,7 @@ impl Node {
     }
 
     async fn call(&self, to: &Self, kind: &'static str, body: impl Into<Bytes>) -> Result<Bytes, PeerError> {
-        self.peers.call(&to.id, kind, body.into(), LIMIT).await
+        self.peers.call(&to.id, kind, body.into(), CALL_TIMEOUT).await
     }
 }
 
@@ -142,7 +142,7 @@ async fn pair() -> (Node, Node, String, watch::Sender<bool>, JoinHandle<()>) {
     let one = Node::new();
     let two = Node::new();
     let (address, stop, serving) = two.serve("127.0.0.1:0").await;
-    one.finds(&two, &address);
+    one.set_peer_address(&two, &address);
     two.admits(&one);
     (one, two, address, stop, serving)
 }
@@ -163,7 +163,7 @@ async fn moved_node_is_found_at_address_with_its_key() {
     let (one, two, address, _stop, _serving) = pair().await;
     let other = Node::new();
     let (taken, _other_stop, _other_serving) = other.serve("127.0.0.1:0").await;
-    one.finds(&two, &format!("{taken} {address}"));
+    one.set_peer_address(&two, &format!("{taken} {address}"));
     let mut answer = one.call(&two, "echo", "hello").await;
     while answer.is_err() {
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -195,7 +195,7 @@ async fn concurrent_calls_share_one_connection() {
 async fn handshake_rejects_untrusted_nodes() {
     let (one, two, address, _stop, _serving) = pair().await;
     let stranger = Node::new();
-    stranger.finds(&two, &address);
+    stranger.set_peer_address(&two, &address);
     let error = stranger.call(&two, "echo", "hello").await.unwrap_err();
     assert!(
         error.is_undelivered() && error.to_string().contains("the peer does not trust this node"),
@@ -219,7 +219,7 @@ async fn handshake_rejects_untrusted_nodes() {
 async fn node_with_unexpected_key_is_not_called() {
     let (one, two, address, _stop, _serving) = pair().await;
     let expected = Node::new();
-    one.finds(&expected, &address);
+    one.set_peer_address(&expected, &address);
     let error = one.call(&expected, "echo", "secret").await.unwrap_err();
     assert!(
         error.to_string().contains("a different node responded at that address"),

@@ -22,7 +22,7 @@ static CORRECTION: AtomicI64 = AtomicI64::new(0);
 
 /// Returns the corrected Unix time in seconds.
 pub(crate) fn now() -> i64 {
-    of_host().saturating_add(CORRECTION.load(Relaxed))
+    host_time().saturating_add(CORRECTION.load(Relaxed))
 }
 
 /// Returns the corrected Unix time in milliseconds.
@@ -36,33 +36,33 @@ pub(crate) fn now_millis() -> u64 {
 pub(crate) fn uptime() -> Uptime {
     let since_start = clock_gettime(ClockId::CLOCK_BOOTTIME).map_or(0, |time| time.tv_sec());
     Uptime {
-        start: START.clone(),
+        start: BOOT_ID_DIGEST.clone(),
         seconds: since_start,
     }
 }
 
 /// Identifies this machine's current boot. The boot ID is hashed, because the raw ID would reveal which programs share
 /// a machine.
-static START: LazyLock<String> = LazyLock::new(|| {
+static BOOT_ID_DIGEST: LazyLock<String> = LazyLock::new(|| {
     let id = std::fs::read("/proc/sys/kernel/random/boot_id").ok();
     let id = id.unwrap_or_else(|| crypto::random_bytes::<16>().unwrap_or_default().to_vec());
     hex::encode(crypto::sha256(&id).first_chunk::<8>().copied().unwrap_or_default())
 });
 
 /// Returns the Unix time in seconds according to this machine's clock, without correction.
-pub(crate) fn of_host() -> i64 {
+pub(crate) fn host_time() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
 }
 
 /// Returns the offset in seconds that is currently applied to this machine's clock.
-pub(crate) fn corrected_by() -> i64 {
+pub(crate) fn current_correction() -> i64 {
     CORRECTION.load(Relaxed)
 }
 
 /// Sets the offset in seconds that is applied to this machine's clock. Returns whether the correction was switched on
 /// or off, or changed by more than `TOLERANCE`.
-pub(crate) fn correct(seconds: i64) -> bool {
+pub(crate) fn set_correction(seconds: i64) -> bool {
     let before = CORRECTION.swap(seconds, Relaxed);
     (before - seconds).abs() > TOLERANCE || (before == 0) != (seconds == 0)
 }

@@ -56,10 +56,7 @@ pub use units::Size;
 pub enum ConfigError {
     /// The configuration file cannot be read.
     #[error("{file}: {why}")]
-    Read {
-        file: PathBuf,
-        why: io::Error,
-    },
+    Read { file: PathBuf, why: io::Error },
     /// The configuration is not valid JSON.
     #[error("the configuration is not valid JSON: {0}")]
     Json(#[from] serde_json::Error),
@@ -79,7 +76,7 @@ pub enum ConfigError {
 }
 
 impl ConfigError {
-    pub(crate) fn wrong(field: &str, why: &str) -> Self {
+    pub(crate) fn invalid_setting(field: &str, why: &str) -> Self {
         Self::Field {
             field: field.to_owned(),
             why: why.to_owned(),
@@ -317,7 +314,7 @@ struct ConfigFile {
     #[serde(default)]
     output_files: OutputFiles,
     #[serde(default)]
-    logging: Logging,
+    logging: LoggingSection,
     #[serde(default)]
     jwt: Jwt,
     #[serde(default)]
@@ -334,15 +331,15 @@ struct ConfigFile {
     service_data_json_file: Option<PathBuf>,
     /// CCF sections that contain only ignored or rejected settings (see [`values`]).
     #[serde(default, rename = "ledger_signatures")]
-    _ledger_signatures: Unsupported,
+    _ledger_signatures: UnsupportedSection,
     #[serde(default, rename = "consensus")]
-    _consensus: Unsupported,
+    _consensus: UnsupportedSection,
     #[serde(default, rename = "memory")]
-    _memory: Unsupported,
+    _memory: UnsupportedSection,
 }
 
 #[derive(Default, Deserialize)]
-struct Unsupported {}
+struct UnsupportedSection {}
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -366,7 +363,7 @@ struct Admin {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Logging {
+struct LoggingSection {
     format: LogFormat,
 }
 
@@ -415,9 +412,9 @@ impl ConfigFile {
             name.push(".state");
             name.into()
         });
-        if lies_in(&state_directory, &ledger.directory) {
+        if is_within(&state_directory, &ledger.directory) {
             let why = "is inside ledger.directory, which must contain only chunk files. Choose a different location";
-            return Err(ConfigError::wrong("node_state.directory", why));
+            return Err(ConfigError::invalid_setting("node_state.directory", why));
         }
         self.snapshots.check(&[
             ("ledger.directory", ledger.directory.as_path()),
@@ -453,7 +450,7 @@ impl ConfigFile {
 }
 
 /// Returns whether `path` is `directory` or is inside it.
-fn lies_in(path: &Path, directory: &Path) -> bool {
+fn is_within(path: &Path, directory: &Path) -> bool {
     let plain = |path: &Path| {
         path.components()
             .filter(|part| *part != Component::CurDir)
@@ -506,7 +503,7 @@ pub(crate) fn read_text(file: &Path) -> io::Result<String> {
 }
 
 /// Returns a note that states the working directory, to append to error messages about a relative path.
-pub(crate) fn working_directory() -> String {
+pub(crate) fn working_directory_hint() -> String {
     let here = std::env::current_dir().map(|here| here.display().to_string());
     here.map(|here| format!(" (relative paths are resolved against the working directory, {here})"))
         .unwrap_or_default()

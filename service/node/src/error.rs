@@ -3,7 +3,7 @@ use std::path::{Path, PathBuf};
 use crypto::shell_path;
 
 use crate::{
-    config::{ConfigError, working_directory},
+    config::{ConfigError, working_directory_hint},
     keys::{certificates::CertificateError, keystore::KeystoreError},
     server::tls::TlsError,
 };
@@ -19,7 +19,7 @@ pub enum NodeError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// A file specified in the configuration cannot be used.
-    #[error("{setting}: {file}: {why}{}", searched(file, why))]
+    #[error("{setting}: {file}: {why}{}", missing_file_hint(file, why))]
     File {
         /// The full path of the setting that specifies the file.
         setting: String,
@@ -43,10 +43,7 @@ pub enum NodeError {
          ledger. Restore the state directory or choose a different ledger directory. If the keys are lost, set \
          `command.type` to Recover and restart the node to recover the service with the members' recovery shares"
     )]
-    NoState {
-        ledger: PathBuf,
-        state: PathBuf,
-    },
+    NoState { ledger: PathBuf, state: PathBuf },
     /// The configuration's relative paths resolve against a different working directory than the one in which the
     /// service was created.
     #[error(
@@ -97,9 +94,7 @@ pub enum NodeError {
         "cannot use --new-service because {state} contains the keys of an existing service. Nothing was changed. To \
          restart that service, start the node without this option"
     )]
-    NotNew {
-        state: PathBuf,
-    },
+    NotNew { state: PathBuf },
     /// The ledger on disk differs from the ledger that this node wrote.
     #[error("{source}. To examine the ledger, run `cgs ledger verify {}`", shell_path(ledger))]
     Damaged {
@@ -160,9 +155,7 @@ pub enum NodeError {
          node. Nothing was changed. To recover the service with the members' recovery shares, keep both directories, \
          set `command.type` to Recover and restart the node. To create a new service, use different directories"
     )]
-    ProtectedResume {
-        state: PathBuf,
-    },
+    ProtectedResume { state: PathBuf },
     /// The ledger ends partway through a disaster recovery.
     #[error(
         "the node stopped during a recovery, before the service was reopened. Nothing was changed. Set \
@@ -174,9 +167,7 @@ pub enum NodeError {
         "`command.type` is Recover, but {ledger} contains no ledger to recover from. Nothing was changed. Copy all \
          of the service's chunk files (ledger_*) into that directory, or mount the volume that contains them"
     )]
-    NoLedger {
-        ledger: PathBuf,
-    },
+    NoLedger { ledger: PathBuf },
     /// A recovery was requested, but another node of the service is still running.
     #[error(
         "a node of this service is still running at {address}, so a recovery would create a second, competing \
@@ -222,10 +213,7 @@ pub enum NodeError {
          start a recovery, because that would discard these keys. To recover the service with the members' recovery \
          shares anyway, set `command.recover.previous_service_identity_file` to the path of the service certificate"
     )]
-    KeysRemain {
-        state: PathBuf,
-        why: String,
-    },
+    KeysRemain { state: PathBuf, why: String },
     /// `--new-service` was given, but `command.type` is `Recover`.
     #[error(
         "--new-service cannot be used when `command.type` is Recover. Nothing was changed. Remove the option or \
@@ -266,10 +254,7 @@ pub enum NodeError {
         "{directory} belongs to a previous node and cannot be renamed: {why}. Nothing was changed. Move its contents \
          elsewhere and restart the node"
     )]
-    SetAside {
-        directory: PathBuf,
-        why: std::io::Error,
-    },
+    SetAside { directory: PathBuf, why: std::io::Error },
     /// The node was asked to join a service, but its directories contain a previous node's files.
     #[error(
         "{found} was left by a previous node. Either that node's keys are unreadable, or it belongs to a different \
@@ -313,9 +298,7 @@ pub enum NodeError {
     Consortium(#[from] governance::GovernanceError),
     /// The constitution of a new service is invalid.
     #[error("command.start.constitution_files: the constitution is invalid: {why}. No service was created")]
-    Constitution {
-        why: String,
-    },
+    Constitution { why: String },
     /// The script engine cannot be started.
     #[error("cannot run scripts: {0}")]
     Scripts(#[from] sandbox::ScriptError),
@@ -324,10 +307,7 @@ pub enum NodeError {
         "cannot listen on {address}: {why}. If another process is using the address, stop it or configure a \
          different address (network.rpc_interfaces, admin.bind_address)"
     )]
-    Listen {
-        address: String,
-        why: std::io::Error,
-    },
+    Listen { address: String, why: std::io::Error },
     /// The TLS configuration is invalid.
     #[error("TLS: {0}")]
     Tls(#[from] TlsError),
@@ -360,7 +340,11 @@ impl From<CertificateError> for NodeError {
 
 /// Returns a note that states the working directory if the error is about a missing file with a relative path.
 /// Otherwise returns an empty string.
-fn searched(file: &Path, why: &str) -> String {
+fn missing_file_hint(file: &Path, why: &str) -> String {
     let is_missing = file.is_relative() && why.contains("No such file");
-    if is_missing { working_directory() } else { String::new() }
+    if is_missing {
+        working_directory_hint()
+    } else {
+        String::new()
+    }
 }

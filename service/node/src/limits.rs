@@ -4,7 +4,7 @@ use limiter::Limit;
 use replication::{PENDING, PENDING_GOVERNANCE};
 
 use crate::{
-    api::{history::STREAMS, node::DOWNLOADS},
+    api::{history::STREAM_LIMIT, node::DOWNLOAD_LIMIT},
     cluster::links::{FORWARDED_MEMORY, MESSAGE_MEMORY},
     execute::{attested::ATTESTED_STEPS, endorsements::LEDGER_QUERIES, signed::GOVERNANCE_REQUESTS},
     run::admin::ADMIN_CONNECTIONS,
@@ -22,8 +22,8 @@ pub const ALL: [Limit; 15] = [
     GOVERNANCE_REQUESTS,
     ATTESTED_STEPS,
     LEDGER_QUERIES,
-    STREAMS,
-    DOWNLOADS,
+    STREAM_LIMIT,
+    DOWNLOAD_LIMIT,
     ADMIN_CONNECTIONS,
     MESSAGE_MEMORY,
     FORWARDED_MEMORY,

@@ -15,7 +15,7 @@ use std::{
 
 use supervisor::Mutex;
 /// Environment variable that holds the service manager's socket path.
-const VARIABLE: &str = "NOTIFY_SOCKET";
+const NOTIFY_SOCKET_VAR: &str = "NOTIFY_SOCKET";
 const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The most recently announced human-readable status.
@@ -24,12 +24,12 @@ static STATUS: Mutex<String> = Mutex::new(String::new());
 /// Reports `status` to the service manager, if there is one, and marks the node as ready. A node also reports ready
 /// while it waits for others, because that may take days and nothing should block on it.
 pub(crate) fn announce(status: &str) {
-    tell("READY=1", status);
+    notify("READY=1", status);
 }
 
 /// Notifies the service manager, if there is one, that this node is stopping.
 pub(crate) fn announce_stop() {
-    tell("STOPPING=1", "stopping");
+    notify("STOPPING=1", "stopping");
 }
 
 /// Returns the most recently announced status.
@@ -42,10 +42,10 @@ pub(crate) fn status() -> String {
     }
 }
 
-fn tell(state: &str, status: &str) {
+fn notify(state: &str, status: &str) {
     status.clone_into(&mut STATUS.lock());
-    if let Some(Err(why)) = std::env::var_os(VARIABLE).map(|socket| send(&socket, state, status)) {
-        tracing::warn!(%why, "{VARIABLE}: failed to report this node's status to the service manager");
+    if let Some(Err(why)) = std::env::var_os(NOTIFY_SOCKET_VAR).map(|socket| send(&socket, state, status)) {
+        tracing::warn!(%why, "{NOTIFY_SOCKET_VAR}: failed to report this node's status to the service manager");
     }
 }
 

@@ -16,7 +16,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use node_transport::{Answering, Refusal};
+use node_transport::{PendingResponse, Refusal};
 use rustls::ServerConfig;
 use tokio::{
     net::TcpListener,
@@ -30,9 +30,9 @@ use crate::{
     api::dispatcher::Dispatcher,
     clock,
     cluster::{
-        clocks::Clocks,
+        clocks::ClockMonitor,
         forward::{self, Forwarder},
-        links::{AnswerForwarded, Links, Socket},
+        links::{ForwardedRequestHandler, Links, Socket},
         membership, primary,
     },
     config::{AppProtocol, Authority, CommandKind, Config, RpcInterface},
@@ -45,7 +45,7 @@ use crate::{
     startup::{check::StartEffect, files},
 };
 use admin::Overview;
-use assemble::Ready;
+use assemble::ReadyService;
 use certificate_renewal::{CertificateRenewer, Progress};
 use metrics::Metrics;
 
@@ -85,7 +85,7 @@ async fn run_async(mut config: Config, program: PathBuf) -> Result {
     listeners::raise_file_limit(&config.network)?;
     let (stop, stopping) = watch::channel(false);
     let mut serving = JoinSet::new();
-    let overview = Overview::of_start();
+    let overview = Overview::for_startup();
     let opened = tokio::select! {
         opened = open_sockets(&mut config, &mut serving, &overview, &stopping) => opened?,
         () = signals.received() => {
@@ -98,7 +98,7 @@ async fn run_async(mut config: Config, program: PathBuf) -> Result {
         nodes,
     } = opened;
     let links = nodes
-        .map(|socket| Links::of(socket, stopping.clone()))
+        .map(|socket| Links::from_socket(socket, stopping.clone()))
         .unwrap_or_default();
     let config = Arc::new(config);
     // Joining may take days, so waiting clients are disconnected. Any other kind of startup leaves clients waiting to
@@ -107,7 +107,7 @@ async fn run_async(mut config: Config, program: PathBuf) -> Result {
     let ready = tokio::select! {
         ready = assemble::prepare(config.clone(), program, links.clone()) => ready?,
         () = close_while_waiting(&listeners, &links, joins) => return Ok(()),
-        () = signals.end_start(if joins { Duration::ZERO } else { START_GRACE }) => {
+        () = signals.startup_aborted(if joins { Duration::ZERO } else { START_GRACE }) => {
             tracing::info!("stopped before this node accepted any requests");
             return Ok(());
         }
@@ -120,7 +120,7 @@ async fn run_async(mut config: Config, program: PathBuf) -> Result {
         .map(|interface| Arc::new(HttpInterface::new(interface)))
         .collect();
     let metrics = Metrics::new(service.clone(), service.counters(), interfaces.clone(), clock::now);
-    overview.store(Overview::of_service(service.clone(), metrics));
+    overview.store(Overview::for_service(service.clone(), metrics));
     serve(&mut serving, &config, &ready, &links, &interfaces, listeners, &stopping)?;
     let mut membership = start_background_work(&mut serving, service, &config, &stopping);
     write_addresses(&config)?;
@@ -191,7 +191,7 @@ async fn open_sockets(
             let overview = overview.clone();
             let stopping = stopping.clone();
             serving.spawn(async move {
-                supervisor::restarted("admin listener", || {
+                supervisor::restart_on_panic("admin listener", || {
                     admin::serve(&listener, &overview, stopping.clone())
                 })
                 .await;
@@ -229,7 +229,7 @@ fn start_background_work(
     let stops = stopping.clone();
     serving.spawn(async move {
         let refresh = || jwt_refresh::run(refreshed.clone(), refresh_interval, stops.clone());
-        supervisor::restarted("refresh of token issuers' keys", refresh).await;
+        supervisor::restart_on_panic("refresh of token issuers' keys", refresh).await;
     });
     let resolving = service.clone();
     tokio::spawn(async move {
@@ -245,12 +245,12 @@ fn start_background_work(
             }
         };
         let resolve = || primary::run(&resolving, decide);
-        supervisor::restarted("decisions of open proposals", resolve).await;
+        supervisor::restart_on_panic("decisions of open proposals", resolve).await;
     });
     let followed = service.clone();
     let stops = stopping.clone();
     tokio::spawn(async move {
-        supervisor::restarted("membership of the group", || {
+        supervisor::restart_on_panic("membership of the group", || {
             membership::run(followed.clone(), stops.clone())
         })
         .await
@@ -292,7 +292,7 @@ impl Signals {
 
     /// Waits until startup must be aborted: for a signal, and then for the `grace` period in which startup may still
     /// complete.
-    async fn end_start(&mut self, grace: Duration) {
+    async fn startup_aborted(&mut self, grace: Duration) {
         self.received().await;
         self.came_early = true;
         tokio::time::sleep(grace).await;
@@ -322,7 +322,7 @@ impl Signals {
 fn serve(
     serving: &mut JoinSet<()>,
     config: &Arc<Config>,
-    ready: &Ready,
+    ready: &ReadyService,
     links: &Links,
     interfaces: &[Arc<HttpInterface>],
     listeners: Vec<TcpListener>,
@@ -333,7 +333,7 @@ fn serve(
     let own = tls::CertificateResolver::empty();
     endorsed.replace(&keys.node_certificate, &keys.node_key)?;
     own.replace(&keys.self_signed, &keys.node_key)?;
-    let clocks = Clocks {
+    let clocks = ClockMonitor {
         links: links.clone(),
         executor: ready.service.executor().clone(),
         node_id: ready.service.node().node_id.clone(),
@@ -353,8 +353,8 @@ fn serve(
     // Apply the ledger now, because pods need the extra certificate that follows the node certificate in the chain.
     renewer.apply_ledger();
     let dispatcher = Dispatcher::new(ready.service.clone(), interfaces.to_vec());
-    dispatcher.end_streams_with(stopping.clone());
-    dispatcher.forward_with(Forwarder::new(links.clone(), ready.service.replica().clone()));
+    dispatcher.close_streams_on_shutdown(stopping.clone());
+    dispatcher.set_forwarder(Forwarder::new(links.clone(), ready.service.replica().clone()));
     links.serve_requests(&dispatcher);
     for ((interface, shared), listener) in config.network.rpc_interfaces.iter().zip(interfaces).zip(listeners) {
         let endpoint = Endpoint {
@@ -367,11 +367,11 @@ fn serve(
     }
     let stops = stopping.clone();
     serving.spawn(async move {
-        supervisor::restarted("comparison of clocks", || clocks.clone().run(stops.clone())).await;
+        supervisor::restart_on_panic("comparison of clocks", || clocks.clone().run(stops.clone())).await;
     });
     let stopping = stopping.clone();
     serving.spawn(async move {
-        supervisor::restarted("renewal of certificates", || {
+        supervisor::restart_on_panic("renewal of certificates", || {
             renewer.clone().run(stopping.clone(), clock::now)
         })
         .await;
@@ -411,18 +411,18 @@ fn write_addresses(config: &Config) -> Result {
     )
 }
 
-impl AnswerForwarded for Dispatcher {
-    fn answer(&self, request: Bytes) -> Answering<'_> {
+impl ForwardedRequestHandler for Dispatcher {
+    fn answer(&self, request: Bytes) -> PendingResponse<'_> {
         let interface = self.forwarded_interface().clone();
-        Box::pin(forward::answer(request, interface, |request| {
-            self.answer_forwarded(request)
+        Box::pin(forward::serve_forwarded(request, interface, |request| {
+            self.handle_forwarded(request)
         }))
     }
 
-    fn fetch_keys(&self, issuers: Bytes) -> Answering<'_> {
+    fn fetch_keys(&self, issuers: Bytes) -> PendingResponse<'_> {
         Box::pin(async move {
             let issuers: Vec<String> = serde_json::from_slice(&issuers).map_err(|why| Refusal::new(why.to_string()))?;
-            let last = self.fetch_keys_for_others(&issuers).await;
+            let last = self.fetch_issuer_keys_for_peer(&issuers).await;
             let last = last.ok_or_else(|| Refusal::new("this node is not the primary"))?;
             Ok(last.to_string().into())
         })

@@ -44,12 +44,12 @@ use crate::{
 use create::Genesis;
 use directories::has_ledger;
 use files::absolute;
-use plan::{ConstitutionCheck, Machine, Plan, Prepared};
-use recover::Intact;
+use plan::{ConstitutionCheck, Machine, Plan, PreparedStartup};
+use recover::IntactServiceState;
 use restart::GroupRestart;
 
 /// A node that has started and committed its first transaction.
-pub(crate) struct Started {
+pub(crate) struct StartedNode {
     pub(crate) replica: Replica,
     pub(crate) identity: Arc<Identity>,
     pub(crate) node: NodeInfo,
@@ -70,7 +70,7 @@ pub(crate) async fn start(
     build_digest: JoinHandle<String>,
     links: Links,
     now: i64,
-) -> Result<Started> {
+) -> Result<StartedNode> {
     let plan = Plan::read(&machine, config, check_constitution, links, now)?;
     // A joining node skips this check for now, because it must identify the service first.
     let joins = matches!(config.command.kind, CommandKind::Join(_));
@@ -91,7 +91,7 @@ async fn create_or_restart(
     command: &Start,
     machine: Machine,
     build_digest: JoinHandle<String>,
-) -> Result<Started> {
+) -> Result<StartedNode> {
     let disk = machine.disk.clone();
     let is_new = !Keystore::exists(&*disk, &plan.config.state_directory)?;
     if is_new {
@@ -105,7 +105,7 @@ async fn create_or_restart(
     } = open_keystore(&plan, command, &disk, is_new)?;
     let ledger = open_ledger(&plan, machine, &keystore, &identity)?;
     if ledger.last() != TxId::default() {
-        let intact = Intact {
+        let intact = IntactServiceState {
             keystore,
             identity,
             ledger,
@@ -187,13 +187,13 @@ fn open_ledger(plan: &Plan<'_>, machine: Machine, keystore: &Keystore, identity:
         return Err(NodeError::NoSecret);
     }
     let options = plan.options(machine, identity.mac_key, identity.service_certificate.clone());
-    let ledger =
-        replication::open(options, &secrets, next.as_slice()).map_err(|why| unreadable(why, keystore, plan.config))?;
+    let ledger = replication::open(options, &secrets, next.as_slice())
+        .map_err(|why| explain_ledger_error(why, keystore, plan.config))?;
     let node = identity.node_key.public().id();
     // Skip this check if the ledger does not list this node, so that another service's keys get their own, more
     // specific error.
     if ledger.state().get(tables::NODES_INFO, node.as_bytes()).is_some() {
-        ledger.check_resumes(&node).map_err(|_| NodeError::OneOfSeveral)?;
+        ledger.check_may_resume(&node).map_err(|_| NodeError::OneOfSeveral)?;
     }
     if let Some(snapshot) = ledger.snapshot() {
         tracing::info!(%snapshot, ledger = %ledger.last(), "loaded the ledger starting from a snapshot");
@@ -207,7 +207,7 @@ fn open_ledger(plan: &Plan<'_>, machine: Machine, keystore: &Keystore, identity:
 
 /// Converts an error in opening the ledger into one that identifies the file to restore or the command to examine the
 /// ledger with.
-fn unreadable(why: ReplicationError, keystore: &Keystore, config: &Config) -> NodeError {
+fn explain_ledger_error(why: ReplicationError, keystore: &Keystore, config: &Config) -> NodeError {
     if let Some(mismatch) = keystore.mismatch(&why) {
         return mismatch.into();
     }
@@ -246,13 +246,13 @@ impl ReadLedger {
 /// because writing them may fail.
 async fn write(
     plan: &Plan<'_>,
-    prepared: Prepared,
+    prepared: PreparedStartup,
     ledger: ReadLedger,
     secrets: LedgerSecrets,
     mut keystore: Keystore,
     lock: disk::Lock,
-) -> Result<Started> {
-    let Prepared {
+) -> Result<StartedNode> {
+    let PreparedStartup {
         identity,
         is_stored,
         node,
@@ -260,7 +260,7 @@ async fn write(
         transaction,
     } = prepared;
     let signer = plan::signer(&identity, claims)?;
-    plan.renew(&mut keystore)?;
+    plan.reseal_keystore(&mut keystore)?;
     if !is_stored {
         keystore.store_identity(&identity)?;
     }
@@ -300,7 +300,7 @@ impl ReadyNode {
         plan: &Plan<'_>,
         transport: Arc<dyn Transport>,
         participation: Participation,
-    ) -> Result<Started> {
+    ) -> Result<StartedNode> {
         let Self { node, stored, .. } = self;
         let identity = Arc::new(self.identity);
         let signing_certificate = self.signer.node_certificate.clone();
@@ -313,7 +313,7 @@ impl ReadyNode {
         }
         let replica = self.ledger.start(group, self.secrets, self.signer).await?;
         plan.links.attach(&replica);
-        Ok(Started {
+        Ok(StartedNode {
             secrets: LedgerSecretStore::new(replica.clone(), stored),
             replica,
             identity,

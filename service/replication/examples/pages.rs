@@ -24,21 +24,21 @@ use replication::{
 };
 
 /// Number of writes in the short history.
-const SHORT: u64 = 10_000;
+const SHORT_HISTORY: u64 = 10_000;
 /// Default number of writes in the long history.
-const LONG: u64 = 1_000_000;
+const LONG_HISTORY: u64 = 1_000_000;
 /// Number of transactions submitted concurrently. Must not exceed a full batch.
-const AT_ONCE: u64 = 4000;
+const CONCURRENT_TRANSACTIONS: u64 = 4000;
 /// Number of writes per page.
-const PAGE: usize = 100;
+const PAGE_SIZE: usize = 100;
 /// Number of pages read from each history.
-const PAGES: u64 = 101;
+const PAGE_COUNT: u64 = 101;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let long = std::env::args().nth(1).map_or(Ok(LONG), |text| text.parse())?;
+    let long = std::env::args().nth(1).map_or(Ok(LONG_HISTORY), |text| text.parse())?;
     let root = std::env::temp_dir().join(format!("pages-{}", std::process::id()));
     std::fs::create_dir(&root)?;
     let measured = measure(&root, long).await;
@@ -48,11 +48,11 @@ async fn main() -> Result<()> {
 }
 
 async fn measure(root: &Path, long: u64) -> Result<String> {
-    let (short_ms, _) = history(&root.join("short"), SHORT).await?;
-    let (long_ms, restart) = history(&root.join("long"), long).await?;
-    let Restart { read, started, indexed } = restart;
+    let (short_ms, _) = measure_history(&root.join("short"), SHORT_HISTORY).await?;
+    let (long_ms, restart) = measure_history(&root.join("long"), long).await?;
+    let RestartTimes { read, started, indexed } = restart;
     Ok(format!(
-        r#"{{"short_states":{SHORT},"long_states":{long},"short_ms":{short_ms:.3},"long_ms":{long_ms:.3},"restart_ms":{:.1},"restart_read_ms":{:.1},"indexed_ms":{:.1}}}"#,
+        r#"{{"short_states":{SHORT_HISTORY},"long_states":{long},"short_ms":{short_ms:.3},"long_ms":{long_ms:.3},"restart_ms":{:.1},"restart_read_ms":{:.1},"indexed_ms":{:.1}}}"#,
         milliseconds(read + started),
         milliseconds(read),
         milliseconds(indexed),
@@ -60,7 +60,7 @@ async fn measure(root: &Path, long: u64) -> Result<String> {
 }
 
 /// The duration of each phase of a restart.
-struct Restart {
+struct RestartTimes {
     /// Time to load the snapshot and the ledger entries that follow it.
     read: Duration,
     /// Time from the end of loading until the node orders transactions.
@@ -71,15 +71,15 @@ struct Restart {
 
 /// Writes one key `states` times, reads pages of the key's history and restarts the node. Returns the median page time
 /// in milliseconds and the restart times.
-async fn history(directory: &Path, states: u64) -> Result<(f64, Restart)> {
+async fn measure_history(directory: &Path, states: u64) -> Result<(f64, RestartTimes)> {
     std::fs::create_dir(directory)?;
     let mut service = Service::new(directory.to_owned())?;
     let replica = service.start(service.open()?).await?;
     let began = Instant::now();
     write(&replica, states).await?;
     println!("{states} states written in {:.1} s", began.elapsed().as_secs_f64());
-    let before = pages(&replica, states)?;
-    println!("a page of {PAGE} out of {states}: {before:.3} ms");
+    let before = median_page_time(&replica, states)?;
+    println!("a page of {PAGE_SIZE} out of {states}: {before:.3} ms");
     snapshot(&replica).await?;
     replica.stop().await?;
 
@@ -107,17 +107,17 @@ async fn history(directory: &Path, states: u64) -> Result<(f64, Restart)> {
         milliseconds(started),
         milliseconds(indexed)
     );
-    let after = pages(&replica, states)?;
-    println!("a page of {PAGE} out of {states} after the restart: {after:.3} ms");
+    let after = median_page_time(&replica, states)?;
+    println!("a page of {PAGE_SIZE} out of {states} after the restart: {after:.3} ms");
     replica.stop().await?;
-    Ok((before.max(after), Restart { read, started, indexed }))
+    Ok((before.max(after), RestartTimes { read, started, indexed }))
 }
 
 async fn write(replica: &Replica, states: u64) -> Result<()> {
     let mut number = 0;
     while number < states {
         let state = replica.committed().state.clone();
-        let end = states.min(number + AT_ONCE);
+        let end = states.min(number + CONCURRENT_TRANSACTIONS);
         let submitted: Vec<_> = (number..end)
             .map(|number| {
                 let mut tx = Tx::new(state.clone());
@@ -137,29 +137,29 @@ async fn write(replica: &Replica, states: u64) -> Result<()> {
 
 /// Returns the median time to read a page, in milliseconds. The pages start at points throughout the ledger and are
 /// read in both directions.
-fn pages(replica: &Replica, states: u64) -> Result<f64> {
+fn median_page_time(replica: &Replica, states: u64) -> Result<f64> {
     let last = replica.committed().state.tx_id().seqno;
     let mut times = Vec::new();
-    for number in 0..PAGES {
-        let at = last * number / PAGES + 1;
+    for number in 0..PAGE_COUNT {
+        let at = last * number / PAGE_COUNT + 1;
         for range in [
             HistoryRange {
                 from: at,
                 to: last,
-                limit: PAGE,
+                limit: PAGE_SIZE,
                 order: ScanOrder::OldestFirst,
             },
             HistoryRange {
                 from: 1,
                 to: last - at + 1,
-                limit: PAGE,
+                limit: PAGE_SIZE,
                 order: ScanOrder::NewestFirst,
             },
         ] {
             let began = Instant::now();
             let page = replica.writes_to(tables::PROPOSALS_INFO, b"proposal", &range)?;
             times.push(began.elapsed());
-            if page.writes.len() < PAGE && page.next.is_some() || states < PAGE as u64 {
+            if page.writes.len() < PAGE_SIZE && page.next.is_some() || states < PAGE_SIZE as u64 {
                 return Err(format!("a page of {} only", page.writes.len()).into());
             }
         }

@@ -21,7 +21,7 @@ use crypto::{
 use kv::Tx;
 use ledger::{secrets::LedgerSecrets, tables};
 use replication::{
-    Background, GroupNode, Options, Participation, PendingTransaction, Replica, Sending, Signer, Transport,
+    Background, GroupNode, Options, Participation, PendingTransaction, Replica, ResponseFuture, Signer, Transport,
     Unreachable, open,
 };
 
@@ -66,10 +66,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// An in-process transport that calls the other nodes directly.
-struct Direct(Nodes);
+struct DirectTransport(Nodes);
 
-impl Transport for Direct {
-    fn send(&self, node: String, message: Bytes) -> Sending {
+impl Transport for DirectTransport {
+    fn send(&self, node: String, message: Bytes) -> ResponseFuture {
         let found = lock(&self.0).get(&node).cloned();
         Box::pin(async move {
             let target = found.ok_or_else(|| Unreachable::new("not started"))?;
@@ -135,7 +135,7 @@ impl Service {
             subject: "ledger".into(),
             now: || 1_700_000_000,
         };
-        let node = GroupNode::new(name, Arc::new(Direct(self.nodes.clone())), participation);
+        let node = GroupNode::new(name, Arc::new(DirectTransport(self.nodes.clone())), participation);
         let secrets = LedgerSecrets::from_keys([(1, self.secret.clone())])?;
         let replica = opened.start_in_group(node, secrets, signer).await?;
         lock(&self.nodes).insert(name.to_owned(), replica.clone());

@@ -55,7 +55,7 @@ impl CatchUp {
         }
     }
 
-    pub(crate) fn last(&self) -> TxId {
+    pub(crate) fn last_applied(&self) -> TxId {
         self.shared.committed().state.tx_id()
     }
 

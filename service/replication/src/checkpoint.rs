@@ -244,7 +244,7 @@ mod tests {
         [&header.to_le_bytes()[..], &entries()].concat()
     }
 
-    fn seqno(left: &[u8], complete: bool) -> Option<u64> {
+    fn diverged_seqno(left: &[u8], complete: bool) -> Option<u64> {
         match check_open_chunk(5, left, &entries(), complete) {
             Ok(()) => None,
             Err(ReplicationError::Diverged { seqno, .. }) => Some(seqno),
@@ -256,24 +256,24 @@ mod tests {
     fn open_chunk_may_be_truncated_or_zeroed() {
         let whole = file(0);
         for length in 0..=whole.len() {
-            assert_eq!(seqno(&whole[..length], false), None);
+            assert_eq!(diverged_seqno(&whole[..length], false), None);
         }
         let mut zeroed = whole.clone();
         zeroed[10..20].fill(0);
-        assert_eq!(seqno(&zeroed, false), None);
-        assert_eq!(seqno(&[whole, vec![0; 100]].concat(), false), None);
+        assert_eq!(diverged_seqno(&zeroed, false), None);
+        assert_eq!(diverged_seqno(&[whole, vec![0; 100]].concat(), false), None);
     }
 
     #[test]
     fn differences_are_reported_by_seqno() {
         let mut changed = file(0);
         changed[17] ^= 1;
-        assert_eq!(seqno(&changed, false), Some(5));
+        assert_eq!(diverged_seqno(&changed, false), Some(5));
         let mut changed = file(0);
         changed[30] ^= 1;
-        assert_eq!(seqno(&changed, false), Some(6));
+        assert_eq!(diverged_seqno(&changed, false), Some(6));
         assert_eq!(
-            seqno(&[file(0), vec![1]].concat(), false),
+            diverged_seqno(&[file(0), vec![1]].concat(), false),
             Some(7),
             "more than the log has"
         );
@@ -282,7 +282,7 @@ mod tests {
     #[test]
     fn only_complete_chunks_have_an_offset_table() {
         let complete = [file(32), 8u32.to_le_bytes().to_vec(), 20u32.to_le_bytes().to_vec()].concat();
-        assert_eq!(seqno(&complete, true), None);
-        assert!(seqno(&complete, false).is_some());
+        assert_eq!(diverged_seqno(&complete, true), None);
+        assert!(diverged_seqno(&complete, false).is_some());
     }
 }

@@ -151,11 +151,11 @@ pub(crate) async fn start(components: Components) -> Result<Replica> {
             let group = Group::start(raft, links, files, catch_up);
             Ok(Replica::new(shared, requests, history, stopped, thread, group))
         }
-        Err(_) => Err(why_it_ended(stopped).await),
+        Err(_) => Err(wait_for_exit_error(stopped).await),
     }
 }
 
-async fn why_it_ended(mut stopped: watch::Receiver<Option<Result<(), String>>>) -> ReplicationError {
+async fn wait_for_exit_error(mut stopped: watch::Receiver<Option<Result<(), String>>>) -> ReplicationError {
     let result = stopped.wait_for(Option::is_some).await;
     let why = result.ok().and_then(|result| result.clone()?.err());
     ReplicationError::Raft(why.unwrap_or_else(|| "the commit thread exited unexpectedly".into()))

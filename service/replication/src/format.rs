@@ -56,7 +56,7 @@ pub fn raise_format(tx: &mut Tx) -> bool {
         Ok(_) => u64::MAX,
         Err(_) => first(),
     });
-    let next = levels.fold(supported(), u64::min);
+    let next = levels.fold(supported_level(), u64::min);
     if next > used {
         tx.put(FORMAT, UNIT_KEY.to_vec(), next.to_string());
     }
@@ -66,7 +66,7 @@ pub fn raise_format(tx: &mut Tx) -> bool {
 /// Checks that this cgs version supports the format level of the entries that follow `state`.
 pub(crate) fn check_format(state: &State) -> Result {
     let level = format_level(state);
-    let supported = supported();
+    let supported = supported_level();
     if level <= supported {
         Ok(())
     } else {
@@ -78,7 +78,7 @@ fn first() -> u64 {
     1
 }
 
-fn supported() -> u64 {
+fn supported_level() -> u64 {
     FORMAT_LEVEL + u64::from(failpoints::active(Failpoint::NextRelease))
 }
 

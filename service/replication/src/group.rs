@@ -30,10 +30,10 @@ use std::{
 use openraft::{BasicNode, Config, Raft, SnapshotPolicy, StoredMembership};
 use tokio::{runtime::Handle, sync::watch};
 
-pub use links::{NodeAhead, Returning};
+pub use links::{NodeAhead, RejoinStatus};
 pub use members::GroupError;
-pub(crate) use members::{SettledVoters, take_votes_of_removed};
-pub use node::{GroupNode, Participation, RestartRecorder, SecretOpener, Timing, raft_id};
+pub(crate) use members::{VoterSetGuard, demote_removed_voters};
+pub use node::{GroupNode, Participation, RaftTiming, RestartRecorder, SecretOpener, raft_id};
 pub use status::{GroupMember, GroupRole, GroupStatus, GroupView};
 pub use voters::{EligibleMember, MemberHealth, choose_voters};
 
@@ -42,7 +42,7 @@ pub(crate) use node::CREATOR;
 
 use crate::{ReplicationError, catch_up::CatchUp, transfer::FileServer, types::TypeConfig};
 use elections::Elections;
-use message_parts::Parts;
+use message_parts::PartsBuffer;
 use seat::SeatKeeper;
 
 /// This node's group membership settings, as needed by the commit path.
@@ -80,7 +80,7 @@ impl GroupNode {
     }
 }
 
-pub(crate) fn raft_config(timing: Timing) -> Result<Config, String> {
+pub(crate) fn raft_config(timing: RaftTiming) -> Result<Config, String> {
     let milliseconds = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX - 1);
     let config = Config {
         cluster_name: "cgs".into(),
@@ -101,7 +101,7 @@ pub(crate) fn raft_config(timing: Timing) -> Result<Config, String> {
 pub(crate) struct Group {
     raft: Raft<TypeConfig>,
     links: GroupLinks,
-    parts: Parts,
+    parts: PartsBuffer,
     files: FileServer,
     catch_up: CatchUp,
     view: watch::Receiver<GroupView>,
@@ -119,18 +119,18 @@ impl Group {
         links.runtime().spawn(async move {
             // Restart the election task if it fails, because otherwise the group could not replace a lost leader.
             let hold = || Elections::new(elected.clone(), linked.clone(), view.clone()).run();
-            supervisor::restarted("elections", hold).await;
+            supervisor::restart_on_panic("elections", hold).await;
         });
         let seated = raft.clone();
         let linked = links.clone();
         links.runtime().spawn(async move {
             let keep = || SeatKeeper::new(seated.clone(), linked.clone()).run();
-            supervisor::restarted("return to the group", keep).await;
+            supervisor::restart_on_panic("return to the group", keep).await;
         });
         Self {
             raft,
             links,
-            parts: Parts::default(),
+            parts: PartsBuffer::default(),
             files,
             catch_up,
             view: watched,

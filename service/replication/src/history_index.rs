@@ -59,7 +59,7 @@ struct UnindexedPrefix {
 }
 
 /// The entry table of the chunk that contains a given transaction.
-pub(crate) enum FoundEntries<'a> {
+pub(crate) enum ContainingChunk<'a> {
     /// The open chunk's entries, which are in memory.
     Open(&'a ChunkEntries),
     /// A complete chunk, whose entries may have to be read from its index file.
@@ -216,11 +216,11 @@ impl HistoryIndex {
     }
 
     /// Returns the entries of the chunk that contains `seqno`, or `None` if there is no such transaction.
-    pub(crate) fn entries_at(&self, seqno: u64) -> Result<Option<FoundEntries<'_>>, NotIndexed> {
+    pub(crate) fn entries_at(&self, seqno: u64) -> Result<Option<ContainingChunk<'_>>, NotIndexed> {
         self.check_indexed(seqno)?;
         let at = self.complete.partition_point(|chunk| chunk.last < seqno);
-        let complete = self.complete.get(at).map(FoundEntries::Complete);
-        let open = || self.open.as_ref().map(|index| FoundEntries::Open(&index.entries));
+        let complete = self.complete.get(at).map(ContainingChunk::Complete);
+        let open = || self.open.as_ref().map(|index| ContainingChunk::Open(&index.entries));
         Ok(complete
             .or_else(open)
             .filter(|_| seqno > 0 && seqno <= self.last_seqno()))
@@ -447,7 +447,7 @@ pub fn is_watched(map: &str) -> bool {
 }
 
 /// Returns a digest of the set of watched maps. Index files written for a different set are invalid.
-pub(crate) fn watched_maps() -> Digest {
+pub(crate) fn watched_maps_digest() -> Digest {
     crypto::sha256(
         [WATCHED.join("\0"), WATCHED_PREFIXES.join("\0")]
             .join("\0\0")

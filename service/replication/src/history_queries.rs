@@ -24,7 +24,7 @@ use crate::{
     ReplicationError, Status,
     background::lock,
     history_index::{
-        ChunkEntries, EntryLocation, FoundEntries, HistoryRange, IndexProgress, NotIndexed, TransactionQuery,
+        ChunkEntries, ContainingChunk, EntryLocation, HistoryRange, IndexProgress, NotIndexed, TransactionQuery,
     },
     index_files::EntryTables,
     merkle_blocks,
@@ -260,7 +260,7 @@ impl HistoryReader {
             }
             writes.push(HistoricalWrite {
                 time,
-                ..self.write_to(map, key, seqno, &mut chunk)?
+                ..self.read_write(map, key, seqno, &mut chunk)?
             });
         }
         Ok(HistoryPage { writes, next: None })
@@ -275,7 +275,7 @@ impl HistoryReader {
 
     /// Reads what transaction `seqno` wrote to a watched key, leaving the time unset. No decryption is needed, because
     /// watched maps are public.
-    fn write_to(
+    fn read_write(
         &self,
         map: &str,
         key: &[u8],
@@ -371,11 +371,11 @@ impl HistoryReader {
     /// transaction. The index lock is released before any file is read, because the commit thread updates the index for
     /// every batch.
     pub(crate) fn look_up<T>(&self, seqno: u64, find: impl Fn(&ChunkEntries) -> T) -> Result<Option<T>, QueryError> {
-        self.look_up_after(&mut None, seqno, find)
+        self.look_up_cached(&mut None, seqno, find)
     }
 
     /// Like [`Self::look_up`], but caches the entry table of the most recently used complete chunk in `last`.
-    fn look_up_after<T>(
+    fn look_up_cached<T>(
         &self,
         last: &mut Option<Arc<ChunkEntries>>,
         seqno: u64,
@@ -387,8 +387,8 @@ impl HistoryReader {
         let history = self.shared.history();
         let complete = match history.entries_at(seqno)? {
             None => return Ok(None),
-            Some(FoundEntries::Open(entries)) => return Ok(Some(find(entries))),
-            Some(FoundEntries::Complete(chunk)) => chunk.clone(),
+            Some(ContainingChunk::Open(entries)) => return Ok(Some(find(entries))),
+            Some(ContainingChunk::Complete(chunk)) => chunk.clone(),
         };
         drop(history);
         let entries = self
@@ -400,11 +400,11 @@ impl HistoryReader {
 
     /// Returns the chunk, file offset and Merkle leaf of entry `seqno`.
     pub(crate) fn locate(&self, seqno: u64) -> Result<EntryLocation, QueryError> {
-        self.locate_after(&mut None, seqno)
+        self.locate_cached(&mut None, seqno)
     }
 
-    fn locate_after(&self, last: &mut Option<Arc<ChunkEntries>>, seqno: u64) -> Result<EntryLocation, QueryError> {
-        let found = self.look_up_after(last, seqno, |entries| entries.locate(seqno))?;
+    fn locate_cached(&self, last: &mut Option<Arc<ChunkEntries>>, seqno: u64) -> Result<EntryLocation, QueryError> {
+        let found = self.look_up_cached(last, seqno, |entries| entries.locate(seqno))?;
         let Some(location) = found.flatten() else {
             let missing = LedgerError::NoLeaf {
                 index: seqno,
@@ -470,10 +470,11 @@ impl HistoryReader {
         chunk: &mut LastChunk,
         decode: impl for<'a> FnOnce(&'a Bytes) -> Result<(Entry<'a>, T), LedgerError>,
     ) -> Result<(Bytes, T), QueryError> {
-        let location = self.locate_after(&mut chunk.entries, seqno)?;
+        let location = self.locate_cached(&mut chunk.entries, seqno)?;
         let read = || -> Result<_, LedgerError> {
             let bytes = self.read_unchecked(location, chunk)?;
-            let taken = decode(&bytes).and_then(|(entry, taken)| check(&entry, location, seqno).map(|()| taken))?;
+            let taken =
+                decode(&bytes).and_then(|(entry, taken)| verify_leaf(&entry, location, seqno).map(|()| taken))?;
             Ok((bytes, taken))
         };
         let found = read().inspect_err(|why| self.note_unreadable(location.chunk, seqno, why));
@@ -505,7 +506,7 @@ impl HistoryReader {
 }
 
 /// Checks that an entry's Merkle leaf matches the leaf stored in the index.
-fn check(entry: &Entry<'_>, location: EntryLocation, seqno: u64) -> Result<(), LedgerError> {
+fn verify_leaf(entry: &Entry<'_>, location: EntryLocation, seqno: u64) -> Result<(), LedgerError> {
     let got = entry.leaf();
     if got == location.leaf {
         return Ok(());

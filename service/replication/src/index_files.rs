@@ -23,12 +23,12 @@ use std::{
 use crypto::AesKey;
 use disk::{Disk, DiskError};
 use ledger::{LedgerError, chunk::ChunkName, entry, merkle::Tree, signature::NodeSignature, tables};
-use supervisor::Panicked;
+use supervisor::TaskPanicError;
 
 use crate::{
     Background, ReplicationError, Result,
     background::{catch_panic, lock},
-    history_index::{ChunkEntries, ChunkIndex, ChunkWrites, SigningTime, encode, watched_keys, watched_maps},
+    history_index::{ChunkEntries, ChunkIndex, ChunkWrites, SigningTime, encode, watched_keys, watched_maps_digest},
     replay::check_root,
     shared::{ChunkListener, ReplicaState},
     store::EntryReader,
@@ -77,7 +77,7 @@ impl IndexWorker {
             disk::give_way();
             let keep_running = || !stopped.load(Ordering::Relaxed);
             loop {
-                let worked = catch_panic(Panicked, || {
+                let worked = catch_panic(TaskPanicError, || {
                     indexer.work(&shared, &keep_running);
                     Ok(())
                 });
@@ -277,7 +277,7 @@ fn additional_data(start: u64, last: u64) -> Vec<u8> {
         &[FILE_VERSION][..],
         &start.to_le_bytes(),
         &last.to_le_bytes(),
-        &watched_maps(),
+        &watched_maps_digest(),
     ]
     .concat()
 }

@@ -107,15 +107,15 @@ pub use error::{ReplicationError, Result, SubmitError, TransferError};
 pub use format::{FORMAT, FORMAT_LEVEL, format_level, raise_format};
 pub use group::{
     EligibleMember, GroupError, GroupMember, GroupNode, GroupRole, GroupStatus, GroupView, MemberHealth, NodeAhead,
-    Participation, RestartRecorder, Returning, SecretOpener, Timing, choose_voters, raft_id,
+    Participation, RaftTiming, RejoinStatus, RestartRecorder, SecretOpener, choose_voters, raft_id,
 };
 pub use history_index::{HistoryRange, IndexProgress, IndexStatus, ScanOrder, TransactionQuery, is_watched};
 pub use history_queries::{HistoricalTransaction, HistoricalWrite, HistoryPage, QueryError, TransactionPage};
-pub use message::{MAX_MESSAGE, MessageError, Sending, Transport, Unreachable};
+pub use message::{MAX_MESSAGE, MessageError, ResponseFuture, Transport, Unreachable};
 pub use open::{MemberRole, OpenedLedger, member_role, open, open_fetched, open_member};
 pub use options::Options;
 pub use private_tables::PrivateTables;
-pub use recovery::{Discarded, RecoveredLedger, recover};
+pub use recovery::{DiscardedTail, RecoveredLedger, recover};
 pub use replica::Replica;
 pub use sealer::{Signer, SigningCertificate};
 pub use shared::{BATCH_SIZE_BUCKETS, CommitStats};

@@ -9,7 +9,7 @@ use crypto::{Digest, sha256_parts};
 use ledger::merkle::Step;
 
 /// Number of leaves per block. Must be a power of two.
-const BLOCK: u64 = 4096;
+const BLOCK_LEAVES: u64 = 4096;
 
 /// Computes the Merkle root of each complete block as leaves are appended in order.
 pub(crate) struct BlockRoots {
@@ -38,7 +38,7 @@ impl BlockRoots {
         }
         self.next += leaves.len() as u64;
         self.rest.extend_from_slice(leaves);
-        let blocks = self.rest.chunks_exact(BLOCK as usize);
+        let blocks = self.rest.chunks_exact(BLOCK_LEAVES as usize);
         let rest = blocks.remainder().to_vec();
         let roots = blocks.map(|block| prove(block.to_vec(), 0).0).collect();
         self.rest = rest;
@@ -53,13 +53,13 @@ pub(crate) fn proof<E>(
     leaves: impl Fn(Range<u64>) -> Result<Vec<Digest>, E>,
     (index, size): (u64, u64),
 ) -> Result<Vec<Step>, E> {
-    let block = |number: u64| leaves(number * BLOCK..size.min((number + 1) * BLOCK));
-    blocks.truncate(usize::try_from(size / BLOCK).unwrap_or(usize::MAX));
-    for number in blocks.len() as u64..size.div_ceil(BLOCK) {
+    let block = |number: u64| leaves(number * BLOCK_LEAVES..size.min((number + 1) * BLOCK_LEAVES));
+    blocks.truncate(usize::try_from(size / BLOCK_LEAVES).unwrap_or(usize::MAX));
+    for number in blocks.len() as u64..size.div_ceil(BLOCK_LEAVES) {
         blocks.push(prove(block(number)?, 0).0);
     }
-    let (_, mut steps) = prove(block(index / BLOCK)?, index % BLOCK);
-    steps.extend(prove(blocks, index / BLOCK).1);
+    let (_, mut steps) = prove(block(index / BLOCK_LEAVES)?, index % BLOCK_LEAVES);
+    steps.extend(prove(blocks, index / BLOCK_LEAVES).1);
     Ok(steps)
 }
 
@@ -98,18 +98,27 @@ mod tests {
     #[test]
     fn proofs_verify_for_any_tree_size() {
         let mut tree = Tree::new();
-        (1..3 * BLOCK + 7).for_each(|seqno| tree.append(crypto::sha256(&seqno.to_le_bytes())));
+        (1..3 * BLOCK_LEAVES + 7).for_each(|seqno| tree.append(crypto::sha256(&seqno.to_le_bytes())));
         let leaves =
             |range: Range<u64>| Ok::<_, Infallible>(range.map(|index| *tree.leaf(index).unwrap()).collect::<Vec<_>>());
         // The known block roots may stop short of the proven size or extend beyond it.
-        for known in [1, 1000, BLOCK, 2 * BLOCK + 5, 3 * BLOCK + 7] {
+        for known in [1, 1000, BLOCK_LEAVES, 2 * BLOCK_LEAVES + 5, 3 * BLOCK_LEAVES + 7] {
             let mut roots = BlockRoots::default();
             let mut blocks = Vec::new();
             for start in (1..known).step_by(999) {
                 blocks.extend(roots.append(start, &leaves(start..known.min(start + 999)).unwrap()));
             }
-            assert_eq!(blocks.len() as u64, known / BLOCK);
-            for size in [2, 700, BLOCK - 1, BLOCK, BLOCK + 1, 2 * BLOCK, 3 * BLOCK, 3 * BLOCK + 7] {
+            assert_eq!(blocks.len() as u64, known / BLOCK_LEAVES);
+            for size in [
+                2,
+                700,
+                BLOCK_LEAVES - 1,
+                BLOCK_LEAVES,
+                BLOCK_LEAVES + 1,
+                2 * BLOCK_LEAVES,
+                3 * BLOCK_LEAVES,
+                3 * BLOCK_LEAVES + 7,
+            ] {
                 for index in [0, 1, size / 3, size / 2, size - 2, size - 1] {
                     let proof = proof(blocks.clone(), leaves, (index, size)).unwrap();
                     assert_eq!(
@@ -129,7 +138,7 @@ mod tests {
     #[test]
     fn leaves_after_a_gap_are_ignored() {
         let mut roots = BlockRoots::default();
-        let leaves = vec![[1; 32]; 2 * BLOCK as usize];
+        let leaves = vec![[1; 32]; 2 * BLOCK_LEAVES as usize];
         assert_eq!(roots.append(2, &leaves).len(), 0);
         assert_eq!(roots.append(1, &leaves).len(), 2);
     }

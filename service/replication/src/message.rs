@@ -109,7 +109,7 @@ pub(crate) enum Response {
     /// vote.
     InDoubt,
     /// The response to a restarted node's query.
-    Standing(Standing),
+    Standing(PeerStanding),
     /// The response to a file request. The body contains the requested part of the file.
     File(FileResponse),
 }
@@ -118,7 +118,7 @@ pub(crate) enum Response {
 
 /// A node's role and log position, as reported to a peer that has restarted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Standing {
+pub(crate) struct PeerStanding {
     /// The responding node's role.
     pub(crate) role: StandingRole,
     /// The last entry in the responding node's log.
@@ -230,7 +230,7 @@ pub(crate) fn invalid(why: impl ToString) -> MessageError {
 // The transport interface, which the node implements.
 
 /// A future that resolves to a peer's response, or to the reason why none arrived.
-pub type Sending = Pin<Box<dyn Future<Output = Result<Bytes, Unreachable>> + Send>>;
+pub type ResponseFuture = Pin<Box<dyn Future<Output = Result<Bytes, Unreachable>> + Send>>;
 
 /// Carries opaque messages to other nodes, with mutual authentication.
 ///
@@ -238,7 +238,7 @@ pub type Sending = Pin<Box<dyn Future<Output = Result<Bytes, Unreachable>> + Sen
 /// future was dropped.
 pub trait Transport: Send + Sync + 'static {
     /// Sends a message of at most [`MAX_MESSAGE`] bytes to the node with ID `node`, and returns the response.
-    fn send(&self, node: String, message: Bytes) -> Sending;
+    fn send(&self, node: String, message: Bytes) -> ResponseFuture;
 }
 
 /// A node did not respond. The message may still have been delivered.
@@ -282,7 +282,7 @@ impl From<MessageError> for Unreachable {
 pub(crate) struct NoTransport;
 
 impl Transport for NoTransport {
-    fn send(&self, _node: String, _message: Bytes) -> Sending {
+    fn send(&self, _node: String, _message: Bytes) -> ResponseFuture {
         Box::pin(async { Err(Unreachable::new("this node has no peers")) })
     }
 }

@@ -71,7 +71,7 @@ pub fn open(options: Options, secrets: &LedgerSecrets, candidates: &[AesKey]) ->
     checkpoint.check(log.purged(), log.last_log_id())?;
     let (last_applied, membership) = loader.load_log(&log, &checkpoint)?;
     loader.check_end()?;
-    if let Some(since) = service::recovers_since(&loader.replay.state) {
+    if let Some(since) = service::recovery_start_seqno(&loader.replay.state) {
         return Err(ReplicationError::RecoveryUnfinished { since });
     }
     check_format(&loader.replay.state)?;
@@ -321,7 +321,7 @@ impl OpenedLedger {
     ///
     /// # Errors
     /// Returns [`ReplicationError::OtherVoters`] if the node may not resume.
-    pub fn check_resumes(&self, node_id: &str) -> Result {
+    pub fn check_may_resume(&self, node_id: &str) -> Result {
         let node = GroupNode {
             node_id: node_id.to_owned(),
             ..GroupNode::alone()
@@ -341,7 +341,7 @@ impl OpenedLedger {
     /// Returns whether the Raft log lists node `node_id` as the group's only voter.
     #[must_use]
     pub fn is_only_voter(&self, node_id: &str) -> bool {
-        self.membership.voter_ids().count() == 1 && self.check_resumes(node_id).is_ok()
+        self.membership.voter_ids().count() == 1 && self.check_may_resume(node_id).is_ok()
     }
 
     /// Starts ordering transactions in a new view.
@@ -404,7 +404,7 @@ impl OpenedLedger {
             candidates,
             signer,
             chunk_size: options.chunk_size,
-            index: options.index(),
+            index: options.index_options(),
             snapshots: options.snapshot_setup(base, bytes),
             missing_private: None,
             member,

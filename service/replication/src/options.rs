@@ -62,7 +62,7 @@ impl Options {
         LedgerStore::open(self.disk.clone(), self.ledger_directory.clone(), secrets)
     }
 
-    pub(crate) fn index(&self) -> IndexOptions {
+    pub(crate) fn index_options(&self) -> IndexOptions {
         IndexOptions {
             disk: self.disk.clone(),
             directory: self.state_directory.join("index"),

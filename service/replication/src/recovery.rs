@@ -42,7 +42,7 @@ use reader::PublicReader;
 
 /// The tail of a ledger that disaster recovery discards.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Discarded {
+pub struct DiscardedTail {
     /// The files that contain the discarded data.
     pub files: Vec<String>,
     /// Size of the discarded data in bytes.
@@ -58,7 +58,7 @@ pub struct RecoveredLedger {
     /// Transactions after the last complete chunk file.
     chunks: RebuiltChunks,
     last_view: u64,
-    discarded: Option<Discarded>,
+    discarded: Option<DiscardedTail>,
 }
 
 /// Reads and verifies a ledger without its secrets. Does not modify any files.
@@ -91,7 +91,7 @@ pub fn recover(options: Options, previous: Option<&Certificate>) -> Result<Recov
 
 /// Checks that the ledger belongs to the service with the `expected` certificate.
 fn check_service(replay: &Replay, expected: &Certificate) -> Result<Result, ledger::LedgerError> {
-    let service = ServiceInfo::of(&replay.state)?
+    let service = ServiceInfo::from_state(&replay.state)?
         .map(|service| service.certificate())
         .transpose()?;
     // Compare keys, because a renewed certificate keeps the same key.
@@ -128,7 +128,7 @@ impl RecoveredLedger {
 
     /// Returns the part of the ledger after the last valid signature, which [`Self::start`] discards.
     #[must_use]
-    pub fn discarded(&self) -> Option<&Discarded> {
+    pub fn discarded(&self) -> Option<&DiscardedTail> {
         self.discarded.as_ref()
     }
 
@@ -189,7 +189,7 @@ impl RecoveredLedger {
             candidates: Vec::new(),
             signer,
             chunk_size: options.chunk_size,
-            index: options.index(),
+            index: options.index_options(),
             snapshots: options.snapshot_setup(None, 0),
             missing_private: Some(MissingPrivate { last, records }),
             member,

@@ -337,7 +337,7 @@ impl EntryKeys {
 }
 
 /// Field name reported in errors when a signature covers the wrong Merkle root.
-pub(crate) const ROOT_OF_SIGNATURE: &str = "root of the signature";
+pub(crate) const SIGNATURE_ROOT_FIELD: &str = "root of the signature";
 
 /// Checks that a signature covers the expected Merkle root.
 pub(crate) fn check_root(expected: &Digest, signature: &NodeSignature) -> Result<(), LedgerError> {
@@ -346,7 +346,7 @@ pub(crate) fn check_root(expected: &Digest, signature: &NodeSignature) -> Result
         return Ok(());
     }
     Err(LedgerError::Differs {
-        field: ROOT_OF_SIGNATURE,
+        field: SIGNATURE_ROOT_FIELD,
         expected: hex::encode(expected),
         got: hex::encode(got),
     })

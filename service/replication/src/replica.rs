@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
     CommittedState, ExclusiveSlot, GroupError, GroupStatus, GroupView, MessageError, PendingTransaction, PrivateTables,
-    ReplicationError, Returning, SnapshotStatus, Status, SubmitError,
+    RejoinStatus, ReplicationError, SnapshotStatus, Status, SubmitError,
     background::lock,
     group::Group,
     history_index::{HistoryRange, IndexStatus, TransactionQuery},
@@ -144,7 +144,7 @@ impl Replica {
     /// Returns the nodes that this node is waiting for after a restart. Returns `None` if the node is already voting or
     /// has no need to wait.
     #[must_use]
-    pub fn returning(&self) -> Option<Returning> {
+    pub fn returning(&self) -> Option<RejoinStatus> {
         self.inner.group.links().returning()
     }
 
@@ -206,7 +206,7 @@ impl Replica {
         tokio::select! {
             biased;
             done = self.unless_stopped(answer) => done?,
-            () = links.lost_majority() => Err(SubmitError::Unconfirmed),
+            () = links.wait_for_quorum_loss() => Err(SubmitError::Unconfirmed),
         }
     }
 
@@ -481,7 +481,7 @@ impl Replica {
         let result = tokio::select! {
             biased;
             result = completes => result,
-            () = group.links().lost_majority() => {
+            () = group.links().wait_for_quorum_loss() => {
                 // Shutdown fails only if openraft panicked, which the panic hook has already reported.
                 let _ = group.raft().shutdown().await;
                 // The commit thread treats openraft's shutdown as an error, but here the shutdown is intentional.

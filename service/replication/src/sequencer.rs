@@ -14,7 +14,7 @@ use tokio::{
 use crate::{
     CommittedState, ExclusiveSlot, PendingTransaction, PrivateTables, SubmitError,
     failpoints::{self, Failpoint},
-    group::{GroupError, GroupLinks, SettledVoters, take_votes_of_removed},
+    group::{GroupError, GroupLinks, VoterSetGuard, demote_removed_voters},
     private_tables::join,
     retention::LogRetention,
     sealer::{OrderedTransaction, Sealer},
@@ -301,8 +301,8 @@ impl<'a> Sequencer<'a> {
     }
 
     /// Prepares the group for a new ledger secret by demoting removed nodes and freezing the voter set.
-    async fn take_votes_of_removed(&mut self) -> Result<SettledVoters, TermEnd> {
-        let taken = take_votes_of_removed(&self.raft, &self.links, &self.head).await;
+    async fn take_votes_of_removed(&mut self) -> Result<VoterSetGuard, TermEnd> {
+        let taken = demote_removed_voters(&self.raft, &self.links, &self.head).await;
         taken.map_err(|why| match why {
             GroupError::NotLeader => TermEnd::LeadershipLost,
             why => TermEnd::Failed(raft_error(&self.raft, why)),

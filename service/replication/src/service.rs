@@ -22,7 +22,7 @@ pub(crate) struct ServiceInfo {
 
 impl ServiceInfo {
     /// Reads the service record from `state`, if it exists.
-    pub(crate) fn of(state: &State) -> Result<Option<Self>, LedgerError> {
+    pub(crate) fn from_state(state: &State) -> Result<Option<Self>, LedgerError> {
         state
             .get(tables::SERVICE_INFO, &UNIT_KEY)
             .map(|stored| Self::from_json(&stored.value))
@@ -53,9 +53,11 @@ impl ServiceInfo {
 }
 
 /// Returns the first seqno of the disaster recovery that is in progress in `state`, if any.
-pub(crate) fn recovers_since(state: &State) -> Option<u64> {
+pub(crate) fn recovery_start_seqno(state: &State) -> Option<u64> {
     let written = state.get(tables::SERVICE_INFO, &UNIT_KEY)?.written.seqno;
-    let service = ServiceInfo::of(state).ok()?.filter(ServiceInfo::is_recovering)?;
+    let service = ServiceInfo::from_state(state)
+        .ok()?
+        .filter(ServiceInfo::is_recovering)?;
     let created = service
         .current_service_create_txid
         .and_then(|created| created.parse::<TxId>().ok());
@@ -67,7 +69,7 @@ pub(crate) fn recovers_since(state: &State) -> Option<u64> {
 pub(crate) fn check_identity(state: &State, expected: &Certificate) -> Result {
     let last = state.tx_id();
     let failed = |why: LedgerError| ReplicationError::ledger("chunk files", last.seqno, why);
-    let Some(found) = ServiceInfo::of(state).map_err(failed)? else {
+    let Some(found) = ServiceInfo::from_state(state).map_err(failed)? else {
         return Ok(());
     };
     let id = |certificate: &Certificate| {
@@ -104,7 +106,8 @@ pub(crate) fn check_signatures(state: &State, signed: TxId) -> Result<(), Ledger
         });
     }
     signature.verify(&node_certificate(state, &signature)?.public_key()?)?;
-    let service = ServiceInfo::of(state)?.ok_or_else(|| malformed(tables::SERVICE_INFO, "there is no service"))?;
+    let service =
+        ServiceInfo::from_state(state)?.ok_or_else(|| malformed(tables::SERVICE_INFO, "there is no service"))?;
     let cose = cose_bytes(written(tables::COSE_SIGNATURES)?)?;
     verify_cose(&cose, &service.certificate()?, &signature.root()?, signed)
 }

@@ -58,7 +58,7 @@ pub(crate) struct ReplicaState {
     /// Uncommitted writes to watched keys, as (seqno, map, key).
     pending_writes: Mutex<Vec<(u64, String, bytes::Bytes)>>,
     published: watch::Sender<u64>,
-    pub(crate) stats: Counters,
+    pub(crate) stats: CommitCounters,
     /// The index worker, which is set immediately after [`ReplicaState::new`].
     pub(crate) index: OnceLock<Box<dyn ChunkListener>>,
     pub(crate) snapshots: Arc<SnapshotQueue>,
@@ -94,7 +94,7 @@ impl ReplicaState {
             history: RwLock::new(history),
             in_flight: Mutex::default(),
             pending_writes: Mutex::default(),
-            stats: Counters::default(),
+            stats: CommitCounters::default(),
             index: OnceLock::new(),
             snapshots: Arc::new(SnapshotQueue::new(snapshots)),
             given_secrets: secrets.clone(),
@@ -284,13 +284,13 @@ impl ReplicaState {
 
 /// Commit statistics, which only the commit thread updates.
 #[derive(Debug, Default)]
-pub(crate) struct Counters {
+pub(crate) struct CommitCounters {
     transactions: AtomicU64,
     conflicts: AtomicU64,
     sizes: [AtomicU64; BATCH_SIZE_BUCKETS.len()],
 }
 
-impl Counters {
+impl CommitCounters {
     /// Counts a transaction that was rejected because of a conflict.
     pub(crate) fn record_conflict(&self) {
         self.conflicts.fetch_add(1, Relaxed);
@@ -334,7 +334,7 @@ mod tests {
 
     #[test]
     fn batches_are_counted_by_size() {
-        let stats = Counters::default();
+        let stats = CommitCounters::default();
         for size in [1, 1, 2, 4, 5, 4096, 5000] {
             stats.record_batch(size);
         }

@@ -74,7 +74,7 @@ pub(crate) use writer::{SnapshotWriter, prepare_directory, remove_old};
 
 /// Maximum number of states that a follower retains while waiting for the leader's snapshot evidence. The states share
 /// all unchanged values, so each takes less memory than a chunk.
-const MAX_KEPT: usize = 8;
+const MAX_RETAINED_STATES: usize = 8;
 
 /// Location and frequency of snapshots.
 #[derive(Debug, Clone)]
@@ -259,7 +259,7 @@ impl SnapshotCopies {
     /// Retains the state at a chunk boundary, in case the leader commits snapshot evidence for it.
     pub(crate) fn keep(&self, job: SnapshotJob) {
         let mut kept = lock(&self.kept);
-        if kept.len() >= MAX_KEPT {
+        if kept.len() >= MAX_RETAINED_STATES {
             kept.pop_front();
         }
         kept.push_back(job);

@@ -64,7 +64,7 @@ impl LedgerStore {
         } else {
             Vec::new()
         };
-        let in_recovery: Vec<_> = chunks_of_recoveries(&names);
+        let in_recovery: Vec<_> = recovery_chunks(&names);
         let is_ours = in_recovery
             .first()
             .is_some_and(|first| secrets.of_version(first.start).is_some());
@@ -233,7 +233,7 @@ impl LedgerStore {
     pub(crate) fn write_rebuilt(&mut self) -> Result {
         self.is_loading = false;
         self.end_recovery()?;
-        ignore(&*self.disk, &self.directory, &std::mem::take(&mut self.abandoned))?;
+        mark_ignored(&*self.disk, &self.directory, &std::mem::take(&mut self.abandoned))?;
         for RebuiltChunk {
             start,
             mut entries,
@@ -360,7 +360,7 @@ pub(crate) fn sequence(directory: &Path, names: &[String], recovery: bool) -> Re
 }
 
 /// Returns the chunk files with the suffix `.recovery`, in order.
-fn chunks_of_recoveries(names: &[String]) -> Vec<ChunkName> {
+fn recovery_chunks(names: &[String]) -> Vec<ChunkName> {
     let names = names.iter().filter_map(|name| name.parse::<ChunkName>().ok());
     let mut names: Vec<_> = names.filter(|name| name.recovery && !name.ignored).collect();
     names.sort();
@@ -369,7 +369,7 @@ fn chunks_of_recoveries(names: &[String]) -> Vec<ChunkName> {
 
 /// Renames chunk files so that all readers ignore them. Files are renamed last to first, with a directory sync after
 /// each, because a gap between the remaining files would look like a lost file.
-pub(crate) fn ignore(disk: &dyn Disk, directory: &Path, names: &[ChunkName]) -> Result {
+pub(crate) fn mark_ignored(disk: &dyn Disk, directory: &Path, names: &[ChunkName]) -> Result {
     for name in names.iter().rev() {
         rename(disk, directory, *name, ChunkName { ignored: true, ..*name })?;
         disk.sync_dir(directory, "name of an abandoned chunk")?;

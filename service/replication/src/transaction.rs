@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use crypto::{AesKey, Digest};
 use kv::{ReadSet, State, Tx, TxId, WriteSet};
 use ledger::entry::Domains;
-use limiter::{Exceeded, Limit, Limiter, Permit};
+use limiter::{Limit, LimitExceeded, Limiter, Permit};
 use tokio::sync::oneshot;
 
 use crate::{SubmitError, private_tables::PrivateTables};
@@ -42,18 +42,18 @@ impl PendingTransaction {
     #[must_use]
     pub fn new(tx: Tx, claims_digest: Digest) -> Self {
         let (reads, writes) = tx.into_parts();
-        Self::of(reads, writes, claims_digest)
+        Self::from_parts(reads, writes, claims_digest)
     }
 
     /// Creates the evidence transaction for the snapshot with the given digest.
     pub(crate) fn evidence(writes: WriteSet, digest: Digest) -> Self {
         Self {
             is_evidence: true,
-            ..Self::of(ReadSet::default(), writes, digest)
+            ..Self::from_parts(ReadSet::default(), writes, digest)
         }
     }
 
-    fn of(reads: ReadSet, writes: WriteSet, claims_digest: Digest) -> Self {
+    fn from_parts(reads: ReadSet, writes: WriteSet, claims_digest: Digest) -> Self {
         let domains = Domains::from_writes(&writes);
         Self {
             reads,
@@ -107,7 +107,7 @@ impl PendingTransaction {
 
     /// Estimates the memory that this transaction uses while queued. Its values are held twice, in the write set and in
     /// encoded form.
-    pub(crate) fn memory(&self) -> usize {
+    pub(crate) fn estimated_memory(&self) -> usize {
         2 * self.domains.entry_len() + OVERHEAD
     }
 }
@@ -140,7 +140,7 @@ impl PendingLimits {
     /// # Errors
     /// Returns [`SubmitError::Busy`] if the queue is full.
     pub(crate) fn admit(&self, transaction: &PendingTransaction) -> Result<Permit, SubmitError> {
-        let bytes = u64::try_from(transaction.memory()).unwrap_or(u64::MAX);
+        let bytes = u64::try_from(transaction.estimated_memory()).unwrap_or(u64::MAX);
         let permit = self.ordinary.admit_bytes(bytes);
         let permit = if transaction.precedence {
             permit.or_else(|_| self.governance.admit_bytes(bytes))
@@ -158,7 +158,7 @@ impl PendingLimits {
         self.governance.admit().map_err(|exceeded| self.busy(exceeded))
     }
 
-    fn busy(&self, _: Exceeded) -> SubmitError {
+    fn busy(&self, _: LimitExceeded) -> SubmitError {
         SubmitError::Busy {
             waiting: self.ordinary.in_use(),
         }
@@ -325,7 +325,7 @@ mod tests {
         while let Ok(permit) = limits.admit(&largest) {
             permits.push(permit);
         }
-        assert_eq!(permits.len(), PENDING.bytes as usize / largest.memory());
+        assert_eq!(permits.len(), PENDING.bytes as usize / largest.estimated_memory());
         permits.push(limits.admit(&largest.with_precedence()).unwrap());
         assert!(limits.admit(&transaction(16 << 20).with_precedence()).is_err());
         permits.truncate(1);

@@ -1,7 +1,7 @@
 //! Transfer of ledger files between a service's nodes.
 //!
 //! Complete chunk files are byte-identical on all nodes, so an interrupted transfer can resume at the same position
-//! from any other node. Files are sent in parts of at most [`PIECE`] bytes, and a node serves one request at a time per
+//! from any other node. Files are sent in parts of at most [`MAX_PART_BYTES`] bytes, and a node serves one request at a time per
 //! connection, so memory use is bounded on both sides.
 //!
 //! The files are read from the sender's disk, which its host can modify. The receiver does not rely on them being
@@ -26,7 +26,7 @@ pub(crate) use source::FileSource;
 pub use source::{FetchProgress, fetch_ledger};
 
 /// Maximum number of file bytes sent in one response.
-const PIECE: u64 = 1 << 20;
+const MAX_PART_BYTES: u64 = 1 << 20;
 
 /// Maximum number of bytes buffered while waiting for the next signature. This exceeds the largest batch that a leader
 /// seals.
@@ -116,9 +116,9 @@ fn is_signature(bytes: &[u8]) -> Result<bool, LedgerError> {
 // The sender.
 
 /// A response header and the file data for its body.
-type FileAnswer = (FileResponse, Bytes);
+type FileReply = (FileResponse, Bytes);
 
-const UNAVAILABLE: FileAnswer = (FileResponse::Unavailable, Bytes::new());
+const UNAVAILABLE: FileReply = (FileResponse::Unavailable, Bytes::new());
 
 /// Serves ledger files to other nodes.
 #[derive(Clone)]
@@ -138,7 +138,7 @@ impl FileServer {
         }
     }
 
-    pub(crate) async fn answer(&self, request: FileRequest) -> FileAnswer {
+    pub(crate) async fn handle_request(&self, request: FileRequest) -> FileReply {
         if self.background == Background::Inline {
             return self.read(&request);
         }
@@ -147,7 +147,7 @@ impl FileServer {
         read.unwrap_or(UNAVAILABLE)
     }
 
-    fn read(&self, request: &FileRequest) -> FileAnswer {
+    fn read(&self, request: &FileRequest) -> FileReply {
         let read = match request {
             FileRequest::Overview => self
                 .overview()
@@ -176,7 +176,7 @@ impl FileServer {
         })
     }
 
-    fn chunk(&self, ChunkPosition { start, offset }: ChunkPosition) -> Result<FileAnswer> {
+    fn chunk(&self, ChunkPosition { start, offset }: ChunkPosition) -> Result<FileReply> {
         if !self.chunks.has(start) {
             return Ok(UNAVAILABLE);
         }
@@ -185,11 +185,11 @@ impl FileServer {
         let Some(last) = file.last() else {
             return Ok(UNAVAILABLE);
         };
-        let (entries, end) = file.read_entries(offset, PIECE).map_err(failed)?;
+        let (entries, end) = file.read_entries(offset, MAX_PART_BYTES).map_err(failed)?;
         Ok((FileResponse::Chunk { last, end }, entries.into()))
     }
 
-    fn snapshot(&self, name: &str, offset: u64) -> Result<FileAnswer> {
+    fn snapshot(&self, name: &str, offset: u64) -> Result<FileReply> {
         let (Ok(name), Some((disk, options))) = (name.parse(), &self.snapshots) else {
             return Ok(UNAVAILABLE);
         };
@@ -198,7 +198,7 @@ impl FileServer {
         };
         let file = disk.open_read(&path)?;
         let size = file.len()?;
-        let mut piece = vec![0; usize::try_from(size.saturating_sub(offset).min(PIECE)).unwrap_or_default()];
+        let mut piece = vec![0; usize::try_from(size.saturating_sub(offset).min(MAX_PART_BYTES)).unwrap_or_default()];
         file.read_at(offset, &mut piece)?;
         Ok((FileResponse::Snapshot { size }, piece.into()))
     }

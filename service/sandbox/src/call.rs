@@ -123,9 +123,7 @@ pub enum Effect {
         jwks: serde_json::Value,
     },
     /// Remove all signing keys of a JWT issuer.
-    RemoveJwtPublicSigningKeys {
-        issuer: String,
-    },
+    RemoveJwtPublicSigningKeys { issuer: String },
     /// Delete all secrets that a member has stored for clean rooms.
     DeleteSecrets {
         /// ID of the member whose secrets are deleted.

@@ -47,7 +47,7 @@ constitution![
 ];
 
 /// SHA-256 hashes of the built-in constitutions of previous software versions.
-const EARLIER_CONSTITUTIONS: [&str; 4] = [
+const PREVIOUS_CONSTITUTION_HASHES: [&str; 4] = [
     "35458b64d628e48a09e7ec0f6081c8bd7759e9ef2bf24cca536f301e6a09556a",
     "8a122c2bdef1c2d52bcb020639081b06bc60a35d8c0c67452bcec0728322104f",
     "b2d55fb8ea574c243680fdfe3923126d32a956b2889ea20ce28fbc4b5c47ce88",
@@ -56,6 +56,6 @@ const EARLIER_CONSTITUTIONS: [&str; 4] = [
 
 /// Returns whether `text` is the built-in constitution of a previous software version.
 #[must_use]
-pub fn is_earlier_constitution(text: &str) -> bool {
-    EARLIER_CONSTITUTIONS.contains(&hex::encode(crypto::sha256(text.as_bytes())).as_str())
+pub fn is_previous_constitution(text: &str) -> bool {
+    PREVIOUS_CONSTITUTION_HASHES.contains(&hex::encode(crypto::sha256(text.as_bytes())).as_str())
 }

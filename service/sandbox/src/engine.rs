@@ -140,9 +140,7 @@ pub enum ScriptError {
     },
     /// The module does not export the requested function.
     #[error("the module does not export a function '{name}'")]
-    MissingExport {
-        name: String,
-    },
+    MissingExport { name: String },
     /// The script crashed its script host process. This is treated like an exceeded limit.
     #[error("the script ended its interpreter: {how}")]
     Crashed {

@@ -3,14 +3,14 @@
 
 use crate::call::Context;
 
-const INTERNAL: &str = "public:ccf.internal.";
+const INTERNAL_PREFIX: &str = "public:ccf.internal.";
 
-const GOVERNANCE: &str = "public:ccf.gov.";
+const GOVERNANCE_PREFIX: &str = "public:ccf.gov.";
 
 /// Table name prefixes reserved for CCF's tables and for the service's own records.
-const RESERVED: [&str; 3] = ["ccf.", "public:ccf.", "public:cgs."];
+const RESERVED_PREFIXES: [&str; 3] = ["ccf.", "public:ccf.", "public:cgs."];
 
-const PUBLIC: &str = "public:";
+const PUBLIC_PREFIX: &str = "public:";
 
 /// The level of access that a script has to a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,11 +22,11 @@ pub(crate) enum Access {
 }
 
 impl Access {
-    pub(crate) fn reads(self) -> bool {
+    pub(crate) fn can_read(self) -> bool {
         matches!(self, Self::Read | Self::ReadWrite)
     }
 
-    pub(crate) fn writes(self) -> bool {
+    pub(crate) fn can_write(self) -> bool {
         matches!(self, Self::Write | Self::ReadWrite)
     }
 
@@ -43,8 +43,10 @@ impl Access {
 
 /// Returns the reserved prefix that `table` starts with, if any. Returns `None` for internal and governance tables.
 pub(crate) fn reserved_prefix(table: &str) -> Option<&'static str> {
-    let known = table.starts_with(INTERNAL) || table.starts_with(GOVERNANCE);
-    RESERVED.into_iter().find(|prefix| !known && table.starts_with(prefix))
+    let known = table.starts_with(INTERNAL_PREFIX) || table.starts_with(GOVERNANCE_PREFIX);
+    RESERVED_PREFIXES
+        .into_iter()
+        .find(|prefix| !known && table.starts_with(prefix))
 }
 
 /// Returns the access that a script has to `table` in `context`.
@@ -52,11 +54,11 @@ pub(crate) fn access(context: Context, table: &str) -> Access {
     let apply = context == Context::Apply;
     if reserved_prefix(table).is_some() {
         Access::Nothing
-    } else if table.starts_with(INTERNAL) {
+    } else if table.starts_with(INTERNAL_PREFIX) {
         Access::Read
-    } else if table.starts_with(GOVERNANCE) {
+    } else if table.starts_with(GOVERNANCE_PREFIX) {
         if apply { Access::ReadWrite } else { Access::Read }
-    } else if table.starts_with(PUBLIC) && apply {
+    } else if table.starts_with(PUBLIC_PREFIX) && apply {
         Access::Write
     } else {
         Access::Nothing

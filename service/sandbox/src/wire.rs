@@ -25,7 +25,7 @@ pub(crate) enum ToHost {
         call: Box<Call>,
         time_ms: u64,
         /// Prefetched responses to the requests that the call is likely to make.
-        known: Vec<(Question, ToHost)>,
+        known: Vec<(HostRequest, ToHost)>,
     },
     Value(Option<Blob>),
     Entries {
@@ -56,20 +56,21 @@ pub(crate) enum CallToHost<'a> {
     Run {
         call: &'a Call,
         time_ms: u64,
-        known: &'a [(&'a Question, ToHost)],
+        known: &'a [(&'a HostRequest, ToHost)],
     },
 }
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum FromHost {
     Hello { protocol: u32 },
-    Ask(Question),
-    Done(Finished),
+    Ask(HostRequest),
+    Done(CallOutput),
     Failed(Failure),
 }
 
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Question {
+#[serde(rename = "Question")]
+pub(crate) enum HostRequest {
     Get { table: String, key: Blob },
     Entries { table: String },
     Written { table: String, key: Blob },
@@ -77,7 +78,8 @@ pub(crate) enum Question {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Finished {
+#[serde(rename = "Finished")]
+pub(crate) struct CallOutput {
     pub(crate) value: serde_json::Value,
     pub(crate) writes: Vec<(String, Blob, Option<Blob>)>,
     pub(crate) effects: Vec<Effect>,
@@ -126,7 +128,7 @@ pub(crate) fn send(pipe: &mut impl Write, message: &impl Serialize) -> io::Resul
     let mut frame = vec![0; 4];
     serde_json::to_writer(&mut frame, message)?;
     let length = frame.len().saturating_sub(4);
-    if length > limits::FRAME {
+    if length > limits::MAX_FRAME_BYTES {
         return Err(too_long(length));
     }
     let prefix = u32::try_from(length).map_err(|_| too_long(length))?.to_be_bytes();
@@ -142,7 +144,7 @@ pub(crate) fn receive<T: DeserializeOwned>(pipe: &mut impl Read) -> io::Result<T
     let mut prefix = [0; 4];
     pipe.read_exact(&mut prefix)?;
     let length = u32::from_be_bytes(prefix) as usize;
-    if length > limits::FRAME {
+    if length > limits::MAX_FRAME_BYTES {
         return Err(too_long(length));
     }
     let mut frame = Vec::new();
@@ -154,7 +156,7 @@ pub(crate) fn receive<T: DeserializeOwned>(pipe: &mut impl Read) -> io::Result<T
 }
 
 fn too_long(length: usize) -> io::Error {
-    let limit = limits::FRAME;
+    let limit = limits::MAX_FRAME_BYTES;
     io::Error::new(
         io::ErrorKind::InvalidData,
         format!("a frame of {length} bytes exceeds the limit of {limit} bytes"),
@@ -171,9 +173,9 @@ mod tests {
         #[test]
         fn frames_round_trip(key: Vec<u8>, table: String) {
             let mut pipe = Vec::new();
-            send(&mut pipe, &FromHost::Ask(Question::Get { table: table.clone(), key: Blob(key.clone()) })).unwrap();
+            send(&mut pipe, &FromHost::Ask(HostRequest::Get { table: table.clone(), key: Blob(key.clone()) })).unwrap();
             let back = receive(&mut pipe.as_slice()).unwrap();
-            let FromHost::Ask(Question::Get { table: t, key: k }) = back else { panic!("another variant") };
+            let FromHost::Ask(HostRequest::Get { table: t, key: k }) = back else { panic!("another variant") };
             prop_assert_eq!((t, k.0), (table, key));
         }
 

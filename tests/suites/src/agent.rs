@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::{Answer, Member, Node, Result, Running, cgs_binary, run, wait_for_text};
+use crate::{ApiResponse, ChildGuard, Member, Node, Result, cgs_binary, run, wait_for_text};
 
 const START_LIMIT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(20);
@@ -20,7 +20,7 @@ static REQUESTS: AtomicU32 = AtomicU32::new(0);
 pub struct Agent {
     directory: PathBuf,
     port: u16,
-    process: Running,
+    process: ChildGuard,
 }
 
 impl Agent {
@@ -47,7 +47,7 @@ impl Agent {
         let mut agent = Self {
             directory: directory.to_path_buf(),
             port,
-            process: Running(process),
+            process: ChildGuard(process),
         };
         let started = Instant::now();
         while !agent
@@ -102,7 +102,7 @@ impl Agent {
     ///
     /// # Errors
     /// Fails if there is no response.
-    pub fn ask(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Answer> {
+    pub fn ask(&self, method: &str, path: &str, body: Option<&Value>) -> Result<ApiResponse> {
         // Pass the body in a file, because a proposal can exceed the maximum length of a command-line argument.
         let number = REQUESTS.fetch_add(1, Ordering::Relaxed);
         let file = self.directory.join(format!("request-{number}.json"));
@@ -119,7 +119,7 @@ impl Agent {
     ///
     /// # Errors
     /// Fails if there is no response.
-    pub fn curl(&self, path: &str, arguments: &[&str]) -> Result<Answer> {
+    pub fn curl(&self, path: &str, arguments: &[&str]) -> Result<ApiResponse> {
         let url = format!("http://localhost:{}{path}", self.port);
         // Override the `Expect` header, since otherwise curl would wait for `100 Continue` before sending a form.
         let usual = [
@@ -131,7 +131,7 @@ impl Agent {
             "expect:",
             &url,
         ];
-        let output = run(Command::new("curl").args(usual).args(arguments))?.succeeded(&format!("curl {path}"))?;
+        let output = run(Command::new("curl").args(usual).args(arguments))?.expect_success(&format!("curl {path}"))?;
         let (head, body) = output.split_once("\r\n\r\n").ok_or("an answer without a head")?;
         let status = head
             .split(' ')
@@ -141,7 +141,7 @@ impl Agent {
         let transaction = head
             .lines()
             .find_map(|line| line.strip_prefix("x-ms-ccf-transaction-id: "));
-        Ok(Answer {
+        Ok(ApiResponse {
             status,
             transaction: transaction.map(str::to_owned),
             body: body.to_owned().into(),
@@ -157,7 +157,7 @@ impl Agent {
     ///
     /// # Errors
     /// Fails if the text does not appear in time.
-    pub fn has_logged(&self, text: &str) -> Result<()> {
+    pub fn wait_for_log(&self, text: &str) -> Result<()> {
         wait_for_text(|| self.log(), text)
     }
 

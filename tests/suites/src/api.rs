@@ -15,14 +15,14 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// An HTTP response from the service or the member agent.
 #[derive(Debug)]
-pub struct Answer {
+pub struct ApiResponse {
     pub status: u16,
     /// The transaction ID from the `x-ms-ccf-transaction-id` header.
     pub transaction: Option<String>,
     pub body: Bytes,
 }
 
-impl Answer {
+impl ApiResponse {
     /// Parses the body as JSON.
     ///
     /// # Errors
@@ -123,7 +123,7 @@ impl Api {
     ///
     /// # Errors
     /// Fails if the response is not an event stream. The error includes the response.
-    pub async fn follow(&self, path: &str) -> Result<Events> {
+    pub async fn subscribe(&self, path: &str) -> Result<Events> {
         let response = self.request(Method::GET, path).send().await?;
         if response.status() == 200 {
             return Ok(Events {
@@ -146,7 +146,7 @@ impl Api {
     ///
     /// # Errors
     /// Fails if no complete response is received.
-    pub async fn send(&self, method: Method, path: &str, kind: &str, body: Vec<u8>) -> Result<Answer> {
+    pub async fn send(&self, method: Method, path: &str, kind: &str, body: Vec<u8>) -> Result<ApiResponse> {
         let response = self
             .request(method, path)
             .header("content-type", kind)
@@ -164,7 +164,7 @@ impl Api {
             .get("content-type")
             .is_some_and(|kind| kind == "text/event-stream");
         let body = if follows { Bytes::new() } else { response.bytes().await? };
-        Ok(Answer {
+        Ok(ApiResponse {
             status,
             transaction,
             body,
@@ -175,7 +175,7 @@ impl Api {
     ///
     /// # Errors
     /// See [`Self::send`].
-    pub async fn get(&self, path: &str) -> Result<Answer> {
+    pub async fn get(&self, path: &str) -> Result<ApiResponse> {
         self.send(Method::GET, path, "application/json", Vec::new()).await
     }
 
@@ -183,7 +183,7 @@ impl Api {
     ///
     /// # Errors
     /// See [`Self::send`].
-    pub async fn put(&self, path: &str, body: &Value) -> Result<Answer> {
+    pub async fn put(&self, path: &str, body: &Value) -> Result<ApiResponse> {
         self.send(Method::PUT, path, "application/json", body.to_string().into_bytes())
             .await
     }
@@ -192,7 +192,7 @@ impl Api {
     ///
     /// # Errors
     /// See [`Self::send`].
-    pub async fn post_json(&self, path: &str, body: &Value) -> Result<Answer> {
+    pub async fn post_json(&self, path: &str, body: &Value) -> Result<ApiResponse> {
         self.send(Method::POST, path, "application/json", body.to_string().into_bytes())
             .await
     }
@@ -201,7 +201,7 @@ impl Api {
     ///
     /// # Errors
     /// See [`Self::send`].
-    pub async fn post(&self, path: &str) -> Result<Answer> {
+    pub async fn post(&self, path: &str) -> Result<ApiResponse> {
         self.send(Method::POST, path, "application/json", Vec::new()).await
     }
 
@@ -209,7 +209,7 @@ impl Api {
     ///
     /// # Errors
     /// See [`Self::send`].
-    pub async fn post_signed(&self, path: &str, message: Vec<u8>) -> Result<Answer> {
+    pub async fn post_signed(&self, path: &str, message: Vec<u8>) -> Result<ApiResponse> {
         self.send(Method::POST, path, "application/cose", message).await
     }
 }

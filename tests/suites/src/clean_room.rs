@@ -3,7 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 
-use crate::{Answer, Consortium, Node, Result, action, evidence};
+use crate::{ApiResponse, Consortium, Node, Result, action, evidence};
 
 /// Offset of the report data in the SEV-SNP report (AMD 56860, "ATTESTATION_REPORT").
 const REPORT_DATA: usize = 0x50;
@@ -83,7 +83,7 @@ impl CleanRoom {
     ///
     /// # Errors
     /// Fails if signing fails.
-    pub fn asks(&self, data: &Value) -> Result<Value> {
+    pub fn full_request(&self, data: &Value) -> Result<Value> {
         let mut request = self.signed(data)?;
         request["platform"] = "snp-caci".into();
         request["encrypt"] = json!({"publicKey": STANDARD.encode(&self.public_key)});
@@ -114,7 +114,7 @@ impl CleanRoom {
     ///
     /// # Errors
     /// Fails if the response is not wrapped, or is wrapped for a different key.
-    pub fn unwrap(&self, answer: &Answer) -> Result<String> {
+    pub fn unwrap(&self, answer: &ApiResponse) -> Result<String> {
         let answer = answer.json()?;
         let wrapped = STANDARD.decode(
             answer["value"]
@@ -130,7 +130,7 @@ impl CleanRoom {
     ///
     /// # Errors
     /// Fails if a vote fails or the service rejects a request.
-    pub async fn is_admitted(&self, consortium: &Consortium, node: &Node, contract: &str) -> Result<()> {
+    pub async fn admit(&self, consortium: &Consortium, node: &Node, contract: &str) -> Result<()> {
         let api = node.api(None)?;
         let agreed = json!({"contractId": contract, "contract": {"data": "what may be computed"}});
         consortium.pass(&api, &[action("set_contract", &agreed)]).await?;

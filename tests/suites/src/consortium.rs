@@ -7,10 +7,10 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::{API_VERSION, Answer, Api, KeyFolder, Member, Node, Result, Settings, scratch};
+use crate::{API_VERSION, Api, ApiResponse, KeyFolder, Member, Node, Result, Settings, scratch};
 
-const OPEN_LIMIT: Duration = Duration::from_secs(60);
-const ACCEPT: &str = "export function vote (proposal, proposerId) { return true }";
+const OPEN_TIMEOUT: Duration = Duration::from_secs(60);
+const ACCEPT_BALLOT: &str = "export function vote (proposal, proposerId) { return true }";
 
 /// Builds the JSON for one proposal action.
 #[must_use]
@@ -26,10 +26,10 @@ pub fn action(name: &str, args: &Value) -> Value {
 pub async fn open_service(name: &str) -> Result<(PathBuf, Node, Consortium)> {
     let directory = scratch(name)?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
-    let consortium = Consortium::of(&keys)?;
+    let consortium = Consortium::from_keys(&keys)?;
     let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;
     node.start().await?;
-    consortium.bring_to_life(&node).await?;
+    consortium.activate_and_open(&node).await?;
     Ok((directory, node, consortium))
 }
 
@@ -43,7 +43,7 @@ impl Consortium {
     ///
     /// # Errors
     /// See [`KeyFolder::members`].
-    pub fn of(keys: &KeyFolder) -> Result<Self> {
+    pub fn from_keys(keys: &KeyFolder) -> Result<Self> {
         Ok(Self {
             members: keys.members()?,
         })
@@ -70,7 +70,7 @@ impl Consortium {
     ///
     /// # Errors
     /// See [`Self::activate`].
-    pub async fn acknowledge(&self, api: &Api, member: &Member) -> Result<Answer> {
+    pub async fn acknowledge(&self, api: &Api, member: &Member) -> Result<ApiResponse> {
         let path = format!("/gov/members/state-digests/{}", member.id);
         let request = member.sign("state_digest", None, b"")?;
         let digest = api
@@ -87,7 +87,7 @@ impl Consortium {
     ///
     /// # Errors
     /// If the service rejects the request or does not respond.
-    pub async fn propose(&self, api: &Api, member: usize, actions: &[Value]) -> Result<Answer> {
+    pub async fn propose(&self, api: &Api, member: usize, actions: &[Value]) -> Result<ApiResponse> {
         let payload = json!({"actions": actions}).to_string();
         let request = self.members[member].sign("proposal", None, payload.as_bytes())?;
         api.post_signed(&format!("/gov/members/proposals:create?{API_VERSION}"), request)
@@ -99,9 +99,9 @@ impl Consortium {
     ///
     /// # Errors
     /// See [`Self::propose`].
-    pub async fn accept(&self, api: &Api, member: usize, proposal: &str) -> Result<Answer> {
+    pub async fn accept(&self, api: &Api, member: usize, proposal: &str) -> Result<ApiResponse> {
         let member = &self.members[member];
-        let payload = json!({"ballot": ACCEPT}).to_string();
+        let payload = json!({"ballot": ACCEPT_BALLOT}).to_string();
         let request = member.sign("ballot", Some(proposal), payload.as_bytes())?;
         let path = format!(
             "/gov/members/proposals/{proposal}/ballots/{}:submit?{API_VERSION}",
@@ -150,7 +150,7 @@ impl Consortium {
     ///
     /// # Errors
     /// See [`Self::activate`] and [`Self::open`].
-    pub async fn bring_to_life(&self, node: &Node) -> Result<()> {
+    pub async fn activate_and_open(&self, node: &Node) -> Result<()> {
         self.activate(&node.api(None)?).await?;
         self.open(node).await
     }
@@ -158,11 +158,11 @@ impl Consortium {
 
 async fn wait_until_open(api: &Api) -> Result<()> {
     let asked = Instant::now();
-    while asked.elapsed() < OPEN_LIMIT {
+    while asked.elapsed() < OPEN_TIMEOUT {
         if api.get("/node/ready/app").await?.status == 204 {
             return Ok(());
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    Err(format!("the application does not answer {OPEN_LIMIT:?} after the vote to open").into())
+    Err(format!("the application does not answer {OPEN_TIMEOUT:?} after the vote to open").into())
 }

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 /// A random number generator, seeded from `CGS_SEED` or the operating system. The seed is printed so that a failing run
 /// can be reproduced.
-pub struct Dice {
+pub struct SeededRng {
     random: fastrand::Rng,
 }
 
-impl Dice {
+impl SeededRng {
     /// Reads the seed from `CGS_SEED`, or generates one, and prints it.
     ///
     /// # Errors

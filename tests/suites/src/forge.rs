@@ -11,31 +11,33 @@ pub type Tables = BTreeMap<String, Table>;
 
 /// Byte range of the claims digest in an entry's public domain. The digest follows the entry type and the sequence
 /// number.
-const CLAIMS: std::ops::Range<usize> = 9..41;
+const CLAIMS_DIGEST_RANGE: std::ops::Range<usize> = 9..41;
 
 /// Serialises `entry` with its public tables replaced by `tables`. If `claims` is given, it replaces the claims digest.
 #[must_use]
 pub fn entry_with(entry: &Entry, tables: &Tables, claims: Option<[u8; 32]>) -> Vec<u8> {
-    const BEFORE_TABLES: usize = 1 + 8 + 32 + 32 + 8;
-    let mut public = entry.public[..BEFORE_TABLES].to_vec();
+    const TABLES_OFFSET: usize = 1 + 8 + 32 + 32 + 8;
+    let mut public = entry.public[..TABLES_OFFSET].to_vec();
     if let Some(claims) = claims {
-        public[CLAIMS].copy_from_slice(&claims);
+        public[CLAIMS_DIGEST_RANGE].copy_from_slice(&claims);
     }
     for (name, table) in tables {
-        sized(&mut public, name.as_bytes());
+        write_length_prefixed(&mut public, name.as_bytes());
         public.extend([0; 16]);
         let (writes, removals): (Vec<_>, Vec<_>) = table.iter().partition(|(_, value)| value.is_some());
-        number(&mut public, writes.len());
+        write_u64(&mut public, writes.len());
         for (key, value) in writes {
-            sized(&mut public, key);
-            sized(&mut public, value.as_deref().unwrap_or_default());
+            write_length_prefixed(&mut public, key);
+            write_length_prefixed(&mut public, value.as_deref().unwrap_or_default());
         }
-        number(&mut public, removals.len());
-        removals.iter().for_each(|(key, _)| sized(&mut public, key));
+        write_u64(&mut public, removals.len());
+        removals
+            .iter()
+            .for_each(|(key, _)| write_length_prefixed(&mut public, key));
     }
     let mut body = entry.tag.to_vec();
     body.extend(entry.iv);
-    sized(&mut body, &public);
+    write_length_prefixed(&mut body, &public);
     body.extend(&entry.private);
     let mut bytes = entry.bytes[..2].to_vec();
     bytes.extend(&(body.len() as u64).to_le_bytes()[..6]);
@@ -43,12 +45,12 @@ pub fn entry_with(entry: &Entry, tables: &Tables, claims: Option<[u8; 32]>) -> V
     bytes
 }
 
-fn sized(bytes: &mut Vec<u8>, item: &[u8]) {
-    number(bytes, item.len());
+fn write_length_prefixed(bytes: &mut Vec<u8>, item: &[u8]) {
+    write_u64(bytes, item.len());
     bytes.extend(item);
 }
 
-fn number(bytes: &mut Vec<u8>, number: usize) {
+fn write_u64(bytes: &mut Vec<u8>, number: usize) {
     bytes.extend((number as u64).to_le_bytes());
 }
 
@@ -56,7 +58,7 @@ fn number(bytes: &mut Vec<u8>, number: usize) {
 ///
 /// # Errors
 /// If a file system operation fails, or a chunk is malformed.
-pub fn write_like(original: &Path, copy: &Path, entries: &[Vec<u8>]) -> Result<()> {
+pub fn write_with_same_chunks(original: &Path, copy: &Path, entries: &[Vec<u8>]) -> Result<()> {
     std::fs::create_dir_all(copy)?;
     let mut names = Vec::new();
     for file in std::fs::read_dir(original)? {
@@ -73,12 +75,12 @@ pub fn write_like(original: &Path, copy: &Path, entries: &[Vec<u8>]) -> Result<(
         let own = entries
             .get(start - 1..end)
             .ok_or("there are fewer entries than files")?;
-        std::fs::write(copy.join(name), chunk(own, is_complete)?)?;
+        std::fs::write(copy.join(name), encode_chunk(own, is_complete)?)?;
     }
     Ok(())
 }
 
-fn chunk(entries: &[Vec<u8>], is_complete: bool) -> Result<Vec<u8>> {
+fn encode_chunk(entries: &[Vec<u8>], is_complete: bool) -> Result<Vec<u8>> {
     let mut bytes = vec![0; 8];
     let mut positions = Vec::new();
     for entry in entries {

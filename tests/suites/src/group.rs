@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 use crate::{Api, Consortium, KeyFolder, Node, Result, Settings, action};
 
 /// Timeout for each step of a join, long enough for a service with a large state.
-const JOIN_LIMIT: Duration = Duration::from_secs(600);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(600);
 /// Polling interval. Each poll opens a new connection, so a shorter interval would keep a CPU busy.
-const POLL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time allowed for the final step of a Raft membership change. `/node/consensus` lists the new voters from the first
 /// step. Until the final step, however, the service also needs a majority of the previous voters, which may be the
 /// primary alone.
-const CHANGE_PAUSE: Duration = Duration::from_millis(500);
+const MEMBERSHIP_CHANGE_DELAY: Duration = Duration::from_millis(500);
 
 /// The running nodes of a service, together with its consortium.
 pub struct Group {
@@ -35,17 +35,17 @@ impl Group {
     pub async fn create(directory: &Path, keys: &KeyFolder) -> Result<Self> {
         let mut node = Node::prepare(&directory.join("node-0"), keys.path(), Settings::on_free_port()?)?;
         node.start().await?;
-        Consortium::of(keys)?.bring_to_life(&node).await?;
-        Self::of(directory, keys, node).await
+        Consortium::from_keys(keys)?.activate_and_open(&node).await?;
+        Self::from_node(directory, keys, node).await
     }
 
     /// Creates a group from the only node of an open service. Nodes that join later are placed under `directory`.
     ///
     /// # Errors
     /// If the node does not respond.
-    pub async fn of(directory: &Path, keys: &KeyFolder, node: Node) -> Result<Self> {
-        let consortium = Consortium::of(keys)?;
-        let nodes = vec![(id(&node).await?, node)];
+    pub async fn from_node(directory: &Path, keys: &KeyFolder, node: Node) -> Result<Self> {
+        let consortium = Consortium::from_keys(keys)?;
+        let nodes = vec![(fetch_node_id(&node).await?, node)];
         Ok(Self {
             directory: directory.to_path_buf(),
             keys: keys.path().to_path_buf(),
@@ -64,7 +64,7 @@ impl Group {
     }
 
     /// Starts a new node that sends a join request to the first running node.
-    fn apply(&mut self, settings: Settings) -> Result<Node> {
+    fn spawn_joining_node(&mut self, settings: Settings) -> Result<Node> {
         let (_, known) = self.nodes.first().ok_or("no node runs")?;
         let target = known.url().trim_start_matches("https://").to_owned();
         let directory = self.directory.join(format!("node-{}", self.count));
@@ -81,16 +81,16 @@ impl Group {
 
     /// Waits until the service has recorded a join request from `node`, and returns the node's ID. `earlier` is the ID
     /// of another pending node to ignore.
-    async fn applicant(&self, node: &mut Node, earlier: Option<&str>) -> Result<String> {
+    async fn wait_for_pending_node(&self, node: &mut Node, earlier: Option<&str>) -> Result<String> {
         let (_, known) = self.nodes.first().ok_or("no node runs")?;
         let api = known.api(None)?;
         let started = Instant::now();
         loop {
-            if let Some(id) = pending(&api).await.filter(|id| Some(id.as_str()) != earlier) {
+            if let Some(id) = find_pending_node(&api).await.filter(|id| Some(id.as_str()) != earlier) {
                 return Ok(id);
             }
-            check(node, started)?;
-            tokio::time::sleep(POLL).await;
+            check_join_progress(node, started)?;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -100,8 +100,8 @@ impl Group {
     /// # Errors
     /// If the node exits, or the join times out.
     pub async fn join(&mut self) -> Result<Duration> {
-        let mut node = self.apply(Settings::on_free_port()?)?;
-        let pending = self.applicant(&mut node, None).await?;
+        let mut node = self.spawn_joining_node(Settings::on_free_port()?)?;
+        let pending = self.wait_for_pending_node(&mut node, None).await?;
         self.admit(node, pending).await
     }
 
@@ -109,9 +109,9 @@ impl Group {
     ///
     /// # Errors
     /// See [`Self::join`].
-    pub async fn join_at_others(&mut self) -> Result<()> {
-        let mut node = self.apply(Settings::on_free_port()?)?;
-        let pending = self.applicant(&mut node, None).await?;
+    pub async fn join_with_target_down(&mut self) -> Result<()> {
+        let mut node = self.spawn_joining_node(Settings::on_free_port()?)?;
+        let pending = self.wait_for_pending_node(&mut node, None).await?;
         let (id, mut asked) = self.nodes.remove(0);
         asked.kill()?;
         self.admit(node, pending).await?;
@@ -122,7 +122,9 @@ impl Group {
 
     async fn admit(&mut self, mut node: Node, pending: String) -> Result<Duration> {
         let (_, known) = self.nodes.first().ok_or("no node runs")?;
-        self.consortium.pass(&known.api(None)?, &[admission(&pending)]).await?;
+        self.consortium
+            .pass(&known.api(None)?, &[trust_node_action(&pending)])
+            .await?;
         let started = Instant::now();
         while !node
             .api(None)?
@@ -130,8 +132,8 @@ impl Group {
             .await
             .is_ok_and(|answer| answer.status == 204)
         {
-            check(&mut node, started)?;
-            tokio::time::sleep(POLL).await;
+            check_join_progress(&mut node, started)?;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         self.nodes.push((pending, node));
         Ok(started.elapsed())
@@ -142,14 +144,14 @@ impl Group {
     ///
     /// # Errors
     /// See [`Self::join`].
-    pub async fn refuse(&mut self) -> Result<()> {
-        let mut node = self.apply(Settings::on_free_port()?)?;
-        let lost = self.applicant(&mut node, None).await?;
+    pub async fn reject_rejoining_node(&mut self) -> Result<()> {
+        let mut node = self.spawn_joining_node(Settings::on_free_port()?)?;
+        let lost = self.wait_for_pending_node(&mut node, None).await?;
         node.kill()?;
-        let mut again = self.apply(node.settings().clone())?;
-        let refused = self.applicant(&mut again, Some(&lost)).await?;
+        let mut again = self.spawn_joining_node(node.settings().clone())?;
+        let refused = self.wait_for_pending_node(&mut again, Some(&lost)).await?;
         again.kill()?;
-        self.forget(&refused).await
+        self.remove_node(&refused).await
     }
 
     /// Returns the index of the primary in `nodes`.
@@ -158,7 +160,7 @@ impl Group {
     /// If no node reports a primary before the timeout.
     pub async fn primary(&self) -> Result<usize> {
         let started = Instant::now();
-        while started.elapsed() < JOIN_LIMIT {
+        while started.elapsed() < JOIN_TIMEOUT {
             for (_, node) in &self.nodes {
                 let Ok(answer) = node.api(None)?.get("/node/network").await else {
                     continue;
@@ -168,7 +170,7 @@ impl Group {
                     return Ok(index);
                 }
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Err("no node knows a primary".into())
     }
@@ -179,17 +181,17 @@ impl Group {
     /// If the wait times out.
     pub async fn wait_until_voting(&self) -> Result<()> {
         let started = Instant::now();
-        while started.elapsed() < JOIN_LIMIT {
+        while started.elapsed() < JOIN_TIMEOUT {
             let (_, primary) = self.nodes.get(self.primary().await?).ok_or("the primary has ended")?;
             let seen = primary.api(None)?.get("/node/consensus").await?.json()?;
             let voters = seen.pointer("/details/configs/0/nodes").and_then(Value::as_object);
             if voters.is_some_and(|voters| voters.len() == self.nodes.len()) {
-                tokio::time::sleep(CHANGE_PAUSE).await;
+                tokio::time::sleep(MEMBERSHIP_CHANGE_DELAY).await;
                 return Ok(());
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        Err(format!("some nodes do not vote after {JOIN_LIMIT:?}").into())
+        Err(format!("some nodes do not vote after {JOIN_TIMEOUT:?}").into())
     }
 
     /// Kills the node at `index` with SIGKILL, and returns its node ID.
@@ -206,7 +208,7 @@ impl Group {
     ///
     /// # Errors
     /// If the service rejects a request.
-    pub async fn forget(&self, id: &str) -> Result<()> {
+    pub async fn remove_node(&self, id: &str) -> Result<()> {
         let (_, known) = self.nodes.first().ok_or("no node runs")?;
         self.consortium
             .pass(&known.api(None)?, &[action("remove_node", &json!({"node_id": id}))])
@@ -217,7 +219,7 @@ impl Group {
 
 /// Builds the `transition_node_to_trusted` action for the node with this ID.
 #[must_use]
-pub fn admission(id: &str) -> Value {
+pub fn trust_node_action(id: &str) -> Value {
     let from = time::OffsetDateTime::now_utc() - time::Duration::DAY;
     let from = format!(
         "{:02}{:02}{:02}000000Z",
@@ -229,13 +231,13 @@ pub fn admission(id: &str) -> Value {
     action("transition_node_to_trusted", &arguments)
 }
 
-async fn id(node: &Node) -> Result<String> {
+async fn fetch_node_id(node: &Node) -> Result<String> {
     let state = node.api(None)?.get("/node/state").await?.expect_status(200)?.json()?;
     Ok(state["node_id"].as_str().ok_or("the node has no id")?.to_owned())
 }
 
 /// Returns the ID of a node whose join request is pending, if there is one.
-async fn pending(api: &Api) -> Option<String> {
+async fn find_pending_node(api: &Api) -> Option<String> {
     let nodes = api.get("/node/network/nodes").await.ok()?.json().ok()?;
     let waits = nodes["nodes"]
         .as_array()?
@@ -244,12 +246,12 @@ async fn pending(api: &Api) -> Option<String> {
     waits["node_id"].as_str().map(str::to_owned)
 }
 
-fn check(node: &mut Node, started: Instant) -> Result<()> {
-    if node.has_ended()? {
-        return Err(format!("the node ended instead of joining:\n{}", node.log_end()).into());
+fn check_join_progress(node: &mut Node, started: Instant) -> Result<()> {
+    if node.has_exited()? {
+        return Err(format!("the node ended instead of joining:\n{}", node.log_tail()).into());
     }
-    if started.elapsed() > JOIN_LIMIT {
-        return Err(format!("the node has not joined after {JOIN_LIMIT:?}:\n{}", node.log_end()).into());
+    if started.elapsed() > JOIN_TIMEOUT {
+        return Err(format!("the node has not joined after {JOIN_TIMEOUT:?}:\n{}", node.log_tail()).into());
     }
     Ok(())
 }

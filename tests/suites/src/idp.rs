@@ -19,11 +19,11 @@ use tokio_rustls::TlsAcceptor;
 use crate::{Result, TokenKey};
 
 /// Response delay that exceeds the node's request timeout.
-const SLOW: Duration = Duration::from_secs(20);
+const SLOW_RESPONSE_DELAY: Duration = Duration::from_secs(20);
 
 /// How the mock issuer responds to requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Manner {
+pub enum IssuerBehaviour {
     /// Responds correctly.
     Good,
     /// Responds to key requests with a redirect.
@@ -52,12 +52,12 @@ pub struct Idp {
     pub issuer: String,
     /// The PEM certificate of the CA that issued the server's TLS certificate.
     pub authority: String,
-    shared: Arc<Shared>,
+    shared: Arc<IdpState>,
 }
 
-struct Shared {
+struct IdpState {
     issuer: String,
-    manner: Mutex<Manner>,
+    manner: Mutex<IssuerBehaviour>,
     keys: Mutex<BTreeMap<String, Value>>,
     requests: AtomicUsize,
 }
@@ -84,9 +84,9 @@ impl Idp {
             .with_single_cert(chain, private)?;
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let issuer = format!("https://localhost:{}/idp", listener.local_addr()?.port());
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(IdpState {
             issuer: issuer.clone(),
-            manner: Mutex::new(Manner::Good),
+            manner: Mutex::new(IssuerBehaviour::Good),
             keys: Mutex::default(),
             requests: AtomicUsize::new(0),
         });
@@ -115,7 +115,7 @@ impl Idp {
             .insert(kid.to_owned(), key.jwk(kid).expect("a key of ours"));
     }
 
-    pub fn behave(&self, manner: Manner) {
+    pub fn set_behaviour(&self, manner: IssuerBehaviour) {
         *self.shared.manner.lock().expect("no panic") = manner;
     }
 
@@ -125,27 +125,27 @@ impl Idp {
     }
 }
 
-async fn serve(listener: TcpListener, acceptor: TlsAcceptor, shared: Arc<Shared>) {
+async fn serve(listener: TcpListener, acceptor: TlsAcceptor, shared: Arc<IdpState>) {
     while let Ok((stream, _)) = listener.accept().await {
         let acceptor = acceptor.clone();
         let shared = shared.clone();
         tokio::spawn(async move {
             // Ignore errors: a client closes the connection if it rejects the certificate or has read enough of the
             // response.
-            let _ = answer(stream, &acceptor, &shared).await;
+            let _ = handle_connection(stream, &acceptor, &shared).await;
         });
     }
 }
 
-async fn answer(stream: TcpStream, acceptor: &TlsAcceptor, shared: &Shared) -> Result<()> {
+async fn handle_connection(stream: TcpStream, acceptor: &TlsAcceptor, shared: &IdpState) -> Result<()> {
     let mut stream = acceptor.accept(stream).await?;
     let mut request = vec![0; 8192];
     let length = stream.read(&mut request).await?;
     let request = String::from_utf8_lossy(&request[..length]).into_owned();
     shared.requests.fetch_add(1, SeqCst);
     let manner = *shared.manner.lock().expect("no panic");
-    if manner == Manner::Slow {
-        tokio::time::sleep(SLOW).await;
+    if manner == IssuerBehaviour::Slow {
+        tokio::time::sleep(SLOW_RESPONSE_DELAY).await;
     }
     let path = request.split(' ').nth(1).unwrap_or_default();
     let (head, body) = if path == "/keys" && !request.to_lowercase().contains("application/jwk-set+json") {
@@ -153,7 +153,7 @@ async fn answer(stream: TcpStream, acceptor: &TlsAcceptor, shared: &Shared) -> R
         // `pkg/routes/openidmetadata.go`).
         ("406 Not Acceptable".to_owned(), String::new())
     } else {
-        shared.page(path, manner)
+        shared.response_for(path, manner)
     };
     // Use the same response headers as Entra (recorded in Azure/azure-sdk-for-js, `sdk/identity/identity/recordings`).
     let usual = "cache-control: max-age=86400, private\r\ncontent-type: application/json; charset=utf-8";
@@ -163,39 +163,41 @@ async fn answer(stream: TcpStream, acceptor: &TlsAcceptor, shared: &Shared) -> R
     Ok(stream.shutdown().await?)
 }
 
-impl Shared {
-    fn page(&self, path: &str, manner: Manner) -> (String, String) {
+impl IdpState {
+    fn response_for(&self, path: &str, manner: IssuerBehaviour) -> (String, String) {
         let ok = |body: String| ("200 OK".to_owned(), body);
         match (path, manner) {
             // Entra sends a `Retry-After` header (AzureAD/microsoft-authentication-library-for-dotnet,
             // `RetryAfterProvider.cs`).
-            (_, Manner::Throttles) => ("429 Too Many Requests\r\nretry-after: 2".into(), String::new()),
+            (_, IssuerBehaviour::Throttles) => ("429 Too Many Requests\r\nretry-after: 2".into(), String::new()),
             // Entra's error for an unknown tenant (MicrosoftDocs/entra-docs,
             // `docs/identity-platform/reference-error-codes.md`).
-            (_, Manner::NoTenant) => {
+            (_, IssuerBehaviour::NoTenant) => {
                 let text = "AADSTS90002: Tenant 'idp' not found.\r\nTrace ID: 0000aaaa-11bb-cccc-dd33-eeeeee333333";
                 let error = json!({"error": "invalid_tenant", "error_description": text, "error_codes": [90002]});
                 ("400 Bad Request".into(), error.to_string())
             }
-            ("/idp/.well-known/openid-configuration", _) => ok(self.document(manner).to_string()),
-            ("/keys", Manner::Redirects) => ("307 Temporary Redirect\r\nlocation: /moved".into(), String::new()),
-            ("/keys" | "/moved", Manner::Huge) => ok(" ".repeat(2 << 20) + &self.set().to_string()),
-            ("/keys" | "/moved", Manner::NoJson) => ok("<html></html>".into()),
-            ("/keys" | "/moved", Manner::NoKeys) => ok(json!({"keys": []}).to_string()),
-            ("/keys" | "/moved", _) => ok(self.set().to_string()),
+            ("/idp/.well-known/openid-configuration", _) => ok(self.discovery_document(manner).to_string()),
+            ("/keys", IssuerBehaviour::Redirects) => {
+                ("307 Temporary Redirect\r\nlocation: /moved".into(), String::new())
+            }
+            ("/keys" | "/moved", IssuerBehaviour::Huge) => ok(" ".repeat(2 << 20) + &self.key_set().to_string()),
+            ("/keys" | "/moved", IssuerBehaviour::NoJson) => ok("<html></html>".into()),
+            ("/keys" | "/moved", IssuerBehaviour::NoKeys) => ok(json!({"keys": []}).to_string()),
+            ("/keys" | "/moved", _) => ok(self.key_set().to_string()),
             _ => ("404 Not Found".into(), String::new()),
         }
     }
 
-    fn document(&self, manner: Manner) -> Value {
+    fn discovery_document(&self, manner: IssuerBehaviour) -> Value {
         let base = self.issuer.trim_end_matches("/idp");
-        let issuer = if manner == Manner::OtherIssuer {
+        let issuer = if manner == IssuerBehaviour::OtherIssuer {
             format!("{base}/other")
         } else {
             self.issuer.clone()
         };
         let keys = format!("{base}/keys");
-        let keys = if manner == Manner::PlainKeys {
+        let keys = if manner == IssuerBehaviour::PlainKeys {
             keys.replacen("https", "http", 1)
         } else {
             keys
@@ -210,7 +212,7 @@ impl Shared {
 
     /// Returns a JWKS with the published signing keys and one encryption key. A JWKS may contain both kinds if every
     /// key specifies its `use` (OpenID Connect Discovery 1.0, section 3, `jwks_uri`).
-    fn set(&self) -> Value {
+    fn key_set(&self) -> Value {
         let number = "q".repeat(342);
         let for_encryption =
             json!({"kty": "RSA", "kid": "encryption", "use": "enc", "alg": "RSA-OAEP", "n": number, "e": "AQAB"});

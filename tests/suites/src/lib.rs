@@ -29,12 +29,12 @@ mod tools;
 mod world;
 
 pub use agent::Agent;
-pub use api::{Answer, Api, Events};
+pub use api::{Api, ApiResponse, Events};
 pub use clean_room::CleanRoom;
 pub use consortium::{Consortium, action, open_service};
-pub use dice::Dice;
-pub use group::{Group, admission};
-pub use idp::{Idp, Manner};
+pub use dice::SeededRng;
+pub use group::{Group, trust_node_action};
+pub use idp::{Idp, IssuerBehaviour};
 pub use log::wait_for_text;
 pub use member::{KeyFolder, Member};
 pub use node::Node;
@@ -46,8 +46,9 @@ pub use session::{Protocol, Session};
 pub use settings::Settings;
 pub use tokens::TokenKey;
 pub use tools::{
-    Finished, PROGRAM_LIMIT, Running, audit_report, cgs, cgs_binary, copy_directory, evidence, node_binary, python,
-    read_ledger_with_ccf, recompute, repository, run, run_with_ccf, run_with_statements, scratch, sidecar_binary,
+    ChildGuard, PROGRAM_TIMEOUT, ProgramOutput, audit_report, cgs, cgs_binary, copy_directory, evidence, node_binary,
+    python, read_ledger_with_ccf, recompute, repository, run, run_with_ccf, run_with_statements, scratch,
+    sidecar_binary,
 };
 pub use world::World;
 

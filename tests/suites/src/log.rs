@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use crate::Result;
 
-const LIMIT: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(10);
+const LOG_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Polls `read` until the log that it returns contains `text`.
 ///
@@ -19,9 +19,9 @@ pub fn wait_for_text(read: impl Fn() -> String, text: &str) -> Result<()> {
         if log.contains(text) {
             return Ok(());
         }
-        if started.elapsed() > LIMIT {
+        if started.elapsed() > LOG_TIMEOUT {
             return Err(format!("the log does not say {text:?}:\n{log}").into());
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }

@@ -9,7 +9,7 @@ use crypto::{Certificate, Curve, SigningKey};
 
 use crate::Result;
 
-const NAMES: [&str; 3] = ["member0", "member1", "member2"];
+const MEMBER_NAMES: [&str; 3] = ["member0", "member1", "member2"];
 /// Each member's cached (public, private) key pair for encrypting recovery shares. Generating a pair takes about 100
 /// ms, so all services in a test binary reuse the same pairs.
 static SHARE_KEYS: [Mutex<Option<(String, String)>>; 3] = [const { Mutex::new(None) }; 3];
@@ -36,12 +36,12 @@ impl KeyFolder {
     /// See [`Self::generate`].
     pub fn with_share_holders(path: &Path, holders: usize) -> Result<Self> {
         std::fs::create_dir_all(path)?;
-        for name in NAMES {
+        for name in MEMBER_NAMES {
             Member::create(path, name)?;
             let data = serde_json::json!({"tenantId": "11111111-1111-1111-1111-111111111111", "identifier": name});
             std::fs::write(path.join(format!("{name}_data.json")), data.to_string())?;
         }
-        for (name, kept) in NAMES.iter().zip(&SHARE_KEYS).take(holders) {
+        for (name, kept) in MEMBER_NAMES.iter().zip(&SHARE_KEYS).take(holders) {
             let mut kept = kept.lock().unwrap_or_else(PoisonError::into_inner);
             if kept.is_none() {
                 let (public, private) = crypto::wrap::generate_rsa_pair()?;
@@ -77,7 +77,7 @@ impl KeyFolder {
     /// # Errors
     /// If a file is missing or cannot be parsed.
     pub fn members(&self) -> Result<Vec<Member>> {
-        NAMES.iter().map(|name| Member::read(&self.path, name)).collect()
+        MEMBER_NAMES.iter().map(|name| Member::read(&self.path, name)).collect()
     }
 
     /// Loads the identity called `name` from the folder.
@@ -99,7 +99,7 @@ impl KeyFolder {
     /// Returns the path of the private key that decrypts a member's recovery share.
     #[must_use]
     pub fn share_key_file(&self, member: usize) -> PathBuf {
-        self.path.join(format!("{}_enc_privk.pem", NAMES[member]))
+        self.path.join(format!("{}_enc_privk.pem", MEMBER_NAMES[member]))
     }
 }
 

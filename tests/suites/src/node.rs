@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
-use crate::{Api, Finished, Member, Result, Settings, cgs, cgs_binary, chunks, node_binary, run, wait_for_text};
+use crate::{Api, Member, ProgramOutput, Result, Settings, cgs, cgs_binary, chunks, node_binary, run, wait_for_text};
 
 /// Long enough for a node to start or stop even on a heavily loaded machine.
-const START_LIMIT: Duration = Duration::from_secs(60);
-const STOP_LIMIT: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(5);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const LOG_LINES_SHOWN: usize = 40;
 
 /// A `cgs node` process in its own directory. Dropping it kills the process; the directory remains.
@@ -31,13 +31,13 @@ impl Node {
         std::fs::create_dir_all(directory)?;
         let config = serde_json::to_vec_pretty(&settings.node_json(keys))?;
         std::fs::write(directory.join("node.json"), config)?;
-        Ok(Self::prepared(directory, settings))
+        Ok(Self::from_directory(directory, settings))
     }
 
     /// Uses a node directory whose `node.json` was written by another program. The host and port in that file must
     /// match `settings`.
     #[must_use]
-    pub fn prepared(directory: &Path, settings: Settings) -> Self {
+    pub fn from_directory(directory: &Path, settings: Settings) -> Self {
         Self {
             directory: directory.to_path_buf(),
             settings,
@@ -79,31 +79,31 @@ impl Node {
     /// If the node exits or the wait times out. The error message includes the end of the node's log.
     pub async fn start(&mut self) -> Result<()> {
         self.spawn()?;
-        self.wait_until_answering().await
+        self.wait_until_responding().await
     }
 
     /// Waits until the node responds to `/node/network`.
     ///
     /// # Errors
     /// See [`Self::start`].
-    pub async fn wait_until_answering(&mut self) -> Result<()> {
+    pub async fn wait_until_responding(&mut self) -> Result<()> {
         let started = Instant::now();
         let mut client = None;
-        while started.elapsed() < START_LIMIT {
-            if self.has_ended()? {
-                return Err(format!("the node ended instead of starting:\n{}", self.log_end()).into());
+        while started.elapsed() < START_TIMEOUT {
+            if self.has_exited()? {
+                return Err(format!("the node ended instead of starting:\n{}", self.log_tail()).into());
             }
-            if self.answers(&mut client).await {
+            if self.is_responding(&mut client).await {
                 return Ok(());
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        Err(format!("the node does not answer after {START_LIMIT:?}:\n{}", self.log_end()).into())
+        Err(format!("the node does not answer after {START_TIMEOUT:?}:\n{}", self.log_tail()).into())
     }
 
     /// Returns whether the node responds. `client` caches the HTTP client and the certificate that it trusts between
     /// attempts, because creating a client takes longer than a refused connection does.
-    async fn answers(&self, client: &mut Option<(Vec<u8>, Api)>) -> bool {
+    async fn is_responding(&self, client: &mut Option<(Vec<u8>, Api)>) -> bool {
         let Ok(certificate) = std::fs::read(self.service_certificate()) else {
             return false;
         };
@@ -120,7 +120,7 @@ impl Node {
     ///
     /// # Errors
     /// If a system call fails.
-    pub fn has_ended(&mut self) -> Result<bool> {
+    pub fn has_exited(&mut self) -> Result<bool> {
         match &mut self.child {
             Some(child) => Ok(child.try_wait()?.is_some()),
             None => Ok(true),
@@ -157,7 +157,7 @@ impl Node {
         let Some(child) = &self.child else { return read() };
         let process = WaitId::Pid(Pid::from_child(child));
         let exited = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
-        // The process ID is stale if `has_ended` has reaped the node.
+        // The process ID is stale if `has_exited` has reaped the node.
         if !matches!(waitid(process.clone(), exited | WaitIdOptions::NOHANG), Ok(None)) {
             return read();
         }
@@ -201,19 +201,19 @@ impl Node {
         let pid = Pid::from_child(child);
         kill_process(pid, Signal::TERM)?;
         let asked = Instant::now();
-        while asked.elapsed() < STOP_LIMIT {
+        while asked.elapsed() < STOP_TIMEOUT {
             if let Some(status) = child.try_wait()? {
                 self.child = None;
                 if status.success() {
                     return Ok(());
                 }
-                return Err(format!("the node stopped with {status}:\n{}", self.log_end()).into());
+                return Err(format!("the node stopped with {status}:\n{}", self.log_tail()).into());
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Err(format!(
-            "the node does not stop within {STOP_LIMIT:?} of SIGTERM:\n{}",
-            self.log_end()
+            "the node does not stop within {STOP_TIMEOUT:?} of SIGTERM:\n{}",
+            self.log_tail()
         )
         .into())
     }
@@ -269,7 +269,7 @@ impl Node {
     ///
     /// # Errors
     /// See [`cgs`].
-    pub fn log_in(&self, profiles: &Path, profile: &str, member: &Member, more: &[&str]) -> Result<Finished> {
+    pub fn log_in(&self, profiles: &Path, profile: &str, member: &Member, more: &[&str]) -> Result<ProgramOutput> {
         let files = [&self.service_certificate(), &member.certificate_file, &member.key_file];
         let [service, certificate, key] = files.map(|file| file.display().to_string());
         let url = self.url();
@@ -282,7 +282,7 @@ impl Node {
     ///
     /// # Errors
     /// If the command cannot be executed.
-    pub fn verify_ledger(&self) -> Result<Finished> {
+    pub fn verify_ledger(&self) -> Result<ProgramOutput> {
         run(Command::new(cgs_binary()).args(["ledger", "verify"]).arg(self.ledger()))
     }
 
@@ -300,13 +300,13 @@ impl Node {
     ///
     /// # Errors
     /// If `text` does not appear before the timeout.
-    pub fn has_logged(&self, text: &str) -> Result<()> {
+    pub fn wait_for_log(&self, text: &str) -> Result<()> {
         wait_for_text(|| self.log(), text)
     }
 
     /// Returns the last lines of the log.
     #[must_use]
-    pub fn log_end(&self) -> String {
+    pub fn log_tail(&self) -> String {
         let text = self.log();
         let lines: Vec<&str> = text.lines().collect();
         lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n")

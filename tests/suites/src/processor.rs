@@ -17,7 +17,7 @@ use chip::{Chip, Claims};
 pub use guest::guest_evidence;
 
 /// Upper bound on the size of a node's request in bytes, with some headroom.
-const MAX_REQUEST: usize = 64 << 10;
+const MAX_REQUEST_SIZE: usize = 64 << 10;
 
 /// A simulated SEV-SNP CPU behind an attestation agent on 127.0.0.1 (`attestation.snp_agent_url`). The agent runs until
 /// the test process exits. Test builds accept its reports because they enable the `simulated-processor` feature of the
@@ -32,22 +32,22 @@ impl Processor {
     /// # Errors
     /// If there is no free port, or a certificate cannot be issued.
     pub fn start() -> Result<Self> {
-        Self::of(Claims::default())
+        Self::from_claims(Claims::default())
     }
 
     /// Starts an attestation agent for a guest with the given launch measurement and host data.
     ///
     /// # Errors
     /// See [`Self::start`].
-    pub fn of_guest(measurement: [u8; 48], host_data: [u8; 32]) -> Result<Self> {
-        Self::of(Claims {
+    pub fn for_guest(measurement: [u8; 48], host_data: [u8; 32]) -> Result<Self> {
+        Self::from_claims(Claims {
             measurement,
             host_data,
             ..Claims::default()
         })
     }
 
-    fn of(claims: Claims) -> Result<Self> {
+    fn from_claims(claims: Claims) -> Result<Self> {
         let chip = Arc::new(Chip::new()?);
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let url = format!("http://{}", listener.local_addr()?);
@@ -73,7 +73,7 @@ impl Processor {
     /// Returns the `cgs login` arguments that require the measurement and host data of the default guest (see
     /// [`Self::start`]).
     #[must_use]
-    pub fn expectations() -> [String; 4] {
+    pub fn login_arguments() -> [String; 4] {
         let Claims {
             measurement, host_data, ..
         } = Claims::default();
@@ -98,7 +98,7 @@ fn serve(chip: &Chip, claims: &Claims, mut stream: &TcpStream) -> Result<()> {
         }
         line.clear();
     }
-    if length > MAX_REQUEST {
+    if length > MAX_REQUEST_SIZE {
         return Err(format!("a request of {length} bytes").into());
     }
     let mut body = vec![0; length];

@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::{API_VERSION, Api, Result};
 
 /// Maximum time to wait for a service to index its ledger.
-const INDEX_LIMIT: Duration = Duration::from_secs(60);
+const INDEX_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Read requests that take no parameters.
 const READS: [&str; 7] = [
@@ -67,7 +67,7 @@ impl ReadableState {
         }
         let mut answers = BTreeMap::new();
         for request in requests {
-            let answer = ask(api, &request).await?;
+            let answer = send_request(api, &request).await?;
             answers.insert(request, answer);
         }
         Ok(Self(answers))
@@ -83,7 +83,7 @@ impl ReadableState {
 
     /// Returns the number of recorded responses with status 200.
     #[must_use]
-    pub fn found(&self) -> usize {
+    pub fn success_count(&self) -> usize {
         self.0.values().filter(|(status, _)| *status == 200).count()
     }
 
@@ -98,8 +98,8 @@ impl ReadableState {
             if except.contains(&request.split('?').next().unwrap_or_default()) {
                 continue;
             }
-            let after = ask_indexed(api, request).await?;
-            if after.0 != before.0 || without_additions(&after.1) != without_additions(&before.1) {
+            let after = send_when_indexed(api, request).await?;
+            if after.0 != before.0 || parse_without_new_fields(&after.1) != parse_without_new_fields(&before.1) {
                 found.push(format!(
                     "{request}: {} {} instead of {} {}",
                     after.0, after.1, before.0, before.1
@@ -111,18 +111,18 @@ impl ReadableState {
 }
 
 /// Sends a request, and retries while the service is indexing its ledger. Indexing happens once after an upgrade.
-async fn ask_indexed(api: &Api, request: &str) -> Result<(u16, String)> {
+async fn send_when_indexed(api: &Api, request: &str) -> Result<(u16, String)> {
     let started = Instant::now();
     loop {
-        let answer = ask(api, request).await?;
-        if answer.0 != 202 || started.elapsed() > INDEX_LIMIT {
+        let answer = send_request(api, request).await?;
+        if answer.0 != 202 || started.elapsed() > INDEX_TIMEOUT {
             return Ok(answer);
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
-async fn ask(api: &Api, request: &str) -> Result<(u16, String)> {
+async fn send_request(api: &Api, request: &str) -> Result<(u16, String)> {
     let (method, path) = request.split_once(' ').ok_or_else(|| format!("{request}: no method"))?;
     let answer = api
         .send(
@@ -136,7 +136,7 @@ async fn ask(api: &Api, request: &str) -> Result<(u16, String)> {
 }
 
 /// Parses a response body and removes the fields that older software versions did not return.
-fn without_additions(answer: &str) -> Value {
+fn parse_without_new_fields(answer: &str) -> Value {
     let Ok(mut value) = serde_json::from_str::<Value>(answer) else {
         return answer.into();
     };

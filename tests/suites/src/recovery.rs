@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 
-use crate::{API_VERSION, Answer, Api, Consortium, KeyFolder, Node, Result, Settings, action, copy_directory};
+use crate::{API_VERSION, Api, ApiResponse, Consortium, KeyFolder, Node, Result, Settings, action, copy_directory};
 
 /// Maximum time to wait for a recovering node to read the private tables.
-const PRIVATE_LIMIT: Duration = Duration::from_secs(60);
+const PRIVATE_RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// File name for the copy of the previous service certificate.
-const EARLIER: &str = "previous_service_cert.pem";
+const PREVIOUS_CERTIFICATE_FILE: &str = "previous_service_cert.pem";
 
 impl Node {
     /// Prepares a node that recovers a service from a copy of its ledger chunks, in a directory with no other files.
@@ -19,11 +19,10 @@ impl Node {
     ///
     /// # Errors
     /// If a file system operation fails.
-    pub fn recovering(directory: &Path, ledger: &Path, earlier: &str, settings: Settings) -> Result<Self> {
+    pub fn for_recovery(directory: &Path, ledger: &Path, earlier: &str, settings: Settings) -> Result<Self> {
         copy_directory(ledger, &directory.join("ledger"))?;
-        std::fs::write(directory.join(EARLIER), earlier)?;
-        let recover =
-            json!({"previous_service_identity_file": EARLIER, "initial_service_certificate_validity_days": 90});
+        std::fs::write(directory.join(PREVIOUS_CERTIFICATE_FILE), earlier)?;
+        let recover = json!({"previous_service_identity_file": PREVIOUS_CERTIFICATE_FILE, "initial_service_certificate_validity_days": 90});
         Self::prepare(
             directory,
             directory,
@@ -58,7 +57,7 @@ impl Consortium {
     ///
     /// # Errors
     /// See [`Self::pass`].
-    pub async fn consent(&self, node: &Node, earlier: &str) -> Result<()> {
+    pub async fn approve_recovery(&self, node: &Node, earlier: &str) -> Result<()> {
         let identities = json!({"previous_service_identity": earlier, "next_service_identity": node.identity()?});
         self.pass(&node.api(None)?, &[action("transition_service_to_open", &identities)])
             .await
@@ -84,7 +83,7 @@ impl Consortium {
     ///
     /// # Errors
     /// If the service does not respond.
-    pub async fn submit_share(&self, api: &Api, member: usize, share: &[u8]) -> Result<Answer> {
+    pub async fn submit_share(&self, api: &Api, member: usize, share: &[u8]) -> Result<ApiResponse> {
         let member = &self.members[member];
         let payload = json!({"share": STANDARD.encode(share)}).to_string();
         let request = member.sign("recovery_share", None, payload.as_bytes())?;
@@ -103,7 +102,7 @@ impl Consortium {
     /// If the service rejects a request, or does not open in time.
     pub async fn recover(&self, node: &Node, keys: &KeyFolder, earlier: &str) -> Result<()> {
         if node.status().await? == "Recovering" {
-            self.consent(node, earlier).await?;
+            self.approve_recovery(node, earlier).await?;
         }
         let api = node.api(None)?;
         let mut members = 0..self.members.len();
@@ -136,15 +135,15 @@ impl Consortium {
 pub async fn wait_until_recovered(node: &Node) -> Result<()> {
     let api = node.api(None)?;
     let started = Instant::now();
-    while started.elapsed() < PRIVATE_LIMIT {
+    while started.elapsed() < PRIVATE_RECOVERY_TIMEOUT {
         if api.get("/node/ready/app").await?.status == 204 {
             return Ok(());
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     Err(format!(
-        "the service is not open {PRIVATE_LIMIT:?} after the last share:\n{}",
-        node.log_end()
+        "the service is not open {PRIVATE_RECOVERY_TIMEOUT:?} after the last share:\n{}",
+        node.log_tail()
     )
     .into())
 }

@@ -9,42 +9,42 @@ use base64::engine::general_purpose::STANDARD;
 use crypto::AesKey;
 use serde_json::Value;
 
-pub use shares::{Issued, Share};
+pub use shares::{RecoveryShareSet, Share};
 
 use crate::Result;
 use crate::chunks::Entry;
 
-const HISTORY: &str = "public:ccf.internal.historical_encrypted_ledger_secret";
+const SECRET_HISTORY_TABLE: &str = "public:ccf.internal.historical_encrypted_ledger_secret";
 /// The label that CCF uses to derive commit secrets. The label in CCF's source is longer, but only its first eight
 /// bytes are used.
 const COMMIT_LABEL: &[u8] = b"Commit S";
 
 /// The ledger secrets, keyed by the first sequence number that each one encrypts.
-pub struct Secrets {
+pub struct LedgerSecrets {
     by_first_seqno: BTreeMap<u64, [u8; 32]>,
 }
 
-impl Secrets {
+impl LedgerSecrets {
     /// Recovers all ledger secrets. Unwraps the latest secret from the ledger's most recent share set, then decrypts
     /// the chain of older secrets. `share_key` must decrypt a share that is sufficient on its own.
     ///
     /// # Errors
     /// If a share or a link in the chain is missing or cannot be decrypted.
     pub fn recover(entries: &[Entry], share_key: &str) -> Result<Self> {
-        let issued = Issued::last(entries)?;
+        let issued = RecoveryShareSet::last(entries)?;
         let holder = issued.holders().next().ok_or("nobody holds a share")?;
         let share = issued.share(holder, share_key)?;
-        Self::walk(entries, issued.unwrap(&[share])?)
+        Self::from_latest(entries, issued.unwrap(&[share])?)
     }
 
     /// Starting from the latest ledger secret, decrypts each older secret in turn.
     ///
     /// # Errors
     /// If a link in the chain is missing or cannot be decrypted.
-    pub fn walk(entries: &[Entry], latest: [u8; 32]) -> Result<Self> {
+    pub fn from_latest(entries: &[Entry], latest: [u8; 32]) -> Result<Self> {
         let mut by_first_seqno = BTreeMap::new();
         let mut current = latest;
-        for (newer_from, version, blob) in chain(entries)?.iter().rev() {
+        for (newer_from, version, blob) in read_secret_chain(entries)?.iter().rev() {
             by_first_seqno.insert(*newer_from, current);
             let opened = AesKey::from_bytes(current)?.open_blob(b"", blob)?;
             current = opened
@@ -74,7 +74,7 @@ impl Secrets {
     ///
     /// # Errors
     /// If `seqno` is 0.
-    pub fn of(&self, seqno: u64) -> Result<[u8; 32]> {
+    pub fn for_seqno(&self, seqno: u64) -> Result<[u8; 32]> {
         let (_, secret) = self
             .by_first_seqno
             .range(..=seqno)
@@ -88,7 +88,7 @@ impl Secrets {
     /// # Errors
     /// If decryption fails.
     pub fn open(&self, entry: &Entry) -> Result<Vec<u8>> {
-        open_with(self.of(entry.seqno)?, entry)
+        open_with(self.for_seqno(entry.seqno)?, entry)
     }
 
     /// Derives a transaction's commit evidence. The receipt discloses this value, and the ledger entry contains its
@@ -97,7 +97,7 @@ impl Secrets {
     /// # Errors
     /// If the entry's sequence number is 0.
     pub fn commit_evidence(&self, entry: &Entry) -> Result<String> {
-        let commit_secret = crypto::hmac_sha256(&self.of(entry.seqno)?, COMMIT_LABEL);
+        let commit_secret = crypto::hmac_sha256(&self.for_seqno(entry.seqno)?, COMMIT_LABEL);
         let nonce = crypto::hmac_sha256(&commit_secret, entry.id().as_bytes());
         Ok(format!("ce:{}:{}", entry.id(), hex::encode(nonce)))
     }
@@ -123,12 +123,12 @@ fn single_value(entry: &Entry, table: &str) -> Result<Option<Value>> {
 
 /// A link in the chain of ledger secrets: the newer secret's first sequence number, the older secret's version, and the
 /// older secret encrypted with the newer secret.
-type Link = (u64, u64, Vec<u8>);
+type SecretLink = (u64, u64, Vec<u8>);
 
-fn chain(entries: &[Entry]) -> Result<Vec<Link>> {
+fn read_secret_chain(entries: &[Entry]) -> Result<Vec<SecretLink>> {
     let mut links = Vec::new();
     for entry in entries {
-        let Some(record) = single_value(entry, HISTORY)? else {
+        let Some(record) = single_value(entry, SECRET_HISTORY_TABLE)? else {
             continue;
         };
         let Some(previous) = record.get("previous_ledger_secret").filter(|value| !value.is_null()) else {
@@ -153,7 +153,7 @@ mod tests {
         let folder = crate::repository().join("tests/data/ccf-ledgers/cose_flipflop_service");
         let entries = crate::chunks::read(&folder.join("ledger")).unwrap();
         let share_key = std::fs::read_to_string(folder.join("keys/member0_enc_privk.pem")).unwrap();
-        let secrets = Secrets::recover(&entries, &share_key).unwrap();
+        let secrets = LedgerSecrets::recover(&entries, &share_key).unwrap();
         assert_eq!(secrets.count(), 1);
         for entry in &entries {
             secrets.open(entry).unwrap();

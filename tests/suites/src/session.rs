@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::{Answer, Member, Node, Result};
+use crate::{ApiResponse, Member, Node, Result};
 
 /// The HTTP version of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,7 +62,7 @@ impl Session {
     ///
     /// # Errors
     /// If the connection is closed, or there is no response.
-    pub async fn send(&mut self, method: &str, path: &str, kind: &str, body: Vec<u8>) -> Result<Answer> {
+    pub async fn send(&mut self, method: &str, path: &str, kind: &str, body: Vec<u8>) -> Result<ApiResponse> {
         let full = format!("{}{path}", self.base);
         let request = |target: &str| {
             hyper::Request::builder()
@@ -88,7 +88,7 @@ impl Session {
             .get("x-ms-ccf-transaction-id")
             .and_then(|value| value.to_str().ok());
         let transaction = transaction.map(str::to_owned);
-        Ok(Answer {
+        Ok(ApiResponse {
             status,
             transaction,
             body: response.into_body().collect().await?.to_bytes(),

@@ -12,10 +12,7 @@ use crate::Result;
 /// A key for signing tokens.
 pub enum TokenKey {
     /// A 2048-bit RSA key pair in PEM format.
-    Rsa {
-        public: String,
-        private: String,
-    },
+    Rsa { public: String, private: String },
     /// ECDSA on P-256.
     Ec(SigningKey),
 }

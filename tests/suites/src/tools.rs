@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use crate::Result;
 
 /// Time limit for each program that a suite runs.
-pub const PROGRAM_LIMIT: Duration = Duration::from_secs(600);
-const POLL: Duration = Duration::from_millis(5);
+pub const PROGRAM_TIMEOUT: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Returns the root of the repository.
 #[must_use]
@@ -44,7 +44,7 @@ pub fn sidecar_binary() -> PathBuf {
 ///
 /// # Errors
 /// See [`run`].
-pub fn cgs(profiles: &Path, arguments: &[&str]) -> Result<Finished> {
+pub fn cgs(profiles: &Path, arguments: &[&str]) -> Result<ProgramOutput> {
     run(Command::new(cgs_binary())
         .arg("--profile-dir")
         .arg(profiles)
@@ -52,9 +52,9 @@ pub fn cgs(profiles: &Path, arguments: &[&str]) -> Result<Finished> {
 }
 
 /// A child process that is killed when the guard is dropped.
-pub struct Running(pub Child);
+pub struct ChildGuard(pub Child);
 
-impl Drop for Running {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
         // The process may already have exited.
         let _ = self.0.kill();
@@ -66,7 +66,7 @@ impl Drop for Running {
 ///
 /// # Errors
 /// See [`run`].
-pub fn audit_report(ledger: &Path, service_certificate: &Path, more: &[&str]) -> Result<Finished> {
+pub fn audit_report(ledger: &Path, service_certificate: &Path, more: &[&str]) -> Result<ProgramOutput> {
     run(Command::new(cgs_binary())
         .args(["--profile-dir", "none", "audit", "report"])
         .arg(ledger)
@@ -80,7 +80,7 @@ pub fn audit_report(ledger: &Path, service_certificate: &Path, more: &[&str]) ->
 ///
 /// # Errors
 /// See [`run`].
-pub fn recompute(ledger: &Path, more: &[&str]) -> Result<Finished> {
+pub fn recompute(ledger: &Path, more: &[&str]) -> Result<ProgramOutput> {
     let program = repository().join("tools/audit/recompute.mjs");
     run(Command::new("node").arg(program).arg(ledger).args(more))
 }
@@ -99,7 +99,7 @@ pub fn python() -> PathBuf {
 ///
 /// # Errors
 /// See [`run`].
-pub fn run_with_ccf(script: &str, arguments: &[&Path]) -> Result<Vec<Finished>> {
+pub fn run_with_ccf(script: &str, arguments: &[&Path]) -> Result<Vec<ProgramOutput>> {
     let script = repository().join("tests/interop").join(script);
     python_with_ccf()
         .iter_mut()
@@ -126,7 +126,7 @@ pub fn read_ledger_with_ccf(ledger: &Path) -> Result<()> {
 ///
 /// # Errors
 /// As [`run`].
-pub fn run_with_statements(script: &str, arguments: &[&str]) -> Result<Finished> {
+pub fn run_with_statements(script: &str, arguments: &[&str]) -> Result<ProgramOutput> {
     let python = python();
     let environment = python.parent().and_then(Path::parent);
     let environment = environment.unwrap_or(Path::new(""));
@@ -197,19 +197,19 @@ pub fn copy_directory(from: &Path, to: &Path) -> Result<()> {
 
 /// The exit code and output of a program that has finished.
 #[derive(Debug)]
-pub struct Finished {
+pub struct ProgramOutput {
     /// The exit code, or -1 if the program was terminated by a signal.
     pub code: i32,
     pub stdout: String,
     pub stderr: String,
 }
 
-impl Finished {
+impl ProgramOutput {
     /// Returns the standard output if the program succeeded.
     ///
     /// # Errors
     /// If the exit code is not 0. The error message includes the program's complete output.
-    pub fn succeeded(self, what: &str) -> Result<String> {
+    pub fn expect_success(self, what: &str) -> Result<String> {
         if self.code == 0 {
             return Ok(self.stdout);
         }
@@ -217,11 +217,11 @@ impl Finished {
     }
 }
 
-/// Runs a program to completion, with a timeout of [`PROGRAM_LIMIT`].
+/// Runs a program to completion, with a timeout of [`PROGRAM_TIMEOUT`].
 ///
 /// # Errors
 /// If the program cannot be started, or is killed because it timed out.
-pub fn run(command: &mut Command) -> Result<Finished> {
+pub fn run(command: &mut Command) -> Result<ProgramOutput> {
     let name = command.get_program().display().to_string();
     let started = Instant::now();
     let mut child = command
@@ -236,19 +236,19 @@ pub fn run(command: &mut Command) -> Result<Finished> {
         if let Some(status) = child.try_wait()? {
             break status;
         }
-        if started.elapsed() > PROGRAM_LIMIT {
+        if started.elapsed() > PROGRAM_TIMEOUT {
             child.kill()?;
             child.wait()?;
             return Err(format!(
-                "{name} did not end within {PROGRAM_LIMIT:?}\n{}{}",
+                "{name} did not end within {PROGRAM_TIMEOUT:?}\n{}{}",
                 stdout.text(),
                 stderr.text()
             )
             .into());
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
     };
-    Ok(Finished {
+    Ok(ProgramOutput {
         code: status.code().unwrap_or(-1),
         stdout: stdout.text(),
         stderr: stderr.text(),
@@ -256,16 +256,16 @@ pub fn run(command: &mut Command) -> Result<Finished> {
 }
 
 /// Drains a program's output pipe on a background thread, so that the program never blocks on a full pipe.
-struct Collected(Option<JoinHandle<String>>);
+struct OutputCollector(Option<JoinHandle<String>>);
 
-impl Collected {
+impl OutputCollector {
     fn text(self) -> String {
         self.0.and_then(|thread| thread.join().ok()).unwrap_or_default()
     }
 }
 
-fn collect(pipe: Option<impl Read + Send + 'static>) -> Collected {
-    Collected(pipe.map(|mut pipe| {
+fn collect(pipe: Option<impl Read + Send + 'static>) -> OutputCollector {
+    OutputCollector(pipe.map(|mut pipe| {
         std::thread::spawn(move || {
             let mut bytes = Vec::new();
             // Ignore read errors, because partial output is still useful.

@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::{Answer, Api, CleanRoom, Consortium, KeyFolder, Member, Node, Result, Settings, TokenKey, action, scratch};
+use crate::{
+    Api, ApiResponse, CleanRoom, Consortium, KeyFolder, Member, Node, Result, Settings, TokenKey, action, scratch,
+};
 
 /// An issuer whose tokens the service treats as Microsoft account tokens. Its keys are set by vote, so the node never
 /// fetches them.
@@ -47,16 +49,16 @@ impl World {
         let keys = KeyFolder::generate(&directory.join("keys"))?;
         let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;
         node.start().await?;
-        Self::of(node, &keys).await
+        Self::from_node(node, &keys).await
     }
 
     /// Opens and populates the service on a newly started node.
     ///
     /// # Errors
     /// If the service rejects a request.
-    pub async fn of(node: Node, keys: &KeyFolder) -> Result<Self> {
-        let consortium = Consortium::of(keys)?;
-        consortium.bring_to_life(&node).await?;
+    pub async fn from_node(node: Node, keys: &KeyFolder) -> Result<Self> {
+        let consortium = Consortium::from_keys(keys)?;
+        consortium.activate_and_open(&node).await?;
         let person = |name: &str| Member::create(keys.path(), name);
         let invited = person("invited")?;
         let removed = person("removed")?;
@@ -75,7 +77,7 @@ impl World {
             tokens,
         };
         world.agree_on_contracts().await?;
-        world.bring_people().await?;
+        world.add_members_and_users().await?;
         world.write_documents().await?;
         Ok(world)
     }
@@ -126,7 +128,7 @@ impl World {
     ///
     /// # Errors
     /// If the service rejects a request.
-    pub async fn make_keys(&self) -> Result<()> {
+    pub async fn generate_keys(&self) -> Result<()> {
         for of in ["oidc", "signing", "contracts/c/ca"] {
             self.member()?
                 .post(&format!("/app/{of}/generateSigningKey"))
@@ -158,7 +160,7 @@ impl World {
         .map(|_| ())
     }
 
-    async fn bring_people(&self) -> Result<()> {
+    async fn add_members_and_users(&self) -> Result<()> {
         let certificate = |person: &Member| std::fs::read_to_string(&person.certificate_file);
         let member = |person| Ok::<_, std::io::Error>(action("set_member", &json!({"cert": certificate(person)?})));
         let invitation = |id: &str, subject: &str| {
@@ -209,7 +211,7 @@ impl World {
     }
 
     /// Drafts and proposes a user document, with the first member as approver.
-    async fn propose_document(&self, api: &Api, document: &str, proposal: &str) -> Result<Answer> {
+    async fn propose_document(&self, api: &Api, document: &str, proposal: &str) -> Result<ApiResponse> {
         let path = format!("/app/contracts/c/userdocuments/{document}");
         let approvers = json!([{"approverId": self.consortium.first().id, "approverIdType": "member"}]);
         let labels = json!({"env": "test", "type": "ds"});

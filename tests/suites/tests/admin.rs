@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 const CONTRACTS: u64 = 20;
-const SOON: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn start(name: &str) -> Result<(Node, Consortium, String)> {
     let directory = scratch(name)?;
@@ -35,7 +35,7 @@ async fn start(name: &str) -> Result<(Node, Consortium, String)> {
 }
 
 /// A strictly parsed metrics page in the Prometheus text format (version 0.0.4).
-struct Page {
+struct MetricsPage {
     series: BTreeMap<String, f64>,
 }
 
@@ -138,7 +138,7 @@ fn check_name(series: &str, (family, kind): &(String, String)) {
 
 /// Waits for the first snapshot after the service opens, then returns the metrics. The snapshot's evidence is itself a
 /// transaction, so it affects the counts.
-async fn after_the_first_snapshot(admin: &str) -> Result<Page> {
+async fn wait_for_first_snapshot(admin: &str) -> Result<Page> {
     for _ in 0..1_000 {
         let page = Page::fetch(admin).await?;
         if page.count("cgs_snapshots_total") == 1 {
@@ -266,7 +266,7 @@ async fn admin_listener_limits_connections() -> Result<()> {
 
 /// Opens a new connection that trusts only the certificate in `trusted`, and returns the certificate that the node
 /// presents.
-async fn shown(node: &Node, trusted: &Path) -> Result<Certificate> {
+async fn presented_certificate(node: &Node, trusted: &Path) -> Result<Certificate> {
     let trusted = reqwest::Certificate::from_pem(&std::fs::read(trusted)?)?;
     let client = Client::builder().tls_certs_only([trusted]).tls_info(true).build()?;
     let answer = client.get(format!("{}/node/commit", node.url())).send().await?;

@@ -16,17 +16,17 @@ use suites::{
 
 /// Host data of the allow-all container policy. Nodes need no evidence when this value is expected.
 const ALLOW_ALL: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
-const WATCH_LIMIT: Duration = Duration::from_secs(60);
+const WATCH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An open service to run agents against.
-struct Stage {
+struct AgentFixture {
     directory: PathBuf,
     node: Node,
     consortium: Consortium,
 }
 
 impl Stage {
-    async fn set(name: &str) -> Result<Self> {
+    async fn start(name: &str) -> Result<Self> {
         let (directory, node, consortium) = open_service(name).await?;
         Ok(Self {
             directory,
@@ -40,19 +40,19 @@ impl Stage {
     }
 
     /// Starts an agent that is configured with the first member's key.
-    fn agent_of_member(&self, arguments: &[&str]) -> Result<Agent> {
+    fn member_agent(&self, arguments: &[&str]) -> Result<Agent> {
         let agent = self.agent(arguments, &[])?;
         agent.configure_member(&self.node, self.consortium.first())?;
         Ok(agent)
     }
 }
 
-fn text_of(answer: &Answer) -> String {
+fn body_text(answer: &Answer) -> String {
     String::from_utf8_lossy(&answer.body).into_owned()
 }
 
 /// Checks the status of an error response, and returns its error code.
-fn refusal(answer: Answer, status: u16) -> Result<Value> {
+fn error_code(answer: Answer, status: u16) -> Result<Value> {
     Ok(answer.expect_status(status)?.json()?["error"]["code"].clone())
 }
 
@@ -86,7 +86,7 @@ fn has_plain_key(directory: &Path) -> Result<bool> {
     Ok(false)
 }
 
-async fn until(what: &str, mut is_done: impl FnMut() -> Result<bool>) -> Result<()> {
+async fn wait_until(what: &str, mut is_done: impl FnMut() -> Result<bool>) -> Result<()> {
     let started = Instant::now();
     while !is_done()? {
         if started.elapsed() > WATCH_LIMIT {

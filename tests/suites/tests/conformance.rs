@@ -49,7 +49,7 @@ async fn responses_match_azure_cgs() -> Result<()> {
     Ok(())
 }
 
-fn play(kit: &Path, target: &Path, out: &Path) -> Result<()> {
+fn run_scenario(kit: &Path, target: &Path, out: &Path) -> Result<()> {
     let mut command = Command::new(python());
     command
         .env("PYTHONDONTWRITEBYTECODE", "1")

@@ -26,14 +26,14 @@ const WRITES_PER_ROUND: u64 = 100;
 
 /// The state that a contract should have after a restart.
 #[derive(Default, Clone)]
-struct Known {
+struct ExpectedContract {
     /// The version and data of the last acknowledged write.
     answered: Option<(String, Value)>,
     /// The data of a later write that received no response.
     open: Option<Value>,
 }
 
-type Book = BTreeMap<String, Known>;
+type ExpectedContracts = BTreeMap<String, Known>;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn d40_acknowledged_writes_survive_sigkill() -> Result<()> {
@@ -221,7 +221,7 @@ async fn write(api: Api, own: String, last: Option<(String, Known)>, round: u64)
 }
 
 /// After a restart, checks every contract written in this round, and determines which unacknowledged writes persisted.
-async fn settle(node: &Node, consortium: &Consortium, book: &mut Book, round: u64) -> Result<()> {
+async fn reconcile_after_restart(node: &Node, consortium: &Consortium, book: &mut Book, round: u64) -> Result<()> {
     let api = node.api(Some(consortium.first()))?;
     let this_round = format!("-{round:04}-");
     let touched = book

@@ -127,14 +127,14 @@ async fn d35_state_directory_is_owner_only() -> Result<()> {
 }
 
 /// Asserts that only the owner can access `directory` and everything in it. Returns the number of files.
-fn for_the_owner_only(directory: &Path) -> Result<usize> {
+fn assert_owner_only(directory: &Path) -> Result<usize> {
     let mode = |path: &Path| -> Result<u32> { Ok(std::fs::metadata(path)?.permissions().mode() & 0o777) };
     assert_eq!(mode(directory)?, 0o700, "{}", directory.display());
     let mut files = 0;
     for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
         if path.is_dir() {
-            files += for_the_owner_only(&path)?;
+            files += assert_owner_only(&path)?;
         } else {
             assert_eq!(mode(&path)?, 0o600, "{}", path.display());
             files += 1;

@@ -17,7 +17,7 @@ use suites::{API_VERSION, Member, Node, Result, Running, cgs, cgs_binary, open_s
 
 use crate::sidecar::near::Near;
 
-const START_LIMIT: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running team portal. Dropping this value kills the process.
 struct Desk {
@@ -182,7 +182,7 @@ fn configure(directory: &Path, company: &Company) -> Result<String> {
 }
 
 /// Returns the number of votes cast on a proposal.
-fn votes(profiles: &Path, proposal: &str) -> Result<u64> {
+fn vote_count(profiles: &Path, proposal: &str) -> Result<u64> {
     let shown = cgs(profiles, &["--output", "json", "proposal", "show", proposal])?.succeeded("cgs proposal show")?;
     let shown: Value = serde_json::from_str(&shown)?;
     Ok(shown["proposal"]["ballotCount"]
@@ -209,7 +209,7 @@ fn log_in(profiles: &Path, node: &Node, me: &Member) -> Result<()> {
 }
 
 /// Waits for the webhook notification about a pending dual approval, and returns the notification item.
-fn second_signature(hook: &Near) -> Result<Value> {
+fn wait_for_pending_approval(hook: &Near) -> Result<Value> {
     let started = Instant::now();
     while started.elapsed() < START_LIMIT {
         let messages = hook.asked();
@@ -328,7 +328,12 @@ async fn two_users_sign_for_their_company_by_dual_approval() -> Result<()> {
 
 /// Checks that confirming a rollback needs dual approval. The portal requires dual approval for confirmations, but not
 /// for consent.
-async fn two_people_confirm_a_rollback(node: &Node, me: &Member, first: &Browser, second: &Browser) -> Result<()> {
+async fn confirm_rollback_with_dual_approval(
+    node: &Node,
+    me: &Member,
+    first: &Browser,
+    second: &Browser,
+) -> Result<()> {
     let api = node.api(Some(me))?;
     let path = |verb: &str| format!("/gov/members/state-digests/{}:{verb}?{API_VERSION}", me.id);
     let update = me.sign("state_digest", None, b"")?;
@@ -352,7 +357,7 @@ async fn two_people_confirm_a_rollback(node: &Node, me: &Member, first: &Browser
 
 /// Checks that pages only show forms that the user has permission to submit. The portal checks permissions before it
 /// checks the fields, so submitting each form without its fields changes nothing.
-fn may_send_its_forms(reader: &Browser, proposal: &str) -> Result<()> {
+fn assert_visible_forms_are_permitted(reader: &Browser, proposal: &str) -> Result<()> {
     for path in [
         "/ui",
         "/ui/contracts",
@@ -388,7 +393,7 @@ fn may_send_its_forms(reader: &Browser, proposal: &str) -> Result<()> {
 }
 
 /// Checks that a removed user's attempt to sign is rejected, and that the user can no longer view pages afterwards.
-fn is_out_with_the_next_step(removed: &Browser) -> Result<()> {
+fn assert_removed_user_is_signed_out(removed: &Browser) -> Result<()> {
     let service = removed.get("/ui/service")?;
     let [token, seen] = ["form_token", "seen"].map(|name| service.field(name));
     let refused = removed.post("/ui/service/confirmation", &[("form_token", &token?), ("seen", &seen?)])?;

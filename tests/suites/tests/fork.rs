@@ -84,7 +84,7 @@ async fn forked_copies_never_reuse_key_and_iv() -> Result<()> {
 
 /// Starts a service and copies its disk to `yesterday`. The service then continues: a member logs in and writes more
 /// data.
-async fn copied(name: &str) -> Result<(PathBuf, Node, Consortium)> {
+async fn start_with_stale_copy(name: &str) -> Result<(PathBuf, Node, Consortium)> {
     let (directory, mut today, consortium) = open_service(name).await?;
     today.kill()?;
     copy_directory(today.directory(), &directory.join("yesterday"))?;
@@ -97,7 +97,7 @@ async fn copied(name: &str) -> Result<(PathBuf, Node, Consortium)> {
 }
 
 /// Prepares a node that runs from the stale disk copy, at the same address as `today`.
-fn earlier(directory: &Path, today: &Node) -> Result<Node> {
+fn prepare_stale_node(directory: &Path, today: &Node) -> Result<Node> {
     let place = directory.join("yesterday");
     Node::prepare(&place, &directory.join("keys"), today.settings().clone())
 }

@@ -10,7 +10,7 @@ use suites::{
 };
 
 /// Starts a node for a new service that is not yet open, and returns it with the members' keys.
-async fn fresh(name: &str) -> Result<(Node, KeyFolder)> {
+async fn start_unopened_service(name: &str) -> Result<(Node, KeyFolder)> {
     let directory = scratch(name)?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;
@@ -180,7 +180,7 @@ fn check_ledger(node: &Node, receipts: &Path) -> Result<()> {
 }
 
 /// Returns the last sequence number and the number of signatures that `cgs ledger verify` reports.
-fn judged(ledger: &Path) -> Result<(String, u64)> {
+fn verify_with_cgs(ledger: &Path) -> Result<(String, u64)> {
     let command = ["ledger", "verify", "--output", "json", "--strict"];
     let report: Value =
         serde_json::from_str(&run(Command::new(cgs_binary()).args(command).arg(ledger))?.succeeded("cgs")?)?;

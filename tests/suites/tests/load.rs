@@ -14,12 +14,12 @@ const PROPOSALS: usize = 8;
 const HOSTILE_BALLOTS: usize = 66;
 /// Time limit for creating a proposal under load. An unoptimised build, which the test command uses, takes up to twice
 /// as long.
-const PROPOSAL_LIMIT: Duration = Duration::from_secs(if cfg!(debug_assertions) { 3 } else { 1 });
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(if cfg!(debug_assertions) { 3 } else { 1 });
 /// Time limit for a vote or a read while hostile scripts are running.
-const VOTE_LIMIT: Duration = Duration::from_secs(2);
+const VOTE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Hostile ballot scripts, none of which the interpreter can interrupt.
-const HOSTILE: [(&str, &str); 5] = [
+const HOSTILE_SCRIPTS: [(&str, &str); 5] = [
     ("an endless loop", "while (true) {}"),
     (
         "a memory bomb",

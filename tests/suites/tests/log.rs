@@ -74,14 +74,14 @@ async fn all_record_kinds_have_timestamps_and_authors() -> Result<()> {
 }
 
 /// A three-member service in which each member has a CLI profile.
-struct Stage {
+struct LogFixture {
     directory: PathBuf,
     node: Node,
     consortium: Consortium,
 }
 
 impl Stage {
-    async fn set(name: &str) -> Result<Self> {
+    async fn launch(name: &str) -> Result<Self> {
         let (directory, node, consortium) = open_service(name).await?;
         for (profile, member) in PROFILES.iter().zip(&consortium.members) {
             node.log_in(&directory.join("profiles"), profile, member, &[])?
@@ -94,7 +94,7 @@ impl Stage {
         })
     }
 
-    fn ask(&self, profile: &str, arguments: &[&str]) -> Result<Finished> {
+    fn try_command(&self, profile: &str, arguments: &[&str]) -> Result<Finished> {
         cgs(
             &self.directory.join("profiles"),
             &[&["--profile", profile], arguments].concat(),
@@ -102,7 +102,7 @@ impl Stage {
     }
 
     fn run(&self, profile: &str, arguments: &[&str]) -> Result<String> {
-        self.ask(profile, arguments)?.succeeded(&arguments.join(" "))
+        self.try_command(profile, arguments)?.succeeded(&arguments.join(" "))
     }
 
     fn json(&self, profile: &str, arguments: &[&str]) -> Result<Value> {

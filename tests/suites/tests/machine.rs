@@ -13,10 +13,10 @@ use reqwest::Client;
 use rustix::process::{Pid, Signal, kill_process};
 use suites::{Consortium, Group, KeyFolder, Node, Result, Running, Settings, cgs, cgs_binary, node_binary, scratch};
 
-const SOON: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Capacity of a pipe in bytes. `REQUESTS` requests produce more log output than this.
-const PIPE: usize = 64 << 10;
+const PIPE_CAPACITY: usize = 64 << 10;
 const REQUESTS: usize = 2000;
 
 /// A single-node service that is configured but not started.

@@ -10,7 +10,7 @@ use suites::{
 
 const PROTOCOLS: [Protocol; 2] = [Protocol::Http1, Protocol::Http2];
 
-async fn opened(name: &str) -> Result<(Node, Consortium)> {
+async fn start_with_draft(name: &str) -> Result<(Node, Consortium)> {
     let (_, node, consortium) = open_service(name).await?;
     node.api(Some(consortium.first()))?
         .put("/app/contracts/draft", &json!({"data": "x"}))
@@ -66,7 +66,7 @@ fn removal(member: &Member) -> Value {
 
 /// Returns a `set_member` action for an existing member. The action resets the member to Accepted until it acknowledges
 /// the state digest (G10).
-fn again(member: &Member, encryption_key: Option<&str>) -> Result<Value> {
+fn reset_member_action(member: &Member, encryption_key: Option<&str>) -> Result<Value> {
     let certificate = std::fs::read_to_string(&member.certificate_file)?;
     let mut arguments = json!({"cert": certificate, "member_data": {"identifier": member.name}});
     if let Some(key) = encryption_key {
@@ -77,7 +77,7 @@ fn again(member: &Member, encryption_key: Option<&str>) -> Result<Value> {
 
 /// Checks that a removed member's certificate and key are rejected immediately, even on connections that were already
 /// open. A request to a public endpoint confirms that each connection is still open.
-async fn is_shut_out(node: &Node, member: &Member, open: &mut [Session], proposal: &str) -> Result<()> {
+async fn assert_locked_out(node: &Node, member: &Member, open: &mut [Session], proposal: &str) -> Result<()> {
     for session in &mut *open {
         assert_eq!(read_draft(session).await?, 401);
         assert_eq!(write_draft(session).await?, 401);
@@ -248,7 +248,7 @@ async fn removing_member_resolves_proposals_waiting_for_it() -> Result<()> {
     Ok(())
 }
 
-fn of_every_kind() -> [Value; 5] {
+fn actions_of_every_kind() -> [Value; 5] {
     let policy = json!({"contractId": "old", "type": "add", "claims": {"x-ms-sevsnpvm-hostdata": ["ab"]}});
     let option = json!({"option": "autoapprove-constitution-proposal", "status": "disabled"});
     [
@@ -296,7 +296,7 @@ async fn propose_to(node: &Node, consortium: &Consortium, approvers: [usize; 2])
 }
 
 /// Checks that neither audit implementation finds a contradiction, and returns the audit report.
-fn agrees(node: &Node) -> Result<String> {
+fn assert_both_audits_pass(node: &Node) -> Result<String> {
     let ledger = node.ledger();
     recompute(&ledger, &["--ids"])?.succeeded("recompute.mjs")?;
     let file = ledger.with_extension("report.json").display().to_string();
@@ -308,7 +308,7 @@ fn contract(id: &str) -> Value {
     action("set_contract", &json!({"contractId": id, "contract": {"data": "x"}}))
 }
 
-async fn proposed(consortium: &Consortium, api: &Api, member: usize, actions: &[Value]) -> Result<String> {
+async fn create_open_proposal(consortium: &Consortium, api: &Api, member: usize, actions: &[Value]) -> Result<String> {
     let answer = consortium.propose(api, member, actions).await?.json()?;
     assert_eq!(answer["proposalState"], "Open", "{answer}");
     Ok(answer["proposalId"]
@@ -319,7 +319,7 @@ async fn proposed(consortium: &Consortium, api: &Api, member: usize, actions: &[
 
 /// Waits for a proposal to be resolved, and returns its state. The request that triggers the resolution receives its
 /// response before the proposal changes state.
-async fn decided(api: &Api, proposal: &str) -> Result<String> {
+async fn wait_for_decision(api: &Api, proposal: &str) -> Result<String> {
     let deadline = Instant::now() + Duration::from_secs(20);
     let mut found = state(api, proposal).await?;
     while found == "Open" && Instant::now() < deadline {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use suites::{Result, World, python, repository, run, scratch};
 
 /// Probability of using a known parameter value instead of a random string.
-const OFTEN: f32 = 0.8;
+const KNOWN_VALUE_PROBABILITY: f32 = 0.8;
 
 #[tokio::test]
 async fn responses_match_openapi_description() -> Result<()> {
@@ -45,7 +45,7 @@ async fn responses_match_openapi_description() -> Result<()> {
 }
 
 /// Runs schemathesis, and returns whether it succeeded along with its output.
-fn ask(config: &Path, directory: &Path, description: &str) -> Result<(bool, String)> {
+fn run_schemathesis(config: &Path, directory: &Path, description: &str) -> Result<(bool, String)> {
     let program = python().with_file_name("schemathesis");
     let mut command = Command::new(program);
     command
@@ -58,7 +58,7 @@ fn ask(config: &Path, directory: &Path, description: &str) -> Result<(bool, Stri
 }
 
 /// Returns the schemathesis connection settings: the hooks file, the trusted certificate and the client identity.
-fn connection(world: &World) -> String {
+fn connection_settings(world: &World) -> String {
     let first = world.consortium.first();
     format!(
         "hooks = {}\ntls-verify = {}\nrequest-cert = {}\nrequest-cert-key = {}",
@@ -70,7 +70,7 @@ fn connection(world: &World) -> String {
 }
 
 /// Returns schemathesis settings with known parameter values, so that generated requests get past the initial checks.
-fn words(world: &World) -> Result<String> {
+fn parameter_settings(world: &World) -> Result<String> {
     let shown = world.room.asks(&json!({"value": "v"}))?;
     let ids = json!([
         "c",

@@ -31,7 +31,7 @@ use suites::Result;
 const DECISIONS: usize = 120;
 
 /// Prints a summary of the generated history and of the audit result.
-fn tell(world: &World, report: &Value) {
+fn print_summary(world: &World, report: &Value) {
     let told = &world.told;
     println!(
         "{} decisions, {} refusals, states {:?}",
@@ -113,7 +113,7 @@ async fn d39_every_decision_in_long_history_is_recomputed_from_ledger() -> Resul
 }
 
 /// Starts a service and activates its founding members.
-async fn founded(name: &str) -> Result<(Node, World, Vec<String>)> {
+async fn start_with_active_founders(name: &str) -> Result<(Node, World, Vec<String>)> {
     let directory = scratch(name)?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;
@@ -155,11 +155,11 @@ async fn member_can_propose_again_after_clock_was_ahead() -> Result<()> {
 }
 
 /// Replays the decisions in the node's ledger with both audit implementations.
-fn audited(node: &Node) -> Result<()> {
+fn audit_node(node: &Node) -> Result<()> {
     agree(&node.ledger(), &node.service_certificate())
 }
 
-fn agree(ledger: &Path, certificate: &Path) -> Result<()> {
+fn assert_both_audits_pass(ledger: &Path, certificate: &Path) -> Result<()> {
     recompute(ledger, &["--ids"])?.succeeded("recompute.mjs")?;
     audit_report(ledger, certificate, &[])?
         .succeeded("cgs audit report")

@@ -8,7 +8,7 @@ use suites::{
 };
 
 /// Runs `cgs` as the first member, and returns the JSON output.
-fn told(profiles: &Path, arguments: &[&str]) -> Result<Value> {
+fn run_json(profiles: &Path, arguments: &[&str]) -> Result<Value> {
     let arguments = [arguments, &["--output", "json"]].concat();
     let said = cgs(profiles, &arguments)?.succeeded(&arguments.join(" "))?;
     Ok(serde_json::from_str(&said)?)

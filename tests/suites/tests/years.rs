@@ -14,7 +14,7 @@ use serde_json::Value;
 use suites::{Finished, Result, Running, Settings, cgs_binary, chunks, node_binary, recompute, run, scratch};
 
 const MEMBERS: [&str; 3] = ["ada", "birch", "cedar"];
-const LIMIT: Duration = Duration::from_secs(150);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// A consortium whose clock is `day` days ahead of real time.
 struct Years {
@@ -41,17 +41,17 @@ impl Years {
 
     /// Runs a `cgs` command line without checking its exit code. The leading `cgs` is optional, so commands can be
     /// copied from `next:` lines.
-    fn attempt(&self, line: &str) -> Result<Finished> {
+    fn try_run(&self, line: &str) -> Result<Finished> {
         let words = line.strip_prefix("cgs ").unwrap_or(line).split_whitespace();
         run(self.command(cgs_binary()).args(words))
     }
 
-    fn say(&self, line: &str) -> Result<String> {
-        self.attempt(line)?.succeeded(&format!("day {}: cgs {line}", self.day))
+    fn run_ok(&self, line: &str) -> Result<String> {
+        self.try_run(line)?.succeeded(&format!("day {}: cgs {line}", self.day))
     }
 
-    fn ask(&self, line: &str) -> Result<Value> {
-        Ok(serde_json::from_str(&self.say(&format!("{line} --output json"))?)?)
+    fn run_json(&self, line: &str) -> Result<Value> {
+        Ok(serde_json::from_str(&self.run_ok(&format!("{line} --output json"))?)?)
     }
 
     /// Sets the clock of all running processes to `day` days ahead.
@@ -64,7 +64,7 @@ impl Years {
     }
 
     /// Stops the node, moves the clock to `day`, and starts the node again.
-    fn go_to(&mut self, day: u32) -> Result<()> {
+    fn restart_on_day(&mut self, day: u32) -> Result<()> {
         if let Some(mut node) = self.node.take() {
             let pid = Pid::from_raw(node.0.id().cast_signed()).ok_or("the node has no process id")?;
             kill_process(pid, Signal::TERM)?;
@@ -100,21 +100,21 @@ impl Years {
     fn join_node(&self, name: &str) -> Result<(Running, String)> {
         let address = format!("127.0.0.1:{}", Settings::on_free_port()?.port);
         let first = self.url.trim_start_matches("https://");
-        self.say(&format!(
+        self.run_ok(&format!(
             "node init {name} --address {address} --join {first} --service-cert service/service_cert.pem"
         ))?;
         let node = self.start_node(name)?;
         until("the node asks to join", || {
-            let nodes = self.ask("--profile ada node list")?;
+            let nodes = self.run_json("--profile ada node list")?;
             Ok(nodes
                 .as_array()
                 .into_iter()
                 .flatten()
                 .any(|node| node["status"] == "Pending"))
         })?;
-        self.say("--profile ada node trust --vote")?;
+        self.run_ok("--profile ada node trust --vote")?;
         for other in ["birch", "cedar"] {
-            self.say(&format!("--profile {other} proposal vote --accept"))?;
+            self.run_ok(&format!("--profile {other} proposal vote --accept"))?;
         }
         let url = format!("https://{address}");
         until("the node joins", || self.is_ready(&url))?;
@@ -125,20 +125,20 @@ impl Years {
     fn join(&self, name: &str, others: &[&str]) -> Result<()> {
         let at = if others.is_empty() { "service/" } else { "" };
         if let [founder, rest @ ..] = others {
-            self.say(&format!("member keygen {name} --encryption-key"))?;
+            self.run_ok(&format!("member keygen {name} --encryption-key"))?;
             let keys = format!("--cert {name}_cert.pem --encryption-key {name}_enc_pubk.pem");
-            self.say(&format!("--profile {founder} member add {name} {keys} --vote"))?;
+            self.run_ok(&format!("--profile {founder} member add {name} {keys} --vote"))?;
             for other in rest {
-                self.say(&format!("--profile {other} proposal vote --accept"))?;
+                self.run_ok(&format!("--profile {other} proposal vote --accept"))?;
             }
         }
         let identity = format!("--member-cert {at}{name}_cert.pem --member-key {at}{name}_privk.pem");
-        self.say(&format!(
+        self.run_ok(&format!(
             "login {name} --url {} --service-cert service/service_cert.pem {identity}",
             self.url
         ))?;
-        self.say(&format!("--profile {name} service verify --accept virtual-platform"))?;
-        self.say(&format!("--profile {name} member activate"))?;
+        self.run_ok(&format!("--profile {name} service verify --accept virtual-platform"))?;
+        self.run_ok(&format!("--profile {name} member activate"))?;
         Ok(())
     }
 
@@ -147,17 +147,17 @@ impl Years {
     fn clear_inboxes(&self) -> Result<Vec<String>> {
         let mut kinds = Vec::new();
         for name in MEMBERS {
-            while let Some(item) = self.ask(&format!("--profile {name} inbox"))?.get(0).cloned() {
+            while let Some(item) = self.run_json(&format!("--profile {name} inbox"))?.get(0).cloned() {
                 let commands = item["next"].as_array().into_iter().flatten().filter_map(Value::as_str);
                 for command in commands {
-                    self.say(command)?;
+                    self.run_ok(command)?;
                 }
                 kinds.push(item["kind"].as_str().unwrap_or_default().to_owned());
             }
         }
         for name in MEMBERS {
             assert_eq!(
-                self.ask(&format!("--profile {name} inbox"))?,
+                self.run_json(&format!("--profile {name} inbox"))?,
                 Value::Array(Vec::new()),
                 "{name}, day {}",
                 self.day
@@ -169,23 +169,23 @@ impl Years {
     /// Creates a contract and has all members accept it.
     fn agree(&self, contract: &str) -> Result<()> {
         std::fs::write(self.directory.join("contract.json"), r#"{"purpose": "trial"}"#)?;
-        self.say(&format!(
+        self.run_ok(&format!(
             "--profile ada contract create {contract} --file contract.json"
         ))?;
-        self.say(&format!("--profile ada contract propose {contract} --vote"))?;
+        self.run_ok(&format!("--profile ada contract propose {contract} --vote"))?;
         for name in ["birch", "cedar"] {
-            self.say(&format!("--profile {name} contract show {contract}"))?;
-            self.say(&format!("--profile {name} contract vote {contract} --accept"))?;
+            self.run_ok(&format!("--profile {name} contract show {contract}"))?;
+            self.run_ok(&format!("--profile {name} contract vote {contract} --accept"))?;
         }
         assert_eq!(
-            self.ask(&format!("--profile ada contract show {contract}"))?["state"],
+            self.run_json(&format!("--profile ada contract show {contract}"))?["state"],
             "Accepted"
         );
         Ok(())
     }
 
     fn ids(&self) -> Result<Vec<String>> {
-        let members = self.ask("--profile ada member list")?;
+        let members = self.run_json("--profile ada member list")?;
         let ids = members
             .as_array()
             .into_iter()
@@ -198,7 +198,7 @@ impl Years {
 }
 
 /// Waits until `holds` returns `true`. The polling interval backs off, because most checks start a process.
-fn until(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
+fn wait_until(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
     let started = Instant::now();
     let mut pause = Duration::from_millis(100);
     while !holds()? {
@@ -211,7 +211,7 @@ fn until(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
     Ok(())
 }
 
-fn founded(library: PathBuf, name: &str) -> Result<Years> {
+fn start_consortium(library: PathBuf, name: &str) -> Result<Years> {
     let directory = scratch(name)?;
     let address = format!("127.0.0.1:{}", Settings::on_free_port()?.port);
     let mut years = Years {
@@ -318,7 +318,7 @@ fn d43_no_member_is_locked_out_over_two_years() -> Result<()> {
 }
 
 /// Returns the ledger's latest waiting period record for a proposal.
-fn wait_of(ledger: &Path, proposal: &str) -> Result<Value> {
+fn waiting_record(ledger: &Path, proposal: &str) -> Result<Value> {
     let mut wait = Value::Null;
     for entry in chunks::read(ledger)? {
         let tables = entry.public_tables()?;

@@ -18,7 +18,7 @@ const GENERATED: [&str; 2] = ["404.html", "print.html"];
 type Site = BTreeMap<String, String>;
 
 /// Returns one line for each broken link in the book at `root`.
-pub(super) fn broken(root: &Path) -> Result<Vec<String>> {
+pub(super) fn find_broken(root: &Path) -> Result<Vec<String>> {
     let mut site = Site::new();
     read(root, root, &mut site)?;
     Ok(broken_in(&site))

@@ -11,7 +11,7 @@ use std::{
 use crate::Result;
 
 /// The tar block size in bytes.
-const BLOCK: u64 = 512;
+const BLOCK_SIZE: u64 = 512;
 
 /// Maximum length of a file name in a tar header without extensions.
 const MAX_NAME: usize = 100;
@@ -109,11 +109,11 @@ impl Tree {
                 return Err(format!("the content of {path} changed while it was read").into());
             }
             io::copy(
-                &mut io::repeat(0).take(size.next_multiple_of(BLOCK) - size),
+                &mut io::repeat(0).take(size.next_multiple_of(BLOCK_SIZE) - size),
                 &mut archive,
             )?;
         }
-        io::copy(&mut io::repeat(0).take(2 * BLOCK), &mut archive)?;
+        io::copy(&mut io::repeat(0).take(2 * BLOCK_SIZE), &mut archive)?;
         archive.flush()?;
         Ok(())
     }
@@ -158,7 +158,7 @@ mod tests {
     use std::process::Command;
 
     use super::*;
-    use crate::dist::said;
+    use crate::dist::command_output;
 
     #[test]
     fn archives_are_readable_by_tar() {
@@ -170,7 +170,7 @@ mod tests {
         tree.copy("a", Path::new("/bin/true"), 0o755);
         let archive = directory.join("x.tar");
         tree.write(&archive, 1_000_000_000).unwrap();
-        let listing = said(
+        let listing = command_output(
             Command::new("tar")
                 .env("TZ", "UTC")
                 .args(["--numeric-owner", "-tvf"])

@@ -8,7 +8,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use super::{elf::Needs, said};
+use super::{command_output, elf::ElfRequirements};
 use crate::{
     Result,
     binaries::{self, Binary, RELEASE_FEATURE},
@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Environment variables that are cleared because they would change the binary.
-const FORGOTTEN: [&str; 13] = [
+const CLEARED_VARIABLES: [&str; 13] = [
     "RUSTFLAGS",
     "CARGO_ENCODED_RUSTFLAGS",
     "CARGO_BUILD_RUSTFLAGS",
@@ -32,7 +32,7 @@ const FORGOTTEN: [&str; 13] = [
     "CARGO_RESOLVER_FEATURE_UNIFICATION",
 ];
 /// Prefixes of further environment variables to clear: Cargo profile overrides and build settings for the C libraries.
-const FORGOTTEN_FAMILIES: [&str; 3] = ["CARGO_PROFILE_", "AWS_LC_SYS_", "JEMALLOC_SYS_"];
+const CLEARED_PREFIXES: [&str; 3] = ["CARGO_PROFILE_", "AWS_LC_SYS_", "JEMALLOC_SYS_"];
 
 /// Name of the object file compiled from `baseline.c`.
 const BASELINE: &str = "cgs-baseline.o";
@@ -69,12 +69,12 @@ pub(super) fn build(source: &Path, target: &Path) -> Result<PathBuf> {
         build_binary(binary, source, target)?;
     }
     let full = target.join(Binary::Full.name());
-    check_processors(&full)?;
+    check_rejects_simulated_reports(&full)?;
     Ok(full)
 }
 
 fn build_binary(binary: Binary, source: &Path, target: &Path) -> Result<()> {
-    let names = names(source, target)?;
+    let names = path_remappings(source, target)?;
     let rust: Vec<String> = names
         .iter()
         .map(|(path, name)| format!("--remap-path-prefix={path}={name}"))
@@ -87,7 +87,7 @@ fn build_binary(binary: Binary, source: &Path, target: &Path) -> Result<()> {
     compile_baseline(&baseline)?;
     let mut command = cargo();
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    for variable in variables.filter(|name| changes_the_result(name)) {
+    for variable in variables.filter(|name| affects_binary(name)) {
         command.env_remove(variable);
     }
     command
@@ -112,17 +112,17 @@ fn build_binary(binary: Binary, source: &Path, target: &Path) -> Result<()> {
         return Err("the build failed".into());
     }
     let stripped = target.join(binary.name());
-    said(
+    command_output(
         Command::new("strip")
             .args(["--strip-all", "-o"])
             .arg(&stripped)
             .arg(target.join("dist").join(binary.name())),
     )?;
-    Needs::of(&stripped)?.check()
+    ElfRequirements::from_binary(&stripped)?.check()
 }
 
-fn changes_the_result(variable: &str) -> bool {
-    FORGOTTEN.contains(&variable) || FORGOTTEN_FAMILIES.iter().any(|family| variable.starts_with(family))
+fn affects_binary(variable: &str) -> bool {
+    CLEARED_VARIABLES.contains(&variable) || CLEARED_PREFIXES.iter().any(|family| variable.starts_with(family))
 }
 
 /// Compiles `baseline.c`, which selects older versions of glibc symbols.
@@ -132,11 +132,11 @@ fn compile_baseline(directory: &Path) -> Result<()> {
     compiler
         .current_dir(repository().join("xtask/src/dist"))
         .args(["-c", "-O2", "baseline.c", "-o"]);
-    said(compiler.arg(directory.join(BASELINE))).map(drop)
+    command_output(compiler.arg(directory.join(BASELINE))).map(drop)
 }
 
 /// Fails if the binary accepts an attestation report from the simulated CPU. Only test builds may accept such reports.
-fn check_processors(binary: &Path) -> Result<()> {
+fn check_rejects_simulated_reports(binary: &Path) -> Result<()> {
     let sample = repository().join("tests/data/attestation/simulated");
     let mut command = Command::new(binary);
     command
@@ -156,7 +156,7 @@ fn check_processors(binary: &Path) -> Result<()> {
 
 /// Returns pairs of a local directory and the constant name that replaces it in the binary. The last matching pair
 /// applies, so inner directories must follow outer directories.
-fn names(source: &Path, target: &Path) -> Result<Vec<(String, &'static str)>> {
+fn path_remappings(source: &Path, target: &Path) -> Result<Vec<(String, &'static str)>> {
     let home = std::env::var_os("HOME").map(PathBuf::from).ok_or("HOME is not set")?;
     let cargo_home = std::env::var_os("CARGO_HOME").map_or_else(|| home.join(".cargo"), PathBuf::from);
     let named = [
@@ -182,7 +182,7 @@ fn names(source: &Path, target: &Path) -> Result<Vec<(String, &'static str)>> {
 
 /// Returns the time of the last commit, in seconds since the Unix epoch.
 fn commit_time() -> Result<String> {
-    said(
+    command_output(
         Command::new("git")
             .current_dir(repository())
             .args(["log", "-1", "--format=%ct"]),
@@ -191,8 +191,8 @@ fn commit_time() -> Result<String> {
 
 pub(super) fn toolchain() -> Result<String> {
     let rustc = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
-    let rust = said(Command::new(rustc).current_dir(repository()).arg("--version"))?;
-    let c = said(Command::new("cc").arg("--version"))?;
+    let rust = command_output(Command::new(rustc).current_dir(repository()).arg("--version"))?;
+    let c = command_output(Command::new("cc").arg("--version"))?;
     Ok(format!("{rust}, {}", c.lines().next().unwrap_or_default()))
 }
 
@@ -202,21 +202,21 @@ mod tests {
 
     #[test]
     fn local_paths_are_replaced() {
-        let names = names(Path::new("/a/source"), Path::new("/a/source/target")).unwrap();
+        let names = path_remappings(Path::new("/a/source"), Path::new("/a/source/target")).unwrap();
         let last = names
             .iter()
             .rfind(|(path, _)| "/a/source/target/release/x.rs".starts_with(path.as_str()));
         assert_eq!(last.unwrap().1, "/target");
         assert!(names.iter().any(|(path, name)| path == "/a/source" && *name == "/cgs"));
-        assert!(super::names(Path::new("/a b"), Path::new("/t")).is_err());
+        assert!(super::path_remappings(Path::new("/a b"), Path::new("/t")).is_err());
     }
 
     #[test]
     fn build_affecting_environment_variables_are_recognised() {
         for variable in ["RUSTFLAGS", "CARGO_PROFILE_RELEASE_LTO", "AWS_LC_SYS_NO_JITTER_ENTROPY"] {
-            assert!(changes_the_result(variable), "{variable}");
+            assert!(affects_binary(variable), "{variable}");
         }
-        assert!(!changes_the_result("CARGO_HOME") && !changes_the_result("PATH"));
+        assert!(!affects_binary("CARGO_HOME") && !affects_binary("PATH"));
     }
 
     /// `cargo install` and `cargo build --release` use the `release` profile, and `cargo xtask dist` uses the `dist`
@@ -267,7 +267,7 @@ mod tests {
             "-f",
             "{p} {f}",
         ]);
-        let packages = said(&mut tree).unwrap();
+        let packages = command_output(&mut tree).unwrap();
         let attestation = packages.lines().find(|line| line.starts_with("attestation ")).unwrap();
         assert!(!attestation.contains("simulated-processor"), "{attestation}");
     }

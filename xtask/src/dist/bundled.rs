@@ -7,8 +7,8 @@ use std::{
 };
 
 use super::{
+    command_output,
     json::Json,
-    said,
     sbom::{Crate, encoded, licences},
 };
 use crate::{Result, binaries::Binary, places::repository};
@@ -24,7 +24,7 @@ pub(super) struct Library {
 }
 
 /// Describes a C library that is bundled inside the crate `user`.
-struct Known {
+struct BundledLibrarySpec {
     user: &'static str,
     name: &'static str,
     origin: &'static str,
@@ -34,8 +34,8 @@ struct Known {
     version: &'static [(&'static str, &'static str)],
 }
 
-const KNOWN: [Known; 3] = [
-    Known {
+const BUNDLED_LIBRARIES: [BundledLibrarySpec; 3] = [
+    BundledLibrarySpec {
         user: "aws-lc-sys",
         name: "aws-lc",
         origin: "pkg:github/aws/aws-lc@v",
@@ -45,7 +45,7 @@ const KNOWN: [Known; 3] = [
             "#define AWSLC_VERSION_NUMBER_STRING \"",
         )],
     },
-    Known {
+    BundledLibrarySpec {
         user: "rquickjs-sys",
         name: "quickjs",
         origin: "pkg:github/quickjs-ng/quickjs@v",
@@ -56,7 +56,7 @@ const KNOWN: [Known; 3] = [
             ("quickjs/quickjs.h", "#define QJS_VERSION_PATCH "),
         ],
     },
-    Known {
+    BundledLibrarySpec {
         user: "tikv-jemalloc-sys",
         name: "jemalloc",
         origin: "pkg:github/jemalloc/jemalloc@",
@@ -93,10 +93,10 @@ pub(super) fn all<'a>(
         found.push((None, htmx()?));
     }
     for user in crates {
-        let Some(known) = KNOWN.iter().find(|known| known.user == user.name) else {
+        let Some(known) = BUNDLED_LIBRARIES.iter().find(|known| known.user == user.name) else {
             continue;
         };
-        let Known {
+        let BundledLibrarySpec {
             name, origin, licence, ..
         } = *known;
         found.push((
@@ -112,7 +112,7 @@ pub(super) fn all<'a>(
     Ok(found)
 }
 
-fn version(known: &Known, user: &Crate) -> Result<String> {
+fn version(known: &BundledLibrarySpec, user: &Crate) -> Result<String> {
     if known.version.is_empty() {
         let (_, version) = user
             .version
@@ -124,7 +124,7 @@ fn version(known: &Known, user: &Crate) -> Result<String> {
     let parts = known
         .version
         .iter()
-        .map(|(file, before)| after(&source.join(file), before));
+        .map(|(file, before)| read_version_after(&source.join(file), before));
     Ok(parts.collect::<Result<Vec<_>>>()?.join("."))
 }
 
@@ -143,7 +143,7 @@ pub(super) fn source(user: &Crate) -> Result<PathBuf> {
 }
 
 /// Returns the version number that follows the string `before` in a file.
-fn after(file: &Path, before: &str) -> Result<String> {
+fn read_version_after(file: &Path, before: &str) -> Result<String> {
     let text = std::fs::read_to_string(file).map_err(|why| format!("{}: {why}", file.display()))?;
     let rest = text.split_once(before).map(|(_, rest)| rest).unwrap_or_default();
     let version: String = rest
@@ -158,7 +158,7 @@ fn after(file: &Path, before: &str) -> Result<String> {
 }
 
 fn htmx() -> Result<Library> {
-    let version = after(&repository().join("apps/web-ui/static/htmx.min.js"), "version:\"")?;
+    let version = read_version_after(&repository().join("apps/web-ui/static/htmx.min.js"), "version:\"")?;
     Ok(Library {
         name: "htmx.org",
         version,
@@ -169,7 +169,7 @@ fn htmx() -> Result<Library> {
 
 fn standard_library() -> Result<Library> {
     let compiler = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
-    let version = said(Command::new(compiler).current_dir(repository()).arg("--version"))?;
+    let version = command_output(Command::new(compiler).current_dir(repository()).arg("--version"))?;
     let version = version
         .split(' ')
         .nth(1)

@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command};
 
-use super::{Release, elf::Needs, said, set_mode};
+use super::{Release, command_output, elf::ElfRequirements, set_mode};
 use crate::{Result, binaries::Binary, dist::notices, places::repository};
 
 const CONTROL: &str = include_str!("../../../deploy/debian/control");
@@ -25,7 +25,7 @@ const COMPLETIONS: [(&str, &str); 3] = [
 
 /// Installation path of the file with this version's image digests, from which `cgs` generates container policies for
 /// clean rooms.
-const IMAGES: &str = "usr/share/cgs/images.json";
+const IMAGES_PATH: &str = "usr/share/cgs/images.json";
 
 /// Writes a package with the full binary, the `node` binary for the systemd unit, and the release's image digests.
 pub(super) fn write(binary: &Path, node: &Path, images: Option<&Path>, to: &Path, release: &Release) -> Result<()> {
@@ -35,7 +35,7 @@ pub(super) fn write(binary: &Path, node: &Path, images: Option<&Path>, to: &Path
     }
     fill(&tree, binary, node)?;
     if let Some(images) = images {
-        let place = tree.join(IMAGES);
+        let place = tree.join(IMAGES_PATH);
         place.parent().map(fs::create_dir_all).transpose()?;
         fs::copy(images, place)?;
     }
@@ -46,8 +46,13 @@ pub(super) fn write(binary: &Path, node: &Path, images: Option<&Path>, to: &Path
 
 /// Builds the `.deb` archive from the files in `tree`.
 fn archive(tree: &Path, binary: &Path, to: &Path, release: &Release, compression: &str) -> Result<()> {
-    let size = unify(tree)?.div_ceil(1024);
-    describe(&tree.join("DEBIAN"), size, &Needs::of(binary)?.debian()?, release)?;
+    let size = normalise_permissions(tree)?.div_ceil(1024);
+    write_control_files(
+        &tree.join("DEBIAN"),
+        size,
+        &ElfRequirements::from_binary(binary)?.debian()?,
+        release,
+    )?;
     let mut command = Command::new("dpkg-deb");
     // `SOURCE_DATE_EPOCH` clamps later timestamps. Use one thread, because the compressed output depends on the number
     // of threads.
@@ -57,7 +62,7 @@ fn archive(tree: &Path, binary: &Path, to: &Path, release: &Release, compression
     command
         .args(["--build", "--root-owner-group"])
         .arg(format!("-Z{compression}"));
-    said(command.arg(tree).arg(to)).map(drop)
+    command_output(command.arg(tree).arg(to)).map(drop)
 }
 
 /// Copies all of the package's files to their installation paths under `tree`.
@@ -77,27 +82,27 @@ fn fill(tree: &Path, binary: &Path, node: &Path) -> Result<()> {
     for (shell, to) in COMPLETIONS {
         fs::write(
             place(to)?,
-            said(Command::new(binary).args(["completions", shell]))? + "\n",
+            command_output(Command::new(binary).args(["completions", shell]))? + "\n",
         )?;
     }
     let manual = tree.join("usr/share/man/man1");
-    said(Command::new(binary).args(["man", "--dir"]).arg(&manual))?;
+    command_output(Command::new(binary).args(["man", "--dir"]).arg(&manual))?;
     let pages = fs::read_dir(&manual)?
         .map(|page| Ok(page?.path()))
         .collect::<std::io::Result<Vec<_>>>()?;
-    said(Command::new("gzip").args(["-9", "--no-name", "--"]).args(pages))?;
+    command_output(Command::new("gzip").args(["-9", "--no-name", "--"]).args(pages))?;
     Ok(())
 }
 
 /// Recursively normalises file permissions so that they do not depend on the umask. Returns the total file size in
 /// bytes.
-fn unify(directory: &Path) -> Result<u64> {
+fn normalise_permissions(directory: &Path) -> Result<u64> {
     set_mode(directory, 0o755)?;
     let mut size = 0;
     for entry in fs::read_dir(directory)? {
         let (path, about) = entry.and_then(|entry| Ok((entry.path(), entry.metadata()?)))?;
         if about.is_dir() {
-            size += unify(&path)?;
+            size += normalise_permissions(&path)?;
         } else {
             let is_program = about.permissions().mode() & 0o100 != 0;
             set_mode(&path, if is_program { 0o755 } else { 0o644 })?;
@@ -108,7 +113,7 @@ fn unify(directory: &Path) -> Result<u64> {
 }
 
 /// Writes the dpkg control files and maintainer scripts. `size` is the installed size in KiB.
-fn describe(directory: &Path, size: u64, depends: &str, release: &Release) -> Result<()> {
+fn write_control_files(directory: &Path, size: u64, depends: &str, release: &Release) -> Result<()> {
     fs::create_dir(directory)?;
     let control = CONTROL
         .replace("@version@", &release.version)
@@ -159,14 +164,14 @@ mod tests {
         let tree = folder.0.join("tree");
         let package = folder.0.join("cgs.deb");
         let again = folder.0.join("again.deb");
-        let release = Release::of_working_tree().unwrap();
+        let release = Release::from_working_tree().unwrap();
         let node = Path::new("/bin/true");
         fill(&tree, &binary, node).unwrap();
         archive(&tree, &binary, &package, &release, "none").unwrap();
         fs::remove_dir_all(tree.join("DEBIAN")).unwrap();
         archive(&tree, &binary, &again, &release, "none").unwrap();
         assert_eq!(digest(&package).unwrap(), digest(&again).unwrap());
-        let list = said(Command::new("dpkg-deb").arg("--contents").arg(&package)).unwrap();
+        let list = command_output(Command::new("dpkg-deb").arg("--contents").arg(&package)).unwrap();
         let has =
             |line: &str, end: &str| line.starts_with("-rw") && line.contains(" root/root ") && line.ends_with(end);
         let manual = [
@@ -183,7 +188,7 @@ mod tests {
         {
             assert!(list.lines().any(|line| has(line, file)), "{file} is missing in {list}");
         }
-        let control = said(Command::new("dpkg-deb").arg("--field").arg(&package)).unwrap();
+        let control = command_output(Command::new("dpkg-deb").arg("--field").arg(&package)).unwrap();
         assert!(
             control.contains("\nDepends: libc6 (>= 2.") && !control.contains("@depends@"),
             "{control}"

@@ -2,24 +2,24 @@
 
 use std::{collections::BTreeMap, path::Path, process::Command};
 
-use super::said;
+use super::command_output;
 use crate::Result;
 
 /// The newest glibc version that the binary may require, which is the version in RHEL 9. Debian 12 and Ubuntu 22.04
 /// have newer versions.
-const GLIBC: [u32; 2] = [2, 34];
+const MAX_GLIBC_VERSION: [u32; 2] = [2, 34];
 
 /// The shared libraries and symbol versions that an ELF binary requires.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Needs {
+pub(super) struct ElfRequirements {
     libraries: Vec<String>,
-    /// The highest required version for each symbol family, such as `GLIBC` and `GCC`.
+    /// The highest required version for each symbol family, such as `MAX_GLIBC_VERSION` and `GCC`.
     versions: BTreeMap<String, Vec<u32>>,
 }
 
-impl Needs {
-    pub(super) fn of(binary: &Path) -> Result<Self> {
-        Self::parse(&said(
+impl ElfRequirements {
+    pub(super) fn from_binary(binary: &Path) -> Result<Self> {
+        Self::parse(&command_output(
             Command::new("objdump")
                 .env("LC_ALL", "C")
                 .arg("--private-headers")
@@ -59,9 +59,9 @@ impl Needs {
     /// Fails if the binary needs a newer glibc than some supported system has.
     pub(super) fn check(&self) -> Result<()> {
         match self.versions.get("GLIBC") {
-            Some(needed) if needed.as_slice() > GLIBC.as_slice() => {
+            Some(needed) if needed.as_slice() > MAX_GLIBC_VERSION.as_slice() => {
                 let needed = dotted(needed);
-                let allowed = dotted(&GLIBC);
+                let allowed = dotted(&MAX_GLIBC_VERSION);
                 Err(format!(
                     "the binary needs glibc {needed}, and may need {allowed} at most: `objdump -T` lists the symbols, and \
                      xtask/src/dist/baseline.c can choose earlier ones"
@@ -125,12 +125,12 @@ Version References:
     #[test]
 
     fn debian_dependencies_are_derived_from_libraries_and_symbols() {
-        let needs = Needs::parse(HEADERS).unwrap();
+        let needs = ElfRequirements::parse(HEADERS).unwrap();
         assert_eq!(needs.debian().unwrap(), "libc6 (>= 2.34), libgcc-s1 (>= 4.2.0)");
         needs.check().unwrap();
         let other = HEADERS.replace("libm.so.6", "libssl.so.3");
         assert!(
-            Needs::parse(&other)
+            ElfRequirements::parse(&other)
                 .unwrap()
                 .debian()
                 .unwrap_err()
@@ -142,9 +142,9 @@ Version References:
     #[test]
 
     fn symbols_from_newer_glibc_are_rejected() {
-        let needs = Needs::parse(&HEADERS.replace("GLIBC_2.9", "GLIBC_2.35")).unwrap();
+        let needs = ElfRequirements::parse(&HEADERS.replace("GLIBC_2.9", "GLIBC_2.35")).unwrap();
         assert!(needs.check().unwrap_err().to_string().contains("needs glibc 2.35"));
-        assert!(Needs::parse(&HEADERS.replace("GLIBC_2.9", "GLIBC_PRIVATE")).is_err());
-        assert!(Needs::parse("").is_err());
+        assert!(ElfRequirements::parse(&HEADERS.replace("GLIBC_2.9", "GLIBC_PRIVATE")).is_err());
+        assert!(ElfRequirements::parse("").is_err());
     }
 }

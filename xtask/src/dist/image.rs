@@ -12,10 +12,10 @@ use std::{
 };
 
 use super::{
-    IMAGE, Release,
+    IMAGE_SUFFIX, Release,
     archive::{ROOT, Tree},
+    command_output,
     libraries::Package,
-    said,
 };
 use crate::{Result, places::repository};
 
@@ -112,7 +112,7 @@ impl Image {
     /// Returns the file name of the image's archive. The `cgs-` prefix is dropped from image names, so only the `cgs`
     /// image's archive starts like the binary's file name.
     pub(super) fn archive(&self, release: &Release) -> String {
-        release.file(self.name, IMAGE)
+        release.file(self.name, IMAGE_SUFFIX)
     }
 
     /// Writes the image as an OCI archive.
@@ -134,7 +134,7 @@ impl Image {
 pub(super) fn describe(binary: &Path, image: &Path, format: &str) -> Result<String> {
     let mut command = Command::new(binary);
     command.args(["deployment", "layers", "--output", format]);
-    said(command.arg(image))
+    command_output(command.arg(image))
 }
 
 /// Returns the path and content of the file from which Trivy identifies the distribution. Trivy does not read

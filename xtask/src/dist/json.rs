@@ -5,7 +5,7 @@ use std::{
     process::Command,
 };
 
-use super::said;
+use super::command_output;
 use crate::Result;
 
 /// A JSON value. Objects preserve the order of their fields.
@@ -56,7 +56,7 @@ impl Display for Json {
     fn fmt(&self, to: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Number(number) => write!(to, "{number}"),
-            Self::Text(text) => quoted(text, to),
+            Self::Text(text) => write_quoted(text, to),
             Self::List(values) => {
                 to.write_char('[')?;
                 for (at, value) in values.iter().enumerate() {
@@ -68,7 +68,7 @@ impl Display for Json {
                 to.write_char('{')?;
                 for (at, (name, value)) in members.iter().enumerate() {
                     to.write_str(if at > 0 { "," } else { "" })?;
-                    quoted(name, to)?;
+                    write_quoted(name, to)?;
                     write!(to, ":{value}")?;
                 }
                 to.write_char('}')
@@ -79,10 +79,10 @@ impl Display for Json {
 
 /// Formats seconds since the Unix epoch as an RFC 3339 timestamp.
 pub(super) fn timestamp(epoch: i64) -> Result<String> {
-    said(Command::new("date").args(["--utc", &format!("--date=@{epoch}"), "+%Y-%m-%dT%H:%M:%SZ"]))
+    command_output(Command::new("date").args(["--utc", &format!("--date=@{epoch}"), "+%Y-%m-%dT%H:%M:%SZ"]))
 }
 
-fn quoted(text: &str, to: &mut Formatter<'_>) -> fmt::Result {
+fn write_quoted(text: &str, to: &mut Formatter<'_>) -> fmt::Result {
     to.write_char('"')?;
     for letter in text.chars() {
         match letter {

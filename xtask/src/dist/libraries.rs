@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use super::said;
+use super::command_output;
 use crate::Result;
 
 /// A Debian package that provides required files.
@@ -38,7 +38,7 @@ pub(super) fn packages_of<'a>(binaries: impl IntoIterator<Item = &'a Path>) -> R
 
 /// Returns the paths of the shared libraries that a binary loads.
 fn libraries_of(binary: &Path) -> Result<Vec<String>> {
-    let listing = said(
+    let listing = command_output(
         Command::new("ldd")
             .env_remove("LD_LIBRARY_PATH")
             .env_remove("LD_PRELOAD")
@@ -57,7 +57,7 @@ fn libraries_of(binary: &Path) -> Result<Vec<String>> {
 }
 
 /// Returns the package with the public CA certificates, which are needed to connect to key vaults and AMD's servers.
-pub(super) fn authorities() -> Result<Package> {
+pub(super) fn ca_certificates() -> Result<Package> {
     // Exclude the example certificate in the package's documentation.
     package_with("ca-certificates", |file| {
         file.starts_with("/usr/share/ca-certificates/") && file.ends_with(".crt")
@@ -66,7 +66,7 @@ pub(super) fn authorities() -> Result<Package> {
 
 /// Returns the installed package `name` with the files for which `is_needed` returns `true`, sorted by path.
 pub(super) fn package_with(name: &str, is_needed: impl Fn(&str) -> bool) -> Result<Package> {
-    let files = said(dpkg_query().args(["--listfiles", name]))?;
+    let files = command_output(dpkg_query().args(["--listfiles", name]))?;
     let needed = files.lines().filter(|file| is_needed(file)).map(PathBuf::from);
     let mut files: Vec<PathBuf> = needed.filter(|file| file.is_file()).collect();
     files.sort();
@@ -80,7 +80,7 @@ fn owner(file: &str) -> Result<String> {
     let names = [file.to_owned(), format!("/usr{file}")];
     let found = names
         .iter()
-        .find_map(|name| said(dpkg_query().args(["--search", name])).ok());
+        .find_map(|name| command_output(dpkg_query().args(["--search", name])).ok());
     let found =
         found.ok_or_else(|| format!("{file} is in no package of Debian, from which the image takes libraries"))?;
     Ok(found.split(':').next().unwrap_or_default().to_owned())
@@ -100,7 +100,7 @@ fn package(name: &str, files: Vec<PathBuf>) -> Result<Package> {
         .into());
     }
     let format = "${Version} ${Architecture} ${source:Package} ${source:Version}\n";
-    let fields = said(dpkg_query().args(["--show", "--showformat", format, name]))?;
+    let fields = command_output(dpkg_query().args(["--show", "--showformat", format, name]))?;
     let mut fields = fields.lines().next().unwrap_or_default().split(' ').map(str::to_owned);
     let mut next = || {
         fields
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn ca_certificates_exclude_documentation_examples() {
-        let authorities = authorities().unwrap();
+        let authorities = ca_certificates().unwrap();
         assert!(authorities.files.len() > 50, "{}", authorities.files.len());
         assert!(!authorities.files.iter().any(|file| file.starts_with("/usr/share/doc")));
     }

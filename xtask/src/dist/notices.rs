@@ -13,10 +13,10 @@ use super::{
 use crate::{Result, binaries::Binary, places::repository};
 
 /// Lower-case file name prefixes that identify licence files.
-const NAMES: [&str; 6] = ["license", "licence", "copying", "copyright", "notice", "unlicense"];
+const LICENCE_FILE_PREFIXES: [&str; 6] = ["license", "licence", "copying", "copyright", "notice", "unlicense"];
 
 /// Directories inside crates whose contents are not linked into the binary.
-const UNUSED: [&str; 6] = ["tests", "benches", "examples", "fuzz", "googletest", "wasi-libc"];
+const UNLINKED_DIRECTORIES: [&str; 6] = ["tests", "benches", "examples", "fuzz", "googletest", "wasi-libc"];
 
 const RULE: &str = "\n--------------------------------------------------------------------------------\n\n";
 
@@ -27,7 +27,7 @@ pub(super) fn notices(binary: Binary) -> Result<String> {
     for one in crates(&tree(binary)?).0.values() {
         let name = format!("{} {}", one.name, one.version);
         let mut files = Vec::new();
-        find(&source(one)?, &mut files)?;
+        find_licence_files(&source(one)?, &mut files)?;
         let mut texts = files
             .iter()
             .map(fs::read_to_string)
@@ -57,15 +57,18 @@ pub(super) fn notices(binary: Binary) -> Result<String> {
 }
 
 /// Recursively adds the licence files under `directory` to `found`, sorted by name.
-fn find(directory: &Path, found: &mut Vec<PathBuf>) -> Result<()> {
+fn find_licence_files(directory: &Path, found: &mut Vec<PathBuf>) -> Result<()> {
     let mut entries = fs::read_dir(directory)?.collect::<std::io::Result<Vec<_>>>()?;
     entries.sort_unstable_by_key(fs::DirEntry::file_name);
     for entry in entries {
         let name = entry.file_name().to_string_lossy().to_lowercase();
         let kind = entry.file_type()?;
-        if kind.is_dir() && !UNUSED.contains(&name.as_str()) {
-            find(&entry.path(), found)?;
-        } else if kind.is_file() && NAMES.iter().any(|start| name.starts_with(start)) && !name.ends_with(".rs") {
+        if kind.is_dir() && !UNLINKED_DIRECTORIES.contains(&name.as_str()) {
+            find_licence_files(&entry.path(), found)?;
+        } else if kind.is_file()
+            && LICENCE_FILE_PREFIXES.iter().any(|start| name.starts_with(start))
+            && !name.ends_with(".rs")
+        {
             found.push(entry.path());
         }
     }

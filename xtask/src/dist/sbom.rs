@@ -7,11 +7,10 @@ use std::{
 };
 
 use super::{
-    Release, bundled, digest,
+    Release, bundled, command_output, digest,
     image::{Image, Wheel},
     json::{Json, timestamp},
     libraries::Package,
-    said,
 };
 use crate::{
     Result,
@@ -23,7 +22,7 @@ use crate::{
 const BINARY: &str = "cgs";
 
 /// Crates of the alternative allocator, which this build does not use.
-const UNUSED: [&str; 2] = ["mimalloc", "libmimalloc-sys"];
+const UNUSED_ALLOCATOR_CRATES: [&str; 2] = ["mimalloc", "libmimalloc-sys"];
 
 /// The dependency graph, which maps each component's `bom-ref` to the references of its dependencies.
 type Graph = BTreeMap<String, BTreeSet<String>>;
@@ -168,7 +167,7 @@ pub(super) fn tree(binary: Binary) -> Result<String> {
         "--format",
         " {p}|{l}|{r}",
     ]);
-    said(&mut command)
+    command_output(&mut command)
 }
 
 /// Parses `cargo tree` output into the registry crates, keyed by package URL, and their dependency graph. This
@@ -205,7 +204,7 @@ pub(super) fn crates(tree: &str) -> (BTreeMap<String, Crate>, Graph) {
         };
         let url = package.url();
         above.push(url.clone());
-        if !UNUSED.contains(&package.name.as_str()) {
+        if !UNUSED_ALLOCATOR_CRATES.contains(&package.name.as_str()) {
             graph.entry(parent).or_default().insert(url.clone());
             crates.insert(url, package);
         }
@@ -387,7 +386,7 @@ mod tests {
     #[ignore = "needs CGS_PYTHON"]
     fn sbom_is_valid_cyclonedx() {
         let binary = std::env::current_exe().unwrap();
-        let release = Release::of_last_commit().unwrap();
+        let release = Release::from_last_commit().unwrap();
         let file = std::env::temp_dir().join(format!("xtask-sbom-{}.json", std::process::id()));
         let mut image = image::service::image(Binary::Full, &binary).unwrap();
         image.wheels.push(Wheel {
@@ -410,7 +409,7 @@ mod tests {
             assert!(text.contains(name), "{name}");
         }
         let python = std::env::var_os("CGS_PYTHON").expect("CGS_PYTHON is not set");
-        let validated = said(Command::new(python).args(["-c", VALIDATE]).arg(&file));
+        let validated = command_output(Command::new(python).args(["-c", VALIDATE]).arg(&file));
         std::fs::remove_file(&file).unwrap();
         assert_eq!(validated.unwrap(), "None");
     }

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 const CONTENTS_PAGE: &str = "docs/SUMMARY.md";
 const PREREQUISITES: &str = "## Before you start";
 /// Documentation sections whose commands are reference examples, which no test runs.
-const LOOK_UP: [&str; 2] = ["docs/reference/", "docs/internals/"];
+const REFERENCE_SECTIONS: [&str; 2] = ["docs/reference/", "docs/internals/"];
 
 /// Returns whether a page is a guide, which is read from start to end and whose commands a test runs.
 pub(super) fn is_guide(page: &str) -> bool {
-    page.starts_with("docs/") && !LOOK_UP.iter().any(|section| page.starts_with(section))
+    page.starts_with("docs/") && !REFERENCE_SECTIONS.iter().any(|section| page.starts_with(section))
 }
 
 /// Checks that a page is listed in the table of contents. Unlisted pages are left out of the built manual.
-pub(super) fn listed(page: &str, files: &BTreeMap<String, String>, found: &mut Vec<String>) {
+pub(super) fn check_listed(page: &str, files: &BTreeMap<String, String>, found: &mut Vec<String>) {
     let Some(path) = page.strip_prefix("docs/").filter(|_| page != CONTENTS_PAGE) else {
         return;
     };
@@ -127,7 +127,7 @@ mod tests {
         let files = [(CONTENTS_PAGE.to_owned(), "- [A](start/a.md)".to_owned())].into();
         let mut found = Vec::new();
         for page in ["README.md", CONTENTS_PAGE, "docs/start/a.md", "docs/a.md"] {
-            listed(page, &files, &mut found);
+            check_listed(page, &files, &mut found);
         }
         assert_eq!(found, ["docs/a.md: the page is missing from docs/SUMMARY.md"]);
     }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use super::tokens::{Token, tokens};
 
 /// String methods that search for a substring.
-const SEARCHES: [&str; 12] = [
+const SEARCH_METHODS: [&str; 12] = [
     "contains",
     "ends_with",
     "find",
@@ -24,9 +24,9 @@ const SEARCHES: [&str; 12] = [
     "trim_start_matches",
 ];
 /// Variable and field names that indicate a human-readable message.
-const SENTENCES: [&str; 7] = ["detail", "headline", "message", "reason", "sentence", "title", "why"];
+const MESSAGE_NAMES: [&str; 7] = ["detail", "headline", "message", "reason", "sentence", "title", "why"];
 /// Methods that can appear between a message's name and the search without changing the text.
-const VIEWS: [&str; 6] = ["as_deref", "as_ref", "as_str", "message", "to_string", "trim"];
+const TRANSPARENT_METHODS: [&str; 6] = ["as_deref", "as_ref", "as_str", "message", "to_string", "trim"];
 
 /// The permitted searches in messages, as (file, pattern or name of the searched value, reason). An entry that matches
 /// nothing is reported, so the list can only shrink.
@@ -208,7 +208,7 @@ fn searches(text: &str) -> Vec<Search> {
 fn search(tokens: &[(usize, Token)]) -> Option<(bool, &Token)> {
     let mut tokens = tokens.iter().map(|(_, token)| token);
     let is_call = match (tokens.next()?, tokens.next()?) {
-        (Token::Sign('.'), Token::Name(method)) if SEARCHES.contains(&method.as_str()) => {
+        (Token::Sign('.'), Token::Name(method)) if SEARCH_METHODS.contains(&method.as_str()) => {
             tokens.next().filter(|token| **token == Token::Sign('('))?;
             true
         }
@@ -244,13 +244,13 @@ fn sentence_before(tokens: &[(usize, Token)]) -> Option<String> {
             [before @ .., (_, Token::Name(name))] => (before, name),
             _ => return None,
         };
-        if SENTENCES.contains(&name.as_str()) {
+        if MESSAGE_NAMES.contains(&name.as_str()) {
             return Some(name.clone());
         }
         let [before @ .., (_, Token::Sign('.'))] = before else {
             return None;
         };
-        if !VIEWS.contains(&name.as_str()) {
+        if !TRANSPARENT_METHODS.contains(&name.as_str()) {
             return None;
         }
         rest = before;

@@ -33,14 +33,14 @@ fn next(rest: &str, first: char) -> (usize, Option<Token>) {
     if rest.starts_with("//") {
         return (rest.find('\n').unwrap_or(rest.len()), None);
     }
-    if let Some((before, text)) = raw(rest).or_else(|| Some((1, quoted(rest.strip_prefix('"')?)))) {
+    if let Some((before, text)) = raw_string(rest).or_else(|| Some((1, quoted(rest.strip_prefix('"')?)))) {
         // The closing delimiter is as long as the opening delimiter, minus the `r` or `br` prefix of a raw string.
         let marks = rest.chars().take(before).filter(|mark| !mark.is_alphabetic()).count();
         let length = before + text.len() + marks;
         return (length.min(rest.len()), Some(Token::Text(text.to_owned())));
     }
     if first == '\'' {
-        return (character(rest), None);
+        return (char_literal_length(rest), None);
     }
     let is_inner = |letter: char| letter.is_alphanumeric() || letter == '_';
     if is_inner(first) {
@@ -52,7 +52,7 @@ fn next(rest: &str, first: char) -> (usize, Option<Token>) {
 }
 
 /// If `rest` starts with a raw string literal, returns the length of its opening delimiter and its content.
-fn raw(rest: &str) -> Option<(usize, &str)> {
+fn raw_string(rest: &str) -> Option<(usize, &str)> {
     let after = rest.strip_prefix('b').unwrap_or(rest).strip_prefix('r')?;
     let text = after.trim_start_matches('#');
     let hashes = after.len() - text.len();
@@ -74,7 +74,7 @@ fn quoted(text: &str) -> &str {
 }
 
 /// Returns the length of a character literal such as `'"'`, or 1 if the apostrophe starts a lifetime.
-fn character(rest: &str) -> usize {
+fn char_literal_length(rest: &str) -> usize {
     let mut letters = rest.char_indices().skip(1);
     let is_escaped = letters.next().is_some_and(|(_, letter)| letter == '\\');
     let mut after = letters.skip(usize::from(is_escaped));

@@ -25,7 +25,7 @@ impl Inner {
     pub(crate) async fn upstream(&self, headers: &HeaderMap) -> Result<Upstream, Failure> {
         let forwarded = forwarded_token(headers)?;
         let workspace = self.workspace();
-        let link = match text(headers, ENDPOINT)? {
+        let link = match header_text(headers, ENDPOINT)? {
             None => workspace.service.clone(),
             Some(url) => Some(workspace.link_to(&self.home.services(), target(headers, url)?).await?),
         };
@@ -34,22 +34,22 @@ impl Inner {
 }
 
 fn target(headers: &HeaderMap, url: &str) -> Result<Target, Failure> {
-    let certificate = decoded(headers, SERVICE_CERT)?
+    let certificate = base64_header(headers, SERVICE_CERT)?
         .map(|pem| Certificate::from_pem(&pem))
         .transpose();
-    let discovery = decoded(headers, SERVICE_CERT_DISCOVERY)?
+    let discovery = base64_header(headers, SERVICE_CERT_DISCOVERY)?
         .map(|text| Discovery::parse(&text))
         .transpose();
     Ok(Target {
         url: url.trim().to_owned(),
-        certificate: certificate.map_err(|why| invalid(SERVICE_CERT, &why.to_string()))?,
-        discovery: discovery.map_err(|why| invalid(SERVICE_CERT_DISCOVERY, &why))?,
+        certificate: certificate.map_err(|why| invalid_header(SERVICE_CERT, &why.to_string()))?,
+        discovery: discovery.map_err(|why| invalid_header(SERVICE_CERT_DISCOVERY, &why))?,
     })
 }
 
 /// Returns the request's bearer token, if the caller asked the agent to forward it and act on the caller's behalf.
 fn forwarded_token(headers: &HeaderMap) -> Result<Option<Zeroizing<String>>, Failure> {
-    match text(headers, AUTH_MODE)? {
+    match header_text(headers, AUTH_MODE)? {
         None => return Ok(None),
         Some(FROM_AUTH_HEADER) => {}
         Some(_) => {
@@ -67,29 +67,29 @@ fn forwarded_token(headers: &HeaderMap) -> Result<Option<Zeroizing<String>>, Fai
     Ok(Some(Zeroizing::new(bearer.trim().to_owned())))
 }
 
-fn decoded(headers: &HeaderMap, name: &str) -> Result<Option<String>, Failure> {
-    let Some(encoded) = text(headers, name)? else {
+fn base64_header(headers: &HeaderMap, name: &str) -> Result<Option<String>, Failure> {
+    let Some(encoded) = header_text(headers, name)? else {
         return Ok(None);
     };
     let bytes = BASE64_STANDARD
         .decode(encoded)
-        .map_err(|why| invalid(name, &format!("the value is not valid base64: {why}")))?;
+        .map_err(|why| invalid_header(name, &format!("the value is not valid base64: {why}")))?;
     String::from_utf8(bytes)
         .map(Some)
-        .map_err(|why| invalid(name, &why.to_string()))
+        .map_err(|why| invalid_header(name, &why.to_string()))
 }
 
 /// Returns a header's value, or `None` if the header is absent or empty.
-fn text<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, Failure> {
+fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, Failure> {
     let Some(value) = headers.get(name) else {
         return Ok(None);
     };
     let value = value
         .to_str()
-        .map_err(|_| invalid(name, "the value must contain only visible ASCII characters"))?;
+        .map_err(|_| invalid_header(name, "the value must contain only visible ASCII characters"))?;
     Ok(Some(value).filter(|value| !value.is_empty()))
 }
 
-fn invalid(name: &str, why: &str) -> Failure {
+fn invalid_header(name: &str, why: &str) -> Failure {
     Failure::invalid("InvalidHeader", format!("The {name} header is invalid: {why}."))
 }

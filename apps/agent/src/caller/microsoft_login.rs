@@ -8,7 +8,7 @@ use crypto::{Certificate, Digest, KeyFile, SigningKey, Zeroizing, sha256};
 use signer::{RefreshToken, SignerError, sign_in_server};
 use tokio::{sync::Mutex, task::spawn_blocking, time::Instant};
 
-use super::msal_cache::{MsalCache, Refresh, SignIn, expiry};
+use super::msal_cache::{CachedRefreshToken, MsalCache, SignIn, expiry};
 use crate::reply::Failure;
 
 /// Tenant and scope that cgs-client requests. `az cleanroom` uses the same values when it signs the user in.
@@ -75,7 +75,7 @@ impl MsLogin {
             return Ok(found.id_token);
         }
         let still_valid = (found.expires > now).then(|| found.id_token.clone());
-        let renewed = self.renewed(found, &mut last, now).await;
+        let renewed = self.renew_or_reuse(found, &mut last, now).await;
         renewed.or_else(|why| still_valid.ok_or(why))
     }
 
@@ -91,17 +91,27 @@ impl MsLogin {
                  MSAL_TOKEN_CACHE_DIR set to the cache directory."
             )
         })?;
-        found.ok_or_else(|| format!("The token cache {file} does not contain an ID token. {}", again()))
+        found.ok_or_else(|| {
+            format!(
+                "The token cache {file} does not contain an ID token. {}",
+                sign_in_instructions()
+            )
+        })
     }
 
     /// Renews the sign-in, unless the last renewal can be reused. A successful renewal is reused while its token is
     /// valid, and a failure is reused until the back-off has elapsed.
-    async fn renewed(&self, found: SignIn, last: &mut Option<Renewal>, now: i64) -> Result<Zeroizing<String>, String> {
+    async fn renew_or_reuse(
+        &self,
+        found: SignIn,
+        last: &mut Option<Renewal>,
+        now: i64,
+    ) -> Result<Zeroizing<String>, String> {
         let file = self.cache.path().display();
         let Some(refresh) = &found.refresh else {
             return Err(format!(
                 "The session in {file} has expired, and there is no refresh token. {}",
-                again()
+                sign_in_instructions()
             ));
         };
         let of = sha256(refresh.secret.as_bytes());
@@ -126,7 +136,7 @@ impl MsLogin {
     }
 
     /// Builds the token refresh request. The refresh token is sent only to the server that issued it.
-    fn request(&self, refresh: &Refresh) -> Result<RefreshToken, String> {
+    fn request(&self, refresh: &CachedRefreshToken) -> Result<RefreshToken, String> {
         let server = self
             .server
             .clone()
@@ -155,7 +165,10 @@ impl MsLogin {
     async fn renew(&self, request: RefreshToken, found: SignIn) -> Result<Zeroizing<String>, String> {
         let file = self.cache.path().display();
         let renewed = request.redeem().await.map_err(|why| match why {
-            SignerError::Refused { why, .. } => format!("The session in {file} is no longer valid: {why}. {}", again()),
+            SignerError::Refused { why, .. } => format!(
+                "The session in {file} is no longer valid: {why}. {}",
+                sign_in_instructions()
+            ),
             why => format!("The session in {file} could not be refreshed: {why}. Try again in a minute."),
         })?;
         let id_token = renewed.id_token.clone();
@@ -175,7 +188,7 @@ impl MsLogin {
 
 /// Returns instructions for signing in again. The cache file must be deleted first, because the command would otherwise
 /// reuse a sign-in that still has an access token.
-fn again() -> String {
+fn sign_in_instructions() -> String {
     format!("Delete this file and sign in again with {SIGN_IN}.")
 }
 
@@ -236,7 +249,7 @@ mod tests {
     /// `docs/identity-platform`. Each refresh returns a new refresh token (`v2-oauth2-auth-code-flow.md`). Errors carry
     /// an Entra error code followed by lines of IDs, and a busy server returns `temporarily_unavailable`
     /// (`reference-error-codes.md`).
-    fn answer(form: &str) -> (StatusCode, [(&'static str, &'static str); 1], String) {
+    fn mock_token_endpoint(form: &str) -> (StatusCode, [(&'static str, &'static str); 1], String) {
         let decoded = |value: &str| percent_decode_str(value).decode_utf8_lossy().into_owned();
         let fields: BTreeMap<_, _> = form.split('&').filter_map(|field| field.split_once('=')).collect();
         let value = |name: &str| fields.get(name).map(|value| decoded(value)).unwrap_or_default();
@@ -269,7 +282,7 @@ mod tests {
         let counted = requests.clone();
         let endpoint = move |form: String| {
             counted.fetch_add(1, SeqCst);
-            async move { answer(&form) }
+            async move { mock_token_endpoint(&form) }
         };
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let server = Some(format!("http://{}", listener.local_addr().unwrap()));

@@ -46,13 +46,13 @@ pub(super) struct SignIn {
     /// Expiry time of the ID token, in seconds since the Unix epoch.
     pub(super) expires: i64,
     /// The refresh token for the same account and client, if the cache has one.
-    pub(super) refresh: Option<Refresh>,
+    pub(super) refresh: Option<CachedRefreshToken>,
     /// Key of the cache entry that holds the ID token.
     entry: String,
 }
 
 /// A refresh token from the cache.
-pub(super) struct Refresh {
+pub(super) struct CachedRefreshToken {
     pub(super) secret: Zeroizing<String>,
     pub(super) client: String,
     /// Host name of the server that issued the token.
@@ -124,7 +124,7 @@ impl MsalCache {
                 client_id,
                 ..
             } = refresh_token.remove(&name)?;
-            Some(Refresh {
+            Some(CachedRefreshToken {
                 secret: secret.into(),
                 client: client_id?,
                 environment: environment?,
@@ -149,7 +149,7 @@ impl MsalCache {
         // Resolve symlinks, so that a symlinked cache file remains a symlink.
         let path = fs::canonicalize(&self.path)?;
         for _ in 0..ATTEMPTS {
-            let version = FileVersion::of(&path)?;
+            let version = FileVersion::from_path(&path)?;
             let mut content: Value = read(&path)?;
             let mut is_changed = replace_secret(&mut content, "IdToken", &earlier.entry, &earlier.id_token, id_token);
             if let (Some(refresh), Some(next)) = (&earlier.refresh, refresh_token) {
@@ -215,8 +215,8 @@ fn replace(path: &Path, content: &[u8], version: FileVersion) -> io::Result<bool
     // An interrupted process may have left the temporary file behind.
     private_files::remove_file(&new)?;
     let replaced = private_files::create_file(&new, content).and_then(|()| {
-        keep_access(&new, path)?;
-        let is_same = FileVersion::of(path)? == version;
+        copy_owner_and_permissions(&new, path)?;
+        let is_same = FileVersion::from_path(path)? == version;
         if is_same {
             fs::rename(&new, path)?;
         }
@@ -229,7 +229,7 @@ fn replace(path: &Path, content: &[u8], version: FileVersion) -> io::Result<bool
 }
 
 /// Copies the owner and permissions of `earlier` to `new`.
-fn keep_access(new: &Path, earlier: &Path) -> io::Result<()> {
+fn copy_owner_and_permissions(new: &Path, earlier: &Path) -> io::Result<()> {
     let made = fs::metadata(new)?;
     let wanted = fs::metadata(earlier)?;
     if (made.uid(), made.gid()) != (wanted.uid(), wanted.gid()) {
@@ -247,7 +247,7 @@ struct FileVersion {
 }
 
 impl FileVersion {
-    fn of(path: &Path) -> io::Result<Self> {
+    fn from_path(path: &Path) -> io::Result<Self> {
         let found = fs::metadata(path)?;
         Ok(Self {
             inode: found.ino(),

@@ -4,12 +4,12 @@ use client::Ballot;
 use serde_json::{Value, json};
 
 use super::{
-    drafts::{CONTRACT, propose_text, vote, vote_with_script, write},
+    drafts::{CONTRACT, propose_draft, vote, vote_with_script, write},
     relay::{get, id, list, post, propose, require_object},
 };
 use crate::{
     call::Call,
-    reply::{Failure, Replied},
+    reply::{EndpointResult, Failure},
     routes::{Route, routes},
 };
 
@@ -17,7 +17,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
     GET "/contracts" => list("contracts", "state");
     GET "/contracts/{id}" => post("contracts/{id}");
     PUT "/contracts/{id}" => write(&CONTRACT);
-    POST "/contracts/{id}/propose" => propose_text(&CONTRACT);
+    POST "/contracts/{id}/propose" => propose_draft(&CONTRACT);
     POST "/contracts/{id}/vote_accept" => vote(&CONTRACT, Ballot::Accept);
     POST "/contracts/{id}/vote_reject" => vote(&CONTRACT, Ballot::Reject);
     POST "/contracts/{id}/vote" => vote_with_script(&CONTRACT);
@@ -38,14 +38,14 @@ pub(crate) static ROUTES: &[Route] = routes! {
     GET "/contracts/{id}/ca/info" => post("contracts/{id}/ca/status");
 };
 
-async fn propose_deployment(call: Call, action: &str, field: &str) -> Replied {
+async fn propose_deployment(call: Call, action: &str, field: &str) -> EndpointResult {
     let data = require_object(&call.body)?;
     let args = json!({ "contractId": id(&call, "id")?, field: { "data": data } });
     propose(&call, action, &args).await
 }
 
 /// Proposes a clean room policy for the contract. The request body is `{"type", "policyType"?, "claims"}`.
-async fn propose_policy(call: Call) -> Replied {
+async fn propose_policy(call: Call) -> EndpointResult {
     if call.field("type").is_none() {
         return Err(Failure::invalid(
             "TypeMissing",

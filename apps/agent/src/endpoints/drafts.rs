@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::relay::{id, parse, pass, propose, reply, require_object};
 use crate::{
     call::Call,
-    reply::{Failure, Replied},
+    reply::{EndpointResult, Failure},
 };
 
 /// Describes one kind of item that starts as a draft: a contract, member document or user document.
@@ -64,7 +64,7 @@ pub(super) static USER_DOCUMENT: DraftKind = DraftKind {
 /// # Errors
 /// Returns 400 `PrivateKeyInRequest` if the body contains a private key, because drafts are public in the ledger. Also
 /// fails if the service rejects the request.
-pub(super) async fn write(call: Call, kind: &DraftKind) -> Replied {
+pub(super) async fn write(call: Call, kind: &DraftKind) -> EndpointResult {
     let body = require_object(&call.body)?.clone();
     if let Some(key) = ExposedKey::find(body.to_string().as_bytes()) {
         return Err(client::ClientError::PrivateKey { key }.into());
@@ -75,23 +75,23 @@ pub(super) async fn write(call: Call, kind: &DraftKind) -> Replied {
 /// Proposes the current draft to the members, provided that it is at the version given in the request body.
 ///
 /// # Errors
-/// See [`DraftKind::proposed`].
-pub(super) async fn propose_text(call: Call, kind: &DraftKind) -> Replied {
-    let (_, args) = kind.proposed(&call).await?;
+/// See [`DraftKind::prepare_proposal`].
+pub(super) async fn propose_draft(call: Call, kind: &DraftKind) -> EndpointResult {
+    let (_, args) = kind.prepare_proposal(&call).await?;
     propose(&call, kind.action, &args).await
 }
 
 /// Submits the member's ballot on the proposal specified in the request body.
-pub(super) async fn vote(call: Call, kind: &DraftKind, ballot: Ballot) -> Replied {
+pub(super) async fn vote(call: Call, kind: &DraftKind, ballot: Ballot) -> EndpointResult {
     submit(&call, kind, &json!({ "ballot": ballot.script() })).await
 }
 
 /// Submits a custom ballot from the request body, `{"proposalId", "ballot": {"ballot": "…"}}`.
-pub(super) async fn vote_with_script(call: Call, kind: &DraftKind) -> Replied {
+pub(super) async fn vote_with_script(call: Call, kind: &DraftKind) -> EndpointResult {
     submit(&call, kind, required_ballot(&call)?).await
 }
 
-async fn submit(call: &Call, kind: &DraftKind, ballot: &Value) -> Replied {
+async fn submit(call: &Call, kind: &DraftKind, ballot: &Value) -> EndpointResult {
     let proposal = kind.proposal(call).await?;
     Ok(reply(&call.upstream.ballot(&proposal, ballot).await?))
 }
@@ -112,13 +112,13 @@ impl DraftKind {
     ///
     /// # Errors
     /// Returns 400 with `VersionMissing`, or with this kind's `modified` code if the version differs.
-    pub(super) async fn proposed(&self, call: &Call) -> Result<(Value, Value), Failure> {
-        let Some(version) = call.field("version").map(plain) else {
+    pub(super) async fn prepare_proposal(&self, call: &Call) -> Result<(Value, Value), Failure> {
+        let Some(version) = call.field("version").map(to_unquoted_string) else {
             let message = "The version field is missing. Specify the version of the draft that you reviewed.";
             return Err(Failure::invalid("VersionMissing", message));
         };
         let current = self.current(call).await?;
-        let now = current.get("version").map(plain).unwrap_or_default();
+        let now = current.get("version").map(to_unquoted_string).unwrap_or_default();
         if now != version {
             let message =
                 format!("The draft is now at version {now}, not {version}. Review it again before you propose it.");
@@ -134,7 +134,7 @@ impl DraftKind {
     /// # Errors
     /// Returns 400 with `ProposalIdMissing`, `ProposalIdMismatch` or this kind's `not_proposed` code.
     pub(super) async fn proposal(&self, call: &Call) -> Result<String, Failure> {
-        let Some(named) = call.field("proposalId").map(plain) else {
+        let Some(named) = call.field("proposalId").map(to_unquoted_string) else {
             return Err(Failure::invalid(
                 "ProposalIdMissing",
                 "The proposalId field is missing. Specify the proposal to vote on.",
@@ -174,6 +174,6 @@ pub(super) fn required_ballot(call: &Call) -> Result<&Value, Failure> {
 }
 
 /// Converts a JSON value to an unquoted string. Some clients send versions as numbers.
-fn plain(value: &Value) -> String {
+fn to_unquoted_string(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::relay::{id, parse};
 use crate::{
     call::Call,
-    reply::{Failure, Replied, Reply},
+    reply::{EndpointResult, Failure, Reply},
     routes::{Route, routes},
 };
 
@@ -20,13 +20,13 @@ pub(crate) static ROUTES: &[Route] = routes! {
 };
 
 /// Maximum time to wait for the service to load historical entries.
-const LOADING_LIMIT: Duration = Duration::from_secs(30);
+const LOADING_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_RETRY_AFTER_SECONDS: u64 = 3;
 /// Start of the query that the Azure CLI sends to request the events for an ID. The CLI prepends `all` to the ID.
 const PREFIXED_ID: &str = "&id=all";
 
 /// Returns the latest event for an ID, or one page of a range of events. The query string is forwarded as received.
-async fn list(call: Call) -> Replied {
+async fn list(call: Call) -> EndpointResult {
     let path = format!("contracts/{}/events", id(&call, "id")?);
     let mut answer = load(&call, &path, &call.query).await?;
     if answer.status != 202
@@ -39,12 +39,12 @@ async fn list(call: Call) -> Replied {
 }
 
 /// Returns one page of budget charges. The query string is forwarded as received.
-async fn list_charges(call: Call) -> Replied {
+async fn list_charges(call: Call) -> EndpointResult {
     let path = format!("contracts/{}/charges", id(&call, "id")?);
     page(&load(&call, &path, &call.query).await?)
 }
 
-fn page(answer: &Answer) -> Replied {
+fn page(answer: &Answer) -> EndpointResult {
     if answer.status == 202 {
         let message = "The service is still loading the entries. Try again in a few seconds.";
         let body = json!({ "error": { "code": "EventsNotLoaded", "message": message } });
@@ -52,13 +52,13 @@ fn page(answer: &Answer) -> Replied {
         return Ok(reply.with_status(StatusCode::ACCEPTED));
     }
     let mut page = parse(answer)?;
-    link_here(&mut page);
+    rewrite_next_link(&mut page);
     Ok(Reply::value(&page).with_transaction_of(answer))
 }
 
 /// Rewrites a page's `nextLink` from a service path to an agent path, because clients follow the link through the
 /// agent.
-pub(super) fn link_here(page: &mut Value) {
+pub(super) fn rewrite_next_link(page: &mut Value) {
     if let Some(Value::String(link)) = page.get_mut("nextLink")
         && let Some(path) = link.strip_prefix("/app")
     {
@@ -74,7 +74,7 @@ pub(super) async fn load(call: &Call, path: &str, query: &str) -> Result<Answer,
     let path = format!("{path}{separator}{query}");
     loop {
         let answer = call.upstream.app(Method::GET, &path, Body::Empty).await?;
-        if answer.status != 202 || started.elapsed() > LOADING_LIMIT {
+        if answer.status != 202 || started.elapsed() > LOADING_TIMEOUT {
             return Ok(answer);
         }
         let seconds = answer.retry_after.unwrap_or(1).clamp(1, MAX_RETRY_AFTER_SECONDS);

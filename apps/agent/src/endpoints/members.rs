@@ -5,12 +5,12 @@ use serde_json::{Value, json};
 
 use crate::{
     call::Call,
-    reply::{Failure, Replied, Reply},
+    reply::{EndpointResult, Failure, Reply},
 };
 
 /// Lists all members. Missing `memberData` is returned as an empty object, because clients access its fields without a
 /// null check.
-pub(super) async fn list_members(call: Call) -> Replied {
+pub(super) async fn list_members(call: Call) -> EndpointResult {
     let answer = call.upstream.gov("service/members").await?;
     let mut members: Value = answer.json("the member list")?;
     for member in members
@@ -29,7 +29,7 @@ pub(super) async fn list_members(call: Call) -> Replied {
     Ok(Reply::value(&members).with_transaction_of(&answer))
 }
 
-pub(super) async fn update_state_digest(call: Call) -> Replied {
+pub(super) async fn update_state_digest(call: Call) -> EndpointResult {
     Ok(Reply::json(&updated_state_digest(&call).await?))
 }
 
@@ -38,7 +38,7 @@ async fn updated_state_digest(call: &Call) -> Result<Answer, Failure> {
 }
 
 /// Acknowledges the current service state, which activates the member.
-pub(super) async fn acknowledge(call: Call) -> Replied {
+pub(super) async fn acknowledge(call: Call) -> EndpointResult {
     let digest = updated_state_digest(&call).await?.text("the state digest")?;
     let request = MemberRequest::Acknowledgement(&digest);
     Ok(Reply::empty(&call.upstream.submit(request).await?))

@@ -8,12 +8,12 @@ use protocol::JsonFields as _;
 use serde_json::{Value, json};
 
 use super::{
-    events::{link_here, load},
+    events::{load, rewrite_next_link},
     governance_reads::gov_json,
 };
 use crate::{
     call::Call,
-    reply::{Failure, Replied, Reply},
+    reply::{EndpointResult, Failure, Reply},
     routes::{Route, routes},
     upstream::segment,
 };
@@ -32,7 +32,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
     POST "/proposals/{id}/ballots/vote" => vote_with_script;
 };
 
-async fn read(call: Call, part: &str) -> Replied {
+async fn read(call: Call, part: &str) -> EndpointResult {
     let path = format!("members/proposals/{}{part}", segment(call.param("id"))?);
     gov_json(call, &path).await
 }
@@ -60,7 +60,7 @@ pub(super) async fn actions_of(call: &Call, id: &str) -> Result<Vec<Value>, Fail
     }
 }
 
-async fn create(call: Call) -> Replied {
+async fn create(call: Call) -> EndpointResult {
     if !call.body.is_object() {
         return Err(Failure::invalid(
             "InvalidInput",
@@ -70,16 +70,16 @@ async fn create(call: Call) -> Replied {
     Ok(Reply::json(&propose(&call).await?))
 }
 
-async fn withdraw(call: Call) -> Replied {
+async fn withdraw(call: Call) -> EndpointResult {
     Ok(Reply::json(&call.upstream.withdraw(call.param("id")).await?))
 }
 
-async fn vote(call: Call, ballot: Ballot) -> Replied {
+async fn vote(call: Call, ballot: Ballot) -> EndpointResult {
     let ballot = json!({ "ballot": ballot.script() });
     Ok(Reply::json(&call.upstream.ballot(call.param("id"), &ballot).await?))
 }
 
-async fn vote_with_script(call: Call) -> Replied {
+async fn vote_with_script(call: Call) -> EndpointResult {
     let ballot = call
         .field("ballot")
         .filter(|ballot| ballot.get("ballot").is_some_and(Value::is_string));
@@ -94,7 +94,7 @@ async fn vote_with_script(call: Call) -> Replied {
 }
 
 /// Returns each member's vote on a proposal: `accepted`, `rejected`, or the script of a custom ballot.
-async fn votes(call: Call) -> Replied {
+async fn votes(call: Call) -> EndpointResult {
     let answer = call
         .upstream
         .get(&format!("/gov/proposals/{}", segment(call.param("id"))?))
@@ -113,13 +113,13 @@ async fn votes(call: Call) -> Replied {
 }
 
 /// Returns the state history of a proposal. The service may need time to load it.
-async fn history(call: Call) -> Replied {
+async fn history(call: Call) -> EndpointResult {
     let path = format!("proposals/{}/historical", segment(call.param("id"))?);
     let answer = load(&call, &path, &call.query).await?;
     if answer.status == 202 {
         return Ok(Reply::text("").with_status(StatusCode::ACCEPTED));
     }
     let mut page: Value = answer.json("the proposal history")?;
-    link_here(&mut page);
+    rewrite_next_link(&mut page);
     Ok(Reply::value(&page).with_transaction_of(&answer))
 }

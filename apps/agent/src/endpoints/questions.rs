@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     call::Call,
-    reply::{Failure, Replied, Reply},
+    reply::{EndpointResult, Failure, Reply},
     routes::{Route, routes},
 };
 
@@ -17,7 +17,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
     PUT "/contracts/{id}/questions/{question}" => ask;
 };
 
-async fn list(call: Call) -> Replied {
+async fn list(call: Call) -> EndpointResult {
     let service = call.upstream.service().await?;
     let contract = call.param("id");
     let questions = service.questions(contract).await?;
@@ -26,12 +26,15 @@ async fn list(call: Call) -> Replied {
         service.contract(contract).await?;
     }
     let names = Names::new(&service.members().await?);
-    let value: Vec<Value> = questions.iter().map(|question| shown(question, &names)).collect();
+    let value: Vec<Value> = questions
+        .iter()
+        .map(|question| question_json(question, &names))
+        .collect();
     Ok(Reply::value(&json!({ "value": value })))
 }
 
 /// Signs and submits a question, `{"analysis", "parameters"?}`, under the ID given in the path.
-async fn ask(call: Call) -> Replied {
+async fn ask(call: Call) -> EndpointResult {
     let invalid = |message: &str| Failure::invalid("InvalidInput", message);
     let analysis = call.text("analysis");
     let analysis =
@@ -50,11 +53,11 @@ async fn ask(call: Call) -> Replied {
     let question = asking.await?;
     let service = call.upstream.service().await?;
     let names = Names::new(&service.members().await?);
-    Ok(Reply::value(&shown(&question, &names)))
+    Ok(Reply::value(&question_json(&question, &names)))
 }
 
 /// Serialises a question in the service's format, adding the asker's name as `byName`.
-fn shown(question: &Question, names: &Names) -> Value {
+fn question_json(question: &Question, names: &Names) -> Value {
     let mut shown = json!(question);
     if let Some(shown) = shown.as_object_mut() {
         shown.insert("byName".into(), names.of(&question.by).into());

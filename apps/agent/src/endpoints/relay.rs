@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{
     call::Call,
-    reply::{Failure, Replied, Reply},
+    reply::{EndpointResult, Failure, Reply},
 };
 
 /// Characters that are percent-encoded in a query value. Colons and commas are not encoded, because Azure CGS splits a
@@ -62,30 +62,30 @@ pub(super) fn fill(call: &Call, template: &str) -> Result<String, Failure> {
 
 /// Forwards a request to the service's application API, and relays the JSON response or an empty body. The status is
 /// 200 in both cases.
-pub(super) async fn pass(call: &Call, method: Method, path: &str, body: Body) -> Replied {
+pub(super) async fn pass(call: &Call, method: Method, path: &str, body: Body) -> EndpointResult {
     Ok(reply(&call.upstream.app(method, path, body).await?))
 }
 
 /// Forwards a `GET` request to the service's application API. `template` is the path after `/app/`, with route
 /// parameters in braces.
-pub(super) async fn get(call: Call, template: &str) -> Replied {
+pub(super) async fn get(call: Call, template: &str) -> EndpointResult {
     pass(&call, Method::GET, &fill(&call, template)?, Body::Empty).await
 }
 
 /// Like [`get`], but uses `POST`, which the service requires for many reads.
-pub(super) async fn post(call: Call, template: &str) -> Replied {
+pub(super) async fn post(call: Call, template: &str) -> EndpointResult {
     pass(&call, Method::POST, &fill(&call, template)?, Body::Empty).await
 }
 
 /// Like [`post`], but also forwards the request body.
-pub(super) async fn send(call: Call, template: &str) -> Replied {
+pub(super) async fn send(call: Call, template: &str) -> EndpointResult {
     let path = fill(&call, template)?;
     let body = require_object(&call.body)?.clone();
     pass(&call, Method::POST, &path, Body::Json(body)).await
 }
 
 /// Like [`get`], but also forwards the named query parameter if the request has it.
-pub(super) async fn list(call: Call, path: &str, parameter: &str) -> Replied {
+pub(super) async fn list(call: Call, path: &str, parameter: &str) -> EndpointResult {
     let query = match call.query_param(parameter) {
         Some(value) => query(parameter, &value)?,
         None => String::new(),
@@ -140,7 +140,7 @@ pub(super) fn require_object(body: &Value) -> Result<&Value, Failure> {
 }
 
 /// Submits a proposal that contains a single action.
-pub(super) async fn propose(call: &Call, name: &str, args: &Value) -> Replied {
+pub(super) async fn propose(call: &Call, name: &str, args: &Value) -> EndpointResult {
     let proposal = json!({ "actions": [{ "name": name, "args": args }] });
     Ok(reply(&call.upstream.propose(&proposal).await?))
 }

@@ -11,13 +11,13 @@ use workflows::results::ResultVerdict;
 
 use crate::{
     call::Call,
-    reply::{Failure, Replied, Reply},
+    reply::{EndpointResult, Failure, Reply},
     result_decryption::OpenFile,
     routes::{Route, routes},
 };
 
 /// Maximum body size of a request to decrypt one chunk: the base64-encoded chunk plus the other JSON fields.
-const MAX_PIECE_BODY_BYTES: usize = PIECE.div_ceil(3) * 4 + 256;
+const MAX_CHUNK_BODY_BYTES: usize = PIECE.div_ceil(3) * 4 + 256;
 
 pub(crate) static ROUTES: &[Route] = routes! {
     GET "/contracts/{id}/results" => list;
@@ -26,12 +26,12 @@ pub(crate) static ROUTES: &[Route] = routes! {
     POST "/contracts/{id}/results/{result}/approve" => decide(ResultVerdict::Approve);
     POST "/contracts/{id}/results/{result}/reject" => decide(ResultVerdict::Reject);
     POST "/contracts/{id}/results/{result}/open" => open;
-    POST "/openings/{opening}/pieces/{number}" [MAX_PIECE_BODY_BYTES] => decrypt;
+    POST "/openings/{opening}/pieces/{number}" [MAX_CHUNK_BODY_BYTES] => decrypt;
     POST "/openings/{opening}/close" => close;
 };
 
 /// Lists a contract's results, without their descriptions.
-async fn list(call: Call) -> Replied {
+async fn list(call: Call) -> EndpointResult {
     let contract = call.param("id");
     let service = call.upstream.service().await?;
     let results = service.results(contract).await?;
@@ -40,24 +40,24 @@ async fn list(call: Call) -> Replied {
         service.contract(contract).await?;
     }
     let names = Names::new(&service.members().await?);
-    let value: Vec<Value> = results.iter().map(|result| shown(result, &names)).collect();
+    let value: Vec<Value> = results.iter().map(|result| result_json(result, &names)).collect();
     Ok(Reply::value(&json!({ "value": value })))
 }
 
 /// Returns a result, including its description if the member is allowed to read it.
-async fn show(call: Call) -> Replied {
+async fn show(call: Call) -> EndpointResult {
     let service = call.upstream.service().await?;
     reply(&service, call.param("id"), call.param("result")).await
 }
 
-async fn reply(service: &Service, contract: &str, id: &str) -> Replied {
+async fn reply(service: &Service, contract: &str, id: &str) -> EndpointResult {
     let result = service.result(contract, id).await?;
     let names = Names::new(&service.members().await?);
-    Ok(Reply::value(&shown(&result, &names)))
+    Ok(Reply::value(&result_json(&result, &names)))
 }
 
 /// Serialises a result in the JSON format of `cgs result show`, adding the names of the members that it mentions.
-fn shown(result: &CleanRoomResult, names: &Names) -> Value {
+fn result_json(result: &CleanRoomResult, names: &Names) -> Value {
     let members = result
         .approvals
         .iter()
@@ -72,7 +72,7 @@ fn shown(result: &CleanRoomResult, names: &Names) -> Value {
 }
 
 /// Returns the encrypted file of a result that answers a question. The service stores these files itself.
-async fn content(call: Call) -> Replied {
+async fn content(call: Call) -> EndpointResult {
     let service = call.upstream.service().await?;
     let file = service.result_content(call.param("id"), call.param("result")).await?;
     Ok(Reply::value(&json!({ "content": BASE64_STANDARD.encode(file) })))
@@ -82,7 +82,7 @@ async fn content(call: Call) -> Replied {
 
 /// Signs a review decision, `{"commitment", "reason"?, "unread"?}`, on the version of the result that the member has
 /// read.
-async fn decide(call: Call, verdict: ResultVerdict) -> Replied {
+async fn decide(call: Call, verdict: ResultVerdict) -> EndpointResult {
     let contract = call.param("id").to_owned();
     let id = call.param("result").to_owned();
     let reason = call.text("reason").map(str::to_owned);
@@ -132,9 +132,9 @@ fn check_read(call: &Call, result: &CleanRoomResult) -> Result<(), Failure> {
 // Decryption of result files on behalf of the member's programs.
 
 /// Obtains a result's key and holds it for decrypting the file's chunks. The service records the key release.
-async fn open(call: Call) -> Replied {
+async fn open(call: Call) -> EndpointResult {
     let openings = &call.agent()?.openings;
-    openings.check_room()?;
+    openings.check_capacity()?;
     let contract = call.param("id").to_owned();
     let id = call.param("result");
     let service = call.upstream.service().await?;
@@ -163,7 +163,7 @@ async fn open(call: Call) -> Replied {
 }
 
 /// Decrypts one chunk of a result file, `{"piece", "isLast"}`. The chunk number is in the path.
-async fn decrypt(call: Call) -> Replied {
+async fn decrypt(call: Call) -> EndpointResult {
     let invalid = |message: &str| Failure::invalid("InvalidInput", message);
     let number = call
         .param("number")
@@ -184,7 +184,7 @@ async fn decrypt(call: Call) -> Replied {
 }
 
 /// Discards the key of an open result file.
-async fn close(call: Call) -> Replied {
+async fn close(call: Call) -> EndpointResult {
     call.agent()?.openings.close(call.param("opening"));
     Ok(Reply::value(&json!({})))
 }

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     call::Call,
-    reply::{Failure, Replied},
+    reply::{EndpointResult, Failure},
     routes::{Route, routes},
 };
 
@@ -32,7 +32,7 @@ pub(crate) static OPTION_ROUTES: &[Route] = routes! {
     POST "/userdocuments/{id}/checkstatus/{option}" => document_option("status");
 };
 
-async fn give_consent(call: Call) -> Replied {
+async fn give_consent(call: Call) -> EndpointResult {
     let contract = id(&call, "id")?;
     let path = format!("contracts/{contract}/runtimeoptions/execution/enable");
     Ok(reply(
@@ -40,12 +40,12 @@ async fn give_consent(call: Call) -> Replied {
     ))
 }
 
-async fn propose_option(call: Call, change: &str) -> Replied {
+async fn propose_option(call: Call, change: &str) -> EndpointResult {
     let action = format!("set_contract_runtime_options_{change}");
     propose(&call, &action, &json!({ "contractId": id(&call, "id")? })).await
 }
 
-async fn propose_service_option(call: Call) -> Replied {
+async fn propose_service_option(call: Call) -> EndpointResult {
     let status = match call.param("action").to_ascii_lowercase().as_str() {
         "propose-enable" => "enabled",
         "propose-disable" => "disabled",
@@ -60,7 +60,7 @@ async fn propose_service_option(call: Call) -> Replied {
 
 /// Reads or sets an option of a user document. The document is fetched first, because the service's path includes its
 /// contract ID.
-async fn document_option(call: Call, what: &str) -> Replied {
+async fn document_option(call: Call, what: &str) -> EndpointResult {
     let document = USER_DOCUMENT.current(&call).await?;
     let contract = segment(document.text("contractId").unwrap_or_default())?;
     let option = id(&call, "option")?;

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::relay::{fill, get, id, parse, pass, reply, require_object};
 use crate::{
     call::Call,
-    reply::{Replied, Reply},
+    reply::{EndpointResult, Reply},
     routes::{Route, routes},
 };
 
@@ -20,7 +20,7 @@ pub(crate) static SECRET_ROUTES: &[Route] = routes! {
 
 /// Stores a secret, refusing a member's private key. The response includes a `note` if pods cannot retrieve the secret
 /// by its name.
-async fn put_secret(call: Call) -> Replied {
+async fn put_secret(call: Call) -> EndpointResult {
     let values = ["value", "valueIfAbsent"]
         .into_iter()
         .filter_map(|name| call.field(name));
@@ -53,7 +53,7 @@ async fn put_secret(call: Call) -> Replied {
 
 /// Returns the delegate policy for a secret. Azure CGS has removed this route, but its clients still call it (D29),
 /// passing the name of one of the caller's secrets instead of the secret's ID.
-async fn show_secret_policy(call: Call) -> Replied {
+async fn show_secret_policy(call: Call) -> EndpointResult {
     let contract = id(&call, "id")?;
     let secret = id(&call, "secret")?;
     let delegates = format!("contracts/{contract}/cleanroompolicy/delegates/secrets");

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     call::Call,
-    reply::{Failure, Replied, Reply},
+    reply::{EndpointResult, Failure, Reply},
     routes::{Route, routes},
 };
 
@@ -32,7 +32,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
 };
 
 /// Actions that replace the service's software.
-const UPDATES: [&str; 4] = [
+const UPDATE_ACTIONS: [&str; 4] = [
     "set_constitution",
     "set_js_app",
     "add_snp_host_data",
@@ -46,13 +46,13 @@ pub(crate) static MEMBER_ROUTES: &[Route] = routes! {
 };
 
 /// Relays the status code of a readiness probe. A ready node returns 204.
-async fn is_ready(call: Call, path: &str) -> Replied {
+async fn is_ready(call: Call, path: &str) -> EndpointResult {
     let answer = call.upstream.get(path).await?;
     let status = http::StatusCode::from_u16(answer.status).unwrap_or_default();
     Ok(Reply::empty(&answer).with_status(status))
 }
 
-async fn module(call: Call) -> Replied {
+async fn module(call: Call) -> EndpointResult {
     let answer = read_module(&call, call.raw_param("name")).await?;
     Ok(Reply::text(answer.body))
 }
@@ -64,7 +64,7 @@ async fn read_module(call: &Call, encoded_name: &str) -> Result<Answer, Failure>
 }
 
 /// Returns the name and source of every JavaScript module, sorted by name.
-async fn module_texts(call: &Call) -> Result<Vec<(String, String)>, Failure> {
+async fn module_sources(call: &Call) -> Result<Vec<(String, String)>, Failure> {
     let answer: Value = call
         .upstream
         .gov("service/javascript-modules")
@@ -81,8 +81,8 @@ async fn module_texts(call: &Call) -> Result<Vec<(String, String)>, Failure> {
     Ok(modules)
 }
 
-async fn modules(call: Call) -> Replied {
-    let modules: Map<String, Value> = module_texts(&call)
+async fn modules(call: Call) -> EndpointResult {
+    let modules: Map<String, Value> = module_sources(&call)
         .await?
         .into_iter()
         .map(|(name, text)| (name, text.into()))
@@ -91,7 +91,7 @@ async fn modules(call: Call) -> Replied {
 }
 
 /// Returns the application bundle in the format in which it was proposed.
-async fn bundle(call: Call) -> Replied {
+async fn bundle(call: Call) -> EndpointResult {
     let app: Value = call
         .upstream
         .gov("service/javascript-app?case=original")
@@ -104,16 +104,16 @@ async fn bundle(call: Call) -> Replied {
         .unwrap_or_default();
     let endpoints: Map<String, Value> = endpoints
         .into_iter()
-        .map(|(path, verbs)| (path, proposed(verbs)))
+        .map(|(path, verbs)| (path, to_proposal_format(verbs)))
         .collect();
-    let modules = module_texts(&call).await?.into_iter();
+    let modules = module_sources(&call).await?.into_iter();
     let modules = modules.map(|(name, text)| json!({ "name": name.trim_start_matches('/'), "module": text }));
     let bundle = json!({ "metadata": { "endpoints": endpoints }, "modules": modules.collect::<Vec<_>>() });
     Ok(Reply::value(&bundle))
 }
 
 /// Converts an endpoint's HTTP methods to the format used in a proposal.
-fn proposed(verbs: Value) -> Value {
+fn to_proposal_format(verbs: Value) -> Value {
     let Value::Object(verbs) = verbs else { return verbs };
     let endpoint = |(verb, mut endpoint): (String, Value)| {
         let verb = verb.to_ascii_lowercase();
@@ -131,12 +131,12 @@ fn proposed(verbs: Value) -> Value {
 }
 
 /// Returns the open proposals that would replace the service's software.
-async fn updates(call: Call) -> Replied {
+async fn updates(call: Call) -> EndpointResult {
     let mut updates = Vec::new();
     for id in open_proposals(&call).await? {
         let actions = actions_of(&call, &id).await?;
         let names = actions.iter().filter_map(|action| action.text("name"));
-        let of_software = names.filter(|name| UPDATES.contains(name));
+        let of_software = names.filter(|name| UPDATE_ACTIONS.contains(name));
         updates.extend(of_software.map(|name| json!({ "proposalId": id, "actionName": name })));
     }
     Ok(Reply::value(&json!({ "proposals": updates })))
@@ -162,6 +162,6 @@ mod tests {
         let expected = json!({
             "get": {"js_module": "a.js"}, "post": {"js_module": "a.js", "mode": "readwrite"}, "put": {"mode": "readonly"},
         });
-        assert_eq!(proposed(verbs), expected);
+        assert_eq!(to_proposal_format(verbs), expected);
     }
 }

@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use super::relay::{get, id, parse, pass, post, require_object, segment};
 use crate::{
     call::Call,
-    reply::{Failure, Replied, Reply},
+    reply::{EndpointResult, Failure, Reply},
     routes::{Route, routes},
 };
 
@@ -33,7 +33,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
 };
 
 /// Request fields that must be omitted because an accepted invitation supplies them, each with its error code.
-const OF_INVITATION: [(&str, &str); 3] = [
+const INVITATION_FIELDS: [(&str, &str); 3] = [
     ("accountType", "CannotSpecifyAccountType"),
     ("tenantId", "CannotSpecifyTenantId"),
     ("identifier", "CannotSpecifyIdentifier"),
@@ -59,13 +59,13 @@ async fn propose_privately(call: &Call, action: &str, args: Value) -> Result<Val
     Ok(json!(call.upstream.signed(propose).await?))
 }
 
-async fn create_proposal(call: Call) -> Replied {
+async fn create_proposal(call: Call) -> EndpointResult {
     let proposal = require_object(&call.body)?.clone();
     propose(&call, proposal).await
 }
 
 /// Submits a user proposal. If it lists no approvers, the [default approvers](Service::usual_approvers) are used.
-pub(super) async fn propose(call: &Call, mut proposal: Value) -> Replied {
+pub(super) async fn propose(call: &Call, mut proposal: Value) -> EndpointResult {
     let has_approvers = |list: &Value| !list.is_null() && list.as_array().is_none_or(|list| !list.is_empty());
     if !proposal.get("approvers").is_some_and(has_approvers) {
         let approvers = usual_approvers(call, &proposal).await?;
@@ -78,12 +78,12 @@ pub(super) async fn propose(call: &Call, mut proposal: Value) -> Replied {
     pass(call, Method::PUT, &path, Body::Json(proposal)).await
 }
 
-async fn vote(call: Call, ballot: &str) -> Replied {
+async fn vote(call: Call, ballot: &str) -> EndpointResult {
     submit_ballot(&call, &id(&call, "id")?, &json!({ "ballot": ballot })).await
 }
 
 /// Submits an approver's ballot on a user proposal.
-pub(super) async fn submit_ballot(call: &Call, proposal: &str, ballot: &Value) -> Replied {
+pub(super) async fn submit_ballot(call: &Call, proposal: &str, ballot: &Value) -> EndpointResult {
     let path = format!("users/proposals/{}/ballots/submit", segment(proposal)?);
     pass(call, Method::POST, &path, Body::Json(ballot.clone())).await
 }
@@ -111,7 +111,7 @@ struct Account {
 }
 
 /// Proposes a new user: either the account given in the request body, or the account that accepted an invitation.
-async fn propose_user(call: Call) -> Replied {
+async fn propose_user(call: Call) -> EndpointResult {
     let (account, invitation) = match (call.text("objectId"), call.text("acceptedInvitationId")) {
         (None, None) => {
             return Err(Failure::invalid(
@@ -156,7 +156,7 @@ fn described_account(call: &Call, id: &str) -> Result<Account, Failure> {
 
 /// Looks up the account that accepted an invitation.
 async fn invited_account(call: &Call, id: &str) -> Result<Account, Failure> {
-    for (name, code) in OF_INVITATION {
+    for (name, code) in INVITATION_FIELDS {
         if call.text(name).is_some() {
             return Err(Failure::invalid(
                 code,
@@ -166,11 +166,11 @@ async fn invited_account(call: &Call, id: &str) -> Result<Account, Failure> {
     }
     let path = format!("users/invitations/{}", segment(id)?);
     let answer = call.upstream.app(Method::POST, &path, Body::Empty).await?;
-    account_of(&parse(&answer)?)
+    account_from_invitation(&parse(&answer)?)
 }
 
 /// Extracts the account of the user who accepted an invitation. The account's identifier is the name that was invited.
-fn account_of(invitation: &Value) -> Result<Account, Failure> {
+fn account_from_invitation(invitation: &Value) -> Result<Account, Failure> {
     let text = |path: &str| invitation.pointer(path).and_then(Value::as_str).unwrap_or_default();
     let status = text("/status");
     if status != "Accepted" {
@@ -219,7 +219,7 @@ fn account_of(invitation: &Value) -> Result<Account, Failure> {
 
 /// Proposes an invitation for the user or service principal in the request body, `{invitationId?, userName, tenantId?,
 /// identityType?, accountType?}`. The response includes the invitation ID.
-async fn propose_invitation(call: Call) -> Replied {
+async fn propose_invitation(call: Call) -> EndpointResult {
     let claims = invited_claims(&call)?;
     let id = match call.text("invitationId") {
         Some(id) => id.to_owned(),
@@ -242,7 +242,7 @@ fn invited_claims(call: &Call) -> Result<Map<String, Value>, Failure> {
     let tenant = call.text("tenantId");
     let claim = match call.text("identityType").unwrap_or("User") {
         kind if kind.eq_ignore_ascii_case("User") => {
-            if !is_address(name) {
+            if !is_email_address(name) {
                 return Err(Failure::invalid(
                     "InvalidUserName",
                     "For a user, userName must be an email address.",
@@ -275,7 +275,7 @@ fn invited_claims(call: &Call) -> Result<Map<String, Value>, Failure> {
 }
 
 /// Returns `true` if `name` is a bare email address, without a display name.
-fn is_address(name: &str) -> bool {
+fn is_email_address(name: &str) -> bool {
     let forbidden = |c: char| c.is_whitespace() || c.is_control() || "<>()[],;:\\\"".contains(c);
     name.rsplit_once('@').is_some_and(|(user, host)| {
         !user.is_empty() && !host.is_empty() && !user.contains('@') && !name.contains(forbidden)
@@ -308,7 +308,7 @@ mod tests {
 
     #[test]
     fn accepted_invitation_yields_account_with_invited_name() {
-        let account = account_of(&invitation()).unwrap();
+        let account = account_from_invitation(&invitation()).unwrap();
         let identifier = Some("ann@example.com".to_owned());
         assert_eq!(
             account,
@@ -335,7 +335,7 @@ mod tests {
         ] {
             let mut invitation = invitation();
             *invitation.pointer_mut(path).unwrap() = "".into();
-            let refused = account_of(&invitation).unwrap_err();
+            let refused = account_from_invitation(&invitation).unwrap_err();
             assert_eq!(
                 (refused.status(), refused.code().as_deref()),
                 (400, Some(code)),
@@ -347,7 +347,7 @@ mod tests {
     #[test]
     fn user_name_must_be_email_address() {
         for good in ["ann@example.com", "a.b+c@x", "o'neil@example.com"] {
-            assert!(is_address(good), "{good}");
+            assert!(is_email_address(good), "{good}");
         }
         for bad in [
             "ann",
@@ -358,7 +358,7 @@ mod tests {
             "a b@example.com",
             "",
         ] {
-            assert!(!is_address(bad), "{bad}");
+            assert!(!is_email_address(bad), "{bad}");
         }
     }
 

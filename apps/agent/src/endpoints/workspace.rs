@@ -10,7 +10,7 @@ use crate::{
     call::Call,
     caller::{Caller, claims},
     metrics,
-    reply::{Failure, Replied, Reply},
+    reply::{EndpointResult, Failure, Reply},
     routes::{Route, routes},
 };
 
@@ -24,7 +24,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
 
 /// Always responds with 200 while the agent is running, because clients wait for this endpoint before configuring the
 /// agent.
-async fn ready(call: Call) -> Replied {
+async fn ready(call: Call) -> EndpointResult {
     let problem = call.agent()?.watched.problem();
     let mut body = json!({ "status": "up" });
     if let (Some(problem), Some(members)) = (problem, body.as_object_mut()) {
@@ -33,18 +33,18 @@ async fn ready(call: Call) -> Replied {
     Ok(Reply::value(&body))
 }
 
-async fn show_metrics(call: Call) -> Replied {
+async fn show_metrics(call: Call) -> EndpointResult {
     Ok(Reply::text(call.agent()?.metrics.page()).with_type(metrics::CONTENT_TYPE))
 }
 
-async fn configure(call: Call) -> Replied {
+async fn configure(call: Call) -> EndpointResult {
     call.agent()?.configure(call.form.as_ref()).await?;
     Ok(Reply::text(Bytes::from_static(
         b"Workspace details configured successfully.",
     )))
 }
 
-async fn access_token(call: Call) -> Replied {
+async fn access_token(call: Call) -> EndpointResult {
     match call.upstream.token().await? {
         Some(token) => Ok(Reply::value(&json!({ "accessToken": token.as_str() }))),
         None => Err(Failure::text("Client is not configured to use JWT authentication.")),
@@ -53,12 +53,12 @@ async fn access_token(call: Call) -> Replied {
 
 /// Returns the agent's settings. The response has all the fields of Azure CGS, but contains no secrets or environment
 /// variables.
-async fn show(call: Call) -> Replied {
+async fn show(call: Call) -> EndpointResult {
     let caller = call.upstream.caller()?.clone();
     let link = call.upstream.link().ok();
     let profile: Option<Profile> = link.map(|link| link.profile()).transpose()?;
     let about = match &*caller {
-        Caller::Member(member) => About::member(&call, &member.id).await,
+        Caller::Member(member) => CallerInfo::member(&call, &member.id).await,
         Caller::User(source) => {
             let token = source
                 .token()
@@ -66,7 +66,7 @@ async fn show(call: Call) -> Replied {
                 .map_err(|why| tracing::debug!(why = why.message(), "no token"))
                 .ok();
             let claims = token.map_or(Value::Null, |token| claims(&token, source.mode()));
-            About::user(&call, claims).await
+            CallerInfo::user(&call, claims).await
         }
     };
     let member = caller.member();
@@ -79,7 +79,7 @@ async fn show(call: Call) -> Replied {
         "ccfEndpoint": link.map(|link| link.url()),
         "authMode": mode.map(|mode| mode.name()),
         "serviceCert": profile.map(|profile| profile.service_certificate),
-        "serviceCertDiscovery": link.and_then(|link| link.discovery()).map(|discovery| discovery.shown()),
+        "serviceCertDiscovery": link.and_then(|link| link.discovery()).map(|discovery| discovery.to_show_json()),
         "memberId": member.map(|member| &member.id),
         "jwtClaims": about.claims,
         "memberData": about.data,
@@ -92,13 +92,13 @@ async fn show(call: Call) -> Replied {
 
 /// Information that the service holds about the caller. It is empty if the service does not respond.
 #[derive(Default)]
-struct About {
+struct CallerInfo {
     claims: Value,
     data: Value,
     identifier: Value,
 }
 
-impl About {
+impl CallerInfo {
     async fn member(call: &Call, id: &str) -> Self {
         let members = listed(call.upstream.gov("service/members").await);
         let me = members.into_iter().find(|member| member.text("memberId") == Some(id));

@@ -16,14 +16,14 @@ use crate::{
 };
 
 /// In-memory directory to use if the user has no runtime directory.
-const MEMORY: &str = "/dev/shm";
+const SHARED_MEMORY_DIR: &str = "/dev/shm";
 
 /// Returns the passphrase with which to encrypt a new key file in the agent's directory.
 ///
 /// # Errors
 /// Returns a message that explains how to fix the problem.
 pub(crate) fn passphrase_for_new_key(key: &Path, directory: &Path) -> Result<Zeroizing<String>, String> {
-    if is_given() {
+    if is_passphrase_configured() {
         return passphrase_for(key);
     }
     let file = passphrase_file(directory)?;
@@ -41,7 +41,7 @@ pub(crate) fn passphrase_for_new_key(key: &Path, directory: &Path) -> Result<Zer
 /// # Errors
 /// See [`passphrase_for_new_key`].
 pub(crate) fn passphrase_for_stored_key(key: &Path, directory: &Path) -> Result<Option<Zeroizing<String>>, String> {
-    if is_given() {
+    if is_passphrase_configured() {
         passphrase_for(key).map(Some)
     } else {
         read_passphrase(&passphrase_file(directory)?, directory)
@@ -53,7 +53,7 @@ pub(crate) fn passphrase_for_stored_key(key: &Path, directory: &Path) -> Result<
 /// # Errors
 /// See [`passphrase_for_new_key`].
 pub(crate) fn passphrase_of_upload() -> Result<Zeroizing<String>, String> {
-    if is_given() {
+    if is_passphrase_configured() {
         return passphrase_for(Path::new("the uploaded key"));
     }
     Err(format!(
@@ -62,7 +62,7 @@ pub(crate) fn passphrase_of_upload() -> Result<Zeroizing<String>, String> {
     ))
 }
 
-fn is_given() -> bool {
+fn is_passphrase_configured() -> bool {
     [PASSPHRASE_FILE, PASSPHRASE]
         .iter()
         .any(|name| env::var_os(name).is_some_and(|value| !value.is_empty()))
@@ -95,7 +95,7 @@ fn passphrase_file(directory: &Path) -> Result<PathBuf, String> {
         .map(PathBuf::from)
         .filter(|path| path.is_dir());
     let memory = runtime
-        .or_else(|| Some(PathBuf::from(MEMORY)).filter(|path| path.is_dir()))
+        .or_else(|| Some(PathBuf::from(SHARED_MEMORY_DIR)).filter(|path| path.is_dir()))
         .ok_or_else(|| {
             format!(
                 "this machine has no in-memory file system to hold the key's passphrase: save a passphrase in a file \

@@ -9,7 +9,7 @@ use super::text::{Line, Message};
 const MAX_ON_CARD: usize = 10;
 
 /// Domains of Power Automate, whose flows Teams calls Workflows. Older webhook URLs use the first domain.
-const WORKFLOWS: [&str; 2] = [".logic.azure.com", ".api.powerplatform.com"];
+const WORKFLOW_DOMAINS: [&str; 2] = [".logic.azure.com", ".api.powerplatform.com"];
 
 /// The payload format that a webhook accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -25,14 +25,14 @@ pub enum WebhookFormat {
 
 impl WebhookFormat {
     /// Infers the payload format from the host of the webhook URL.
-    pub(super) fn of(url: &str) -> Self {
+    pub(super) fn from_url(url: &str) -> Self {
         let url = url.parse::<http::Uri>().ok();
         let host = url
             .as_ref()
             .and_then(http::Uri::host)
             .unwrap_or_default()
             .to_lowercase();
-        if WORKFLOWS.iter().any(|domain| host.ends_with(domain)) {
+        if WORKFLOW_DOMAINS.iter().any(|domain| host.ends_with(domain)) {
             Self::Teams
         } else if host == "chat.googleapis.com" {
             Self::GoogleChat
@@ -59,7 +59,7 @@ impl WebhookFormat {
     }
 
     /// Describes the kind of recipient that this format is for.
-    pub(super) fn in_words(self) -> &'static str {
+    pub(super) fn description(self) -> &'static str {
         match self {
             Self::Json => "an application or chat service that accepts JSON with a text field",
             Self::Teams => "a Microsoft Teams workflow",
@@ -110,7 +110,7 @@ fn open(title: &str, url: &str) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::watcher::{pending::Awaited, text::Notice};
+    use crate::watcher::{pending::PendingItem, text::Notice};
 
     #[test]
     fn webhook_format_is_inferred_from_host() {
@@ -131,14 +131,14 @@ mod tests {
             ("https://logic.azure.com.example/a", WebhookFormat::Json),
             ("http://127.0.0.1:9/teams", WebhookFormat::Json),
         ] {
-            assert_eq!(WebhookFormat::of(url), format, "{url}");
+            assert_eq!(WebhookFormat::from_url(url), format, "{url}");
         }
     }
 
     #[test]
     fn each_format_produces_expected_payload() {
         let item = json!({"kind": "proposal", "id": "ab", "summary": "**x** [y](https://z.example)", "byName": "ada"});
-        let item = Awaited::Item(serde_json::from_value(item).unwrap());
+        let item = PendingItem::Item(serde_json::from_value(item).unwrap());
         let notices = [Notice {
             item: &item,
             request: None,

@@ -7,10 +7,10 @@ use client::{Action, Service};
 use protocol::terms::{Terms, TermsDocument};
 use supervisor::Mutex;
 
-use super::pending::Awaited;
+use super::pending::PendingItem;
 
 /// Maximum number of proposals fetched per check. The rest are fetched in later checks.
-const MAX_READ: usize = 100;
+const MAX_FETCHES_PER_CHECK: usize = 100;
 
 /// Contract end times in seconds since the Unix epoch, keyed by proposal ID. The value is `None` if the proposal
 /// concerns no contract with an end date.
@@ -19,26 +19,26 @@ pub(super) struct ContractEnds(Mutex<BTreeMap<String, Option<i64>>>);
 
 impl ContractEnds {
     /// Returns the end time of the contract that a proposal concerns.
-    pub(super) fn of(&self, proposal: &str) -> Option<i64> {
+    pub(super) fn for_proposal(&self, proposal: &str) -> Option<i64> {
         let known = self.0.lock();
         known.get(proposal).copied().flatten()
     }
 
     /// Fetches new proposals, and drops those that are no longer pending. A proposal that cannot be fetched is retried
     /// in the next check.
-    pub(super) async fn read(&self, service: &Service, items: &[Awaited]) {
+    pub(super) async fn read(&self, service: &Service, items: &[PendingItem]) {
         let mut known = std::mem::take(&mut *self.0.lock());
         let mut next = BTreeMap::new();
         let mut unknown = Vec::new();
-        for proposal in items.iter().filter_map(Awaited::proposal) {
+        for proposal in items.iter().filter_map(PendingItem::proposal) {
             match known.remove(proposal) {
                 Some(end) => drop(next.insert(proposal.to_owned(), end)),
                 None => unknown.push(proposal),
             }
         }
-        for proposal in unknown.into_iter().take(MAX_READ) {
+        for proposal in unknown.into_iter().take(MAX_FETCHES_PER_CHECK) {
             if let Ok(actions) = service.proposal_actions(proposal).await {
-                next.insert(proposal.to_owned(), first_end(service, &actions).await);
+                next.insert(proposal.to_owned(), earliest_end(service, &actions).await);
             }
         }
         *self.0.lock() = next;
@@ -47,7 +47,7 @@ impl ContractEnds {
 
 /// Returns the earliest end time of the contracts that the actions concern, using the proposed terms for a new contract
 /// and the terms in force otherwise.
-async fn first_end(service: &Service, actions: &[Action]) -> Option<i64> {
+async fn earliest_end(service: &Service, actions: &[Action]) -> Option<i64> {
     let mut first: Option<i64> = None;
     for action in actions {
         let Some(args) = &action.args else { continue };

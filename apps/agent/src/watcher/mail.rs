@@ -89,7 +89,7 @@ pub enum MailSecurity {
 
 impl MailSettings {
     /// Resolves relative paths in the settings against `directory`.
-    pub(super) fn start_at(&mut self, directory: &Path) {
+    pub(super) fn resolve_paths(&mut self, directory: &Path) {
         let own = [&mut self.ca_file, &mut self.password_file].into_iter().flatten();
         let of_microsoft = self.microsoft.iter_mut().flat_map(MicrosoftApplication::files);
         let of_google = self.google.iter_mut().map(|account| &mut account.key_file);
@@ -159,12 +159,12 @@ impl MailSettings {
 }
 
 /// Reads a single-line secret from a file, without the trailing line break.
-pub(super) fn secret_in(file: &Path) -> Result<Zeroizing<String>, String> {
-    let text = text_in(file)?;
+pub(super) fn read_secret_file(file: &Path) -> Result<Zeroizing<String>, String> {
+    let text = read_text_file(file)?;
     Ok(Zeroizing::new(text.trim_end_matches(['\r', '\n']).to_owned()))
 }
 
-fn text_in(file: &Path) -> Result<Zeroizing<String>, String> {
+fn read_text_file(file: &Path) -> Result<Zeroizing<String>, String> {
     let bytes = read_file(file).map_err(|why| why.to_string())?;
     let bytes = bytes.ok_or("the file does not exist")?;
     let text = std::str::from_utf8(&bytes).map_err(|_| "the file is not valid UTF-8 text")?;
@@ -236,7 +236,7 @@ impl Mail {
 
     /// Tests the settings by connecting and authenticating, without sending an email.
     pub(super) async fn test(&self) -> Result<(), MailError> {
-        in_time(async {
+        with_timeout(async {
             self.connect().await?.close().await;
             Ok(())
         })
@@ -257,7 +257,7 @@ impl Mail {
             ))
             .singlepart(SinglePart::plain(text))
             .map_err(|why| MailError::Unusable(why.to_string()))?;
-        in_time(async {
+        with_timeout(async {
             let mut connection = self.connect().await?;
             connection.send(&message).await?;
             connection.close().await;
@@ -267,7 +267,7 @@ impl Mail {
     }
 }
 
-async fn in_time(work: impl Future<Output = Result<(), MailError>>) -> Result<(), MailError> {
+async fn with_timeout(work: impl Future<Output = Result<(), MailError>>) -> Result<(), MailError> {
     let silent = |_| MailError::Unusable("the connection timed out".into());
     tokio::time::timeout(TIMEOUT, work).await.map_err(silent)?
 }
@@ -316,10 +316,10 @@ mod tests {
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 // Clients that do not trust the certificate disconnect during the handshake.
-                if let Ok(Some(stream)) = server.speak(stream, true, true).await
+                if let Ok(Some(stream)) = server.run_session(stream, true, true).await
                     && let Ok(stream) = acceptor.accept(stream).await
                 {
-                    let _ = server.speak(stream, false, false).await;
+                    let _ = server.run_session(stream, false, false).await;
                 }
             }
         });
@@ -336,7 +336,7 @@ mod tests {
         let change = change.as_object().unwrap().clone();
         settings.as_object_mut().unwrap().extend(change);
         let mut settings: MailSettings = serde_json::from_value(settings).unwrap();
-        settings.start_at(directory);
+        settings.resolve_paths(directory);
         settings.check().unwrap();
         Mail::new(settings).unwrap()
     }

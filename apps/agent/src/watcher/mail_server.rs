@@ -55,7 +55,7 @@ impl MailServer {
 
     /// Runs an SMTP session until the client disconnects. If `has_tls` is set, STARTTLS is offered, and the stream is
     /// returned when the client requests it.
-    pub(crate) async fn speak<S: AsyncRead + AsyncWrite + Unpin>(
+    pub(crate) async fn run_session<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         stream: S,
         has_tls: bool,
@@ -88,7 +88,7 @@ impl MailServer {
                 _ if length > longest => "500 5.5.2 line too long",
                 // Google's relay closes the connection on a generic greeting name ("SMTP relay service error messages":
                 // 421 4.7.0 (EHLO)).
-                "EHLO" if is_general(rest) => {
+                "EHLO" if is_generic_name(rest) => {
                     let answer = "421 4.7.0 Try again later, closing connection. (EHLO)\r\n";
                     stream.write_all(answer.as_bytes()).await?;
                     return Ok(None);
@@ -166,7 +166,7 @@ impl MailServer {
 }
 
 /// Returns `true` for a generic greeting name that many clients share, such as `localhost`.
-fn is_general(name: &str) -> bool {
+fn is_generic_name(name: &str) -> bool {
     ["localhost", "127.0.0.1", "::1"]
         .iter()
         .any(|general| name.contains(general))

@@ -7,24 +7,24 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use supervisor::Mutex;
 
-use super::pending::{Report, Seen};
+use super::pending::{InboxSnapshot, Report};
 use crate::home::Home;
 
 /// File that stores the news history of each recipient.
-const RECORDS: &str = "news.json";
+const HISTORY_FILE: &str = "news.json";
 
 /// Quiet period after a notification about a draft, in seconds. Authors save often, so further news about the same
 /// draft is held back during this time.
-const QUIET: i64 = 3600;
+const QUIET_PERIOD_SECS: i64 = 3600;
 
 /// How long sent notifications are remembered, in seconds. This exceeds the lifetime of a news item.
-const KEPT: i64 = 60 * 86_400;
+const RETENTION_SECS: i64 = 60 * 86_400;
 
 /// The news history of all recipients, keyed by service, member and recipient.
-type Records = BTreeMap<String, Heard>;
+type Records = BTreeMap<String, RecipientHistory>;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Heard {
+struct RecipientHistory {
     /// Sequence number of the last transaction before this recipient was added. Only later news is sent.
     from: u64,
     /// The last event sent to this recipient, keyed by subject.
@@ -41,31 +41,36 @@ struct Event {
 
 /// The news history of all recipients, cached in memory and persisted to disk.
 #[derive(Debug, Default)]
-pub(super) struct Hearings(Mutex<Option<Records>>);
+pub(super) struct NewsHistory(Mutex<Option<Records>>);
 
-impl Hearings {
+impl NewsHistory {
     /// Starts a history for each new recipient, and drops the history of removed recipients.
-    pub(super) fn note<'a>(&self, home: &Home, seen: &Seen, receivers: impl Iterator<Item = &'a str>) {
+    pub(super) fn sync_recipients<'a>(
+        &self,
+        home: &Home,
+        seen: &InboxSnapshot,
+        receivers: impl Iterator<Item = &'a str>,
+    ) {
         let mut records = self.0.lock();
-        let mut known = records.clone().unwrap_or_else(|| stored(home));
+        let mut known = records.clone().unwrap_or_else(|| load_history(home));
         let next: Records = receivers
             .map(|receiver| {
                 let key = key(seen, receiver);
-                let heard = known.remove(&key).unwrap_or_else(|| Heard {
+                let heard = known.remove(&key).unwrap_or_else(|| RecipientHistory {
                     from: seen.from,
-                    ..Heard::default()
+                    ..RecipientHistory::default()
                 });
                 (key, heard)
             })
             .collect();
         if records.as_ref() != Some(&next) {
-            keep(home, &next);
+            save_history(home, &next);
         }
         *records = Some(next);
     }
 
     /// Returns the reports that are due to be sent to a recipient.
-    pub(super) fn due<'a>(&self, seen: &'a Seen, receiver: &str, now: i64) -> Vec<&'a Report> {
+    pub(super) fn due<'a>(&self, seen: &'a InboxSnapshot, receiver: &str, now: i64) -> Vec<&'a Report> {
         let records = self.0.lock();
         let Some(heard) = records.as_ref().and_then(|records| records.get(&key(seen, receiver))) else {
             return Vec::new();
@@ -75,7 +80,7 @@ impl Hearings {
             let is_new = transaction.is_none_or(|transaction| transaction.seqno > heard.from);
             is_new
                 && heard.events.get(&report.subject()).is_none_or(|last| {
-                    let is_quiet = report.is_of_draft() && (0..QUIET).contains(&(now - last.at));
+                    let is_quiet = report.is_draft_activity() && (0..QUIET_PERIOD_SECS).contains(&(now - last.at));
                     last.event != report.event() && !is_quiet
                 })
         };
@@ -86,7 +91,7 @@ impl Hearings {
     pub(super) fn remember<'a>(
         &self,
         home: &Home,
-        seen: &Seen,
+        seen: &InboxSnapshot,
         receiver: &str,
         reports: impl Iterator<Item = &'a Report>,
         now: i64,
@@ -104,18 +109,18 @@ impl Hearings {
             return;
         };
         let heard = records.entry(key(seen, receiver)).or_default();
-        heard.events.retain(|_, event| now - event.at < KEPT);
+        heard.events.retain(|_, event| now - event.at < RETENTION_SECS);
         heard.events.extend(events);
-        keep(home, records);
+        save_history(home, records);
     }
 }
 
-fn key(seen: &Seen, receiver: &str) -> String {
+fn key(seen: &InboxSnapshot, receiver: &str) -> String {
     json!([seen.url, seen.me, receiver]).to_string()
 }
 
-fn stored(home: &Home) -> Records {
-    match home.read(RECORDS) {
+fn load_history(home: &Home) -> Records {
+    match home.read(HISTORY_FILE) {
         Ok(records) => records.unwrap_or_default(),
         Err(why) => {
             tracing::warn!(%why, "failed to read the notification history; some updates may be missed");
@@ -124,8 +129,8 @@ fn stored(home: &Home) -> Records {
     }
 }
 
-fn keep(home: &Home, records: &Records) {
-    if let Err(why) = home.write(RECORDS, records) {
+fn save_history(home: &Home, records: &Records) {
+    if let Err(why) = home.write(HISTORY_FILE, records) {
         tracing::warn!(%why, "failed to save the notification history; updates may be sent again after a restart");
     }
 }

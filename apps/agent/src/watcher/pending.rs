@@ -57,14 +57,14 @@ pub trait HeldSignatures: Debug + Send + Sync {
 
 /// Something that awaits a response, and that recipients are notified about.
 #[derive(Debug, Clone)]
-pub(super) enum Awaited {
+pub(super) enum PendingItem {
     /// An item in the member's inbox.
     Item(InboxItem),
     /// A signature that a second user must approve.
     Signature(HeldSignature),
 }
 
-impl Awaited {
+impl PendingItem {
     /// Returns the key under which this item is stored in the notification history.
     pub(super) fn key(&self, url: &str, me: Option<&str>) -> String {
         match self {
@@ -168,7 +168,7 @@ impl Report {
     }
 
     /// Returns `true` for news about a draft, document or comment, where similar news tends to follow soon.
-    pub(super) fn is_of_draft(&self) -> bool {
+    pub(super) fn is_draft_activity(&self) -> bool {
         let of_drafts = [NewsKind::Draft, NewsKind::Document, NewsKind::Comment];
         matches!(self, Self::News(news) if of_drafts.contains(&news.kind))
     }
@@ -190,19 +190,19 @@ impl Report {
 
 /// A snapshot of a member's inbox and one-off reports, taken during one check.
 #[derive(Debug)]
-pub(super) struct Seen {
+pub(super) struct InboxSnapshot {
     pub(super) url: String,
     pub(super) me: Option<String>,
     pub(super) service: Arc<Service>,
-    pub(super) items: Vec<Awaited>,
+    pub(super) items: Vec<PendingItem>,
     /// Sequence number of the last transaction known before the reports were collected.
     pub(super) from: u64,
     pub(super) reports: Vec<Report>,
 }
 
-impl Seen {
+impl InboxSnapshot {
     /// Returns the key under which an item is stored in the notification history.
-    pub(super) fn key(&self, item: &Awaited) -> String {
+    pub(super) fn key(&self, item: &PendingItem) -> String {
         item.key(&self.url, self.me.as_deref())
     }
 }
@@ -216,7 +216,7 @@ mod tests {
         let release = |version: u32| {
             let summary = format!("version {version} of vantage");
             let item = json!({"kind": "software", "id": "vantage", "contract": "trial", "summary": summary});
-            Awaited::Item(serde_json::from_value(item).unwrap()).key("https://service.example", None)
+            PendingItem::Item(serde_json::from_value(item).unwrap()).key("https://service.example", None)
         };
         assert_eq!(release(5), release(5));
         assert_ne!(release(5), release(6));

@@ -15,12 +15,12 @@ use workflows::Phrase;
 
 use super::{
     contract_expiry::ContractEnds,
-    mail::{Mail, MailError, secret_in},
-    news::Hearings,
-    pending::{Awaited, Report, Seen, key},
+    mail::{Mail, MailError, read_secret_file},
+    news::NewsHistory,
+    pending::{InboxSnapshot, PendingItem, Report, key},
     records::{ItemRecords, WEBHOOK},
     reminders::Reminders,
-    text::{Message, Notice, Told},
+    text::{Message, Notice, ReportNotice},
     webhook::Webhook,
 };
 use crate::{AgentError, error::Result, home::Home, metrics::Metrics};
@@ -45,10 +45,10 @@ impl Reminders {
     /// # Errors
     /// Returns [`AgentError::Setting`] if a setting is invalid or the mail server is unusable.
     pub async fn test(&self, is_offline: bool) -> Result<Vec<String>> {
-        let reminding = Reminding::new(self.clone(), None, None)?;
+        let reminding = Notifier::new(self.clone(), None, None)?;
         let mut found = Vec::new();
         if let Some(webhook) = &reminding.webhook {
-            let receiver = webhook.format.in_words();
+            let receiver = webhook.format.description();
             found.push(format!(
                 "the webhook URL is valid and uses the format for {receiver}; no message was sent"
             ));
@@ -71,36 +71,36 @@ type Requests = BTreeMap<String, Phrase>;
 
 /// The contents of one message to one recipient.
 #[derive(Debug)]
-struct Outgoing<'a> {
+struct OutgoingMessage<'a> {
     id: String,
     notices: Vec<Notice<'a>>,
-    told: Vec<Told<'a>>,
+    told: Vec<ReportNotice<'a>>,
     now: i64,
 }
 
 /// Rate-limit state of a recipient: the earliest time for the next message, after a delivery or a failure.
 #[derive(Debug, Clone, Copy)]
-struct Pace {
+struct RecipientBackoff {
     until: Instant,
     failures: u32,
 }
 
 /// Sends notifications, and tracks what each recipient has already been sent.
 #[derive(Debug)]
-pub(crate) struct Reminding {
+pub(crate) struct Notifier {
     answer_within: Option<i64>,
     webhook: Option<Webhook>,
     mail: Option<Mail>,
     /// URL of the web UI, if it is reachable from other machines.
     page: Option<String>,
     records: ItemRecords,
-    hearings: Hearings,
+    hearings: NewsHistory,
     ends: ContractEnds,
-    paces: Mutex<HashMap<String, Pace>>,
+    paces: Mutex<HashMap<String, RecipientBackoff>>,
     min_pause: Duration,
 }
 
-impl Reminding {
+impl Notifier {
     /// Validates the settings without sending anything. `webhook` is a URL given on the command line.
     ///
     /// # Errors
@@ -117,7 +117,8 @@ impl Reminding {
             }
             (Some(url), None) => Some(Webhook::new(url, settings.webhook_format)?),
             (None, Some(file)) => {
-                let url = secret_in(file).map_err(|why| AgentError::Setting(format!("{}: {why}", file.display())))?;
+                let url =
+                    read_secret_file(file).map_err(|why| AgentError::Setting(format!("{}: {why}", file.display())))?;
                 Some(Webhook::new(&url, settings.webhook_format)?)
             }
             (None, None) if settings.webhook_format.is_some() => {
@@ -132,7 +133,7 @@ impl Reminding {
             mail: settings.mail.map(Mail::new).transpose()?,
             page,
             records: ItemRecords::default(),
-            hearings: Hearings::default(),
+            hearings: NewsHistory::default(),
             ends: ContractEnds::default(),
             paces: Mutex::default(),
             min_pause: MIN_PAUSE,
@@ -145,21 +146,21 @@ impl Reminding {
 
     /// Returns the deadline for responding to an item, as the end of a day in seconds since the Unix epoch.
     pub(crate) fn answer_by(&self, url: &str, me: Option<&str>, item: &InboxItem) -> Option<i64> {
-        self.end_of(&key(url, me, item), item.since, Some(&item.id))
+        self.deadline(&key(url, me, item), item.since, Some(&item.id))
     }
 
     /// Like [`Self::answer_by`], for the item recorded under `key` that has been waiting since `since`, if known. For a
     /// proposal, the deadline is capped at the end of the contract that it concerns.
-    fn end_of(&self, key: &str, since: Option<i64>, proposal: Option<&str>) -> Option<i64> {
+    fn deadline(&self, key: &str, since: Option<i64>, proposal: Option<&str>) -> Option<i64> {
         let days = self.answer_within?;
         let since = since.or_else(|| self.records.seen(key))?;
         let end = (since.div_euclid(DAY) + days + 1) * DAY;
-        let of_contract = proposal.and_then(|proposal| self.ends.of(proposal));
+        let of_contract = proposal.and_then(|proposal| self.ends.for_proposal(proposal));
         Some(of_contract.map_or(end, |last| last.min(end)))
     }
 
     /// Fetches the contract end dates that cap the deadlines of the current items.
-    pub(super) async fn read_ends(&self, service: &Service, items: &[Awaited]) {
+    pub(super) async fn read_ends(&self, service: &Service, items: &[PendingItem]) {
         if self.answer_within.is_some() {
             self.ends.read(service, items).await;
         }
@@ -172,27 +173,27 @@ impl Reminding {
     }
 
     /// Records new items, and drops those that are no longer pending.
-    pub(super) fn note(&self, home: &Home, seen: &Seen, now: i64) {
+    pub(super) fn sync_items(&self, home: &Home, seen: &InboxSnapshot, now: i64) {
         if !self.has_receivers() && self.answer_within.is_none() {
             return;
         }
-        self.hearings.note(home, seen, self.receivers());
-        self.records.note(home, seen, now);
+        self.hearings.sync_recipients(home, seen, self.receivers());
+        self.records.sync_items(home, seen, now);
     }
 
     /// Sends each recipient any notifications that are due. Webhook and email deliveries run concurrently, so a slow
     /// webhook does not delay email.
-    pub(super) async fn tell(&self, home: &Home, metrics: &Metrics, seen: &Seen) {
+    pub(super) async fn notify(&self, home: &Home, metrics: &Metrics, seen: &InboxSnapshot) {
         let requests = self.requests(seen).await;
         tokio::join!(
-            self.tell_webhook(home, metrics, seen, &requests),
-            self.tell_by_mail(home, metrics, seen, &requests),
+            self.notify_webhook(home, metrics, seen, &requests),
+            self.notify_by_mail(home, metrics, seen, &requests),
         );
     }
 
     /// Fetches and describes the proposals that are about to be announced, once for all recipients. If a proposal
     /// cannot be fetched, the message uses its summary instead.
-    async fn requests(&self, seen: &Seen) -> Requests {
+    async fn requests(&self, seen: &InboxSnapshot) -> Requests {
         let now = client::now();
         let is_ready = |receiver: &&str| {
             let is_mail = *receiver != WEBHOOK;
@@ -221,7 +222,7 @@ impl Reminding {
         requests
     }
 
-    async fn tell_webhook(&self, home: &Home, metrics: &Metrics, seen: &Seen, requests: &Requests) {
+    async fn notify_webhook(&self, home: &Home, metrics: &Metrics, seen: &InboxSnapshot, requests: &Requests) {
         let Some(webhook) = &self.webhook else { return };
         let Some(outgoing) = self.outgoing(seen, requests, WEBHOOK) else {
             return;
@@ -238,7 +239,7 @@ impl Reminding {
     }
 
     /// Sends a separate email to each address, so that an invalid address does not block the others.
-    async fn tell_by_mail(&self, home: &Home, metrics: &Metrics, seen: &Seen, requests: &Requests) {
+    async fn notify_by_mail(&self, home: &Home, metrics: &Metrics, seen: &InboxSnapshot, requests: &Requests) {
         let Some(mail) = &self.mail else { return };
         for (at, to) in mail.to().iter().enumerate() {
             let receiver = address(to);
@@ -271,7 +272,12 @@ impl Reminding {
     }
 
     /// Returns the next message for a recipient, or `None` if nothing is due or the recipient is rate-limited.
-    fn outgoing<'a>(&self, seen: &'a Seen, requests: &'a Requests, receiver: &str) -> Option<Outgoing<'a>> {
+    fn outgoing<'a>(
+        &self,
+        seen: &'a InboxSnapshot,
+        requests: &'a Requests,
+        receiver: &str,
+    ) -> Option<OutgoingMessage<'a>> {
         if !self.is_ready(receiver) {
             return None;
         }
@@ -281,19 +287,19 @@ impl Reminding {
         if notices.is_empty() && reports.is_empty() {
             return None;
         }
-        let told = |report: &'a Report| Told {
+        let told = |report: &'a Report| ReportNotice {
             report,
             request: report.proposal().and_then(|id| requests.get(id)),
         };
-        let told: Vec<Told<'a>> = reports.into_iter().take(MAX_ITEMS).map(told).collect();
+        let told: Vec<ReportNotice<'a>> = reports.into_iter().take(MAX_ITEMS).map(told).collect();
         for notice in &mut notices {
             notice.request = notice.item.proposal().and_then(|id| requests.get(id));
         }
         let id = message_id(&self.records, seen, receiver, &notices, &told);
-        Some(Outgoing { id, notices, told, now })
+        Some(OutgoingMessage { id, notices, told, now })
     }
 
-    fn message<'a>(&'a self, seen: &'a Seen, outgoing: &'a Outgoing<'a>) -> Message<'a> {
+    fn message<'a>(&'a self, seen: &'a InboxSnapshot, outgoing: &'a OutgoingMessage<'a>) -> Message<'a> {
         Message {
             service: &seen.url,
             page: self.page.as_deref(),
@@ -304,29 +310,32 @@ impl Reminding {
     }
 
     /// Records that a recipient accepted a message.
-    fn remember(&self, home: &Home, seen: &Seen, receiver: &str, outgoing: &Outgoing<'_>) {
+    fn remember(&self, home: &Home, seen: &InboxSnapshot, receiver: &str, outgoing: &OutgoingMessage<'_>) {
         let reports = outgoing.told.iter().map(|told| told.report);
         self.hearings.remember(home, seen, receiver, reports, outgoing.now);
         let told = outgoing.notices.iter().map(|notice| {
             // A first notification that is already close to the deadline also counts as the reminder.
-            let is_last = notice.is_again || notice.answer_by.is_some_and(|end| self.is_close(end, outgoing.now));
+            let is_last = notice.is_again
+                || notice
+                    .answer_by
+                    .is_some_and(|end| self.is_near_deadline(end, outgoing.now));
             (seen.key(notice.item), if is_last { 2 } else { 1 })
         });
         self.records.remember(home, receiver, told);
     }
 
     /// Returns the items for which a recipient is due a first notification or a reminder.
-    fn due<'a>(&self, seen: &'a Seen, receiver: &str, now: i64) -> Vec<Notice<'a>> {
-        let notice = |item: &'a Awaited| {
+    fn due<'a>(&self, seen: &'a InboxSnapshot, receiver: &str, now: i64) -> Vec<Notice<'a>> {
+        let notice = |item: &'a PendingItem| {
             let key = seen.key(item);
-            let answer_by = [self.end_of(&key, item.since(), item.proposal()), item.until()]
+            let answer_by = [self.deadline(&key, item.since(), item.proposal()), item.until()]
                 .into_iter()
                 .flatten()
                 .min();
-            let times = self.records.times(&key, receiver)?;
+            let times = self.records.message_count(&key, receiver)?;
             let is_due = match times {
                 0 => true,
-                1 => answer_by.is_some_and(|end| self.is_close(end, now)),
+                1 => answer_by.is_some_and(|end| self.is_near_deadline(end, now)),
                 _ => false,
             };
             is_due.then_some(Notice {
@@ -341,7 +350,7 @@ impl Reminding {
 
     /// Returns `true` from the start of the day before the deadline day. If the response period is a single day,
     /// returns `true` from the start of the deadline day.
-    fn is_close(&self, end: i64, now: i64) -> bool {
+    fn is_near_deadline(&self, end: i64, now: i64) -> bool {
         let days = if self.answer_within == Some(1) { 1 } else { 2 };
         now >= end - days * DAY
     }
@@ -356,14 +365,14 @@ impl Reminding {
     fn succeeded(&self, receiver: &str, pause: Duration) {
         let mut paces = self.paces.lock();
         let until = Instant::now() + pause;
-        paces.insert(receiver.to_owned(), Pace { until, failures: 0 });
+        paces.insert(receiver.to_owned(), RecipientBackoff { until, failures: 0 });
     }
 
     fn failed(&self, receiver: &str) {
         let mut paces = self.paces.lock();
         let failures = paces.get(receiver).map_or(0, |pace| pace.failures);
         let pause = (self.min_pause * (1 << failures.min(6))).min(MAX_PAUSE);
-        let pace = Pace {
+        let pace = RecipientBackoff {
             until: Instant::now() + pause,
             failures: failures + 1,
         };
@@ -373,7 +382,13 @@ impl Reminding {
 
 /// Derives a message ID that stays the same when a message is resent because its delivery was uncertain. An item that
 /// reappears, such as a budget that is nearly exhausted again, produces a different ID.
-fn message_id(records: &ItemRecords, seen: &Seen, receiver: &str, due: &[Notice<'_>], told: &[Told<'_>]) -> String {
+fn message_id(
+    records: &ItemRecords,
+    seen: &InboxSnapshot,
+    receiver: &str,
+    due: &[Notice<'_>],
+    told: &[ReportNotice<'_>],
+) -> String {
     let items = due.iter().map(|notice| {
         let key = seen.key(notice.item);
         let since = records.seen(&key);
@@ -406,13 +421,13 @@ mod tests {
 
     const URL: &str = "https://service.example";
 
-    fn release() -> Awaited {
+    fn release() -> PendingItem {
         let item = json!({"kind": "software", "id": "vantage", "contract": "trial", "summary": "version 5 of vantage"});
-        Awaited::Item(serde_json::from_value(item).unwrap())
+        PendingItem::Item(serde_json::from_value(item).unwrap())
     }
 
     /// Creates an inbox snapshot with one item, for a service that is unreachable.
-    fn seen(item: Awaited) -> Seen {
+    fn seen(item: PendingItem) -> InboxSnapshot {
         let key = SigningKey::generate(Curve::P256).unwrap();
         let validity = Validity {
             from: client::now(),
@@ -420,7 +435,7 @@ mod tests {
         };
         let certificate = self_signed(&key, "CN=service", &[], validity).unwrap();
         let connection = Connection::new("https://127.0.0.1:1", certificate, None).unwrap();
-        Seen {
+        InboxSnapshot {
             url: URL.into(),
             me: None,
             service: Arc::new(Service::without_pin(connection)),
@@ -434,7 +449,7 @@ mod tests {
     async fn pending_approval_gets_reminder_before_expiry() {
         let since = 20_000 * DAY + 3600;
         let until = since + 14 * DAY;
-        let seen = seen(Awaited::Signature(HeldSignature {
+        let seen = seen(PendingItem::Signature(HeldSignature {
             id: "4f".into(),
             summary: "a vote (yes)".into(),
             by_name: "lea".into(),
@@ -444,8 +459,8 @@ mod tests {
         }));
         let directory = tempfile::tempdir().unwrap();
         let home = Home::open(directory.path().to_path_buf()).unwrap();
-        let reminding = Reminding::new(Reminders::default(), Some("https://chat.example/hook"), None).unwrap();
-        reminding.note(&home, &seen, since);
+        let reminding = Notifier::new(Reminders::default(), Some("https://chat.example/hook"), None).unwrap();
+        reminding.sync_items(&home, &seen, since);
         for (now, is_again) in [
             (since, Some(false)),
             (since + DAY, None),
@@ -464,7 +479,7 @@ mod tests {
                 &home,
                 &seen,
                 WEBHOOK,
-                &Outgoing {
+                &OutgoingMessage {
                     id,
                     notices,
                     told: Vec::new(),
@@ -480,25 +495,25 @@ mod tests {
         let home = Home::open(directory.path().to_path_buf()).unwrap();
         let seen_with = |event: &str| {
             let news = json!({"kind": "draft", "contract": "study", "event": event});
-            Seen {
+            InboxSnapshot {
                 from: 10,
                 reports: vec![Report::News(serde_json::from_value(news).unwrap())],
                 ..seen(release())
             }
         };
-        let told = |hearings: &Hearings, event: &str, now: i64| {
+        let told = |hearings: &NewsHistory, event: &str, now: i64| {
             let seen = seen_with(event);
-            hearings.note(&home, &seen, std::iter::once(WEBHOOK));
+            hearings.sync_recipients(&home, &seen, std::iter::once(WEBHOOK));
             let due = hearings.due(&seen, WEBHOOK, now);
             let count = due.len();
             hearings.remember(&home, &seen, WEBHOOK, due.into_iter(), now);
             count
         };
-        let hearings = Hearings::default();
+        let hearings = NewsHistory::default();
         assert_eq!(told(&hearings, "2.10", DAY), 0, "it was there before the agent");
         assert_eq!(told(&hearings, "2.11", DAY), 1);
         assert_eq!(told(&hearings, "2.12", DAY + 60), 0, "people save often");
-        let after_a_restart = Hearings::default();
+        let after_a_restart = NewsHistory::default();
         assert_eq!(told(&after_a_restart, "2.11", DAY + 3600), 0);
         assert_eq!(told(&after_a_restart, "2.12", DAY + 3600), 1);
     }
@@ -511,7 +526,7 @@ mod tests {
             let directory = tempfile::tempdir().unwrap();
             let home = Home::open(directory.path().to_path_buf()).unwrap();
             let records = ItemRecords::default();
-            records.note(&home, &seen, since);
+            records.sync_items(&home, &seen, since);
             let notice = Notice {
                 item,
                 request: None,
@@ -534,18 +549,18 @@ mod tests {
         let server = post.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                server.speak(stream, false, true).await.unwrap();
+                server.run_session(stream, false, true).await.unwrap();
             }
         });
         let mail = json!({"server": "127.0.0.1", "security": "none", "port": port, "from": "cgs@ada.example", "to": ["lea@ada.example"]});
         let settings = serde_json::from_value(json!({ "mail": mail })).unwrap();
-        let reminding = Reminding::new(settings, Some(&webhook), None).unwrap();
+        let reminding = Notifier::new(settings, Some(&webhook), None).unwrap();
 
         let seen = seen(release());
         let directory = tempfile::tempdir().unwrap();
         let home = Home::open(directory.path().to_path_buf()).unwrap();
         let metrics = Metrics::default();
-        reminding.note(&home, &seen, client::now());
+        reminding.sync_items(&home, &seen, client::now());
         let mailed = async {
             while post.state().mails.is_empty() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
@@ -553,7 +568,7 @@ mod tests {
         };
         let first = async {
             tokio::select! {
-                () = reminding.tell(&home, &metrics, &seen) => "the webhook has answered",
+                () = reminding.notify(&home, &metrics, &seen) => "the webhook has answered",
                 () = mailed => "a mail has arrived",
             }
         };

@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use supervisor::Mutex;
 
-use super::pending::Seen;
+use super::pending::InboxSnapshot;
 use crate::home::Home;
 
 /// File that stores the notification history.
 const FILE: &str = "reminders.json";
 
 /// File written by previous cgs versions, which lists the items that the webhook accepted.
-const EARLIER_FILE: &str = "told.json";
+const LEGACY_FILE: &str = "told.json";
 
 /// Maximum number of items tracked per service. Further items are picked up as these are resolved.
 const MAX_RECORDS: usize = 1000;
@@ -43,17 +43,17 @@ impl ItemRecords {
     }
 
     /// Returns how many messages about an item a recipient has been sent, or `None` if the item is no longer pending.
-    pub(super) fn times(&self, key: &str, receiver: &str) -> Option<u8> {
+    pub(super) fn message_count(&self, key: &str, receiver: &str) -> Option<u8> {
         let records = self.0.lock();
         let record = records.as_ref()?.get(key)?;
         Some(record.told.get(receiver).copied().unwrap_or_default())
     }
 
     /// Records new items, and drops those that are no longer pending.
-    pub(super) fn note(&self, home: &Home, seen: &Seen, now: i64) {
+    pub(super) fn sync_items(&self, home: &Home, seen: &InboxSnapshot, now: i64) {
         let mut records = self.0.lock();
         let is_first = records.is_none();
-        let mut known = records.take().unwrap_or_else(|| stored(home, now));
+        let mut known = records.take().unwrap_or_else(|| load_records(home, now));
         let record = |item| {
             let key = seen.key(item);
             let new = ItemRecord {
@@ -66,7 +66,7 @@ impl ItemRecords {
         let next: BTreeMap<String, ItemRecord> = seen.items.iter().take(MAX_RECORDS).map(record).collect();
         // Any records left in `known` belong to items that are no longer pending.
         if is_first || !known.is_empty() || next.values().any(|record| record.seen == now) {
-            keep(home, &next);
+            save_records(home, &next);
         }
         *records = Some(next);
     }
@@ -81,18 +81,18 @@ impl ItemRecords {
                 record.told.insert(receiver.to_owned(), times);
             }
         }
-        keep(home, records);
+        save_records(home, records);
     }
 }
 
 /// Loads the notification history from disk, falling back to the legacy file.
-fn stored(home: &Home, now: i64) -> BTreeMap<String, ItemRecord> {
+fn load_records(home: &Home, now: i64) -> BTreeMap<String, ItemRecord> {
     match home.read(FILE) {
         Ok(Some(records)) => return records,
         Ok(None) => {}
         Err(why) => tracing::warn!(%why, "failed to read the reminder history; reminders may be sent again"),
     }
-    let told: BTreeSet<String> = home.read(EARLIER_FILE).ok().flatten().unwrap_or_default();
+    let told: BTreeSet<String> = home.read(LEGACY_FILE).ok().flatten().unwrap_or_default();
     let record = ItemRecord {
         seen: now,
         told: BTreeMap::from([(WEBHOOK.to_owned(), 1)]),
@@ -100,7 +100,7 @@ fn stored(home: &Home, now: i64) -> BTreeMap<String, ItemRecord> {
     told.into_iter().map(|key| (key, record.clone())).collect()
 }
 
-fn keep(home: &Home, records: &BTreeMap<String, ItemRecord>) {
+fn save_records(home: &Home, records: &BTreeMap<String, ItemRecord>) {
     if let Err(why) = home.write(FILE, records) {
         tracing::warn!(%why, "failed to save the reminder history; reminders may be sent again after a restart");
     }

@@ -42,17 +42,17 @@ impl Reminders {
         settings
             .check()
             .map_err(|(field, why)| wrong(format!("{field} {why}")))?;
-        settings.start_at(file.parent().unwrap_or(Path::new("")));
+        settings.resolve_paths(file.parent().unwrap_or(Path::new("")));
         Ok(settings)
     }
 
     /// Resolves relative paths in the settings against `directory`.
-    pub fn start_at(&mut self, directory: &Path) {
+    pub fn resolve_paths(&mut self, directory: &Path) {
         if let Some(file) = &mut self.webhook_file {
             *file = directory.join(&file);
         }
         if let Some(mail) = &mut self.mail {
-            mail.start_at(directory);
+            mail.resolve_paths(directory);
         }
     }
 

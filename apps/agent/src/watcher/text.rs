@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use time::OffsetDateTime;
 use workflows::{Part, Phrase};
 
-use super::pending::{Awaited, Report};
+use super::pending::{PendingItem, Report};
 use crate::pages::{item_page, news_page};
 
 /// Maximum number of items, and of news entries, listed in a chat message.
@@ -16,12 +16,12 @@ const MAX_IN_CHAT: usize = 10;
 const MAX_NAME_CHARS: usize = 80;
 
 /// Punctuation that chat services do not interpret.
-const HARMLESS: &str = " -,;()+=%?'";
+const SAFE_PUNCTUATION: &str = " -,;()+=%?'";
 
 /// A pending item as it appears in a message.
 #[derive(Debug)]
 pub(super) struct Notice<'a> {
-    pub(super) item: &'a Awaited,
+    pub(super) item: &'a PendingItem,
     /// Description of what the proposal requests, if the item is a proposal.
     pub(super) request: Option<&'a Phrase>,
     /// Response deadline, as the end of a day in seconds since the Unix epoch.
@@ -32,7 +32,7 @@ pub(super) struct Notice<'a> {
 
 /// A one-off report as it appears in a message.
 #[derive(Debug)]
-pub(super) struct Told<'a> {
+pub(super) struct ReportNotice<'a> {
     pub(super) report: &'a Report,
     /// Description of what the proposal requested, if the report is about a decided proposal.
     pub(super) request: Option<&'a Phrase>,
@@ -45,7 +45,7 @@ pub(super) struct Message<'a> {
     /// URL of the inbox in the web UI.
     pub(super) page: Option<&'a str>,
     pub(super) notices: &'a [Notice<'a>],
-    pub(super) told: &'a [Told<'a>],
+    pub(super) told: &'a [ReportNotice<'a>],
     /// The current time, in seconds since the Unix epoch.
     pub(super) now: i64,
 }
@@ -61,7 +61,7 @@ impl Message<'_> {
     /// Returns the email subject. It never contains text chosen by a member.
     pub(super) fn subject(&self) -> String {
         if let ([], [one]) = (self.notices, self.told) {
-            return in_general(one.report).to_owned();
+            return generic_summary(one.report).to_owned();
         }
         let first = self.notices.iter().filter_map(|notice| notice.answer_by).min();
         let until = match first {
@@ -126,7 +126,7 @@ impl Message<'_> {
 
     /// Returns the lines for up to `most` reports.
     pub(super) fn reports(&self, most: usize) -> Vec<Line> {
-        let line = |told: &Told<'_>| Line {
+        let line = |told: &ReportNotice<'_>| Line {
             text: report_line(told),
             page: self.page_of_report(told.report),
         };
@@ -177,21 +177,21 @@ impl Message<'_> {
     }
 
     /// Returns the absolute URL of a web UI path, if the web UI is reachable from other machines.
-    fn address(&self, path: &str) -> Option<String> {
+    fn page_url(&self, path: &str) -> Option<String> {
         let inbox = self.page?;
         Some(inbox.strip_suffix("/ui").unwrap_or(inbox).to_owned() + path)
     }
 
-    fn page_of(&self, item: &Awaited) -> Option<String> {
+    fn page_of(&self, item: &PendingItem) -> Option<String> {
         match item {
-            Awaited::Item(item) => self.address(&item_page(item)),
-            Awaited::Signature(one) => Some(one.page.clone()),
+            PendingItem::Item(item) => self.page_url(&item_page(item)),
+            PendingItem::Signature(one) => Some(one.page.clone()),
         }
     }
 
     fn page_of_report(&self, report: &Report) -> Option<String> {
         match report {
-            Report::News(news) => self.address(&news_page(news)),
+            Report::News(news) => self.page_url(&news_page(news)),
             Report::Ended(one) => Some(one.page.clone()),
         }
     }
@@ -213,22 +213,24 @@ impl Message<'_> {
     fn line(&self, notice: &Notice<'_>) -> String {
         let mut line = match (notice.item, notice.request) {
             // The request description already mentions the contract.
-            (Awaited::Item(item), Some(request)) => format!("{}: {}", kind_in_words(item.kind), harmless(request)),
-            (Awaited::Signature(one), _) => format!("second signature: {}", without_markup(&one.summary)),
-            (Awaited::Item(item), None) => {
+            (PendingItem::Item(item), Some(request)) => {
+                format!("{}: {}", kind_label(item.kind), sanitise_phrase(request))
+            }
+            (PendingItem::Signature(one), _) => format!("second signature: {}", without_markup(&one.summary)),
+            (PendingItem::Item(item), None) => {
                 let contract = item.contract.as_deref().map(without_markup);
                 let contract = contract.map(|contract| format!(", contract {contract}"));
                 format!(
                     "{}: {}{}",
-                    kind_in_words(item.kind),
+                    kind_label(item.kind),
                     without_markup(&item.summary),
                     contract.unwrap_or_default()
                 )
             }
         };
         let by = match notice.item {
-            Awaited::Item(item) => item.by_name.as_ref().or(item.by.as_ref()),
-            Awaited::Signature(one) => Some(&one.by_name),
+            PendingItem::Item(item) => item.by_name.as_ref().or(item.by.as_ref()),
+            PendingItem::Signature(one) => Some(&one.by_name),
         };
         if let Some(by) = by {
             line += &format!(", by {}", without_markup(by));
@@ -256,7 +258,7 @@ fn with_rest(lines: impl Iterator<Item = Line>, count: usize, most: usize) -> Ve
 
 /// Describes a report in one line. The line starts with fixed text, because a chat could interpret the start of a name
 /// as a list marker.
-fn report_line(told: &Told<'_>) -> String {
+fn report_line(told: &ReportNotice<'_>) -> String {
     match told.report {
         Report::News(news) => news_line(news, told.request),
         Report::Ended(one) => {
@@ -306,7 +308,7 @@ fn decision_line(news: &News, request: Option<&Phrase>) -> String {
     let state = news.state.as_deref().unwrap_or("Decided").to_lowercase();
     let state = without_markup(&state);
     match request {
-        Some(request) => format!("{state}: your request to {}", harmless(request)),
+        Some(request) => format!("{state}: your request to {}", sanitise_phrase(request)),
         None => {
             let summary = news.summary.as_deref().map(without_markup).unwrap_or_default();
             format!("{state}: your proposal {summary}")
@@ -315,7 +317,7 @@ fn decision_line(news: &News, request: Option<&Phrase>) -> String {
 }
 
 /// Summarises a report without mentioning any names.
-fn in_general(report: &Report) -> &'static str {
+fn generic_summary(report: &Report) -> &'static str {
     let Report::News(news) = report else {
         return "A request did not receive a second signature";
     };
@@ -339,7 +341,7 @@ fn last_day(end: i64) -> String {
     )
 }
 
-fn kind_in_words(kind: InboxKind) -> &'static str {
+fn kind_label(kind: InboxKind) -> &'static str {
     match kind {
         InboxKind::Membership => "membership",
         InboxKind::Invitation => "invitation",
@@ -369,7 +371,7 @@ fn kind_in_words(kind: InboxKind) -> &'static str {
 }
 
 /// Renders a phrase as plain text with its names sanitised.
-fn harmless(phrase: &Phrase) -> String {
+fn sanitise_phrase(phrase: &Phrase) -> String {
     let part = |part: &Part| match part {
         Part::Text(text) => text.clone(),
         Part::Name(name) => without_markup(name),
@@ -391,7 +393,7 @@ fn without_markup(text: &str) -> String {
             // Chats turn `host.example` into a link, but a full stop at the end of a sentence is safe.
             '.' if is_followed => '\u{2024}',
             '.' => '.',
-            character if character.is_ascii_alphanumeric() || HARMLESS.contains(character) => character,
+            character if character.is_ascii_alphanumeric() || SAFE_PUNCTUATION.contains(character) => character,
             '!'..='~' => char::from_u32(u32::from(character) + 0xfee0).unwrap_or('·'),
             character if character.escape_debug().count() == 1 => character,
             _ => '·',
@@ -412,12 +414,12 @@ mod tests {
 
     const DAY: i64 = 86_400;
 
-    fn item(summary: &str, by: &str) -> Awaited {
+    fn item(summary: &str, by: &str) -> PendingItem {
         let item = json!({"kind": "proposal", "id": "ab", "summary": summary, "byName": by});
-        Awaited::Item(serde_json::from_value(item).unwrap())
+        PendingItem::Item(serde_json::from_value(item).unwrap())
     }
 
-    fn notice(item: &Awaited) -> Notice<'_> {
+    fn notice(item: &PendingItem) -> Notice<'_> {
         Notice {
             item,
             request: None,
@@ -481,7 +483,7 @@ mod tests {
 
     #[test]
     fn pending_approval_is_listed_with_link() {
-        let item = Awaited::Signature(HeldSignature {
+        let item = PendingItem::Signature(HeldSignature {
             id: "4f".into(),
             summary: "a vote (yes), Remove @birch".into(),
             by_name: "lea".into(),
@@ -514,7 +516,7 @@ mod tests {
         };
         let comment = news("comment");
         let agreed = news("accepted");
-        let told = |report| Told { report, request: None };
+        let told = |report| ReportNotice { report, request: None };
         let both = [told(&comment), told(&agreed)];
         let page = Some("https://desk.example/ui");
         let message = Message {

@@ -43,7 +43,7 @@ impl Webhook {
         let http = Http::new(WEBHOOK_TIMEOUT).map_err(|why| AgentError::Setting(why.to_string()))?;
         Ok(Self {
             url: url.to_owned(),
-            format: format.unwrap_or_else(|| WebhookFormat::of(url)),
+            format: format.unwrap_or_else(|| WebhookFormat::from_url(url)),
             http,
             min_backoff: MIN_BACKOFF,
         })
@@ -69,7 +69,7 @@ impl Webhook {
                 }) => {
                     tracing::warn!(attempt, status, "the webhook did not accept the message");
                     delay = delay.max(retry_after.unwrap_or_default());
-                    if is_final(status) || delay > MAX_DELAY {
+                    if is_permanent_failure(status) || delay > MAX_DELAY {
                         return false;
                     }
                 }
@@ -85,7 +85,7 @@ impl Webhook {
 }
 
 /// Returns `true` if retrying cannot help, because the message or webhook is invalid or the channel no longer exists.
-fn is_final(status: u16) -> bool {
+fn is_permanent_failure(status: u16) -> bool {
     matches!(status, 400..=499) && ![408, 425, 429].contains(&status)
 }
 

@@ -5,17 +5,17 @@ use serde_json::json;
 use super::*;
 use crate::{
     Verdict,
-    testing::{Forge, GENUINE, Rules, World},
+    testing::{Forge, GENUINE, MockConstitution, TestConsortium},
 };
 
 #[test]
 fn d43_renewed_member_can_propose_and_report_shows_renewal() {
-    let mut world = World::active();
-    world.name_spare_key(GENUINE);
+    let mut world = TestConsortium::active();
+    world.register_spare_key(GENUINE);
     world.renew_certificate(GENUINE);
     let by = world.last();
-    world.propose(&Rules::default());
-    let report = world.audit(&Rules::default());
+    world.propose(&MockConstitution::default());
+    let report = world.audit(&MockConstitution::default());
     assert_eq!(report.verdict, Verdict::Agrees, "{:?}", report.contradictions);
     let told = report
         .timeline
@@ -47,9 +47,9 @@ fn forged_certificate_renewal_is_reported() {
     };
     let alias = |writes: &mut WriteSet| writes.put(MEMBER_CERTIFICATES, "ab".repeat(32), json!("cd").to_string());
     for (says, forged) in [("signed request", &broken as Forge<'_>), (MEMBER_CERTIFICATES, &alias)] {
-        let mut world = World::active();
+        let mut world = TestConsortium::active();
         world.renew_certificate(forged);
-        let report = world.audit(&Rules::default());
+        let report = world.audit(&MockConstitution::default());
         assert_eq!(report.verdict, Verdict::Contradicts, "{says}");
         assert!(
             report
@@ -64,11 +64,11 @@ fn forged_certificate_renewal_is_reported() {
 
 #[test]
 fn certificate_alias_without_signed_change_is_reported() {
-    let mut world = World::active();
+    let mut world = TestConsortium::active();
     let mut writes = WriteSet::default();
     writes.put(MEMBER_CERTIFICATES, "ab".repeat(32), json!("cd").to_string());
     world.write_application(&writes);
-    let report = world.audit(&Rules::default());
+    let report = world.audit(&MockConstitution::default());
     assert!(
         report.contradictions[0].what.contains(MEMBER_CERTIFICATES),
         "{:?}",

@@ -6,12 +6,12 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::{
-    people::{DeskRecord, Signer},
-    testing::{Audited, Rules, World},
+    people::{PortalAuditLog, PortalSigner},
+    testing::{AuditExtras, MockConstitution, TestConsortium},
 };
 
 /// Returns a checklist with one row for each fact.
-fn all() -> Checklist {
+fn checklist_with_all_facts() -> Checklist {
     let rows = [
         json!("whole"),
         json!({"kept": 0}),
@@ -34,25 +34,25 @@ fn all() -> Checklist {
     Checklist::parse(list.to_string().as_bytes()).unwrap()
 }
 
-fn answers(world: &World, records: &[DeskRecord]) -> Answers {
-    let lists = [all()];
-    let audited = Audited {
+fn answers(world: &TestConsortium, records: &[PortalAuditLog]) -> ChecklistAnswers {
+    let lists = [checklist_with_all_facts()];
+    let audited = AuditExtras {
         checklists: &lists,
         desk_records: records,
-        ..Audited::default()
+        ..AuditExtras::default()
     };
-    let mut report = world.audit_with(&Rules::default(), audited);
+    let mut report = world.audit_with(&MockConstitution::default(), audited);
     report.checklists.remove(0)
 }
 
-fn of(answers: &Answers, fact: &str) -> Answer {
+fn answer_for(answers: &ChecklistAnswers, fact: &str) -> ChecklistAnswer {
     let row = answers.rows.iter().find(|row| row.number.contains(fact));
     row.unwrap().answer
 }
 
 #[test]
 fn built_in_checklists_parse_and_invalid_ones_are_rejected() {
-    for (name, text) in SHIPPED {
+    for (name, text) in BUILT_IN {
         let list = Checklist::parse(text.as_bytes()).unwrap_or_else(|why| panic!("{name}: {why}"));
         assert_eq!(Checklist::named(name), Some(list));
     }
@@ -85,7 +85,7 @@ fn built_in_checklists_parse_and_invalid_ones_are_rejected() {
 
 #[test]
 fn unused_service_yields_no_case_answers() {
-    let answers = answers(&World::active(), &[]);
+    let answers = answers(&TestConsortium::active(), &[]);
     for fact in [
         "program",
         "fresh",
@@ -98,45 +98,58 @@ fn unused_service_yields_no_case_answers() {
         "reported",
         "rehearsed",
     ] {
-        assert_eq!(of(&answers, fact), Answer::NoCase, "{fact}");
+        assert_eq!(answer_for(&answers, fact), ChecklistAnswer::NoCase, "{fact}");
     }
     for (fact, answer) in [
-        ("whole", Answer::Shown),
-        ("\"kept\":0", Answer::Shown),
-        ("\"kept\":365", Answer::NotShown),
-        ("protected", Answer::NotShown),
-        ("people", Answer::NotShown),
+        ("whole", ChecklistAnswer::Shown),
+        ("\"kept\":0", ChecklistAnswer::Shown),
+        ("\"kept\":365", ChecklistAnswer::NotShown),
+        ("protected", ChecklistAnswer::NotShown),
+        ("people", ChecklistAnswer::NotShown),
     ] {
-        assert_eq!(of(&answers, fact), answer, "{fact}");
+        assert_eq!(answer_for(&answers, fact), answer, "{fact}");
     }
 }
 
 #[test]
 fn requirement_is_shown_only_when_all_its_facts_are() {
-    let (shown, lacking, none) = (Answer::Shown, Answer::NotShown, Answer::NoCase);
+    let (shown, lacking, none) = (
+        ChecklistAnswer::Shown,
+        ChecklistAnswer::NotShown,
+        ChecklistAnswer::NoCase,
+    );
     for (facts, together) in [
         // Nodes in a TEE do not satisfy the requirement until a workload has run.
-        ([(Fact::Protected, shown), (Fact::Program, none)], none),
-        ([(Fact::Released, shown), (Fact::Stopped, none)], shown),
-        ([(Fact::Released, none), (Fact::Stopped, none)], none),
-        ([(Fact::Protected, lacking), (Fact::Program, none)], lacking),
+        (
+            [(ChecklistFact::Protected, shown), (ChecklistFact::Program, none)],
+            none,
+        ),
+        (
+            [(ChecklistFact::Released, shown), (ChecklistFact::Stopped, none)],
+            shown,
+        ),
+        ([(ChecklistFact::Released, none), (ChecklistFact::Stopped, none)], none),
+        (
+            [(ChecklistFact::Protected, lacking), (ChecklistFact::Program, none)],
+            lacking,
+        ),
     ] {
-        assert_eq!(Fact::together(&facts), together, "{facts:?}");
+        assert_eq!(ChecklistFact::combine_answers(&facts), together, "{facts:?}");
     }
 }
 
 #[test]
 fn unsigned_tail_fails_completeness_fact() {
-    let mut world = World::active();
-    assert_eq!(of(&answers(&world, &[]), "whole"), Answer::Shown);
+    let mut world = TestConsortium::active();
+    assert_eq!(answer_for(&answers(&world, &[]), "whole"), ChecklistAnswer::Shown);
     world.commit(&WriteSet::default());
-    assert_eq!(of(&answers(&world, &[]), "whole"), Answer::NotShown);
+    assert_eq!(answer_for(&answers(&world, &[]), "whole"), ChecklistAnswer::NotShown);
 }
 
 /// Returns a service with an accepted proposal.
-fn decided() -> World {
-    let rules = Rules::default();
-    let mut world = World::active();
+fn world_with_accepted_proposal() -> TestConsortium {
+    let rules = MockConstitution::default();
+    let mut world = TestConsortium::active();
     let proposal = world.propose(&rules);
     world.vote(&rules, &proposal);
     world
@@ -144,12 +157,12 @@ fn decided() -> World {
 
 #[test]
 fn portal_audit_log_identifies_signing_users() {
-    let world = decided();
-    let signer = |person: &str| Signer {
+    let world = world_with_accepted_proposal();
+    let signer = |person: &str| PortalSigner {
         name: person.into(),
-        ..Signer::default()
+        ..PortalSigner::default()
     };
-    let record = |transactions: &[&str]| DeskRecord {
+    let record = |transactions: &[&str]| PortalAuditLog {
         members: vec![world.member_id()],
         from: "2000-01-01T00:00:00Z".into(),
         until: "2100-01-01T00:00:00Z".into(),
@@ -159,24 +172,24 @@ fn portal_audit_log_identifies_signing_users() {
             .collect(),
     };
     assert_eq!(
-        of(&answers(&world, &[record(&["2.7", "2.9"])]), "people"),
-        Answer::Shown
+        answer_for(&answers(&world, &[record(&["2.7", "2.9"])]), "people"),
+        ChecklistAnswer::Shown
     );
     let answered = answers(&world, &[record(&["2.9"])]);
     assert_eq!(
-        (of(&answered, "people"), of(&answered, "decided")),
-        (Answer::NotShown, Answer::Shown)
+        (answer_for(&answered, "people"), answer_for(&answered, "decided")),
+        (ChecklistAnswer::NotShown, ChecklistAnswer::Shown)
     );
 }
 
 #[test]
 fn contradiction_marks_every_row_not_shown() {
-    let mut world = decided();
+    let mut world = world_with_accepted_proposal();
     let mut forged = WriteSet::default();
     forged.put(format!("{POLICIES}c").as_str(), "claim", "[1]");
     world.write_application(&forged);
     let answered = answers(&world, &[]);
-    assert!(answered.rows.iter().all(|row| row.answer == Answer::NotShown));
+    assert!(answered.rows.iter().all(|row| row.answer == ChecklistAnswer::NotShown));
     let first = &answered.rows[0].findings[0];
     assert_eq!(first.transaction.as_deref(), Some("2.11"), "{first:?}");
 }
@@ -185,11 +198,11 @@ fn contradiction_marks_every_row_not_shown() {
 fn entries_file_has_one_line_per_timeline_entry() {
     let directory = tempfile::tempdir().unwrap();
     let file: PathBuf = directory.path().join("entries.jsonl");
-    let audited = Audited {
+    let audited = AuditExtras {
         entries: Some(&file),
-        ..Audited::default()
+        ..AuditExtras::default()
     };
-    let report = decided().audit_with(&Rules::default(), audited);
+    let report = world_with_accepted_proposal().audit_with(&MockConstitution::default(), audited);
     let lines = std::fs::read_to_string(&file).unwrap();
     let lines: Vec<Value> = lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!(

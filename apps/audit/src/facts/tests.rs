@@ -7,29 +7,33 @@ use kv::WriteSet;
 use serde_json::json;
 
 use super::*;
-use crate::testing::Rules;
+use crate::testing::MockConstitution;
 
 const ROOT: Digest = [0; 32];
 
 /// Returns the answer for each fact, for a contract with `terms` that has had one key release. `then` records any later
 /// activity.
-fn answers(terms: &Value, then: impl FnOnce(&mut Facts<'_>, Base<'_>)) -> BTreeMap<&'static str, Answer> {
+fn answers(
+    terms: &Value,
+    then: impl FnOnce(&mut FactCollector<'_>, ReplayBase<'_>),
+) -> BTreeMap<&'static str, ChecklistAnswer> {
     let mut state = State::default();
     let mut writes = WriteSet::default();
     writes.put(CONTRACT_TERMS, "c", json!({ "terms": terms }).to_string());
     state.apply(TxId::new(2, 1), &writes);
-    let rules = Rules::default();
-    let base = Base {
+    let rules = MockConstitution::default();
+    let base = ReplayBase {
         state: &state,
         root: &ROOT,
         engine: &rules,
     };
-    let mut facts = Facts::default();
+    let mut facts = FactCollector::default();
     let key = json!({"kind": "secret", "item": "ada_data"});
-    facts.release(base, TxId::new(2, 2), "c", &key);
+    facts.record_release(base, TxId::new(2, 2), "c", &key);
     then(&mut facts, base);
-    let evidence = facts.into_evidence(&state, &Members::default(), CommandNames::default());
-    let answer = |(fact, found): (&&'static str, &Vec<Finding>)| (*fact, Answer::of_findings(found));
+    let evidence = facts.into_evidence(&state, &Members::default(), CommandPaths::default());
+    let answer =
+        |(fact, found): (&&'static str, &Vec<ChecklistFinding>)| (*fact, ChecklistAnswer::from_findings(found));
     evidence.found.iter().map(answer).collect()
 }
 
@@ -38,12 +42,12 @@ fn reported_fact_requires_clean_room_event() {
     let silent = answers(&json!({}), |_, _| {});
     assert_eq!(
         (silent["released"], silent["reported"]),
-        (Answer::Shown, Answer::NotShown)
+        (ChecklistAnswer::Shown, ChecklistAnswer::NotShown)
     );
     let told = answers(&json!({}), |facts, _| {
         facts.reported.entry("c".into()).or_default().note(TxId::new(2, 3));
     });
-    assert_eq!(told["reported"], Answer::Shown);
+    assert_eq!(told["reported"], ChecklistAnswer::Shown);
 }
 
 #[test]
@@ -53,7 +57,7 @@ fn reviewed_fact_requires_approval_before_opening() {
             for (step, member, state) in steps {
                 let by = json!({"id": member, "idType": "member"});
                 let step = json!({"resultId": "r", "step": step, "by": by, "state": state});
-                facts.result_step(base, TxId::new(2, 4), "c", &step, &Members::default());
+                facts.record_result_step(base, TxId::new(2, 4), "c", &step, &Members::default());
             }
         });
         found["reviewed"]
@@ -61,12 +65,18 @@ fn reviewed_fact_requires_approval_before_opening() {
     let recipient = json!({"id": "ada", "idType": "member"});
     let results = json!({"reviewers": ["ada", "birch"], "needs": 2, "recipients": [recipient]});
     let terms = json!({"parties": ["ada", "birch"], "results": results});
-    assert_eq!(reviewed(&json!({}), &[]), Answer::NotShown, "nobody reviews");
-    assert_eq!(reviewed(&terms, &[]), Answer::NoCase);
+    assert_eq!(reviewed(&json!({}), &[]), ChecklistAnswer::NotShown, "nobody reviews");
+    assert_eq!(reviewed(&terms, &[]), ChecklistAnswer::NoCase);
     let announced = ("announced", "", "Pending");
     let first = ("approved", "birch", "Pending");
     let looks = ("reviewed", "ada", "Pending");
     let last = ("approved", "ada", "Approved");
-    assert_eq!(reviewed(&terms, &[announced, first, looks, last]), Answer::Shown);
-    assert_eq!(reviewed(&terms, &[announced, looks, first, last]), Answer::NotShown);
+    assert_eq!(
+        reviewed(&terms, &[announced, first, looks, last]),
+        ChecklistAnswer::Shown
+    );
+    assert_eq!(
+        reviewed(&terms, &[announced, looks, first, last]),
+        ChecklistAnswer::NotShown
+    );
 }

@@ -3,30 +3,30 @@ use application::ACCEPTED_CONTRACTS;
 use super::*;
 use crate::{
     Report, Verdict,
-    testing::{Forge, GENUINE, Rules, World},
+    testing::{Forge, GENUINE, MockConstitution, TestConsortium},
 };
 
 /// Audits a recovery in which the three callbacks can tamper with the begin, share and end steps.
-fn recovered([begin, share, end]: [Forge<'_>; 3]) -> Report {
-    let mut world = World::open();
+fn audit_recovery([begin, share, end]: [Forge<'_>; 3]) -> Report {
+    let mut world = TestConsortium::open();
     let earlier = world.recover(begin);
-    world.transition(Some(&earlier));
+    world.transition_to_open(Some(&earlier));
     world.share(share);
     world.complete(end);
-    world.audit(&Rules::default())
+    world.audit(&MockConstitution::default())
 }
 
 #[test]
 fn genuine_recovery_is_described_and_confirmed() {
-    let mut world = World::open();
+    let mut world = TestConsortium::open();
     let last = world.last();
     for _ in 0..2 {
         let earlier = world.recover(GENUINE);
-        world.transition(Some(&earlier));
+        world.transition_to_open(Some(&earlier));
         world.share(GENUINE);
         world.complete(GENUINE);
     }
-    let report = world.audit(&Rules::default());
+    let report = world.audit(&MockConstitution::default());
     assert_eq!(report.verdict, Verdict::Agrees, "{:?}", report.contradictions);
     let steps: Vec<_> = report
         .timeline
@@ -85,7 +85,7 @@ fn forged_recovery_is_reported() {
         (ACCEPTED_CONTRACTS, [GENUINE, GENUINE, &accept]),
         (tables::NODES_SNP_HOST_DATA, [GENUINE, GENUINE, &rejoin]),
     ] {
-        let report = recovered(steps);
+        let report = audit_recovery(steps);
         assert_eq!(report.verdict, Verdict::Contradicts, "{says}");
         assert!(
             report
@@ -100,24 +100,24 @@ fn forged_recovery_is_reported() {
 
 #[test]
 fn recovery_without_shares_or_vote_is_reported() {
-    let mut world = World::open();
+    let mut world = TestConsortium::open();
     let earlier = world.recover(GENUINE);
-    world.transition(Some(&earlier));
+    world.transition_to_open(Some(&earlier));
     world.complete(GENUINE);
-    let report = world.audit(&Rules::default());
+    let report = world.audit(&MockConstitution::default());
     let found = &report.contradictions[0];
     assert_eq!(
         (found.what.as_str(), found.expected.as_str(), found.found.as_str()),
         ("number of submitted recovery shares", "at least 1", "0")
     );
 
-    let mut world = World::open();
+    let mut world = TestConsortium::open();
     world.recover(&|writes| {
         let info = writes.get(tables::SERVICE_INFO, &UNIT_KEY).flatten().unwrap().clone();
         let text = String::from_utf8_lossy(&info).replace("Recovering", "WaitingForRecoveryShares");
         writes.put(tables::SERVICE_INFO, UNIT_KEY.to_vec(), text);
     });
-    let report = world.audit(&Rules::default());
+    let report = world.audit(&MockConstitution::default());
     assert!(
         report
             .contradictions

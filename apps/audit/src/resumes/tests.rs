@@ -3,25 +3,25 @@ use application::RELEASES;
 use super::*;
 use crate::{
     Report, Verdict,
-    testing::{Forge, GENUINE, Rules, World},
+    testing::{Forge, GENUINE, MockConstitution, TestConsortium},
 };
 
-fn restarted([restart, confirm]: [Forge<'_>; 2]) -> Report {
-    let mut world = World::witnessed();
+fn audit_restart([restart, confirm]: [Forge<'_>; 2]) -> Report {
+    let mut world = TestConsortium::witnessed();
     world.restart(restart);
     world.confirm(confirm);
-    world.audit(&Rules::default())
+    world.audit(&MockConstitution::default())
 }
 
 #[test]
 fn restart_confirmation_is_listed_and_covers_prior_history() {
-    let mut world = World::witnessed();
+    let mut world = TestConsortium::witnessed();
     let last = world.last();
     world.restart(GENUINE);
     let restart = kv::TxId::new(last.view, last.seqno + 1);
     world.confirm(GENUINE);
     let by = kv::TxId::new(last.view, last.seqno + 3);
-    let report = world.audit(&Rules::default());
+    let report = world.audit(&MockConstitution::default());
     assert_eq!(
         (report.verdict, report.recomputed.acknowledgements),
         (Verdict::Agrees, 2),
@@ -81,7 +81,7 @@ fn forged_restart_confirmation_is_reported() {
         ("signed request", [GENUINE, &broken]),
         (RESUME_WITNESSES, [GENUINE, &removed]),
     ] {
-        let report = restarted(forged);
+        let report = audit_restart(forged);
         assert_eq!(report.verdict, Verdict::Contradicts, "{says}");
         assert!(
             report
@@ -100,9 +100,9 @@ fn forged_restart_confirmation_is_reported() {
         );
     }
     // A forged restart that requires no confirmations.
-    let mut world = World::witnessed();
+    let mut world = TestConsortium::witnessed();
     world.restart(&nobody);
-    let report = world.audit(&Rules::default());
+    let report = world.audit(&MockConstitution::default());
     assert!(
         report.contradictions[0].what.contains(RESUME_WITNESSES),
         "{:?}",
@@ -120,7 +120,7 @@ fn confirmation_of_wrong_root_covers_no_history() {
         record["previousRoot"] = "00".into();
         writes.put(RESUMES, "1", record.to_string());
     };
-    let report = restarted([&other_root, GENUINE]);
+    let report = audit_restart([&other_root, GENUINE]);
     assert!(
         report.contradictions[0].what.contains("Merkle root"),
         "{:?}",
@@ -131,11 +131,11 @@ fn confirmation_of_wrong_root_covers_no_history() {
 
 #[test]
 fn key_release_before_restart_confirmation_is_reported() {
-    let mut world = World::witnessed();
+    let mut world = TestConsortium::witnessed();
     let mut release = WriteSet::default();
     release.put(RELEASES, "c", r#"{"kind":"secret"}"#);
-    let named = |world: &World| {
-        let report = world.audit(&Rules::default());
+    let named = |world: &TestConsortium| {
+        let report = world.audit(&MockConstitution::default());
         report
             .contradictions
             .iter()

@@ -2,14 +2,14 @@
 
 use governance::{
     RESUME_MODE,
-    member_keys::{name_spare, renew},
+    member_keys::{renew, set_spare_key},
     resume::{RESUMES, begin, confirmation, witness},
 };
 use kv::UNIT_KEY;
 
 use super::*;
 
-impl World {
+impl TestConsortium {
     /// Renews the member's certificate, and signs with the new key from then on.
     pub(crate) fn renew_certificate(&mut self, forge: Forge<'_>) {
         let new = SigningKey::generate(Curve::P256).unwrap();
@@ -18,20 +18,20 @@ impl World {
         let mut tx = Tx::new(self.state.clone());
         let last = decode(self.entries.last().unwrap()).unwrap();
         with_context(&last, |context| renew(&mut tx, &signed, &signed.member_id, context)).unwrap();
-        self.forged(tx, forge);
+        self.commit_forged(tx, forge);
         self.member = new;
     }
 
     /// Registers a spare key for the member.
-    pub(crate) fn name_spare_key(&mut self, forge: Forge<'_>) {
+    pub(crate) fn register_spare_key(&mut self, forge: Forge<'_>) {
         let spare = SigningKey::generate(Curve::P256).unwrap();
         let signed = self.key_change(MessageType::SpareKey, &spare, ("spareKey", spare.public().to_pem()));
         let mut tx = Tx::new(self.state.clone());
-        name_spare(&mut tx, &signed, &signed.member_id).unwrap();
-        self.forged(tx, forge);
+        set_spare_key(&mut tx, &signed, &signed.member_id).unwrap();
+        self.commit_forged(tx, forge);
     }
 
-    fn key_change(&self, kind: MessageType, new: &SigningKey, (field, pem): (&str, String)) -> Signed {
+    fn key_change(&self, kind: MessageType, new: &SigningKey, (field, pem): (&str, String)) -> SignedRequest {
         let id = self.member_id();
         let last = self.state.get(governance::member_keys::MEMBER_KEYS, id.as_bytes());
         let last: Value = last
@@ -56,10 +56,10 @@ impl World {
 
 // Restarts and restart confirmations for the test service. Tests can tamper with each transaction before it is signed.
 
-impl World {
+impl TestConsortium {
     /// Creates a service with resume mode `witnessed` and an active member.
     pub(crate) fn witnessed() -> Self {
-        Self::created(&|writes, _| writes.put(RESUME_MODE, UNIT_KEY.to_vec(), r#""witnessed""#)).activated()
+        Self::with_genesis(&|writes, _| writes.put(RESUME_MODE, UNIT_KEY.to_vec(), r#""witnessed""#)).activated()
     }
 
     /// Records a service restart.
@@ -74,7 +74,7 @@ impl World {
         });
         tx.put(RESUMES, counter.to_string(), record.to_string());
         begin(&mut tx, counter).unwrap();
-        self.forged(tx, forge);
+        self.commit_forged(tx, forge);
     }
 
     /// Confirms the last restart as the member.
@@ -83,6 +83,6 @@ impl World {
         let statement = confirmation(&mut tx).unwrap().unwrap().statement;
         let signed = self.request(MessageType::Resume, None, &statement.to_string());
         assert!(witness(&mut tx, &signed, &signed.member_id).unwrap().completed);
-        self.forged(tx, forge);
+        self.commit_forged(tx, forge);
     }
 }

@@ -17,26 +17,26 @@ pub(crate) type Forge<'a> = &'a dyn Fn(&mut WriteSet);
 /// A callback that leaves the writes unchanged.
 pub(crate) const GENUINE: Forge<'static> = &|_| {};
 
-impl World {
+impl TestConsortium {
     /// Creates a service that has been opened.
     pub(crate) fn open() -> Self {
         let mut world = Self::active();
-        world.transition(None);
+        world.transition_to_open(None);
         world
     }
 
     /// Opens the service with a proposal and the member's vote.
-    pub(crate) fn transition(&mut self, previous: Option<&Certificate>) {
+    pub(crate) fn transition_to_open(&mut self, previous: Option<&Certificate>) {
         let mut args = json!({ "next_service_identity": self.certificate.to_pem() });
         if let Some(previous) = previous {
             args["previous_service_identity"] = previous.to_pem().into();
         }
         let proposal = json!({ "actions": [{ "name": OPEN, "args": args }] }).to_string();
-        let id = self.propose_text(&Rules::default(), &proposal);
-        self.vote(&Rules::default(), &id);
+        let id = self.propose_text(&MockConstitution::default(), &proposal);
+        self.vote(&MockConstitution::default(), &id);
     }
 
-    pub(super) fn forged(&mut self, tx: Tx, forge: Forge<'_>) {
+    pub(super) fn commit_forged(&mut self, tx: Tx, forge: Forge<'_>) {
         let mut writes = tx.into_parts().1;
         forge(&mut writes);
         self.commit(&writes);
@@ -56,7 +56,7 @@ impl World {
         self.secrets
             .push(created.seqno, AesKey::from_bytes([created.seqno as u8; 32]).unwrap())
             .unwrap();
-        let node = self.founding().node;
+        let node = self.genesis_input().node;
         let service_certificate = self.certificate.to_pem();
         let mut tx = Tx::new(self.state.clone());
         begin(
@@ -69,7 +69,7 @@ impl World {
             },
         )
         .unwrap();
-        self.forged(tx, forge);
+        self.commit_forged(tx, forge);
         earlier
     }
 
@@ -87,7 +87,7 @@ impl World {
             submit_share(&mut tx, &signed, &signed.member_id, context)
         });
         assert!(submitted.unwrap().ledger_secret.is_some());
-        self.forged(tx, forge);
+        self.commit_forged(tx, forge);
     }
 
     /// Completes the recovery.
@@ -100,6 +100,6 @@ impl World {
             now: NOW,
         };
         complete(&mut tx, &input).unwrap();
-        self.forged(tx, forge);
+        self.commit_forged(tx, forge);
     }
 }

@@ -6,7 +6,7 @@ use std::{fs::File, io::Read as _, path::Path, sync::LazyLock};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::PROGRAM;
+use super::QUERY_ENGINE;
 use crate::{
     Release,
     standalone::{EVIDENCE, Image},
@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Path to the installed `images.json`, relative to the directory that contains the cgs binaries.
-const INSTALLED: &str = "../share/cgs/images.json";
+const INSTALLED_IMAGES_PATH: &str = "../share/cgs/images.json";
 
 const MAX_BYTES: u64 = 1 << 20;
 
@@ -26,9 +26,9 @@ pub struct ReleaseImages {
     /// The cgs version.
     pub version: String,
     /// The query engine image.
-    pub(super) program: Measured,
+    pub(super) program: MeasuredImage,
     /// The image that runs `cgs sidecar`.
-    pub(super) sidecar: Measured,
+    pub(super) sidecar: MeasuredImage,
     /// The name of that image in the file and in registries.
     pub(super) sidecar_name: &'static str,
 }
@@ -36,7 +36,7 @@ pub struct ReleaseImages {
 /// An image description in the format of `cgs deployment layers --output json`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Measured {
+pub(super) struct MeasuredImage {
     digests: Vec<String>,
     layers: Vec<String>,
     command: Vec<String>,
@@ -45,14 +45,14 @@ pub(super) struct Measured {
     user: String,
 }
 
-impl Measured {
+impl MeasuredImage {
     /// Returns the image with a digest-pinned reference to `name` in `registry`.
-    pub(super) fn at(&self, registry: &str, name: &str) -> Image {
+    pub(super) fn in_registry(&self, registry: &str, name: &str) -> Image {
         let digest = self.digests.first().map(String::as_str).unwrap_or_default();
-        self.called(&format!("{}/{name}@{digest}", registry.trim_end_matches('/')))
+        self.with_reference(&format!("{}/{name}@{digest}", registry.trim_end_matches('/')))
     }
 
-    fn called(&self, reference: &str) -> Image {
+    fn with_reference(&self, reference: &str) -> Image {
         Image {
             reference: reference.to_owned(),
             layers: self.layers.clone(),
@@ -64,7 +64,7 @@ impl Measured {
         }
     }
 
-    fn is_called(&self, reference: &str) -> bool {
+    fn matches_reference(&self, reference: &str) -> bool {
         let named = digest(reference).map(|digits| format!("sha256:{digits}"));
         named.is_some_and(|named| self.digests.contains(&named))
     }
@@ -81,7 +81,7 @@ impl ReleaseImages {
         let image = |name: &str| {
             let image = document.get("images").and_then(|images| images.get(name));
             let image = image.ok_or_else(|| format!("the image {name} is missing"))?;
-            let image = Measured::deserialize(image).map_err(|why| format!("invalid image {name}: {why}"))?;
+            let image = MeasuredImage::deserialize(image).map_err(|why| format!("invalid image {name}: {why}"))?;
             if image.digests.is_empty() || image.layers.is_empty() {
                 return Err(format!("the image {name} has no digest or no layers"));
             }
@@ -94,7 +94,7 @@ impl ReleaseImages {
         };
         Ok(Self {
             version: version.ok_or("the version is missing")?.to_owned(),
-            program: image(PROGRAM)?,
+            program: image(QUERY_ENGINE)?,
             sidecar: image(sidecar_name)?,
             sidecar_name,
         })
@@ -106,12 +106,12 @@ impl ReleaseImages {
     pub fn installed() -> Option<&'static Self> {
         static IMAGES: LazyLock<Option<ReleaseImages>> = LazyLock::new(|| {
             let program = std::env::current_exe().ok()?;
-            ReleaseImages::in_file(&program.parent()?.join(INSTALLED)).ok()
+            ReleaseImages::from_file(&program.parent()?.join(INSTALLED_IMAGES_PATH)).ok()
         });
         IMAGES.as_ref()
     }
 
-    fn in_file(path: &Path) -> Result<Self, String> {
+    fn from_file(path: &Path) -> Result<Self, String> {
         let mut text = String::new();
         let file = File::open(path).and_then(|file| file.take(MAX_BYTES).read_to_string(&mut text));
         file.map_err(|why| why.to_string())?;
@@ -120,9 +120,14 @@ impl ReleaseImages {
 
     /// Returns the query engine and sidecar images under the references that a template uses. Returns `None` if either
     /// reference does not belong to this cgs version.
-    pub(crate) fn called(&self, program: &str, sidecar: &str) -> Option<[Image; 2]> {
-        let is_same = self.program.is_called(program) && self.sidecar.is_called(sidecar);
-        is_same.then(|| [self.program.called(program), self.sidecar.called(sidecar)])
+    pub(crate) fn resolve_references(&self, program: &str, sidecar: &str) -> Option<[Image; 2]> {
+        let is_same = self.program.matches_reference(program) && self.sidecar.matches_reference(sidecar);
+        is_same.then(|| {
+            [
+                self.program.with_reference(program),
+                self.sidecar.with_reference(sidecar),
+            ]
+        })
     }
 }
 
@@ -130,11 +135,11 @@ impl ReleaseImages {
 pub(crate) fn evidence(release: &Release) -> Result<Image, String> {
     let sidecar = release.sidecar(EVIDENCE)?;
     let reference = format!("{}/{EVIDENCE}@{}", release.registry, sidecar.digest);
-    Ok(in_entry(sidecar.entry()?, reference))
+    Ok(image_from_policy_entry(sidecar.entry()?, reference))
 }
 
 /// Builds an image description from a container policy entry.
-pub(crate) fn in_entry(entry: &Value, reference: String) -> Image {
+pub(crate) fn image_from_policy_entry(entry: &Value, reference: String) -> Image {
     let texts = |name: &str| -> Vec<String> {
         let values = entry.get(name).and_then(Value::as_array).into_iter().flatten();
         values.filter_map(Value::as_str).map(str::to_owned).collect()

@@ -3,7 +3,7 @@ use std::path::Path;
 use serde_json::json;
 
 use super::*;
-use crate::{CheckInput, Finding, Level, check::check_with, release::tests::with_agent};
+use crate::{CheckInput, DeploymentFinding, Level, check::check_with, release::tests::with_agent};
 
 /// If this environment variable is set to a directory, the test writes the newly generated files there.
 const RECORD: &str = "CGS_RECORD";
@@ -26,8 +26,8 @@ fn images(version: &str) -> ReleaseImages {
     ReleaseImages::read(&json!({"version": version, "images": images}).to_string()).unwrap()
 }
 
-fn generated(data: &Value, images: &ReleaseImages) -> Result<Generated, String> {
-    let order = Order {
+fn generated(data: &Value, images: &ReleaseImages) -> Result<GeneratedDeployment, String> {
+    let order = GenerateInput {
         contract: "study",
         data,
         endpoint: "https://cgs.example",
@@ -36,7 +36,12 @@ fn generated(data: &Value, images: &ReleaseImages) -> Result<Generated, String> 
     generate(&order, images, "registry.example/cgs/", &with_agent())
 }
 
-fn judged(template: &str, images: &ReleaseImages, admitted: &str, release: Option<&Release>) -> Vec<Finding> {
+fn check_template(
+    template: &str,
+    images: &ReleaseImages,
+    admitted: &str,
+    release: Option<&Release>,
+) -> Vec<DeploymentFinding> {
     let policy = json!({"x-ms-sevsnpvm-hostdata": [admitted], "x-ms-sevsnpvm-is-debuggable": [false]});
     let input = CheckInput {
         contract: "study",
@@ -50,7 +55,7 @@ fn judged(template: &str, images: &ReleaseImages, admitted: &str, release: Optio
     check_with(&input, None, Some(images))
 }
 
-fn texts(findings: &[Finding], level: Level) -> Vec<String> {
+fn messages_at_level(findings: &[DeploymentFinding], level: Level) -> Vec<String> {
     let found = findings.iter().filter(|finding| finding.level == level);
     found
         .map(|finding| format!("{}: {}", finding.place, finding.text))
@@ -83,25 +88,25 @@ fn policy_for_one_version_does_not_admit_another() {
     let first = generated(&prose, &one).unwrap();
     let second = generated(&prose, &other).unwrap();
     let agent = with_agent();
-    let fits = judged(&first.template, &one, &first.host_data, Some(&agent));
-    assert_eq!(texts(&fits, Level::Wrong), [""; 0]);
+    let fits = check_template(&first.template, &one, &first.host_data, Some(&agent));
+    assert_eq!(messages_at_level(&fits, Level::Wrong), [""; 0]);
     assert!(
-        texts(&fits, Level::Fits)
+        messages_at_level(&fits, Level::Fits)
             .iter()
             .any(|text| text.contains("from cgs version 1.0, byte for byte")),
         "{fits:#?}"
     );
-    let wrong = judged(&second.template, &other, &first.host_data, Some(&agent));
+    let wrong = check_template(&second.template, &other, &first.host_data, Some(&agent));
     assert!(
-        texts(&wrong, Level::Wrong)
+        messages_at_level(&wrong, Level::Wrong)
             .iter()
             .any(|text| text.starts_with("attestation policy: ")),
         "{wrong:#?}"
     );
     // A newer cgs version does not recognise an older version's images, and reports them as unknown.
-    let unknown = judged(&first.template, &other, &first.host_data, Some(&agent));
+    let unknown = check_template(&first.template, &other, &first.host_data, Some(&agent));
     assert!(
-        texts(&unknown, Level::Unknown)
+        messages_at_level(&unknown, Level::Unknown)
             .iter()
             .any(|text| text.contains("do not match the images for your cgs version (1.1)")),
         "{unknown:#?}"
@@ -112,8 +117,8 @@ fn policy_for_one_version_does_not_admit_another() {
 fn check_reports_template_changes_and_unverified_agent() {
     let images = images("1.0");
     let generated = generated(&json!("Ada and Birch count people."), &images).unwrap();
-    let judge = |template: &str| judged(template, &images, &generated.host_data, None);
-    let doubts = texts(&judge(&generated.template), Level::Unknown);
+    let judge = |template: &str| check_template(template, &images, &generated.host_data, None);
+    let doubts = messages_at_level(&judge(&generated.template), Level::Unknown);
     assert!(
         doubts.iter().any(|text| text.contains("comes from Microsoft")),
         "{doubts:#?}"
@@ -125,7 +130,10 @@ fn check_reports_template_changes_and_unverified_agent() {
     ] {
         assert!(generated.template.contains(old), "{old}");
         let findings = judge(&generated.template.replacen(old, new, 1));
-        assert!(!texts(&findings, Level::Wrong).is_empty(), "{new}: {findings:#?}");
+        assert!(
+            !messages_at_level(&findings, Level::Wrong).is_empty(),
+            "{new}: {findings:#?}"
+        );
     }
 }
 

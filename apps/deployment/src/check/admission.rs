@@ -18,7 +18,7 @@ const NO_HOST_DATA: &str = "none";
 
 /// Compares the host data of the template's container policies with the values that the attestation policy accepts.
 /// When checking a proposal, `before` is the attestation policy currently in force.
-pub(super) fn judge(
+pub(super) fn check_attestation_policy(
     policies: &[String],
     claims: &Map<String, Value>,
     before: Option<&Map<String, Value>>,
@@ -37,7 +37,7 @@ pub(super) fn judge(
             "the template has no container policy, so the admitted workloads cannot be determined",
         );
     }
-    judge_other_kinds(claims, before, findings);
+    check_other_evidence_kinds(claims, before, findings);
     let Some(accepted) = claims.get(HOST_DATA).map(values) else {
         if claims.keys().any(|name| Kind::Caci.has(name)) {
             findings.wrong(
@@ -53,7 +53,7 @@ pub(super) fn judge(
         return;
     };
     let deployed: BTreeSet<String> = policies.iter().map(|text| digest_of(text)).collect();
-    let mistaken: BTreeSet<String> = policies.iter().flat_map(|text| other_forms(text)).collect();
+    let mistaken: BTreeSet<String> = policies.iter().flat_map(|text| mistaken_host_data(text)).collect();
     let mistaken: Vec<&Value> = accepted
         .iter()
         .copied()
@@ -122,7 +122,7 @@ pub(super) fn judge(
             ),
         );
     }
-    judge_machine(claims, findings);
+    check_machine_claims(claims, findings);
 }
 
 fn list(values: &[&Value]) -> String {
@@ -136,7 +136,7 @@ fn digest_of(text: &str) -> String {
 
 /// Returns digests that are commonly mistaken for a container policy's host data: the hash of its base64 encoding, and
 /// hashes of the policy with different line breaks.
-fn other_forms(policy: &str) -> Vec<String> {
+fn mistaken_host_data(policy: &str) -> Vec<String> {
     const MAX_LINE_BREAKS: usize = 3;
     let text = policy.replace("\r\n", "\n");
     let text = text.trim_end_matches('\n');
@@ -151,7 +151,11 @@ fn other_forms(policy: &str) -> Vec<String> {
 
 /// Reports other kinds of evidence that the attestation policy admits. They are alternatives to the container evidence,
 /// so no container policy constrains them.
-fn judge_other_kinds(claims: &Map<String, Value>, before: Option<&Map<String, Value>>, findings: &mut Findings) {
+fn check_other_evidence_kinds(
+    claims: &Map<String, Value>,
+    before: Option<&Map<String, Value>>,
+    findings: &mut Findings,
+) {
     let containers: &EvidenceKind = Kind::Caci.into();
     for kind in EvidenceKind::of_policies().filter(|kind| *kind != containers) {
         let part = kind.part(claims);
@@ -173,7 +177,7 @@ fn judge_other_kinds(claims: &Map<String, Value>, before: Option<&Map<String, Va
 }
 
 /// Checks the attestation policy's requirements for the machine that runs the containers.
-fn judge_machine(claims: &Map<String, Value>, findings: &mut Findings) {
+fn check_machine_claims(claims: &Map<String, Value>, findings: &mut Findings) {
     let is_false = |values: Vec<&Value>| !values.is_empty() && values.iter().all(|value| **value == Value::Bool(false));
     if !claims
         .get("x-ms-sevsnpvm-is-debuggable")

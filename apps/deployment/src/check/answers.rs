@@ -4,21 +4,21 @@ use serde_json::Value;
 
 use super::{
     CheckInput, differences,
-    release::{add, entries, infrastructure, judge_policy, without_policy},
+    release::{compare_with_generated_policy, entries, min_infrastructure_version, report_differences, without_policy},
 };
 use crate::{
     INFRASTRUCTURE_VERSION,
-    answers::{self, PROGRAM, ReleaseImages, containers, evidence_of, in_entry, template},
+    answers::{self, QUERY_ENGINE, ReleaseImages, containers, evidence_of, image_from_policy_entry, template},
     finding::{Findings, TEMPLATE_PLACE, quote},
-    standalone::{Container, EVIDENCE, Image, Images, References, policy_of},
-    template::{Group, digest},
+    standalone::{CleanRoomSettings, Container, EVIDENCE, Image, Images, build_container_policy},
+    template::{ContainerGroup, digest},
 };
 
 /// Regenerates the query engine's template from the images, service URL and certificate that the given template uses,
 /// and compares the two. Returns whether the container policy matches the policy generated from known images.
-pub(super) fn judge(
+pub(super) fn check_query_engine(
     input: &CheckInput<'_>,
-    group: &Group<'_>,
+    group: &ContainerGroup<'_>,
     policies: &[String],
     release: Option<&ReleaseImages>,
     findings: &mut Findings,
@@ -26,8 +26,8 @@ pub(super) fn judge(
     if let Err(why) = answers::check(input.data) {
         findings.wrong("contract", why);
     }
-    let references = References::in_group(group);
-    let program = group.container(PROGRAM).map(|container| container.image());
+    let references = CleanRoomSettings::from_group(group);
+    let program = group.container(QUERY_ENGINE).map(|container| container.image());
     let made = containers(program.unwrap_or_default(), input.contract, &references)
         .and_then(|containers| Ok((template(&containers, input.contract, "")?, containers)));
     let (wanted, containers) = match made {
@@ -48,14 +48,14 @@ pub(super) fn judge(
             "the template deploys the query engine, with storage for encrypted tables",
         );
     }
-    add(TEMPLATE_PLACE, different, findings);
+    report_differences(TEMPLATE_PLACE, different, findings);
     let [policy] = policies else { return false };
-    judge_images(input, &containers, policy, release, findings)
+    check_images(input, &containers, policy, release, findings)
 }
 
 /// Compares the template's images with the published images, and the container policy with the policy generated from
 /// those images.
-fn judge_images(
+fn check_images(
     input: &CheckInput<'_>,
     containers: &[Container],
     policy: &str,
@@ -66,7 +66,8 @@ fn judge_images(
         return false;
     };
     let digest_of = |container: &Container| format!("sha256:{}", digest(&container.image).unwrap_or_default());
-    let known = release.and_then(|release| Some((release, release.called(&program.image, &sidecar.image)?)));
+    let known =
+        release.and_then(|release| Some((release, release.resolve_references(&program.image, &sidecar.image)?)));
     let Some((release, [program, sidecar])) = known else {
         let own = release.map_or_else(
             || {
@@ -113,19 +114,19 @@ fn judge_images(
             let entries = entries(policy).unwrap_or_default();
             let found = entries.as_array().into_iter().flatten();
             let mut found = found.filter(|entry| entry.get("name").is_some_and(|name| name == EVIDENCE));
-            in_entry(found.next().unwrap_or(&Value::Null), agent.image.clone())
+            image_from_policy_entry(found.next().unwrap_or(&Value::Null), agent.image.clone())
         }
     };
     let images = Images {
         sidecar: &sidecar,
         evidence: &evidence,
         programs: &[program],
-        infrastructure: infrastructure(policy).unwrap_or(INFRASTRUCTURE_VERSION),
+        infrastructure: min_infrastructure_version(policy).unwrap_or(INFRASTRUCTURE_VERSION),
     };
-    match policy_of(containers, &images) {
+    match build_container_policy(containers, &images) {
         Ok(generated) => {
             let source = format!("cgs version {}", release.version);
-            judge_policy(&generated, policy, &source, findings)
+            compare_with_generated_policy(&generated, policy, &source, findings)
         }
         Err(why) => {
             findings.wrong("container policy", why);

@@ -2,32 +2,32 @@
 
 use serde_json::Value;
 
-use super::{CheckInput, explain_difference, judge_ports, release};
+use super::{CheckInput, check_ports, explain_difference, release};
 use crate::{
-    answers::is_room,
+    answers::is_query_engine,
     check,
-    composition::{self, LAUNCHER_PORT, Part, Setting, open_ports},
+    composition::{self, DeploymentSettings, LAUNCHER_PORT, SidecarInstance, open_ports},
     finding::{Findings, TEMPLATE_PLACE, quote, quote_all, show},
     placeholders::fill,
     sidecars::{RELEASE, SIDECARS, Sidecar, mount_path},
-    specification::{Specification, Unusable, name_of},
-    standalone::is_own,
-    template::{Container, Group, digest, image_name, is_expression, unescape},
+    specification::{Specification, SpecificationError, name_of},
+    standalone::is_small_clean_room,
+    template::{Container, ContainerGroup, digest, image_name, is_expression, unescape},
 };
 
 /// The registry where Microsoft publishes the Azure Clean Room images.
 const REGISTRY: &str = "mcr.microsoft.com/azurecleanroom/";
 
 /// Builds the containers that the contract specifies and compares them with the template's containers.
-pub(super) fn judge(input: &CheckInput<'_>, group: &Group<'_>, findings: &mut Findings) {
-    let setting = Setting::of_group(input.contract, group);
+pub(super) fn check_contents(input: &CheckInput<'_>, group: &ContainerGroup<'_>, findings: &mut Findings) {
+    let setting = DeploymentSettings::from_group(input.contract, group);
     if let Some(container) = group
         .containers
         .iter()
         .find(|container| container.variable("ccrgovEndpoint").is_some())
     {
         let told = |name: &str| container.variable(name).unwrap_or_default();
-        check::judge_service(
+        check::check_service(
             told("ccrgovEndpoint"),
             told("serviceCert"),
             input.service,
@@ -35,26 +35,26 @@ pub(super) fn judge(input: &CheckInput<'_>, group: &Group<'_>, findings: &mut Fi
             findings,
         );
     }
-    if is_room(group) {
+    if is_query_engine(group) {
         return;
     }
     let specification = match Specification::read(input.data) {
         Ok(specification) => specification,
-        Err(Unusable::Other) => {
+        Err(SpecificationError::Other) => {
             findings.unknown(
                 "contract",
                 "the contract has no clean room specification, so the template cannot be checked against it",
             );
             return;
         }
-        Err(Unusable::Mistake(why)) => {
+        Err(SpecificationError::Mistake(why)) => {
             findings.unknown("contract", format!("the clean room specification is invalid: {why}"));
             return;
         }
     };
-    judge_specification(&specification, findings);
-    if is_own(group) {
-        return release::judge_own(&specification, input.contract, group, findings);
+    check_specification(&specification, findings);
+    if is_small_clean_room(group) {
+        return release::check_small_clean_room(&specification, input.contract, group, findings);
     }
     match composition::parts(&specification, &setting) {
         Ok(parts) => compare(&specification, &parts, input.contract, group, findings),
@@ -67,7 +67,7 @@ pub(super) fn judge(input: &CheckInput<'_>, group: &Group<'_>, findings: &mut Fi
 
 /// Reports potentially surprising properties of the contract's clean room specification, such as images that are not
 /// pinned by digest.
-fn judge_specification(specification: &Specification, findings: &mut Findings) {
+fn check_specification(specification: &Specification, findings: &mut Findings) {
     let place = "contract";
     for application in &specification.applications {
         let image = application
@@ -114,8 +114,14 @@ fn judge_specification(specification: &Specification, findings: &mut Findings) {
     }
 }
 
-fn compare(specification: &Specification, parts: &[Part], contract: &str, group: &Group<'_>, findings: &mut Findings) {
-    let doubts = findings.doubts();
+fn compare(
+    specification: &Specification,
+    parts: &[SidecarInstance],
+    contract: &str,
+    group: &ContainerGroup<'_>,
+    findings: &mut Findings,
+) {
+    let doubts = findings.problem_count();
     let tag = |name: &str| group.resource.get("tags").and_then(|tags| tags.get(name));
     if let Some(release) = tag("accr-version").filter(|release| *release != RELEASE) {
         findings.unknown(
@@ -138,12 +144,12 @@ fn compare(specification: &Specification, parts: &[Part], contract: &str, group:
             continue;
         };
         match rest.iter().position(|container| container.name == name) {
-            Some(position) => Comparison {
+            Some(position) => ContainerComparison {
                 container: rest.remove(position),
                 part,
                 sidecar,
             }
-            .judge(findings),
+            .check(findings),
             None => findings.wrong(
                 TEMPLATE_PLACE,
                 format!(
@@ -171,8 +177,8 @@ fn compare(specification: &Specification, parts: &[Part], contract: &str, group:
             number.is_some_and(|number| ports.contains(&number))
         })
     };
-    judge_ports(group, is_expected, findings);
-    if findings.doubts() == doubts {
+    check_ports(group, is_expected, findings);
+    if findings.problem_count() == doubts {
         findings.fits(
             TEMPLATE_PLACE,
             "the workloads, data, identities and network settings match the contract",
@@ -181,31 +187,31 @@ fn compare(specification: &Specification, parts: &[Part], contract: &str, group:
 }
 
 /// Returns the sidecar definition and the expected container name for `part`.
-fn expected(part: &Part) -> Option<(&'static Sidecar, String)> {
+fn expected(part: &SidecarInstance) -> Option<(&'static Sidecar, String)> {
     let sidecar = SIDECARS.iter().find(|sidecar| sidecar.name == part.sidecar)?;
     Some((sidecar, fill(sidecar.container, &part.values).ok()?))
 }
 
 /// A template container paired with the part of the contract that it implements.
-struct Comparison<'a> {
+struct ContainerComparison<'a> {
     container: Container<'a>,
-    part: &'a Part,
+    part: &'a SidecarInstance,
     sidecar: &'static Sidecar,
 }
 
-impl Comparison<'_> {
-    fn wrong(&self, text: impl Into<String>, findings: &mut Findings) {
+impl ContainerComparison<'_> {
+    fn report_wrong(&self, text: impl Into<String>, findings: &mut Findings) {
         findings.wrong(self.container.place(), text);
     }
 
-    fn filled(&self, text: &str) -> String {
+    fn fill_placeholders(&self, text: &str) -> String {
         fill(text, &self.part.values).unwrap_or_default()
     }
 
-    fn judge(&self, findings: &mut Findings) {
+    fn check(&self, findings: &mut Findings) {
         let image = self.container.image();
         if is_expression(image) || digest(image).is_none() {
-            self.wrong(
+            self.report_wrong(
                 format!(
                     "the image is not pinned by digest, so it can be replaced: {}",
                     quote(image)
@@ -214,7 +220,7 @@ impl Comparison<'_> {
             );
         }
         if image_name(image) != self.sidecar.name {
-            self.wrong(
+            self.report_wrong(
                 format!(
                     "the image must be {}, but is {}",
                     quote(self.sidecar.name),
@@ -229,18 +235,18 @@ impl Comparison<'_> {
             );
         }
         if self.container.is_init != self.part.is_init() {
-            self.wrong(
+            self.report_wrong(
                 "the container runs in a different startup phase than the contract requires",
                 findings,
             );
         }
-        self.judge_command(findings);
-        self.judge_variables(findings);
-        self.judge_surroundings(findings);
+        self.check_command(findings);
+        self.check_variables(findings);
+        self.check_mounts_ports_and_privileges(findings);
     }
 
-    fn judge_command(&self, findings: &mut Findings) {
-        let own = self.sidecar.command.iter().map(|word| self.filled(word));
+    fn check_command(&self, findings: &mut Findings) {
+        let own = self.sidecar.command.iter().map(|word| self.fill_placeholders(word));
         let expected: Vec<String> = own.chain(self.part.arguments.iter().cloned()).collect();
         let command = self.container.command();
         for number in 0..expected.len().max(command.len()) {
@@ -249,23 +255,23 @@ impl Comparison<'_> {
             if wanted != found {
                 let text = explain_difference("the command", wanted, found);
                 if let Some(text) = text {
-                    return self.wrong(text, findings);
+                    return self.report_wrong(text, findings);
                 }
             }
         }
     }
 
-    fn judge_variables(&self, findings: &mut Findings) {
+    fn check_variables(&self, findings: &mut Findings) {
         let mut expected: Vec<(&str, String)> = self
             .sidecar
             .variables
             .iter()
-            .map(|(name, value)| (*name, self.filled(value)))
+            .map(|(name, value)| (*name, self.fill_placeholders(value)))
             .collect();
         for (name, found) in self.container.variables() {
             let found = unescape(found);
             let Some(position) = expected.iter().position(|(other, _)| *other == name) else {
-                self.wrong(
+                self.report_wrong(
                     format!(
                         "the container sets {} to {}, which the contract does not specify",
                         quote(name),
@@ -277,11 +283,11 @@ impl Comparison<'_> {
             };
             let (_, wanted) = expected.remove(position);
             if let Some(text) = explain_difference(name, Some(&wanted), Some(found)).filter(|_| wanted != found) {
-                self.wrong(text, findings);
+                self.report_wrong(text, findings);
             }
         }
         if !expected.is_empty() {
-            self.wrong(
+            self.report_wrong(
                 format!(
                     "these variables are missing: {}",
                     quote_all(expected.iter().map(|(name, _)| *name))
@@ -292,7 +298,7 @@ impl Comparison<'_> {
     }
 
     /// Compares the container's mounts, ports and privileges with the contract.
-    fn judge_surroundings(&self, findings: &mut Findings) {
+    fn check_mounts_ports_and_privileges(&self, findings: &mut Findings) {
         let mut volumes = self.sidecar.volumes.clone();
         for (path, volume, _) in self.container.mounts() {
             match volumes
@@ -300,7 +306,7 @@ impl Comparison<'_> {
                 .position(|other| *other == volume && mount_path(volume) == Some(path))
             {
                 Some(position) => drop(volumes.remove(position)),
-                None => self.wrong(
+                None => self.report_wrong(
                     format!(
                         "the container mounts {} at {}, which the contract does not specify",
                         quote(volume),
@@ -311,10 +317,10 @@ impl Comparison<'_> {
             }
         }
         if !volumes.is_empty() {
-            self.wrong(format!("these mounts are missing: {}", quote_all(volumes)), findings);
+            self.report_wrong(format!("these mounts are missing: {}", quote_all(volumes)), findings);
         }
         if self.container.is_privileged() && !self.sidecar.is_privileged {
-            self.wrong("the container is privileged, but does not need to be", findings);
+            self.report_wrong("the container is privileged, but does not need to be", findings);
         }
     }
 }

@@ -4,14 +4,14 @@ use std::path::Path;
 
 use super::policy;
 use crate::{
-    container_policy::{ContainerEntry, ContainerPolicy, Expressions, Mount, Rule},
+    container_policy::{ContainerEntry, ContainerPolicy, Mount, RegexCache, Rule},
     finding::{Findings, quote, quote_all},
-    template::{Container, Group, digest, is_expression, unescape},
+    template::{Container, ContainerGroup, digest, is_expression, unescape},
 };
 
 /// Environment variables that can make a program load other code or trust other parties. No image needs a policy to
 /// allow them.
-const HARMFUL: [&str; 18] = [
+const DANGEROUS_VARIABLES: [&str; 18] = [
     "BASH_ENV",
     "CORECLR_ENABLE_PROFILING",
     "CORECLR_PROFILER",
@@ -33,7 +33,7 @@ const HARMFUL: [&str; 18] = [
 ];
 
 /// Environment variables that nearly all images set.
-const USUAL: [&str; 2] = [
+const COMMON_VARIABLES: [&str; 2] = [
     "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     "TERM=xterm",
 ];
@@ -43,9 +43,14 @@ const USUAL: [&str; 2] = [
 ///
 /// `is_generated` means that the whole policy is known to have been generated from the release, so its layers are
 /// known.
-pub(super) fn judge(group: &Group<'_>, policy: &ContainerPolicy, is_generated: bool, findings: &mut Findings) {
-    let doubts = findings.doubts();
-    let expressions = Expressions::default();
+pub(super) fn check_entries(
+    group: &ContainerGroup<'_>,
+    policy: &ContainerPolicy,
+    is_generated: bool,
+    findings: &mut Findings,
+) {
+    let doubts = findings.problem_count();
+    let expressions = RegexCache::default();
     let mut images = Vec::new();
     let mut entries: Vec<&ContainerEntry> = policy.entries.iter().collect();
     let mut without = Vec::new();
@@ -72,13 +77,13 @@ pub(super) fn judge(group: &Group<'_>, policy: &ContainerPolicy, is_generated: b
         }
     }
     for (container, entry) in &pairs {
-        Pair {
+        ContainerWithEntry {
             container,
             entry,
             place: container.place(),
             expressions: &expressions,
         }
-        .judge(&mut images, findings);
+        .check(&mut images, findings);
     }
     for entry in entries {
         let command = entry
@@ -98,7 +103,7 @@ pub(super) fn judge(group: &Group<'_>, policy: &ContainerPolicy, is_generated: b
             ),
         );
     }
-    if findings.doubts() == doubts {
+    if findings.problem_count() == doubts {
         findings.fits(
             "container policy",
             format!(
@@ -130,21 +135,21 @@ pub(super) fn judge(group: &Group<'_>, policy: &ContainerPolicy, is_generated: b
 }
 
 /// A template container paired with its container policy entry.
-struct Pair<'a> {
+struct ContainerWithEntry<'a> {
     container: &'a Container<'a>,
     entry: &'a ContainerEntry,
     place: String,
-    expressions: &'a Expressions,
+    expressions: &'a RegexCache,
 }
 
-impl Pair<'_> {
-    fn wrong(&self, text: impl Into<String>, findings: &mut Findings) {
+impl ContainerWithEntry<'_> {
+    fn report_wrong(&self, text: impl Into<String>, findings: &mut Findings) {
         findings.wrong(self.place.clone(), text);
     }
 
     /// Checks the container against its policy entry. Settings that can only be verified against the image are appended
     /// to `images`.
-    fn judge(&self, images: &mut Vec<String>, findings: &mut Findings) {
+    fn check(&self, images: &mut Vec<String>, findings: &mut Findings) {
         let container = self.container;
         let entry = self.entry;
         let command = container.command();
@@ -161,7 +166,7 @@ impl Pair<'_> {
             let word = allowed
                 .get(same)
                 .map_or_else(|| "fewer arguments".into(), |word| quote(word));
-            self.wrong(
+            self.report_wrong(
                 format!("the container policy allows a different command, with {word}"),
                 findings,
             );
@@ -169,7 +174,7 @@ impl Pair<'_> {
         if let (Some(deployed), Some(measured)) = (digest(container.image()), digest(&entry.id))
             && deployed != measured
         {
-            self.wrong(
+            self.report_wrong(
                 format!("the container policy lists the layers of a different image, sha256:{measured}"),
                 findings,
             );
@@ -181,7 +186,7 @@ impl Pair<'_> {
             .iter()
             .any(|mount| Path::new(directory).starts_with(&mount.destination))
         {
-            self.wrong(
+            self.report_wrong(
                 format!(
                     "the container policy sets the working directory to {}, which is not part of the image",
                     quote(directory)
@@ -204,15 +209,15 @@ impl Pair<'_> {
                     .join(" ")
             ));
         }
-        self.judge_variables(findings);
-        self.judge_rules(images, findings);
-        self.judge_mounts(findings);
-        self.judge_privileges(findings);
+        self.check_variables(findings);
+        self.check_env_rules(images, findings);
+        self.check_mounts(findings);
+        self.check_privileges(findings);
     }
 
     /// Checks that the policy allows each of the container's variables. The guest drops variables that match no rule,
     /// and starts the container without them.
-    fn judge_variables(&self, findings: &mut Findings) {
+    fn check_variables(&self, findings: &mut Findings) {
         for (name, value) in self.container.variables() {
             // A template expression's value is not known until deployment, so use a placeholder.
             let value = if is_expression(value) { "x" } else { unescape(value) };
@@ -226,7 +231,8 @@ impl Pair<'_> {
                 is_unknown |= admitted.is_none();
                 admitted == Some(true)
             };
-            let (free, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|rule| rule.free().is_some());
+            let (free, others): (Vec<_>, Vec<_>) =
+                others.into_iter().partition(|rule| rule.unconstrained_name().is_some());
             if [fixed, free, others].iter().flatten().any(admits) {
                 continue;
             }
@@ -237,7 +243,7 @@ impl Pair<'_> {
                 );
                 continue;
             }
-            self.wrong(
+            self.report_wrong(
                 format!(
                     "the container policy does not allow {}, so it will not be set",
                     quote(&variable)
@@ -248,8 +254,8 @@ impl Pair<'_> {
     }
 
     /// Reports environment rules that allow more than the template sets.
-    fn judge_rules(&self, images: &mut Vec<String>, findings: &mut Findings) {
-        for rule in self.entry.env_rules.iter().filter(|rule| !rule.is_of_azure()) {
+    fn check_env_rules(&self, images: &mut Vec<String>, findings: &mut Findings) {
+        for rule in self.entry.env_rules.iter().filter(|rule| !rule.is_required_by_azure()) {
             if let Some((name, value)) = rule.fixed() {
                 if self.container.variable(name) == Some(value) {
                     continue;
@@ -259,20 +265,20 @@ impl Pair<'_> {
                     .container
                     .variables()
                     .any(|(other, _)| other.eq_ignore_ascii_case(name));
-                if is_other || HARMFUL.contains(&name.to_ascii_uppercase().as_str()) {
-                    self.wrong(
+                if is_other || DANGEROUS_VARIABLES.contains(&name.to_ascii_uppercase().as_str()) {
+                    self.report_wrong(
                         format!(
                             "the container policy also allows {}, which can change what the workload does",
                             quote(&rule.pattern)
                         ),
                         findings,
                     );
-                } else if !USUAL.contains(&rule.pattern.as_str()) {
+                } else if !COMMON_VARIABLES.contains(&rule.pattern.as_str()) {
                     images.push(rule.pattern.clone());
                 }
-            } else if let Some(name) = rule.free() {
-                if !policy::is_usual(name) || self.container.variable(name).is_none() {
-                    self.wrong(
+            } else if let Some(name) = rule.unconstrained_name() {
+                if !policy::is_usually_unconstrained(name) || self.container.variable(name).is_none() {
+                    self.report_wrong(
                         format!(
                             "the container policy lets the operator choose the variable {}",
                             quote(name)
@@ -292,7 +298,7 @@ impl Pair<'_> {
         }
     }
 
-    fn judge_mounts(&self, findings: &mut Findings) {
+    fn check_mounts(&self, findings: &mut Findings) {
         let mut mounts: Vec<_> = self.entry.mounts.iter().collect();
         for (path, _, is_read_only) in self.container.mounts() {
             let access = if is_read_only { "ro" } else { "rw" };
@@ -301,7 +307,7 @@ impl Pair<'_> {
             match mounts.iter().position(fits) {
                 Some(position) => drop(mounts.remove(position)),
                 None => {
-                    self.wrong(
+                    self.report_wrong(
                         format!("the container policy does not allow the mount at {}", quote(path)),
                         findings,
                     );
@@ -309,8 +315,8 @@ impl Pair<'_> {
             }
         }
         for mount in &self.entry.mounts {
-            if !ContainerEntry::is_inner(mount) {
-                self.wrong(
+            if !ContainerEntry::is_internal_mount(mount) {
+                self.report_wrong(
                     format!(
                         "the container policy allows an external mount from {}",
                         quote(&mount.source)
@@ -320,7 +326,7 @@ impl Pair<'_> {
             }
         }
         for mount in mounts.iter().filter(|mount| mount.destination != "/etc/resolv.conf") {
-            self.wrong(
+            self.report_wrong(
                 format!(
                     "the container policy also allows a mount at {}",
                     quote(&mount.destination)
@@ -330,21 +336,21 @@ impl Pair<'_> {
         }
     }
 
-    fn judge_privileges(&self, findings: &mut Findings) {
+    fn check_privileges(&self, findings: &mut Findings) {
         match (self.container.is_privileged(), self.entry.allow_elevated) {
-            (true, false) => self.wrong(
+            (true, false) => self.report_wrong(
                 "the container is privileged, but the container policy does not allow this",
                 findings,
             ),
-            (false, true) => self.wrong(
+            (false, true) => self.report_wrong(
                 "the container policy allows privileged mode, although the template does not request it",
                 findings,
             ),
             _ => {}
         }
-        let more = self.entry.more_capabilities();
+        let more = self.entry.extra_capabilities();
         if !self.entry.allow_elevated && !more.is_empty() {
-            self.wrong(
+            self.report_wrong(
                 format!(
                     "the container policy grants additional capabilities: {}",
                     quote_all(more)

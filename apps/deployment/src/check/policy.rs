@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use crate::{
     container_policy::{ContainerEntry, ContainerPolicy, INFRASTRUCTURE_VERSION, allows_all, is_policy},
-    finding::{Finding, Findings, quote, quote_all},
-    template::Group,
+    finding::{DeploymentFinding, Findings, quote, quote_all},
+    template::ContainerGroup,
     text::from_base64,
 };
 
@@ -15,7 +15,7 @@ const PLACE: &str = "container policy";
 
 /// Extracts a container group's policy. Any other value in the `ccePolicy` field is reported, because a placeholder
 /// says nothing about which programs will run.
-pub(super) fn of_group(group: &Group<'_>, template: &Value, findings: &mut Findings) -> Vec<String> {
+pub(super) fn extract_from_group(group: &ContainerGroup<'_>, template: &Value, findings: &mut Findings) -> Vec<String> {
     let value = match group.policies().as_slice() {
         [] => return Vec::new(),
         [value] => value.trim(),
@@ -83,11 +83,11 @@ fn collect(value: &Value, found: &mut Vec<String>) {
 
 /// Checks a container policy's top-level rules. Returns the parsed policy if its entries can be compared with the
 /// template's containers.
-pub(super) fn judge(text: &str, findings: &mut Findings) -> Option<ContainerPolicy> {
+pub(super) fn check_policy(text: &str, findings: &mut Findings) -> Option<ContainerPolicy> {
     let policy = match ContainerPolicy::read(text) {
         Ok(policy) => policy,
         Err(_) if allows_all(text) => {
-            add_open(findings);
+            report_allow_all(findings);
             return None;
         }
         Err(why) => {
@@ -96,10 +96,10 @@ pub(super) fn judge(text: &str, findings: &mut Findings) -> Option<ContainerPoli
         }
     };
     if policy.always.iter().any(|decision| decision == "create_container") {
-        add_open(findings);
+        report_allow_all(findings);
         return None;
     }
-    let doubts = findings.doubts();
+    let doubts = findings.problem_count();
     if !policy.always.is_empty() {
         findings.wrong(
             PLACE,
@@ -136,7 +136,7 @@ pub(super) fn judge(text: &str, findings: &mut Findings) -> Option<ContainerPoli
             ),
         );
     }
-    if findings.doubts() == doubts {
+    if findings.problem_count() == doubts {
         findings.fits(
             PLACE,
             "the policy lists the allowed workloads and does not allow debugging",
@@ -145,7 +145,7 @@ pub(super) fn judge(text: &str, findings: &mut Findings) -> Option<ContainerPoli
     Some(policy)
 }
 
-fn add_open(findings: &mut Findings) {
+fn report_allow_all(findings: &mut Findings) {
     findings.wrong(
         PLACE,
         "the policy allows any workload, so the deployer can run anything and obtain everything that the contract \
@@ -156,7 +156,7 @@ fn add_open(findings: &mut Findings) {
 // Choices left to the operator who deploys the container group.
 
 /// Environment variables that Azure's tools leave unconstrained in generated policies, grouped by what they control.
-const FREE: [(&str, &[&str]); 5] = [
+const UNCONSTRAINED_VARIABLES: [(&str, &[&str]); 5] = [
     (
         "which Azure identities the clean room uses",
         &["IdentitySideCarArgs", "CLIENT_ID", "TENANT_ID"],
@@ -180,14 +180,19 @@ const FREE: [(&str, &[&str]); 5] = [
 ];
 
 /// Returns whether Azure's tools leave this variable's value unconstrained.
-pub(super) fn is_usual(variable: &str) -> bool {
-    FREE.iter().any(|(_, names)| names.contains(&variable))
+pub(super) fn is_usually_unconstrained(variable: &str) -> bool {
+    UNCONSTRAINED_VARIABLES
+        .iter()
+        .any(|(_, names)| names.contains(&variable))
 }
 
-pub(super) fn judge_freedom(group: &Group<'_>, policy: &ContainerPolicy, findings: &mut Findings) {
+pub(super) fn report_operator_choices(group: &ContainerGroup<'_>, policy: &ContainerPolicy, findings: &mut Findings) {
     let rules = || policy.entries.iter().flat_map(|entry| &entry.env_rules);
-    let free: BTreeMap<&str, ()> = rules().filter_map(|rule| rule.free()).map(|name| (name, ())).collect();
-    for (meaning, names) in FREE {
+    let free: BTreeMap<&str, ()> = rules()
+        .filter_map(|rule| rule.unconstrained_name())
+        .map(|name| (name, ()))
+        .collect();
+    for (meaning, names) in UNCONSTRAINED_VARIABLES {
         let names: Vec<&str> = names.iter().copied().filter(|name| free.contains_key(name)).collect();
         if !names.is_empty() {
             findings.open(
@@ -196,7 +201,7 @@ pub(super) fn judge_freedom(group: &Group<'_>, policy: &ContainerPolicy, finding
             );
         }
     }
-    if rules().any(|rule| rule.is_of_azure()) {
+    if rules().any(|rule| rule.is_required_by_azure()) {
         findings.open(
             PLACE,
             "the operator can set the variables that Azure normally sets, such as HOSTNAME and TMP, even if this \
@@ -204,7 +209,7 @@ pub(super) fn judge_freedom(group: &Group<'_>, policy: &ContainerPolicy, finding
              those guests the operator can set any variable whose value contains a string such as HOSTNAME=x",
         );
     }
-    judge_infrastructure(policy, findings);
+    report_infrastructure_versions(policy, findings);
     let first: Vec<&str> = group
         .containers
         .iter()
@@ -227,7 +232,7 @@ pub(super) fn judge_freedom(group: &Group<'_>, policy: &ContainerPolicy, finding
 }
 
 /// Reports which versions of Azure's infrastructure containers can run alongside the workload.
-fn judge_infrastructure(policy: &ContainerPolicy, findings: &mut Findings) {
+fn report_infrastructure_versions(policy: &ContainerPolicy, findings: &mut Findings) {
     for version in &policy.infrastructure {
         let number: Option<u32> = version.split('.').next().and_then(|number| number.parse().ok());
         let older = if number.is_some_and(|number| number >= INFRASTRUCTURE_VERSION) {
@@ -255,19 +260,19 @@ fn judge_infrastructure(policy: &ContainerPolicy, findings: &mut Findings) {
 ///
 /// # Errors
 /// Returns a message that says which policy is missing or cannot be parsed.
-pub fn compare(template: &Value, other: &str) -> Result<Vec<Finding>, String> {
+pub fn compare(template: &Value, other: &str) -> Result<Vec<DeploymentFinding>, String> {
     let document = serde_json::from_str(other).unwrap_or_else(|_| Value::from(other));
     let own = read(template).map_err(|why| format!("invalid template: {why}"))?;
     let other = read(&document)?;
     let mut findings = Findings::default();
     let mut rest: Vec<&ContainerEntry> = other.entries.iter().collect();
     for entry in &own.entries {
-        match rest.iter().position(|other| is_for_same(entry, other)) {
-            Some(position) => Pair {
+        match rest.iter().position(|other| is_same_container(entry, other)) {
+            Some(position) => EntryPair {
                 entry,
                 other: rest.remove(position),
             }
-            .judge(&mut findings),
+            .check_entry(&mut findings),
             None => {
                 findings.wrong(
                     PLACE,
@@ -298,7 +303,7 @@ pub fn compare(template: &Value, other: &str) -> Result<Vec<Finding>, String> {
             ),
         );
     }
-    if findings.doubts() == 0 {
+    if findings.problem_count() == 0 {
         findings.fits(
             PLACE,
             "this policy has the same layers and commands as the other policy, and grants no additional permissions",
@@ -317,7 +322,7 @@ fn read(document: &Value) -> Result<ContainerPolicy, String> {
     }
 }
 
-fn is_for_same(entry: &ContainerEntry, other: &ContainerEntry) -> bool {
+fn is_same_container(entry: &ContainerEntry, other: &ContainerEntry) -> bool {
     if entry.name.is_empty() || other.name.is_empty() {
         entry.layers == other.layers
     } else {
@@ -326,13 +331,13 @@ fn is_for_same(entry: &ContainerEntry, other: &ContainerEntry) -> bool {
 }
 
 /// The two policies' entries for the same container.
-struct Pair<'a> {
+struct EntryPair<'a> {
     entry: &'a ContainerEntry,
     other: &'a ContainerEntry,
 }
 
-impl Pair<'_> {
-    fn judge(&self, findings: &mut Findings) {
+impl EntryPair<'_> {
+    fn check_entry(&self, findings: &mut Findings) {
         let Self { entry, other } = *self;
         let place = format!("{PLACE}, container {}", quote(&entry.name));
         for (what, is_same) in [
@@ -346,7 +351,7 @@ impl Pair<'_> {
                 findings.wrong(place.clone(), format!("the {what} differs from the other policy"));
             }
         }
-        for (what, more) in self.more() {
+        for (what, more) in self.extra_permissions() {
             if !more.is_empty() {
                 findings.wrong(
                     place.clone(),
@@ -370,7 +375,7 @@ impl Pair<'_> {
     }
 
     /// Lists, by category, the permissions that `entry` grants and `other` does not.
-    fn more(&self) -> [(&'static str, BTreeSet<&str>); 5] {
+    fn extra_permissions(&self) -> [(&'static str, BTreeSet<&str>); 5] {
         let difference = |all: fn(&ContainerEntry) -> BTreeSet<&str>| &all(self.entry) - &all(self.other);
         [
             (

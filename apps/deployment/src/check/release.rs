@@ -3,22 +3,27 @@
 
 use serde_json::Value;
 
-use super::{CheckInput, differences, judge_ports};
+use super::{CheckInput, check_ports, differences};
 use crate::{
-    composition::Setting,
+    composition::DeploymentSettings,
     container_policy::{ContainerPolicy, is_same},
     finding::{Findings, TEMPLATE_PLACE, quote},
     generate::compose,
-    request::{Generated, Order},
+    request::{GenerateInput, GeneratedDeployment},
     specification::Specification,
-    standalone::{self, Container, Images, References, SIDECAR, containers},
-    template::{Group, digest, image_name, unescape},
+    standalone::{self, CleanRoomSettings, Container, Images, SIDECAR, containers},
+    template::{ContainerGroup, digest, image_name, unescape},
     text::from_base64,
 };
 
 /// Regenerates the deployment from the release and compares it with the template. The service URL and certificate are
 /// taken from the template and checked elsewhere. Returns whether the container policy matches the generated policy.
-pub(super) fn judge(input: &CheckInput<'_>, group: &Group<'_>, policies: &[String], findings: &mut Findings) -> bool {
+pub(super) fn check_release(
+    input: &CheckInput<'_>,
+    group: &ContainerGroup<'_>,
+    policies: &[String],
+    findings: &mut Findings,
+) -> bool {
     let (Some(release), [policy]) = (input.release, policies) else {
         return false;
     };
@@ -26,7 +31,11 @@ pub(super) fn judge(input: &CheckInput<'_>, group: &Group<'_>, policies: &[Strin
     let Ok(specification) = Specification::read(input.data) else {
         return false;
     };
-    let generated = match compose(&specification, &Setting::of_group(input.contract, group), release) {
+    let generated = match compose(
+        &specification,
+        &DeploymentSettings::from_group(input.contract, group),
+        release,
+    ) {
         Ok(generated) => generated,
         Err(why) => {
             findings.unknown(
@@ -37,7 +46,7 @@ pub(super) fn judge(input: &CheckInput<'_>, group: &Group<'_>, policies: &[Strin
         }
     };
     let source = format!("release {} (list SHA-256 {})", release.version, release.digest);
-    let is_same = judge_policy(&generated.container_policy, policy, &source, findings);
+    let is_same = compare_with_generated_policy(&generated.container_policy, policy, &source, findings);
     let different = differences(TEMPLATE_PLACE, &comparable(&generated), &without_policy(input.template));
     if different.is_empty() {
         findings.fits(
@@ -45,15 +54,20 @@ pub(super) fn judge(input: &CheckInput<'_>, group: &Group<'_>, policies: &[Strin
             format!("the template matches the one generated for this contract from {source}"),
         );
     }
-    add(TEMPLATE_PLACE, different, findings);
+    report_differences(TEMPLATE_PLACE, different, findings);
     is_same
 }
 
 /// Compares a container policy with the generated policy and returns whether they are equivalent. `source` describes
 /// what the policy was generated from, for use in messages.
-pub(super) fn judge_policy(generated: &str, found: &str, source: &str, findings: &mut Findings) -> bool {
+pub(super) fn compare_with_generated_policy(
+    generated: &str,
+    found: &str,
+    source: &str,
+    findings: &mut Findings,
+) -> bool {
     let place = "container policy";
-    if let Some(same) = sameness(generated, found) {
+    if let Some(same) = describe_match(generated, found) {
         findings.fits(
             place,
             format!("the policy matches the one generated for this contract from {source}, {same}"),
@@ -65,21 +79,21 @@ pub(super) fn judge_policy(generated: &str, found: &str, source: &str, findings:
         format!("the policy does not match the one generated for this contract from {source}"),
     );
     if let (Some(wanted), Some(found)) = (entries(generated), entries(found)) {
-        add(place, differences("containers", &wanted, &found), findings);
+        report_differences(place, differences("containers", &wanted, &found), findings);
     }
     false
 }
 
 /// Describes how closely two equivalent policies match, or returns `None` if they are not equivalent. Line breaks are
 /// ignored, because tools append them to a policy and spread its containers over several lines.
-fn sameness(generated: &str, found: &str) -> Option<&'static str> {
+fn describe_match(generated: &str, found: &str) -> Option<&'static str> {
     if generated == found {
         return Some("byte for byte");
     }
     is_same(generated, found).then_some("except for line breaks")
 }
 
-pub(super) fn add(place: &str, different: Vec<String>, findings: &mut Findings) {
+pub(super) fn report_differences(place: &str, different: Vec<String>, findings: &mut Findings) {
     different.into_iter().for_each(|text| findings.wrong(place, text));
 }
 
@@ -89,7 +103,7 @@ pub(super) fn entries(policy: &str) -> Option<Value> {
     serde_json::Deserializer::from_str(list).into_iter().next()?.ok()
 }
 
-fn comparable(generated: &Generated) -> Value {
+fn comparable(generated: &GeneratedDeployment) -> Value {
     without_policy(&serde_json::from_str(&generated.template).unwrap_or_default())
 }
 
@@ -124,8 +138,13 @@ fn unescape_all(value: &Value) -> Value {
 
 // Checks for small clean rooms, which are generated from measured images.
 
-pub(super) fn judge_own(specification: &Specification, contract: &str, group: &Group<'_>, findings: &mut Findings) {
-    let references = References::in_group(group);
+pub(super) fn check_small_clean_room(
+    specification: &Specification,
+    contract: &str,
+    group: &ContainerGroup<'_>,
+    findings: &mut Findings,
+) {
+    let references = CleanRoomSettings::from_group(group);
     let expected = match containers(specification, contract, &references) {
         Ok(expected) => expected,
         Err(why) => {
@@ -135,7 +154,7 @@ pub(super) fn judge_own(specification: &Specification, contract: &str, group: &G
             );
         }
     };
-    let doubts = findings.doubts();
+    let doubts = findings.problem_count();
     for container in &expected {
         let Some(found) = group.container(&container.name) else {
             findings.wrong(
@@ -164,8 +183,8 @@ pub(super) fn judge_own(specification: &Specification, contract: &str, group: &G
         }
     }
     let ports: Vec<Value> = expected.iter().flat_map(Container::ports).collect();
-    judge_ports(group, |open| ports.contains(open), findings);
-    if findings.doubts() == doubts {
+    check_ports(group, |open| ports.contains(open), findings);
+    if findings.problem_count() == doubts {
         findings.fits(
             TEMPLATE_PLACE,
             "the template contains the contract's workloads, the sidecar and the attestation agent",
@@ -189,15 +208,15 @@ pub(super) fn judge_own(specification: &Specification, contract: &str, group: &G
 }
 
 /// Returns the minimum version of Azure's infrastructure containers that a policy allows.
-pub(super) fn infrastructure(policy: &str) -> Option<u32> {
+pub(super) fn min_infrastructure_version(policy: &str) -> Option<u32> {
     ContainerPolicy::read(policy).ok()?.infrastructure.first()?.parse().ok()
 }
 
 /// Regenerates a small clean room from `images` and compares it with the template. The service URL and certificate are
 /// taken from the template and checked elsewhere. Returns whether the container policy matches the generated policy.
-pub(super) fn judge_images(
+pub(super) fn check_generated_from_images(
     input: &CheckInput<'_>,
-    group: &Group<'_>,
+    group: &ContainerGroup<'_>,
     policies: &[String],
     images: &Images<'_>,
     findings: &mut Findings,
@@ -210,7 +229,7 @@ pub(super) fn judge_images(
             .unwrap_or_default()
     };
     let certificate = from_base64(told("serviceCert")).unwrap_or_default();
-    let order = Order {
+    let order = GenerateInput {
         contract: input.contract,
         data: input.data,
         endpoint: told("ccrgovEndpoint"),
@@ -218,7 +237,7 @@ pub(super) fn judge_images(
     };
     // Reuse the policy's minimum version of Azure's infrastructure containers, which is checked elsewhere.
     let images = Images {
-        infrastructure: infrastructure(policy).unwrap_or(images.infrastructure),
+        infrastructure: min_infrastructure_version(policy).unwrap_or(images.infrastructure),
         ..*images
     };
     let generated = match standalone::generate(&order, &images) {
@@ -231,5 +250,5 @@ pub(super) fn judge_images(
             return false;
         }
     };
-    judge_policy(&generated, policy, "your images", findings)
+    compare_with_generated_policy(&generated, policy, "your images", findings)
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::{
-    Order,
+    GenerateInput,
     finding::Level,
     samples,
     synthetic::{self, FULL_CONTRACT, SMALL_CONTRACT},
@@ -43,7 +43,7 @@ impl Proposal {
     /// Generates a deployment from the synthetic release.
     fn from_contract(contract: &str) -> Self {
         let certificate = generate_service_certificate();
-        let order = Order {
+        let order = GenerateInput {
             contract: "trial",
             data: &contract.into(),
             endpoint: "https://cgs.example.com:8080",
@@ -84,11 +84,11 @@ impl Proposal {
         self.claims["x-ms-sevsnpvm-hostdata"] = json!([hex::encode(sha256(self.container_policy.as_bytes()))]);
     }
 
-    fn findings(&self) -> Vec<Finding> {
+    fn findings(&self) -> Vec<DeploymentFinding> {
         self.findings_with(None)
     }
 
-    fn findings_with(&self, release: Option<&Release>) -> Vec<Finding> {
+    fn findings_with(&self, release: Option<&Release>) -> Vec<DeploymentFinding> {
         let mut template = self.template.clone();
         if let Some(policy) = template.pointer_mut("/resources/0/properties/confidentialComputeProperties/ccePolicy") {
             *policy = STANDARD.encode(&self.container_policy).into();
@@ -121,7 +121,7 @@ fn generate_service_certificate() -> Certificate {
     issue::self_signed(&key, "CCF Service", &[], validity).unwrap()
 }
 
-fn count(findings: &[Finding], level: Level) -> usize {
+fn count(findings: &[DeploymentFinding], level: Level) -> usize {
     findings.iter().filter(|finding| finding.level == level).count()
 }
 

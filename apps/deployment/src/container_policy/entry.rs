@@ -127,7 +127,7 @@ impl ContainerEntry {
     }
 
     /// Returns the capabilities that an unprivileged container would not have.
-    pub(crate) fn more_capabilities(&self) -> BTreeSet<&str> {
+    pub(crate) fn extra_capabilities(&self) -> BTreeSet<&str> {
         self.capabilities()
             .into_iter()
             .filter(|name| !USUAL_CAPABILITIES.contains(name))
@@ -135,7 +135,7 @@ impl ContainerEntry {
     }
 
     /// Returns whether a mount's source is entirely inside the guest.
-    pub(crate) fn is_inner(mount: &Mount) -> bool {
+    pub(crate) fn is_internal_mount(mount: &Mount) -> bool {
         let inner = ["sandbox:///tmp/atlas/emptydir/.+", "sandbox:///tmp/atlas/resolvconf/.+"];
         inner.contains(&mount.source.as_str())
     }
@@ -150,7 +150,7 @@ impl Rule {
     }
 
     /// Returns the variable's name if the rule allows it to have any value.
-    pub(crate) fn free(&self) -> Option<&str> {
+    pub(crate) fn unconstrained_name(&self) -> Option<&str> {
         let (name, value) = self
             .without_anchors()
             .split_once('=')
@@ -166,7 +166,7 @@ impl Rule {
     }
 
     /// Returns whether this is one of the rules that Azure needs in every container.
-    pub(crate) fn is_of_azure(&self) -> bool {
+    pub(crate) fn is_required_by_azure(&self) -> bool {
         self.strategy == Strategy::Re2 && AZURE_VARIABLES.contains(&self.pattern.as_str())
     }
 }
@@ -174,9 +174,9 @@ impl Rule {
 /// A cache of a policy's compiled regular expressions. Their number and size are limited, because proposals are
 /// untrusted input.
 #[derive(Debug, Default)]
-pub(crate) struct Expressions(RefCell<BTreeMap<String, Option<Regex>>>);
+pub(crate) struct RegexCache(RefCell<BTreeMap<String, Option<Regex>>>);
 
-impl Expressions {
+impl RegexCache {
     /// Returns whether `rule` allows the `NAME=value` string in every guest version, or `None` if the expression is too
     /// large to evaluate.
     ///
@@ -186,7 +186,7 @@ impl Expressions {
         if rule.strategy == Strategy::String {
             return Some(rule.pattern == variable);
         }
-        if let Some(name) = rule.free() {
+        if let Some(name) = rule.unconstrained_name() {
             let Some(value) = variable.strip_prefix(name).and_then(|rest| rest.strip_prefix('=')) else {
                 return Some(false);
             };
@@ -238,7 +238,7 @@ mod tests {
     fn variable_matches_only_if_old_and_new_guests_allow_it() {
         let admits = |pattern: &str, variable: &str| {
             let rule = json!({"pattern": pattern, "strategy": "re2", "required": false});
-            Expressions::default().admits(&Rule::deserialize(rule).unwrap(), variable)
+            RegexCache::default().admits(&Rule::deserialize(rule).unwrap(), variable)
         };
         for (pattern, variable, is_admitted) in [
             ("T(E)?MP=.+", "TEMP=/x", true),

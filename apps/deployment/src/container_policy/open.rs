@@ -11,7 +11,7 @@ use serde_json::Value;
 const BYTE_ORDER_MARK: char = '\u{feff}';
 /// Rules that let a guest start containers. The first is for Azure guests. The others are for Kata guests, and include
 /// the rules that let the host replace or bypass the policy.
-const DECISIVE: [&str; 4] = [
+const CONTAINER_START_RULES: [&str; 4] = [
     "create_container",
     "CreateContainerRequest",
     "SetPolicyRequest",
@@ -27,7 +27,7 @@ pub fn allows_all(policy: &str) -> bool {
     if policy.starts_with('{') {
         return allows_all_in_json(policy);
     }
-    Module::read(policy).allows_all()
+    RegoModule::read(policy).allows_all()
 }
 
 /// Returns whether `text` is a container policy: either a Rego module, optionally preceded by comments, or the JSON
@@ -131,7 +131,7 @@ fn quoted_length(text: &str) -> usize {
 }
 
 /// A tokenised Rego module, with its rules indexed by name.
-struct Module<'a> {
+struct RegoModule<'a> {
     tokens: Vec<Token<'a>>,
     /// For each rule name, the token position just after the name in each definition.
     rules: BTreeMap<&'a str, Vec<usize>>,
@@ -145,7 +145,7 @@ enum Outcome<'a> {
     Other,
 }
 
-impl<'a> Module<'a> {
+impl<'a> RegoModule<'a> {
     fn read(text: &'a str) -> Self {
         let tokens: Vec<Token<'a>> = Tokens { rest: text }.collect();
         let mut rules: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
@@ -168,7 +168,7 @@ impl<'a> Module<'a> {
 
     /// Returns whether any rule that starts containers is unconditionally allowed, following references to other rules.
     fn allows_all(&self) -> bool {
-        let mut waiting = DECISIVE.to_vec();
+        let mut waiting = CONTAINER_START_RULES.to_vec();
         let mut seen = BTreeSet::new();
         while let Some(name) = waiting.pop() {
             if !seen.insert(name) {

@@ -3,12 +3,12 @@
 use serde_json::{Map, Value, json};
 
 use crate::{
-    composition::{TELEMETRY, ports},
+    composition::{TELEMETRY_PATH, ports},
     finding::quote,
     placeholders::{Values, fill},
     sidecars::SIDECARS,
     specification::{Specification, name_of},
-    template::{Group, digest},
+    template::{ContainerGroup, digest},
 };
 
 /// Name of the sidecar container, which calls the service.
@@ -22,7 +22,7 @@ const MAX_VARIABLE_BYTES: usize = 63;
 
 /// Clean room settings that do not come from the contract.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct References<'a> {
+pub(crate) struct CleanRoomSettings<'a> {
     /// Image references for the sidecar and the attestation agent, which every clean room includes.
     pub(crate) sidecar: &'a str,
     pub(crate) evidence: &'a str,
@@ -32,9 +32,9 @@ pub(crate) struct References<'a> {
     pub(crate) certificate: &'a str,
 }
 
-impl<'a> References<'a> {
+impl<'a> CleanRoomSettings<'a> {
     /// Reads the settings from a template's container group. Missing settings are empty strings.
-    pub(crate) fn in_group(group: &Group<'a>) -> Self {
+    pub(crate) fn from_group(group: &ContainerGroup<'a>) -> Self {
         let image = |name: &str| {
             group
                 .container(name)
@@ -71,7 +71,7 @@ pub(crate) struct Container {
 }
 
 /// Returns whether a container group belongs to a small clean room.
-pub(crate) fn is_own(group: &Group<'_>) -> bool {
+pub(crate) fn is_small_clean_room(group: &ContainerGroup<'_>) -> bool {
     group.containers.iter().any(|container| container.name == SIDECAR)
 }
 
@@ -79,7 +79,7 @@ pub(crate) fn is_own(group: &Group<'_>) -> bool {
 pub(crate) fn containers(
     specification: &Specification,
     contract: &str,
-    references: &References<'_>,
+    references: &CleanRoomSettings<'_>,
 ) -> Result<Vec<Container>, String> {
     check(specification)?;
     let is_reachable = specification
@@ -100,12 +100,12 @@ pub(crate) fn containers(
 }
 
 /// Returns the resource requests for the sidecar and the attestation agent.
-fn small() -> Value {
+fn minimal_resources() -> Value {
     json!({"requests": {"cpu": 0.2, "memoryInGB": 0.5}})
 }
 
 /// Builds the sidecar container, which calls the service.
-pub(crate) fn sidecar(contract: &str, references: &References<'_>) -> Result<Container, String> {
+pub(crate) fn sidecar(contract: &str, references: &CleanRoomSettings<'_>) -> Result<Container, String> {
     let told = [
         ("ccrgovEndpoint", references.endpoint.to_owned()),
         ("ccrgovApiPathPrefix", format!("app/contracts/{contract}")),
@@ -113,10 +113,10 @@ pub(crate) fn sidecar(contract: &str, references: &References<'_>) -> Result<Con
     ];
     Ok(Container {
         name: SIDECAR.into(),
-        image: by_digest("the sidecar image", references.sidecar)?,
+        image: require_digest("the sidecar image", references.sidecar)?,
         command: vec!["cgs".into(), "sidecar".into()],
         variables: told.map(|(name, value)| (name.to_owned(), value)).into(),
-        resources: small(),
+        resources: minimal_resources(),
         is_readable: true,
         ..Container::default()
     })
@@ -128,17 +128,17 @@ pub(crate) fn evidence(image: &str) -> Result<Container, String> {
         .iter()
         .find(|sidecar| sidecar.name == EVIDENCE)
         .ok_or("the attestation agent is missing")?;
-    let values = Values::from([("telemetryMountPath", TELEMETRY.to_owned())]);
+    let values = Values::from([("telemetryMountPath", TELEMETRY_PATH.to_owned())]);
     let variables = sidecar
         .variables
         .iter()
         .map(|(name, value)| Ok(((*name).to_owned(), fill(value, &values)?)));
     Ok(Container {
         name: EVIDENCE.into(),
-        image: by_digest("the attestation agent image", image)?,
+        image: require_digest("the attestation agent image", image)?,
         command: sidecar.command.iter().map(|word| (*word).to_owned()).collect(),
         variables: variables.collect::<Result<_, String>>()?,
-        resources: small(),
+        resources: minimal_resources(),
         is_privileged: sidecar.is_privileged,
         is_readable: true,
         ..Container::default()
@@ -218,7 +218,7 @@ fn program(application: &Value) -> Result<Container, String> {
     if let Some(name) = variables
         .into_iter()
         .flat_map(Map::keys)
-        .find(|name| !is_variable(name))
+        .find(|name| !is_valid_variable_name(name))
     {
         return refused(&format!(
             "sets the variable {}, but Azure only accepts names of up to 63 letters, digits and underscores that do \
@@ -229,7 +229,7 @@ fn program(application: &Value) -> Result<Container, String> {
     let variable = |(name, value): (&String, &Value)| (name.clone(), value.as_str().unwrap_or_default().to_owned());
     Ok(Container {
         name: name.to_owned(),
-        image: by_digest(&format!("the image for {}", quote(name)), reference(application))?,
+        image: require_digest(&format!("the image for {}", quote(name)), reference(application))?,
         command: texts(application.get("command")),
         variables: variables.into_iter().flat_map(Map::iter).map(variable).collect(),
         ports: ports(application).collect(),
@@ -242,7 +242,7 @@ fn program(application: &Value) -> Result<Container, String> {
 }
 
 /// Returns whether Azure accepts `name` as an environment variable name.
-fn is_variable(name: &str) -> bool {
+fn is_valid_variable_name(name: &str) -> bool {
     let is_part = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
     (1..=MAX_VARIABLE_BYTES).contains(&name.len())
         && name.bytes().all(is_part)
@@ -250,7 +250,7 @@ fn is_variable(name: &str) -> bool {
         && !name.ends_with('_')
 }
 
-pub(crate) fn by_digest(what: &str, reference: &str) -> Result<String, String> {
+pub(crate) fn require_digest(what: &str, reference: &str) -> Result<String, String> {
     match digest(reference) {
         Some(_) => Ok(reference.to_owned()),
         None => Err(format!(

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{Image, containers::Container};
 use crate::{container_policy::USUAL_CAPABILITIES, finding::quote};
 
-const MORE_CAPABILITIES: [&str; 27] = [
+const PRIVILEGED_CAPABILITIES: [&str; 27] = [
     "CAP_AUDIT_CONTROL",
     "CAP_AUDIT_READ",
     "CAP_BLOCK_SUSPEND",
@@ -37,7 +37,7 @@ const MORE_CAPABILITIES: [&str; 27] = [
     "CAP_WAKE_ALARM",
 ];
 /// The signals that can be sent to stop any container: SIGKILL and SIGTERM.
-const SIGNALS: [u8; 2] = [9, 15];
+const DEFAULT_STOP_SIGNALS: [u8; 2] = [9, 15];
 /// Linux signal names in numerical order, starting at 1.
 const SIGNAL_NAMES: [&str; 31] = [
     "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2", "PIPE", "ALRM", "TERM",
@@ -45,7 +45,7 @@ const SIGNAL_NAMES: [&str; 31] = [
     "PWR", "SYS",
 ];
 /// The first and last real-time signal numbers, as container engines number them.
-const REAL_TIME: (u8, u8) = (34, 64);
+const REAL_TIME_SIGNALS: (u8, u8) = (34, 64);
 
 /// Builds a container's policy entry. The entry allows only the environment variables from the template and the image,
 /// so the guest drops any that Azure or the operator adds.
@@ -64,9 +64,9 @@ pub(super) fn entry(container: &Container, image: &Image) -> Result<Value, Strin
     if image.layers.is_empty() {
         return Err(format!("the image {} has no layers", container.image));
     }
-    let mut signals = BTreeSet::from(SIGNALS);
+    let mut signals = BTreeSet::from(DEFAULT_STOP_SIGNALS);
     if !image.stop_signal.is_empty() {
-        let number = signal(&image.stop_signal).ok_or_else(|| {
+        let number = parse_signal(&image.stop_signal).ok_or_else(|| {
             format!(
                 "the image {} specifies an unknown stop signal, {}",
                 container.image,
@@ -105,7 +105,7 @@ pub(super) fn entry(container: &Container, image: &Image) -> Result<Value, Strin
     };
     let mut capabilities = USUAL_CAPABILITIES.to_vec();
     if container.is_privileged {
-        capabilities.extend(MORE_CAPABILITIES);
+        capabilities.extend(PRIVILEGED_CAPABILITIES);
     }
     capabilities.sort_unstable();
     let inheritable = if container.is_privileged {
@@ -141,7 +141,7 @@ pub(super) fn entry(container: &Container, image: &Image) -> Result<Value, Strin
         "user": {
             "group_idnames": [{"pattern": "", "strategy": "any"}],
             "umask": "0022",
-            "user_idname": user(&image.user),
+            "user_idname": user_rule(&image.user),
         },
         "working_dir": directory,
     }))
@@ -153,10 +153,10 @@ fn rule(variable: &str, is_required: bool) -> Value {
 
 /// Parses an image's stop signal in any form that container engines accept, such as `SIGQUIT`, `quit`, `3` or
 /// `SIGRTMIN+3`.
-fn signal(text: &str) -> Option<u8> {
+fn parse_signal(text: &str) -> Option<u8> {
     let name = text.trim().to_ascii_uppercase();
     let name = name.strip_prefix("SIG").unwrap_or(&name);
-    let (first, last) = REAL_TIME;
+    let (first, last) = REAL_TIME_SIGNALS;
     let distance = |text: &str, sign: char| match text {
         "" => Some(0),
         text => text.strip_prefix(sign)?.parse::<u8>().ok(),
@@ -176,7 +176,7 @@ fn signal(text: &str) -> Option<u8> {
 }
 
 /// Converts an image's `USER[:GROUP]` setting to a policy rule that matches the user by name or numeric ID.
-fn user(user: &str) -> Value {
+fn user_rule(user: &str) -> Value {
     let user = user.split(':').next().unwrap_or_default();
     let strategy = match user {
         "" => "any",
@@ -202,10 +202,10 @@ mod tests {
             ("RTMIN", 34),
             ("SIGRTMAX-1", 63),
         ] {
-            assert_eq!(signal(text), Some(number), "{text}");
+            assert_eq!(parse_signal(text), Some(number), "{text}");
         }
         for text in ["", "SIG", "0", "65", "SIGSTOPPED", "RTMIN+40", "RTMAX-40", "RTMIN-1"] {
-            assert_eq!(signal(text), None, "{text}");
+            assert_eq!(parse_signal(text), None, "{text}");
         }
     }
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::{
-    CheckInput, Finding, INFRASTRUCTURE_VERSION, Level, Service, check::check_with, compare,
+    CheckInput, DeploymentFinding, INFRASTRUCTURE_VERSION, Level, Service, check::check_with, compare,
     image_references::references_in,
 };
 
@@ -57,8 +57,8 @@ fn certificate() -> Certificate {
     self_signed(&key, "service", &[], Validity { from: 0, days: 1 }).unwrap()
 }
 
-fn of(data: &Value, certificate: &Certificate) -> Result<Generated, String> {
-    let order = Order {
+fn generate_for_test(data: &Value, certificate: &Certificate) -> Result<GeneratedDeployment, String> {
+    let order = GenerateInput {
         contract: "trial",
         data,
         endpoint: "https://cgs.example.com",
@@ -89,22 +89,26 @@ fn entries(policy: &str) -> Value {
         .unwrap()
 }
 
-fn refusal(change: impl FnOnce(&mut Value)) -> String {
+fn generation_error(change: impl FnOnce(&mut Value)) -> String {
     let mut data = contract();
     change(&mut data);
-    of(&data, &certificate()).unwrap_err()
+    generate_for_test(&data, &certificate()).unwrap_err()
 }
 
-fn judge(template: &Value, generated: &Generated, certificate: &Certificate) -> Vec<Finding> {
-    judge_with(template, generated, certificate, None)
-}
-
-fn judge_with(
+fn check_generated(
     template: &Value,
-    generated: &Generated,
+    generated: &GeneratedDeployment,
+    certificate: &Certificate,
+) -> Vec<DeploymentFinding> {
+    check_generated_with(template, generated, certificate, None)
+}
+
+fn check_generated_with(
+    template: &Value,
+    generated: &GeneratedDeployment,
     certificate: &Certificate,
     images: Option<&Images<'_>>,
-) -> Vec<Finding> {
+) -> Vec<DeploymentFinding> {
     let claims = json!({"x-ms-sevsnpvm-hostdata": [generated.host_data], "x-ms-sevsnpvm-is-debuggable": [false]});
     let input = CheckInput {
         contract: "trial",
@@ -121,7 +125,7 @@ fn judge_with(
     check_with(&input, images, None)
 }
 
-fn wrong(findings: &[Finding]) -> Vec<&str> {
+fn wrong_messages(findings: &[DeploymentFinding]) -> Vec<&str> {
     findings
         .iter()
         .filter(|finding| finding.level == Level::Wrong)
@@ -131,7 +135,7 @@ fn wrong(findings: &[Finding]) -> Vec<&str> {
 
 #[test]
 fn policy_lists_layers_of_each_container() {
-    let generated = of(&contract(), &certificate()).unwrap();
+    let generated = generate_for_test(&contract(), &certificate()).unwrap();
     let entries = entries(&generated.container_policy);
     let names: Vec<_> = entries
         .as_array()
@@ -178,10 +182,10 @@ fn policy_lists_layers_of_each_container() {
 #[test]
 fn generated_clean_room_passes_check() {
     let certificate = certificate();
-    let generated = of(&contract(), &certificate).unwrap();
+    let generated = generate_for_test(&contract(), &certificate).unwrap();
     let template = serde_json::from_str(&generated.template).unwrap();
-    let findings = judge(&template, &generated, &certificate);
-    assert_eq!(wrong(&findings), [""; 0], "{findings:#?}");
+    let findings = check_generated(&template, &generated, &certificate);
+    assert_eq!(wrong_messages(&findings), [""; 0], "{findings:#?}");
     assert!(
         findings
             .iter()
@@ -192,7 +196,7 @@ fn generated_clean_room_passes_check() {
 #[test]
 fn template_changes_are_reported() {
     let certificate = certificate();
-    let generated = of(&contract(), &certificate).unwrap();
+    let generated = generate_for_test(&contract(), &certificate).unwrap();
     for (path, value, part) in [
         ("/containers/0/properties/image", json!(reference("other")), "image is"),
         ("/containers/0/properties/command/0", json!("/other"), "command[0] is"),
@@ -215,9 +219,9 @@ fn template_changes_are_reported() {
     ] {
         let mut template: Value = serde_json::from_str(&generated.template).unwrap();
         *template.pointer_mut(&format!("/resources/0/properties{path}")).unwrap() = value;
-        let findings = judge(&template, &generated, &certificate);
+        let findings = check_generated(&template, &generated, &certificate);
         assert!(
-            wrong(&findings).iter().any(|text| text.contains(part)),
+            wrong_messages(&findings).iter().any(|text| text.contains(part)),
             "{path}: {findings:#?}"
         );
     }
@@ -226,7 +230,7 @@ fn template_changes_are_reported() {
 #[test]
 fn check_verifies_policy_layers_against_images() {
     let certificate = certificate();
-    let generated = of(&contract(), &certificate).unwrap();
+    let generated = generate_for_test(&contract(), &certificate).unwrap();
     let template = serde_json::from_str(&generated.template).unwrap();
     assert_eq!(references_in(&template), Some([reference("cgs"), reference("skr")]));
     let sidecar = image("cgs");
@@ -234,7 +238,7 @@ fn check_verifies_policy_layers_against_images() {
     let mut program = image("train");
     let findings = |program: &Image| {
         let programs = [program.clone()];
-        judge_with(
+        check_generated_with(
             &template,
             &generated,
             &certificate,
@@ -243,13 +247,15 @@ fn check_verifies_policy_layers_against_images() {
     };
     let same = findings(&program);
     assert!(
-        wrong(&same).is_empty() && same.iter().any(|finding| finding.text.contains("byte for byte")),
+        wrong_messages(&same).is_empty() && same.iter().any(|finding| finding.text.contains("byte for byte")),
         "{same:#?}"
     );
     program.layers[1] = "ef".repeat(32);
     let other = findings(&program);
     assert!(
-        wrong(&other).iter().any(|text| text.contains("[0].layers[1] is")),
+        wrong_messages(&other)
+            .iter()
+            .any(|text| text.contains("[0].layers[1] is")),
         "{other:#?}"
     );
 }
@@ -299,7 +305,7 @@ fn contracts_with_unsupported_features_are_rejected() {
         (|data| *data = json!({"purpose": "x"}), "no clean room specification"),
     ];
     for (change, part) in changes {
-        let why = refusal(change);
+        let why = generation_error(change);
         assert!(why.contains(part), "{why:?}, not {part:?}");
     }
 }
@@ -312,7 +318,7 @@ fn policy_allows_image_stop_signal() {
             ..image("train")
         };
         let certificate = certificate().to_pem();
-        let order = Order {
+        let order = GenerateInput {
             contract: "trial",
             data: &contract(),
             endpoint: "https://x",
@@ -346,7 +352,7 @@ fn check_reports_allowed_infrastructure_version() {
             ..images(&sidecar, &evidence, &programs)
         };
         let pem = certificate.to_pem();
-        let order = Order {
+        let order = GenerateInput {
             contract: "trial",
             data: &contract(),
             endpoint: "https://cgs.example.com",
@@ -359,7 +365,7 @@ fn check_reports_allowed_infrastructure_version() {
                 .contains(&format!("\"minimum_svn\": \"{infrastructure}\""))
         );
         let template = serde_json::from_str(&generated.template).unwrap();
-        let findings = judge(&template, &generated, &certificate);
+        let findings = check_generated(&template, &generated, &certificate);
         let said = findings
             .iter()
             .find(|finding| finding.text.contains("Azure-signed"))
@@ -368,7 +374,7 @@ fn check_reports_allowed_infrastructure_version() {
         // Other parties regenerate the clean room with the proposed infrastructure version, regardless of their own
         // default.
         let usual = images(&sidecar, &evidence, &programs);
-        let findings = judge_with(&template, &generated, &certificate, Some(&usual));
+        let findings = check_generated_with(&template, &generated, &certificate, Some(&usual));
         assert!(
             findings.iter().any(|finding| finding.text.contains("byte for byte")),
             "{findings:#?}"
@@ -377,7 +383,7 @@ fn check_reports_allowed_infrastructure_version() {
 }
 
 /// Rewrites a policy as `az confcom` would write it, with Azure's variables and the image's group.
-fn of_azure(policy: &str, change: impl Fn(&mut Value)) -> String {
+fn as_az_confcom_policy(policy: &str, change: impl Fn(&mut Value)) -> String {
     let mut list = entries(policy);
     for entry in list.as_array_mut().unwrap() {
         let rule = json!({"pattern": "HOSTNAME=.+", "required": false, "strategy": "re2"});
@@ -393,10 +399,10 @@ fn of_azure(policy: &str, change: impl Fn(&mut Value)) -> String {
 
 #[test]
 fn compare_reports_differences_from_az_confcom_policy() {
-    let generated = of(&contract(), &certificate()).unwrap();
+    let generated = generate_for_test(&contract(), &certificate()).unwrap();
     let template: Value = serde_json::from_str(&generated.template).unwrap();
     let compared = |change: fn(&mut Value)| {
-        let other = of_azure(&generated.container_policy, change);
+        let other = as_az_confcom_policy(&generated.container_policy, change);
         let findings = compare(&template, &other).unwrap();
         // The other policy can also be line-wrapped base64, or embedded in a template.
         let lines: Vec<String> = to_base64(&other)

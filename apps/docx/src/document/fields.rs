@@ -38,7 +38,7 @@ impl Reader<'_> {
         match attribute(mark, "fldCharType") {
             Some("begin") => {
                 if self.left_out == 0 {
-                    text.extend(chosen(mark));
+                    text.extend(legacy_form_value(mark));
                 }
                 self.left_out += 1;
                 self.fields.push(Field {
@@ -71,7 +71,7 @@ impl Reader<'_> {
     }
 
     /// Appends to the instruction of the current field.
-    pub(super) fn instruct(&mut self, part: Node<'_, '_>) {
+    pub(super) fn append_instruction(&mut self, part: Node<'_, '_>) {
         let field = self.fields.last_mut().filter(|field| !field.has_result);
         if let Some(field) = field.filter(|field| field.instruction.len() < MAX_INSTRUCTION_BYTES) {
             let part = part.text().unwrap_or_default();
@@ -81,7 +81,7 @@ impl Reader<'_> {
 }
 
 /// Returns the value of a legacy form field: the state of a checkbox, or the selected drop-down entry.
-fn chosen(field: Node<'_, '_>) -> Option<String> {
+fn legacy_form_value(field: Node<'_, '_>) -> Option<String> {
     let data = inner(field, "ffData")?;
     if let Some(tick) = inner(data, "checkBox") {
         let is_ticked = switch(tick, "checked").or_else(|| switch(tick, "default")) == Some(true);

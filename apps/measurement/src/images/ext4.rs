@@ -48,14 +48,14 @@ impl<const SIZE: usize> Record<SIZE> {
     }
 }
 
-fn low(number: u32) -> u16 {
+fn low_16_bits(number: u32) -> u16 {
     u16::try_from(number & 0xffff).unwrap_or_default()
 }
 
-fn low_half(number: u64) -> u32 {
+fn low_32_bits(number: u64) -> u32 {
     u32::try_from(number & 0xffff_ffff).unwrap_or_default()
 }
 
-fn high_half(number: u64) -> u32 {
-    low_half(number >> 32)
+fn high_32_bits(number: u64) -> u32 {
+    low_32_bits(number >> 32)
 }

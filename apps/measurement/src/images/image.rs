@@ -15,16 +15,16 @@ use crypto::sha256;
 use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 
 use crate::images::{
-    Error, Measured, Result, measure, shown,
-    tar::{Archive, EntryKind, parts_of},
+    Error, LayerMeasurement, Result, measure, quote_name,
+    tar::{Archive, EntryKind, path_components},
 };
-use choice::Choice;
+use choice::ImageCandidate;
 
 /// Maximum number of layers in an image. Container engines have the same limit.
 const MAX_LAYERS: usize = 127;
 
 /// Maximum size of a manifest or image configuration, in bytes. Registries have the same limit.
-const MAX_TEXT_BYTES: u64 = 4 << 20;
+const MAX_JSON_BYTES: u64 = 4 << 20;
 
 /// Maximum number of files in an archive.
 const MAX_FILES: usize = 100_000;
@@ -44,12 +44,12 @@ pub struct Image {
     /// The image's default settings for containers.
     pub config: Config,
     /// Layer measurements, base layer first.
-    pub layers: Vec<Measured>,
+    pub layers: Vec<LayerMeasurement>,
 }
 
 /// The OCI image configuration file.
 #[derive(Deserialize)]
-struct Description {
+struct ImageConfigFile {
     #[serde(default)]
     architecture: String,
     #[serde(default)]
@@ -73,8 +73,8 @@ impl Image {
     /// is an error.
     pub fn read(path: &Path, name: Option<&str>) -> Result<Self> {
         let store = Store::open(path)?;
-        let choice = Choice::of(&store, name)?;
-        let description: Description = parse(&store.text(&choice.config)?, &choice.config)?;
+        let choice = ImageCandidate::select(&store, name)?;
+        let description: ImageConfigFile = parse(&store.read_small_file(&choice.config)?, &choice.config)?;
         let refused = |why: String| Error::image(&choice.config, why);
         if (description.os.as_str(), description.architecture.as_str()) != ("linux", "amd64") {
             let os = description.os;
@@ -112,9 +112,9 @@ impl Image {
     /// # Errors
     /// Returns an [`Error`] if the file contains no images or is corrupt.
     pub fn is_in(path: &Path, name: &str) -> Result<bool> {
-        Ok(Choice::all(&Store::open(path)?)?
+        Ok(ImageCandidate::all(&Store::open(path)?)?
             .iter()
-            .any(|image| image.is_called(name)))
+            .any(|image| image.matches_name(name)))
     }
 
     /// Returns the hex-encoded dm-verity root hash of each layer, base layer first.
@@ -129,7 +129,7 @@ fn parse<T: DeserializeOwned>(text: &[u8], place: &str) -> Result<T> {
 }
 
 /// Measures the layers in parallel on all CPUs.
-fn measure_all(store: &Store, names: &[String], diff_ids: &[String]) -> Result<Vec<Measured>> {
+fn measure_all(store: &Store, names: &[String], diff_ids: &[String]) -> Result<Vec<LayerMeasurement>> {
     let next = AtomicUsize::new(0);
     let work = || {
         let mut done = Vec::new();
@@ -138,7 +138,7 @@ fn measure_all(store: &Store, names: &[String], diff_ids: &[String]) -> Result<V
             let (Some(name), Some(diff_id)) = (names.get(at), diff_ids.get(at)) else {
                 return done;
             };
-            let measured = measure_one(store, name, diff_id).map_err(|source| Error::Layer {
+            let measured = measure_layer(store, name, diff_id).map_err(|source| Error::Layer {
                 number: at + 1,
                 total: names.len(),
                 name: name.clone(),
@@ -152,7 +152,7 @@ fn measure_all(store: &Store, names: &[String], diff_ids: &[String]) -> Result<V
         }
     };
     let workers = thread::available_parallelism().map_or(1, usize::from).min(names.len());
-    let mut layers: Vec<(usize, Result<Measured>)> = thread::scope(|scope| {
+    let mut layers: Vec<(usize, Result<LayerMeasurement>)> = thread::scope(|scope| {
         let workers: Vec<_> = (1..workers).map(|_| scope.spawn(work)).collect();
         let own = work();
         own.into_iter()
@@ -168,7 +168,7 @@ fn measure_all(store: &Store, names: &[String], diff_ids: &[String]) -> Result<V
     }
 }
 
-fn measure_one(store: &Store, name: &str, diff_id: &str) -> Result<Measured> {
+fn measure_layer(store: &Store, name: &str, diff_id: &str) -> Result<LayerMeasurement> {
     let measured = measure(store.open_file(name)?)?;
     let found = format!("sha256:{}", hex::encode(measured.diff_id));
     if found != diff_id {
@@ -186,22 +186,22 @@ fn measure_one(store: &Store, name: &str, diff_id: &str) -> Result<Measured> {
 #[non_exhaustive]
 pub struct Config {
     /// The program to run and its leading arguments.
-    #[serde(deserialize_with = "or_empty")]
+    #[serde(deserialize_with = "null_as_default")]
     pub entrypoint: Vec<String>,
     /// Arguments appended to the entry point, or the whole command if there is no entry point.
-    #[serde(deserialize_with = "or_empty")]
+    #[serde(deserialize_with = "null_as_default")]
     pub cmd: Vec<String>,
     /// Environment variables, as `NAME=value`.
-    #[serde(deserialize_with = "or_empty")]
+    #[serde(deserialize_with = "null_as_default")]
     pub env: Vec<String>,
     /// Working directory. Empty means `/`.
-    #[serde(deserialize_with = "or_empty")]
+    #[serde(deserialize_with = "null_as_default")]
     pub working_dir: String,
     /// User and group, as names or numeric IDs. Empty means root.
-    #[serde(deserialize_with = "or_empty")]
+    #[serde(deserialize_with = "null_as_default")]
     pub user: String,
     /// Signal that stops a container, such as `SIGTERM` or `15`. Empty means the default signal.
-    #[serde(deserialize_with = "or_empty")]
+    #[serde(deserialize_with = "null_as_default")]
     pub stop_signal: String,
 }
 
@@ -214,7 +214,9 @@ impl Config {
 }
 
 /// Deserialises `null` as the type's default value.
-fn or_empty<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(source: D) -> std::result::Result<T, D::Error> {
+fn null_as_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    source: D,
+) -> std::result::Result<T, D::Error> {
     Option::deserialize(source).map(Option::unwrap_or_default)
 }
 
@@ -223,13 +225,13 @@ fn or_empty<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(source: D)
 enum Store {
     Archive {
         path: PathBuf,
-        files: HashMap<Vec<u8>, Place>,
+        files: HashMap<Vec<u8>, FileLocation>,
     },
     Directory(PathBuf),
 }
 
 /// Location of a file's content within an archive.
-enum Place {
+enum FileLocation {
     At {
         offset: u64,
         size: u64,
@@ -262,18 +264,18 @@ impl Store {
         while let Some(entry) = archive.next_entry()? {
             let offset = archive.offset();
             let found = match entry.kind {
-                EntryKind::File => Place::At {
+                EntryKind::File => FileLocation::At {
                     offset,
                     size: entry.size,
                 },
-                EntryKind::HardLink => Place::Link(clean(&entry.target)),
+                EntryKind::HardLink => FileLocation::Link(normalise_path(&entry.target)),
                 EntryKind::SymbolicLink => {
                     let folder = entry.name.rsplitn(2, |byte| *byte == b'/').nth(1).unwrap_or_default();
-                    Place::Link(clean(&[folder, b"/", &entry.target].concat()))
+                    FileLocation::Link(normalise_path(&[folder, b"/", &entry.target].concat()))
                 }
                 _ => continue,
             };
-            files.insert(clean(&entry.name), found);
+            files.insert(normalise_path(&entry.name), found);
             if files.len() > MAX_FILES {
                 return Err(Error::image(
                     place,
@@ -305,14 +307,17 @@ impl Store {
                 };
                 let mut file = File::open(path).map_err(unreadable)?;
                 file.seek(SeekFrom::Start(offset)).map_err(unreadable)?;
-                Ok(Box::new(Exactly {
+                Ok(Box::new(ExactLengthReader {
                     source: file,
                     left: size,
                 }))
             }
             Self::Directory(directory) => {
-                if !name.split('/').all(is_plain) {
-                    return Err(Error::image(shown(name.as_bytes()), "invalid file name for an image"));
+                if !name.split('/').all(is_safe_component) {
+                    return Err(Error::image(
+                        quote_name(name.as_bytes()),
+                        "invalid file name for an image",
+                    ));
                 }
                 let path = directory.join(name);
                 let file = File::open(&path).map_err(Error::read(path.display().to_string()))?;
@@ -322,14 +327,14 @@ impl Store {
     }
 
     /// Reads a small file into memory. If the file is named after a digest, verifies the content against that digest.
-    fn text(&self, name: &str) -> Result<Vec<u8>> {
+    fn read_small_file(&self, name: &str) -> Result<Vec<u8>> {
         let mut text = Vec::new();
-        let read = self.open_file(name)?.take(MAX_TEXT_BYTES + 1).read_to_end(&mut text);
+        let read = self.open_file(name)?.take(MAX_JSON_BYTES + 1).read_to_end(&mut text);
         read.map_err(Error::read(name))?;
-        if text.len() as u64 > MAX_TEXT_BYTES {
+        if text.len() as u64 > MAX_JSON_BYTES {
             return Err(Error::image(
                 name,
-                format!("the file is larger than {} MiB", MAX_TEXT_BYTES >> 20),
+                format!("the file is larger than {} MiB", MAX_JSON_BYTES >> 20),
             ));
         }
         if let Some(digest) = name.strip_prefix("blobs/sha256/")
@@ -341,37 +346,37 @@ impl Store {
     }
 }
 
-fn is_plain(part: &str) -> bool {
+fn is_safe_component(part: &str) -> bool {
     !matches!(part, "" | "." | "..") && !part.contains(['\\', '\0'])
 }
 
-fn find(files: &HashMap<Vec<u8>, Place>, name: &str) -> Result<(u64, u64)> {
+fn find(files: &HashMap<Vec<u8>, FileLocation>, name: &str) -> Result<(u64, u64)> {
     let mut wanted = name.as_bytes();
     for _ in 0..MAX_LINKS {
         match files.get(wanted) {
-            Some(Place::At { offset, size }) => return Ok((*offset, *size)),
-            Some(Place::Link(target)) => wanted = target,
+            Some(FileLocation::At { offset, size }) => return Ok((*offset, *size)),
+            Some(FileLocation::Link(target)) => wanted = target,
             None => break,
         }
     }
     Err(Error::image(
-        shown(name.as_bytes()),
+        quote_name(name.as_bytes()),
         "this image file is missing from the archive",
     ))
 }
 
 /// Normalises a path by resolving its `.` and `..` components.
-fn clean(path: &[u8]) -> Vec<u8> {
-    parts_of(path).join(&b'/')
+fn normalise_path(path: &[u8]) -> Vec<u8> {
+    path_components(path).join(&b'/')
 }
 
 /// Reads a fixed number of bytes from a file, and fails if the file ends early.
-struct Exactly {
+struct ExactLengthReader {
     source: File,
     left: u64,
 }
 
-impl Read for Exactly {
+impl Read for ExactLengthReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let wanted = usize::try_from(self.left).unwrap_or(usize::MAX).min(buffer.len());
         let read = self.source.read(buffer.get_mut(..wanted).unwrap_or_default())?;

@@ -12,12 +12,12 @@ use crate::images::{
     tar::{Archive, Stream},
 };
 
-const GZIP: [u8; 2] = [0x1f, 0x8b];
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// The hashes and size of an image layer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Measured {
+pub struct LayerMeasurement {
     /// Root hash of the layer's dm-verity tree, as listed in Azure container policies.
     pub root_hash: Digest,
     /// SHA-256 hash of the uncompressed archive. The image configuration calls this the `diff_id`.
@@ -31,7 +31,7 @@ pub struct Measured {
 ///
 /// # Errors
 /// Returns an [`Error`] with the name of the entry that cannot be measured.
-pub fn measure(source: impl Read) -> Result<Measured> {
+pub fn measure(source: impl Read) -> Result<LayerMeasurement> {
     let mut source = BufReader::with_capacity(64 << 10, source);
     let unreadable = |source| Error::Read {
         place: "the layer".into(),
@@ -46,16 +46,16 @@ pub fn measure(source: impl Read) -> Result<Measured> {
         });
     }
     if is_zstd(start) {
-        of_archive(ZstdDecoder::new(source))
-    } else if start.starts_with(&GZIP) {
-        of_archive(MultiGzDecoder::new(source))
+        measure_archive(ZstdDecoder::new(source))
+    } else if start.starts_with(&GZIP_MAGIC) {
+        measure_archive(MultiGzDecoder::new(source))
     } else {
-        of_archive(source)
+        measure_archive(source)
     }
 }
 
-fn of_archive(source: impl Read) -> Result<Measured> {
-    let source = Digested {
+fn measure_archive(source: impl Read) -> Result<LayerMeasurement> {
+    let source = HashingReader {
         source,
         digest: Hasher::default(),
         size: 0,
@@ -74,7 +74,7 @@ fn of_archive(source: impl Read) -> Result<Measured> {
     })?;
     let diff_id = source.digest.finish();
     let size = source.size;
-    Ok(Measured {
+    Ok(LayerMeasurement {
         root_hash: system.finish()?,
         diff_id,
         size,
@@ -82,13 +82,13 @@ fn of_archive(source: impl Read) -> Result<Measured> {
 }
 
 /// A reader that hashes and counts the bytes passing through it.
-struct Digested<R> {
+struct HashingReader<R> {
     source: R,
     digest: Hasher,
     size: u64,
 }
 
-impl<R: Read> Read for Digested<R> {
+impl<R: Read> Read for HashingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.source.read(buffer)?;
         self.digest.update(buffer.get(..read).unwrap_or_default());

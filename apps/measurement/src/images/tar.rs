@@ -9,7 +9,7 @@ use std::{
 };
 
 use crate::images::{Error, Result};
-use header::{BLOCK, Block, Flag, id};
+use header::{BLOCK, Block, TypeFlag, id};
 pub(crate) use header::{EntryKind, Time};
 
 /// Maximum size of a GNU long name or PAX extended header, in bytes. Go has the same limit.
@@ -19,7 +19,7 @@ const MAX_EXTENSION_BYTES: u64 = 1 << 20;
 const BUFFER_BYTES: usize = 64 << 10;
 
 /// Prefix of the PAX records that hold extended attributes.
-const ATTRIBUTE: &[u8] = b"SCHILY.xattr.";
+const XATTR_PREFIX: &[u8] = b"SCHILY.xattr.";
 
 /// The metadata of a tar entry.
 #[derive(Debug, Default, Clone)]
@@ -108,19 +108,24 @@ impl<R: Skip> Archive<R> {
 
     /// Returns the next entry, or `None` at the end.
     pub(crate) fn next_entry(&mut self) -> Result<Option<TarEntry>> {
-        let mut records = Records::default();
+        let mut records = PaxRecords::default();
         let mut name = None;
         let mut target = None;
         loop {
-            self.pass()?;
-            let Some(block) = self.header()? else { return Ok(None) };
+            self.skip_content()?;
+            let Some(block) = self.read_header()? else {
+                return Ok(None);
+            };
             let flag = block.flag();
             match flag {
-                Flag::Records => records = Records::parse(&self.extension(&block)?).map_err(|why| self.odd(why))?,
-                Flag::GlobalRecords => {
+                TypeFlag::Records => {
+                    records = PaxRecords::parse(&self.read_extension(&block)?).map_err(|why| self.malformed(why))?
+                }
+                TypeFlag::GlobalRecords => {
                     // A global PAX header does not affect other entries. The reference implementation treats it as an
                     // empty file.
-                    let records = Records::parse(&self.extension(&block)?).map_err(|why| self.odd(why))?;
+                    let records =
+                        PaxRecords::parse(&self.read_extension(&block)?).map_err(|why| self.malformed(why))?;
                     let mut entry = TarEntry {
                         name: block.name().to_vec(),
                         ..TarEntry::default()
@@ -131,10 +136,10 @@ impl<R: Skip> Archive<R> {
                     entry.attributes = records.attributes();
                     return Ok(Some(entry));
                 }
-                Flag::LongName => name = Some(until_zero(self.extension(&block)?)),
-                Flag::LongTarget => target = Some(until_zero(self.extension(&block)?)),
-                Flag::Entry(kind) => {
-                    let mut entry = block.entry().map_err(|why| self.odd(why))?;
+                TypeFlag::LongName => name = Some(truncate_at_nul(self.read_extension(&block)?)),
+                TypeFlag::LongTarget => target = Some(truncate_at_nul(self.read_extension(&block)?)),
+                TypeFlag::Entry(kind) => {
+                    let mut entry = block.entry().map_err(|why| self.malformed(why))?;
                     records
                         .apply(&mut entry)
                         .map_err(|why| Error::entry(&entry.name, why))?;
@@ -148,10 +153,10 @@ impl<R: Skip> Archive<R> {
                     if entry.kind != EntryKind::File {
                         entry.size = 0;
                     }
-                    self.expect(entry.size);
+                    self.begin_content(entry.size);
                     return Ok(Some(entry));
                 }
-                Flag::Unknown(flag) => {
+                TypeFlag::Unknown(flag) => {
                     let why = format!("the entry type {:?} is not supported", char::from(flag));
                     return Err(Error::entry(block.name(), why));
                 }
@@ -160,14 +165,14 @@ impl<R: Skip> Archive<R> {
     }
 
     /// Passes the current entry's content to `each` in chunks.
-    pub(crate) fn content(&mut self, mut each: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
+    pub(crate) fn read_content(&mut self, mut each: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
         let mut buffer = vec![0; BUFFER_BYTES];
         while self.left > 0 {
             let wanted = usize::try_from(self.left).unwrap_or(usize::MAX).min(buffer.len());
             let free = buffer.get_mut(..wanted).unwrap_or_default();
             let read = self.source.read(free).map_err(|why| self.unreadable(why))?;
             if read == 0 {
-                return Err(self.odd("the archive ends partway through an entry".into()));
+                return Err(self.malformed("the archive ends partway through an entry".into()));
             }
             self.offset += read as u64;
             self.left -= read as u64;
@@ -177,29 +182,29 @@ impl<R: Skip> Archive<R> {
     }
 
     /// Reads the body of a GNU long name or PAX extended header.
-    fn extension(&mut self, block: &Block) -> Result<Vec<u8>> {
-        let size = block.size().map_err(|why| self.odd(why))?;
+    fn read_extension(&mut self, block: &Block) -> Result<Vec<u8>> {
+        let size = block.size().map_err(|why| self.malformed(why))?;
         if size > MAX_EXTENSION_BYTES {
-            return Err(self.odd(format!(
+            return Err(self.malformed(format!(
                 "the extended header is {size} bytes long, but the limit is {MAX_EXTENSION_BYTES}"
             )));
         }
-        self.expect(size);
+        self.begin_content(size);
         let mut bytes = Vec::new();
-        self.content(|piece| {
+        self.read_content(|piece| {
             bytes.extend_from_slice(piece);
             Ok(())
         })?;
         Ok(bytes)
     }
 
-    fn expect(&mut self, size: u64) {
+    fn begin_content(&mut self, size: u64) {
         self.left = size;
         self.padding = size.next_multiple_of(BLOCK as u64).saturating_sub(size);
     }
 
     /// Skips the unread content and padding of the current entry.
-    fn pass(&mut self) -> Result<()> {
+    fn skip_content(&mut self) -> Result<()> {
         let rest = self.left.saturating_add(self.padding);
         if rest > 0 {
             self.source.skip(rest).map_err(|why| self.unreadable(why))?;
@@ -211,18 +216,23 @@ impl<R: Skip> Archive<R> {
 
     /// Reads the next header. Returns `None` at the end of the archive, which is marked by two zero blocks or by the
     /// end of the input.
-    fn header(&mut self) -> Result<Option<Block>> {
-        let Some(first) = self.block()? else { return Ok(None) };
+    fn read_header(&mut self) -> Result<Option<Block>> {
+        let Some(first) = self.read_block()? else {
+            return Ok(None);
+        };
         if !first.is_empty() {
-            return first.check().map(|()| Some(first)).map_err(|why| self.odd(why));
+            return first
+                .verify_checksum()
+                .map(|()| Some(first))
+                .map_err(|why| self.malformed(why));
         }
-        match self.block()? {
-            Some(second) if !second.is_empty() => Err(self.odd("unexpected data after an empty block".into())),
+        match self.read_block()? {
+            Some(second) if !second.is_empty() => Err(self.malformed("unexpected data after an empty block".into())),
             _ => Ok(None),
         }
     }
 
-    fn block(&mut self) -> Result<Option<Block>> {
+    fn read_block(&mut self) -> Result<Option<Block>> {
         let mut bytes = [0; BLOCK];
         let mut filled = 0;
         while let Some(free) = bytes.get_mut(filled..).filter(|free| !free.is_empty()) {
@@ -239,11 +249,11 @@ impl<R: Skip> Archive<R> {
                 self.offset += BLOCK as u64;
                 Ok(Some(Block::new(bytes)))
             }
-            _ => Err(self.odd("the archive ends partway through a header".into())),
+            _ => Err(self.malformed("the archive ends partway through a header".into())),
         }
     }
 
-    fn odd(&self, why: String) -> Error {
+    fn malformed(&self, why: String) -> Error {
         Error::Archive {
             offset: self.offset,
             why,
@@ -252,7 +262,7 @@ impl<R: Skip> Archive<R> {
 
     fn unreadable(&self, source: io::Error) -> Error {
         match source.kind() {
-            io::ErrorKind::UnexpectedEof => self.odd("the archive is truncated".into()),
+            io::ErrorKind::UnexpectedEof => self.malformed("the archive is truncated".into()),
             _ => Error::Read {
                 place: format!("the archive at byte {}", self.offset),
                 source,
@@ -261,7 +271,7 @@ impl<R: Skip> Archive<R> {
     }
 }
 
-fn until_zero(mut text: Vec<u8>) -> Vec<u8> {
+fn truncate_at_nul(mut text: Vec<u8>) -> Vec<u8> {
     if let Some(end) = text.iter().position(|byte| *byte == 0) {
         text.truncate(end);
     }
@@ -272,13 +282,13 @@ fn until_zero(mut text: Vec<u8>) -> Vec<u8> {
 
 /// The PAX records of an entry. If a name is repeated, the last record wins.
 #[derive(Default)]
-struct Records(BTreeMap<Vec<u8>, Vec<u8>>);
+struct PaxRecords(BTreeMap<Vec<u8>, Vec<u8>>);
 
-impl Records {
+impl PaxRecords {
     fn parse(mut text: &[u8]) -> std::result::Result<Self, String> {
         let mut records = BTreeMap::new();
         while !text.is_empty() {
-            let (name, value, rest) = record(text).ok_or("invalid PAX record")?;
+            let (name, value, rest) = split_record(text).ok_or("invalid PAX record")?;
             if name.starts_with(b"GNU.sparse.") {
                 return Err("sparse files are not supported".into());
             }
@@ -302,7 +312,7 @@ impl Records {
 
     fn attributes(&self) -> Vec<(Vec<u8>, Vec<u8>)> {
         let attribute =
-            |(name, value): (&Vec<u8>, &Vec<u8>)| Some((name.strip_prefix(ATTRIBUTE)?.to_vec(), value.clone()));
+            |(name, value): (&Vec<u8>, &Vec<u8>)| Some((name.strip_prefix(XATTR_PREFIX)?.to_vec(), value.clone()));
         self.0.iter().filter_map(attribute).collect()
     }
 
@@ -344,7 +354,7 @@ impl Records {
 }
 
 /// Splits a path into its components relative to the root, resolving `.` and `..`.
-pub(crate) fn parts_of(path: &[u8]) -> Vec<&[u8]> {
+pub(crate) fn path_components(path: &[u8]) -> Vec<&[u8]> {
     let mut parts = Vec::new();
     for part in path.split(|byte| *byte == b'/') {
         match part {
@@ -357,7 +367,7 @@ pub(crate) fn parts_of(path: &[u8]) -> Vec<&[u8]> {
 }
 
 /// Parses the first PAX record and returns its name, its value and the remaining input.
-fn record(text: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
+fn split_record(text: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let blank = text.iter().position(|byte| *byte == b' ')?;
     let length: usize = std::str::from_utf8(text.get(..blank)?).ok()?.parse().ok()?;
     let (record, rest) = text.split_at_checked(length)?;

@@ -12,14 +12,14 @@ use ruzstd::decoding::{
 const MAX_WINDOW_BYTES: u64 = 128 << 20;
 
 /// Last three bytes of the magic number of a zstd skippable frame. Only the first byte varies.
-const SKIPPED: [u8; 3] = [0x2a, 0x4d, 0x18];
+const ZSTD_SKIPPABLE_MAGIC: [u8; 3] = [0x2a, 0x4d, 0x18];
 
-const CONTENT: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
 /// Returns whether `start` begins with a zstd magic number.
 pub(super) fn is_zstd(start: &[u8]) -> bool {
-    let is_skipped = matches!(start, [0x50..=0x5f, rest @ ..] if rest.starts_with(&SKIPPED));
-    is_skipped || start.starts_with(&CONTENT)
+    let is_skipped = matches!(start, [0x50..=0x5f, rest @ ..] if rest.starts_with(&ZSTD_SKIPPABLE_MAGIC));
+    is_skipped || start.starts_with(&ZSTD_MAGIC)
 }
 
 /// Decompresses a sequence of zstd frames. Some tools split a layer into many frames, with tables of contents in

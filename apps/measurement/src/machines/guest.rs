@@ -14,7 +14,7 @@ use sev::measurement::{
 use crate::machines::{Error, Result, firmware};
 
 /// Maximum number of vCPUs in a guest.
-const MAX_PROCESSORS: u32 = 1024;
+const MAX_VCPUS: u32 = 1024;
 
 /// Maximum size of a kernel or initrd, in bytes. Both are loaded below 2 GiB in guest memory, and the `sev` crate reads
 /// them entirely into memory.
@@ -86,9 +86,9 @@ impl Guest {
     }
 
     fn check(&self) -> Result<()> {
-        if !(1..=MAX_PROCESSORS).contains(&self.processors) {
+        if !(1..=MAX_VCPUS).contains(&self.processors) {
             return Err(Error::Setting(format!(
-                "the processor count must be between 1 and {MAX_PROCESSORS}, but is {}",
+                "the processor count must be between 1 and {MAX_VCPUS}, but is {}",
                 self.processors
             )));
         }
@@ -102,7 +102,7 @@ impl Guest {
             why,
         })?;
         for file in self.kernel.iter().chain(&self.initrd) {
-            if is_longer(file, MAX_BOOT_BYTES).map_err(|source| unreadable(file, source))? {
+            if exceeds_size(file, MAX_BOOT_BYTES).map_err(|source| unreadable(file, source))? {
                 let file = file.display();
                 return Err(Error::Setting(format!(
                     "{file} is larger than 2 GiB, which is the most that a guest can load"
@@ -130,7 +130,7 @@ fn read_firmware(file: &Path) -> io::Result<Vec<u8>> {
 
 /// Returns whether a file is larger than `most` bytes. Character devices report no size, so they are read to find out.
 /// Pipes are not read, because the consumed bytes would be missing from the measurement.
-fn is_longer(file: &Path, most: u64) -> io::Result<bool> {
+fn exceeds_size(file: &Path, most: u64) -> io::Result<bool> {
     let opened = File::open(file)?;
     let metadata = opened.metadata()?;
     if !metadata.file_type().is_char_device() {
@@ -300,7 +300,7 @@ mod tests {
             ..guest()
         });
         assert!(error.contains("large is larger than 2 GiB"), "{error}");
-        assert!(is_longer(endless, 1 << 20).unwrap() && !is_longer(Path::new("/dev/null"), 0).unwrap());
+        assert!(exceeds_size(endless, 1 << 20).unwrap() && !exceeds_size(Path::new("/dev/null"), 0).unwrap());
     }
 
     proptest! {

@@ -8,11 +8,11 @@ use saphyr_parser::{Event, Parser};
 use crate::machines::{Error, Result};
 
 /// Kata Containers pod annotation that holds the policy inside a compressed, base64-encoded TOML document.
-const KATA: &str = "io.katacontainers.config.hypervisor.cc_init_data";
+const KATA_INIT_DATA_ANNOTATION: &str = "io.katacontainers.config.hypervisor.cc_init_data";
 /// Kata Containers pod annotation that adds parameters to the guest's kernel command line, which is measured.
 const KERNEL_PARAMETERS: &str = "io.katacontainers.config.hypervisor.kernel_params";
 /// Azure virtual node pod annotation that holds a base64-encoded container policy.
-const VIRTUAL_NODE: &str = "microsoft.containerinstance.virtualnode.ccepolicy";
+const VIRTUAL_NODE_ANNOTATION: &str = "microsoft.containerinstance.virtualnode.ccepolicy";
 /// Maximum size of a decompressed policy, in bytes. Kubernetes limits annotations to 256 KiB.
 const MAX_BYTES: u64 = 16 << 20;
 
@@ -52,11 +52,11 @@ impl Pod {
         parameters.dedup();
         policies.dedup();
         let pod = match policies.as_slice() {
-            [(KATA, value)] => of_kata(value)?,
-            [(_, value)] => of_virtual_node(value)?,
+            [(KATA_INIT_DATA_ANNOTATION, value)] => parse_kata_annotation(value)?,
+            [(_, value)] => parse_virtual_node_annotation(value)?,
             [] => {
                 return Err(Error::Pod(format!(
-                    "the pod has neither a {KATA} nor a {VIRTUAL_NODE} annotation"
+                    "the pod has neither a {KATA_INIT_DATA_ANNOTATION} nor a {VIRTUAL_NODE_ANNOTATION} annotation"
                 )));
             }
             _ => {
@@ -104,7 +104,7 @@ impl Pod {
 
 /// Returns the names and values of the policy and kernel parameter annotations in a manifest.
 fn annotations(manifest: &str) -> Result<Vec<(&'static str, String)>> {
-    const KNOWN: [&str; 3] = [KATA, VIRTUAL_NODE, KERNEL_PARAMETERS];
+    const KNOWN: [&str; 3] = [KATA_INIT_DATA_ANNOTATION, VIRTUAL_NODE_ANNOTATION, KERNEL_PARAMETERS];
     let mut found = Vec::new();
     let mut wanted = None;
     let mut parser = Parser::new_from_str(manifest);
@@ -131,11 +131,11 @@ fn decode(name: &str, value: &str) -> Result<Vec<u8>> {
         .map_err(|why| Error::Pod(format!("the annotation {name} is not valid base64: {why}")))
 }
 
-fn of_virtual_node(value: &str) -> Result<Pod> {
-    let policy = decode(VIRTUAL_NODE, value)?;
+fn parse_virtual_node_annotation(value: &str) -> Result<Pod> {
+    let policy = decode(VIRTUAL_NODE_ANNOTATION, value)?;
     let host_data = sha256(&policy);
     let text = String::from_utf8(policy)
-        .map_err(|_| Error::Pod(format!("the annotation {VIRTUAL_NODE} is not valid UTF-8")))?;
+        .map_err(|_| Error::Pod(format!("the annotation {VIRTUAL_NODE_ANNOTATION} is not valid UTF-8")))?;
     Ok(Pod {
         platform: Platform::VirtualNode,
         host_data,
@@ -144,19 +144,19 @@ fn of_virtual_node(value: &str) -> Result<Pod> {
     })
 }
 
-fn of_kata(value: &str) -> Result<Pod> {
-    let odd = |why: &str| Error::Pod(format!("the annotation {KATA} {why}"));
-    let packed = decode(KATA, value)?;
+fn parse_kata_annotation(value: &str) -> Result<Pod> {
+    let odd = |why: &str| Error::Pod(format!("the annotation {KATA_INIT_DATA_ANNOTATION} {why}"));
+    let packed = decode(KATA_INIT_DATA_ANNOTATION, value)?;
     let mut text = String::new();
     let read = GzDecoder::new(&*packed).take(MAX_BYTES + 1).read_to_string(&mut text);
     read.map_err(|why| odd(&format!("could not be decompressed as text: {why}")))?;
     if text.len() as u64 > MAX_BYTES {
         return Err(odd("is larger than 16 MiB"));
     }
-    if setting(&text, "version").as_deref() != Some("0.1.0") {
+    if top_level_string(&text, "version").as_deref() != Some("0.1.0") {
         return Err(odd("does not start with version = \"0.1.0\" and an algorithm"));
     }
-    let digest = match setting(&text, "algorithm").as_deref() {
+    let digest = match top_level_string(&text, "algorithm").as_deref() {
         Some("sha256") => sha256(text.as_bytes()).to_vec(),
         Some("sha384") => Curve::P384.hash(text.as_bytes()),
         Some("sha512") => Curve::P521.hash(text.as_bytes()),
@@ -178,7 +178,7 @@ fn of_kata(value: &str) -> Result<Pod> {
 }
 
 /// Returns the value of a top-level string key in a TOML document, that is, a key before the first table header.
-fn setting(toml: &str, name: &str) -> Option<String> {
+fn top_level_string(toml: &str, name: &str) -> Option<String> {
     let lines = toml
         .lines()
         .map(str::trim)
@@ -218,10 +218,14 @@ mod tests {
     fn kata_host_data_is_digest_of_init_data() {
         let value = annotation(TOML);
         let (start, end) = value.split_at(40);
-        let folded = manifest(KATA, &format!(">-\n      {start}\n      {end}"));
-        let json = format!("{{\"metadata\": {{\"annotations\": {{\"{KATA}\": \"{value}\"}}}}}}");
-        let twice = format!("{}---\n{}", manifest(KATA, &value), manifest(KATA, &value));
-        for text in [manifest(KATA, &value), folded, json, twice] {
+        let folded = manifest(KATA_INIT_DATA_ANNOTATION, &format!(">-\n      {start}\n      {end}"));
+        let json = format!("{{\"metadata\": {{\"annotations\": {{\"{KATA_INIT_DATA_ANNOTATION}\": \"{value}\"}}}}}}");
+        let twice = format!(
+            "{}---\n{}",
+            manifest(KATA_INIT_DATA_ANNOTATION, &value),
+            manifest(KATA_INIT_DATA_ANNOTATION, &value)
+        );
+        for text in [manifest(KATA_INIT_DATA_ANNOTATION, &value), folded, json, twice] {
             let pod = Pod::read(&text).unwrap();
             assert_eq!(
                 (pod.platform, pod.host_data, &*pod.text),
@@ -235,7 +239,7 @@ mod tests {
     fn kernel_parameters_are_read_alongside_policy() {
         let value = annotation("version = \"0.1.0\"\nalgorithm = \"sha256\"\n");
         let parameters = format!("{KERNEL_PARAMETERS}: agent.guest_components_rest_api=all  quiet");
-        let text = manifest(KATA, &format!("{value}\n    {parameters}"));
+        let text = manifest(KATA_INIT_DATA_ANNOTATION, &format!("{value}\n    {parameters}"));
         let pod = Pod::read(&format!("{text}---\n{text}")).unwrap();
         assert_eq!(pod.kernel_parameters, ["agent.guest_components_rest_api=all", "quiet"]);
         assert_eq!(pod.policy(), None, "the guest has that of its image");
@@ -250,7 +254,7 @@ mod tests {
 
     #[test]
     fn virtual_node_host_data_is_digest_of_policy() {
-        let pod = Pod::read(&manifest(VIRTUAL_NODE, &STANDARD.encode("package policy"))).unwrap();
+        let pod = Pod::read(&manifest(VIRTUAL_NODE_ANNOTATION, &STANDARD.encode("package policy"))).unwrap();
         assert_eq!(
             (pod.platform, pod.host_data),
             (Platform::VirtualNode, sha256(b"package policy"))
@@ -261,7 +265,7 @@ mod tests {
     fn longer_digests_are_truncated_to_host_data() {
         for (algorithm, curve) in [("sha384", Curve::P384), ("sha512", Curve::P521)] {
             let text = TOML.replace("sha256", algorithm);
-            let pod = Pod::read(&manifest(KATA, &annotation(&text))).unwrap();
+            let pod = Pod::read(&manifest(KATA_INIT_DATA_ANNOTATION, &annotation(&text))).unwrap();
             assert_eq!(
                 pod.host_data.as_slice(),
                 &curve.hash(text.as_bytes())[..32],
@@ -272,11 +276,14 @@ mod tests {
 
     #[test]
     fn invalid_pods_are_rejected_with_reason() {
-        let kata = |toml: &str| manifest(KATA, &annotation(toml));
+        let kata = |toml: &str| manifest(KATA_INIT_DATA_ANNOTATION, &annotation(toml));
         for (text, part) in [
             (manifest("other", "x"), "the pod has neither"),
-            (manifest(KATA, "'*'"), "not valid base64"),
-            (manifest(KATA, "eHh4eA=="), "could not be decompressed as text"),
+            (manifest(KATA_INIT_DATA_ANNOTATION, "'*'"), "not valid base64"),
+            (
+                manifest(KATA_INIT_DATA_ANNOTATION, "eHh4eA=="),
+                "could not be decompressed as text",
+            ),
             (kata(&TOML.replace("sha256", "md5")), "\"md5\""),
             (kata(&TOML.replace("0.1.0", "9")), "version"),
             (kata("[data]\nversion = \"0.1.0\"\n"), "version"),

@@ -6,17 +6,17 @@ use serde_json::{Map, Value};
 use crate::machines::{Error, Result};
 
 /// Runtime class of the Kata Containers Go runtime on SEV-SNP.
-const GO: &str = "kata-qemu-snp";
+const GO_RUNTIME_CLASS: &str = "kata-qemu-snp";
 /// Suffix of the runtime classes that use the Kata Containers Rust runtime.
-const RUST: &str = "-runtime-rs";
+const RUST_RUNTIME_SUFFIX: &str = "-runtime-rs";
 /// Annotation that sets the number of vCPUs a guest receives in addition to its pod's CPU limits.
-const DEFAULT_PROCESSORS: &str = "io.katacontainers.config.hypervisor.default_vcpus";
+const DEFAULT_VCPUS_ANNOTATION: &str = "io.katacontainers.config.hypervisor.default_vcpus";
 /// Maximum nesting depth of a manifest.
 const MAX_DEPTH: usize = 64;
 
-const ONE: u64 = 1000;
+const MILLICORES_PER_CPU: u64 = 1000;
 /// CPU overhead that Kata's Rust runtime adds to the limits of a confidential guest (`overhead_vcpus`), in millicores.
-const OVERHEAD: u64 = 400;
+const OVERHEAD_MILLICORES: u64 = 400;
 
 /// A pod's spec together with its annotations.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,11 +31,11 @@ impl PodSpec {
     /// # Errors
     /// Returns [`Error::Pod`] if the manifest is not valid YAML.
     pub fn read_all(manifest: &str) -> Result<Vec<Self>> {
-        let mut reader = Reader(Parser::new_from_str(manifest));
+        let mut reader = YamlReader(Parser::new_from_str(manifest));
         let mut found = Vec::new();
         while let Some(event) = reader.next()? {
             if matches!(event, Event::MappingStart(..) | Event::SequenceStart(..)) {
-                collect(&reader.node(&event, 0)?, &mut found);
+                collect_pod_specs(&reader.node(&event, 0)?, &mut found);
             }
         }
         Ok(found)
@@ -46,17 +46,17 @@ impl PodSpec {
     ///
     /// # Errors
     /// Returns [`Error::Pod`] if the number cannot be determined from the spec.
-    pub fn processors(&self) -> Result<u32> {
+    pub fn vcpu_count(&self) -> Result<u32> {
         let class = self.spec.get("runtimeClassName").and_then(Value::as_str);
         let class = class.ok_or_else(|| Error::Pod("the pod has no runtimeClassName".into()))?;
-        let default = match self.annotations.get(DEFAULT_PROCESSORS) {
-            Some(value) => thousandths(value)?,
-            None => ONE,
+        let default = match self.annotations.get(DEFAULT_VCPUS_ANNOTATION) {
+            Some(value) => parse_millicores(value)?,
+            None => MILLICORES_PER_CPU,
         };
-        let limits = self.limit("cpu", thousandths)?;
+        let limits = self.limit("cpu", parse_millicores)?;
         let all = match class {
-            GO => default + limits,
-            _ if !class.ends_with(RUST) => {
+            GO_RUNTIME_CLASS => default + limits,
+            _ if !class.ends_with(RUST_RUNTIME_SUFFIX) => {
                 return Err(Error::Pod(format!(
                     "the number of processors added by the runtime class {class} is unknown"
                 )));
@@ -64,9 +64,10 @@ impl PodSpec {
             // If the pod sets no limits at all, the Rust runtime uses the default vCPU count. Only the presence of a
             // memory limit matters here, not its value.
             _ if limits == 0 && self.limit("memory", |_| Ok(1))? == 0 => default,
-            _ => OVERHEAD + limits,
+            _ => OVERHEAD_MILLICORES + limits,
         };
-        u32::try_from(all.div_ceil(ONE).max(1)).map_err(|_| Error::Pod("the pod's resource limits are too high".into()))
+        u32::try_from(all.div_ceil(MILLICORES_PER_CPU).max(1))
+            .map_err(|_| Error::Pod("the pod's resource limits are too high".into()))
     }
 
     /// Returns whether any container runs `cgs sidecar`, which needs attestation evidence from the guest.
@@ -122,7 +123,7 @@ impl PodSpec {
 }
 
 /// Recursively collects the specs of pods and pod templates.
-fn collect(value: &Value, found: &mut Vec<PodSpec>) {
+fn collect_pod_specs(value: &Value, found: &mut Vec<PodSpec>) {
     let children: Vec<&Value> = match value {
         Value::Object(members) => members.values().collect(),
         Value::Array(items) => items.iter().collect(),
@@ -138,13 +139,13 @@ fn collect(value: &Value, found: &mut Vec<PodSpec>) {
         return;
     }
     for child in children {
-        collect(child, found);
+        collect_pod_specs(child, found);
     }
 }
 
 /// Parses a CPU quantity such as `2`, `1.5` or `200m` into millicores. Fractions of a millicore are rounded up, as in
 /// Kubernetes.
-fn thousandths(value: &Value) -> Result<u64> {
+fn parse_millicores(value: &Value) -> Result<u64> {
     let text = value.as_str().unwrap_or_default();
     let odd = || Error::Pod(format!("{text:?} is not a valid processor count"));
     if let Some(digits) = text.strip_suffix('m') {
@@ -165,15 +166,15 @@ fn thousandths(value: &Value) -> Result<u64> {
     let more = u64::from(rest.bytes().any(|digit| digit != b'0'));
     let part = kept.parse::<u64>().map_err(|_| odd())? + more;
     whole
-        .checked_mul(ONE)
+        .checked_mul(MILLICORES_PER_CPU)
         .and_then(|whole| whole.checked_add(part))
         .ok_or_else(odd)
 }
 
 /// A YAML reader that keeps every scalar as a string, because `"1"` and `1` are the same Kubernetes quantity.
-struct Reader<'a>(Parser<'a, saphyr_parser::StrInput<'a>>);
+struct YamlReader<'a>(Parser<'a, saphyr_parser::StrInput<'a>>);
 
-impl<'a> Reader<'a> {
+impl<'a> YamlReader<'a> {
     fn next(&mut self) -> Result<Option<Event<'a>>> {
         let event = self.0.next_event().transpose();
         let event = event.map_err(|why| Error::Pod(format!("invalid YAML: {why}")))?;
@@ -217,7 +218,7 @@ mod tests {
         let text = format!("kind: Pod\nspec:\n  runtimeClassName: {class}\n{rest}");
         match PodSpec::read_all(&text).unwrap().as_slice() {
             [pod] => pod
-                .processors()
+                .vcpu_count()
                 .map_or_else(|why| why.to_string(), |count| count.to_string()),
             other => panic!("{other:?}"),
         }
@@ -276,7 +277,7 @@ mod tests {
             "metadata": {"annotations": {"io.katacontainers.config.hypervisor.default_vcpus": "2"}},
             "spec": {"runtimeClassName": "kata-qemu-snp", "containers": [{"command": ["cgs", "sidecar"]}]}}}}]}"#;
         let pods = PodSpec::read_all(text).unwrap();
-        assert_eq!((pods.len(), pods[0].processors().unwrap()), (1, 2));
+        assert_eq!((pods.len(), pods[0].vcpu_count().unwrap()), (1, 2));
         assert!(pods[0].has_sidecar());
         let pods = PodSpec::read_all(&text.replace("sidecar", "run")).unwrap();
         assert!(!pods[0].has_sidecar());

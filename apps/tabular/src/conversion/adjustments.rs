@@ -13,16 +13,16 @@ use std::{
 use crate::{description::can_be_choice, repeats::Repeats, tally::PersonHash};
 
 /// Maximum number of people who can fall beyond one end of a range, or share one unlisted value.
-const MOST_PEOPLE: usize = 50;
-const _: () = assert!(MOST_PEOPLE > 2 * crate::MIN_PEOPLE);
+const MAX_PEOPLE_PER_ADJUSTMENT: usize = 50;
+const _: () = assert!(MAX_PEOPLE_PER_ADJUSTMENT > 2 * crate::MIN_PEOPLE);
 /// A column is rejected if unlisted values account for more than this percentage of both its values and its people.
-const MOST_FOLDED_PERCENT: u64 = 75;
+const MAX_FOLDED_PERCENT: u64 = 75;
 /// Maximum number of distinct unlisted values, across all columns, for which people are counted individually. Further
-/// values count only towards [`MOST_FOLDED_PERCENT`].
-const MOST_WORDS: usize = 100_000;
+/// values count only towards [`MAX_FOLDED_PERCENT`].
+const MAX_TRACKED_WORDS: usize = 100_000;
 /// Maximum number of people who are counted exactly when computing the percentage with unlisted values. Above this
 /// number, the percentage is estimated from a sample.
-const MOST_REMEMBERED: usize = 4000;
+const MAX_EXACT_PEOPLE: usize = 4000;
 
 /// The reason why a value was changed during conversion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -36,11 +36,11 @@ pub(super) enum Adjustment {
 }
 
 impl Adjustment {
-    pub(super) fn of_outside(is_below: bool) -> Self {
+    pub(super) fn out_of_range(is_below: bool) -> Self {
         if is_below { Self::Below } else { Self::Above }
     }
 
-    pub(super) fn of_unlisted(word: &str) -> Self {
+    pub(super) fn for_unlisted(word: &str) -> Self {
         if can_be_choice(word) {
             Self::Unlisted(BuildHasherDefault::<DefaultHasher>::default().hash_one(word))
         } else {
@@ -56,7 +56,7 @@ pub(super) struct Adjustments {
     /// Distinct people with an unlisted value, and distinct people with any value.
     folded_people: Repeats,
     word_people: Repeats,
-    /// The people affected by each adjustment, capped at [`MOST_PEOPLE`] + 1.
+    /// The people affected by each adjustment, capped at [`MAX_PEOPLE_PER_ADJUSTMENT`] + 1.
     people: HashMap<Adjustment, Vec<PersonHash>>,
     capacity: usize,
 }
@@ -67,10 +67,10 @@ impl Adjustments {
         Self {
             values: 0,
             folded: 0,
-            folded_people: Repeats::new(MOST_REMEMBERED),
-            word_people: Repeats::new(MOST_REMEMBERED),
+            folded_people: Repeats::new(MAX_EXACT_PEOPLE),
+            word_people: Repeats::new(MAX_EXACT_PEOPLE),
             people: HashMap::new(),
-            capacity: MOST_WORDS / columns.max(1),
+            capacity: MAX_TRACKED_WORDS / columns.max(1),
         }
     }
 
@@ -91,7 +91,7 @@ impl Adjustments {
             return;
         }
         let people = self.people.entry(adjustment).or_default();
-        if people.len() <= MOST_PEOPLE && !people.contains(&person) {
+        if people.len() <= MAX_PEOPLE_PER_ADJUSTMENT && !people.contains(&person) {
             people.push(person);
         }
     }
@@ -99,9 +99,13 @@ impl Adjustments {
     /// Returns whether there are more adjustments than outliers and rare values can explain. `filled` is the number of
     /// non-empty values in the column.
     pub(super) fn are_excessive(&self, filled: u64) -> bool {
-        let is_most = |part: u64, all: u64| part * 100 > all * MOST_FOLDED_PERCENT;
+        let is_most = |part: u64, all: u64| part * 100 > all * MAX_FOLDED_PERCENT;
         (self.values > 0 && self.values == filled)
-            || (is_most(self.folded, filled) && is_most(self.folded_people.different(), self.word_people.different()))
-            || self.people.values().any(|people| people.len() > MOST_PEOPLE)
+            || (is_most(self.folded, filled)
+                && is_most(self.folded_people.distinct_count(), self.word_people.distinct_count()))
+            || self
+                .people
+                .values()
+                .any(|people| people.len() > MAX_PEOPLE_PER_ADJUSTMENT)
     }
 }

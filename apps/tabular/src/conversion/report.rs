@@ -3,11 +3,11 @@
 use std::hash::RandomState;
 
 use super::{
-    MOST_REMEMBERED,
+    MAX_TRACKED_PEOPLE,
     adjustments::{Adjustment, Adjustments},
 };
 use crate::{
-    Column, MIN_PEOPLE, Rows, Table, Warning,
+    Column, MIN_PEOPLE, Rows, Table, TableWarning,
     tally::{PersonHash, RowCounts, Tally},
 };
 
@@ -29,7 +29,7 @@ pub(super) enum Outcome {
     Adjusted(Adjustment),
 }
 
-pub(super) struct Report<'a> {
+pub(super) struct ConversionReport<'a> {
     table: &'a Table,
     /// Per-column counts, in the order of the table's columns.
     columns: Vec<ColumnCounts>,
@@ -44,7 +44,7 @@ struct ColumnCounts {
     choices: Vec<Tally>,
 }
 
-impl<'a> Report<'a> {
+impl<'a> ConversionReport<'a> {
     pub(super) fn new(table: &'a Table) -> Self {
         let counts = |column: &Column| ColumnCounts {
             filled: 0,
@@ -58,7 +58,7 @@ impl<'a> Report<'a> {
         Self {
             table,
             columns: table.columns.values().map(counts).collect(),
-            rows: RowCounts::new(MOST_REMEMBERED),
+            rows: RowCounts::new(MAX_TRACKED_PEOPLE),
             hasher: RandomState::new(),
         }
     }
@@ -92,20 +92,22 @@ impl<'a> Report<'a> {
 
     /// Returns a warning for each column with so many adjustments that the file probably does not match the
     /// description.
-    pub(super) fn excessive_adjustments(&self) -> Vec<Warning> {
+    pub(super) fn excessive_adjustments(&self) -> Vec<TableWarning> {
         let columns = self.table.columns.iter().zip(&self.columns);
         columns
             .filter(|(_, counts)| counts.adjusted.are_excessive(counts.filled))
-            .filter_map(|((name, column), counts)| column.adjustment(column.header(name), counts.adjusted.values))
+            .filter_map(|((name, column), counts)| {
+                column.adjustment_warning(column.header(name), counts.adjusted.values)
+            })
             .collect()
     }
 
-    pub(super) fn warnings(&self, without_person: u64) -> Vec<Warning> {
+    pub(super) fn warnings(&self, without_person: u64) -> Vec<TableWarning> {
         let mut warnings = Vec::new();
         for ((name, column), counts) in self.table.columns.iter().zip(&self.columns) {
             let header = column.header(name);
-            warnings.extend(column.adjustment(header, counts.adjusted.values));
-            warnings.extend(Warning::rounded(header, counts.rounded));
+            warnings.extend(column.adjustment_warning(header, counts.adjusted.values));
+            warnings.extend(TableWarning::rounded(header, counts.rounded));
             let Column::Text { choices, other, .. } = column else {
                 continue;
             };
@@ -116,17 +118,17 @@ impl<'a> Report<'a> {
             let choices: Vec<String> = rare.map(|(choice, _)| choice.clone()).collect();
             if !choices.is_empty() {
                 let column = header.to_owned();
-                warnings.push(Warning::RareChoices { column, choices });
+                warnings.push(TableWarning::RareChoices { column, choices });
             }
         }
         let most = self.table.row_limit();
         let people = self.rows.people_above(most);
         if people > 0 {
             let is_exact = self.rows.is_exact();
-            warnings.push(Warning::TooManyRows { people, most, is_exact });
+            warnings.push(TableWarning::TooManyRows { people, most, is_exact });
         }
         if without_person > 0 {
-            warnings.push(Warning::WithoutPerson { rows: without_person });
+            warnings.push(TableWarning::WithoutPerson { rows: without_person });
         }
         warnings
     }

@@ -4,26 +4,26 @@ use std::collections::HashMap;
 
 use super::ranges::{Histogram, step};
 use crate::{
-    Column, DateForm, MIN_PEOPLE, NumberForm, PersonKind, Warning,
-    description::{MAX_CHOICES, MAX_INTEGER, OTHER, can_be_choice, other_among},
+    Column, DateForm, MIN_PEOPLE, NumberForm, PersonKind, TableWarning,
+    description::{MAX_CHOICES, MAX_INTEGER, OTHER, can_be_choice, find_other_choice},
     repeats::Repeats,
     tally::{PersonHash, Tally},
-    values::{Reason, WrittenDay, WrittenNumber, check_person, compared, is_missing},
+    values::{Reason, WrittenDay, WrittenNumber, check_person, is_missing, normalise_person_id},
     warning::LeftOut,
 };
 
 /// Maximum number of distinct values, across all columns, that are remembered in order to detect repeats.
-const MOST_REMEMBERED: usize = 1_000_000;
+const MAX_REMEMBERED_VALUES: usize = 1_000_000;
 /// Maximum number of distinct strings for which people are counted, per column and across all columns.
-const MOST_WORDS: usize = 5000;
-const MOST_WORDS_IN_ALL: usize = 200_000;
+const MAX_WORDS_PER_COLUMN: usize = 5000;
+const MAX_WORDS_TOTAL: usize = 200_000;
 /// Strings that mean a missing value in some files, but a country, region or regular choice in others.
 const MAYBE_MISSING: [&str; 2] = ["NA", "None"];
 /// Number of unparseable values that are always tolerated while reading, before enough rows have been seen to judge
 /// their proportion.
-const ODD_AT_FIRST: u64 = 10;
+const INITIAL_ODD_ALLOWANCE: u64 = 10;
 /// Minimum number of digits for numbers to be considered possible IDs. Ages and most amounts are shorter.
-const ID_DIGITS: usize = 4;
+const MIN_ID_DIGITS: usize = 4;
 
 /// Running statistics for the values of one column.
 #[derive(Debug)]
@@ -41,26 +41,26 @@ pub(super) struct ColumnStatistics {
     people: Repeats,
     unlistable_people: Repeats,
     /// Interpretations of the column as dates: with no declared format, day first and month first.
-    days: [Reading; 3],
+    days: [ColumnInterpretation; 3],
     /// Interpretations of the column as numbers: with no declared format, a decimal comma and a decimal point.
-    numbers: [Reading; 3],
+    numbers: [ColumnInterpretation; 3],
     /// For each interpretation in `numbers`, the count of fractional values in rows that identify a person.
     with_decimals: [u64; 3],
     /// Whether any number has leading zeros, which suggests that the column holds IDs.
     has_leading_zeros: bool,
-    /// Interpretations of the column as person identifiers, in the order of [`ADDRESSES`].
-    addresses: [Reading; 2],
+    /// Interpretations of the column as person identifiers, in the order of [`RECOGNISABLE_PERSON_KINDS`].
+    addresses: [ColumnInterpretation; 2],
     maybe_missing: [bool; 2],
     repeats: Repeats,
     has_repeats: bool,
 }
 
 /// The kinds of person identifier that can be recognised by their format.
-const ADDRESSES: [PersonKind; 2] = [PersonKind::Email, PersonKind::EmailSha256];
+const RECOGNISABLE_PERSON_KINDS: [PersonKind; 2] = [PersonKind::Email, PersonKind::EmailSha256];
 
 /// The result of parsing all of a column's values in one particular format.
 #[derive(Debug, Clone, Default)]
-struct Reading {
+struct ColumnInterpretation {
     histogram: Histogram,
     has_values: bool,
     /// Number of values that cannot be parsed in this format.
@@ -69,7 +69,7 @@ struct Reading {
     is_ruled_out: bool,
 }
 
-impl Reading {
+impl ColumnInterpretation {
     /// Adds a value. `filled` is the number of non-empty values so far, including this value. `read` parses the value
     /// and returns its histogram bucket.
     fn add(&mut self, filled: u64, person: Option<PersonHash>, read: impl FnOnce() -> Result<i64, Reason>) {
@@ -86,14 +86,14 @@ impl Reading {
             Err(Reason::DayTwoWays | Reason::NumberTwoWays | Reason::Decimals(_)) => self.is_ruled_out = true,
             Err(_) => {
                 self.odd += 1;
-                self.is_ruled_out = self.odd > ODD_AT_FIRST.max(most_odd(filled));
+                self.is_ruled_out = self.odd > INITIAL_ODD_ALLOWANCE.max(max_odd_values(filled));
             }
         }
     }
 
     /// Returns the number of unparseable values, or `None` if this format does not fit the column.
     fn odd(&self, filled: u64) -> Option<u64> {
-        (self.has_values && !self.is_ruled_out && self.odd <= most_odd(filled)).then_some(self.odd)
+        (self.has_values && !self.is_ruled_out && self.odd <= max_odd_values(filled)).then_some(self.odd)
     }
 
     /// Returns the viable interpretations that have the fewest unparseable values.
@@ -107,13 +107,13 @@ impl Reading {
 impl ColumnStatistics {
     /// Creates empty statistics for a column. The memory limit is divided among the file's `columns`.
     pub(super) fn new(columns: usize) -> Self {
-        let repeats = Repeats::new(MOST_REMEMBERED / columns.max(100));
+        let repeats = Repeats::new(MAX_REMEMBERED_VALUES / columns.max(100));
         Self {
             filled: 0,
             counted: 0,
             shortest: usize::MAX,
             words: Some(HashMap::new()),
-            most_words: MOST_WORDS.min(MOST_WORDS_IN_ALL / columns.max(1)),
+            most_words: MAX_WORDS_PER_COLUMN.min(MAX_WORDS_TOTAL / columns.max(1)),
             people: repeats.clone(),
             unlistable_people: repeats.clone(),
             days: Default::default(),
@@ -142,7 +142,7 @@ impl ColumnStatistics {
         let forms = [None, Some(DateForm::DayFirst), Some(DateForm::MonthFirst)];
         for (reading, form) in self.days.iter_mut().zip(forms) {
             reading.add(self.filled, person, || {
-                Ok(WrittenDay::read(text, form)?.usual()?.year().into())
+                Ok(WrittenDay::read(text, form)?.with_default_century()?.year().into())
             });
         }
         let forms = [None, Some(NumberForm::DecimalComma), Some(NumberForm::DecimalPoint)];
@@ -155,10 +155,10 @@ impl ColumnStatistics {
         }
         self.has_leading_zeros |=
             text.len() > 1 && text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit());
-        for (reading, kind) in self.addresses.iter_mut().zip(ADDRESSES) {
+        for (reading, kind) in self.addresses.iter_mut().zip(RECOGNISABLE_PERSON_KINDS) {
             reading.add(self.filled, None, || check_person(text, kind).map(|()| 0));
         }
-        self.has_repeats = self.has_repeats || self.repeats.add(compared(text));
+        self.has_repeats = self.has_repeats || self.repeats.add(normalise_person_id(text));
         self.count(text, person);
     }
 
@@ -209,7 +209,7 @@ impl ColumnStatistics {
     /// Returns whether the values could be IDs: many distinct strings, or many distinct long numbers.
     pub(super) fn resembles_ids(&self) -> bool {
         let is_id = match self.numbers() {
-            Some((_, written)) => written == Written::Plain && self.shortest >= ID_DIGITS,
+            Some((_, written)) => written == DetectedNumberFormat::Plain && self.shortest >= MIN_ID_DIGITS,
             None => true,
         };
         is_id && self.is_varied() && self.dates().is_none()
@@ -217,12 +217,12 @@ impl ColumnStatistics {
 
     /// Returns whether the column holds many distinct integers, of any length, that are not dates.
     pub(super) fn has_varied_whole_numbers(&self) -> bool {
-        matches!(self.numbers(), Some((_, Written::Plain))) && self.is_varied() && self.dates().is_none()
+        matches!(self.numbers(), Some((_, DetectedNumberFormat::Plain))) && self.is_varied() && self.dates().is_none()
     }
 
     /// Returns the kind of identifier that this column would hold if it were the person column.
     pub(super) fn person_kind(&self) -> PersonKind {
-        let mut kinds = self.addresses.iter().zip(ADDRESSES);
+        let mut kinds = self.addresses.iter().zip(RECOGNISABLE_PERSON_KINDS);
         let found = kinds.find(|(reading, _)| reading.odd(self.filled).is_some());
         found.map_or(PersonKind::Id, |(_, kind)| kind)
     }
@@ -255,7 +255,7 @@ impl ColumnStatistics {
                 most,
                 clamp: true,
                 from,
-                written: written.of(separator),
+                written: written.to_number_form(separator),
             };
             return Ok((column, outside.max().unwrap_or_default()));
         }
@@ -269,13 +269,14 @@ impl ColumnStatistics {
         let mut choices: Vec<String> = common.map(|(word, _)| word.clone()).collect();
         // Reject a column of mostly rare values, since otherwise a column of names would publish its few common names.
         // People are counted as well as rows, because a few people can account for most rows.
-        let is_mostly_rare = kept * 2 < self.counted && self.people_with_rare_words() * 2 > self.people.different();
+        let is_mostly_rare =
+            kept * 2 < self.counted && self.people_with_rare_words() * 2 > self.people.distinct_count();
         if choices.is_empty() || is_mostly_rare {
             return Err(LeftOut::RareWords);
         }
         choices.sort_unstable();
         // Always add the `other` choice, because adding it only when needed would reveal that a rare value exists.
-        let other = other_among(&choices).unwrap_or_else(|| OTHER.to_owned());
+        let other = find_other_choice(&choices).unwrap_or_else(|| OTHER.to_owned());
         if !choices.contains(&other) {
             choices.push(other.clone());
         }
@@ -297,7 +298,7 @@ impl ColumnStatistics {
         {
             people.add(person);
         }
-        people.different()
+        people.distinct_count()
     }
 
     /// Returns the number of values that the proposed `column` description would round.
@@ -314,35 +315,35 @@ impl ColumnStatistics {
     }
 
     /// Returns warnings about values that may be misinterpreted. `header` is the column's header in the file.
-    pub(super) fn doubts(&self, header: &str) -> Vec<Warning> {
+    pub(super) fn doubts(&self, header: &str) -> Vec<TableWarning> {
         let column = || header.to_owned();
-        let (values, ambiguity) = match (Reading::best(&self.days, self.filled), self.numbers()) {
+        let (values, ambiguity) = match (ColumnInterpretation::best(&self.days, self.filled), self.numbers()) {
             ([None, Some(reading), Some(_)], _) => (reading.odd, Some(Reason::DayTwoWays)),
             ([Some(reading), ..] | [_, Some(reading), _] | [.., Some(reading)], _) => (reading.odd, None),
             (_, Some((readings, written))) => (
                 readings.first().map_or(0, |reading| reading.odd),
-                (written == Written::Unclear).then_some(Reason::NumberTwoWays),
+                (written == DetectedNumberFormat::Unclear).then_some(Reason::NumberTwoWays),
             ),
             (_, None) => {
                 let words = self.maybe_missing.into_iter().zip(MAYBE_MISSING);
                 let words = words.filter(|(is_there, _)| *is_there);
                 return words
-                    .map(|(_, word)| Warning::MaybeMissing { column: column(), word })
+                    .map(|(_, word)| TableWarning::MaybeMissing { column: column(), word })
                     .collect();
             }
         };
-        let odd = (values > 0).then(|| Warning::OddValues {
+        let odd = (values > 0).then(|| TableWarning::OddValues {
             column: column(),
             values,
         });
-        let ambiguous = ambiguity.map(|why| Warning::Ambiguous { column: column(), why });
+        let ambiguous = ambiguity.map(|why| TableWarning::Ambiguous { column: column(), why });
         odd.into_iter().chain(ambiguous).collect()
     }
 
     /// Returns the column's interpretation as dates, if any, together with the date format if the description needs
     /// one.
-    fn dates(&self) -> Option<(&Reading, Option<DateForm>)> {
-        match Reading::best(&self.days, self.filled) {
+    fn dates(&self) -> Option<(&ColumnInterpretation, Option<DateForm>)> {
+        match ColumnInterpretation::best(&self.days, self.filled) {
             // If day and month cannot be distinguished, leave the format for the data owner to set. The years are the
             // same either way.
             [Some(reading), ..] | [None, Some(reading), Some(_)] => Some((reading, None)),
@@ -353,13 +354,13 @@ impl ColumnStatistics {
     }
 
     /// Returns the column's viable interpretations as integers, together with their number format.
-    fn numbers(&self) -> Option<(Vec<&Reading>, Written)> {
-        match Reading::best(&self.numbers, self.filled) {
+    fn numbers(&self) -> Option<(Vec<&ColumnInterpretation>, DetectedNumberFormat)> {
+        match ColumnInterpretation::best(&self.numbers, self.filled) {
             _ if self.has_leading_zeros => None,
-            [Some(plain), ..] => Some((vec![plain], Written::Plain)),
-            [None, Some(comma), None] => Some((vec![comma], Written::As(NumberForm::DecimalComma))),
-            [None, None, Some(point)] => Some((vec![point], Written::As(NumberForm::DecimalPoint))),
-            [None, Some(comma), Some(point)] => Some((vec![comma, point], Written::Unclear)),
+            [Some(plain), ..] => Some((vec![plain], DetectedNumberFormat::Plain)),
+            [None, Some(comma), None] => Some((vec![comma], DetectedNumberFormat::As(NumberForm::DecimalComma))),
+            [None, None, Some(point)] => Some((vec![point], DetectedNumberFormat::As(NumberForm::DecimalPoint))),
+            [None, Some(comma), Some(point)] => Some((vec![comma, point], DetectedNumberFormat::Unclear)),
             [None, None, None] => None,
         }
     }
@@ -367,7 +368,7 @@ impl ColumnStatistics {
 
 /// Returns how many unparseable values are tolerated among `filled` values. For example, ten dates and one `unknown`
 /// still count as a date column.
-fn most_odd(filled: u64) -> u64 {
+fn max_odd_values(filled: u64) -> u64 {
     filled / 100 + u64::from(filled > 10)
 }
 
@@ -383,16 +384,16 @@ fn read_number(text: &str, form: Option<NumberForm>) -> Result<WrittenNumber, Re
 
 /// The number format detected in a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Written {
+enum DetectedNumberFormat {
     Plain,
     As(NumberForm),
     Unclear,
 }
 
-impl Written {
+impl DetectedNumberFormat {
     /// Returns the number format to put in the description. An ambiguous format is resolved from the field separator,
     /// because programs use semicolons in locales with a decimal comma.
-    fn of(self, separator: u8) -> Option<NumberForm> {
+    fn to_number_form(self, separator: u8) -> Option<NumberForm> {
         match (self, separator) {
             (Self::As(form), _) => Some(form),
             (Self::Unclear, b';') => Some(NumberForm::DecimalComma),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::vocabulary::names_ids;
+use super::vocabulary::suggests_ids;
 use crate::{
     FileError, NumberForm,
     file::Layout,
@@ -47,20 +47,21 @@ pub(super) fn find(readings: &[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileEr
 /// Rejects a header row that resembles the data rows below it. `names` are the column names that would be derived from
 /// the headers.
 pub(super) fn check(headers: &[String], names: &[String], rows: &[Vec<String>]) -> Result<(), FileError> {
-    let evidence: Vec<Evidence> = headers
+    let evidence: Vec<HeaderFieldKind> = headers
         .iter()
         .enumerate()
         .map(|(at, header)| {
             // Skip copies of the header row, which occur in concatenated files.
             let values = rows.iter().filter(|row| *row != headers).filter_map(|row| row.get(at));
             let values: Vec<&str> = values.map(String::as_str).filter(|value| !is_missing(value)).collect();
-            Evidence::of(header, &values)
+            HeaderFieldKind::classify(header, &values)
         })
         .collect();
-    let count = |kind: Evidence| evidence.iter().filter(|found| **found == kind).count();
-    let is_doubtful = count(Evidence::MaybeValue) > count(Evidence::Name) && !names.iter().any(|name| names_ids(name));
+    let count = |kind: HeaderFieldKind| evidence.iter().filter(|found| **found == kind).count();
+    let is_doubtful = count(HeaderFieldKind::MaybeValue) > count(HeaderFieldKind::Name)
+        && !names.iter().any(|name| suggests_ids(name));
     let has_no_text = headers.iter().all(|header| header.is_empty() || is_number(header));
-    if count(Evidence::Value) > 0 || is_doubtful || has_no_text {
+    if count(HeaderFieldKind::Value) > 0 || is_doubtful || has_no_text {
         return Err(FileError::NoHeader);
     }
     Ok(())
@@ -68,7 +69,7 @@ pub(super) fn check(headers: &[String], names: &[String], rows: &[Vec<String>]) 
 
 /// Whether a field in the first row looks like a column name or a data value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Evidence {
+enum HeaderFieldKind {
     /// An email address, a date, a hash, or an ID with the same format as the values below it.
     Value,
     /// A number, or a word that also occurs in its own column. Such fields, like `2025` and `smoker`, can still be
@@ -79,8 +80,8 @@ enum Evidence {
     Unknown,
 }
 
-impl Evidence {
-    fn of(field: &str, values: &[&str]) -> Self {
+impl HeaderFieldKind {
+    fn classify(field: &str, values: &[&str]) -> Self {
         let mostly = |is: &dyn Fn(&str) -> bool| values.iter().filter(|value| is(value)).count() * 2 > values.len();
         let has_digit = |text: &str| text.contains(|c: char| c.is_ascii_digit());
         if is_missing(field) {

@@ -4,8 +4,8 @@
 use super::{
     columns::ColumnStatistics,
     vocabulary::{
-        has_any_word, mentions_people, names_ids, names_other_subject, names_person_id, names_personal_names,
-        names_quantity,
+        has_any_word, mentions_people, suggests_event_or_staff, suggests_ids, suggests_person_id,
+        suggests_personal_names, suggests_quantity,
     },
 };
 use crate::PersonKind;
@@ -37,10 +37,10 @@ pub(super) fn find(columns: &[NamedColumn<'_>]) -> PersonProposal {
         // A less obvious ID column might only number the rows, while a column with repeated values identifies the
         // people. Propose it only if no such column exists.
         ([only], _) if only.values.is_varied() && !possible.iter().any(|other| other.values.repeats()) => Some(only),
-        ([], [only]) if names_personal_names(only.name) => Some(only),
+        ([], [only]) if suggests_personal_names(only.name) => Some(only),
         _ => None,
     };
-    let proposed = proposed.filter(|column| !names_other_subject(column.name));
+    let proposed = proposed.filter(|column| !suggests_event_or_staff(column.name));
     PersonProposal {
         column: proposed.map(|column| column.at),
         is_guess: proposed.is_some_and(|column| !column.is_unmistakable()),
@@ -51,7 +51,7 @@ pub(super) fn find(columns: &[NamedColumn<'_>]) -> PersonProposal {
 /// Returns whether a column certainly identifies people. Looking like a hash is not enough, because anything can be
 /// hashed.
 pub(super) fn is_unmistakable(name: &str, kind: PersonKind) -> bool {
-    names_person_id(name) || kind == PersonKind::Email
+    suggests_person_id(name) || kind == PersonKind::Email
 }
 
 impl NamedColumn<'_> {
@@ -65,20 +65,21 @@ impl NamedColumn<'_> {
             return true;
         }
         let name = self.name;
-        let is_named = names_ids(name) || names_person_id(name) || has_any_word(name, &["id", "mrn", "nhs", "ssn"]);
+        let is_named =
+            suggests_ids(name) || suggests_person_id(name) || has_any_word(name, &["id", "mrn", "nhs", "ssn"]);
         // Columns named `PAID` or `customer` can be flags. `patient_id` is never a flag, even if the sample contains
         // only two patients.
-        is_named && (!self.values.is_flag() || (mentions_people(name) && names_ids(name)))
+        is_named && (!self.values.is_flag() || (mentions_people(name) && suggests_ids(name)))
     }
 
     /// Returns whether the column could identify people, even though nothing marks it as an ID column.
     fn may_identify(&self) -> bool {
-        self.values.resembles_ids() || has_any_word(self.name, &["name"]) || names_personal_names(self.name)
+        self.values.resembles_ids() || has_any_word(self.name, &["name"]) || suggests_personal_names(self.name)
     }
 
     /// Returns whether the column could hold sequential person numbers. Only the column name distinguishes such numbers
     /// from ages.
     fn may_number_people(&self) -> bool {
-        self.values.has_varied_whole_numbers() && !names_quantity(self.name)
+        self.values.has_varied_whole_numbers() && !suggests_quantity(self.name)
     }
 }

@@ -98,7 +98,7 @@ const QUANTITIES: [&str; 22] = [
 ];
 
 /// Returns whether a column name indicates IDs, as `customerId`, `Kundennr` and `MRN` do.
-pub(super) fn names_ids(name: &str) -> bool {
+pub(super) fn suggests_ids(name: &str) -> bool {
     let lower = name.to_lowercase();
     let is_id = |word: &String| IDS.contains(&word.as_str()) || PERSON_IDS.contains(&word.as_str());
     words(name).last().is_some_and(is_id)
@@ -111,7 +111,7 @@ pub(super) fn names_ids(name: &str) -> bool {
 ///
 /// `patient`, `PatientID` and `nhs_number` match. `patient_episode_id` does not, because any additional word can change
 /// what is being identified.
-pub(super) fn names_person_id(name: &str) -> bool {
+pub(super) fn suggests_person_id(name: &str) -> bool {
     let joined = words(name).concat();
     let joined = joined.strip_prefix("hashed").unwrap_or(&joined);
     let is_id = |word: &str| {
@@ -133,13 +133,13 @@ pub(super) fn mentions_people(name: &str) -> bool {
 }
 
 /// Returns whether a column name refers to an event or to staff.
-pub(super) fn names_other_subject(name: &str) -> bool {
+pub(super) fn suggests_event_or_staff(name: &str) -> bool {
     let is_other = |word: &String| EVENTS.iter().chain(&STAFF).any(|other| word.starts_with(other));
     words(name).iter().any(is_other)
 }
 
 /// Returns whether a column name indicates personal names. For example, `drug_name` does not.
-pub(super) fn names_personal_names(name: &str) -> bool {
+pub(super) fn suggests_personal_names(name: &str) -> bool {
     let stem = stem(name);
     let qualifier = stem.strip_suffix("name").or_else(|| stem.strip_prefix("name"));
     let is_personal = |qualifier: &str| {
@@ -150,14 +150,14 @@ pub(super) fn names_personal_names(name: &str) -> bool {
 }
 
 /// Returns whether a column name indicates personal names or contact details.
-pub(super) fn names_personal_details(name: &str) -> bool {
+pub(super) fn suggests_personal_details(name: &str) -> bool {
     let stem = stem(name);
     let stem = stem.trim_end_matches("line").trim_end_matches("name");
-    names_personal_names(name) || CONTACT_DETAILS.iter().any(|detail| stem.ends_with(detail))
+    suggests_personal_names(name) || CONTACT_DETAILS.iter().any(|detail| stem.ends_with(detail))
 }
 
 /// Returns whether a column name indicates measurements or amounts.
-pub(super) fn names_quantity(name: &str) -> bool {
+pub(super) fn suggests_quantity(name: &str) -> bool {
     has_any_word(name, &QUANTITIES)
 }
 

@@ -7,7 +7,7 @@ use crate::DateForm;
 
 /// Two-digit years from this value upwards are in the 1900s, unless the column's range determines the century (as in
 /// POSIX `strptime`).
-const LAST_CENTURY: i32 = 69;
+const CENTURY_PIVOT: i32 = 69;
 
 /// A date as written in a file, whose year may lack a century.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,7 +22,7 @@ impl WrittenDay {
     /// Parses a date, ignoring any time of day that follows it.
     pub(crate) fn read(text: &str, form: Option<DateForm>) -> Result<Self, Reason> {
         let text = without_time(text);
-        if let Some((year, month, day)) = compact(text) {
+        if let Some((year, month, day)) = split_compact_date(text) {
             return Self::new(year, month, day);
         }
         let separator = text.chars().find(|c| !c.is_ascii_alphanumeric()).ok_or(Reason::NoDay)?;
@@ -71,7 +71,7 @@ impl WrittenDay {
             month,
             day,
         };
-        read.usual().map(|_| read)
+        read.with_default_century().map(|_| read)
     }
 
     fn in_year(self, year: i32) -> Result<Date, Reason> {
@@ -79,10 +79,10 @@ impl WrittenDay {
     }
 
     /// Returns the date, using the default century for a two-digit year.
-    pub(crate) fn usual(self) -> Result<Date, Reason> {
+    pub(crate) fn with_default_century(self) -> Result<Date, Reason> {
         let century = match self.has_century {
             true => 0,
-            false if self.year >= LAST_CENTURY => 1900,
+            false if self.year >= CENTURY_PIVOT => 1900,
             false => 2000,
         };
         self.in_year(century + self.year)
@@ -106,7 +106,7 @@ impl WrittenDay {
 }
 
 /// Splits a compact date such as `20250131` into year, month and day.
-fn compact(text: &str) -> Option<(&str, &str, &str)> {
+fn split_compact_date(text: &str) -> Option<(&str, &str, &str)> {
     let is_compact = text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_digit());
     let (year, rest) = text.split_at_checked(4).filter(|_| is_compact)?;
     let (month, day) = rest.split_at_checked(2)?;
@@ -143,7 +143,7 @@ mod tests {
     fn date_parses_only_if_unambiguous() {
         let read = |text, form| {
             WrittenDay::read(text, form)
-                .and_then(WrittenDay::usual)
+                .and_then(WrittenDay::with_default_century)
                 .map(|day| day.to_string())
         };
         for text in [

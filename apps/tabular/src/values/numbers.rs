@@ -41,7 +41,7 @@ impl WrittenNumber {
             Some(mark) => digits.rsplit_once(mark).ok_or(Reason::NoNumber)?,
             None => (digits, ""),
         };
-        let magnitude = grouped(whole, decimal)?;
+        let magnitude = parse_grouped_integer(whole, decimal)?;
         if whole.is_empty() && fraction.is_empty() {
             return Err(Reason::NoNumber);
         }
@@ -98,7 +98,7 @@ fn decimal_mark(digits: &str, form: Option<NumberForm>) -> Result<Option<char>, 
 }
 
 /// Parses an integer whose digits may be grouped in threes.
-fn grouped(text: &str, decimal: Option<char>) -> Result<i64, Reason> {
+fn parse_grouped_integer(text: &str, decimal: Option<char>) -> Result<i64, Reason> {
     let is_separator = |c: char| {
         matches!(
             c,

@@ -1,7 +1,7 @@
 //! Tests that a description tolerates outliers and rare values, but that a file which does not match it requires the
 //! data owner's confirmation.
 
-use tabular::{FileError, LeftOut, Table, Warning, convert, convert_leaving_out, guess};
+use tabular::{FileError, LeftOut, Table, TableWarning, convert, convert_leaving_out, guess};
 
 use super::{
     disclosure::{file, proposed},
@@ -23,7 +23,7 @@ fn table() -> Table {
     proposed(&claims(100, 0, |_| String::new()))
 }
 
-fn excessive(table: &Table, file: &str) -> Vec<Warning> {
+fn excessive(table: &Table, file: &str) -> Vec<TableWarning> {
     match convert(table, file.as_bytes(), Vec::new()) {
         Ok(_) => Vec::new(),
         Err(FileError::Misfits(misfits)) if misfits.total == 0 => misfits.excessive,
@@ -35,7 +35,7 @@ fn excessive(table: &Table, file: &str) -> Vec<Warning> {
 fn next_years_file_is_rejected_and_dates_are_not_clamped() {
     for people in [5, 1000] {
         let file = claims(people, people, |_| "2026-01-03,900,heart".into());
-        let dropped = [Warning::DatesDropped {
+        let dropped = [TableWarning::DatesDropped {
             column: "day".into(),
             values: 3 * people as u64,
             range: "2025-01-01 to 2025-12-31".into(),
@@ -96,9 +96,9 @@ fn file_is_accepted_under_its_proposed_description() {
         matches!(
             converted.warnings.as_slice(),
             [
-                Warning::DatesDropped { values: 120, .. },
-                Warning::Clamped { values: 120, .. },
-                Warning::Folded { values: 600, .. }
+                TableWarning::DatesDropped { values: 120, .. },
+                TableWarning::Clamped { values: 120, .. },
+                TableWarning::Folded { values: 600, .. }
             ]
         ),
         "{converted:?}"
@@ -126,7 +126,7 @@ fn few_people_with_most_rows_do_not_exclude_column() {
 #[test]
 fn rounded_values_are_counted_by_guess_and_convert() {
     let file = file("patient_id,cost", 100, |row| format!("{row},0.{:02}", row % 25));
-    let rounded = [Warning::Rounded {
+    let rounded = [TableWarning::Rounded {
         column: "cost".into(),
         values: 96,
     }];

@@ -2,9 +2,9 @@
 //! about the resulting loss of detail.
 
 use serde_json::{Value, json};
-use tabular::{FileError, Guess, LeftOut, Table, Warning, convert, guess};
+use tabular::{FileError, Guess, LeftOut, Table, TableWarning, convert, guess};
 
-use super::{converted, described};
+use super::{converted, table_from_json};
 
 pub(super) fn file(header: &str, rows: usize, row: impl Fn(usize) -> String) -> String {
     let lines = (0..rows).map(|number| row(number) + "\n");
@@ -23,7 +23,7 @@ fn column(table: &Table, name: &str) -> Value {
     table.to_document()["table"]["columns"][name].clone()
 }
 
-fn conversion_warnings(table: &Table, file: &str) -> Vec<Warning> {
+fn conversion_warnings(table: &Table, file: &str) -> Vec<TableWarning> {
     convert(table, file.as_bytes(), Vec::new()).unwrap().warnings
 }
 
@@ -42,11 +42,11 @@ fn choice_is_proposed_only_if_twenty_people_share_it() {
     let table = proposed(&file);
     let expected = json!({ "drug": { "type": "text", "choices": ["aspirin", "insulin", "other"], "other": "other" } });
     assert_eq!(table.to_document()["table"]["columns"], expected);
-    let names = Warning::LeftOut {
+    let names = TableWarning::LeftOut {
         column: "name".into(),
         why: LeftOut::PersonalDetails,
     };
-    let folded = Warning::Folded {
+    let folded = TableWarning::Folded {
         column: "drug".into(),
         values: 570,
         other: "other".into(),
@@ -67,7 +67,7 @@ fn rows_without_person_do_not_make_value_common() {
     assert_eq!(column(&table, "ward")["choices"], json!(["heart", "other"]));
     assert_eq!(
         conversion_warnings(&table, &file),
-        [Warning::WithoutPerson { rows: 40 }]
+        [TableWarning::WithoutPerson { rows: 40 }]
     );
 }
 
@@ -88,12 +88,12 @@ fn twenty_outliers_do_not_change_description() {
         json!({ "type": "integer", "least": 0, "most": 1000, "clamp": true })
     );
     let warnings = [
-        Warning::Clamped {
+        TableWarning::Clamped {
             column: "amount".into(),
             values: 200,
             range: "0 to 1000".into(),
         },
-        Warning::DatesDropped {
+        TableWarning::DatesDropped {
             column: "day".into(),
             values: 200,
             range: "2025-01-01 to 2025-12-31".into(),
@@ -185,7 +185,7 @@ fn guessed_person_column_is_first_warning() {
         ("nhs_number", 300, None),
     ] {
         let file = file(&format!("{header},ward"), 300, |row| format!("{},heart", row % people));
-        let expected = is_unique.map(|is_unique| Warning::GuessedPerson {
+        let expected = is_unique.map(|is_unique| TableWarning::GuessedPerson {
             column: header.into(),
             is_unique,
         });
@@ -239,7 +239,7 @@ fn person_column_can_be_chosen_by_name() {
         assert_eq!(column(&table, "drug")["choices"], json!(["common", "other"]));
     }
     let warning = |name| guess(file.as_bytes(), u64::MAX, Some(name)).unwrap().person_warning();
-    let unique = Warning::UniquePerson {
+    let unique = TableWarning::UniquePerson {
         column: "visit_id".into(),
         other: "MRN (local)".into(),
     };
@@ -279,7 +279,7 @@ fn first_data_row_is_not_mistaken_for_header() {
 
 #[test]
 fn conversion_reports_rare_choices_and_excess_rows() {
-    let mut table = described(json!({
+    let mut table = table_from_json(json!({
         "data": "ada/visits", "budget": "privacy", "person": { "column": "id", "kind": "id" }, "rows": "several",
         "columns": { "ward": { "type": "text", "choices": ["heart", "isolation", "unused"] } },
     }));
@@ -288,11 +288,11 @@ fn conversion_reports_rare_choices_and_excess_rows() {
         1001..2001 => "B,heart".into(),
         _ => format!("{row},heart"),
     });
-    let rare = Warning::RareChoices {
+    let rare = TableWarning::RareChoices {
         column: "ward".into(),
         choices: vec!["isolation".into()],
     };
-    let above = |people, most| Warning::TooManyRows {
+    let above = |people, most| TableWarning::TooManyRows {
         people,
         most,
         is_exact: true,

@@ -5,8 +5,8 @@ use std::{io, path::Path};
 use web_ui::csv_field;
 
 use super::{
-    Who,
-    lines::{Lines, entry},
+    UserIdentity,
+    lines::{LineReader, parse_entry},
 };
 
 /// Writes the audit log as CSV (RFC 4180), omitting a final line that is still being written. Performs blocking I/O.
@@ -28,19 +28,19 @@ pub(crate) fn write_csv(path: &Path, mut write: impl FnMut(Vec<u8>) -> io::Resul
         "note",
         "about",
     ];
-    write(row(names.map(str::to_owned)))?;
-    let mut lines = Lines::open(path)?;
+    write(csv_row(names.map(str::to_owned)))?;
+    let mut lines = LineReader::open(path)?;
     while let Some(line) = lines.next()?.and_then(|line| line.strip_suffix(b"\n")) {
-        let entry = entry(line)?;
-        let name = |who: Option<Who>| who.map_or_else(String::new, |who| who.name);
+        let entry = parse_entry(line)?;
+        let name = |who: Option<UserIdentity>| who.map_or_else(String::new, |who| who.name);
         let id = entry.person.as_ref().map_or_else(String::new, |who| who.id.clone());
         let act = entry
             .act
             .map_or_else(String::new, |act| format!("{act:?}").to_lowercase());
-        write(row([
+        write(csv_row([
             entry.number.to_string(),
             entry.time,
-            entry.event.words().to_owned(),
+            entry.event.description().to_owned(),
             name(entry.person),
             id,
             name(entry.asked_by),
@@ -60,7 +60,7 @@ pub(crate) fn write_csv(path: &Path, mut write: impl FnMut(Vec<u8>) -> io::Resul
 /// # Errors
 /// See [`write_csv`].
 pub(crate) fn write_lines(path: &Path, mut write: impl FnMut(Vec<u8>) -> io::Result<()>) -> io::Result<()> {
-    let mut lines = Lines::open(path)?;
+    let mut lines = LineReader::open(path)?;
     // Omit a final line that is still being written.
     while let Some(line) = lines.next()?.filter(|line| line.ends_with(b"\n")) {
         write(line.to_owned())?;
@@ -68,7 +68,7 @@ pub(crate) fn write_lines(path: &Path, mut write: impl FnMut(Vec<u8>) -> io::Res
     Ok(())
 }
 
-fn row<const N: usize>(fields: [String; N]) -> Vec<u8> {
+fn csv_row<const N: usize>(fields: [String; N]) -> Vec<u8> {
     let row = fields.map(|field| csv_field(&field)).join(",") + "\r\n";
     row.into_bytes()
 }

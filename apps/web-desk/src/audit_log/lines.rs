@@ -10,7 +10,7 @@ use std::{
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::Entry;
+use super::AuditEntry;
 
 const MAX_LINE_BYTES: usize = 64 << 10;
 /// Block size for reading the log backwards.
@@ -18,26 +18,26 @@ const BLOCK_BYTES: usize = 64 << 10;
 
 /// One audit log line: an entry and its signature.
 #[derive(Deserialize)]
-pub(super) struct Line<'a> {
+pub(super) struct SignedLine<'a> {
     #[serde(borrow)]
     pub(super) entry: &'a RawValue,
     /// Base64-encoded signature (r ‖ s) over the entry's exact bytes.
     pub(super) signature: String,
 }
 
-fn too_long() -> io::Error {
+fn line_too_long_error() -> io::Error {
     io::Error::other("the audit log contains a line that cgs did not write")
 }
 
 /// Parses the entry from a line without verifying it.
-pub(crate) fn entry(line: &[u8]) -> serde_json::Result<Entry> {
-    let line: Line<'_> = serde_json::from_slice(line)?;
+pub(crate) fn parse_entry(line: &[u8]) -> serde_json::Result<AuditEntry> {
+    let line: SignedLine<'_> = serde_json::from_slice(line)?;
     serde_json::from_str(line.entry.get())
 }
 
 /// Parses a line and checks that its number and hash link it to the previous line.
-pub(super) fn follow(line: &[u8], number: u64, previous: &str) -> Result<Entry, String> {
-    let entry = entry(line).map_err(|why| format!("is not a valid entry: {why}"))?;
+pub(super) fn parse_chained_entry(line: &[u8], number: u64, previous: &str) -> Result<AuditEntry, String> {
+    let entry = parse_entry(line).map_err(|why| format!("is not a valid entry: {why}"))?;
     if entry.previous != previous {
         return Err("does not match the hash of the previous line".into());
     }
@@ -48,12 +48,12 @@ pub(super) fn follow(line: &[u8], number: u64, previous: &str) -> Result<Entry, 
 }
 
 /// Reads audit log lines from first to last, including their newlines.
-pub(crate) struct Lines {
+pub(crate) struct LineReader {
     file: BufReader<File>,
     line: Vec<u8>,
 }
 
-impl Lines {
+impl LineReader {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         Self::open_at(path, 0)
     }
@@ -73,14 +73,14 @@ impl Lines {
         let mut file = self.file.by_ref().take(MAX_LINE_BYTES as u64);
         let read = file.read_until(b'\n', &mut self.line)?;
         if read == MAX_LINE_BYTES {
-            return Err(too_long());
+            return Err(line_too_long_error());
         }
         Ok((read > 0).then_some(self.line.as_slice()))
     }
 }
 
 /// Reads audit log lines from last to first, skipping a final line that is still being written.
-pub(super) struct Latest {
+pub(super) struct ReverseLineReader {
     file: File,
     /// File offset at which `text` starts.
     start: u64,
@@ -88,7 +88,7 @@ pub(super) struct Latest {
     text: Vec<u8>,
 }
 
-impl Latest {
+impl ReverseLineReader {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let file = File::open(path)?;
         Ok(Self {
@@ -104,7 +104,7 @@ impl Latest {
             let end = self.text.len() - usize::from(is_whole);
             let before = self.text.iter().take(end).rposition(|byte| *byte == b'\n');
             if before.is_none() && self.start > 0 {
-                self.read()?;
+                self.read_previous_block()?;
                 continue;
             }
             let mut line = self.text.split_off(before.map_or(0, |at| at + 1));
@@ -119,9 +119,9 @@ impl Latest {
     }
 
     /// Prepends the preceding block of the file to the buffer.
-    fn read(&mut self) -> io::Result<()> {
+    fn read_previous_block(&mut self) -> io::Result<()> {
         if self.text.len() > MAX_LINE_BYTES {
-            return Err(too_long());
+            return Err(line_too_long_error());
         }
         let length = self.start.min(BLOCK_BYTES as u64);
         self.start -= length;

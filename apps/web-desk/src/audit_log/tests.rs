@@ -3,8 +3,8 @@ use crypto::{cose::sign_governance, issue};
 use super::*;
 
 /// Opens an audit log as the portal does at startup, using a newly generated member key.
-fn open(path: &Path) -> Record {
-    let end = End::read(path).unwrap();
+fn open(path: &Path) -> AuditLog {
+    let end = LogWriter::open(path).unwrap();
     let member = SigningKey::generate(Curve::P384).unwrap();
     let validity = issue::Validity {
         from: 1_700_000_000,
@@ -12,13 +12,13 @@ fn open(path: &Path) -> Record {
     };
     let certificate = issue::self_signed(&member, "CN=ada", &[], validity).unwrap();
     let key = SigningKey::generate(Curve::P256).unwrap();
-    let statement = Statement {
+    let statement = KeyStatement {
         desk_key: key.public().to_pem(),
         previous: end.previous.clone(),
     };
-    let signed = sign_governance(&member, "ada", STATEMENT, 1, None, &statement.to_json()).unwrap();
-    let first = Entry::introducing(statement, certificate.to_pem(), &signed);
-    let record = Record(Arc::new(Shared {
+    let signed = sign_governance(&member, "ada", STATEMENT_MESSAGE_TYPE, 1, None, &statement.to_json()).unwrap();
+    let first = AuditEntry::for_new_key(statement, certificate.to_pem(), &signed);
+    let record = AuditLog(Arc::new(AuditLogInner {
         path: path.to_path_buf(),
         key,
         end: Mutex::new(end),
@@ -28,24 +28,24 @@ fn open(path: &Path) -> Record {
     record
 }
 
-fn ada() -> Who {
-    Who {
+fn ada() -> UserIdentity {
+    UserIdentity {
         id: "1".into(),
         name: "=Ada \"A\"".into(),
     }
 }
 
-fn signed(form: &str) -> Entry {
-    Entry {
-        act: Some(Act::Votes),
+fn signed(form: &str) -> AuditEntry {
+    AuditEntry {
+        act: Some(FormPermission::Votes),
         form: Some(form.into()),
         transactions: vec!["2.45".into()],
-        ..Entry::new(Event::Signed, Some(&ada()))
+        ..AuditEntry::new(AuditEvent::Signed, Some(&ada()))
     }
 }
 
 fn fault(path: &Path) -> (u64, String) {
-    match verify_record(path).unwrap_err() {
+    match verify_audit_log(path).unwrap_err() {
         DeskError::Record { fault, .. } => (fault.line, fault.why),
         other => panic!("{other}"),
     }
@@ -60,7 +60,7 @@ fn verification_detects_changed_or_missing_lines() {
     drop(first);
     let second = open(&path);
     second.write(signed("/ui/proposals/2/vote")).unwrap();
-    let verified = verify_record(&path).unwrap();
+    let verified = verify_audit_log(&path).unwrap();
     assert_eq!((verified.entries, verified.members.len()), (4, 2));
 
     let text = fs::read_to_string(&path).unwrap();
@@ -71,27 +71,27 @@ fn verification_detects_changed_or_missing_lines() {
     assert_eq!(fault(&copy), (2, "is not signed by the team portal".into()));
     write(&[lines[0], lines[2], lines[3]]);
     assert_eq!(fault(&copy), (2, "does not match the hash of the previous line".into()));
-    let start = End::read(&copy).unwrap_err().to_string();
+    let start = LogWriter::open(&copy).unwrap_err().to_string();
     assert!(
         start.contains("line 2 does not match") && start.contains("To start a new log"),
         "{start}"
     );
     // The portal refuses to append to a log whose last line has an invalid signature.
     write(&[lines[0], lines[1], lines[2], &lines[3].replace("2.45", "2.46")]);
-    let start = End::read(&copy).unwrap_err().to_string();
+    let start = LogWriter::open(&copy).unwrap_err().to_string();
     assert!(start.contains("line 4 is not signed by the team portal"), "{start}");
     write(&lines[..2]);
-    let end = End::read(&copy).unwrap();
+    let end = LogWriter::open(&copy).unwrap();
     assert_eq!((end.number, end.member.as_ref()), (2, verified.members.first()));
     drop(end);
     fs::write(&copy, "").unwrap();
-    assert_eq!((fault(&copy).0, End::read(&copy).unwrap().number), (1, 0));
+    assert_eq!((fault(&copy).0, LogWriter::open(&copy).unwrap().number), (1, 0));
     // Corrupt the member's signature over the log key.
     write(&[&lines[0].replace("\"signed\":\"0", "\"signed\":\"1")]);
     assert_eq!(fault(&copy).0, 1);
     // A log truncated at the end still verifies, but its digest differs from the full copy's.
     write(&lines[..3]);
-    assert_ne!(verify_record(&copy).unwrap().digest, verified.digest);
+    assert_ne!(verify_audit_log(&copy).unwrap().digest, verified.digest);
 }
 
 #[test]
@@ -100,18 +100,18 @@ fn crash_or_full_disk_leaves_only_complete_lines() {
     let path = folder.path().join("record.jsonl");
     let record = open(&path);
     record.write(signed("/a")).unwrap();
-    let second = End::read(&path).unwrap_err().to_string();
+    let second = LogWriter::open(&path).unwrap_err().to_string();
     assert!(second.contains("another team portal is writing"), "{second}");
     drop(record);
     let whole = fs::read(&path).unwrap();
     // If an editor strips the final newline, no entry is lost.
     fs::write(&path, whole.trim_ascii_end()).unwrap();
-    assert_eq!(End::read(&path).unwrap().number, 2);
+    assert_eq!(LogWriter::open(&path).unwrap().number, 2);
     assert_eq!(fs::read(&path).unwrap(), whole);
     // Simulate a crash in the middle of a multi-byte character.
     fs::write(&path, [whole.as_slice(), b"{\"entry\":{\"name\":\"J\xc3"].concat()).unwrap();
     let record = open(&path);
-    assert_eq!(verify_record(&path).unwrap().entries, 3);
+    assert_eq!(verify_audit_log(&path).unwrap().entries, 3);
 
     // Simulate a full disk with a read-only file handle.
     let writable = {
@@ -120,13 +120,13 @@ fn crash_or_full_disk_leaves_only_complete_lines() {
     };
     let has_failed = || record.0.has_failed.load(Ordering::Relaxed);
     assert!(record.write(signed("/b")).is_err() && has_failed());
-    assert!(!record.try_again() && has_failed());
+    assert!(!record.probe_writable() && has_failed());
     record.0.end.lock().file = writable;
     // Once the disk has space again, the probe succeeds without a new entry being written.
-    assert!(record.try_again() && !has_failed());
-    assert_eq!(verify_record(&path).unwrap().entries, 3);
+    assert!(record.probe_writable() && !has_failed());
+    assert_eq!(verify_audit_log(&path).unwrap().entries, 3);
     record.write(signed("/c")).unwrap();
-    assert_eq!(verify_record(&path).unwrap().entries, 4);
+    assert_eq!(verify_audit_log(&path).unwrap().entries, 4);
 
     // Simulate log rotation.
     fs::rename(&path, folder.path().join("record.1")).unwrap();
@@ -154,7 +154,7 @@ fn search_matches_all_words_newest_first() {
     // Cover a log larger than one read block, and an incomplete final line.
     let long = Some("界".repeat(MAX_TEXT_CHARS));
     for _ in 0..40 {
-        let entry = Entry {
+        let entry = AuditEntry {
             note: long.clone(),
             seen: long.clone(),
             choice: long.clone(),

@@ -6,8 +6,8 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Certificate, PublicKey, cose::Sign1, sha256};
 
 use super::{
-    DeskKey, Entry, Event, STATEMENT, Statement,
-    lines::{Line, Lines, follow},
+    AuditEntry, AuditEvent, AuditLogKey, KeyStatement, STATEMENT_MESSAGE_TYPE,
+    lines::{LineReader, SignedLine, parse_chained_entry},
 };
 use crate::{DeskError, Result};
 
@@ -15,14 +15,14 @@ const NOT_SIGNED: &str = "is not signed by the team portal";
 
 /// The first audit log line that fails verification.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RecordFault {
+pub struct AuditLogFault {
     /// One-based line number.
     pub line: u64,
     /// Why the line fails verification.
     pub why: String,
 }
 
-impl fmt::Display for RecordFault {
+impl fmt::Display for AuditLogFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "line {} {}", self.line, self.why)
     }
@@ -30,7 +30,7 @@ impl fmt::Display for RecordFault {
 
 /// A summary of an audit log whose signatures are all valid.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Verified {
+pub struct VerifiedAuditLog {
     pub entries: u64,
     /// IDs of the members that endorsed the portal's log keys. There is usually only one.
     pub members: Vec<String>,
@@ -62,18 +62,18 @@ pub struct RecordedSignature {
 ///
 /// # Errors
 /// Returns [`DeskError::Record`] with the first invalid line, or an error if the file cannot be read.
-pub fn verify_record(path: &Path) -> Result<Verified> {
-    read(path, |_| {})
+pub fn verify_audit_log(path: &Path) -> Result<VerifiedAuditLog> {
+    verify_entries(path, |_| {})
 }
 
-/// Verifies an audit log like [`verify_record`], and also returns which user signed which transactions.
+/// Verifies an audit log like [`verify_audit_log`], and also returns which user signed which transactions.
 ///
 /// # Errors
-/// See [`verify_record`].
-pub fn signatures_in(path: &Path) -> Result<(Verified, Vec<RecordedSignature>)> {
+/// See [`verify_audit_log`].
+pub fn signatures_in(path: &Path) -> Result<(VerifiedAuditLog, Vec<RecordedSignature>)> {
     let mut signatures = Vec::new();
-    let verified = read(path, |entry| {
-        if let Some(person) = entry.person.as_ref().filter(|_| entry.event == Event::Signed) {
+    let verified = verify_entries(path, |entry| {
+        if let Some(person) = entry.person.as_ref().filter(|_| entry.event == AuditEvent::Signed) {
             signatures.push(RecordedSignature {
                 transactions: entry.transactions.clone(),
                 name: person.name.clone(),
@@ -86,21 +86,21 @@ pub fn signatures_in(path: &Path) -> Result<(Verified, Vec<RecordedSignature>)> 
     Ok((verified, signatures))
 }
 
-fn read(path: &Path, mut each: impl FnMut(&Entry)) -> Result<Verified> {
+fn verify_entries(path: &Path, mut each: impl FnMut(&AuditEntry)) -> Result<VerifiedAuditLog> {
     let failed = |why| DeskError::file(path, why);
-    let mut verified = Verified::default();
+    let mut verified = VerifiedAuditLog::default();
     let mut key: Option<PublicKey> = None;
-    let mut lines = Lines::open(path).map_err(failed)?;
+    let mut lines = LineReader::open(path).map_err(failed)?;
     while let Some(line) = lines.next().map_err(failed)? {
         let line = line.strip_suffix(b"\n").unwrap_or(line);
         let number = verified.entries + 1;
         let fault = |why| DeskError::Record {
             path: path.to_path_buf(),
-            fault: RecordFault { line: number, why },
+            fault: AuditLogFault { line: number, why },
         };
-        let entry = follow(line, verified.entries, &verified.digest).map_err(fault)?;
+        let entry = parse_chained_entry(line, verified.entries, &verified.digest).map_err(fault)?;
         if let Some(new) = &entry.key {
-            let (public, member) = introduced(new, &entry.previous).map_err(fault)?;
+            let (public, member) = verify_log_key(new, &entry.previous).map_err(fault)?;
             key = Some(public);
             if !verified.members.contains(&member) {
                 verified.members.push(member);
@@ -121,7 +121,7 @@ fn read(path: &Path, mut each: impl FnMut(&Entry)) -> Result<Verified> {
     if verified.entries == 0 {
         return Err(DeskError::Record {
             path: path.to_path_buf(),
-            fault: RecordFault {
+            fault: AuditLogFault {
                 line: 1,
                 why: "is missing, although the team portal writes an entry every time it starts".into(),
             },
@@ -132,16 +132,16 @@ fn read(path: &Path, mut each: impl FnMut(&Entry)) -> Result<Verified> {
 
 /// Verifies the last line's signature, which covers the whole log through the hash chain. `introducing` is the most
 /// recent entry that introduced a log key. Returns the ID of the member that endorsed that key.
-pub(super) fn check_end(
+pub(super) fn verify_last_line(
     last: &[u8],
     number: u64,
-    introducing: Option<&Entry>,
-) -> std::result::Result<String, RecordFault> {
-    let fault = |line, why| RecordFault { line, why };
+    introducing: Option<&AuditEntry>,
+) -> std::result::Result<String, AuditLogFault> {
+    let fault = |line, why| AuditLogFault { line, why };
     let Some((entry, key)) = introducing.and_then(|entry| Some((entry, entry.key.as_ref()?))) else {
         return Err(fault(number, NOT_SIGNED.into()));
     };
-    let (public, member) = introduced(key, &entry.previous).map_err(|why| fault(entry.number, why))?;
+    let (public, member) = verify_log_key(key, &entry.previous).map_err(|why| fault(entry.number, why))?;
     if is_signed(last, &public) {
         Ok(member)
     } else {
@@ -150,19 +150,19 @@ pub(super) fn check_end(
 }
 
 /// Verifies the member's endorsement of a new log key. Returns the key and the member's ID.
-fn introduced(key: &DeskKey, previous: &str) -> std::result::Result<(PublicKey, String), String> {
+fn verify_log_key(key: &AuditLogKey, previous: &str) -> std::result::Result<(PublicKey, String), String> {
     let wrong = |why: &dyn fmt::Display| format!("contains a key that the member did not sign: {why}");
     let member = Certificate::from_pem(&key.member).map_err(|why| wrong(&why))?;
     let signed = STANDARD.decode(&key.signed).map_err(|why| wrong(&why))?;
     let signed = Sign1::from_bytes(&signed).map_err(|why| wrong(&why))?;
     let by = member.public_key().map_err(|why| wrong(&why))?;
     signed.verify(&by).map_err(|why| wrong(&why))?;
-    let statement: Option<Statement> = signed.payload().and_then(|text| serde_json::from_slice(text).ok());
-    let expected = Statement {
+    let statement: Option<KeyStatement> = signed.payload().and_then(|text| serde_json::from_slice(text).ok());
+    let expected = KeyStatement {
         desk_key: key.public.clone(),
         previous: previous.to_owned(),
     };
-    if signed.text_header("ccf.gov.msg.type") != Some(STATEMENT) || statement != Some(expected) {
+    if signed.text_header("ccf.gov.msg.type") != Some(STATEMENT_MESSAGE_TYPE) || statement != Some(expected) {
         return Err(wrong(&"the signature covers a different statement"));
     }
     let public = PublicKey::from_pem(&key.public).map_err(|why| wrong(&why))?;
@@ -170,7 +170,7 @@ fn introduced(key: &DeskKey, previous: &str) -> std::result::Result<(PublicKey, 
 }
 
 fn is_signed(line: &[u8], key: &PublicKey) -> bool {
-    let Ok(line) = serde_json::from_slice::<Line<'_>>(line) else {
+    let Ok(line) = serde_json::from_slice::<SignedLine<'_>>(line) else {
         return false;
     };
     let signature = STANDARD.decode(&line.signature).unwrap_or_default();

@@ -12,115 +12,119 @@ use axum::{
 use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use tokio::{sync::Semaphore, time::timeout};
 
-use super::{Desk, SIGNED_OUT, listed_groups, silent, with_cookie};
+use super::{Desk, SIGNED_OUT_PATH, format_groups, provider_unavailable_page, with_cookie};
 use crate::{
-    audit_log::{Entry, Event},
-    http_client::Fault,
-    pages::{LeavePage, Problem, mistake, show},
+    audit_log::{AuditEntry, AuditEvent},
+    http_client::ProviderError,
+    pages::{ProblemPage, ProviderLogoutPage, internal_error_page, render_page},
     pending_approvals::{Fields, field},
-    provider::{Callback, Leaving, SignedIn},
-    roles::{Roles, doubts},
-    session::{Session, forget_cookie},
+    provider::{AuthenticatedUser, Callback, LogoutRequest},
+    roles::{Roles, group_warnings},
+    session::{Session, clear_session_cookie},
 };
 
 /// Maximum size of a back-channel logout request from the identity provider.
 const MAX_MESSAGE_BYTES: usize = 128 << 10;
 /// Maximum number of rejected sign-ins written to the audit log per hour. Unauthenticated callers can cause any number,
 /// so the rest go only to the server log.
-const MAX_REFUSALS: usize = 50;
+const MAX_AUDITED_REFUSALS: usize = 50;
 const HOUR: Duration = Duration::from_secs(3600);
 /// Timeout for revoking a session's tokens.
-const REVOCATION_TIME: Duration = Duration::from_secs(20);
+const REVOCATION_TIMEOUT: Duration = Duration::from_secs(20);
 /// Limits the number of sessions whose tokens are waiting to be revoked.
-static REVOCATIONS: Semaphore = Semaphore::const_new(1000);
+static REVOCATION_PERMITS: Semaphore = Semaphore::const_new(1000);
 
 impl Desk {
     /// Starts a sign-in by redirecting the browser to the identity provider.
-    pub(crate) async fn begin(&self, uri: &Uri, headers: &HeaderMap) -> Response {
+    pub(crate) async fn begin_sign_in(&self, uri: &Uri, headers: &HeaderMap) -> Response {
         let query: Fields = serde_urlencoded::from_str(uri.query().unwrap_or_default()).unwrap_or_default();
-        let to = field(&query, "to").filter(|to| is_page(to)).unwrap_or("/ui").to_owned();
-        let (begun, cookie) = match self.0.sessions.begin(to, headers) {
+        let to = field(&query, "to")
+            .filter(|to| is_portal_path(to))
+            .unwrap_or("/ui")
+            .to_owned();
+        let (begun, cookie) = match self.0.sessions.begin_sign_in(to, headers) {
             Ok(begun) => begun,
             Err(why) => {
                 tracing::error!(%why, "sign-in is unavailable");
-                return mistake();
+                return internal_error_page();
             }
         };
-        match self.0.provider.begin(&begun).await {
+        match self.0.provider.authorization_url(&begun).await {
             Ok(address) => with_cookie(Redirect::to(&address).into_response(), cookie),
             Err(why) => {
                 tracing::warn!(%why, "sign-in is unavailable");
                 match why {
-                    Fault::Unanswered(_) => silent(Vec::new()),
-                    _ => set_up_wrongly(),
+                    ProviderError::Unanswered(_) => provider_unavailable_page(Vec::new()),
+                    _ => misconfigured_page(),
                 }
             }
         }
     }
 
     /// Handles the identity provider's callback and creates a session for the user.
-    pub(crate) async fn finish(&self, uri: &Uri, headers: &HeaderMap) -> Response {
+    pub(crate) async fn handle_callback(&self, uri: &Uri, headers: &HeaderMap) -> Response {
         let again = |headline: &str, why: &str, status| {
-            let page = Problem::new(headline, why).with_next("/ui", "Sign in");
+            let page = ProblemPage::new(headline, why).with_next("/ui", "Sign in");
             page.page(None, status)
         };
         let callback: Callback = serde_urlencoded::from_str(uri.query().unwrap_or_default()).unwrap_or_default();
         let state = callback.state.as_deref().unwrap_or_default();
-        let Some((begun, to)) = self.0.sessions.take(state, headers) else {
+        let Some((begun, to)) = self.0.sessions.take_sign_in(state, headers) else {
             let why = "The sign-in was already completed, took too long or was started in a different browser. This \
                  can also happen after the team portal restarts.";
-            let page = Problem::new("This sign-in attempt is no longer valid.", why).with_next("/ui", "Continue");
+            let page = ProblemPage::new("This sign-in attempt is no longer valid.", why).with_next("/ui", "Continue");
             return page.page(None, StatusCode::BAD_REQUEST);
         };
-        let signed_in = match self.0.provider.finish(callback, begun).await {
+        let signed_in = match self.0.provider.complete_sign_in(callback, begun).await {
             Ok(signed_in) => signed_in,
-            Err(Fault::Unanswered(why)) => {
+            Err(ProviderError::Unanswered(why)) => {
                 tracing::warn!(%why, "failed to complete a sign-in");
-                return silent(Vec::new());
+                return provider_unavailable_page(Vec::new());
             }
-            Err(Fault::Settings(why)) => {
+            Err(ProviderError::Settings(why)) => {
                 tracing::error!(%why, "sign-in is unavailable");
-                return set_up_wrongly();
+                return misconfigured_page();
             }
-            Err(Fault::Refused(why) | Fault::Ended(why) | Fault::Unconfirmed(why)) => {
+            Err(ProviderError::Refused(why) | ProviderError::Ended(why) | ProviderError::Unconfirmed(why)) => {
                 tracing::info!(%why, "sign-in was denied");
                 let why = format!("Your organisation's sign-in service denied access: {why}.");
                 return again("You are not signed in.", &why, StatusCode::FORBIDDEN);
             }
-            Err(Fault::False(why)) => {
+            Err(ProviderError::False(why)) => {
                 tracing::warn!(%why, "rejected an invalid sign-in response");
-                if self.count_refusal() < MAX_REFUSALS {
-                    self.note(Entry::new(Event::Refused, None).with_note(why)).await;
+                if self.count_refusal() < MAX_AUDITED_REFUSALS {
+                    self.audit(AuditEntry::new(AuditEvent::Refused, None).with_note(why))
+                        .await;
                 }
                 let why =
                     "Your organisation's sign-in service returned an invalid response. Contact your administrator.";
                 return again("You are not signed in.", why, StatusCode::FORBIDDEN);
             }
         };
-        let roles = Roles::of(&signed_in.claims, &self.0.config.roles);
+        let roles = Roles::from_claims(&signed_in.claims, &self.0.config.roles);
         self.log_roles(&signed_in, roles);
         let note = (!roles.read).then(|| self.why_no_role(&signed_in.claims));
         let Ok((session, cookie)) = self.0.sessions.open(signed_in, roles, headers) else {
-            return silent(Vec::new());
+            return provider_unavailable_page(Vec::new());
         };
         if !roles.sign {
-            self.end_requests_of(&session.who).await;
+            self.close_approvals_requested_by(&session.who).await;
         }
-        self.note(Entry {
+        self.audit(AuditEntry {
             note,
-            ..Entry::new(Event::SignedIn, Some(&session.who))
+            ..AuditEntry::new(AuditEvent::SignedIn, Some(&session.who))
         })
         .await;
         with_cookie(Redirect::to(&to).into_response(), cookie)
     }
 
     /// Logs the user's groups and the roles that they grant.
-    fn log_roles(&self, signed_in: &SignedIn, roles: Roles) {
+    fn log_roles(&self, signed_in: &AuthenticatedUser, roles: Roles) {
         let settings = &self.0.config.roles;
-        for doubt in doubts(&signed_in.claims, settings) {
+        for doubt in group_warnings(&signed_in.claims, settings) {
             tracing::warn!(person = signed_in.name, "{doubt}");
         }
-        let groups = listed_groups(&signed_in.claims, settings);
+        let groups = format_groups(&signed_in.claims, settings);
         let Roles {
             read,
             draft,
@@ -157,15 +161,16 @@ impl Desk {
         let desk = self.clone();
         let ended = session.clone();
         // Revoke the tokens in the background so that the user does not have to wait.
-        tokio::spawn(async move { desk.revoke(&ended).await });
-        self.note(Entry::new(Event::SignedOut, Some(&session.who))).await;
-        let back = format!("{}{SIGNED_OUT}", self.0.origin);
-        let leaving = self.0.provider.end_of_session(&session.id_token, &back);
+        tokio::spawn(async move { desk.revoke_tokens(&ended).await });
+        self.audit(AuditEntry::new(AuditEvent::SignedOut, Some(&session.who)))
+            .await;
+        let back = format!("{}{SIGNED_OUT_PATH}", self.0.origin);
+        let leaving = self.0.provider.logout_request(&session.id_token, &back);
         let response = match &leaving {
-            Some(leaving) if leaving.is_long => leave_by_form(leaving),
-            leaving => leave_by_link(leaving.as_ref()),
+            Some(leaving) if leaving.is_long => logout_form_page(leaving),
+            leaving => logout_redirect_page(leaving.as_ref()),
         };
-        with_cookie(response, forget_cookie())
+        with_cookie(response, clear_session_cookie())
     }
 
     /// Asks the identity provider to revoke the tokens of an ended session. If revocation fails, the tokens are
@@ -173,18 +178,18 @@ impl Desk {
     ///
     /// Some providers respond by ending all of the user's sessions with this portal (RFC 7009 section 2.1 allows this),
     /// so revocation is deferred until the user has signed out of every browser.
-    async fn revoke(&self, session: &Session) {
-        let Ok(_waiting) = REVOCATIONS.try_acquire() else {
+    async fn revoke_tokens(&self, session: &Session) {
+        let Ok(_waiting) = REVOCATION_PERMITS.try_acquire() else {
             tracing::warn!("too many token revocations are pending; this user's tokens will be left to expire");
             return;
         };
-        self.0.sessions.wait_for_last(&session.who.id).await;
+        self.0.sessions.wait_until_signed_out(&session.who.id).await;
         let revoking = async {
             // Wait for the lock, because an in-flight request may be rotating the tokens.
             let grant = session.grant.lock().await;
             self.0.provider.revoke(&grant).await
         };
-        let why = match timeout(REVOCATION_TIME, revoking).await {
+        let why = match timeout(REVOCATION_TIMEOUT, revoking).await {
             Ok(Ok(())) => return,
             Ok(Err(why)) => why.to_string(),
             Err(_) => "the request timed out".to_owned(),
@@ -194,7 +199,7 @@ impl Desk {
 
     /// Handles a back-channel logout request by ending the sessions it identifies (OpenID Connect Back-Channel Logout
     /// 1.0, section 2.8).
-    pub(crate) async fn signed_out_elsewhere(&self, body: Body) -> Response {
+    pub(crate) async fn handle_back_channel_logout(&self, body: Body) -> Response {
         let json = [(header::CONTENT_TYPE, "application/json")];
         let refused = (StatusCode::BAD_REQUEST, json, r#"{"error":"invalid_request"}"#);
         let Ok(body) = to_bytes(body, MAX_MESSAGE_BYTES).await else {
@@ -204,13 +209,15 @@ impl Desk {
         match self
             .0
             .provider
-            .signed_out(field(&fields, "logout_token").unwrap_or_default())
+            .verify_logout_token(field(&fields, "logout_token").unwrap_or_default())
             .await
         {
             Ok(signed_out) => {
                 for who in self.0.sessions.end_signed_out(&signed_out) {
-                    self.note(Entry::new(Event::SignedOut, Some(&who)).with_note("at the identity provider"))
-                        .await;
+                    self.audit(
+                        AuditEntry::new(AuditEvent::SignedOut, Some(&who)).with_note("at the identity provider"),
+                    )
+                    .await;
                 }
                 StatusCode::OK.into_response()
             }
@@ -224,12 +231,12 @@ impl Desk {
 
 /// Returns a page that redirects to the identity provider's logout endpoint. A page is needed because browsers block a
 /// form submission from redirecting to another site.
-fn leave_by_link(leaving: Option<&Leaving>) -> Response {
-    let address = leaving.and_then(Leaving::address);
-    let to = address.as_deref().unwrap_or(SIGNED_OUT);
-    let page = Problem {
+fn logout_redirect_page(leaving: Option<&LogoutRequest>) -> Response {
+    let address = leaving.and_then(LogoutRequest::url);
+    let to = address.as_deref().unwrap_or(SIGNED_OUT_PATH);
+    let page = ProblemPage {
         label: "Signed out",
-        ..Problem::new(
+        ..ProblemPage::new(
             "You have signed out of the team portal.",
             "Next, you will be signed out of your organisation's sign-in service.",
         )
@@ -241,9 +248,9 @@ fn leave_by_link(leaving: Option<&Leaving>) -> Response {
     response
 }
 
-/// Like [`leave_by_link`], but uses a form, for an ID token that is too long for a URL.
-fn leave_by_form(leaving: &Leaving) -> Response {
-    let mut response = show(None, StatusCode::OK, "Signed out", &LeavePage { leaving });
+/// Like [`logout_redirect_page`], but uses a form, for an ID token that is too long for a URL.
+fn logout_form_page(leaving: &LogoutRequest) -> Response {
+    let mut response = render_page(None, StatusCode::OK, "Signed out", &ProviderLogoutPage { leaving });
     let policy = response.headers().get(header::CONTENT_SECURITY_POLICY);
     let policy = policy.and_then(|policy| policy.to_str().ok()).zip(leaving.origin());
     let policy =
@@ -256,15 +263,15 @@ fn leave_by_form(leaving: &Leaving) -> Response {
 
 /// Returns the error page shown when a misconfiguration prevents all sign-ins. The server log identifies the faulty
 /// setting.
-fn set_up_wrongly() -> Response {
+fn misconfigured_page() -> Response {
     let why = "The team portal or its registration with your organisation's sign-in service is misconfigured. Contact \
          your administrator, who can find the details in the server log.";
-    let page = Problem::new("Sign-in is not set up correctly.", why);
+    let page = ProblemPage::new("Sign-in is not set up correctly.", why);
     page.page(None, StatusCode::INTERNAL_SERVER_ERROR)
 }
 
 /// Returns whether `to` is the path of a portal page, which makes it safe to redirect to.
-fn is_page(to: &str) -> bool {
+fn is_portal_path(to: &str) -> bool {
     let is_below = |root: &str| {
         to.strip_prefix(root)
             .is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '?']))
@@ -274,12 +281,12 @@ fn is_page(to: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::is_page;
+    use super::is_portal_path;
 
     #[test]
     fn sign_in_redirects_only_to_portal_pages() {
         for to in ["/ui", "/ui/contracts?find=a", "/desk/record", "/ui/a%2Fb"] {
-            assert!(is_page(to), "{to}");
+            assert!(is_portal_path(to), "{to}");
         }
         for to in [
             "",
@@ -294,7 +301,7 @@ mod tests {
             "javascript:alert(1)",
             "/",
         ] {
-            assert!(!is_page(to), "{to:?}");
+            assert!(!is_portal_path(to), "{to:?}");
         }
     }
 }

@@ -4,21 +4,21 @@ use std::time::Duration;
 
 use http::StatusCode;
 use serde_json::json;
-use web_ui::Act;
+use web_ui::FormPermission;
 
-use super::{Browser, Stage};
+use super::{Browser, TestPortal};
 
 #[tokio::test]
 async fn removed_user_loses_access_immediately() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     let mut browser = Browser::sign_in(&stage, "lea").await;
     let session = stage.session("lea");
-    assert_eq!(stage.admit(&session, Act::Votes).await, Ok(()));
+    assert_eq!(stage.admit(&session, FormPermission::Votes).await, Ok(()));
 
     // While the provider is down, nothing is signed and the pages say so.
     stage.company.behaviour().is_down = true;
     assert_eq!(
-        stage.admit(&session, Act::Votes).await,
+        stage.admit(&session, FormPermission::Votes).await,
         Err("ProviderUnanswered".into())
     );
     tokio::time::sleep(Duration::from_millis(1100)).await;
@@ -30,18 +30,24 @@ async fn removed_user_loses_access_immediately() {
     );
     stage.company.behaviour().is_down = false;
     tokio::time::sleep(Duration::from_millis(3000)).await;
-    assert_eq!(stage.admit(&session, Act::Votes).await, Ok(()));
+    assert_eq!(stage.admit(&session, FormPermission::Votes).await, Ok(()));
 
     // Changing the user's group changes their permissions.
     stage.company.behaviour().groups.insert("lea".into(), vec!["staff"]);
-    assert_eq!(stage.admit(&session, Act::Votes).await, Err("RoleMissing".into()));
+    assert_eq!(
+        stage.admit(&session, FormPermission::Votes).await,
+        Err("RoleMissing".into())
+    );
     stage.company.behaviour().groups.remove("lea");
-    assert_eq!(stage.admit(&session, Act::Votes).await, Err("SignedOut".into()));
+    assert_eq!(
+        stage.admit(&session, FormPermission::Votes).await,
+        Err("SignedOut".into())
+    );
     assert!(browser.get(&stage, "/ui").await.location.starts_with("/desk/sign-in"));
-    assert!(stage.record().contains("\"event\":\"removed\""));
+    assert!(stage.verified_audit_log().contains("\"event\":\"removed\""));
 
     // A removed user cannot open results or write drafts either.
-    for act in [Act::Prepare, Act::Draft] {
+    for act in [FormPermission::Prepare, FormPermission::Draft] {
         Browser::sign_in(&stage, "eve").await;
         let eve = stage.session("eve");
         assert_eq!(stage.admit(&eve, act).await, Ok(()));
@@ -53,33 +59,36 @@ async fn removed_user_loses_access_immediately() {
 
 #[tokio::test]
 async fn ended_session_does_not_close_pending_approvals() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     stage.company.behaviour().has_refresh_tokens = true;
     Browser::sign_in(&stage, "lea").await;
     let laptop = stage.session("lea");
-    stage.company.forget_tokens();
+    stage.company.invalidate_tokens();
     let mut phone = Browser::sign_in(&stage, "lea").await;
-    let asked = stage.ask(&laptop, Act::Votes, "/ui/proposals/1/vote", &[]);
+    let asked = stage.request_approval(&laptop, FormPermission::Votes, "/ui/proposals/1/vote", &[]);
     // The provider rejects the laptop's session but confirms the phone's.
-    assert_eq!(stage.admit(&laptop, Act::Votes).await, Err("SignedOut".into()));
+    assert_eq!(
+        stage.admit(&laptop, FormPermission::Votes).await,
+        Err("SignedOut".into())
+    );
     assert_eq!(phone.get(&stage, "/desk/record").await.status, StatusCode::OK);
     assert!(stage.desk.requests().get(&asked.id).is_some());
     // Let the remaining session expire through inactivity.
-    stage.session("lea").rest(Duration::from_secs(3600));
+    stage.session("lea").simulate_idle(Duration::from_secs(3600));
     assert!(stage.desk.session_of(&laptop.who).is_none());
     assert!(stage.desk.requests().get(&asked.id).is_some());
 }
 
 #[tokio::test]
 async fn expired_tokens_do_not_imply_user_removal() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     // Without a refresh token, the user can be revalidated only while the access token is valid.
     stage.company.behaviour().token_seconds = 0;
     let mut browser = Browser::sign_in(&stage, "lea").await;
     let lea = stage.session("lea");
-    let asked = stage.ask(&lea, Act::Votes, "/ui/proposals/1/vote", &[]);
+    let asked = stage.request_approval(&lea, FormPermission::Votes, "/ui/proposals/1/vote", &[]);
     stage.company.behaviour().has_ended_tokens = true;
-    assert_eq!(stage.admit(&lea, Act::Votes).await, Err("SignedOut".into()));
+    assert_eq!(stage.admit(&lea, FormPermission::Votes).await, Err("SignedOut".into()));
     let page = browser.get(&stage, "/ui/members").await;
     assert_eq!(page.location, "/desk/sign-in?to=%2Fui%2Fmembers");
     stage.company.behaviour().has_ended_tokens = false;
@@ -89,13 +98,16 @@ async fn expired_tokens_do_not_imply_user_removal() {
     Browser::sign_in(&stage, "lea").await;
     let lea = stage.session("lea");
     stage.company.behaviour().loses_answers = true;
-    assert_eq!(stage.admit(&lea, Act::Votes).await, Err("ProviderUnanswered".into()));
+    assert_eq!(
+        stage.admit(&lea, FormPermission::Votes).await,
+        Err("ProviderUnanswered".into())
+    );
     stage.company.behaviour().loses_answers = false;
     tokio::time::sleep(Duration::from_millis(3200)).await;
-    assert_eq!(stage.admit(&lea, Act::Votes).await, Err("SignedOut".into()));
+    assert_eq!(stage.admit(&lea, FormPermission::Votes).await, Err("SignedOut".into()));
 
     assert!(stage.desk.requests().get(&asked.id).is_some());
-    let record = stage.record();
+    let record = stage.verified_audit_log();
     assert!(
         !record.contains("\"event\":\"removed\"") && record.contains("invalid_grant: Look it up"),
         "{record}"
@@ -104,7 +116,7 @@ async fn expired_tokens_do_not_imply_user_removal() {
 
 #[tokio::test]
 async fn groups_missing_after_refresh_do_not_remove_roles() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     {
         let mut provider = stage.company.behaviour();
         provider.has_refresh_tokens = true;
@@ -114,17 +126,17 @@ async fn groups_missing_after_refresh_do_not_remove_roles() {
     }
     let mut browser = Browser::sign_in(&stage, "lea").await;
     assert_eq!(
-        stage.admit(&stage.session("lea"), Act::Votes).await,
+        stage.admit(&stage.session("lea"), FormPermission::Votes).await,
         Err("ProviderUnanswered".into())
     );
     let page = browser.get(&stage, "/desk/record").await;
     assert_eq!(page.status, StatusCode::OK, "{}", page.text);
-    assert!(!stage.record().contains("\"event\":\"removed\""));
+    assert!(!stage.verified_audit_log().contains("\"event\":\"removed\""));
 }
 
 #[tokio::test]
 async fn groups_are_refreshed_from_id_tokens() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     {
         let mut provider = stage.company.behaviour();
         provider.has_refresh_tokens = true;
@@ -133,27 +145,34 @@ async fn groups_are_refreshed_from_id_tokens() {
     }
     Browser::sign_in(&stage, "lea").await;
     let lea = stage.session("lea");
-    assert_eq!(stage.admit(&lea, Act::Votes).await, Ok(()));
-    assert_eq!(stage.admit(&lea, Act::Votes).await, Ok(()), "with the renewed token");
+    assert_eq!(stage.admit(&lea, FormPermission::Votes).await, Ok(()));
+    assert_eq!(
+        stage.admit(&lea, FormPermission::Votes).await,
+        Ok(()),
+        "with the renewed token"
+    );
     stage.company.behaviour().lies = json!({"groups": ["staff"]});
-    assert_eq!(stage.admit(&lea, Act::Votes).await, Err("RoleMissing".into()));
+    assert_eq!(
+        stage.admit(&lea, FormPermission::Votes).await,
+        Err("RoleMissing".into())
+    );
 }
 
 #[tokio::test]
 async fn refresh_retries_without_scopes_when_rejected() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     stage.company.behaviour().has_refresh_tokens = true;
     stage.company.behaviour().refuses_scopes = true;
     Browser::sign_in(&stage, "lea").await;
     let lea = stage.session("lea");
     for _ in 0..2 {
-        assert_eq!(stage.admit(&lea, Act::Votes).await, Ok(()));
+        assert_eq!(stage.admit(&lea, FormPermission::Votes).await, Ok(()));
     }
 }
 
 #[tokio::test]
 async fn session_survives_disconnect_during_token_refresh() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     stage.company.behaviour().has_refresh_tokens = true;
     let mut browser = Browser::sign_in(&stage, "lea").await;
     stage.company.behaviour().delay = Duration::from_millis(300);
@@ -168,32 +187,35 @@ async fn session_survives_disconnect_during_token_refresh() {
 
 #[tokio::test]
 async fn frequent_saves_stay_within_provider_rate_limit() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     stage.company.behaviour().has_refresh_tokens = true;
     stage.company.behaviour().renewals_left = Some(14);
     Browser::sign_in(&stage, "eve").await;
     let eve = stage.session("eve");
     for _ in 0..20 {
-        assert_eq!(stage.admit(&eve, Act::Draft).await, Ok(()));
+        assert_eq!(stage.admit(&eve, FormPermission::Draft).await, Ok(()));
     }
     // If the provider throttles the portal anyway, the user is not treated as removed.
     stage.company.behaviour().renewals_left = Some(0);
     Browser::sign_in(&stage, "lea").await;
     let lea = stage.session("lea");
-    assert_eq!(stage.admit(&lea, Act::Votes).await, Err("ProviderUnanswered".into()));
+    assert_eq!(
+        stage.admit(&lea, FormPermission::Votes).await,
+        Err("ProviderUnanswered".into())
+    );
     assert!(stage.desk.session_of(&lea.who).is_some());
-    assert!(!stage.record().contains("\"event\":\"removed\""));
+    assert!(!stage.verified_audit_log().contains("\"event\":\"removed\""));
 }
 
 #[tokio::test]
 async fn approval_is_blocked_while_requester_is_unconfirmed() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     stage.company.behaviour().has_refresh_tokens = true;
     Browser::sign_in(&stage, "lea").await;
     let lea = stage.session("lea");
-    let asked = stage.ask(&lea, Act::Votes, "/ui/proposals/1/vote", &[]);
-    stage.company.forget_tokens();
-    assert_eq!(stage.admit(&lea, Act::Votes).await, Err("SignedOut".into()));
+    let asked = stage.request_approval(&lea, FormPermission::Votes, "/ui/proposals/1/vote", &[]);
+    stage.company.invalidate_tokens();
+    assert_eq!(stage.admit(&lea, FormPermission::Votes).await, Err("SignedOut".into()));
     assert!(stage.desk.requests().get(&asked.id).is_some());
     let mut lou = Browser::sign_in(&stage, "lou").await;
     let confirm = format!("/desk/requests/{}/confirm", asked.id);
@@ -211,14 +233,19 @@ async fn approval_is_blocked_while_requester_is_unconfirmed() {
 
 #[tokio::test]
 async fn dual_approval_requires_one_signatory() {
-    let stage = Stage::set_with(|config| {
+    let stage = TestPortal::start_with(|config| {
         config.roles.sign.push("board".into());
         config.roles.signatory = vec!["board".into()];
     })
     .await;
     let groups = |person: &str, groups| drop(stage.company.behaviour().groups.insert(person.into(), groups));
     Browser::sign_in(&stage, "lea").await;
-    let asked = stage.ask(&stage.session("lea"), Act::Votes, "/ui/proposals/1/vote", &[]);
+    let asked = stage.request_approval(
+        &stage.session("lea"),
+        FormPermission::Votes,
+        "/ui/proposals/1/vote",
+        &[],
+    );
     let confirm = format!("/desk/requests/{}/confirm", asked.id);
     let digest = format!("digest={}", asked.digest());
     let refused = Browser::sign_in(&stage, "lou")

@@ -22,11 +22,11 @@ use crypto::{Curve, SigningKey, sha256};
 use serde_json::{Value, json};
 
 /// The portal's OAuth client ID.
-pub(crate) const CLIENT: &str = "cgs-desk";
+pub(crate) const CLIENT_ID: &str = "cgs-desk";
 
 /// The mock identity provider. Clones share the same state.
 #[derive(Clone)]
-pub(crate) struct Company {
+pub(crate) struct MockProvider {
     pub(crate) issuer: String,
     state: Arc<Mutex<Behaviour>>,
 }
@@ -87,7 +87,7 @@ fn now() -> u64 {
     now.map_or(0, |now| now.as_secs())
 }
 
-impl Company {
+impl MockProvider {
     /// Starts the provider with the given users and their groups.
     pub(crate) async fn start(people: &[(&str, &[&'static str])]) -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -144,7 +144,7 @@ impl Company {
     }
 
     /// Invalidates all authorisation codes and refresh tokens issued so far.
-    pub(crate) fn forget_tokens(&self) {
+    pub(crate) fn invalidate_tokens(&self) {
         self.behaviour().codes.clear();
     }
 
@@ -171,7 +171,7 @@ impl Company {
     }
 
     /// Signs a token with the given claims.
-    pub(crate) fn signed(&self, claims: &Value) -> String {
+    pub(crate) fn sign_token(&self, claims: &Value) -> String {
         let behaviour = self.behaviour();
         let mut header = json!({"alg": "ES256", "kid": behaviour.kid.to_string()});
         replace(&mut header, &behaviour.header);
@@ -191,12 +191,12 @@ impl Company {
 
     fn id_token(&self, person: &str, nonce: &str, access: &str) -> String {
         let mut claims = json!({
-            "iss": self.issuer, "aud": CLIENT, "sub": person, "name": format!("{person} of ada"), "nonce": nonce,
+            "iss": self.issuer, "aud": CLIENT_ID, "sub": person, "name": format!("{person} of ada"), "nonce": nonce,
             "iat": now(), "exp": now() + 300, "sid": format!("sid-{person}"),
             "at_hash": encode(&sha256(access.as_bytes())[..16]),
         });
         replace(&mut claims, &self.behaviour().lies);
-        self.signed(&claims)
+        self.sign_token(&claims)
     }
 }
 
@@ -210,11 +210,11 @@ fn replace(object: &mut Value, by: &Value) {
     }
 }
 
-fn json_answer(status: StatusCode, value: &Value) -> Response {
+fn json_response(status: StatusCode, value: &Value) -> Response {
     (status, [(header::CONTENT_TYPE, "application/json")], value.to_string()).into_response()
 }
 
-async fn discovery(State(company): State<Company>) -> Response {
+async fn discovery(State(company): State<MockProvider>) -> Response {
     if company.behaviour().is_down {
         return StatusCode::SERVICE_UNAVAILABLE.into_response();
     }
@@ -226,25 +226,25 @@ async fn discovery(State(company): State<Company>) -> Response {
         "revocation_endpoint": format!("{issuer}/revoke"),
         "authorization_response_iss_parameter_supported": true,
     });
-    json_answer(StatusCode::OK, &document)
+    json_response(StatusCode::OK, &document)
 }
 
-async fn keys(State(company): State<Company>) -> Response {
+async fn keys(State(company): State<MockProvider>) -> Response {
     let behaviour = company.behaviour();
     // An uncompressed EC point is a tag byte followed by x and y.
     let point = behaviour.key.public().point();
     let (x, y) = point[1..].split_at(32);
     let key = json!({"kty": "EC", "crv": "P-256", "kid": behaviour.kid.to_string(), "use": "sig", "x": encode(x), "y": encode(y)});
-    json_answer(StatusCode::OK, &json!({"keys": [key]}))
+    json_response(StatusCode::OK, &json!({"keys": [key]}))
 }
 
-fn refused(code: &str) -> Response {
-    refused_since(code, "Look it up.")
+fn oauth_error(code: &str) -> Response {
+    oauth_error_with_description(code, "Look it up.")
 }
 
-fn refused_since(code: &str, why: &str) -> Response {
+fn oauth_error_with_description(code: &str, why: &str) -> Response {
     let answer = json!({"error": code, "error_description": why});
-    json_answer(StatusCode::BAD_REQUEST, &answer)
+    json_response(StatusCode::BAD_REQUEST, &answer)
 }
 
 /// Returns a form field without percent-decoding it, which none of the fields read here needs.
@@ -257,29 +257,29 @@ fn field(form: &str, name: &str) -> String {
 
 impl Behaviour {
     /// Returns whether a request carries the client secret, if one is required.
-    fn knows(&self, headers: &HeaderMap, form: &str) -> bool {
+    fn authenticates_client(&self, headers: &HeaderMap, form: &str) -> bool {
         if self.has_secret_in_form {
             let is_there = self.secret.is_none_or(|secret| field(form, "client_secret") == secret);
             return is_there && !headers.contains_key(header::AUTHORIZATION);
         }
         let expected = self
             .secret
-            .map(|secret| format!("Basic {}", STANDARD.encode(format!("{CLIENT}:{secret}"))));
+            .map(|secret| format!("Basic {}", STANDARD.encode(format!("{CLIENT_ID}:{secret}"))));
         let given = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
         expected.is_none() || given == expected.as_deref()
     }
 }
 
 /// Revokes a token (RFC 7009).
-async fn revoke(State(company): State<Company>, headers: HeaderMap, form: String) -> Response {
+async fn revoke(State(company): State<MockProvider>, headers: HeaderMap, form: String) -> Response {
     let delay = company.behaviour().delay;
     tokio::time::sleep(delay).await;
     let mut behaviour = company.behaviour();
     if behaviour.is_down {
         return StatusCode::SERVICE_UNAVAILABLE.into_response();
     }
-    if !behaviour.knows(&headers, &form) {
-        return refused("invalid_client");
+    if !behaviour.authenticates_client(&headers, &form) {
+        return oauth_error("invalid_client");
     }
     let token = field(&form, "token");
     behaviour.codes.remove(&token);
@@ -287,7 +287,7 @@ async fn revoke(State(company): State<Company>, headers: HeaderMap, form: String
     StatusCode::OK.into_response()
 }
 
-async fn token(State(company): State<Company>, headers: HeaderMap, form: String) -> Response {
+async fn token(State(company): State<MockProvider>, headers: HeaderMap, form: String) -> Response {
     let field = |name: &str| field(&form, name);
     let refresh = field("refresh_token");
     let (person, nonce) = {
@@ -295,8 +295,8 @@ async fn token(State(company): State<Company>, headers: HeaderMap, form: String)
         if behaviour.is_down {
             return StatusCode::SERVICE_UNAVAILABLE.into_response();
         }
-        if !behaviour.knows(&headers, &form) {
-            return refused("invalid_client");
+        if !behaviour.authenticates_client(&headers, &form) {
+            return oauth_error("invalid_client");
         }
         if !refresh.is_empty()
             && let Some(left) = &mut behaviour.renewals_left
@@ -304,22 +304,22 @@ async fn token(State(company): State<Company>, headers: HeaderMap, form: String)
             if *left == 0 {
                 let why =
                     "AADSTS50196: The server terminated an operation because it encountered a client request loop.";
-                return refused_since("invalid_grant", why);
+                return oauth_error_with_description("invalid_grant", why);
             }
             *left -= 1;
         }
         if behaviour.refuses_scopes && !refresh.is_empty() && !field("scope").is_empty() {
-            return refused("invalid_scope");
+            return oauth_error("invalid_scope");
         }
         let Some((person, nonce, challenge)) = behaviour
             .codes
             .remove(&field("code"))
             .or_else(|| behaviour.codes.remove(&refresh))
         else {
-            return refused("invalid_grant");
+            return oauth_error("invalid_grant");
         };
         if refresh.is_empty() && encode(&sha256(field("code_verifier").as_bytes())) != challenge {
-            return refused("invalid_grant");
+            return oauth_error("invalid_grant");
         }
         (person, nonce)
     };
@@ -347,10 +347,10 @@ async fn token(State(company): State<Company>, headers: HeaderMap, form: String)
     if !refresh.is_empty() {
         tokio::time::sleep(delay).await;
     }
-    json_answer(StatusCode::OK, &tokens)
+    json_response(StatusCode::OK, &tokens)
 }
 
-async fn userinfo(State(company): State<Company>, headers: HeaderMap) -> Response {
+async fn userinfo(State(company): State<MockProvider>, headers: HeaderMap) -> Response {
     let behaviour = company.behaviour();
     if behaviour.is_down {
         return StatusCode::SERVICE_UNAVAILABLE.into_response();
@@ -360,8 +360,8 @@ async fn userinfo(State(company): State<Company>, headers: HeaderMap) -> Respons
         .and_then(|token| token.strip_prefix("Bearer access-"))
         .unwrap_or_default();
     match behaviour.groups.get(person).filter(|_| !behaviour.has_ended_tokens) {
-        Some(_) if !behaviour.has_groups => json_answer(StatusCode::OK, &json!({"sub": person})),
-        Some(groups) => json_answer(StatusCode::OK, &json!({"sub": person, "groups": groups})),
+        Some(_) if !behaviour.has_groups => json_response(StatusCode::OK, &json!({"sub": person})),
+        Some(groups) => json_response(StatusCode::OK, &json!({"sub": person, "groups": groups})),
         None => StatusCode::UNAUTHORIZED.into_response(),
     }
 }

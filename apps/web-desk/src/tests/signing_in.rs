@@ -4,17 +4,17 @@ use std::{fs, time::Duration};
 
 use http::{Request, StatusCode};
 use serde_json::{Value, json};
-use web_ui::Act;
+use web_ui::FormPermission;
 
-use super::{Browser, Stage, company::CLIENT};
-use crate::saved_forms::Written;
+use super::{Browser, TestPortal, company::CLIENT_ID};
+use crate::saved_forms::SavedForm;
 
 #[tokio::test]
 async fn invalid_id_tokens_are_rejected() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     let lies = [
         json!({"aud": "another-client"}),
-        json!({"aud": [CLIENT, "another-client"]}),
+        json!({"aud": [CLIENT_ID, "another-client"]}),
         json!({"azp": "another-client"}),
         json!({"iss": "https://login.birch.example"}),
         json!({"exp": 1_700_000_000}),
@@ -60,7 +60,7 @@ async fn invalid_id_tokens_are_rejected() {
     refused(&json!("a key that is not published")).await;
     stage.company.behaviour().has_stolen_key = false;
     Browser::sign_in(&stage, "lea").await;
-    let noted = || stage.record().matches("\"event\":\"refused\"").count();
+    let noted = || stage.verified_audit_log().matches("\"event\":\"refused\"").count();
     assert_eq!(noted(), 18);
     // A flood of rejected sign-ins must not fill the disk with audit log entries.
     for _ in 0..40 {
@@ -73,7 +73,7 @@ async fn invalid_id_tokens_are_rejected() {
 
 #[tokio::test]
 async fn sign_in_completes_once_and_only_in_same_browser() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     let mut browser = Browser::default();
     let back = browser.callback(&stage, "lea").await;
     let mut other = Browser::default();
@@ -108,7 +108,7 @@ async fn sign_in_completes_once_and_only_in_same_browser() {
 
 #[tokio::test]
 async fn sign_out_invalidates_session() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     let mut browser = Browser::sign_in(&stage, "lea").await;
     let mut stolen = browser.clone();
     assert_eq!(stolen.get(&stage, "/desk/record").await.status, StatusCode::OK);
@@ -138,7 +138,7 @@ async fn sign_out_invalidates_session() {
         "{refused}"
     );
     assert_eq!(
-        stage.admit(&session, Act::Votes).await,
+        stage.admit(&session, FormPermission::Votes).await,
         Err("SignedOut".into()),
         "a request that was on its way"
     );
@@ -166,12 +166,11 @@ async fn sign_out_invalidates_session() {
     let mut browser = Browser::sign_in(&stage, "lou").await;
     let now = client::now();
     let event = json!({"http://schemas.openid.net/event/backchannel-logout": {}});
-    let claims =
-        json!({"iss": stage.company.issuer, "aud": CLIENT, "iat": now, "exp": now + 60, "jti": "1", "sid": "sid-lou"});
+    let claims = json!({"iss": stage.company.issuer, "aud": CLIENT_ID, "iat": now, "exp": now + 60, "jti": "1", "sid": "sid-lou"});
     for (events, expected) in [(Value::Null, 400), (event, 200)] {
         let mut claims = claims.clone();
         claims["events"] = events;
-        let body = format!("logout_token={}", stage.company.signed(&claims));
+        let body = format!("logout_token={}", stage.company.sign_token(&claims));
         let message =
             Request::post("/desk/back-channel-logout").header("content-type", "application/x-www-form-urlencoded");
         assert_eq!(
@@ -188,7 +187,7 @@ async fn sign_out_invalidates_session() {
     all["events"] = json!({"http://schemas.openid.net/event/backchannel-logout": {}});
     all["jti"] = json!("2");
     all["sub"] = json!("lou");
-    let body = format!("logout_token={}", stage.company.signed(&all));
+    let body = format!("logout_token={}", stage.company.sign_token(&all));
     let message = Request::post("/desk/back-channel-logout");
     assert_eq!(
         Browser::default().send(&stage, message, body).await.status,
@@ -199,7 +198,7 @@ async fn sign_out_invalidates_session() {
 
 #[tokio::test]
 async fn sign_out_revokes_tokens_in_background() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     let revoked = || stage.company.behaviour().revoked.clone();
     for (has_refresh_tokens, expected) in [(true, "refresh-"), (false, "access-lea")] {
         stage.company.behaviour().has_refresh_tokens = has_refresh_tokens;
@@ -225,7 +224,7 @@ async fn sign_out_revokes_tokens_in_background() {
 
 #[tokio::test]
 async fn tokens_are_revoked_when_the_last_browser_signs_out() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     stage.company.behaviour().has_refresh_tokens = true;
     let mut first = Browser::sign_in(&stage, "lea").await;
     let mut last = Browser::sign_in(&stage, "lea").await;
@@ -247,7 +246,7 @@ async fn tokens_are_revoked_when_the_last_browser_signs_out() {
 
 #[tokio::test]
 async fn sign_in_errors_distinguish_user_config_and_outage() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     let answer = async |error: &str| {
         let mut browser = Browser::default();
         let back = browser.callback(&stage, "lea").await;
@@ -268,7 +267,7 @@ async fn sign_in_errors_distinguish_user_config_and_outage() {
 
 #[tokio::test]
 async fn key_rotation_and_new_client_secret_need_no_restart() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     // Groups that appear only in the ID token could not be rechecked later.
     stage.company.behaviour().lies = json!({"groups": ["legal"]});
     stage.company.behaviour().has_groups = false;
@@ -293,7 +292,7 @@ async fn key_rotation_and_new_client_secret_need_no_restart() {
 
 #[tokio::test]
 async fn client_secret_is_sent_where_provider_expects_it() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     for has_secret_in_form in [true, false] {
         stage.company.behaviour().has_secret_in_form = has_secret_in_form;
         Browser::sign_in(&stage, "lea").await;
@@ -306,21 +305,24 @@ async fn client_secret_is_sent_where_provider_expects_it() {
 
 #[tokio::test]
 async fn signing_requires_recent_authentication() {
-    let stage = Stage::set_with(|config| config.sessions.sign_minutes = Some(10)).await;
+    let stage = TestPortal::start_with(|config| config.sessions.sign_minutes = Some(10)).await;
     let proven = |minutes: i64| {
         stage.company.behaviour().lies = json!({"auth_time": client::now() - 60 * minutes});
     };
     proven(9);
     Browser::sign_in(&stage, "lea").await;
-    assert_eq!(stage.admit(&stage.session("lea"), Act::Votes).await, Ok(()));
-    let record = stage.record();
+    assert_eq!(stage.admit(&stage.session("lea"), FormPermission::Votes).await, Ok(()));
+    let record = stage.verified_audit_log();
     let signing = record.lines().find(|line| line.contains(r#""event":"signing""#));
     assert!(signing.is_some_and(|line| line.contains(r#""proven":"20"#)), "{record}");
     // An authentication just over the limit is within the clock skew allowed at sign-in, but too old for signing.
     stage.company.behaviour().lies = json!({"auth_time": client::now() - 610});
     Browser::sign_in(&stage, "lea").await;
     let lea = stage.session("lea");
-    assert_eq!(stage.admit(&lea, Act::Votes).await, Err("SignInAgain".into()));
+    assert_eq!(
+        stage.admit(&lea, FormPermission::Votes).await,
+        Err("SignInAgain".into())
+    );
     proven(20);
     let mut browser = Browser::default();
     // `max_age` is under ten minutes to allow for a slow provider clock.
@@ -336,10 +338,10 @@ async fn signing_requires_recent_authentication() {
 
 #[tokio::test]
 async fn only_same_user_can_resume_signing_after_sign_in() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     let mut lea = Browser::sign_in(&stage, "lea").await;
     let mut lou = Browser::sign_in(&stage, "lou").await;
-    let kept = stage.desk.written().keep(Written {
+    let kept = stage.desk.saved_forms().save(SavedForm {
         form: "/ui/proposals/1/vote".into(),
         fields: vec![("reason".into(), "Too <late>".into())],
         signer: Some("lea".into()),
@@ -360,7 +362,7 @@ async fn only_same_user_can_resume_signing_after_sign_in() {
 
 #[tokio::test]
 async fn long_id_token_is_posted_in_logout_form() {
-    let stage = Stage::set().await;
+    let stage = TestPortal::start().await;
     stage.company.behaviour().lies = json!({"groups": vec!["a group with a long name"; 200]});
     let mut browser = Browser::sign_in(&stage, "lea").await;
     let page = browser.post(&stage, "/desk/sign-out", "").await.text;

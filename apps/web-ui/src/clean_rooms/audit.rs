@@ -17,37 +17,37 @@ use crate::{
     auditor::{AuditReport, AuditVerdict, Auditor},
     context::PageContext,
     error_page::{Refusal, Result},
-    form::{Form, Nothing},
-    page::{self, Frame, Section, lead_to, page},
-    polling::{Known, News, Part},
+    form::{EmptyForm, Form},
+    page::{self, PageLayout, Section, page, redirect_to},
+    polling::{Announcement, LiveFragment, PollQuery},
     state::Site,
     text::segment,
 };
 
 /// ID of the live region that announces the audit's stages to screen readers.
-const NEWS: &str = "news-of-the-audit";
+const LIVE_REGION_ID: &str = "news-of-the-audit";
 
 /// The most recently requested audit. Only one audit runs at a time.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Audits(Arc<Mutex<Option<Audit>>>);
+pub(super) struct AuditSlot(Arc<Mutex<Option<Audit>>>);
 
 #[derive(Debug, Clone)]
 struct Audit {
     contract: String,
-    stage: Stage,
+    stage: AuditStage,
 }
 
 #[derive(Debug, Clone)]
-enum Stage {
+enum AuditStage {
     /// The ledger is being downloaded. Holds the number of bytes received.
     Copying(u64),
     /// The ledger is being checked. Holds the percentage completed.
     Checking(u64),
-    Ready(Arc<Ready>),
+    Ready(Arc<FinishedAudit>),
     Failed(String),
 }
 
-impl Stage {
+impl AuditStage {
     /// Returns the page heading for this stage, as HTML.
     fn headline(&self) -> &'static str {
         match self {
@@ -66,13 +66,13 @@ impl Stage {
 }
 
 #[derive(Debug)]
-struct Ready {
+struct FinishedAudit {
     at: i64,
     report: AuditReport,
 }
 
-impl Audits {
-    fn of(&self, contract: &str) -> Option<Stage> {
+impl AuditSlot {
+    fn stage_for(&self, contract: &str) -> Option<AuditStage> {
         let last = self.0.lock();
         last.as_ref()
             .filter(|audit| audit.contract == contract)
@@ -87,7 +87,7 @@ impl Audits {
         let mut last = self.0.lock();
         if let Some(audit) = last
             .as_ref()
-            .filter(|audit| !matches!(audit.stage, Stage::Ready(_) | Stage::Failed(_)))
+            .filter(|audit| !matches!(audit.stage, AuditStage::Ready(_) | AuditStage::Failed(_)))
         {
             if audit.contract == contract {
                 return Ok(false);
@@ -100,12 +100,12 @@ impl Audits {
         }
         *last = Some(Audit {
             contract: contract.to_owned(),
-            stage: Stage::Copying(0),
+            stage: AuditStage::Copying(0),
         });
         Ok(true)
     }
 
-    fn set(&self, stage: Stage) {
+    fn set(&self, stage: AuditStage) {
         if let Some(audit) = self.0.lock().as_mut() {
             audit.stage = stage;
         }
@@ -115,7 +115,7 @@ impl Audits {
 #[derive(Template)]
 #[template(path = "rooms/audit.html")]
 struct RoomsAuditPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     contract: &'a str,
     stage: Safe<String>,
 }
@@ -126,12 +126,12 @@ struct StagePart<'a> {
     address: &'a str,
     form_token: &'a str,
     headline: Safe<&'static str>,
-    stage: Option<Stage>,
+    stage: Option<AuditStage>,
 }
 
 impl StagePart<'_> {
     fn is_being_made(&self) -> bool {
-        matches!(self.stage, Some(Stage::Copying(_) | Stage::Checking(_)))
+        matches!(self.stage, Some(AuditStage::Copying(_) | AuditStage::Checking(_)))
     }
 }
 
@@ -142,7 +142,7 @@ fn address(contract: &str) -> String {
 /// Shows the audit report, or its progress if it is still running.
 pub(super) async fn show(
     visit: PageContext,
-    Extension(audits): Extension<Audits>,
+    Extension(audits): Extension<AuditSlot>,
     Path(contract): Path<String>,
 ) -> Result {
     let stage = part(&visit.site, &audits, &contract)?.html();
@@ -154,40 +154,42 @@ pub(super) async fn show(
 }
 
 /// Responds to a poll with the audit's stage if it has changed.
-pub(super) async fn follow(
+pub(super) async fn poll(
     State(site): State<Site>,
-    Extension(audits): Extension<Audits>,
+    Extension(audits): Extension<AuditSlot>,
     Path(contract): Path<String>,
-    Query(known): Query<Known>,
+    Query(known): Query<PollQuery>,
 ) -> Result {
-    Ok(part(&site, &audits, &contract)?.answer(&known))
+    Ok(part(&site, &audits, &contract)?.respond(&known))
 }
 
 /// Returns the live fragment that shows the audit's stage. Screen readers announce its headline but not the
 /// percentages.
-fn part(site: &Site, audits: &Audits, contract: &str) -> Result<Part> {
+fn part(site: &Site, audits: &AuditSlot, contract: &str) -> Result<LiveFragment> {
     let address = address(contract);
-    let stage = audits.of(contract);
-    let headline = stage.as_ref().map_or("Verify the ledger yourself.", Stage::headline);
+    let stage = audits.stage_for(contract);
+    let headline = stage
+        .as_ref()
+        .map_or("Verify the ledger yourself.", AuditStage::headline);
     let shown = StagePart {
         address: &address,
         form_token: site.form_token(),
         headline: Safe(headline),
         stage,
     };
-    let news = News {
+    let news = Announcement {
         key: headline.to_owned(),
         html: headline.to_owned(),
     };
-    Ok(Part::new(&format!("{address}/live"), &shown)?.announcing(NEWS, vec![news]))
+    Ok(LiveFragment::new(&format!("{address}/live"), &shown)?.with_announcements(LIVE_REGION_ID, vec![news]))
 }
 
 /// Starts generating an audit report in the background.
 pub(super) async fn begin(
     State(site): State<Site>,
-    Extension(audits): Extension<Audits>,
+    Extension(audits): Extension<AuditSlot>,
     Path(contract): Path<String>,
-    Form(Nothing {}): Form<Nothing>,
+    Form(EmptyForm {}): Form<EmptyForm>,
 ) -> Result {
     let Some(auditor) = site.auditor() else {
         return Err(Refusal::new(
@@ -201,20 +203,20 @@ pub(super) async fn begin(
     if audits.begin(&contract)? {
         let of = contract.clone();
         tokio::spawn(async move {
-            let stage = match supervisor::caught(make(&audits, auditor, &session, &of)).await {
-                Ok(Ok(ready)) => Stage::Ready(Arc::new(ready)),
-                Ok(Err(why)) => Stage::Failed(why),
-                Err(panicked) => Stage::Failed(panicked.to_string()),
+            let stage = match supervisor::catch_panic(generate_report(&audits, auditor, &session, &of)).await {
+                Ok(Ok(ready)) => AuditStage::Ready(Arc::new(ready)),
+                Ok(Err(why)) => AuditStage::Failed(why),
+                Err(panicked) => AuditStage::Failed(panicked.to_string()),
             };
             audits.set(stage);
         });
     }
-    Ok(lead_to(&address(&contract)))
+    Ok(redirect_to(&address(&contract)))
 }
 
 /// Serves the audit report as an HTML or JSON download.
 pub(super) async fn download(
-    Extension(audits): Extension<Audits>,
+    Extension(audits): Extension<AuditSlot>,
     Path((contract, form)): Path<(String, String)>,
 ) -> Result {
     let missing = || {
@@ -224,7 +226,7 @@ pub(super) async fn download(
             "Generate the report before you download it.",
         )
     };
-    let Some(Stage::Ready(ready)) = audits.of(&contract) else {
+    let Some(AuditStage::Ready(ready)) = audits.stage_for(&contract) else {
         return Err(missing());
     };
     let (kind, content) = match form.as_str() {
@@ -236,7 +238,12 @@ pub(super) async fn download(
     Ok(page::download(kind, name, content))
 }
 
-async fn make(audits: &Audits, auditor: Arc<dyn Auditor>, session: &Session, contract: &str) -> Result<Ready, String> {
+async fn generate_report(
+    audits: &AuditSlot,
+    auditor: Arc<dyn Auditor>,
+    session: &Session,
+    contract: &str,
+) -> Result<FinishedAudit, String> {
     let directory =
         tempfile::tempdir().map_err(|why| format!("A temporary folder for the ledger could not be created: {why}."))?;
     let failed = |why: client::backup::BackupError| format!("The ledger could not be downloaded: {why}.");
@@ -249,7 +256,7 @@ async fn make(audits: &Audits, auditor: Arc<dyn Auditor>, session: &Session, con
             file.0 = progress.file;
         }
         file.1 = progress.done;
-        audits.set(Stage::Copying(before + file.1));
+        audits.set(AuditStage::Copying(before + file.1));
     };
     backup.update(session.service(), &mut progress).await.map_err(failed)?;
     drop(backup);
@@ -258,21 +265,21 @@ async fn make(audits: &Audits, auditor: Arc<dyn Auditor>, session: &Session, con
     let contract = contract.to_owned();
     let auditing = tokio::task::spawn_blocking(move || {
         let ledger = ledger_in(directory.path());
-        let total = length(&ledger).max(1);
+        let total = directory_size(&ledger).max(1);
         let percent = |bytes: u64| (bytes.saturating_mul(100) / total).min(100);
         auditor.audit(&ledger, &service, &contract, &mut |bytes| {
-            audits.set(Stage::Checking(percent(bytes)));
+            audits.set(AuditStage::Checking(percent(bytes)));
         })
     });
     let report = auditing.await.map_err(|why| why.to_string())??;
-    Ok(Ready {
+    Ok(FinishedAudit {
         at: client::now(),
         report,
     })
 }
 
 /// Returns the total size of the files in a directory.
-fn length(directory: &Directory) -> u64 {
+fn directory_size(directory: &Directory) -> u64 {
     let files = std::fs::read_dir(directory).into_iter().flatten().flatten();
     files.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
 }
@@ -283,14 +290,14 @@ mod tests {
 
     #[test]
     fn only_one_audit_runs_at_once() {
-        let audits = Audits::default();
+        let audits = AuditSlot::default();
         assert!(audits.begin("a").unwrap());
-        audits.set(Stage::Checking(7));
+        audits.set(AuditStage::Checking(7));
         assert!(!audits.begin("a").unwrap(), "it is being made");
-        assert!(matches!(audits.of("a"), Some(Stage::Checking(7))));
+        assert!(matches!(audits.stage_for("a"), Some(AuditStage::Checking(7))));
         assert!(audits.begin("b").is_err());
-        audits.set(Stage::Failed("no".into()));
+        audits.set(AuditStage::Failed("no".into()));
         assert!(audits.begin("b").unwrap());
-        assert!(audits.of("a").is_none() && matches!(audits.of("b"), Some(Stage::Copying(0))));
+        assert!(audits.stage_for("a").is_none() && matches!(audits.stage_for("b"), Some(AuditStage::Copying(0))));
     }
 }

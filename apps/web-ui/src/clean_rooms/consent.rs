@@ -11,8 +11,8 @@ use crate::{
     context::{ContractContext, PartContext},
     error_page::{Refusal, Result},
     form::{Form, check_seen, seen},
-    page::{lead_to, render},
-    polling::{self, Known},
+    page::{redirect_to, render},
+    polling::{self, PollQuery},
     state::Site,
     user::{FormAction, FormSection},
 };
@@ -22,7 +22,7 @@ const WITHDRAWN: &str = "ContractDisabled";
 
 #[derive(Template)]
 #[template(path = "rooms/consent.html")]
-struct Section {
+struct ConsentSection {
     switch: Safe<String>,
 }
 
@@ -58,8 +58,8 @@ pub(super) async fn section(view: ContractContext<'_>) -> Result<Option<(FormSec
         return Ok(None);
     };
     let consent = consent.with_current_precondition(view).await?;
-    let switch = polling::part(&consent.address(view), &consent)?;
-    let section = FormSection::new(render(&Section { switch })?, consent.form_action());
+    let switch = polling::part(&consent.poll_url(view), &consent)?;
+    let section = FormSection::new(render(&ConsentSection { switch })?, consent.form_action());
     let mut withdrawn: Vec<String> = consent.others.iter().map(|name| crate::text::name(name)).collect();
     withdrawn.extend((consent.mine == Some(false)).then(|| "you".to_owned()));
     Ok(Some((section, withdrawn)))
@@ -75,10 +75,10 @@ pub(super) struct ConsentBasis {
 
 /// Responds to a poll with the consent switch if it has changed. The rest of the page is not refreshed, so the switch
 /// stays bound to the policy and terms that the page shows.
-pub(super) async fn follow(
+pub(super) async fn poll(
     context: PartContext,
     Path(contract): Path<String>,
-    Query(known): Query<Known>,
+    Query(known): Query<PollQuery>,
     Query(shown): Query<ConsentBasis>,
 ) -> Result {
     let view = ContractContext::new(&context, &contract);
@@ -89,12 +89,12 @@ pub(super) async fn follow(
         ..now
     };
     // Every transaction changes the precondition, so refresh it only if the switch is being replaced anyway.
-    let response = polling::answer(&consent.address(view), &known, &consent)?;
+    let response = polling::respond_to_poll(&consent.poll_url(view), &known, &consent)?;
     if response.status() == http::StatusCode::NO_CONTENT {
         return Ok(response);
     }
     let consent = consent.with_current_precondition(view).await?;
-    polling::answer(&consent.address(view), &known, &consent)
+    polling::respond_to_poll(&consent.poll_url(view), &known, &consent)
 }
 
 impl ConsentSwitch {
@@ -109,8 +109,8 @@ impl ConsentSwitch {
     }
 
     /// Returns the URL that the switch polls for changes.
-    fn address(&self, view: ContractContext<'_>) -> String {
-        let address = format!("{}?seen={}", view.address("consent"), crate::text::segment(&self.seen));
+    fn poll_url(&self, view: ContractContext<'_>) -> String {
+        let address = format!("{}?seen={}", view.part_url("consent"), crate::text::segment(&self.seen));
         match self.read_at {
             Some(read_at) => format!("{address}&read_at={read_at}"),
             None => address,
@@ -129,14 +129,14 @@ impl ConsentSwitch {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum To {
+enum SwitchPosition {
     On,
     Off,
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct Fields {
-    to: To,
+pub(super) struct ConsentForm {
+    to: SwitchPosition,
     /// Digest of the policy and terms shown. Absent when withdrawing consent.
     #[serde(default)]
     seen: String,
@@ -147,9 +147,9 @@ pub(super) struct Fields {
 pub(super) async fn switch(
     State(site): State<Site>,
     Path(contract): Path<String>,
-    Form(fields): Form<Fields>,
+    Form(fields): Form<ConsentForm>,
 ) -> Result {
-    let to = if fields.to == To::On {
+    let to = if fields.to == SwitchPosition::On {
         Switch::Enabled
     } else {
         Switch::Disabled
@@ -167,7 +167,7 @@ pub(super) async fn switch(
         .signed(|service| async move { with_precondition(read_at, service.set_consent(&of, to)).await })
         .await?;
     let back = format!("/ui/contracts/{}#consent", crate::text::segment(&contract));
-    Ok(lead_to(&back))
+    Ok(redirect_to(&back))
 }
 
 async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
@@ -210,7 +210,7 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
         .collect();
     Ok(Some(ConsentSwitch {
         contract: view.contract.to_owned(),
-        action: view.address("consent"),
+        action: view.part_url("consent"),
         form_token: view.site.form_token().to_owned(),
         seen,
         read_at: None,
@@ -226,7 +226,7 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
         // If the policy could not be read, do not claim that there is none.
         has_policy: policy.is_none_or(|policy| !policy.claims.is_empty()),
         secrets: secrets.len(),
-        secret_names: crate::text::first_names(&secrets, &view.address("secrets")),
+        secret_names: crate::text::first_names(&secrets, &view.part_url("secrets")),
     }))
 }
 

@@ -8,12 +8,12 @@ use axum::extract::{Path, Query};
 use client::{CleanRoomResult, Event, Events, LogEntry, LogFilter, Names, Range, Release, ResultState};
 use serde::Deserialize;
 
-use super::phrase::{self, Phrase};
+use super::phrase::{self, LogPhrase};
 use crate::{
     context::{ContractContext, PageContext, PartContext},
     error_page::Result,
-    page::{Frame, Section, page, render},
-    polling::{Known, News, Part},
+    page::{PageLayout, Section, page, render},
+    polling::{Announcement, LiveFragment, PollQuery},
 };
 
 /// Maximum number of service result pages fetched to render one web page.
@@ -23,11 +23,11 @@ const MAX_PAGES: usize = 5;
 const MAX_EVENT_IDS: usize = 8;
 
 /// ID of the live region that announces new log lines to screen readers.
-const NEWS: &str = "news-of-clean-rooms";
+const LIVE_REGION_ID: &str = "news-of-clean-rooms";
 
 #[derive(Template)]
 #[template(path = "rooms/log.html")]
-struct Log<'a> {
+struct LogSection<'a> {
     /// The latest run, as a live fragment.
     live: Safe<String>,
     earlier: &'a [Run],
@@ -37,14 +37,14 @@ struct Log<'a> {
 
 #[derive(Template)]
 #[template(path = "rooms/live.html")]
-struct Live<'a> {
+struct LiveRuns<'a> {
     runs: &'a [Run],
 }
 
 #[derive(Template)]
 #[template(path = "rooms/earlier.html")]
-struct Earlier<'a> {
-    frame: Frame,
+struct EarlierRunsPage<'a> {
+    frame: PageLayout,
     contract: &'a str,
     runs: &'a [Run],
     more: Option<String>,
@@ -56,48 +56,52 @@ pub(super) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
     let (last, earlier) = runs.split_at(runs.len().min(1));
     let from = last.first().and_then(Run::first).unwrap_or_default();
     let live = live(view, from, last)?.html();
-    Ok(Safe(render(&Log { live, earlier, more })?))
+    Ok(Safe(render(&LogSection { live, earlier, more })?))
 }
 
 /// Returns the live fragment with the runs since sequence number `from`, newest first.
-fn live(view: ContractContext<'_>, from: u64, runs: &[Run]) -> Result<Part> {
+fn live(view: ContractContext<'_>, from: u64, runs: &[Run]) -> Result<LiveFragment> {
     let lines = runs.iter().rev().flat_map(|run| &run.lines);
-    let news = lines.map(|line| News {
+    let news = lines.map(|line| Announcement {
         key: line.transaction.clone(),
         html: line.phrase.sentence().0,
     });
-    let part = Part::new(&view.address(&format!("log/live?from={from}")), &Live { runs })?;
-    Ok(part.announcing(NEWS, news.collect()))
+    let part = LiveFragment::new(&view.part_url(&format!("log/live?from={from}")), &LiveRuns { runs })?;
+    Ok(part.with_announcements(LIVE_REGION_ID, news.collect()))
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct From {
+pub(super) struct FromQuery {
     from: u64,
 }
 
 /// Responds to a poll with the runs since a sequence number if they have changed.
-pub(super) async fn follow(
+pub(super) async fn poll(
     context: PartContext,
     Path(contract): Path<String>,
-    Query(From { from }): Query<From>,
-    Query(known): Query<Known>,
+    Query(FromQuery { from }): Query<FromQuery>,
+    Query(known): Query<PollQuery>,
 ) -> Result {
     let view = ContractContext::new(&context, &contract);
     let (mut runs, _) = load(view, None).await?;
     runs.retain(|run| run.first().is_some_and(|first| first >= from));
-    Ok(live(view, from, &runs)?.answer(&known))
+    Ok(live(view, from, &runs)?.respond(&known))
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct To {
+pub(super) struct ToQuery {
     to: Option<u64>,
 }
 
 /// Shows the runs up to a sequence number.
-pub(super) async fn earlier(visit: PageContext, Path(contract): Path<String>, Query(To { to }): Query<To>) -> Result {
+pub(super) async fn show_earlier_runs(
+    visit: PageContext,
+    Path(contract): Path<String>,
+    Query(ToQuery { to }): Query<ToQuery>,
+) -> Result {
     let (runs, more) = load(ContractContext::new(&visit, &contract), to).await?;
     let frame = visit.frame(Section::Contracts);
-    Ok(page(&Earlier {
+    Ok(page(&EarlierRunsPage {
         frame,
         contract: &contract,
         runs: &runs,
@@ -107,7 +111,7 @@ pub(super) async fn earlier(visit: PageContext, Path(contract): Path<String>, Qu
 
 /// The detailed records that log entries refer to.
 #[derive(Default)]
-struct Records {
+struct LogRecords {
     /// Key releases, by transaction ID.
     releases: BTreeMap<String, Release>,
     /// Events, by sequence number.
@@ -138,25 +142,25 @@ async fn load(view: ContractContext<'_>, to: Option<u64>) -> Result<(Vec<Run>, O
         .first()
         .and_then(|entry: &LogEntry| seqno(&entry.transaction_id));
     let records = records(view, &entries, Range { from: first, to }).await?;
-    let mut runs = Runs::default();
+    let mut runs = RunsBuilder::default();
     for entry in &entries {
         if let Some((phrase, result)) = describe(entry, &records, &view.names) {
             runs.add(entry, phrase, result);
         }
     }
     let before = first.filter(|first| !is_complete && *first > 1);
-    let more = before.map(|first| view.address(&format!("log?to={}", first - 1)));
+    let more = before.map(|first| view.part_url(&format!("log?to={}", first - 1)));
     Ok((runs.finish(), more))
 }
 
 /// Describes the log entries of one transaction.
-pub(super) async fn phrases(view: ContractContext<'_>, entries: &[LogEntry]) -> Result<Vec<Phrase>> {
+pub(super) async fn phrases(view: ContractContext<'_>, entries: &[LogEntry]) -> Result<Vec<LogPhrase>> {
     let at = entries.first().and_then(|entry| seqno(&entry.transaction_id));
     let is_of_rooms = entries.iter().any(is_shown);
     let records = if is_of_rooms {
         records(view, entries, Range { from: at, to: at }).await?
     } else {
-        Records::default()
+        LogRecords::default()
     };
     let phrase = |entry: &LogEntry| {
         if is_shown(entry) {
@@ -174,17 +178,17 @@ fn is_shown(entry: &LogEntry) -> bool {
     )
 }
 
-async fn records(view: ContractContext<'_>, entries: &[LogEntry], range: Range) -> Result<Records> {
+async fn records(view: ContractContext<'_>, entries: &[LogEntry], range: Range) -> Result<LogRecords> {
     if !entries.iter().any(|entry| entry.kind != "consent") {
-        return Ok(Records::default());
+        return Ok(LogRecords::default());
     }
     let service = view.service();
     let (releases, events, results) = tokio::join!(
-        bounded(service.releases(view.contract, range)?),
+        collect_pages(service.releases(view.contract, range)?),
         events(view, entries, range),
         service.results(view.contract)
     );
-    Ok(Records {
+    Ok(LogRecords {
         releases: releases?
             .into_iter()
             .map(|release| (release.transaction_id.clone(), release))
@@ -208,12 +212,12 @@ async fn events(view: ContractContext<'_>, entries: &[LogEntry], range: Range) -
             id: Some(id),
             scope: None,
         };
-        events.extend(bounded(view.service().events(view.contract, which, range)?).await?);
+        events.extend(collect_pages(view.service().events(view.contract, which, range)?).await?);
     }
     Ok(events)
 }
 
-async fn bounded<T: serde::de::DeserializeOwned>(mut pages: client::Pages<'_, T>) -> Result<Vec<T>> {
+async fn collect_pages<T: serde::de::DeserializeOwned>(mut pages: client::Pages<'_, T>) -> Result<Vec<T>> {
     let mut all = Vec::new();
     for _ in 0..MAX_PAGES {
         let Some(page) = pages.next().await? else { break };
@@ -223,7 +227,7 @@ async fn bounded<T: serde::de::DeserializeOwned>(mut pages: client::Pages<'_, T>
 }
 
 /// Describes a log entry, along with the state of any result that it announces. Returns `None` for a redundant entry.
-fn describe(entry: &LogEntry, records: &Records, names: &Names) -> Option<(Phrase, Option<ResultState>)> {
+fn describe(entry: &LogEntry, records: &LogRecords, names: &Names) -> Option<(LogPhrase, Option<ResultState>)> {
     let subject = entry.subject.as_deref().unwrap_or_default();
     let phrase = match entry.kind.as_str() {
         "consent" => phrase::consent(entry, names)?,
@@ -240,9 +244,9 @@ fn describe(entry: &LogEntry, records: &Records, names: &Names) -> Option<(Phras
         "charge" => phrase::charge(entry),
         "event" => {
             let event = seqno(&entry.transaction_id).and_then(|seqno| records.events.get(&seqno));
-            phrase::told(entry, event.map(|event| &event.data))
+            phrase::describe_event(entry, event.map(|event| &event.data))
         }
-        _ => Phrase::Fact(format!(
+        _ => LogPhrase::Fact(format!(
             "policy for {subject}: {}",
             entry.text.as_deref().unwrap_or_default()
         )),
@@ -257,21 +261,21 @@ fn describe(entry: &LogEntry, records: &Records, names: &Names) -> Option<(Phras
 // happens for a day.
 
 /// Seconds of inactivity after which the next log entry starts a new run.
-const PAUSE: i64 = 24 * 3600;
+const RUN_GAP_SECONDS: i64 = 24 * 3600;
 
 /// A line in the clean room log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Line {
+pub(super) struct LogLine {
     /// When the entry was recorded, in Unix seconds.
     pub(super) at: Option<i64>,
     pub(super) transaction: String,
-    pub(super) phrase: Phrase,
+    pub(super) phrase: LogPhrase,
 }
 
 /// The log lines from the start of one clean room until the start of the next.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Run {
-    pub(super) lines: Vec<Line>,
+    pub(super) lines: Vec<LogLine>,
     /// Whether the clean room's evidence is known to have met the policy, because it received a key release or charged
     /// a budget.
     pub(super) is_proven: bool,
@@ -298,33 +302,33 @@ impl Run {
 
 /// Groups log lines into runs. Lines must be added oldest first.
 #[derive(Debug, Default)]
-pub(super) struct Runs {
+pub(super) struct RunsBuilder {
     runs: Vec<Run>,
     /// The parties whose consent is currently withdrawn.
     withdrawn: Vec<String>,
 }
 
-impl Runs {
+impl RunsBuilder {
     /// Adds a log line. `result` is the state of the result that the entry announces, if any.
-    pub(super) fn add(&mut self, entry: &LogEntry, phrase: Phrase, result: Option<ResultState>) {
-        if let (true, Phrase::Act(party, _)) = (entry.kind == "consent" && entry.subject.is_none(), &phrase) {
+    pub(super) fn add(&mut self, entry: &LogEntry, phrase: LogPhrase, result: Option<ResultState>) {
+        if let (true, LogPhrase::Act(party, _)) = (entry.kind == "consent" && entry.subject.is_none(), &phrase) {
             self.withdrawn.retain(|other| other != party);
             if entry.text.as_deref() == Some("withdrawn") {
                 self.withdrawn.push(party.clone());
             }
         }
-        let line = Line {
+        let line = LogLine {
             at: entry.time,
             transaction: entry.transaction_id.clone(),
             phrase,
         };
-        let is_of_member = matches!(line.phrase, Phrase::Act(..));
+        let is_of_member = matches!(line.phrase, LogPhrase::Act(..));
         let item = (entry.kind == "release").then(|| format!("{:?} {:?}", entry.text, entry.subject));
         let is_next = self.runs.last().is_none_or(|run| {
             let last = run.lines.iter().rev().find_map(|line| line.at);
             let has_paused = last
                 .zip(line.at)
-                .is_some_and(|(last, at)| at.saturating_sub(last) > PAUSE);
+                .is_some_and(|(last, at)| at.saturating_sub(last) > RUN_GAP_SECONDS);
             run.is_over || has_paused || item.as_ref().is_some_and(|item| run.items.contains(item))
         });
         if is_next && !is_of_member {
@@ -362,12 +366,12 @@ mod tests {
     use super::*;
 
     fn runs(entries: &[(&str, &str, i64)]) -> Vec<Run> {
-        let mut runs = Runs::default();
+        let mut runs = RunsBuilder::default();
         for (at, (kind, text, time)) in entries.iter().enumerate() {
             let entry = json!({ "transactionId": format!("2.{at}"), "time": time, "kind": kind, "text": text });
             let phrase = match *kind {
-                "consent" => Phrase::Act("Ada".into(), (*text).into()),
-                _ => Phrase::Fact((*text).into()),
+                "consent" => LogPhrase::Act("Ada".into(), (*text).into()),
+                _ => LogPhrase::Fact((*text).into()),
             };
             runs.add(&serde_json::from_value(entry).unwrap(), phrase, None);
         }
@@ -395,11 +399,11 @@ mod tests {
     #[test]
     fn opening_earlier_result_keeps_current_run_state() {
         let entry: LogEntry = serde_json::from_value(json!({ "transactionId": "2.1", "kind": "result" })).unwrap();
-        let mut runs = Runs::default();
-        runs.add(&entry, Phrase::Fact("announced".into()), Some(ResultState::Pending));
+        let mut runs = RunsBuilder::default();
+        runs.add(&entry, LogPhrase::Fact("announced".into()), Some(ResultState::Pending));
         runs.add(
             &entry,
-            Phrase::Act("Birch".into(), "opened".into()),
+            LogPhrase::Act("Birch".into(), "opened".into()),
             Some(ResultState::Approved),
         );
         assert_eq!(runs.finish()[0].result, Some(ResultState::Pending));
@@ -422,7 +426,11 @@ mod tests {
 
     #[test]
     fn run_ends_after_idle_day_and_ignores_earlier_actions() {
-        let runs = runs(&[("consent", "given", 0), ("event", "a", 1), ("event", "b", 2 + PAUSE)]);
+        let runs = runs(&[
+            ("consent", "given", 0),
+            ("event", "a", 1),
+            ("event", "b", 2 + RUN_GAP_SECONDS),
+        ]);
         assert_eq!(lengths(&runs), [1, 1]);
     }
 }

@@ -12,7 +12,7 @@ const MAX_CHARS: usize = 500;
 
 /// The content of a log line.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Phrase {
+pub(super) enum LogPhrase {
     /// A message quoted from a clean room.
     Quoted(String),
     /// A fact that the service has recorded about a clean room.
@@ -21,7 +21,7 @@ pub(super) enum Phrase {
     Act(String, String),
 }
 
-impl Phrase {
+impl LogPhrase {
     /// Returns a self-contained sentence, as HTML.
     pub(super) fn sentence(&self) -> Safe<String> {
         Safe(match self {
@@ -33,12 +33,12 @@ impl Phrase {
 }
 
 /// Describes a key release.
-pub(super) fn release(kind: &str, item: &str, details: Option<&Release>) -> Phrase {
+pub(super) fn release(kind: &str, item: &str, details: Option<&Release>) -> LogPhrase {
     let subject = details.and_then(|details| details.subject.as_deref());
-    Phrase::Fact(match (kind, subject) {
+    LogPhrase::Fact(match (kind, subject) {
         ("consent", _) => "confirmed that all parties consent".into(),
         ("document-consent", _) => format!("confirmed that it has consent to use {item}"),
-        ("secret", _) => format!("received the key for {}", secret(item)),
+        ("secret", _) => format!("received the key for {}", secret_name(item)),
         ("token", Some(subject)) => match details.and_then(|details| details.audience.as_deref()) {
             Some(audience) => format!("received a token for {audience} with the subject {subject}"),
             None => format!("received a token with the subject {subject}"),
@@ -51,14 +51,14 @@ pub(super) fn release(kind: &str, item: &str, details: Option<&Release>) -> Phra
 }
 
 /// Describes a budget charge.
-pub(super) fn charge(entry: &LogEntry) -> Phrase {
-    Phrase::Fact(log::deed(entry).unwrap_or_default())
+pub(super) fn charge(entry: &LogEntry) -> LogPhrase {
+    LogPhrase::Fact(log::activity_summary(entry).unwrap_or_default())
 }
 
 /// Describes a step in the life of the result `name`. Returns `None` for steps that only prepare another step.
-pub(super) fn result(entry: &LogEntry, name: &str, names: &Names) -> Option<Phrase> {
+pub(super) fn result(entry: &LogEntry, name: &str, names: &Names) -> Option<LogPhrase> {
     let done = match entry.text.as_deref()? {
-        "announced" => return Some(Phrase::Fact(format!("submitted the result {name}"))),
+        "announced" => return Some(LogPhrase::Fact(format!("submitted the result {name}"))),
         // A reviewer fetched its key share, which also happens as part of approving.
         "reviewed" => return None,
         "approved" => "approved",
@@ -66,26 +66,26 @@ pub(super) fn result(entry: &LogEntry, name: &str, names: &Names) -> Option<Phra
         "opened" => "opened",
         other => other,
     };
-    Some(Phrase::Act(by(entry, names), format!("{done} {name}")))
+    Some(LogPhrase::Act(actor_name(entry, names), format!("{done} {name}")))
 }
 
 /// Describes a change of consent. Returns `None` if the entry repeats the existing state.
-pub(super) fn consent(entry: &LogEntry, names: &Names) -> Option<Phrase> {
+pub(super) fn consent(entry: &LogEntry, names: &Names) -> Option<LogPhrase> {
     entry.by.as_ref()?;
     self::entry(entry, names)
 }
 
 /// Describes an action by a member or user. Returns `None` for entries that are of no interest to a reader.
-pub(super) fn entry(entry: &LogEntry, names: &Names) -> Option<Phrase> {
+pub(super) fn entry(entry: &LogEntry, names: &Names) -> Option<LogPhrase> {
     if entry.kind == "decision" {
         let state = entry.text.as_deref().unwrap_or_default().to_lowercase();
-        return Some(Phrase::Act("The proposal".into(), format!("is now {state}")));
+        return Some(LogPhrase::Act("The proposal".into(), format!("is now {state}")));
     }
-    Some(Phrase::Act(by(entry, names), log::deed(entry)?))
+    Some(LogPhrase::Act(actor_name(entry, names), log::activity_summary(entry)?))
 }
 
 /// Describes an event, using the text from the log or, if that is sealed, from `sealed`.
-pub(super) fn told(entry: &LogEntry, sealed: Option<&Value>) -> Phrase {
+pub(super) fn describe_event(entry: &LogEntry, sealed: Option<&Value>) -> LogPhrase {
     match &entry.text {
         // The log stores the event's data as serialised JSON.
         Some(text) => event(&serde_json::from_str(text).unwrap_or_else(|_| Value::from(text.as_str()))),
@@ -94,23 +94,23 @@ pub(super) fn told(entry: &LogEntry, sealed: Option<&Value>) -> Phrase {
 }
 
 /// Extracts the message from an event's data.
-fn event(data: &Value) -> Phrase {
+fn event(data: &Value) -> LogPhrase {
     let text = match (data, data.get("message")) {
         (Value::String(text), _) | (_, Some(Value::String(text))) => text.clone(),
-        (Value::Null, _) => return Phrase::Fact("recorded an event that only the parties can read".into()),
+        (Value::Null, _) => return LogPhrase::Fact("recorded an event that only the parties can read".into()),
         (other, _) => other.to_string(),
     };
-    Phrase::Quoted(shortened(&text))
+    LogPhrase::Quoted(shortened(&text))
 }
 
 /// Returns a secret's name without the owner's member ID that prefixes it.
-fn secret(id: &str) -> &str {
+fn secret_name(id: &str) -> &str {
     id.split_once('_')
         .filter(|(owner, _)| owner.len() == 64)
         .map_or(id, |(_, name)| name)
 }
 
-fn by(entry: &LogEntry, names: &Names) -> String {
+fn actor_name(entry: &LogEntry, names: &Names) -> String {
     match (entry.by.as_deref(), entry.by_type.as_deref()) {
         (Some(id), Some("user")) => format!("user {}", text::short(id)),
         (Some(id), _) => names.of(id).to_owned(),
@@ -137,23 +137,23 @@ mod tests {
         let got = |item: &str| release("secret", item, None);
         assert_eq!(
             got(&format!("{owner}_vitals_2025")),
-            Phrase::Fact("received the key for vitals_2025".into())
+            LogPhrase::Fact("received the key for vitals_2025".into())
         );
-        assert_eq!(got("db_key"), Phrase::Fact("received the key for db_key".into()));
+        assert_eq!(got("db_key"), LogPhrase::Fact("received the key for db_key".into()));
     }
 
     #[test]
     fn event_text_is_quoted_and_truncated() {
         assert_eq!(
             event(&json!({"source": "x", "message": "done"})),
-            Phrase::Quoted("done".into())
+            LogPhrase::Quoted("done".into())
         );
-        assert_eq!(event(&json!({"rows": 2})), Phrase::Quoted(r#"{"rows":2}"#.into()));
-        let Phrase::Quoted(long) = event(&json!("ü".repeat(2 * MAX_CHARS))) else {
+        assert_eq!(event(&json!({"rows": 2})), LogPhrase::Quoted(r#"{"rows":2}"#.into()));
+        let LogPhrase::Quoted(long) = event(&json!("ü".repeat(2 * MAX_CHARS))) else {
             panic!("not quoted")
         };
         assert_eq!(long.chars().count(), MAX_CHARS + 1);
-        assert!(matches!(event(&Value::Null), Phrase::Fact(_)));
+        assert!(matches!(event(&Value::Null), LogPhrase::Fact(_)));
     }
 
     #[test]
@@ -164,7 +164,7 @@ mod tests {
         };
         assert_eq!(
             change(Some("4f2a")),
-            Some(Phrase::Act("4f2a".into(), "withdrew consent".into()))
+            Some(LogPhrase::Act("4f2a".into(), "withdrew consent".into()))
         );
         assert_eq!(change(None), None);
     }
@@ -177,7 +177,7 @@ mod tests {
             members["transactionId"] = "2.1".into();
             entry(&serde_json::from_value(members).unwrap(), &names)
         };
-        let act = |done: &str| Some(Phrase::Act("4f2a".into(), done.into()));
+        let act = |done: &str| Some(LogPhrase::Act("4f2a".into(), done.into()));
         assert_eq!(
             said(json!({"kind": "ballot", "by": "4f2a", "text": "accept"})),
             act("voted yes on a proposal")

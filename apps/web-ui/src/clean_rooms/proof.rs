@@ -9,7 +9,7 @@ use http::StatusCode;
 use crate::{
     context::ContractContext,
     error_page::{Refusal, Result},
-    form::{Form, Nothing},
+    form::{EmptyForm, Form},
     page::{download, render},
     state::Site,
     text::attachment,
@@ -17,7 +17,7 @@ use crate::{
 
 #[derive(Template)]
 #[template(path = "rooms/proof.html")]
-struct Proof {
+struct ProofSection {
     /// ID of the transaction that accepted the contract.
     acceptance: String,
     /// URL of the audit report, if this web UI can generate one.
@@ -30,10 +30,10 @@ struct Proof {
 /// Renders the proofs section of a contract's page.
 pub(super) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
     let contract = view.service().contract(view.contract).await?;
-    let html = render(&Proof {
+    let html = render(&ProofSection {
         acceptance: contract.version,
-        audit: view.site.auditor().map(|_| view.address("audit")),
-        statement: view.address("statement"),
+        audit: view.site.auditor().map(|_| view.part_url("audit")),
+        statement: view.part_url("statement"),
         form_token: view.site.form_token().to_owned(),
     })?;
     Ok(Safe(html))
@@ -41,10 +41,10 @@ pub(super) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
 
 /// Asks the service for a signed statement that the members accepted a contract, and serves it with its receipt as a
 /// download.
-pub(super) async fn state(
+pub(super) async fn download_statement(
     State(site): State<Site>,
     Path(contract): Path<String>,
-    Form(Nothing {}): Form<Nothing>,
+    Form(EmptyForm {}): Form<EmptyForm>,
 ) -> Result {
     let session = site.session().await?;
     let service = session.service();

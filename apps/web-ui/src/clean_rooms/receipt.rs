@@ -7,22 +7,22 @@ use client::{
     receipts::{Fact, Proof},
 };
 
-use super::{log, phrase::Phrase};
+use super::{log, phrase::LogPhrase};
 use crate::{
     context::{ContractContext, PageContext},
     error_page::{Refusal, Result},
-    page::{self, Frame, Section, page},
+    page::{self, PageLayout, Section, page},
     state::Site,
 };
 
 #[derive(Template)]
 #[template(path = "rooms/receipt.html")]
-struct Receipt<'a> {
-    frame: Frame,
+struct ReceiptPage<'a> {
+    frame: PageLayout,
     transaction: TxId,
     proof: &'a Proof,
     /// What happened in the transaction, according to the service's log.
-    told: Vec<Phrase>,
+    told: Vec<LogPhrase>,
     /// The contract that the transaction concerns.
     contract: Option<String>,
     facts: Vec<Fact>,
@@ -45,7 +45,7 @@ pub(super) async fn show(visit: PageContext, Path(transaction): Path<String>) ->
         &entries,
     )
     .await?;
-    Ok(page(&Receipt {
+    Ok(page(&ReceiptPage {
         frame: visit.frame(Section::Contracts),
         transaction,
         told,

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use supervisor::Mutex;
 use workflows::{TextKind, title};
 
-use crate::{context::AT_ONCE, questions::catalog::is_for_questions};
+use crate::{context::MAX_CONCURRENT_FETCHES, questions::catalog::is_for_questions};
 
 /// An accepted document that belongs to a contract.
 #[derive(Debug, Clone)]
@@ -24,21 +24,21 @@ pub(super) struct Annex {
 
 /// A cache of annexes. Accepted documents never change, so they need not be refetched.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Annexes(Arc<Mutex<KnownAnnexes>>);
+pub(super) struct AnnexCache(Arc<Mutex<AnnexCacheState>>);
 
 #[derive(Debug, Default)]
-struct KnownAnnexes {
+struct AnnexCacheState {
     /// URL of the service from which the documents were fetched.
     url: String,
     documents: HashMap<(TextKind, String), Annex>,
 }
 
-impl Annexes {
+impl AnnexCache {
     /// Returns a contract's annexes in order of acceptance.
     ///
     /// # Errors
     /// Fails if a request to the service fails.
-    pub(super) async fn of(&self, contract: &str, service: &Service) -> client::Result<Vec<Annex>> {
+    pub(super) async fn for_contract(&self, contract: &str, service: &Service) -> client::Result<Vec<Annex>> {
         let (documents, of_users) = tokio::join!(
             service.changes(ChangeKind::AcceptedDocuments),
             service.changes(ChangeKind::AcceptedUserDocuments)
@@ -52,9 +52,9 @@ impl Annexes {
             let mut known = self.0.lock();
             let url = service.connection().url();
             if known.url != url {
-                *known = KnownAnnexes {
+                *known = AnnexCacheState {
                     url: url.to_owned(),
-                    ..KnownAnnexes::default()
+                    ..AnnexCacheState::default()
                 };
             }
             let is_known = |(kind, change): &&(TextKind, Change)| {
@@ -64,7 +64,7 @@ impl Annexes {
             };
             accepted.iter().filter(|entry| !is_known(entry)).collect()
         };
-        for some in missing.chunks(AT_ONCE) {
+        for some in missing.chunks(MAX_CONCURRENT_FETCHES) {
             let read = some.iter().map(|(kind, change)| kind.read(service, &change.id));
             for ((kind, change), document) in some.iter().zip(join_all(read.collect::<Vec<_>>()).await) {
                 let document = document?;

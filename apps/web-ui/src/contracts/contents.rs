@@ -11,7 +11,7 @@ use protocol::terms::TermsDocument;
 use tokio::sync::Mutex;
 use workflows::TextKind;
 
-use crate::context::AT_ONCE;
+use crate::context::MAX_CONCURRENT_FETCHES;
 
 /// Maximum number of contracts for full-text search. Above this, only names are searched.
 pub(super) const MAX_CONTRACTS: usize = 2000;
@@ -21,18 +21,18 @@ const MAX_TEXT_BYTES: usize = 64 << 10;
 
 /// The cache of searchable contract text.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Contents(Arc<Mutex<Texts>>);
+pub(super) struct ContractTextCache(Arc<Mutex<ContractTextState>>);
 
 #[derive(Debug, Default)]
-struct Texts {
+struct ContractTextState {
     /// URL of the service from which the contracts were fetched.
     url: String,
-    contracts: HashMap<String, Arc<FoundContract>>,
+    contracts: HashMap<String, Arc<SearchableContract>>,
 }
 
 /// The searchable content of a contract.
 #[derive(Debug, Default)]
-pub(super) struct FoundContract {
+pub(super) struct SearchableContract {
     /// ID of the transaction that last changed the contract.
     changed: String,
     /// The parties' IDs. Empty if all members are parties.
@@ -46,10 +46,10 @@ pub(super) struct FoundContract {
 /// # Errors
 /// Fails if a request to the service fails.
 pub(super) async fn read(
-    contents: &Contents,
+    contents: &ContractTextCache,
     service: &Service,
     all: &BTreeMap<String, ContractState>,
-) -> client::Result<Option<HashMap<String, Arc<FoundContract>>>> {
+) -> client::Result<Option<HashMap<String, Arc<SearchableContract>>>> {
     if all.len() > MAX_CONTRACTS {
         return Ok(None);
     }
@@ -63,9 +63,9 @@ pub(super) async fn read(
     let mut texts = contents.0.lock().await;
     let url = service.connection().url();
     if texts.url != url {
-        *texts = Texts {
+        *texts = ContractTextState {
             url: url.to_owned(),
-            ..Texts::default()
+            ..ContractTextState::default()
         };
     }
     let is_known = |id: &String| {
@@ -73,8 +73,10 @@ pub(super) async fn read(
         known.is_some_and(|known| changed.get(id).is_some_and(|changed| *changed == known.changed))
     };
     let missing: Vec<&String> = all.keys().filter(|id| !is_known(id)).collect();
-    for some in missing.chunks(AT_ONCE) {
-        let read = some.iter().map(|id| FoundContract::of(service, id, changed.get(*id)));
+    for some in missing.chunks(MAX_CONCURRENT_FETCHES) {
+        let read = some
+            .iter()
+            .map(|id| SearchableContract::fetch(service, id, changed.get(*id)));
         let read = join_all(read.collect::<Vec<_>>()).await;
         texts.contracts.extend(
             some.iter()
@@ -86,10 +88,10 @@ pub(super) async fn read(
     Ok(Some(texts.contracts.clone()))
 }
 
-impl FoundContract {
+impl SearchableContract {
     /// Fetches a contract's searchable content. If the contract has just been removed, only its name remains
     /// searchable.
-    async fn of(service: &Service, id: &str, changed: Option<&String>) -> Self {
+    async fn fetch(service: &Service, id: &str, changed: Option<&String>) -> Self {
         let Ok(now) = TextKind::Contract.read(service, id).await else {
             return Self::default();
         };

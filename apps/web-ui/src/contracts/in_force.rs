@@ -10,13 +10,13 @@ use crate::{
     context::PageContext,
     document_view,
     error_page::Result,
-    proposals::change::{self, Part},
+    proposals::change::{self, ChangeSection},
     read_marks::shown,
 };
 
 /// The terms, attestation policy, images and outputs currently in force under a contract.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct InForce {
+pub(super) struct RulesInForce {
     terms: Value,
     policy: Map<String, Value>,
     /// The deployment's container images.
@@ -48,7 +48,7 @@ pub(super) async fn outputs(service: &Service, now: &CurrentText) -> client::Res
     Ok(enabled.map(|(_, words)| words.to_owned()).collect())
 }
 
-impl InForce {
+impl RulesInForce {
     pub(super) fn new(
         status: Option<&TermsStatus>,
         policy: &Map<String, Value>,
@@ -66,18 +66,18 @@ impl InForce {
 
     /// Returns page sections that describe what changed since the viewer last looked, and records the current state as
     /// seen.
-    pub(super) fn changes(&self, contract: &str, visit: &PageContext) -> Result<Vec<Part>> {
+    pub(super) fn changes(&self, contract: &str, visit: &PageContext) -> Result<Vec<ChangeSection>> {
         let thing = format!("in-force/{contract}");
-        match shown::lately(visit.site.agent(), visit.service(), &thing, self) {
-            Some(before) => self.since(before, contract, visit),
+        match shown::track_recent_change(visit.site.agent(), visit.service(), &thing, self) {
+            Some(before) => self.changes_since(before, contract, visit),
             None => Ok(Vec::new()),
         }
     }
 
-    fn since(&self, before: Self, contract: &str, visit: &PageContext) -> Result<Vec<Part>> {
+    fn changes_since(&self, before: Self, contract: &str, visit: &PageContext) -> Result<Vec<ChangeSection>> {
         let mut parts = Vec::new();
         if before.terms != self.terms {
-            let terms = change::part("Terms", Some(&before.terms), Some(&self.terms), &visit.names)?;
+            let terms = change::terms_section("Terms", Some(&before.terms), Some(&self.terms), &visit.names)?;
             parts.push(terms);
         }
         let policy = change::policy_part(contract, before.policy, self.policy.clone());
@@ -88,7 +88,7 @@ impl InForce {
         ];
         for (title, before, now) in lists {
             if before != now {
-                parts.push(Part::new(title, "", document_view::changed_list(before, now)));
+                parts.push(ChangeSection::new(title, "", document_view::changed_list(before, now)));
             }
         }
         Ok(parts)

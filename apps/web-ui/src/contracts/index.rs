@@ -8,22 +8,22 @@ use supervisor::Mutex;
 use crate::state::Site;
 
 /// With at least this many contracts, a stale cached list is served while it is refreshed in the background.
-const MANY: usize = 1000;
+const BACKGROUND_REFRESH_THRESHOLD: usize = 1000;
 
 pub(super) type Contracts = BTreeMap<String, ContractState>;
 
 /// The cached contract list.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Index(Arc<Mutex<IndexState>>);
+pub(super) struct ContractListCache(Arc<Mutex<ContractListState>>);
 
 #[derive(Debug, Default)]
-struct IndexState {
-    kept: Option<KeptContracts>,
+struct ContractListState {
+    kept: Option<CachedContracts>,
     is_reading: bool,
 }
 
 #[derive(Debug, Clone)]
-struct KeptContracts {
+struct CachedContracts {
     url: String,
     /// The latest transaction seen before the list was fetched. The list is current until a later transaction is seen.
     at: Option<TxId>,
@@ -37,38 +37,42 @@ pub(super) struct ListedContracts {
     pub(super) is_old: bool,
 }
 
-impl Index {
+impl ContractListCache {
     /// Marks a refresh as running. Returns true if none was running, in which case the caller must perform it.
-    fn begins_reading(&self) -> bool {
+    fn try_begin_refresh(&self) -> bool {
         !std::mem::replace(&mut self.0.lock().is_reading, true)
     }
 }
 
 /// Returns all contracts, using the cached list where possible.
-pub(super) async fn contracts(index: &Index, site: &Site, service: &Service) -> client::Result<ListedContracts> {
+pub(super) async fn list_contracts(
+    index: &ContractListCache,
+    site: &Site,
+    service: &Service,
+) -> client::Result<ListedContracts> {
     let url = service.connection().url();
     let now = service.connection().highest_seen();
     let kept = index.0.lock().kept.clone().filter(|kept| kept.url == url);
-    let Some(kept) = kept.filter(|kept| kept.at == now || kept.contracts.len() >= MANY) else {
+    let Some(kept) = kept.filter(|kept| kept.at == now || kept.contracts.len() >= BACKGROUND_REFRESH_THRESHOLD) else {
         return Ok(ListedContracts {
-            contracts: read(index, service).await?,
+            contracts: refresh_list(index, service).await?,
             is_old: false,
         });
     };
     let is_old = kept.at != now;
-    if is_old && index.begins_reading() {
+    if is_old && index.try_begin_refresh() {
         let site = site.clone();
         let index = index.clone();
         tokio::spawn(async move {
             let reading = async {
                 if let Ok(session) = site.session().await
-                    && let Err(why) = read(&index, session.service()).await
+                    && let Err(why) = refresh_list(&index, session.service()).await
                 {
                     tracing::warn!(%why, "failed to refresh the contract list");
                 }
             };
             // Catch panics so that the flag is always cleared and a later request can refresh the list.
-            let _ = supervisor::caught(reading).await;
+            let _ = supervisor::catch_panic(reading).await;
             index.0.lock().is_reading = false;
         });
     }
@@ -79,7 +83,7 @@ pub(super) async fn contracts(index: &Index, site: &Site, service: &Service) -> 
 }
 
 /// Fetches the contract list and caches it.
-async fn read(index: &Index, service: &Service) -> client::Result<Arc<Contracts>> {
+async fn refresh_list(index: &ContractListCache, service: &Service) -> client::Result<Arc<Contracts>> {
     let url = service.connection().url().to_owned();
     let at = service.connection().highest_seen();
     let of = async |state: ContractState| service.contracts(Some(state)).await.map(|ids| (state, ids));
@@ -95,7 +99,7 @@ async fn read(index: &Index, service: &Service) -> client::Result<Arc<Contracts>
         .flat_map(|(state, ids)| ids.into_iter().map(move |id| (id, state)))
         .collect();
     let contracts = Arc::new(contracts);
-    index.0.lock().kept = Some(KeptContracts {
+    index.0.lock().kept = Some(CachedContracts {
         url,
         at,
         contracts: Arc::clone(&contracts),

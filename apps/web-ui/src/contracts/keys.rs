@@ -12,8 +12,8 @@ use crate::{
     context::PageContext,
     drafts::TextPages as _,
     error_page::Result,
-    form::Files,
-    page::{Frame, Section, lead_to, page_with},
+    form::MultipartForm,
+    page::{PageLayout, Section, page_with, redirect_to},
     text::segment,
 };
 
@@ -21,7 +21,7 @@ use crate::{
 #[derive(Template)]
 #[template(path = "contracts/store.html")]
 struct ContractsKeysPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     contract: &'a str,
     address: String,
     name: &'a str,
@@ -35,7 +35,7 @@ struct ContractsKeysPage<'a> {
 }
 
 /// Stores a data key. The key is sent only to the service and is never displayed again.
-pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: Files) -> Result {
+pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: MultipartForm) -> Result {
     let name = form.text("name").trim().to_owned();
     let is_replacing = !form.text("replace").is_empty();
     let may_be_private_key = !form.text("private").is_empty();
@@ -55,7 +55,7 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: File
     // Check that the contract exists. The service accepts keys for unknown contracts, where no clean room would find
     // them.
     visit.service().contract(&id).await?;
-    let value = match value(&form) {
+    let value = match secret_value(&form) {
         Ok(value) => value,
         Err(why) => return again(why, false, may_be_private_key),
     };
@@ -94,14 +94,14 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: File
     match sent.await {
         Ok(_) => {
             let back = format!("{}?stored={}#secrets", TextKind::Contract.address(&id), segment(&name));
-            Ok(lead_to(&back))
+            Ok(redirect_to(&back))
         }
         Err(why) if why.code().as_deref() == Some("SecretExists") => {
             let problem = "You have already stored a different key with this name. If you replace it, clean rooms \
                  will no longer be able to decrypt data that was encrypted with the old key.";
             again(problem.into(), true, may_be_private_key)
         }
-        Err(why) => again(crate::error_page::words(&why), false, may_be_private_key),
+        Err(why) => again(crate::error_page::user_message(&why), false, may_be_private_key),
     }
 }
 
@@ -113,7 +113,7 @@ fn is_private_key(value: &str) -> bool {
 
 /// Returns the secret to store, from either the text field or the uploaded file. Binary files are base64-encoded, as
 /// clean rooms expect.
-fn value(form: &Files) -> Result<Zeroizing<String>, String> {
+fn secret_value(form: &MultipartForm) -> Result<Zeroizing<String>, String> {
     let typed = form.text("value");
     let file = form.file("file").map(|file| file.content.as_ref()).unwrap_or_default();
     match (typed.is_empty(), file) {

@@ -18,25 +18,25 @@ use serde_json::Value;
 use workflows::{CurrentText, TextKind};
 
 use super::{
-    annexes::{Annex, Annexes},
+    annexes::{Annex, AnnexCache},
     in_force,
-    in_force::InForce,
+    in_force::RulesInForce,
     software, spending,
 };
 use crate::{
     assessment::warning,
-    authors::Authors,
-    clean_rooms::{self, Parts},
+    authors::TransactionAuthors,
+    clean_rooms::{self, CleanRoomSections},
     context::PageContext,
-    document_view::Whole,
-    drafts::{self, Discussions, Ended, Marked, TextPage as _, TextPages as _},
+    document_view::DocumentView,
+    drafts::{self, Discussions, DraftChanges, TextPage as _, TextPages as _, UnsuccessfulProposal},
     error_page::Result,
     findings,
-    page::{Frame, Section, page, render},
+    page::{PageLayout, Section, page, render},
     policy,
-    proposals::change::Part,
+    proposals::change::ChangeSection,
     questions::catalog,
-    search::{Search, Selected},
+    search::{Search, SearchResults},
     signatures::Signature,
     state::Site,
     tables, terms,
@@ -59,7 +59,7 @@ const MAX_PURPOSE_CHARS: usize = 200;
 #[derive(Template)]
 #[template(path = "contracts/page.html")]
 struct ContractPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     now: &'a CurrentText,
     /// When the contract came into force.
     since: Option<i64>,
@@ -77,7 +77,7 @@ struct ContractPage<'a> {
     later: Option<&'a String>,
     /// Proposals about the contract that await the member's vote.
     awaiting: Vec<&'a InboxItem>,
-    parts: Parts,
+    parts: CleanRoomSections,
     terms: Safe<String>,
     /// A legend for the markers shown in the terms.
     marks: Option<String>,
@@ -89,15 +89,15 @@ struct ContractPage<'a> {
     software: Safe<String>,
     /// The tables that can be queried.
     tables: FormSection,
-    whole: Whole,
+    whole: DocumentView,
     annexes: Vec<Annex>,
     /// The draft's most recent proposal, if it was not accepted.
-    ended: Option<Ended>,
+    ended: Option<UnsuccessfulProposal>,
     policy: Option<AgreedPolicy>,
     /// Labels for the outputs that may leave the clean rooms in addition to results.
     outputs: Vec<String>,
     /// Changes since the viewer last looked at the contract.
-    changes: Vec<Part>,
+    changes: Vec<ChangeSection>,
     deployment: Option<AgreedImages>,
     secrets: Vec<SecretRow>,
     /// Total number of secrets, including those not shown.
@@ -156,14 +156,14 @@ impl PageNote {
 
 pub(super) async fn show(
     visit: PageContext,
-    Extension(annexes): Extension<Annexes>,
+    Extension(annexes): Extension<AnnexCache>,
     Path(id): Path<String>,
     Query(note): Query<PageNote>,
 ) -> Result {
     let service = visit.service();
     let (now, status, policy, deployment, secrets, parts) = tokio::join!(
         TextKind::Contract.read(service, &id),
-        status(service, &id),
+        terms_status(service, &id),
         service.policy_status(&id),
         service.deployment_spec(&id),
         service.secrets(&id),
@@ -178,16 +178,16 @@ pub(super) async fn show(
     let on = note.on.as_ref().and_then(|on| on.parse().ok());
     let (outputs, log, signers, draft, read, obstacle, discussions, spending, software, tables, annexes, risks) = tokio::join!(
         in_force::outputs(service, &now),
-        drafts::votes(&now, service),
+        drafts::proposal_log(&now, service),
         drafts::signers(&now, &visit),
-        drafts::written(&now, service),
-        Marked::of(&now, &visit),
+        drafts::draft_authorship(&now, service),
+        DraftChanges::load(&now, &visit),
         drafts::obstacle(&now, &visit),
-        Discussions::of(&now, on, &visit),
+        Discussions::load(&now, on, &visit),
         spending::html(service, &id, status.as_ref()),
         software::html(service, &id, is_agreed),
         tables::section(&visit, &id, status.as_ref()),
-        annexes.of(&id, service),
+        annexes.for_contract(&id, service),
         terms::risks(&visit.site, service)
     );
     let read = read?;
@@ -195,19 +195,18 @@ pub(super) async fn show(
     let signers = signers?;
     let outputs = outputs?;
     let obstacle = obstacle?;
-    let next_steps = drafts::next(&now, &visit, obstacle.as_ref()).await?;
+    let next_steps = drafts::render_next_steps(&now, &visit, obstacle.as_ref()).await?;
     let policy = policy?;
     let deployment = deployment?;
-    let deployment = is_agreed.then(|| AgreedImages::of(deployment));
+    let deployment = is_agreed.then(|| AgreedImages::from_deployment(deployment));
     let changes = match &deployment {
-        Some(deployment) => {
-            InForce::new(status.as_ref(), &policy.present.claims, &deployment.images, &outputs).changes(&id, &visit)?
-        }
+        Some(deployment) => RulesInForce::new(status.as_ref(), &policy.present.claims, &deployment.images, &outputs)
+            .changes(&id, &visit)?,
         None => Vec::new(),
     };
     let secrets = secrets?;
     let stored = note.stored_key(&visit, &secrets);
-    let author = Authors::of_draft(&visit, draft.as_ref()).await;
+    let author = TransactionAuthors::draft_author(&visit, draft.as_ref()).await;
     let discussions = discussions?;
     let signatures = signatures(&now, &log, signers.as_deref(), &visit);
     let page = ContractPage {
@@ -219,8 +218,8 @@ pub(super) async fn show(
         author,
         purpose: purpose(&now.data),
         merged: note.merged.as_ref().filter(|version| version.parse::<TxId>().is_ok()),
-        signed: signed(&now, signers.as_deref(), &visit.names),
-        awaiting: awaiting(&visit, &id),
+        signed: signers_phrase(&now, signers.as_deref(), &visit.names),
+        awaiting: proposals_awaiting_vote(&visit, &id),
         parts,
         terms: match &read.terms {
             Some(terms) => Safe(terms.0.clone()),
@@ -231,14 +230,14 @@ pub(super) async fn show(
         spending: spending?,
         software: software?,
         tables: tables?,
-        whole: read.text(&now, &discussions.beside, &signatures),
+        whole: read.render_text(&now, &discussions.beside, &signatures),
         annexes: annexes?,
         ended: read.ended,
-        policy: AgreedPolicy::of(policy, is_agreed, visit.site.is_in_the_clear(service).await?)?,
+        policy: AgreedPolicy::from_status(policy, is_agreed, visit.site.runs_without_tee(service).await?)?,
         outputs,
         changes,
         deployment,
-        secrets: SecretRow::first(&secrets, &visit.names),
+        secrets: SecretRow::first_rows(&secrets, &visit.names),
         all_secrets: secrets.len(),
         is_member: crate::proposals::create::require_membership(&visit).is_ok(),
         stored,
@@ -291,7 +290,7 @@ async fn terms_html(now: &CurrentText, status: Option<&TermsStatus>, visit: &Pag
 
 impl AgreedPolicy {
     /// Renders an attestation policy. Returns `None` for a draft that has no policy.
-    fn of(policy: PolicyStatus, is_agreed: bool, is_virtual: bool) -> askama::Result<Option<Self>> {
+    fn from_status(policy: PolicyStatus, is_agreed: bool, is_virtual: bool) -> askama::Result<Option<Self>> {
         let html = policy::html(&policy.present.claims)?;
         let next = match &policy.next {
             Some(next) => Some((crate::text::parse(&next.from), policy::html(&next.claims)?)),
@@ -310,7 +309,7 @@ impl AgreedPolicy {
 }
 
 /// Returns the proposals about a contract that await the member's vote.
-fn awaiting<'a>(visit: &'a PageContext, contract: &str) -> Vec<&'a InboxItem> {
+fn proposals_awaiting_vote<'a>(visit: &'a PageContext, contract: &str) -> Vec<&'a InboxItem> {
     let is_about_it =
         |item: &&InboxItem| item.kind == InboxKind::Proposal && item.contract.as_deref() == Some(contract);
     visit.inbox.items.iter().filter(is_about_it).collect()
@@ -324,7 +323,7 @@ async fn note_for_pods(visit: &PageContext, contract: &str, stored: Option<&str>
 }
 
 /// Returns the terms in force, or `None` if the contract is not accepted.
-async fn status(service: &Service, id: &str) -> client::Result<Option<TermsStatus>> {
+async fn terms_status(service: &Service, id: &str) -> client::Result<Option<TermsStatus>> {
     match service.contract_terms(id).await {
         Err(ClientError::Refused { status: 404 | 405, .. }) => Ok(None),
         status => status.map(Some),
@@ -367,7 +366,7 @@ fn purpose(data: &Value) -> Option<String> {
 }
 
 /// Lists the members that signed an accepted contract as HTML, followed by "has" or "have".
-fn signed(now: &CurrentText, signers: Option<&[String]>, names: &Names) -> Safe<String> {
+fn signers_phrase(now: &CurrentText, signers: Option<&[String]>, names: &Names) -> Safe<String> {
     let has_signed = |vote: &&Vote| vote.vote && signers.is_none_or(|signers| signers.contains(&vote.member_id));
     let votes = now.votes.iter().flatten().filter(has_signed);
     let mut signers: Vec<String> = votes.map(|vote| name(names.of(&vote.member_id))).collect();
@@ -377,7 +376,7 @@ fn signed(now: &CurrentText, signers: Option<&[String]>, names: &Names) -> Safe<
 }
 
 impl AgreedImages {
-    fn of(deployment: Deployment) -> Self {
+    fn from_deployment(deployment: Deployment) -> Self {
         let mut images = Vec::new();
         find_images(&deployment.data, &mut images);
         images.sort();
@@ -414,7 +413,7 @@ struct SecretRow {
 
 impl SecretRow {
     /// Returns rows for the first `MAX_SECRETS` secrets, which the contract page shows.
-    fn first(ids: &[String], names: &Names) -> Vec<Self> {
+    fn first_rows(ids: &[String], names: &Names) -> Vec<Self> {
         ids.iter().take(MAX_SECRETS).map(|id| Self::new(id, names)).collect()
     }
 
@@ -430,7 +429,7 @@ impl SecretRow {
 #[derive(Template)]
 #[template(path = "contracts/secrets.html")]
 struct SecretsPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     contract: &'a str,
     /// URL of the contract page.
     address: String,
@@ -455,7 +454,7 @@ pub(super) async fn show_secrets(
         let owner = id.split_once('_').map_or("", |(owner, _)| visit.names.of(owner));
         (id, format!("{owner} {id}"))
     });
-    let Selected { items, found, pages } = search.select(searched, |(_, words)| words);
+    let SearchResults { items, found, pages } = search.select(searched, |(_, words)| words);
     let address = TextKind::Contract.address(&id);
     Ok(page(&SecretsPage {
         frame: visit.frame(Section::Contracts),
@@ -475,30 +474,30 @@ pub(super) async fn show_secrets(
 #[derive(Template)]
 #[template(path = "contracts/deployment.html")]
 struct DeploymentPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     id: &'a str,
-    judged: Judged,
+    judged: DeploymentChecks,
 }
 
 /// The page fragment that shows the check results for a contract's deployments.
 #[derive(Template)]
 #[template(path = "contracts/judged.html")]
-struct Judged {
-    plans: Vec<JudgedPlan>,
+struct DeploymentChecks {
+    plans: Vec<CheckedPlan>,
 }
 
-struct JudgedPlan {
+struct CheckedPlan {
     /// The proposals that would create this deployment. Empty for the accepted deployment.
     proposals: Vec<String>,
     verdict: String,
     findings: Safe<String>,
 }
 
-impl Judged {
-    async fn of(service: &Service, contract: &str) -> Result<Self> {
+impl DeploymentChecks {
+    async fn for_contract(service: &Service, contract: &str) -> Result<Self> {
         let shown = |plan: Plan| {
             let found = plan.check(None);
-            Ok(JudgedPlan {
+            Ok(CheckedPlan {
                 verdict: findings::verdict(&found),
                 findings: findings::html(&found)?,
                 proposals: plan.proposals,
@@ -517,7 +516,10 @@ impl Judged {
 /// Shows the deployment check results on a separate page.
 pub(super) async fn show_deployment(visit: PageContext, Path(id): Path<String>) -> Result {
     let service = visit.service();
-    let (now, judged) = tokio::join!(TextKind::Contract.read(service, &id), Judged::of(service, &id));
+    let (now, judged) = tokio::join!(
+        TextKind::Contract.read(service, &id),
+        DeploymentChecks::for_contract(service, &id)
+    );
     Ok(page(&DeploymentPage {
         frame: visit.frame(Section::Contracts),
         id: &now?.id,
@@ -527,9 +529,9 @@ pub(super) async fn show_deployment(visit: PageContext, Path(id): Path<String>) 
 
 /// Serves the deployment check results as a fragment. The contract page loads it lazily, because the checks take as
 /// long as the rest of the page.
-pub(super) async fn part(site: axum::extract::State<Site>, Path(id): Path<String>) -> Result {
+pub(super) async fn deployment_fragment(site: axum::extract::State<Site>, Path(id): Path<String>) -> Result {
     let session = site.session().await?;
-    Ok(Html(render(&Judged::of(session.service(), &id).await?)?).into_response())
+    Ok(Html(render(&DeploymentChecks::for_contract(session.service(), &id).await?)?).into_response())
 }
 
 #[cfg(test)]
@@ -553,7 +555,7 @@ mod tests {
         let open = "4f4448c67f3c8dfc8de8a5e37125d807dadcc41f06cf23f615dbd52eec777d10";
         let is_for_simulation = |host_data: &str, is_virtual: bool| {
             let status = json!({"policy": {"x-ms-sevsnpvm-hostdata": [host_data]}, "proposalIds": []});
-            let policy = AgreedPolicy::of(serde_json::from_value(status).unwrap(), true, is_virtual);
+            let policy = AgreedPolicy::from_status(serde_json::from_value(status).unwrap(), true, is_virtual);
             policy.unwrap().unwrap().is_for_simulation
         };
         assert!(is_for_simulation(open, true));
@@ -566,7 +568,7 @@ mod tests {
         let template = json!({"resources": [{"properties": {"containers": [
             {"properties": {"image": "b@sha256:1"}}, {"properties": {"image": "a"}}, {"properties": {"image": "a"}},
         ]}}]});
-        let images = AgreedImages::of(serde_json::from_value(json!({ "data": template })).unwrap());
+        let images = AgreedImages::from_deployment(serde_json::from_value(json!({ "data": template })).unwrap());
         assert_eq!(images.images, ["a", "b@sha256:1"]);
     }
 }

@@ -13,21 +13,21 @@ use crate::text::segment;
 
 /// The document details shown in the print footer.
 #[derive(Debug, Deserialize)]
-pub(super) struct Printed {
+pub(super) struct PrintFooter {
     name: String,
     /// Hex-encoded SHA-256 hash of the text.
     digest: String,
 }
 
 /// Returns the URL of the print stylesheet for a contract or document.
-pub(crate) fn address(now: &CurrentText) -> String {
+pub(crate) fn stylesheet_url(now: &CurrentText) -> String {
     format!("/ui/static/print.css?name={}&digest={}", segment(&now.id), now.digest())
 }
 
 /// Serves the print stylesheet. Valid contract and document names contain no character that could terminate a CSS
 /// string.
-pub(super) async fn style(Query(printed): Query<Printed>) -> Response {
-    let Printed { name, digest } = printed;
+pub(super) async fn style(Query(printed): Query<PrintFooter>) -> Response {
+    let PrintFooter { name, digest } = printed;
     let is_name = name
         .chars()
         .all(|c| c.is_ascii_alphanumeric() || "._-~:@+,".contains(c));

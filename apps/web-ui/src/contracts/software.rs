@@ -10,7 +10,7 @@ const MAX_RELEASES: usize = 5;
 
 #[derive(Template)]
 #[template(path = "contracts/software.html")]
-struct Software<'a> {
+struct SoftwareSection<'a> {
     contract: &'a str,
     status: SoftwareStatus,
 }
@@ -30,5 +30,5 @@ pub(super) async fn html(service: &Service, id: &str, is_agreed: bool) -> Result
         return Ok(none());
     }
     status.releases.truncate(MAX_RELEASES);
-    Ok(Safe(render(&Software { contract: id, status })?))
+    Ok(Safe(render(&SoftwareSection { contract: id, status })?))
 }

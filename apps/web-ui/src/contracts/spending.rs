@@ -14,7 +14,7 @@ const MAX_CHARGES: usize = 5;
 
 #[derive(Template)]
 #[template(path = "contracts/spending.html")]
-struct Spending {
+struct SpendingSection {
     charges: Vec<ChargeRow>,
 }
 
@@ -35,7 +35,7 @@ pub(super) async fn html(service: &Service, id: &str, status: Option<&TermsStatu
         charges => charges?,
     };
     let charges = charges.into_iter().map(ChargeRow::new).collect();
-    Ok(Safe(render(&Spending { charges })?))
+    Ok(Safe(render(&SpendingSection { charges })?))
 }
 
 impl ChargeRow {

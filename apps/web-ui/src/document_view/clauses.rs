@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_millis(50);
 
 /// If a diff has at most this many unchanged clauses, they are shown with the changed clauses instead of in a separate
 /// list.
-pub(super) const FEW: usize = 4;
+pub(super) const MAX_INLINE_UNCHANGED: usize = 4;
 
 /// A clause prepared for rendering as an HTML list item.
 pub(super) struct ClauseItem {
@@ -58,7 +58,7 @@ impl ClauseItem {
         }
     }
 
-    fn same(mut self) -> Self {
+    fn mark_unchanged(mut self) -> Self {
         self.class.push("same");
         self
     }
@@ -161,7 +161,7 @@ fn direction(clause: &Clause<'_>) -> Option<Direction> {
 }
 
 /// A fully rendered document in which the changes since another version are marked.
-pub(crate) struct Marked {
+pub(crate) struct MarkedDocument {
     pub(crate) html: Safe<String>,
     /// Number of changed clauses, or of changed lines for a JSON document.
     pub(crate) changes: usize,
@@ -202,7 +202,7 @@ impl<'a, 'b> ClausePair<'a, 'b> {
         } else {
             let text = |clause: Option<&Clause<'_>>| {
                 clause
-                    .map(|clause| text_of(clause, self.is_renumbered))
+                    .map(|clause| clause_text(clause, self.is_renumbered))
                     .unwrap_or_default()
             };
             inline(&text(self.before), &text(self.after), limit)
@@ -214,11 +214,11 @@ impl<'a, 'b> ClausePair<'a, 'b> {
     /// the versions.
     pub(super) fn sides(&self, (left, right): (&str, &str), limit: TimeLimit) -> Option<ClauseItem> {
         if self.is_same() {
-            return self.item(limit).map(ClauseItem::same);
+            return self.item(limit).map(ClauseItem::mark_unchanged);
         }
         let [one, other] = match (self.before, self.after) {
             (Some(one), Some(other)) => {
-                let [one, other] = [one, other].map(|clause| text_of(clause, self.is_renumbered));
+                let [one, other] = [one, other].map(|clause| clause_text(clause, self.is_renumbered));
                 side_by_side(&one, &other, limit).map(Some)
             }
             (one, other) => {
@@ -238,12 +238,12 @@ impl<'a, 'b> ClausePair<'a, 'b> {
 }
 
 /// Pairs up the corresponding clauses of two versions of a document.
-pub(super) fn rows<'a, 'b>(
+pub(super) fn pair_clauses<'a, 'b>(
     before: &'b [Clause<'a>],
     after: &'b [Clause<'a>],
     limit: TimeLimit,
 ) -> Vec<ClausePair<'a, 'b>> {
-    let [old_counted, new_counted] = [before, after].map(counted);
+    let [old_counted, new_counted] = [before, after].map(sequential_flags);
     let roles = roles(after);
     let mut rows = Vec::new();
     for change in compare(before, after, limit) {
@@ -262,7 +262,8 @@ pub(super) fn rows<'a, 'b>(
                 before,
                 after,
                 at,
-                is_renumbered: pair.is_some_and(|(before, after)| has_another_number(before, after, are_counted)),
+                is_renumbered: pair
+                    .is_some_and(|(before, after)| has_significant_number_change(before, after, are_counted)),
                 role: at.and_then(|at| roles.get(at)).copied().unwrap_or(Role::Clause),
             }
         };
@@ -274,7 +275,7 @@ pub(super) fn rows<'a, 'b>(
 /// Returns `true` if the clause's number changed in a way that the user must see. If both numbers are sequential
 /// (`are_counted`), the change only means that a preceding clause was added or removed, and is ignored. However, a line
 /// can also start with a price or a number of days, and a change to such a number must be shown.
-fn has_another_number(before: &Clause<'_>, after: &Clause<'_>, are_counted: bool) -> bool {
+fn has_significant_number_change(before: &Clause<'_>, after: &Clause<'_>, are_counted: bool) -> bool {
     match (before.own_number(), after.own_number()) {
         (None, None) => false,
         (Some(before), Some(after)) => before != after && !are_counted,
@@ -283,7 +284,7 @@ fn has_another_number(before: &Clause<'_>, after: &Clause<'_>, are_counted: bool
 }
 
 /// Returns, for each clause, whether its number directly follows the previous clause number.
-fn counted(clauses: &[Clause<'_>]) -> Vec<bool> {
+fn sequential_flags(clauses: &[Clause<'_>]) -> Vec<bool> {
     let mut last: Option<Vec<usize>> = None;
     let is_counted = |clause: &Clause<'_>| {
         let Some(number) = clause.own_number() else {
@@ -315,19 +316,19 @@ pub(crate) fn identities(data: &Value) -> Vec<String> {
         return vec![data.to_string()];
     };
     let clauses = split(text);
-    let counted = counted(&clauses);
+    let counted = sequential_flags(&clauses);
     let clauses = clauses.iter().zip(counted);
     clauses
-        .map(|(clause, is_counted)| text_of(clause, !is_counted))
+        .map(|(clause, is_counted)| clause_text(clause, !is_counted))
         .collect()
 }
 
 /// Renders a document, marking in full each clause whose [identity](identities) is new.
-pub(crate) fn marked_where(data: &Value, is_new: impl Fn(&str) -> bool) -> Marked {
+pub(crate) fn mark_new_clauses(data: &Value, is_new: impl Fn(&str) -> bool) -> MarkedDocument {
     let identities = identities(data);
     let changes = identities.iter().filter(|identity| is_new(identity)).count();
     let Value::String(text) = data else {
-        return Marked {
+        return MarkedDocument {
             html: Safe(json::sheet(data)),
             changes,
         };
@@ -335,7 +336,7 @@ pub(crate) fn marked_where(data: &Value, is_new: impl Fn(&str) -> bool) -> Marke
     let clauses = split(text);
     let items = clauses.iter().zip(roles(&clauses)).zip(&identities);
     let items = items.map(|((clause, role), identity)| marked_item(clause, role, is_new(identity)));
-    Marked {
+    MarkedDocument {
         html: Safe(list(text, items)),
         changes,
     }
@@ -352,7 +353,7 @@ pub(super) fn marked_item(clause: &Clause<'_>, role: Role, is_new: bool) -> Clau
 }
 
 /// Returns the clause text, prefixed by the clause's own number if `has_number` is set.
-fn text_of(clause: &Clause<'_>, has_number: bool) -> String {
+fn clause_text(clause: &Clause<'_>, has_number: bool) -> String {
     match clause.own_number().filter(|_| has_number) {
         Some(number) => format!("{number}. {}", clause.text),
         None => clause.text.to_owned(),
@@ -364,15 +365,15 @@ pub(super) fn difference(before: &str, after: &str, limit: TimeLimit) -> Differe
     let all = if after.is_empty() { before } else { after };
     let before = split(before);
     let after = split(after);
-    let rows = rows(&before, &after, limit);
+    let rows = pair_clauses(&before, &after, limit);
     let is_changed: Vec<bool> = rows.iter().map(|row| !row.is_same()).collect();
     let changes = is_changed.iter().filter(|is_changed| **is_changed).count();
     let total = rows.len();
-    let is_shown = near(&is_changed);
+    let is_shown = visible_clauses(&is_changed);
     let (near, far): (Vec<_>, Vec<_>) = rows.iter().zip(is_shown).partition(|(_, is_shown)| *is_shown);
     let item = |(row, _): (&ClausePair<'_, '_>, bool)| {
         let item = row.item(limit)?;
-        Some(if row.is_same() { item.same() } else { item })
+        Some(if row.is_same() { item.mark_unchanged() } else { item })
     };
     let render = |rows: Vec<_>| Safe(list(all, rows.into_iter().filter_map(item)));
     let rest = (!far.is_empty()).then(|| render(far));
@@ -386,9 +387,9 @@ pub(super) fn difference(before: &str, after: &str, limit: TimeLimit) -> Differe
 
 /// Returns, for each clause, whether it is initially visible. Changed clauses and their neighbours are visible. If only
 /// a few clauses are unchanged, all are visible.
-pub(super) fn near(is_changed: &[bool]) -> Vec<bool> {
+pub(super) fn visible_clauses(is_changed: &[bool]) -> Vec<bool> {
     let changes = is_changed.iter().filter(|is_changed| **is_changed).count();
-    let shows_all = is_changed.len() - changes <= FEW;
+    let shows_all = is_changed.len() - changes <= MAX_INLINE_UNCHANGED;
     let is_near = |at: usize| {
         let around = is_changed.get(at.saturating_sub(1)..(at + 2).min(is_changed.len()));
         shows_all || around.unwrap_or_default().contains(&true)
@@ -484,7 +485,7 @@ mod tests {
     fn unread_clauses_are_marked_in_full() {
         let text = |days: &str| json!(format!("1. Purpose\n2. Data stay {days} days.\n3. Law\n"));
         let known = identities(&text("30"));
-        let found = marked_where(&text("3"), |clause| !known.iter().any(|identity| identity == clause));
+        let found = mark_new_clauses(&text("3"), |clause| !known.iter().any(|identity| identity == clause));
         assert_eq!(found.changes, 1);
         assert!(
             found.html.0.contains("<ins>Data stay 3 days.</ins>"),
@@ -493,7 +494,7 @@ mod tests {
         );
         // Inserting a clause does not mark the later, renumbered clauses as new.
         let longer = json!("1. New\n2. Purpose\n3. Data stay 30 days.\n4. Law\n");
-        let found = marked_where(&longer, |clause| !known.iter().any(|identity| identity == clause));
+        let found = mark_new_clauses(&longer, |clause| !known.iter().any(|identity| identity == clause));
         assert_eq!(found.changes, 1);
     }
 

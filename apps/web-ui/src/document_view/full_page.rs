@@ -9,7 +9,7 @@ use text_diff::{Role, clauses as split, first_line, roles};
 
 use super::{
     SheetFrame, TimeLimit,
-    clauses::{ClauseItem, list_with_frame, marked_item, near, rows},
+    clauses::{ClauseItem, list_with_frame, marked_item, pair_clauses, visible_clauses},
     identities, json, with_signatures,
 };
 use crate::{signatures::Signature, text::escape};
@@ -21,7 +21,7 @@ const MAX_HEADINGS: usize = 80;
 const MAX_HEADING_CHARS: usize = 80;
 
 /// The baseline against which changes are marked: how much of the document the user has already read.
-pub(crate) enum Since<'a> {
+pub(crate) enum ComparisonBaseline<'a> {
     /// The user has read either all of the document or none of it, so no changes are marked.
     Nothing,
     /// The user has read this previous version. The string completes the sentence "3 of 299 clauses have changed …".
@@ -32,7 +32,7 @@ pub(crate) enum Since<'a> {
 
 /// Comments and comment links displayed with a document's clauses.
 #[derive(Debug, Default)]
-pub(crate) struct Beside {
+pub(crate) struct ClauseAnnotations {
     /// URL of the page for commenting on a clause, or `None` if the user cannot comment.
     pub(crate) comments_at: Option<String>,
     /// HTML to show below a clause, keyed by clause index.
@@ -40,29 +40,34 @@ pub(crate) struct Beside {
 }
 
 /// A document rendered for its full-page view.
-pub(crate) struct Whole {
+pub(crate) struct DocumentView {
     pub(crate) html: Safe<String>,
     /// Table of contents as a list of links, or `None` if the document has fewer than two headings.
     pub(crate) headings: Option<Safe<String>>,
 }
 
-impl Whole {
+impl DocumentView {
     /// Renders a document with its signatures. Changes since the user last read it are shown first, and one click
     /// expands the rest.
-    pub(crate) fn new(data: &Value, since: &Since<'_>, beside: &Beside, signatures: &[Signature]) -> Self {
+    pub(crate) fn new(
+        data: &Value,
+        since: &ComparisonBaseline<'_>,
+        beside: &ClauseAnnotations,
+        signatures: &[Signature],
+    ) -> Self {
         let limit = TimeLimit::new();
         let Value::String(text) = data else {
             return Self {
-                html: document(data, since, signatures, limit),
+                html: render_json_document(data, since, signatures, limit),
                 headings: None,
             };
         };
         let clauses = split(text);
         let (shown, words): (Vec<ShownClause>, _) = match since {
-            Since::Version(before, words) => {
+            ComparisonBaseline::Version(before, words) => {
                 let (before, _) = text_diff::editable(before);
                 let before = split(&before);
-                let rows = rows(&before, &clauses, limit);
+                let rows = pair_clauses(&before, &clauses, limit);
                 let shown = rows.iter().filter_map(|row| {
                     Some(ShownClause {
                         is_changed: !row.is_same(),
@@ -74,7 +79,9 @@ impl Whole {
             }
             _ => {
                 let is_new = |at: usize, identities: &[String]| match since {
-                    Since::Clauses(is_new, _) => identities.get(at).is_some_and(|identity| is_new(identity)),
+                    ComparisonBaseline::Clauses(is_new, _) => {
+                        identities.get(at).is_some_and(|identity| is_new(identity))
+                    }
                     _ => false,
                 };
                 let identities = identities(data);
@@ -92,11 +99,11 @@ impl Whole {
         };
         let changes = shown.iter().filter(|shown| shown.is_changed).count();
         let note = match since {
-            Since::Clauses(_, note) => note.clone(),
+            ComparisonBaseline::Clauses(_, note) => note.clone(),
             _ if changes == 0 => String::new(),
-            _ => format!("{} {words}", changed(changes, shown.len(), "clauses")),
+            _ => format!("{} {words}", format_change_count(changes, shown.len(), "clauses")),
         };
-        let folded = Folded::new(text, shown, beside, &note, SheetFrame::for_signatures(signatures));
+        let folded = FoldedDocument::new(text, shown, beside, &note, SheetFrame::for_signatures(signatures));
         Self {
             html: Safe(folded.note + &with_signatures(Safe(folded.sheet), signatures).0),
             headings: headings(text, ""),
@@ -105,23 +112,28 @@ impl Whole {
 }
 
 /// Formats a change count, such as `1 of 299 clauses has changed`.
-pub(crate) fn changed(changes: usize, total: usize, units: &str) -> String {
+pub(crate) fn format_change_count(changes: usize, total: usize, units: &str) -> String {
     let have = if changes == 1 { "has" } else { "have" };
     format!("{changes} of {total} {units} {have} changed")
 }
 
 /// Renders a structured JSON document, as opposed to plain text.
-fn document(data: &Value, since: &Since<'_>, signatures: &[Signature], limit: TimeLimit) -> Safe<String> {
+fn render_json_document(
+    data: &Value,
+    since: &ComparisonBaseline<'_>,
+    signatures: &[Signature],
+    limit: TimeLimit,
+) -> Safe<String> {
     let frame = SheetFrame::for_signatures(signatures);
     let whole = || with_signatures(Safe(json::sheet_with_frame(data, frame)), signatures).0;
     let note = |note: &str| format!(r#"<p class="changes">{}.</p>"#, escape(note));
     match since {
-        Since::Version(before, words) => {
+        ComparisonBaseline::Version(before, words) => {
             let difference = json::difference(Some(before), Some(data), limit);
             if difference.changes == 0 {
                 return Safe(whole());
             }
-            let changed = changed(difference.changes, difference.total, "lines");
+            let changed = format_change_count(difference.changes, difference.total, "lines");
             Safe(format!(
                 "{}{}<details><summary>Show the full text</summary>{}</details>",
                 note(&format!("{changed} {words}")),
@@ -129,7 +141,7 @@ fn document(data: &Value, since: &Since<'_>, signatures: &[Signature], limit: Ti
                 whole()
             ))
         }
-        Since::Clauses(_, words) if !words.is_empty() => Safe(note(words) + &whole()),
+        ComparisonBaseline::Clauses(_, words) if !words.is_empty() => Safe(note(words) + &whole()),
         _ => Safe(whole()),
     }
 }
@@ -138,7 +150,7 @@ fn document(data: &Value, since: &Since<'_>, signatures: &[Signature], limit: Ti
 pub(super) fn sides(left: (&str, &str), right: (&str, &str), limit: TimeLimit) -> String {
     let one = split(left.1);
     let other = split(right.1);
-    let shown = rows(&one, &other, limit).into_iter().filter_map(|row| {
+    let shown = pair_clauses(&one, &other, limit).into_iter().filter_map(|row| {
         Some(ShownClause {
             is_changed: !row.is_same(),
             at: row.at,
@@ -152,7 +164,7 @@ pub(super) fn sides(left: (&str, &str), right: (&str, &str), limit: TimeLimit) -
         0 => String::new(),
         changes => format!("{changes} of {} clauses {differ}", shown.len()),
     };
-    let folded = Folded::new(right.1, shown, &Beside::default(), &note, SheetFrame::Own);
+    let folded = FoldedDocument::new(right.1, shown, &ClauseAnnotations::default(), &note, SheetFrame::Own);
     folded.note + &folded.sheet
 }
 
@@ -165,18 +177,18 @@ struct ShownClause {
 }
 
 /// A document in which only the changed clauses, their neighbours and their headings are initially expanded.
-struct Folded {
+struct FoldedDocument {
     /// HTML shown above the document: a summary of the changes, a link to the first change, and the toggle for the
     /// collapsed clauses.
     note: String,
     sheet: String,
 }
 
-impl Folded {
+impl FoldedDocument {
     /// Collapses the unchanged clauses of a document. `note` summarises the changes, and is empty if there are none.
-    fn new(text: &str, shown: Vec<ShownClause>, beside: &Beside, note: &str, frame: SheetFrame) -> Self {
-        let is_open = open(&shown, beside);
-        let ids = ids(&shown);
+    fn new(text: &str, shown: Vec<ShownClause>, beside: &ClauseAnnotations, note: &str, frame: SheetFrame) -> Self {
+        let is_open = expanded_clauses(&shown, beside);
+        let ids = anchor_ids(&shown);
         let changed: Vec<String> = ids
             .iter()
             .zip(&shown)
@@ -204,7 +216,7 @@ impl Folded {
                 let words = if is_last { "First change" } else { "Next change" };
                 item.beside = format!(r##"<a class="next" href="#{next}">{words}</a>"##);
             }
-            item.beside += &said(one.at, &item.number, beside);
+            item.beside += &render_comments(one.at, &item.number, beside);
             item.id = Some(id);
             items.push(item);
         }
@@ -212,14 +224,14 @@ impl Folded {
             items.push(ClauseItem::gap(hidden));
         }
         Self {
-            note: introduction(note, &changed, is_open.contains(&false)),
+            note: render_change_summary(note, &changed, is_open.contains(&false)),
             sheet: list_with_frame(text, items.into_iter(), frame),
         }
     }
 }
 
 /// Renders the change summary, with a link to the first change and the toggle for the unchanged clauses.
-fn introduction(note: &str, changed: &[String], is_folded: bool) -> String {
+fn render_change_summary(note: &str, changed: &[String], is_folded: bool) -> String {
     if note.is_empty() {
         return String::new();
     }
@@ -238,12 +250,12 @@ fn introduction(note: &str, changed: &[String], is_folded: bool) -> String {
 
 /// Returns, for each clause, whether it is initially expanded. This applies to changed clauses, their neighbours, the
 /// headings above them, and clauses with comments. If nothing changed, all clauses are expanded.
-fn open(shown: &[ShownClause], beside: &Beside) -> Vec<bool> {
+fn expanded_clauses(shown: &[ShownClause], beside: &ClauseAnnotations) -> Vec<bool> {
     let is_changed: Vec<bool> = shown.iter().map(|clause| clause.is_changed).collect();
     if !is_changed.contains(&true) {
         return vec![true; shown.len()];
     }
-    let mut is_open = near(&is_changed);
+    let mut is_open = visible_clauses(&is_changed);
     let mut heading = None;
     for (place, one) in shown.iter().enumerate() {
         if matches!(one.item.role, Role::Title | Role::Heading { .. }) {
@@ -264,7 +276,7 @@ fn open(shown: &[ShownClause], beside: &Beside) -> Vec<bool> {
 }
 
 /// Returns the HTML anchor ID of each clause. Removed clauses are numbered separately.
-fn ids(shown: &[ShownClause]) -> Vec<String> {
+fn anchor_ids(shown: &[ShownClause]) -> Vec<String> {
     let mut gone = 0;
     let id = |clause: &ShownClause| match clause.at {
         Some(at) => clause_id(at),
@@ -282,7 +294,7 @@ pub(crate) fn clause_id(at: usize) -> String {
 }
 
 /// Renders the link for commenting on a clause, followed by the clause's existing comments.
-fn said(at: Option<usize>, number: &str, beside: &Beside) -> String {
+fn render_comments(at: Option<usize>, number: &str, beside: &ClauseAnnotations) -> String {
     let Some(at) = at else { return String::new() };
     let link = |address: &String| {
         let number = if number.is_empty() {
@@ -350,14 +362,14 @@ mod tests {
         (1..=200).map(clause).collect::<String>().into()
     }
 
-    fn since_version(before: &Value, after: &Value, beside: &Beside) -> String {
-        let since = Since::Version(before, "since you read version 2.3".into());
-        Whole::new(after, &since, beside, &[]).html.0
+    fn since_version(before: &Value, after: &Value, beside: &ClauseAnnotations) -> String {
+        let since = ComparisonBaseline::Version(before, "since you read version 2.3".into());
+        DocumentView::new(after, &since, beside, &[]).html.0
     }
 
     #[test]
     fn change_in_long_document_is_counted_and_linked() {
-        let html = since_version(&text(&[], ""), &text(&[150], "lacks"), &Beside::default());
+        let html = since_version(&text(&[], ""), &text(&[150], "lacks"), &ClauseAnnotations::default());
         let note = r##"<p class="changes">1 of 200 clauses has changed since you read version 2.3. <a href="#clause-149">Go to the change</a></p>"##;
         assert!(html.starts_with(note), "{}", html.get(..300).unwrap_or_default());
         assert!(html.contains(
@@ -378,7 +390,11 @@ mod tests {
 
     #[test]
     fn each_change_links_to_next_change() {
-        let html = since_version(&text(&[], ""), &text(&[7, 90, 150], "lacks"), &Beside::default());
+        let html = since_version(
+            &text(&[], ""),
+            &text(&[7, 90, 150], "lacks"),
+            &ClauseAnnotations::default(),
+        );
         let links: Vec<&str> = html
             .split(r#"class="next" href=""#)
             .skip(1)
@@ -397,13 +413,13 @@ mod tests {
     #[test]
     fn unchanged_document_is_not_folded() {
         let same = text(&[], "");
-        let html = since_version(&same, &same, &Beside::default());
+        let html = since_version(&same, &same, &ClauseAnnotations::default());
         assert!(html.starts_with("<ol") && !html.contains("far") && !html.contains("gap"));
     }
 
     #[test]
     fn clause_shows_its_comments() {
-        let beside = Beside {
+        let beside = ClauseAnnotations {
             comments_at: Some("/ui/contracts/trial".into()),
             below: BTreeMap::from([(20, "<b>Why?</b>".to_owned())]),
         };
@@ -449,9 +465,14 @@ mod tests {
         );
         assert!(headings("Lease\n\n1. Data\n\nThey stay.", "").is_none());
         assert!(
-            Whole::new(&json!({"a": 1}), &Since::Nothing, &Beside::default(), &[])
-                .headings
-                .is_none()
+            DocumentView::new(
+                &json!({"a": 1}),
+                &ComparisonBaseline::Nothing,
+                &ClauseAnnotations::default(),
+                &[]
+            )
+            .headings
+            .is_none()
         );
     }
 }

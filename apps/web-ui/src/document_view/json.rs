@@ -15,10 +15,10 @@ use crate::text::escape;
 /// Time limit for the line-level diff of two documents.
 const TIMEOUT: Duration = Duration::from_millis(50);
 /// Number of unchanged context lines shown around a change.
-const CONTEXT: usize = 3;
+const CONTEXT_LINES: usize = 3;
 /// Maximum length of a context line, in characters. Longer lines are truncated, since the full document follows the
 /// diff.
-const MAX_SAME_CHARS: usize = 120;
+const MAX_CONTEXT_CHARS: usize = 120;
 
 /// Renders a JSON document as syntax-highlighted HTML.
 pub(super) fn sheet(data: &Value) -> String {
@@ -27,11 +27,11 @@ pub(super) fn sheet(data: &Value) -> String {
 
 /// Like [`sheet`], for a document that may share a sheet with other content.
 pub(super) fn sheet_with_frame(data: &Value, frame: SheetFrame) -> String {
-    let lines: Vec<_> = lines(Some(data)).iter().map(|line| colour(line)).collect();
-    sheet_of(&lines.join("\n"), frame)
+    let lines: Vec<_> = lines(Some(data)).iter().map(|line| highlight_line(line)).collect();
+    wrap_in_sheet(&lines.join("\n"), frame)
 }
 
-fn sheet_of(html: &str, frame: SheetFrame) -> String {
+fn wrap_in_sheet(html: &str, frame: SheetFrame) -> String {
     let class = match frame {
         SheetFrame::Own => r#" class="sheet""#,
         SheetFrame::Shared => "",
@@ -50,12 +50,12 @@ fn lines(data: Option<&Value>) -> Vec<String> {
 }
 
 /// Highlights the strings and numbers in a line of JSON. Object keys keep the default text colour.
-fn colour(line: &str) -> String {
+fn highlight_line(line: &str) -> String {
     let mut html = String::new();
     let mut rest = line;
     if line.trim_start().starts_with('|') {
         // This line is part of a multi-line string value.
-        return string(line);
+        return highlight_string(line);
     }
     while let Some(first) = rest.chars().next() {
         let length = match first {
@@ -67,7 +67,7 @@ fn colour(line: &str) -> String {
         };
         let (token, after) = rest.split_at_checked(length).unwrap_or((rest, ""));
         html += &match first {
-            '"' if !after.starts_with(':') => string(token),
+            '"' if !after.starts_with(':') => highlight_string(token),
             c if c.is_ascii_alphanumeric() || c == '-' => format!("<b>{}</b>", escape(token)),
             _ => escape(token),
         };
@@ -77,7 +77,7 @@ fn colour(line: &str) -> String {
 }
 
 /// Highlights a JSON string. A right-to-left string is isolated so that it does not reorder the surrounding tokens.
-fn string(token: &str) -> String {
+fn highlight_string(token: &str) -> String {
     let direction = if text_diff::is_right_to_left(token) == Some(true) {
         r#" dir="rtl""#
     } else {
@@ -116,15 +116,13 @@ pub(super) fn difference(before: Option<&Value>, after: Option<&Value>, limit: T
         let old = old.get(op.old_range()).unwrap_or_default();
         let new = new.get(op.new_range()).unwrap_or_default();
         if matches!(op, DiffOp::Equal { .. }) {
-            let first = if at == 0 { 0 } else { CONTEXT };
-            let last = if at + 1 == ops.len() { 0 } else { CONTEXT };
+            let first = if at == 0 { 0 } else { CONTEXT_LINES };
+            let last = if at + 1 == ops.len() { 0 } else { CONTEXT_LINES };
             let mut same = |lines: &[String]| {
-                hidden |= lines.iter().any(|line| beginning(line).is_some());
-                html.extend(
-                    lines
-                        .iter()
-                        .map(|line| beginning(line).map_or_else(|| colour(line), |cut| colour(&cut))),
-                );
+                hidden |= lines.iter().any(|line| truncate_context_line(line).is_some());
+                html.extend(lines.iter().map(|line| {
+                    truncate_context_line(line).map_or_else(|| highlight_line(line), |cut| highlight_line(&cut))
+                }));
             };
             if new.len() > first + last + 1 {
                 same(new.get(..first).unwrap_or_default());
@@ -137,11 +135,11 @@ pub(super) fn difference(before: Option<&Value>, after: Option<&Value>, limit: T
             continue;
         }
         changes += old.len().max(new.len());
-        html.extend(changed(old, new, limit));
+        html.extend(mark_changed_lines(old, new, limit));
     }
     let rest = after.filter(|_| hidden).map(|after| Safe(sheet(after)));
     Difference {
-        changed: Safe(sheet_of(&html.join("\n"), SheetFrame::Own)),
+        changed: Safe(wrap_in_sheet(&html.join("\n"), SheetFrame::Own)),
         rest,
         changes,
         total: new.len().max(old.len()),
@@ -150,13 +148,13 @@ pub(super) fn difference(before: Option<&Value>, after: Option<&Value>, limit: T
 
 /// Truncates a context line that is long enough to push the changed lines off the screen. Returns `None` if the line is
 /// short enough.
-fn beginning(line: &str) -> Option<String> {
-    let (end, _) = line.char_indices().nth(MAX_SAME_CHARS)?;
+fn truncate_context_line(line: &str) -> Option<String> {
+    let (end, _) = line.char_indices().nth(MAX_CONTEXT_CHARS)?;
     Some(line.get(..end)?.to_owned() + "…")
 }
 
 /// Marks changed words if the old and new lines pair up one to one. Otherwise, marks whole lines.
-fn changed(old: &[String], new: &[String], limit: TimeLimit) -> Vec<String> {
+fn mark_changed_lines(old: &[String], new: &[String], limit: TimeLimit) -> Vec<String> {
     if old.len() == new.len() {
         let lines = old.iter().zip(new);
         return lines.map(|(old, new)| inline(old, new, limit)).collect();
@@ -181,8 +179,8 @@ pub(super) fn sides(left: (&str, &Value), right: (&str, &Value), limit: TimeLimi
         let one = one.get(op.old_range()).unwrap_or_default();
         let other = other.get(op.new_range()).unwrap_or_default();
         if matches!(op, DiffOp::Equal { .. }) {
-            marked_one.extend(one.iter().map(|line| colour(line)));
-            marked_other.extend(other.iter().map(|line| colour(line)));
+            marked_one.extend(one.iter().map(|line| highlight_line(line)));
+            marked_other.extend(other.iter().map(|line| highlight_line(line)));
             continue;
         }
         // Pad the shorter side with empty lines to keep both sides aligned.

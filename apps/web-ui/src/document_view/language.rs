@@ -8,7 +8,7 @@ use whatlang::Lang;
 const MAX_BYTES: usize = 4 << 10;
 
 /// Minimum number of letters needed to classify text as Chinese. Shorter text could equally be Japanese.
-const MIN_CHINESE: usize = 60;
+const MIN_CHINESE_LETTERS: usize = 60;
 
 /// Returns the BCP 47 language tag of `text`, such as `de`, or an empty string if detection is unreliable.
 pub(crate) fn language(text: &str) -> &'static str {
@@ -17,7 +17,7 @@ pub(crate) fn language(text: &str) -> &'static str {
         return "";
     };
     match found.lang() {
-        Lang::Cmn if beginning.chars().filter(|c| c.is_alphabetic()).count() < MIN_CHINESE => "",
+        Lang::Cmn if beginning.chars().filter(|c| c.is_alphabetic()).count() < MIN_CHINESE_LETTERS => "",
         Lang::Cmn => "zh",
         lang => Language::from_639_3(lang.code())
             .and_then(|language| language.to_639_1())

@@ -5,7 +5,7 @@ use text_diff::text_table;
 use text_diff::{Mark, Role, mark};
 
 /// Maximum number of table columns that fit on a phone screen.
-const MAX_NARROW: usize = 4;
+const MAX_NARROW_COLUMNS: usize = 4;
 
 /// HTML elements that mark changes within a clause.
 const MARKUP: [&str; 3] = ["ins", "del", "mark"];
@@ -22,7 +22,7 @@ impl Typesetter {
     /// Lays out one clause. `html` is the escaped clause text, which may contain change markup.
     pub(super) fn set(&mut self, html: &str, role: Role) -> String {
         let lines: Vec<&str> = html.split_inclusive('\n').collect();
-        if !lines.iter().all(|line| is_whole(line)) {
+        if !lines.iter().all(|line| has_balanced_markup(line)) {
             return html.to_owned();
         }
         let mut set = String::with_capacity(html.len() + 64);
@@ -34,7 +34,7 @@ impl Typesetter {
             Role::Clause => None,
         };
         if let (Some(class), Some((first, below))) = (class, rest.split_first()) {
-            let (heading, hangs) = match hanging(first) {
+            let (heading, hangs) = match parse_hanging_item(first) {
                 Some(item) => (item.html, " item in0"),
                 None => ((*first).to_owned(), ""),
             };
@@ -42,22 +42,22 @@ impl Typesetter {
             rest = below;
         }
         while let Some((first, below)) = rest.split_first() {
-            let rows = columns(rest);
+            let rows = count_table_rows(rest);
             if rows > 0 {
                 let (rows, below) = rest.split_at(rows);
-                set += &columns_of(rows);
+                set += &render_table(rows);
                 rest = below;
                 continue;
             }
             rest = below;
-            let Some(item) = hanging(first) else {
+            let Some(item) = parse_hanging_item(first) else {
                 set += first;
                 continue;
             };
             // A sub-clause continues until the next sub-clause or table.
             let more = (0..rest.len()).take_while(|at| {
                 let lines = rest.get(*at..).unwrap_or_default();
-                lines.first().is_some_and(|line| hanging(line).is_none()) && columns(lines) == 0
+                lines.first().is_some_and(|line| parse_hanging_item(line).is_none()) && count_table_rows(lines) == 0
             });
             let (own, below) = rest.split_at(more.count());
             let level = self.level(&item);
@@ -92,7 +92,7 @@ struct HangingItem {
     letter: Option<char>,
 }
 
-fn hanging(line: &str) -> Option<HangingItem> {
+fn parse_hanging_item(line: &str) -> Option<HangingItem> {
     let Mark { length, level } = mark(line)?;
     let (sign, words) = line.split_at_checked(length)?;
     // The marker contains change markup, because the whitespace after it changed.
@@ -109,7 +109,7 @@ fn hanging(line: &str) -> Option<HangingItem> {
 }
 
 /// Renders table rows with aligned columns. A table with many columns scrolls horizontally.
-fn columns_of(rows: &[&str]) -> String {
+fn render_table(rows: &[&str]) -> String {
     let row = |line: &&str| {
         let cells = cells(line).into_iter().map(|cell| format!("<span>{cell}</span>"));
         format!("<span>{}</span>", cells.collect::<String>())
@@ -118,7 +118,7 @@ fn columns_of(rows: &[&str]) -> String {
         r#"<span class="columns">{}</span>"#,
         rows.iter().map(row).collect::<String>()
     );
-    let is_wide = rows.first().is_some_and(|row| cells(row).len() > MAX_NARROW);
+    let is_wide = rows.first().is_some_and(|row| cells(row).len() > MAX_NARROW_COLUMNS);
     if is_wide {
         format!(r#"<span class="wide" tabindex="0">{table}</span>"#)
     } else {
@@ -127,7 +127,7 @@ fn columns_of(rows: &[&str]) -> String {
 }
 
 /// Returns `true` if every change-markup element that opens in the HTML fragment also closes in it.
-fn is_whole(html: &str) -> bool {
+fn has_balanced_markup(html: &str) -> bool {
     MARKUP.iter().all(|name| {
         let begins = html.matches(&format!("<{name}>")).count();
         begins == html.matches(&format!("</{name}>")).count()
@@ -136,14 +136,14 @@ fn is_whole(html: &str) -> bool {
 
 /// Counts the leading lines that form a table. A table is either at least one row with `|` between its cells, or at
 /// least two rows whose columns are separated by tabs or multiple spaces.
-fn columns(lines: &[&str]) -> usize {
+fn count_table_rows(lines: &[&str]) -> usize {
     let Some(first) = lines.first().map(|line| cells(line)).filter(|cells| cells.len() > 1) else {
         return 0;
     };
     let is_row = |line: &&&str| {
         let own = cells(line);
         let has_tabs = line.trim().contains('\t');
-        own.len() > 1 && (has_tabs || own.len() == first.len()) && own.iter().all(|cell| is_whole(cell))
+        own.len() > 1 && (has_tabs || own.len() == first.len()) && own.iter().all(|cell| has_balanced_markup(cell))
     };
     let rows = lines.iter().take_while(is_row).count();
     let has_bars = lines.first().is_some_and(|line| text_table::cells(line).is_some());

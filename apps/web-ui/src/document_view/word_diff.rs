@@ -20,30 +20,30 @@ const WORDS_TIMEOUT: Duration = Duration::from_millis(20);
 const MIN_SIMILARITY: f32 = 0.3;
 
 /// A run of text that occurs in both versions or in only one.
-type Piece = (ChangeTag, String);
+type DiffSegment = (ChangeTag, String);
 
 /// Returns the diff segments of two strings in order, or `None` if the strings have little in common or the page's time
 /// limit has expired.
-fn pieces(before: &str, after: &str, limit: TimeLimit) -> Option<Vec<Piece>> {
-    if limit.is_over() {
+fn diff_segments(before: &str, after: &str, limit: TimeLimit) -> Option<Vec<DiffSegment>> {
+    if limit.is_expired() {
         return None;
     }
     let difference = TextDiff::configure()
         .deadline(limit.within(WORDS_TIMEOUT))
         .diff_words(before, after);
-    let mut pieces: Vec<Piece> = Vec::new();
+    let mut pieces: Vec<DiffSegment> = Vec::new();
     for change in difference.iter_all_changes() {
         match pieces.last_mut() {
             Some((tag, text)) if *tag == change.tag() => text.push_str(change.value()),
             _ => pieces.push((change.tag(), change.value().to_owned())),
         }
     }
-    (difference.ratio() >= MIN_SIMILARITY).then(|| joined(pieces))
+    (difference.ratio() >= MIN_SIMILARITY).then(|| merge_adjacent_changes(pieces))
 }
 
 /// Merges changes that are separated only by a space, so that a changed phrase is marked as a unit.
-fn joined(pieces: Vec<Piece>) -> Vec<Piece> {
-    let mut all: Vec<Piece> = Vec::new();
+fn merge_adjacent_changes(pieces: Vec<DiffSegment>) -> Vec<DiffSegment> {
+    let mut all: Vec<DiffSegment> = Vec::new();
     let mut removed = String::new();
     let mut added = String::new();
     let mut rest = pieces.into_iter().peekable();
@@ -56,16 +56,16 @@ fn joined(pieces: Vec<Piece>) -> Vec<Piece> {
                 added += &text;
             }
             ChangeTag::Equal => {
-                take(&mut all, &mut removed, &mut added);
+                flush_changes(&mut all, &mut removed, &mut added);
                 all.push((tag, text));
             }
         }
     }
-    take(&mut all, &mut removed, &mut added);
+    flush_changes(&mut all, &mut removed, &mut added);
     all
 }
 
-fn take(all: &mut Vec<Piece>, removed: &mut String, added: &mut String) {
+fn flush_changes(all: &mut Vec<DiffSegment>, removed: &mut String, added: &mut String) {
     for (tag, text) in [
         (ChangeTag::Delete, std::mem::take(removed)),
         (ChangeTag::Insert, std::mem::take(added)),
@@ -90,7 +90,7 @@ pub(super) fn inline(before: &str, after: &str, limit: TimeLimit) -> String {
             .trim()
             .to_owned()
     };
-    let Some(pieces) = pieces(before, after, limit) else {
+    let Some(pieces) = diff_segments(before, after, limit) else {
         return whole();
     };
     let mut html = String::new();
@@ -112,7 +112,7 @@ pub(super) fn inline(before: &str, after: &str, limit: TimeLimit) -> String {
 
 /// Renders both strings, highlighting in each the words that the other lacks.
 pub(super) fn side_by_side(left: &str, right: &str, limit: TimeLimit) -> [String; 2] {
-    let Some(pieces) = pieces(left, right, limit) else {
+    let Some(pieces) = diff_segments(left, right, limit) else {
         return [left, right].map(|text| mark("mark", text));
     };
     let side = |other: ChangeTag| {

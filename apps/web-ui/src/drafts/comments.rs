@@ -14,12 +14,12 @@ use workflows::{CurrentText, Seal, TextKind};
 
 use super::TextPages as _;
 use crate::{
-    authors::Authors,
-    context::{AT_ONCE, PageContext},
+    authors::TransactionAuthors,
+    context::{MAX_CONCURRENT_FETCHES, PageContext},
     document_view::clause_id,
     error_page::{Refusal, Result},
     form::Form,
-    page::lead_to,
+    page::redirect_to,
     read_marks::shown,
     text::list,
 };
@@ -68,7 +68,7 @@ pub(super) struct StoredComment {
 
 /// A comment prepared for display.
 #[derive(Debug, Clone, Default)]
-pub(super) struct ShownComment {
+pub(super) struct CommentView {
     pub(super) id: String,
     pub(super) stored: StoredComment,
     /// The user's name for comments from the viewer's own organisation, otherwise the member's name.
@@ -89,7 +89,7 @@ pub(super) struct ListedComment {
 impl StoredComment {
     /// Returns the index of the commented clause in the current text, and whether its opening words are unchanged.
     /// Returns `None` for a comment on the whole contract or on a removed clause.
-    pub(super) fn place(&self, clauses: &[text_diff::Clause<'_>]) -> Option<(usize, bool)> {
+    pub(super) fn locate_clause(&self, clauses: &[text_diff::Clause<'_>]) -> Option<(usize, bool)> {
         if self.words.is_empty() {
             return None;
         }
@@ -109,7 +109,7 @@ impl StoredComment {
 }
 
 /// Lists a contract's comments, oldest first.
-pub(super) async fn listed(contract: &str, service: &Service) -> client::Result<Vec<ListedComment>> {
+pub(super) async fn list_comments(contract: &str, service: &Service) -> client::Result<Vec<ListedComment>> {
     let prefix = prefix_of(contract);
     let mut ids = service.member_documents().await?;
     ids.retain(|id| id.starts_with(&prefix));
@@ -141,7 +141,7 @@ pub(super) async fn read(
     now: &CurrentText,
     listed: Vec<ListedComment>,
     visit: &PageContext,
-) -> client::Result<Vec<ShownComment>> {
+) -> client::Result<Vec<CommentView>> {
     let service = visit.service();
     let documents = listed.iter().map(|comment| service.member_document(&comment.id));
     let documents = documents.collect::<Vec<_>>();
@@ -149,7 +149,7 @@ pub(super) async fn read(
         let change = comment.change.as_ref()?;
         Some((change.by.as_deref()?, change.transaction_id.as_str()))
     });
-    let (documents, authors) = tokio::join!(join_all(documents), Authors::of(visit, made));
+    let (documents, authors) = tokio::join!(join_all(documents), TransactionAuthors::look_up(visit, made));
     let latest = listed
         .last()
         .and_then(|comment| Some(comment.change.as_ref()?.transaction_id.clone()));
@@ -167,7 +167,7 @@ pub(super) async fn read(
         let author = change
             .as_ref()
             .and_then(|change| Some(authors.get(change.by.as_deref()?, &change.transaction_id)));
-        comments.push(ShownComment {
+        comments.push(CommentView {
             is_new: !is_mine && seen.is_some_and(|seen| written > Some(seen)),
             author: author.unwrap_or("Someone").to_owned(),
             is_mine,
@@ -183,7 +183,7 @@ pub(super) async fn read(
 /// persists for a day after the viewer first sees the new comments.
 fn seen_before(now: &CurrentText, latest: &str, visit: &PageContext) -> Option<TxId> {
     let thing = format!("comments/{}", now.id);
-    let before = shown::lately(visit.site.agent(), visit.service(), &thing, &latest.to_owned());
+    let before = shown::track_recent_change(visit.site.agent(), visit.service(), &thing, &latest.to_owned());
     before?.parse().ok()
 }
 
@@ -242,9 +242,9 @@ pub(super) async fn write(visit: PageContext, Path(id): Path<String>, Form(new):
         return refused("You cannot comment on a sealed contract, because comments are visible to everyone.".into());
     }
     let about = if new.to.is_empty() {
-        about_clause(&now, &new, service).await?
+        comment_for_clause(&now, &new, service).await?
     } else {
-        match answered(&id, &new.to, service).await? {
+        match reply_to(&id, &new.to, service).await? {
             Some(answered) => answered,
             None => return refused("The comment that you are replying to has been removed.".into()),
         }
@@ -260,7 +260,7 @@ pub(super) async fn write(visit: PageContext, Path(id): Path<String>, Form(new):
     let document = prefix_of(&id) + digest.get(..12).unwrap_or_default();
     let clauses = now.data.as_str().map(text_diff::clauses).unwrap_or_default();
     let place = stored
-        .place(&clauses)
+        .locate_clause(&clauses)
         .map_or_else(|| "comments".to_owned(), |(at, _)| clause_id(at));
     let contract = id.clone();
     let written = visit
@@ -273,12 +273,16 @@ pub(super) async fn write(visit: PageContext, Path(id): Path<String>, Form(new):
         .await;
     match written {
         Err(why) if why.code().as_deref() != Some("DocumentAlreadyExists") => Err(why.into()),
-        _ => Ok(lead_to(&format!("{}#{place}", TextKind::Contract.address(&id)))),
+        _ => Ok(redirect_to(&format!("{}#{place}", TextKind::Contract.address(&id)))),
     }
 }
 
 /// Returns an empty comment anchored to the selected clause.
-async fn about_clause(now: &CurrentText, new: &CommentFields, service: &Service) -> client::Result<StoredComment> {
+async fn comment_for_clause(
+    now: &CurrentText,
+    new: &CommentFields,
+    service: &Service,
+) -> client::Result<StoredComment> {
     // A comment on a previous version stays anchored to that version, and is flagged if the clause has since changed.
     let data = if now.version == new.version {
         now.data.clone()
@@ -303,7 +307,7 @@ async fn about_clause(now: &CurrentText, new: &CommentFields, service: &Service)
 }
 
 /// Returns an empty reply anchored to the same clause as its parent comment, or `None` if the parent does not exist.
-async fn answered(contract: &str, comment: &str, service: &Service) -> client::Result<Option<StoredComment>> {
+async fn reply_to(contract: &str, comment: &str, service: &Service) -> client::Result<Option<StoredComment>> {
     if !comment.starts_with(&prefix_of(contract)) {
         return Ok(None);
     }
@@ -322,12 +326,12 @@ async fn answered(contract: &str, comment: &str, service: &Service) -> client::R
 
 /// The form that identifies a comment to remove.
 #[derive(Debug, Deserialize)]
-pub(super) struct NamedComment {
+pub(super) struct RemoveCommentForm {
     comment: String,
 }
 
 /// Removes one of the viewer's own comments.
-pub(super) async fn remove(visit: PageContext, Path(id): Path<String>, Form(named): Form<NamedComment>) -> Result {
+pub(super) async fn remove(visit: PageContext, Path(id): Path<String>, Form(named): Form<RemoveCommentForm>) -> Result {
     if !named.comment.starts_with(&prefix_of(&id)) {
         return Err(Refusal::invalid(
             "Nothing was removed.",
@@ -335,7 +339,7 @@ pub(super) async fn remove(visit: PageContext, Path(id): Path<String>, Form(name
         ));
     }
     remove_one(&visit, &id, &named.comment).await?;
-    Ok(lead_to(&format!("{}#comments", TextKind::Contract.address(&id))))
+    Ok(redirect_to(&format!("{}#comments", TextKind::Contract.address(&id))))
 }
 
 async fn remove_one(visit: &PageContext, contract: &str, comment: &str) -> Result<()> {
@@ -364,7 +368,7 @@ async fn remove_one(visit: &PageContext, contract: &str, comment: &str) -> Resul
 /// # Errors
 /// Returns 409 if anything else is attached to the draft. The draft and its comments are then left in place.
 pub(super) async fn remove_all(visit: &PageContext, contract: &str) -> Result<()> {
-    let Belongings { comments, others } = Belongings::of(contract, visit.service()).await?;
+    let DraftAttachments { comments, others } = DraftAttachments::fetch(contract, visit.service()).await?;
     if !others.is_empty() {
         let why = format!(
             "The draft still has {}, which a new contract with the same name would inherit. Remove everything \
@@ -380,15 +384,15 @@ pub(super) async fn remove_all(visit: &PageContext, contract: &str) -> Result<()
 }
 
 /// The items attached to a contract draft.
-struct Belongings {
+struct DraftAttachments {
     /// Ids of the comments that can be removed.
     comments: Vec<String>,
     /// Descriptions of all attached items other than removable comments.
     others: Vec<String>,
 }
 
-impl Belongings {
-    async fn of(contract: &str, service: &Service) -> client::Result<Self> {
+impl DraftAttachments {
+    async fn fetch(contract: &str, service: &Service) -> client::Result<Self> {
         let (secrets, of_members, of_users) = tokio::join!(
             service.secrets(contract),
             service.member_documents(),
@@ -407,7 +411,7 @@ impl Belongings {
                 keys => vec![format!("{keys} keys")],
             },
         };
-        for some in documents.chunks(AT_ONCE) {
+        for some in documents.chunks(MAX_CONCURRENT_FETCHES) {
             let read = some.iter().map(|(kind, id)| kind.read(service, id));
             for document in join_all(read.collect::<Vec<_>>()).await {
                 let document = document?;
@@ -438,7 +442,7 @@ mod tests {
 
     #[test]
     fn comment_is_located_at_its_clause() {
-        let place = |stored: &StoredComment, text: &str| stored.place(&text_diff::clauses(text));
+        let place = |stored: &StoredComment, text: &str| stored.locate_clause(&text_diff::clauses(text));
         let stored = |clause: &str, words: &str, at: usize| StoredComment {
             clause: clause.into(),
             words: words.into(),

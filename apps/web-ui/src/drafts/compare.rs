@@ -8,11 +8,11 @@ use workflows::{CurrentText, Seal, TextKind};
 
 use super::{TextPage as _, removed};
 use crate::{
-    authors::Authors,
+    authors::TransactionAuthors,
     context::PageContext,
     document_view::{self, TimeLimit},
     error_page::{Refusal, Result},
-    page::{Frame, Section, page},
+    page::{PageLayout, Section, page},
     text::plain,
 };
 
@@ -22,7 +22,7 @@ const MAX_VERSIONS: usize = 100;
 #[derive(Template)]
 #[template(path = "drafts/compare.html")]
 struct DraftsComparePage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     now: &'a CurrentText,
     /// The listed versions, newest first.
     versions: &'a [ListedVersion],
@@ -62,12 +62,12 @@ impl ListedVersion {
 /// Query parameters that select the two versions to compare.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct WantedVersions {
+pub(super) struct CompareQuery {
     left: String,
     right: String,
 }
 
-pub(super) async fn show(kind: TextKind, visit: PageContext, id: String, wanted: WantedVersions) -> Result {
+pub(super) async fn show(kind: TextKind, visit: PageContext, id: String, wanted: CompareQuery) -> Result {
     let service = visit.service();
     let now = match kind.read(service, &id).await {
         Err(why) => return removed::show(kind, &visit, &id, why).await,
@@ -79,7 +79,7 @@ pub(super) async fn show(kind: TextKind, visit: PageContext, id: String, wanted:
         .rev()
         .take(MAX_VERSIONS)
         .filter_map(|draft| Some((draft.by.as_ref()?.id.as_str(), draft.version.as_str())));
-    let authors = Authors::of(&visit, made).await;
+    let authors = TransactionAuthors::look_up(&visit, made).await;
     let mut versions: Vec<ListedVersion> = drafts
         .iter()
         .rev()
@@ -118,7 +118,10 @@ pub(super) async fn show(kind: TextKind, visit: PageContext, id: String, wanted:
             "The service may still be indexing its ledger. Try again shortly.",
         ));
     };
-    let (one, other) = tokio::join!(text(&now, &left.id, &visit), text(&now, &right.id, &visit));
+    let (one, other) = tokio::join!(
+        version_text(&now, &left.id, &visit),
+        version_text(&now, &right.id, &visit)
+    );
     let one = one?;
     let other = other?;
     // The service keeps only the latest version of sealed text.
@@ -142,7 +145,7 @@ pub(super) async fn show(kind: TextKind, visit: PageContext, id: String, wanted:
 }
 
 /// Returns the content of the given version.
-async fn text(now: &CurrentText, version: &str, visit: &PageContext) -> Result<Value> {
+async fn version_text(now: &CurrentText, version: &str, visit: &PageContext) -> Result<Value> {
     if now.version == version {
         return Ok(now.data.clone());
     }

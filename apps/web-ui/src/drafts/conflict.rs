@@ -11,21 +11,21 @@ use workflows::{Seal, TextKind};
 
 use super::{
     TextPages as _,
-    merge::{Disagreement, EditedText, TextChange, earlier, merge, parse},
+    merge::{EditConflict, EditedText, TextChange, merge, merge_base, parse},
 };
 use crate::{
-    authors::Authors,
+    authors::TransactionAuthors,
     context::PageContext,
     document_view::{self, TimeLimit},
     error_page::{Refusal, Result},
-    page::{Frame, Section, page_with},
-    text::MAX_NAMED,
+    page::{PageLayout, Section, page_with},
+    text::MAX_LISTED_NAMES,
 };
 
 #[derive(Template)]
 #[template(path = "drafts/conflict.html")]
 struct DraftsConflictPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     kind: TextKind,
     id: &'a str,
     headline: String,
@@ -33,7 +33,7 @@ struct DraftsConflictPage<'a> {
     other: Option<String>,
     /// Why the submitted resolution is incomplete.
     problem: Option<String>,
-    places: Vec<Place>,
+    places: Vec<ConflictView>,
     edit: EditedText,
     /// The conflicting version's ID, plus its text if the service keeps only the latest version.
     theirs: (&'a str, Option<String>),
@@ -41,7 +41,7 @@ struct DraftsConflictPage<'a> {
 }
 
 /// A single conflict for the user to resolve.
-struct Place {
+struct ConflictView {
     /// The conflict's heading, such as `Clause 3` or `Place 1`.
     name: String,
     /// Path of the conflicting field in a JSON document.
@@ -58,12 +58,12 @@ struct Place {
 pub(super) type MergeFields = HashMap<String, String>;
 
 /// Shows the conflicts between two edits for the user to resolve.
-pub(super) async fn ask(visit: &PageContext, found: &Disagreement) -> Response {
-    shown(visit, found, &MergeFields::new(), None).await
+pub(super) async fn show_conflicts(visit: &PageContext, found: &EditConflict) -> Response {
+    render_conflict_page(visit, found, &MergeFields::new(), None).await
 }
 
 /// The result of processing a conflict resolution form.
-pub(super) enum Decided {
+pub(super) enum MergeOutcome {
     /// The edits were merged and can be saved. `edit` refills the editor if saving fails.
     Saves { edit: EditedText, change: TextChange },
     /// Conflicts remain, so the conflict page is shown again.
@@ -71,7 +71,12 @@ pub(super) enum Decided {
 }
 
 /// Merges two edits according to the choices in the form.
-pub(super) async fn decide(kind: TextKind, visit: &PageContext, id: &str, fields: &MergeFields) -> Result<Decided> {
+pub(super) async fn resolve_conflicts(
+    kind: TextKind,
+    visit: &PageContext,
+    id: &str,
+    fields: &MergeFields,
+) -> Result<MergeOutcome> {
     let field = |name: &str| fields.get(name).map(String::as_str).unwrap_or_default();
     let is_json = field("json") == "true";
     let parsed = |name: &str| fields.get(name).and_then(|text| parse(text, is_json).ok());
@@ -86,13 +91,13 @@ pub(super) async fn decide(kind: TextKind, visit: &PageContext, id: &str, fields
     let mut theirs = kind.read(service, id).await?;
     let base = match &mine.before {
         Some(before) => before.clone(),
-        None => earlier(service, &theirs, field("version")).await?,
+        None => merge_base(service, &theirs, field("version")).await?,
     };
     if theirs.version != field("theirs") {
         // The choices refer to the version that the page showed. Any later versions are merged afterwards.
         theirs.data = match parsed("their-text") {
             Some(text) => text,
-            None => earlier(service, &theirs, field("theirs")).await?,
+            None => merge_base(service, &theirs, field("theirs")).await?,
         };
         field("theirs").clone_into(&mut theirs.version);
     }
@@ -131,36 +136,43 @@ pub(super) async fn decide(kind: TextKind, visit: &PageContext, id: &str, fields
                 before,
                 ..EditedText::default()
             };
-            Ok(Decided::Saves { edit, change })
+            Ok(MergeOutcome::Saves { edit, change })
         }
         _ => {
             let (_, conflicts) = merge(&base, &mine.data, &theirs.data);
-            let found = Disagreement {
+            let found = EditConflict {
                 base,
                 mine,
                 theirs,
                 conflicts,
             };
-            Ok(Decided::Asks(shown(visit, &found, fields, problem).await))
+            Ok(MergeOutcome::Asks(
+                render_conflict_page(visit, &found, fields, problem).await,
+            ))
         }
     }
 }
 
-async fn shown(visit: &PageContext, found: &Disagreement, fields: &MergeFields, problem: Option<String>) -> Response {
-    let Disagreement {
+async fn render_conflict_page(
+    visit: &PageContext,
+    found: &EditConflict,
+    fields: &MergeFields,
+    problem: Option<String>,
+) -> Response {
+    let EditConflict {
         base,
         mine,
         theirs,
         conflicts,
     } = found;
-    let written = theirs.written(visit.service()).await;
-    let other = Authors::of_draft(visit, written.as_ref()).await;
+    let written = theirs.current_draft_record(visit.service()).await;
+    let other = TransactionAuthors::draft_author(visit, written.as_ref()).await;
     let is_sealed = theirs.seal != Seal::None;
     let kept = |data: &Value| is_sealed.then(|| text_diff::editable(data).0);
     let limit = TimeLimit::new();
     let places = (1..)
         .zip(conflicts)
-        .map(|(number, conflict)| Place::new(number, conflict, fields, limit))
+        .map(|(number, conflict)| ConflictView::new(number, conflict, fields, limit))
         .collect();
     let (text, is_text) = text_diff::editable(&mine.data);
     let their_name = format!("{}, {}", other.as_deref().unwrap_or("Theirs"), theirs.version);
@@ -185,7 +197,7 @@ async fn shown(visit: &PageContext, found: &Disagreement, fields: &MergeFields, 
     page_with(StatusCode::CONFLICT, &asking)
 }
 
-impl Place {
+impl ConflictView {
     fn new(number: usize, conflict: &Conflict, fields: &MergeFields, limit: TimeLimit) -> Self {
         let Conflict {
             path,
@@ -234,7 +246,9 @@ fn headline(conflicts: &[Conflict]) -> String {
     let clauses: Option<Vec<String>> = conflicts.iter().map(changed).collect();
     match (clauses.as_deref(), conflicts) {
         (Some([clause]), _) => format!("You both changed clause {clause}."),
-        (Some(clauses), _) if clauses.len() > MAX_NAMED => format!("You both changed {} clauses.", clauses.len()),
+        (Some(clauses), _) if clauses.len() > MAX_LISTED_NAMES => {
+            format!("You both changed {} clauses.", clauses.len())
+        }
         (Some(clauses), _) => format!("You both changed clauses {}.", crate::text::list(clauses)),
         (None, [one]) if one.before.is_none() => "You both added text in the same place.".into(),
         (None, [_]) => "You both changed the same passage.".into(),
@@ -288,7 +302,7 @@ mod tests {
             ("choice-1".into(), "other".into()),
             ("other-1".into(), "mine & theirs".into()),
         ]);
-        let place = Place::new(1, &conflicts[0], &fields, TimeLimit::new());
+        let place = ConflictView::new(1, &conflicts[0], &fields, TimeLimit::new());
         assert_eq!((place.name.as_str(), place.choice.as_str()), ("Clause 1", "other"));
         assert_eq!(place.other, ("Other wording", "mine & theirs".into()));
         assert!(place.yours.0.contains("<ins>&#60;x&#62;</ins>"), "{}", place.yours.0);

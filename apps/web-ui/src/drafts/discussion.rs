@@ -10,12 +10,12 @@ use workflows::{CurrentText, Seal};
 
 use super::{
     TextPage as _,
-    comments::{MAX_SHOWN, ShownComment, listed, read},
+    comments::{CommentView, MAX_SHOWN, list_comments, read},
 };
 use crate::{
-    Act,
+    FormPermission,
     context::PageContext,
-    document_view::{Beside, clause_id},
+    document_view::{ClauseAnnotations, clause_id},
     error_page::Result,
     user,
 };
@@ -30,7 +30,7 @@ const MAX_WORD_CHARS: usize = 80;
 #[derive(Default)]
 pub(crate) struct Discussions {
     /// The content shown alongside individual clauses.
-    pub(crate) beside: Beside,
+    pub(crate) beside: ClauseAnnotations,
     /// The page's comments section, or `None` if there are no comments and the viewer cannot write any.
     pub(crate) section: Option<Safe<String>>,
     /// Whether the viewer can comment.
@@ -41,7 +41,7 @@ pub(crate) struct Discussions {
 #[derive(Debug, Default)]
 struct Discussion {
     /// The thread's comments, oldest first.
-    comments: Vec<ShownComment>,
+    comments: Vec<CommentView>,
     is_settled: bool,
     /// Index of the thread's clause, and whether the clause's opening words are unchanged.
     place: Option<(usize, bool)>,
@@ -56,7 +56,7 @@ struct ClauseChoice {
 /// A rendered discussion thread with its reply form.
 #[derive(Template)]
 #[template(path = "drafts/discussion.html")]
-struct OneDiscussion<'a> {
+struct DiscussionView<'a> {
     now: &'a CurrentText,
     discussion: &'a Discussion,
     /// Whether the thread is shown next to its clause, and so need not quote it.
@@ -91,15 +91,15 @@ struct CommentsSection<'a> {
 }
 
 impl Discussion {
-    fn first(&self) -> Option<&ShownComment> {
+    fn first(&self) -> Option<&CommentView> {
         self.comments.first()
     }
 
-    fn last(&self) -> Option<&ShownComment> {
+    fn last(&self) -> Option<&CommentView> {
         self.comments.last()
     }
 
-    fn has_news(&self) -> bool {
+    fn has_unread(&self) -> bool {
         self.comments.iter().any(|comment| comment.is_new)
     }
 
@@ -115,24 +115,24 @@ impl Discussions {
     ///
     /// # Errors
     /// Fails if a request to the service fails.
-    pub(crate) async fn of(now: &CurrentText, on: Option<usize>, visit: &PageContext) -> Result<Self> {
+    pub(crate) async fn load(now: &CurrentText, on: Option<usize>, visit: &PageContext) -> Result<Self> {
         if now.seal != Seal::None {
             return Ok(Self::default());
         }
-        let mut all = listed(&now.id, visit.service()).await?;
+        let mut all = list_comments(&now.id, visit.service()).await?;
         let is_open = now.state != ContractState::Accepted;
         let is_member = crate::proposals::create::require_membership(visit).is_ok();
-        let may_write = is_member && is_open && user::may(Act::Draft);
+        let may_write = is_member && is_open && user::may(FormPermission::Draft);
         if all.is_empty() && !may_write {
             return Ok(Self::default());
         }
         let earlier = all.len().saturating_sub(MAX_SHOWN);
         let comments = read(now, all.split_off(earlier), visit).await?;
         let clauses = now.data.as_str().map(text_diff::clauses).unwrap_or_default();
-        let discussions = discussions(comments, &clauses);
+        let discussions = group_into_threads(comments, &clauses);
         let form_token = visit.site.form_token();
         let html = |discussion: &Discussion, is_at_clause: bool| {
-            let one = OneDiscussion {
+            let one = DiscussionView {
                 now,
                 discussion,
                 is_at_clause,
@@ -154,7 +154,7 @@ impl Discussions {
                 None => here.push(Safe(html(discussion, false)?)),
             }
         }
-        let choices = choices(&now.data);
+        let choices = clause_choices(&now.data);
         let on = on.filter(|on| may_write && *on < choices.len());
         let new = NewComment {
             now,
@@ -179,7 +179,7 @@ impl Discussions {
         };
         Ok(Self {
             section: Some(Safe(section.render()?)),
-            beside: Beside {
+            beside: ClauseAnnotations {
                 comments_at: may_write.then(|| now.address()),
                 below,
             },
@@ -189,7 +189,7 @@ impl Discussions {
 }
 
 /// Groups replies under their parent comments. A reply whose parent was removed starts its own thread.
-fn discussions(comments: Vec<ShownComment>, clauses: &[text_diff::Clause<'_>]) -> Vec<Discussion> {
+fn group_into_threads(comments: Vec<CommentView>, clauses: &[text_diff::Clause<'_>]) -> Vec<Discussion> {
     let mut discussions: Vec<Discussion> = Vec::new();
     for comment in comments {
         let answered = comment.stored.to.as_ref().and_then(|to| {
@@ -203,7 +203,7 @@ fn discussions(comments: Vec<ShownComment>, clauses: &[text_diff::Clause<'_>]) -
                 discussion.comments.push(comment);
             }
             None => discussions.push(Discussion {
-                place: comment.stored.place(clauses),
+                place: comment.stored.locate_clause(clauses),
                 is_settled: comment.stored.settled.unwrap_or_default(),
                 comments: vec![comment],
             }),
@@ -214,7 +214,7 @@ fn discussions(comments: Vec<ShownComment>, clauses: &[text_diff::Clause<'_>]) -
 
 /// Returns the clauses of a plain-text contract, labelled by number and opening words. Other formats can only be
 /// commented on as a whole.
-fn choices(data: &Value) -> Vec<ClauseChoice> {
+fn clause_choices(data: &Value) -> Vec<ClauseChoice> {
     let clauses = data.as_str().map(text_diff::clauses).unwrap_or_default();
     let clause = |(at, clause): (usize, &text_diff::Clause<'_>)| ClauseChoice {
         at,
@@ -257,7 +257,7 @@ mod tests {
             "x".repeat(90),
             "The data stay here. ".repeat(9)
         ));
-        let labels: Vec<String> = choices(&text).into_iter().map(|clause| clause.label).collect();
+        let labels: Vec<String> = clause_choices(&text).into_iter().map(|clause| clause.label).collect();
         assert_eq!(
             labels,
             [
@@ -266,21 +266,21 @@ mod tests {
                 "3 The data stay here. …".to_owned()
             ]
         );
-        assert!(choices(&json!({"a": 1})).is_empty());
+        assert!(clause_choices(&json!({"a": 1})).is_empty());
     }
 
     #[test]
     fn replies_are_threaded_and_track_resolution() {
         let comment = |id: &str, to: Option<&str>, settled: Option<bool>| {
-            let mut shown = ShownComment {
+            let mut shown = CommentView {
                 id: id.into(),
-                ..ShownComment::default()
+                ..CommentView::default()
             };
             shown.stored.to = to.map(str::to_owned);
             shown.stored.settled = settled;
             shown
         };
-        let found = discussions(
+        let found = group_into_threads(
             vec![
                 comment("a", None, None),
                 comment("b", None, None),

@@ -9,16 +9,16 @@ use workflows::{CurrentText, Seal, TextKind};
 
 use super::{
     TextPage as _, TextPages as _,
-    conflict::{self, Decided},
+    conflict::{self, MergeOutcome},
     form_page,
-    merge::{EditedText, Outcome, TextChange, parse, refusal, save_draft},
+    merge::{EditedText, SaveOutcome, TextChange, locked_reason, parse, save_draft},
     removed,
 };
 use crate::{
     context::PageContext,
     error_page::{Refusal, Result},
     form::check_seen,
-    page::{Frame, Section, lead_to},
+    page::{PageLayout, Section, redirect_to},
     proposals::change,
     text::segment,
 };
@@ -27,7 +27,7 @@ use crate::{
 #[derive(Template)]
 #[template(path = "drafts/edit.html")]
 struct DraftsEditPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     kind: TextKind,
     id: &'a str,
     edit: &'a EditedText,
@@ -40,33 +40,33 @@ pub(super) async fn form(kind: TextKind, visit: PageContext, id: String) -> Resu
         Err(why) => return removed::show(kind, &visit, &id, why).await,
         Ok(now) => now,
     };
-    if let Some(why) = refusal(&now) {
+    if let Some(why) = locked_reason(&now) {
         return Err(Refusal::new(StatusCode::CONFLICT, "This text cannot be edited.", why));
     }
     if now.seal == Seal::Closed && sealed_commitment(&now.data).is_some() {
         let why = "The text is sealed so that only the parties can read it, and you are not a party.";
         return Err(Refusal::new(StatusCode::FORBIDDEN, "You cannot edit this draft.", why));
     }
-    Ok(shown(&visit, kind, &id, &EditedText::of(&now), None))
+    Ok(render_editor(&visit, kind, &id, &EditedText::from_current(&now), None))
 }
 
 /// Saves a draft using the user's choices from the conflict resolution form.
-pub(super) async fn save_decided(
+pub(super) async fn save_resolved(
     kind: TextKind,
     visit: PageContext,
     id: String,
     fields: conflict::MergeFields,
 ) -> Result {
-    match conflict::decide(kind, &visit, &id, &fields).await? {
-        Decided::Saves { edit, change } => finish(kind, &visit, &id, &edit, change).await,
-        Decided::Asks(page) => Ok(page),
+    match conflict::resolve_conflicts(kind, &visit, &id, &fields).await? {
+        MergeOutcome::Saves { edit, change } => save_and_respond(kind, &visit, &id, &edit, change).await,
+        MergeOutcome::Asks(page) => Ok(page),
     }
 }
 
 pub(super) async fn save(kind: TextKind, visit: PageContext, id: String, edit: EditedText) -> Result {
     let data = match parse(&edit.text, edit.json) {
         Ok(data) => data,
-        Err(why) => return Ok(shown(&visit, kind, &id, &edit, Some(&why))),
+        Err(why) => return Ok(render_editor(&visit, kind, &id, &edit, Some(&why))),
     };
     let before = edit.before.as_deref();
     let change = TextChange {
@@ -74,52 +74,58 @@ pub(super) async fn save(kind: TextKind, visit: PageContext, id: String, edit: E
         version: edit.version.clone(),
         before: before.and_then(|before| parse(before, edit.json).ok()),
     };
-    finish(kind, &visit, &id, &edit, change).await
+    save_and_respond(kind, &visit, &id, &edit, change).await
 }
 
 /// Saves an edit, then shows the draft page, the conflict page or the editor again, depending on the outcome.
-async fn finish(kind: TextKind, visit: &PageContext, id: &str, edit: &EditedText, change: TextChange) -> Result {
+async fn save_and_respond(
+    kind: TextKind,
+    visit: &PageContext,
+    id: &str,
+    edit: &EditedText,
+    change: TextChange,
+) -> Result {
     let named = id.to_owned();
     let outcome = visit
         .session
         .signed(|service| async move { save_draft(&service, kind, &named, change).await })
         .await;
     Ok(match outcome {
-        Ok(Outcome::Saved { merged: None, version }) => {
+        Ok(SaveOutcome::Saved { merged: None, version }) => {
             // After a file upload, highlight what the user changed outside the web UI.
             if let Some(version) = version.filter(|_| edit.is_from_file) {
-                note_changed(kind, visit, id, (&edit.version, version));
+                highlight_changes_since(kind, visit, id, (&edit.version, version));
             }
-            lead_to(&kind.address(id))
+            redirect_to(&kind.address(id))
         }
-        Ok(Outcome::Saved {
+        Ok(SaveOutcome::Saved {
             merged: Some(theirs),
             version,
         }) => {
             if let Some(version) = version {
-                note_changed(kind, visit, id, (&edit.version, version));
+                highlight_changes_since(kind, visit, id, (&edit.version, version));
             }
-            lead_to(&format!("{}?merged={}", kind.address(id), segment(&theirs)))
+            redirect_to(&format!("{}?merged={}", kind.address(id), segment(&theirs)))
         }
-        Ok(Outcome::Conflict(disagreement)) => conflict::ask(visit, &disagreement).await,
-        Ok(Outcome::Refused(why)) => shown(visit, kind, id, edit, Some(&why)),
+        Ok(SaveOutcome::Conflict(disagreement)) => conflict::show_conflicts(visit, &disagreement).await,
+        Ok(SaveOutcome::Refused(why)) => render_editor(visit, kind, id, edit, Some(&why)),
         Err(why) if why.status() == 404 => {
             let why =
                 "The draft was removed while you were editing it. Copy your text from below and create a new draft.";
-            shown(visit, kind, id, edit, Some(why))
+            render_editor(visit, kind, id, edit, Some(why))
         }
-        Err(why) => shown(visit, kind, id, edit, Some(&crate::error_page::words(&why))),
+        Err(why) => render_editor(visit, kind, id, edit, Some(&crate::error_page::user_message(&why))),
     })
 }
 
 /// Makes the draft page highlight the changes since version `base`.
-fn note_changed(kind: TextKind, visit: &PageContext, id: &str, (base, version): (&str, TxId)) {
-    let readings = visit.site.readings().of(kind.draft(None, id), visit.service());
-    readings.note_merged(base, version);
+fn highlight_changes_since(kind: TextKind, visit: &PageContext, id: &str, (base, version): (&str, TxId)) {
+    let readings = visit.site.readings().for_draft(kind.draft(None, id), visit.service());
+    readings.mark_merged(base, version);
 }
 
 /// Renders the editor, preserving the user's text if there is an error.
-pub(super) fn shown(
+pub(super) fn render_editor(
     visit: &PageContext,
     kind: TextKind,
     id: &str,
@@ -138,7 +144,7 @@ pub(super) fn shown(
 
 /// The form with which a member proposes a draft.
 #[derive(Debug, Deserialize)]
-pub(super) struct SignedProposal {
+pub(super) struct ProposeDraftForm {
     /// Digest of the text and terms that the page showed.
     seen: String,
     #[serde(default)]
@@ -146,17 +152,17 @@ pub(super) struct SignedProposal {
 }
 
 /// Proposes the draft exactly as the page showed it, and votes for it with the given reason.
-pub(super) async fn propose(kind: TextKind, visit: PageContext, id: String, signed: SignedProposal) -> Result {
+pub(super) async fn propose(kind: TextKind, visit: PageContext, id: String, signed: ProposeDraftForm) -> Result {
     let now = kind.read(visit.service(), &id).await?;
     if let Some(address) = own_proposal(&now, &visit).await? {
-        return Ok(lead_to(&address));
+        return Ok(redirect_to(&address));
     }
     check_seen("The draft", &signed.seen, &now.signed())?;
     if now.state != ContractState::Draft {
         let why = format!("This {} is no longer a draft.", kind.noun());
         return Err(Refusal::new(StatusCode::CONFLICT, "Nothing was signed.", why));
     }
-    let reason = reason(&signed.reason, now.seal)?;
+    let reason = validate_reason(&signed.reason, now.seal)?;
     let Some(action) = now.action() else {
         return propose_to_approvers(&visit, &now).await;
     };
@@ -175,7 +181,7 @@ pub(super) async fn propose(kind: TextKind, visit: PageContext, id: String, sign
             Ok(made.id)
         })
         .await?;
-    Ok(lead_to(&change::address(&proposal)))
+    Ok(redirect_to(&change::proposal_url(&proposal)))
 }
 
 /// Returns the URL of the member's own existing proposal of this draft, so that submitting the form twice proposes it
@@ -189,11 +195,11 @@ async fn own_proposal(now: &CurrentText, visit: &PageContext) -> client::Result<
     }
     let proposal = visit.service().proposal(&now.proposal).await?;
     let is_mine = visit.session.member_id() == Some(&proposal.proposer_id);
-    Ok(is_mine.then(|| change::address(&now.proposal)))
+    Ok(is_mine.then(|| change::proposal_url(&now.proposal)))
 }
 
 /// Validates a vote's reason before anything is sent, replacing line breaks with spaces.
-fn reason(typed: &str, seal: Seal) -> Result<String> {
+fn validate_reason(typed: &str, seal: Seal) -> Result<String> {
     let reason = typed.split_whitespace().collect::<Vec<_>>().join(" ");
     let refused = |why: String| Err(Refusal::invalid("Nothing was signed.", why));
     match reason.chars().count() {
@@ -222,7 +228,7 @@ async fn propose_to_approvers(visit: &PageContext, now: &CurrentText) -> Result 
         .session
         .signed(|service| async move { service.propose_user_document(&document, &approvers).await })
         .await?;
-    Ok(lead_to(&now.address()))
+    Ok(redirect_to(&now.address()))
 }
 
 /// Returns a user document's approvers, as listed in its draft or else the default approvers.
@@ -245,8 +251,8 @@ mod tests {
 
     #[test]
     fn reason_is_single_line_and_rejected_for_sealed_text() {
-        assert_eq!(reason(" one\n two ", Seal::None).unwrap(), "one two");
-        assert!(reason(&"x".repeat(MAX_REASON_CHARS + 1), Seal::None).is_err());
-        assert!(reason("x", Seal::Open).is_err() && reason(" \n", Seal::Open).is_ok());
+        assert_eq!(validate_reason(" one\n two ", Seal::None).unwrap(), "one two");
+        assert!(validate_reason(&"x".repeat(MAX_REASON_CHARS + 1), Seal::None).is_err());
+        assert!(validate_reason("x", Seal::Open).is_err() && validate_reason(" \n", Seal::Open).is_ok());
     }
 }

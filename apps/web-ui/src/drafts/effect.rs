@@ -13,7 +13,7 @@ const MAX_SHOWN_BYTES: usize = 400_000;
 
 /// A summary of how an uploaded file would change a draft.
 #[derive(Debug, Clone)]
-pub(super) struct Effect {
+pub(super) struct UploadPreview {
     /// A summary of the change count, such as `3 of 299 clauses changed`.
     pub(super) count: String,
     /// Whether so much has changed that the file is probably a different document.
@@ -22,7 +22,7 @@ pub(super) struct Effect {
     changed: Option<String>,
 }
 
-impl Effect {
+impl UploadPreview {
     /// Compares the current text with the text that would be saved.
     pub(super) fn new(before: &Value, after: &Value) -> Self {
         let difference = document_view::difference(Some(before), Some(after), TimeLimit::new());
@@ -35,7 +35,7 @@ impl Effect {
         Self {
             count: match changes {
                 0 => "The file matches the current text, so nothing will change".to_owned(),
-                _ => difference.count(after),
+                _ => difference.summary(after),
             },
             // At least four fifths of the clauses changed.
             is_other_text: total >= MIN_CLAUSES && changes * 5 >= total * 4,
@@ -63,7 +63,7 @@ mod tests {
             };
             Value::from((1..=10).map(clause).collect::<String>())
         };
-        let effect = |changed: usize| Effect::new(&text("data", 0), &text("leases", changed));
+        let effect = |changed: usize| UploadPreview::new(&text("data", 0), &text("leases", changed));
         assert_eq!(
             (effect(1).count.as_str(), effect(1).is_other_text),
             ("1 of 10 clauses changed", false)

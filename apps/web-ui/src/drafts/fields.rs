@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use workflows::CurrentText;
 
 /// The kinds of key release whose limits are editable, as `(kind, field name suffix, label)`.
-const KINDS: [(LimitedKind, &str, &str); 4] = [
+const LIMIT_KINDS: [(LimitedKind, &str, &str); 4] = [
     (LimitedKind::Secret, "", "Keys"),
     (LimitedKind::Token, "-token", "Cloud access tokens"),
     (LimitedKind::Certificate, "-certificate", "Certificates"),
@@ -42,8 +42,8 @@ pub(super) struct TermFields {
     pub(super) needs: String,
     /// The contract's last day in UTC, such as `2027-06-30`.
     pub(super) until: String,
-    /// One key release limit for each entry in [`KINDS`].
-    pub(super) limits: [LimitFields; KINDS.len()],
+    /// One key release limit for each entry in [`LIMIT_KINDS`].
+    pub(super) limits: [LimitFields; LIMIT_KINDS.len()],
     pub(super) replaces: String,
     pub(super) sealed: bool,
 }
@@ -70,12 +70,12 @@ impl LimitFields {
 impl TermFields {
     /// Returns each limit with its field name suffix and label.
     pub(super) fn limits(&self) -> impl Iterator<Item = (&LimitFields, &'static str, &'static str)> {
-        let limits = self.limits.iter().zip(KINDS);
+        let limits = self.limits.iter().zip(LIMIT_KINDS);
         limits.map(|(limit, (_, end, words))| (limit, end, words))
     }
 
     /// Returns whether any terms other than the parties, last day and sealing are set.
-    pub(super) fn has_more(&self) -> bool {
+    pub(super) fn has_advanced_terms(&self) -> bool {
         let has_limits = self.limits.iter().any(|limit| !limit.most.is_empty());
         let has_results = !(self.reviewers.is_empty() && self.recipients.is_empty() && self.first.is_empty());
         has_limits || has_results || !self.needs.is_empty() || !self.replaces.is_empty()
@@ -86,7 +86,7 @@ impl TermFields {
         [&self.parties, &self.reviewers, &self.recipients, &self.first].map(|members| members.contains(member))
     }
 
-    pub(super) fn of_form(form: &[(String, String)]) -> Self {
+    pub(super) fn from_form(form: &[(String, String)]) -> Self {
         let mut fields = Self::default();
         for (name, value) in form {
             let value = value.trim().to_owned();
@@ -102,7 +102,7 @@ impl TermFields {
                 "replaces" => fields.replaces = value.split_whitespace().collect::<Vec<_>>().join("-"),
                 "sealed" => fields.sealed = value == "yes",
                 name => {
-                    for (limit, (_, end, _)) in fields.limits.iter_mut().zip(KINDS) {
+                    for (limit, (_, end, _)) in fields.limits.iter_mut().zip(LIMIT_KINDS) {
                         if name.strip_prefix("most") == Some(end) {
                             limit.most.clone_from(&value);
                         } else if name.strip_prefix("per") == Some(end) {
@@ -116,7 +116,7 @@ impl TermFields {
     }
 
     /// Fills the form fields from a draft's terms.
-    pub(super) fn of_terms(version: &str, terms: Option<&Value>) -> Self {
+    pub(super) fn from_terms(version: &str, terms: Option<&Value>) -> Self {
         let Terms {
             parties,
             sealed,
@@ -139,7 +139,7 @@ impl TermFields {
             .into_iter()
             .filter(|recipient| recipient.kind == PrincipalKind::Member);
         let text = |number: Option<u64>| number.map(|number| number.to_string()).unwrap_or_default();
-        let limits = KINDS.map(|(kind, _, _)| {
+        let limits = LIMIT_KINDS.map(|(kind, _, _)| {
             let found = limits.iter().find(|limit| has_field(limit, &kind));
             LimitFields {
                 most: text(found.map(|limit| limit.most)),
@@ -162,8 +162,8 @@ impl TermFields {
 
     /// Fills the form fields for a contract that replaces the accepted contract `earlier`. An expiry date in the past
     /// is dropped.
-    pub(super) fn of_next(earlier: &CurrentText) -> Self {
-        let mut fields = Self::of_terms("", earlier.terms.as_ref());
+    pub(super) fn for_replacement(earlier: &CurrentText) -> Self {
+        let mut fields = Self::from_terms("", earlier.terms.as_ref());
         if earlier
             .known_terms()
             .valid_until
@@ -178,7 +178,7 @@ impl TermFields {
     /// Returns the terms for a new sealed contract with the same parties as `other`.
     pub(super) fn sealed_for_parties_of(other: &CurrentText) -> Self {
         Self {
-            parties: Self::of_terms("", other.terms.as_ref()).parties,
+            parties: Self::from_terms("", other.terms.as_ref()).parties,
             sealed: true,
             ..Self::default()
         }
@@ -205,7 +205,7 @@ impl TermFields {
             None => drop(new.shift_remove(name)),
         };
         set(key::PARTIES, (!self.parties.is_empty()).then(|| json!(self.parties)));
-        let end = self.end(&old)?;
+        let end = self.valid_until(&old)?;
         let is_past = |end: &Value| {
             end.as_str()
                 .and_then(crate::text::parse)
@@ -230,7 +230,7 @@ impl TermFields {
 
     /// Returns the `validUntil` timestamp: the end of the last day in UTC. If the day is unchanged, the existing time
     /// is kept.
-    fn end(&self, old: &Map<String, Value>) -> Result<Option<Value>, String> {
+    fn valid_until(&self, old: &Map<String, Value>) -> Result<Option<Value>, String> {
         if self.until.is_empty() {
             return Ok(None);
         }
@@ -254,7 +254,7 @@ impl TermFields {
             .and_then(Value::as_array)
             .cloned()
             .unwrap_or_default();
-        for (limit, (kind, _, words)) in self.limits.iter().zip(KINDS) {
+        for (limit, (kind, _, words)) in self.limits.iter().zip(LIMIT_KINDS) {
             // Limits on a single key, and additional limits of the same kind, have no form fields and are left
             // unchanged.
             let before = limits
@@ -264,8 +264,8 @@ impl TermFields {
                 before.map(|before| limits.remove(before));
                 continue;
             }
-            let most = number(&format!("limit for {}", words.to_lowercase()), &limit.most)?;
-            let period = (!limit.per.is_empty()).then(|| number("limit period", &limit.per));
+            let most = parse_positive_number(&format!("limit for {}", words.to_lowercase()), &limit.most)?;
+            let period = (!limit.per.is_empty()).then(|| parse_positive_number("limit period", &limit.per));
             let new = Limit {
                 kind,
                 item: None,
@@ -292,7 +292,7 @@ impl TermFields {
         }
         let needs = match self.needs.as_str() {
             "" => self.reviewers.len() as u64,
-            needs => number("number of approvals", needs)?,
+            needs => parse_positive_number("number of approvals", needs)?,
         };
         let approve = self.reviewers.len() as u64;
         if needs > approve {
@@ -324,14 +324,18 @@ impl TermFields {
             .flat_map(|results| results.list(key::RECIPIENTS));
         let mut json = results.to_json();
         if let Some(Value::Array(recipients)) = json.get_mut(key::RECIPIENTS) {
-            recipients.extend(previous.filter(|recipient| member(recipient).is_none()).cloned());
+            recipients.extend(
+                previous
+                    .filter(|recipient| recipient_member_id(recipient).is_none())
+                    .cloned(),
+            );
         }
         Ok(Some(json))
     }
 }
 
 /// Returns a recipient's ID if the recipient is a member.
-fn member(recipient: &Value) -> Option<String> {
+fn recipient_member_id(recipient: &Value) -> Option<String> {
     let is_member = recipient.get("idType").is_some_and(|kind| kind == "member");
     recipient.text("id").filter(|_| is_member).map(str::to_owned)
 }
@@ -348,7 +352,7 @@ fn last_day(end: &str) -> String {
     whole.map_or_else(|| end.get(..10).unwrap_or_default().to_owned(), |day| day.to_string())
 }
 
-fn number(what: &str, typed: &str) -> Result<u64, String> {
+fn parse_positive_number(what: &str, typed: &str) -> Result<u64, String> {
     let number = typed.parse().ok().filter(|number| (1..=MAX_NUMBER).contains(number));
     number.ok_or_else(|| {
         format!("{typed:?} is not a valid {what}. Enter a whole number of at least 1, or leave the field blank.")
@@ -364,7 +368,7 @@ mod tests {
             .iter()
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
             .collect();
-        TermFields::of_form(&form)
+        TermFields::from_form(&form)
     }
 
     #[test]
@@ -381,7 +385,7 @@ mod tests {
                 "firstReviewers": ["birch"],
             },
         });
-        let read = TermFields::of_terms("2.1", Some(&terms));
+        let read = TermFields::from_terms("2.1", Some(&terms));
         assert_eq!(
             (read.until.as_str(), read.limits[0].most.as_str(), read.needs.as_str()),
             ("2027-06-30", "20", "1")
@@ -413,9 +417,9 @@ mod tests {
     fn last_day_round_trips_through_expiry() {
         for end in ["2100-03-01T00:00:00Z", "2100-12-31T12:30:00Z"] {
             let terms = json!({ "validUntil": end });
-            let read = TermFields::of_terms("2.1", Some(&terms));
+            let read = TermFields::from_terms("2.1", Some(&terms));
             assert_eq!(read.apply(Some(&terms)).unwrap(), terms);
-            let new = TermFields::of_terms("2.1", Some(&read.apply(None).unwrap()));
+            let new = TermFields::from_terms("2.1", Some(&read.apply(None).unwrap()));
             assert_eq!(new.until, read.until);
         }
         assert_eq!(last_day("2100-03-01T00:00:00Z"), "2100-02-28");

@@ -11,16 +11,16 @@ use workflows::{CurrentText, Seal, TextKind};
 
 use super::{
     TextPages as _, edit,
-    effect::Effect,
+    effect::UploadPreview,
     fields::TermFields,
     lines,
-    merge::{EditedText, earlier, merge, refusal},
-    new::{NewText, shown},
+    merge::{EditedText, locked_reason, merge, merge_base},
+    new::{NewDraftForm, render_form},
 };
 use crate::{
     context::PageContext,
     error_page::{Refusal, Result},
-    form::Files,
+    form::MultipartForm,
     page,
 };
 
@@ -40,7 +40,7 @@ pub(super) async fn download(kind: TextKind, visit: PageContext, id: String, for
     let (text, _) = text_diff::editable(&now.data);
     let (content, media) = match form.as_str() {
         "docx" => {
-            let written = docx::write(&id, &text, &mark(&now));
+            let written = docx::write(&id, &text, &version_marker(&now));
             let failed = |why: docx::ZipError| {
                 Refusal::new(
                     StatusCode::INTERNAL_SERVER_ERROR,
@@ -53,17 +53,17 @@ pub(super) async fn download(kind: TextKind, visit: PageContext, id: String, for
         "txt" => (text.into_bytes(), "text/plain; charset=utf-8"),
         _ => return Err(crate::error_page::no_such_page().await),
     };
-    let disposition = format!("attachment; filename=\"{}-{}.{form}\"", plain_name(&id), now.version);
+    let disposition = format!("attachment; filename=\"{}-{}.{form}\"", file_stem(&id), now.version);
     Ok(page::download(media, disposition, content))
 }
 
 /// Returns the marker embedded in a downloaded file to identify its draft and version.
-fn mark(now: &CurrentText) -> String {
+fn version_marker(now: &CurrentText) -> String {
     format!("{} {} {}", now.kind.collection(), now.id, now.version)
 }
 
 /// Returns the base file name for a draft, without the version.
-fn plain_name(id: &str) -> String {
+fn file_stem(id: &str) -> String {
     id.chars()
         .filter(|c| c.is_ascii_alphanumeric() || "-_".contains(*c))
         .collect()
@@ -71,12 +71,12 @@ fn plain_name(id: &str) -> String {
 
 /// Returns the version from which a file was created, using its embedded marker or its file name, such as
 /// `trial-2.31 (1).docx`.
-fn version_of(now: &CurrentText, read: &docx::FileText, name: &str) -> Option<TxId> {
+fn source_version(now: &CurrentText, read: &docx::FileText, name: &str) -> Option<TxId> {
     let marked = read
         .mark
         .strip_prefix(&format!("{} {} ", now.kind.collection(), now.id));
     let named = || {
-        let (_, rest) = name.split_once(&format!("{}-", plain_name(&now.id)))?;
+        let (_, rest) = name.split_once(&format!("{}-", file_stem(&now.id)))?;
         let is_part = |c: char| c.is_ascii_digit() || c == '.';
         let version = rest.get(..rest.find(|c| !is_part(c)).unwrap_or(rest.len()))?;
         Some(version.trim_end_matches('.'))
@@ -86,7 +86,7 @@ fn version_of(now: &CurrentText, read: &docx::FileText, name: &str) -> Option<Tx
 
 /// Returns the version whose lines best match `text`. This fallback is needed because word processors can drop the
 /// marker and users rename files.
-async fn nearest(now: &CurrentText, service: &Service, text: &str) -> client::Result<TxId> {
+async fn find_nearest_version(now: &CurrentText, service: &Service, text: &str) -> client::Result<TxId> {
     let versions = service.draft_versions(now.draft())?.all().await?;
     let versions = versions.iter().rev().filter(|version| version.version != now.version);
     let earlier = versions
@@ -96,7 +96,7 @@ async fn nearest(now: &CurrentText, service: &Service, text: &str) -> client::Re
     let earlier = earlier.into_iter().flatten().map(|draft| (draft.version, draft.data));
     let mut versions = vec![(now.version.clone(), now.data.clone())];
     versions.extend(earlier);
-    let version = most_like(text, &versions).unwrap_or(&now.version);
+    let version = most_similar_version(text, &versions).unwrap_or(&now.version);
     version.parse().map_err(|_| client::ClientError::Malformed {
         what: "the version",
         why: "expected a transaction ID, such as 2.31".into(),
@@ -105,10 +105,12 @@ async fn nearest(now: &CurrentText, service: &Service, text: &str) -> client::Re
 
 /// Returns the version most similar to `text`. `versions` must be newest first. Ties go to the oldest version, so that
 /// a clause changed in both the file and a later version becomes a conflict instead of being silently overwritten.
-fn most_like<'a>(text: &str, versions: &'a [(String, Value)]) -> Option<&'a str> {
-    let of_file: BTreeSet<String> = lines::words(text).into_iter().collect();
+fn most_similar_version<'a>(text: &str, versions: &'a [(String, Value)]) -> Option<&'a str> {
+    let of_file: BTreeSet<String> = lines::normalized_lines(text).into_iter().collect();
     let difference = |data: &Value| {
-        let of_version = lines::words(&text_diff::editable(data).0).into_iter().collect();
+        let of_version = lines::normalized_lines(&text_diff::editable(data).0)
+            .into_iter()
+            .collect();
         of_file.symmetric_difference(&of_version).count()
     };
     let (_, oldest) = versions.iter().rev().min_by_key(|(_, data)| difference(data))?;
@@ -118,27 +120,33 @@ fn most_like<'a>(text: &str, versions: &'a [(String, Value)]) -> Option<&'a str>
 }
 
 /// Loads an uploaded file into the draft editor, as an edit of the version from which the file was created.
-pub(super) async fn take(kind: TextKind, visit: PageContext, id: String, form: Files) -> Result {
+pub(super) async fn upload(kind: TextKind, visit: PageContext, id: String, form: MultipartForm) -> Result {
     let now = kind.read(visit.service(), &id).await?;
     if now.state != ContractState::Draft {
         return Err(Refusal::new(
             StatusCode::CONFLICT,
             "This text cannot be edited.",
-            refusal(&now).unwrap_or_default(),
+            locked_reason(&now).unwrap_or_default(),
         ));
     }
-    let present = EditedText::of(&now);
+    let present = EditedText::from_current(&now);
     let Some(file) = form.file("file") else {
-        return Ok(edit::shown(&visit, kind, &id, &present, Some("Choose a file first.")));
+        return Ok(edit::render_editor(
+            &visit,
+            kind,
+            &id,
+            &present,
+            Some("Choose a file first."),
+        ));
     };
     let mut read = match docx::read(&file.content) {
         Ok(read) => read,
-        Err(why) => return Ok(edit::shown(&visit, kind, &id, &present, Some(&why))),
+        Err(why) => return Ok(edit::render_editor(&visit, kind, &id, &present, Some(&why))),
     };
     let mut remarks = read.remarks.clone();
-    let mut version = version_of(&now, &read, &file.name);
+    let mut version = source_version(&now, &read, &file.name);
     if version.is_none() && now.seal == Seal::None {
-        let found = nearest(&now, visit.service(), &read.text).await?;
+        let found = find_nearest_version(&now, visit.service(), &read.text).await?;
         if found.to_string() != now.version {
             remarks.push(format!(
                 "The file does not record which version it is based on. It most closely matches version {found}, so \
@@ -157,7 +165,7 @@ pub(super) async fn take(kind: TextKind, visit: PageContext, id: String, form: F
     if now.seal != Seal::None && version.is_some_and(|version| version.to_string() != now.version) {
         let why = "Someone has saved a newer version since you downloaded this file, and changes to a sealed text \
              cannot be merged. Download the latest version and make your changes again.";
-        return Ok(edit::shown(&visit, kind, &id, &present, Some(why)));
+        return Ok(edit::render_editor(&visit, kind, &id, &present, Some(why)));
     }
     let version = version.map_or(now.version.clone(), |version| version.to_string());
     let mut effect = None;
@@ -165,10 +173,10 @@ pub(super) async fn take(kind: TextKind, visit: PageContext, id: String, form: F
         let base = if version == now.version {
             now.data.clone()
         } else {
-            earlier(visit.service(), &now, &version).await?
+            merge_base(visit.service(), &now, &version).await?
         };
         if read.mark.is_empty() {
-            read.text = lines::set_as(&text_diff::editable(&base).0, &read.text);
+            read.text = lines::restore_spacing(&text_diff::editable(&base).0, &read.text);
         }
         // For the preview, first merge in any edits that others have saved since the file's version.
         let mine = Value::from(read.text.as_str());
@@ -177,7 +185,7 @@ pub(super) async fn take(kind: TextKind, visit: PageContext, id: String, form: F
         } else {
             merge(&base, &mine, &now.data).0
         };
-        effect = Some(Effect::new(&now.data, &after));
+        effect = Some(UploadPreview::new(&now.data, &after));
     }
     let changed = EditedText {
         text: read.text,
@@ -188,16 +196,16 @@ pub(super) async fn take(kind: TextKind, visit: PageContext, id: String, form: F
         effect,
         ..EditedText::default()
     };
-    Ok(edit::shown(&visit, kind, &id, &changed, None))
+    Ok(edit::render_editor(&visit, kind, &id, &changed, None))
 }
 
 /// Loads an uploaded file into the form for a new draft.
-pub(super) async fn begin(visit: PageContext, form: Files) -> Result {
-    let mut new = NewText::of_form(form.texts());
-    new.look_at_contract(visit.service()).await?;
-    let fields = TermFields::of_form(form.texts());
+pub(super) async fn upload_new(visit: PageContext, form: MultipartForm) -> Result {
+    let mut new = NewDraftForm::from_form(form.texts());
+    new.load_contract_seal(visit.service()).await?;
+    let fields = TermFields::from_form(form.texts());
     let Some(file) = form.file("file") else {
-        return Ok(shown(&visit, &new, &fields, Some("Choose a file first.")));
+        return Ok(render_form(&visit, &new, &fields, Some("Choose a file first.")));
     };
     if new.id.is_empty() {
         let name = file.name.rsplit_once('.').map_or(file.name.as_str(), |(name, _)| name);
@@ -216,12 +224,12 @@ pub(super) async fn begin(visit: PageContext, form: Files) -> Result {
                 new.remarks
                     .push("The imported text has replaced the text that you had entered.".into());
                 let before = Value::from(new.text.as_str());
-                new.effect = Some(Effect::new(&before, &Value::from(read.text.as_str())));
+                new.effect = Some(UploadPreview::new(&before, &Value::from(read.text.as_str())));
             }
             new.text = read.text;
-            Ok(shown(&visit, &new, &fields, None))
+            Ok(render_form(&visit, &new, &fields, None))
         }
-        Err(why) => Ok(shown(&visit, &new, &fields, Some(&why))),
+        Err(why) => Ok(render_form(&visit, &new, &fields, Some(&why))),
     }
 }
 
@@ -251,9 +259,9 @@ mod tests {
                 mark: mark.into(),
                 remarks: Vec::new(),
             };
-            version_of(&now, &read, name).map(|version| version.to_string())
+            source_version(&now, &read, name).map(|version| version.to_string())
         };
-        assert_eq!(version(&mark(&now), "a.docx").as_deref(), Some("2.40"));
+        assert_eq!(version(&version_marker(&now), "a.docx").as_deref(), Some("2.40"));
         for name in [
             "trial7-2.31.docx",
             "Copy of trial7-2.31 (1).docx",
@@ -278,7 +286,7 @@ mod tests {
             ("2.30", "Data stay."),
         ];
         let versions = versions.map(|(version, clause)| (version.to_owned(), Value::from(text(clause))));
-        let found = |clause: &str| most_like(&text(clause), &versions);
+        let found = |clause: &str| most_similar_version(&text(clause), &versions);
         assert_eq!(found("Nobody keeps them."), Some("2.31"));
         assert_eq!(found("Data go after 14 days.\n\nCosts."), Some("2.40"));
     }

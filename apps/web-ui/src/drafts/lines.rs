@@ -32,7 +32,7 @@ fn lines(text: &str) -> Vec<Line<'_>> {
 }
 
 /// Returns each non-empty line with its whitespace normalised.
-pub(super) fn words(text: &str) -> Vec<String> {
+pub(super) fn normalized_lines(text: &str) -> Vec<String> {
     let words = lines(text)
         .into_iter()
         .map(|line| line.text.split_whitespace().collect::<Vec<_>>().join(" "));
@@ -40,13 +40,13 @@ pub(super) fn words(text: &str) -> Vec<String> {
 }
 
 /// Returns `text` with the line spacing of `earlier`, wherever the lines correspond.
-pub(super) fn set_as(earlier: &str, text: &str) -> String {
+pub(super) fn restore_spacing(earlier: &str, text: &str) -> String {
     let (before, after) = (lines(earlier), lines(text));
     if before.is_empty() || before.len().max(after.len()) > MAX_LINES {
         return text.to_owned();
     }
     let mut gaps: Vec<&str> = after.iter().map(|line| line.gap).collect();
-    for op in capture_diff_slices(Algorithm::Patience, &words(earlier), &words(text)) {
+    for op in capture_diff_slices(Algorithm::Patience, &normalized_lines(earlier), &normalized_lines(text)) {
         let (old, new) = match op {
             DiffOp::Equal {
                 old_index,
@@ -93,21 +93,21 @@ mod tests {
     fn file_paragraphs_become_clause_lines_again() {
         let text = "Lease\n\n1. Data\n1.1 Ada gives them.\n(a) Without names.\n\n2. Fees\nNone.\n";
         let file = |text: &str| text.replace("\n\n", "\n").replace('\n', "\n\n");
-        assert_eq!(set_as(text, &file(text)), text);
+        assert_eq!(restore_spacing(text, &file(text)), text);
         let changed = text
             .replace("gives", "lends")
             .replace("None.\n", "None.\n2.1 Taxes are extra.\n");
-        assert_eq!(set_as(text, &file(&changed)), changed);
+        assert_eq!(restore_spacing(text, &file(&changed)), changed);
         let shorter = text.replace("(a) Without names.\n", "");
-        assert_eq!(set_as(text, &file(&shorter)), shorter);
+        assert_eq!(restore_spacing(text, &file(&shorter)), shorter);
     }
 
     #[test]
     fn text_made_of_paragraphs_is_unchanged() {
         let text = "One.\n\nTwo.\n\nThree.\n";
         for file in [text, "One.\n\nTwo and a half.\n\nThree.\n\nFour.\n"] {
-            assert_eq!(set_as(text, file), file);
+            assert_eq!(restore_spacing(text, file), file);
         }
-        assert_eq!(set_as("", "a\nb"), "a\nb");
+        assert_eq!(restore_spacing("", "a\nb"), "a\nb");
     }
 }

@@ -3,11 +3,11 @@
 use client::{ClientError, ContractState, Service, TxId};
 use serde::Deserialize;
 use serde_json::Value;
-use strict_input::json::NotKept;
+use strict_input::json::StorableJsonError;
 use text_diff::{Conflict, Decision, combine};
 use workflows::{CurrentText, Seal, TextKind};
 
-use super::effect::Effect;
+use super::effect::UploadPreview;
 
 /// The contents of the draft editor form.
 #[derive(Debug, Default, Deserialize)]
@@ -29,12 +29,12 @@ pub(super) struct EditedText {
     pub(super) remarks: Vec<String>,
     /// A preview of what the uploaded file changes.
     #[serde(skip)]
-    pub(super) effect: Option<Effect>,
+    pub(super) effect: Option<UploadPreview>,
 }
 
 impl EditedText {
     /// Fills the editor form with the current text.
-    pub(super) fn of(now: &CurrentText) -> Self {
+    pub(super) fn from_current(now: &CurrentText) -> Self {
         let (text, is_text) = text_diff::editable(&now.data);
         let before = (now.seal == Seal::Open).then(|| text.clone());
         Self {
@@ -61,7 +61,7 @@ pub(super) struct TextChange {
 }
 
 /// The result of trying to save an edit.
-pub(super) enum Outcome {
+pub(super) enum SaveOutcome {
     /// The edit was saved. `version` is set if a new version was created, and `merged` is the other author's version
     /// that was merged in, if any.
     Saved {
@@ -69,13 +69,13 @@ pub(super) enum Outcome {
         version: Option<TxId>,
     },
     /// A concurrent version changed the same part of the text.
-    Conflict(Box<Disagreement>),
+    Conflict(Box<EditConflict>),
     /// Nothing was saved, for the given reason.
     Refused(String),
 }
 
 /// Two concurrent edits that change the same parts of a draft.
-pub(super) struct Disagreement {
+pub(super) struct EditConflict {
     pub(super) base: Value,
     pub(super) mine: TextChange,
     pub(super) theirs: CurrentText,
@@ -91,30 +91,30 @@ pub(super) async fn save_draft(
     kind: TextKind,
     id: &str,
     mut change: TextChange,
-) -> client::Result<Outcome> {
+) -> client::Result<SaveOutcome> {
     let mut merged = None;
     for _ in 0..MAX_MERGES {
         let now = kind.read(service, id).await?;
-        if let Some(why) = refusal(&now) {
-            return Ok(Outcome::Refused(why));
+        if let Some(why) = locked_reason(&now) {
+            return Ok(SaveOutcome::Refused(why));
         }
         if now.version == change.version {
             if now.data == change.data {
-                return Ok(Outcome::Saved { merged, version: None });
+                return Ok(SaveOutcome::Saved { merged, version: None });
             }
             let version = match now.replace(service, &change.data).await {
                 Err(ClientError::Refused { status: 412, .. }) => continue,
                 written => Some(written?),
             };
-            return Ok(Outcome::Saved { merged, version });
+            return Ok(SaveOutcome::Saved { merged, version });
         }
         let base = match change.before.take() {
             Some(before) => before,
-            None => earlier(service, &now, &change.version).await?,
+            None => merge_base(service, &now, &change.version).await?,
         };
         let (both, conflicts) = merge(&base, &change.data, &now.data);
         if !conflicts.is_empty() {
-            return Ok(Outcome::Conflict(Box::new(Disagreement {
+            return Ok(SaveOutcome::Conflict(Box::new(EditConflict {
                 base,
                 mine: change,
                 theirs: now,
@@ -128,7 +128,7 @@ pub(super) async fn save_draft(
             before: Some(now.data),
         };
     }
-    Ok(Outcome::Refused(
+    Ok(SaveOutcome::Refused(
         "Your changes could not be merged because others keep saving new versions. Coordinate with them, then save \
          again."
             .into(),
@@ -146,7 +146,7 @@ pub(super) fn merge(base: &Value, mine: &Value, theirs: &Value) -> (Value, Vec<C
 }
 
 /// Returns the reason why a contract or document cannot be edited, or `None` if it is a draft.
-pub(super) fn refusal(now: &CurrentText) -> Option<String> {
+pub(super) fn locked_reason(now: &CurrentText) -> Option<String> {
     let why = match now.state {
         ContractState::Draft => return None,
         ContractState::Proposed => {
@@ -160,7 +160,7 @@ pub(super) fn refusal(now: &CurrentText) -> Option<String> {
 
 /// Returns the text of a previous version, as the base for a merge. If the service no longer has it, the base is empty,
 /// so both edits count as replacing the whole text.
-pub(super) async fn earlier(service: &Service, now: &CurrentText, version: &str) -> client::Result<Value> {
+pub(super) async fn merge_base(service: &Service, now: &CurrentText, version: &str) -> client::Result<Value> {
     match now.earlier(service, version).await {
         Ok(earlier) if now.seal == Seal::None => Ok(earlier.data),
         Ok(_) | Err(ClientError::Refused { status: 404, .. } | ClientError::Malformed { .. }) => {
@@ -181,14 +181,14 @@ pub(super) fn parse(text: &str, is_json: bool) -> Result<Value, String> {
     if !is_json {
         return Ok(text.into());
     }
-    match strict_input::json::from_kept_json(text.as_bytes()) {
+    match strict_input::json::from_storable_json(text.as_bytes()) {
         Ok(Value::Null | Value::Bool(_) | Value::Number(_)) => {
             Err("Enter a text or a JSON document, not a single value.".into())
         }
         Ok(Value::String(text)) if text.is_empty() => Err("The text is empty.".into()),
         Ok(document) => Ok(document),
-        Err(NotKept::Json(why)) => Err(format!("The text is not valid JSON: {why}.")),
-        Err(NotKept::Number(number)) => Err(format!(
+        Err(StorableJsonError::Json(why)) => Err(format!("The text is not valid JSON: {why}.")),
+        Err(StorableJsonError::Number(number)) => Err(format!(
             "The service cannot store one of the numbers exactly: {number}."
         )),
     }

@@ -13,7 +13,7 @@ const MAX_CHARS: usize = 48;
 const MAX_TRIES: usize = 20;
 
 /// Two-letter transliterations of umlauts, used for German and for unrecognised languages.
-const GERMAN: [(char, &str); 6] = [
+const UMLAUT_TRANSLITERATIONS: [(char, &str); 6] = [
     ('ä', "ae"),
     ('ö', "oe"),
     ('ü', "ue"),
@@ -23,7 +23,7 @@ const GERMAN: [(char, &str); 6] = [
 ];
 
 /// Returns whether `name` is a valid name on the service.
-pub(super) fn is_name(kind: TextKind, name: &str, service: &Service) -> bool {
+pub(super) fn is_valid_name(kind: TextKind, name: &str, service: &Service) -> bool {
     service.draft_versions(kind.draft(None, name)).is_ok()
 }
 
@@ -32,12 +32,12 @@ pub(super) fn is_name(kind: TextKind, name: &str, service: &Service) -> bool {
 ///
 /// # Errors
 /// Fails if a request to the service fails.
-pub(crate) async fn offered(kind: TextKind, title: &str, text: &str, service: &Service) -> client::Result<String> {
+pub(crate) async fn suggest_name(kind: TextKind, title: &str, text: &str, service: &Service) -> client::Result<String> {
     let neutral = || {
         let day = jiff::Timestamp::from_second(client::now()).map(|now| now.strftime("%Y-%m-%d").to_string());
         format!("{}-{}", kind.noun(), day.unwrap_or_default())
     };
-    let mut name = of_title(title, text).unwrap_or_else(neutral);
+    let mut name = name_from_title(title, text).unwrap_or_else(neutral);
     for _ in 0..MAX_TRIES {
         match kind.read(service, &name).await {
             Err(ClientError::Refused { status: 404, .. }) => break,
@@ -50,7 +50,7 @@ pub(crate) async fn offered(kind: TextKind, title: &str, text: &str, service: &S
 
 /// Converts a title to a name such as `vertrag-mueller`. Returns `None` for titles without letters, and for scripts
 /// with no standard Latin transliteration.
-fn of_title(title: &str, text: &str) -> Option<String> {
+fn name_from_title(title: &str, text: &str) -> Option<String> {
     // These ranges cover Latin, Greek and Cyrillic letters, including accented forms.
     let has_latin_form = |c: char| c < '\u{530}' || ('\u{1e00}'..'\u{2000}').contains(&c);
     let letters = title.chars().filter(|c| c.is_alphabetic());
@@ -60,9 +60,14 @@ fn of_title(title: &str, text: &str) -> Option<String> {
     let is_german = ["de", ""].contains(&language(text));
     let spelled: String = title
         .chars()
-        .map(|c| match GERMAN.iter().find(|(letter, _)| *letter == c && is_german) {
-            Some((_, letters)) => (*letters).to_owned(),
-            None => any_ascii::any_ascii_char(c).to_owned(),
+        .map(|c| {
+            match UMLAUT_TRANSLITERATIONS
+                .iter()
+                .find(|(letter, _)| *letter == c && is_german)
+            {
+                Some((_, letters)) => (*letters).to_owned(),
+                None => any_ascii::any_ascii_char(c).to_owned(),
+            }
         })
         .collect();
     let words = spelled
@@ -108,10 +113,13 @@ mod tests {
             ("2027", None),
             (long.as_str(), Some("word-word-word-word-word-word-word-word-word")),
         ] {
-            assert_eq!(of_title(title, "").as_deref(), expected, "{title}");
+            assert_eq!(name_from_title(title, "").as_deref(), expected, "{title}");
         }
         let turkish = "Taraflar, çalışma verilerinin yalnızca korunan odada değerlendirileceğini kabul eder.";
-        assert_eq!(of_title("Gün sözleşmesi", turkish).as_deref(), Some("gun-sozlesmesi"));
+        assert_eq!(
+            name_from_title("Gün sözleşmesi", turkish).as_deref(),
+            Some("gun-sozlesmesi")
+        );
     }
 
     #[test]

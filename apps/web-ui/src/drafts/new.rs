@@ -9,25 +9,25 @@ use workflows::{DraftDetails, TextKind, terms::is_sealed, title};
 
 use super::{
     TextPages as _,
-    effect::Effect,
+    effect::UploadPreview,
     fields::TermFields,
     form_page,
     merge::parse,
-    naming::{is_name, next_name, offered},
-    readers::{self, Disclosing, Disclosure, NewReaders, has_sealed_text},
+    naming::{is_valid_name, next_name, suggest_name},
+    readers::{self, Disclosure, DisclosureRequest, NewReaders, has_sealed_text},
     removed,
     terms::{self, Voters, voters},
 };
 use crate::{
     context::PageContext,
     error_page::Result,
-    page::{Frame, Section, lead_to},
+    page::{PageLayout, Section, redirect_to},
 };
 
 /// The form fields for a new draft.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct NewText {
+pub(super) struct NewDraftForm {
     /// `document` or `user-document`. Any other value means a contract.
     kind: String,
     /// The contract to which a new document belongs.
@@ -53,15 +53,15 @@ pub(super) struct NewText {
     pub(super) remarks: Vec<String>,
     /// A preview of how the uploaded file changes the text that was in the editor.
     #[serde(skip)]
-    pub(super) effect: Option<Effect>,
+    pub(super) effect: Option<UploadPreview>,
 }
 
 #[derive(Template)]
 #[template(path = "drafts/new.html")]
 struct DraftsNewPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     kind: TextKind,
-    new: &'a NewText,
+    new: &'a NewDraftForm,
     /// The terms fields, used when the draft is a contract.
     fields: &'a TermFields,
     members: Voters<'a>,
@@ -69,14 +69,14 @@ struct DraftsNewPage<'a> {
     problem: Option<&'a str>,
 }
 
-impl NewText {
-    pub(super) fn of_form(form: &[(String, String)]) -> Self {
+impl NewDraftForm {
+    pub(super) fn from_form(form: &[(String, String)]) -> Self {
         let fields = form.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         Self::deserialize(MapDeserializer::<_, serde::de::value::Error>::new(fields)).unwrap_or_default()
     }
 
     /// Looks up whether the document's contract is sealed, and sets `has_sealed_contract`.
-    pub(super) async fn look_at_contract(&mut self, service: &Service) -> client::Result<()> {
+    pub(super) async fn load_contract_seal(&mut self, service: &Service) -> client::Result<()> {
         let contract = self.contract.trim();
         if self.kind() != TextKind::Contract && !contract.is_empty() {
             self.has_sealed_contract = has_sealed_text(contract, service).await?;
@@ -94,8 +94,8 @@ impl NewText {
 
     /// Returns whether the text looks like JSON but does not parse, in which case the page asks which format is
     /// intended.
-    fn is_unsure(&self) -> bool {
-        is_json(&self.text) && parse(&self.text, true).is_err()
+    fn is_format_ambiguous(&self) -> bool {
+        looks_like_json(&self.text) && parse(&self.text, true).is_err()
     }
 
     /// Returns the name with spaces replaced by hyphens, as the service requires.
@@ -104,13 +104,18 @@ impl NewText {
     }
 
     /// Replaces an invalid name with a name derived from it or from the text's title. Returns a message for the user.
-    async fn take_name(&mut self, data: &Value, is_sealed: bool, service: &Service) -> client::Result<String> {
+    async fn replace_invalid_name(
+        &mut self,
+        data: &Value,
+        is_sealed: bool,
+        service: &Service,
+    ) -> client::Result<String> {
         let typed = std::mem::take(&mut self.id);
         let typed = typed.trim();
         // Names are public, so never derive one from the title of sealed text.
         let title = title(data).filter(|_| !is_sealed).unwrap_or_default();
         let source = if typed.is_empty() { title } else { typed };
-        self.id = offered(self.kind(), source, &self.text, service).await?;
+        self.id = suggest_name(self.kind(), source, &self.text, service).await?;
         let why = if typed.is_empty() {
             "The draft needs a name.".to_owned()
         } else {
@@ -143,10 +148,15 @@ impl NewText {
     }
 }
 
-pub(super) async fn form(visit: PageContext, Query(mut new): Query<NewText>) -> Result {
+pub(super) async fn form(visit: PageContext, Query(mut new): Query<NewDraftForm>) -> Result {
     if !new.beside.is_empty() {
-        let sealed = terms::in_force(visit.service(), &new.beside).await?;
-        return Ok(shown(&visit, &new, &TermFields::sealed_for_parties_of(&sealed), None));
+        let sealed = terms::read_with_current_terms(visit.service(), &new.beside).await?;
+        return Ok(render_form(
+            &visit,
+            &new,
+            &TermFields::sealed_for_parties_of(&sealed),
+            None,
+        ));
     }
     if !new.again.is_empty()
         && let Some(last) = removed::last_version(new.kind(), &new.again, visit.service()).await?
@@ -156,43 +166,43 @@ pub(super) async fn form(visit: PageContext, Query(mut new): Query<NewText>) -> 
         if sealed_commitment(&last.data).is_none() {
             (new.text, _) = text_diff::editable(&last.data);
         }
-        new.look_at_contract(visit.service()).await?;
-        return Ok(shown(
+        new.load_contract_seal(visit.service()).await?;
+        return Ok(render_form(
             &visit,
             &new,
-            &TermFields::of_terms("", last.terms.as_ref()),
+            &TermFields::from_terms("", last.terms.as_ref()),
             None,
         ));
     }
-    new.look_at_contract(visit.service()).await?;
+    new.load_contract_seal(visit.service()).await?;
     if new.after.is_empty() {
-        return Ok(shown(&visit, &new, &TermFields::default(), None));
+        return Ok(render_form(&visit, &new, &TermFields::default(), None));
     }
-    let earlier = terms::in_force(visit.service(), &new.after).await?;
-    let fields = TermFields::of_next(&earlier);
+    let earlier = terms::read_with_current_terms(visit.service(), &new.after).await?;
+    let fields = TermFields::for_replacement(&earlier);
     let (text, _) = text_diff::editable(&earlier.data);
-    let next = NewText {
+    let next = NewDraftForm {
         id: next_name(&earlier.id),
         text,
         ..new
     };
-    Ok(shown(&visit, &next, &fields, None))
+    Ok(render_form(&visit, &next, &fields, None))
 }
 
 pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclosure: Disclosure) -> Result {
-    let mut new = NewText::of_form(&form);
-    let fields = TermFields::of_form(&form);
-    new.look_at_contract(visit.service()).await?;
+    let mut new = NewDraftForm::from_form(&form);
+    let fields = TermFields::from_form(&form);
+    new.load_contract_seal(visit.service()).await?;
     if form.iter().any(|(name, value)| name == "file" && !value.is_empty()) {
         let why = "You chose a file but have not imported its text. Choose the file again and select “Import text”.";
-        return Ok(shown(&visit, &new, &fields, Some(why)));
+        return Ok(render_form(&visit, &new, &fields, Some(why)));
     }
     if new.has_sealed_contract && new.open != "yes" {
         let why = "This contract is sealed, but all members can read an annex. Tick the box to allow this, or create a \
              sealed contract instead.";
-        return Ok(shown(&visit, &new, &fields, Some(why)));
+        return Ok(render_form(&visit, &new, &fields, Some(why)));
     }
-    let is_json = new.form != "text" && is_json(&new.text);
+    let is_json = new.form != "text" && looks_like_json(&new.text);
     // Terms that have no form field carry over from the previous version.
     let earlier = match (new.after.as_str(), new.again.as_str()) {
         ("", "") => None,
@@ -200,7 +210,7 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
             let last = removed::last_version(new.kind(), again, visit.service()).await?;
             last.and_then(|last| last.terms)
         }
-        (after, _) => terms::in_force(visit.service(), after).await?.terms,
+        (after, _) => terms::read_with_current_terms(visit.service(), after).await?.terms,
     };
     let read = parse(&new.text, is_json).and_then(|data| Ok((data, fields.apply(earlier.as_ref())?)));
     let (data, terms) = match read {
@@ -208,27 +218,27 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
             data,
             Some(terms).filter(|terms| terms.as_object().is_some_and(|terms| !terms.is_empty())),
         ),
-        Err(why) => return Ok(shown(&visit, &new, &fields, Some(&why))),
+        Err(why) => return Ok(render_form(&visit, &new, &fields, Some(&why))),
     };
     let name = new.name();
-    if !is_name(new.kind(), &name, visit.service()) {
+    if !is_valid_name(new.kind(), &name, visit.service()) {
         let is_sealed = is_sealed(terms.as_ref());
-        let why = new.take_name(&data, is_sealed, visit.service()).await?;
-        return Ok(shown(&visit, &new, &fields, Some(&why)));
+        let why = new.replace_invalid_name(&data, is_sealed, visit.service()).await?;
+        return Ok(render_form(&visit, &new, &fields, Some(&why)));
     }
     // Check for new readers only when replacing a contract. A removed draft no longer has readers to compare with.
     if disclosure == Disclosure::Asked
         && !new.after.is_empty()
-        && let Some(readers) = NewReaders::of(earlier.as_ref(), terms.as_ref())
+        && let Some(readers) = NewReaders::from_terms_change(earlier.as_ref(), terms.as_ref())
     {
-        let disclosing = Disclosing {
+        let disclosing = DisclosureRequest {
             contract: &new.after,
             terms: earlier.as_ref(),
             form: &form,
             disclose: "/ui/drafts/disclose",
             keep: "/ui/drafts/new",
         };
-        return Ok(readers::ask(&visit, &readers, disclosing));
+        return Ok(readers::confirm_disclosure(&visit, &readers, disclosing));
     }
     let written = new.clone();
     let sent = (data.clone(), terms.clone());
@@ -237,25 +247,30 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
         .signed(|service| async move { written.write(&service, &data, terms).await })
         .await
     {
-        Ok(_) => Ok(lead_to(&new.kind().address(&new.name()))),
+        Ok(_) => Ok(redirect_to(&new.kind().address(&new.name()))),
         // The form was submitted twice, and the first submission saved the draft.
         Err(why) if why.status() == 409 && new.is_saved(visit.service(), &sent).await => {
-            Ok(lead_to(&new.kind().address(&new.name())))
+            Ok(redirect_to(&new.kind().address(&new.name())))
         }
         Err(why) if why.status() == 409 => {
             let why = format!(
                 "A {} with this name already exists. Choose another name.",
                 new.kind().noun()
             );
-            Ok(shown(&visit, &new, &fields, Some(&why)))
+            Ok(render_form(&visit, &new, &fields, Some(&why)))
         }
-        Err(why) => Ok(shown(&visit, &new, &fields, Some(&crate::error_page::words(&why)))),
+        Err(why) => Ok(render_form(
+            &visit,
+            &new,
+            &fields,
+            Some(&crate::error_page::user_message(&why)),
+        )),
     }
 }
 
 /// Returns whether the input appears to be intended as JSON. Plain text can also start with a bracket, as in
 /// `{Company A} and …`.
-fn is_json(text: &str) -> bool {
+fn looks_like_json(text: &str) -> bool {
     let text = text.trim_start();
     let is_object = text
         .strip_prefix('{')
@@ -264,7 +279,12 @@ fn is_json(text: &str) -> bool {
 }
 
 /// Renders the new-draft form, preserving the user's input if there is an error.
-pub(super) fn shown(visit: &PageContext, new: &NewText, fields: &TermFields, problem: Option<&str>) -> Response {
+pub(super) fn render_form(
+    visit: &PageContext,
+    new: &NewDraftForm,
+    fields: &TermFields,
+    problem: Option<&str>,
+) -> Response {
     let writing = DraftsNewPage {
         frame: visit.frame(Section::Contracts),
         kind: new.kind(),
@@ -283,9 +303,9 @@ mod tests {
 
     #[test]
     fn spaces_in_name_become_hyphens() {
-        let new = NewText {
+        let new = NewDraftForm {
             id: " readmissions by  district ".into(),
-            ..NewText::default()
+            ..NewDraftForm::default()
         };
         assert_eq!(new.name(), "readmissions-by-district");
     }
@@ -299,7 +319,7 @@ mod tests {
             ("{Company A} and {Company B} agree", false),
             ("1. Purpose", false),
         ] {
-            assert_eq!(is_json(text), expected, "{text}");
+            assert_eq!(looks_like_json(text), expected, "{text}");
         }
     }
 }

@@ -10,7 +10,7 @@ use workflows::{TextKind, terms::is_sealed};
 use super::TextPages as _;
 use crate::{
     context::PageContext,
-    page::{Frame, Section, page},
+    page::{PageLayout, Section, page},
     text::first_names,
 };
 
@@ -34,7 +34,7 @@ pub(super) enum NewReaders {
 
 impl NewReaders {
     /// Returns the readers that a change of terms adds, or `None` if it adds none.
-    pub(super) fn of(before: Option<&Value>, after: Option<&Value>) -> Option<Self> {
+    pub(super) fn from_terms_change(before: Option<&Value>, after: Option<&Value>) -> Option<Self> {
         if !is_sealed(before) {
             return None;
         }
@@ -70,8 +70,8 @@ pub(super) async fn has_sealed_text(contract: &str, service: &Service) -> client
 /// The page that asks for confirmation before sealed text is disclosed to more readers.
 #[derive(Template)]
 #[template(path = "drafts/readers.html")]
-struct ReadersQuestion<'a> {
-    frame: Frame,
+struct DisclosurePage<'a> {
+    frame: PageLayout,
     /// URL of the contract page. `id` is the contract's name.
     address: &'a str,
     id: &'a str,
@@ -89,7 +89,7 @@ struct ReadersQuestion<'a> {
 
 /// A submitted form whose terms would widen the readership of sealed text.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Disclosing<'a> {
+pub(super) struct DisclosureRequest<'a> {
     /// The sealed contract's name. `terms` holds its current terms.
     pub(super) contract: &'a str,
     pub(super) terms: Option<&'a Value>,
@@ -100,7 +100,7 @@ pub(super) struct Disclosing<'a> {
 }
 
 /// Shows the disclosure confirmation page, which resubmits the form with the user's decision.
-pub(super) fn ask(visit: &PageContext, new: &NewReaders, disclosing: Disclosing<'_>) -> Response {
+pub(super) fn confirm_disclosure(visit: &PageContext, new: &NewReaders, disclosing: DisclosureRequest<'_>) -> Response {
     let present = parties(disclosing.terms);
     let new_ids: Vec<&str> = match new {
         NewReaders::Parties(new) => new.iter().map(String::as_str).collect(),
@@ -114,7 +114,7 @@ pub(super) fn ask(visit: &PageContext, new: &NewReaders, disclosing: Disclosing<
         first_names(&names, "/ui/members")
     };
     let fields = disclosing.form.iter();
-    page(&ReadersQuestion {
+    page(&DisclosurePage {
         frame: visit.frame(Section::Contracts),
         address: &TextKind::Contract.address(disclosing.contract),
         id: disclosing.contract,
@@ -140,7 +140,9 @@ mod tests {
         let sealed = |parties: &[&str]| Some(json!({"parties": parties, "sealed": true}));
         let open = Some(json!({"parties": ["ada", "birch"]}));
         let two = sealed(&["ada", "birch"]);
-        let of = |before: &Option<Value>, after: &Option<Value>| NewReaders::of(before.as_ref(), after.as_ref());
+        let of = |before: &Option<Value>, after: &Option<Value>| {
+            NewReaders::from_terms_change(before.as_ref(), after.as_ref())
+        };
         assert_eq!(of(&two, &open), Some(NewReaders::All));
         assert_eq!(of(&two, &None), Some(NewReaders::All));
         assert_eq!(

@@ -7,12 +7,12 @@ use http::StatusCode;
 use workflows::TextKind;
 
 use crate::{
-    Act,
-    authors::Authors,
+    FormPermission,
+    authors::TransactionAuthors,
     context::PageContext,
     document_view,
     error_page::Result,
-    page::{Frame, Section},
+    page::{PageLayout, Section},
     user::{self, ApprovalPage, FormAction, approval_page},
 };
 
@@ -22,7 +22,7 @@ const MAX_PAGES: usize = 3;
 #[derive(Template)]
 #[template(path = "drafts/removed.html")]
 struct DraftsRemovedPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     kind: TextKind,
     last: &'a EarlierDraft,
     /// Who removed the draft, or `None` if the service does not know yet. `time` is when it was removed.
@@ -78,14 +78,14 @@ pub(crate) async fn show(kind: TextKind, visit: &PageContext, id: &str, why: Cli
     let Some(last) = last_version(kind, id, service).await? else {
         return Err(why.into());
     };
-    let removal = removal(kind, id, service).await?;
+    let removal = find_removal_entry(kind, id, service).await?;
     let made = |by: Option<&str>, transaction: &str| by.map(|by| (by.to_owned(), transaction.to_owned()));
     let removed = removal
         .as_ref()
         .and_then(|entry| made(entry.by.as_deref(), &entry.transaction_id));
     let written = made(last.by.as_ref().map(|by| by.id.as_str()), &last.version);
     let both = removed.iter().chain(&written);
-    let authors = Authors::of(visit, both.map(|(by, at)| (by.as_str(), at.as_str()))).await;
+    let authors = TransactionAuthors::look_up(visit, both.map(|(by, at)| (by.as_str(), at.as_str()))).await;
     let named = |change: &Option<(String, String)>| change.as_ref().map(|(by, at)| authors.get(by, at).to_owned());
     Ok(approval_page(
         StatusCode::OK,
@@ -98,14 +98,14 @@ pub(crate) async fn show(kind: TextKind, visit: &PageContext, id: &str, why: Cli
             text: sealed_commitment(&last.data)
                 .is_none()
                 .then(|| document_view::document(&last.data)),
-            may_write: crate::proposals::create::require_membership(visit).is_ok() && user::may(Act::Draft),
+            may_write: crate::proposals::create::require_membership(visit).is_ok() && user::may(FormPermission::Draft),
             last: &last,
         },
     ))
 }
 
 /// Finds the log entry that records a draft's removal.
-async fn removal(kind: TextKind, id: &str, service: &Service) -> client::Result<Option<LogEntry>> {
+async fn find_removal_entry(kind: TextKind, id: &str, service: &Service) -> client::Result<Option<LogEntry>> {
     let subject = (kind != TextKind::Contract).then_some(id);
     let is_removal = |entry: &LogEntry| {
         entry.kind == "draft" && entry.subject.as_deref() == subject && entry.text.as_deref() == Some("deleted")

@@ -12,21 +12,21 @@ use super::{
     TextPages as _,
     fields::TermFields,
     form_page,
-    merge::refusal,
-    readers::{self, Disclosing, Disclosure, NewReaders},
+    merge::locked_reason,
+    readers::{self, Disclosure, DisclosureRequest, NewReaders},
     removed,
 };
 use crate::{
     context::PageContext,
     error_page::{Refusal, Result},
-    page::{Frame, Section, lead_to},
+    page::{PageLayout, Section, redirect_to},
     proposals::change,
 };
 
 #[derive(Template)]
 #[template(path = "drafts/terms.html")]
 struct DraftsTermsPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     id: &'a str,
     fields: &'a TermFields,
     members: Voters<'a>,
@@ -44,7 +44,7 @@ pub(super) type Voters<'a> = Vec<(&'a String, &'a str)>;
 ///
 /// # Errors
 /// Fails if a request to the service fails.
-pub(super) async fn in_force(service: &Service, id: &str) -> client::Result<CurrentText> {
+pub(super) async fn read_with_current_terms(service: &Service, id: &str) -> client::Result<CurrentText> {
     let mut contract = TextKind::Contract.read(service, id).await?;
     let terms = match service.contract_terms(id).await {
         Ok(status) => status.terms,
@@ -94,11 +94,11 @@ pub(super) async fn form(visit: PageContext, Path(id): Path<String>) -> Result {
         Err(why) => return removed::show(TextKind::Contract, &visit, &id, why).await,
         Ok(now) => now,
     };
-    if let Some(why) = refusal(&now) {
+    if let Some(why) = locked_reason(&now) {
         return Err(Refusal::new(StatusCode::CONFLICT, "The terms cannot be edited.", why));
     }
-    let fields = TermFields::of_terms(&now.version, now.terms.as_ref());
-    Ok(shown(&visit, &id, &fields, has_parties(&now), (None, None)))
+    let fields = TermFields::from_terms(&now.version, now.terms.as_ref());
+    Ok(render_form(&visit, &id, &fields, has_parties(&now), (None, None)))
 }
 
 pub(super) async fn save(
@@ -107,32 +107,32 @@ pub(super) async fn save(
     form: Vec<(String, String)>,
     disclosure: Disclosure,
 ) -> Result {
-    let mut fields = TermFields::of_form(&form);
+    let mut fields = TermFields::from_form(&form);
     let mut now = TextKind::Contract.read(visit.service(), &id).await?;
     let has_parties = has_parties(&now);
     let theirs = changed_since(&fields.version, &now, &visit).await?;
-    if refusal(&now).is_none() && theirs.is_some() {
+    if locked_reason(&now).is_none() && theirs.is_some() {
         let why = "Someone else changed the terms while you were editing. Your terms are shown below. Save again to \
              overwrite theirs.";
         fields.version.clone_from(&now.version);
-        return Ok(shown(&visit, &id, &fields, has_parties, (theirs, Some(why))));
+        return Ok(render_form(&visit, &id, &fields, has_parties, (theirs, Some(why))));
     }
-    let terms = match refusal(&now).map_or_else(|| fields.apply(now.terms.as_ref()), Err) {
+    let terms = match locked_reason(&now).map_or_else(|| fields.apply(now.terms.as_ref()), Err) {
         Ok(terms) => terms,
-        Err(why) => return Ok(shown(&visit, &id, &fields, has_parties, (None, Some(&why)))),
+        Err(why) => return Ok(render_form(&visit, &id, &fields, has_parties, (None, Some(&why)))),
     };
     if disclosure == Disclosure::Asked
-        && let Some(readers) = NewReaders::of(now.terms.as_ref(), Some(&terms))
+        && let Some(readers) = NewReaders::from_terms_change(now.terms.as_ref(), Some(&terms))
     {
         let address = TextKind::Contract.address(&id);
-        let disclosing = Disclosing {
+        let disclosing = DisclosureRequest {
             contract: &id,
             terms: now.terms.as_ref(),
             form: &form,
             disclose: &format!("{address}/disclose"),
             keep: &format!("{address}/terms"),
         };
-        return Ok(readers::ask(&visit, &readers, disclosing));
+        return Ok(readers::confirm_disclosure(&visit, &readers, disclosing));
     }
     now.terms = terms
         .as_object()
@@ -143,13 +143,13 @@ pub(super) async fn save(
         .signed(|service| async move { now.replace(&service, &now.data).await })
         .await;
     match written {
-        Ok(_) => Ok(lead_to(&format!("{}#terms", TextKind::Contract.address(&id)))),
-        Err(why) => Ok(shown(
+        Ok(_) => Ok(redirect_to(&format!("{}#terms", TextKind::Contract.address(&id)))),
+        Err(why) => Ok(render_form(
             &visit,
             &id,
             &fields,
             has_parties,
-            (None, Some(&crate::error_page::words(&why))),
+            (None, Some(&crate::error_page::user_message(&why))),
         )),
     }
 }
@@ -169,7 +169,9 @@ async fn changed_since(version: &str, now: &CurrentText, visit: &PageContext) ->
     if before == after {
         return Ok(None);
     }
-    Ok(Some(change::part("", Some(before), Some(after), &visit.names)?.body))
+    Ok(Some(
+        change::terms_section("", Some(before), Some(after), &visit.names)?.body,
+    ))
 }
 
 fn has_parties(now: &CurrentText) -> bool {
@@ -189,7 +191,7 @@ pub(super) fn voters(visit: &PageContext) -> Voters<'_> {
         .collect()
 }
 
-fn shown(
+fn render_form(
     visit: &PageContext,
     id: &str,
     fields: &TermFields,

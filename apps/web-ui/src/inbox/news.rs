@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::{
     read_marks::shown,
     state::Site,
-    text::{escape, last_day_in_words, name, phrase},
+    text::{escape, last_day_plain, name, phrase},
 };
 
 /// Maximum number of news items shown.
@@ -19,7 +19,7 @@ const DECISION_SECONDS: i64 = 7 * 24 * 3600;
 
 #[derive(Template)]
 #[template(path = "news.html")]
-struct Section {
+struct NewsSection {
     rows: Vec<NewsRow>,
     /// Number of news items omitted from the list.
     more: usize,
@@ -39,7 +39,7 @@ pub(super) async fn section(site: &Site, service: &Service, names: &Names) -> Sa
     let more = news.len().saturating_sub(MAX_ROWS);
     news.truncate(MAX_ROWS);
     let rows = news.iter().map(|item| row(item, service, names));
-    let section = Section {
+    let section = NewsSection {
         rows: join_all(rows.collect::<Vec<_>>()).await,
         more,
     };
@@ -51,18 +51,18 @@ pub(super) async fn section(site: &Site, service: &Service, names: &Names) -> Sa
 /// until the contract expires.
 fn is_read(site: &Site, service: &Service, news: &News) -> bool {
     let contract = news.contract.as_deref().unwrap_or_default();
-    let has_shown = |draft: DraftId<'_>| site.readings().of(draft, service).has_shown(&news.event);
+    let has_shown = |draft: DraftId<'_>| site.readings().for_draft(draft, service).has_shown(&news.event);
     match (news.kind, &news.document) {
         (NewsKind::Draft, _) => has_shown(DraftId::Contract(contract)),
         (NewsKind::Document, Some(id)) => has_shown(DraftId::MemberDocument { contract, id }),
         (NewsKind::Comment, _) => {
             let thing = format!("comments/{contract}");
-            let last = shown::before(site.agent(), service, &thing, &String::new());
+            let last = shown::previous_state(site.agent(), service, &thing, &String::new());
             last.and_then(|(last, _)| last.parse::<TxId>().ok()) >= news.transaction()
         }
         (NewsKind::Accepted, _) => {
             let thing = format!("in-force/{contract}");
-            shown::before(site.agent(), service, &thing, &Value::Null).is_some()
+            shown::previous_state(site.agent(), service, &thing, &Value::Null).is_some()
         }
         (NewsKind::Decision, _) => news.time.is_some_and(|time| time < client::now() - DECISION_SECONDS),
         _ => false,
@@ -80,11 +80,11 @@ async fn row(news: &News, service: &Service, names: &Names) -> NewsRow {
         }
         NewsKind::Comment => format!("{by} commented on {contract}"),
         NewsKind::Ending => {
-            let day = news.ends.map(last_day_in_words).unwrap_or_default();
+            let day = news.ends.map(last_day_plain).unwrap_or_default();
             format!("{contract} expires on {day}")
         }
         NewsKind::Accepted => format!("{contract} has been agreed. View the signed copy"),
-        _ => decision(news, service, names).await,
+        _ => describe_decision(news, service, names).await,
     };
     NewsRow {
         address: agent::news_page(news),
@@ -94,7 +94,7 @@ async fn row(news: &News, service: &Service, names: &Names) -> NewsRow {
 }
 
 /// Describes the outcome of one of the member's proposals.
-async fn decision(news: &News, service: &Service, names: &Names) -> String {
+async fn describe_decision(news: &News, service: &Service, names: &Names) -> String {
     let state = escape(news.state.as_deref().unwrap_or("Decided"));
     let actions = match &news.proposal {
         Some(proposal) => service.proposal_actions(proposal).await.ok(),

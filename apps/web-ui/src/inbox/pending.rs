@@ -12,10 +12,10 @@ use super::waiting_row;
 use crate::{
     context::PageContext,
     error_page::Result,
-    page::{Frame, Section, page as respond},
+    page::{PageLayout, Section, page as respond},
     questions,
     rich_text::RichText,
-    search::{Search, Selected},
+    search::{Search, SearchResults},
     text::phrase,
 };
 
@@ -24,7 +24,7 @@ const PER_PAGE: usize = 100;
 
 /// The query parameter that selects the list's sort order.
 #[derive(Debug, Default, Deserialize)]
-pub(super) struct Order {
+pub(super) struct SortQuery {
     /// `end` sorts by earliest contract expiry, and `answer` by earliest response deadline. Any other value puts the
     /// newest request first.
     #[serde(default)]
@@ -32,14 +32,14 @@ pub(super) struct Order {
 }
 
 /// The sort options, as `(value, label)`.
-const ORDERS: [(&str, &str); 3] = [
+const SORT_ORDERS: [(&str, &str); 3] = [
     ("", "newest request"),
     ("answer", "earliest response deadline"),
     ("end", "earliest contract end date"),
 ];
 
 /// An inbox row with the data used to search and sort it.
-struct Item {
+struct SearchableItem {
     row: super::InboxRow,
     /// When the contract that the item concerns expires.
     ends: Option<i64>,
@@ -50,10 +50,10 @@ struct Item {
 #[derive(Template)]
 #[template(path = "waiting.html")]
 struct InboxWaitingPage {
-    frame: Frame,
+    frame: PageLayout,
     search: Search,
     by: String,
-    rows: Vec<Item>,
+    rows: Vec<SearchableItem>,
     found: usize,
     total: usize,
     pages: usize,
@@ -62,13 +62,13 @@ struct InboxWaitingPage {
 pub(super) async fn page(
     visit: PageContext,
     Query(mut search): Query<Search>,
-    Query(Order { by }): Query<Order>,
+    Query(SortQuery { by }): Query<SortQuery>,
 ) -> Result {
     let all = &visit.inbox.items;
     let every: Vec<&InboxItem> = all.iter().collect();
     let sentences = questions::sentences(visit.service(), &every).await;
     let items = all.iter().zip(sentences);
-    let items = items.map(|(item, sentence)| Item::of(item, sentence, &visit));
+    let items = items.map(|(item, sentence)| SearchableItem::load(item, sentence, &visit));
     let items = join_all(items.collect::<Vec<_>>()).await;
     let mut matching = search.matching(items.into_iter(), |item| &item.words);
     match by.as_str() {
@@ -76,7 +76,7 @@ pub(super) async fn page(
         "end" => matching.sort_by_key(|item| item.ends.unwrap_or(i64::MAX)),
         _ => {}
     }
-    let Selected { items, found, pages } = search.page_with(matching, PER_PAGE);
+    let SearchResults { items, found, pages } = search.paginate_with_size(matching, PER_PAGE);
     Ok(respond(&InboxWaitingPage {
         frame: visit.frame(Section::Inbox),
         rows: items,
@@ -88,9 +88,9 @@ pub(super) async fn page(
     }))
 }
 
-impl Item {
+impl SearchableItem {
     /// Describes an item. `sentence` is that of its analysis.
-    async fn of(item: &InboxItem, sentence: Option<RichText>, visit: &PageContext) -> Self {
+    async fn load(item: &InboxItem, sentence: Option<RichText>, visit: &PageContext) -> Self {
         let service = visit.service();
         let names = &visit.names;
         let actions = match item.kind {

@@ -10,15 +10,15 @@ use serde::Deserialize;
 use crate::{
     context::PageContext,
     error_page::{Refusal, Result},
-    form::{Form, Nothing},
-    page::lead_to,
-    state::UnnamedKey,
+    form::{EmptyForm, Form},
+    page::redirect_to,
+    state::PendingSpareKey,
     text::file_name,
 };
 
 /// Returns whether the viewer has registered a spare key. Returns `None` on another member's page, or if the service
 /// version does not support spare keys.
-pub(super) async fn is_named(visit: &PageContext, member: &Member) -> client::Result<Option<bool>> {
+pub(super) async fn is_registered(visit: &PageContext, member: &Member) -> client::Result<Option<bool>> {
     if visit.session.member_id() != Some(&member.id) || !member.is_active() {
         return Ok(None);
     }
@@ -29,15 +29,15 @@ pub(super) async fn is_named(visit: &PageContext, member: &Member) -> client::Re
 
 /// The form that generates a spare key.
 #[derive(Deserialize)]
-pub(super) struct Passphrase {
+pub(super) struct PassphraseForm {
     passphrase: String,
     again: String,
 }
 
 /// Generates a spare key and serves it as a file. The key is not registered until the user confirms that the file is
 /// stored safely.
-pub(super) async fn make(visit: PageContext, Form(form): Form<Passphrase>) -> Result {
-    let Passphrase { passphrase, again } = form;
+pub(super) async fn generate(visit: PageContext, Form(form): Form<PassphraseForm>) -> Result {
+    let PassphraseForm { passphrase, again } = form;
     if passphrase != again {
         let why = "The passphrases do not match. Go back and enter them again.";
         return Err(Refusal::invalid("The spare key was not created.", why));
@@ -46,7 +46,7 @@ pub(super) async fn make(visit: PageContext, Form(form): Form<Passphrase>) -> Re
     let pem = key.to_pem().map_err(ClientError::from)?;
     let key = SpareKey::new(key);
     // Reuse any key that is not yet registered, so that repeated downloads all contain the same key.
-    let kept = visit.site.spare_key_or(UnnamedKey { key, pem });
+    let kept = visit.site.spare_key_or(PendingSpareKey { key, pem });
     let file = if passphrase.is_empty() {
         kept.pem.clone()
     } else {
@@ -65,7 +65,7 @@ pub(super) async fn make(visit: PageContext, Form(form): Form<Passphrase>) -> Re
 }
 
 /// Registers the most recently generated spare key with the service.
-pub(super) async fn name(visit: PageContext, Form(Nothing {}): Form<Nothing>) -> Result {
+pub(super) async fn register(visit: PageContext, Form(EmptyForm {}): Form<EmptyForm>) -> Result {
     let (Some(me), Some(spare)) = (visit.session.member_id(), visit.site.spare_key()) else {
         return Err(Refusal::changed(
             "No spare key has been created since your member agent started. Go back, create a spare key and download \
@@ -79,5 +79,5 @@ pub(super) async fn name(visit: PageContext, Form(Nothing {}): Form<Nothing>) ->
         .signed(|service| async move { service.name_spare_key(&member, &spare.key, None).await })
         .await?;
     visit.site.forget_spare_key();
-    Ok(lead_to(&format!("/ui/members/{id}#spare")))
+    Ok(redirect_to(&format!("/ui/members/{id}#spare")))
 }

@@ -5,16 +5,16 @@ use crypto::Certificate;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::times;
+use super::last_change_times;
 use crate::text::segment;
 
 /// Number of users per page.
-const PAGE: usize = 50;
+const PAGE_SIZE: usize = 50;
 
 /// Query parameters for the user list.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Search {
+pub(super) struct UserQuery {
     /// A substring of a user's name or ID.
     find: String,
     /// Number of users to skip.
@@ -23,22 +23,22 @@ pub(super) struct Search {
 
 /// One page of users, and the open invitations.
 #[derive(Debug)]
-pub(super) struct Users {
+pub(super) struct UserList {
     pub(super) find: String,
     /// Total number of users.
     pub(super) all: usize,
     /// Number of users that match the search.
     pub(super) found: usize,
-    pub(super) shown: Vec<Person>,
+    pub(super) shown: Vec<UserRow>,
     /// Query string for the next page.
     pub(super) next: Option<String>,
-    pub(super) invitations: Vec<Invited>,
+    pub(super) invitations: Vec<InvitationRow>,
     /// Number of invitations omitted from the list.
     pub(super) more_invitations: usize,
 }
 
 #[derive(Debug)]
-pub(super) struct Person {
+pub(super) struct UserRow {
     pub(super) id: String,
     pub(super) name: String,
     /// How the user signs in.
@@ -50,7 +50,7 @@ pub(super) struct Person {
 }
 
 #[derive(Debug)]
-pub(super) struct Invited {
+pub(super) struct InvitationRow {
     pub(super) id: String,
     /// The claims that the invited user's token must contain.
     pub(super) claims: String,
@@ -58,9 +58,9 @@ pub(super) struct Invited {
     pub(super) is_accepted: bool,
 }
 
-impl Users {
+impl UserList {
     /// Fetches users and invitations. The lists are empty if the caller is not allowed to see them.
-    pub(super) async fn of(service: &Service, search: Search) -> client::Result<Self> {
+    pub(super) async fn load(service: &Service, search: UserQuery) -> client::Result<Self> {
         let (users, identities, invitations, user_changes, identity_changes) = tokio::join!(
             service.users(),
             service.user_identities(),
@@ -68,33 +68,33 @@ impl Users {
             service.changes(ChangeKind::Users),
             service.changes(ChangeKind::Identities),
         );
-        let mut people = dated(visible(users)?, user_changes)?;
-        people.extend(dated(visible(identities)?, identity_changes)?);
+        let mut people = rows_with_change_times(empty_if_refused(users)?, user_changes)?;
+        people.extend(rows_with_change_times(empty_if_refused(identities)?, identity_changes)?);
         people.sort_by_key(|person| std::cmp::Reverse(person.changed));
-        let open = visible(invitations)?
+        let open = empty_if_refused(invitations)?
             .into_iter()
             .filter(|invitation| invitation.status != "Finalized")
-            .map(Invited::from);
+            .map(InvitationRow::from);
         Ok(Self::page(people, open.collect(), search))
     }
 
-    fn page(people: Vec<Person>, mut invitations: Vec<Invited>, search: Search) -> Self {
-        let Search { find, after } = search;
+    fn page(people: Vec<UserRow>, mut invitations: Vec<InvitationRow>, search: UserQuery) -> Self {
+        let UserQuery { find, after } = search;
         let wanted = find.trim().to_lowercase();
         let has = |text: &str| text.to_lowercase().contains(&wanted);
         let all = people.len();
-        let found: Vec<Person> = people
+        let found: Vec<UserRow> = people
             .into_iter()
             .filter(|row| has(&row.name) || has(&row.id) || has(&row.sign_in))
             .collect();
         let count = found.len();
-        let end = after.saturating_add(PAGE);
+        let end = after.saturating_add(PAGE_SIZE);
         let next = (end < count).then(|| format!("?find={}&after={end}#users", segment(&find)));
         invitations.retain(|invitation| has(&invitation.claims) || has(&invitation.id));
         invitations.sort_by_key(|invitation| !invitation.is_accepted);
-        let more_invitations = invitations.len().saturating_sub(PAGE);
-        invitations.truncate(PAGE);
-        let shown = found.into_iter().skip(after).take(PAGE).collect();
+        let more_invitations = invitations.len().saturating_sub(PAGE_SIZE);
+        invitations.truncate(PAGE_SIZE);
+        let shown = found.into_iter().skip(after).take(PAGE_SIZE).collect();
         Self {
             find,
             all,
@@ -108,9 +108,12 @@ impl Users {
 }
 
 /// Converts users to rows, adding the time of each user's last change.
-fn dated<T: Into<Person>>(users: Vec<T>, changes: client::Result<Vec<Change>>) -> client::Result<Vec<Person>> {
-    let times = times(changes)?;
-    let mut people: Vec<Person> = users.into_iter().map(Into::into).collect();
+fn rows_with_change_times<T: Into<UserRow>>(
+    users: Vec<T>,
+    changes: client::Result<Vec<Change>>,
+) -> client::Result<Vec<UserRow>> {
+    let times = last_change_times(changes)?;
+    let mut people: Vec<UserRow> = users.into_iter().map(Into::into).collect();
     for person in &mut people {
         person.changed = times.get(&person.id).copied();
     }
@@ -118,14 +121,14 @@ fn dated<T: Into<Person>>(users: Vec<T>, changes: client::Result<Vec<Change>>) -
 }
 
 /// Returns the list, or an empty list if the caller is not allowed to see it or the service is not open yet.
-pub(super) fn visible<T>(list: client::Result<Vec<T>>) -> client::Result<Vec<T>> {
+pub(super) fn empty_if_refused<T>(list: client::Result<Vec<T>>) -> client::Result<Vec<T>> {
     match list {
         Err(ClientError::Refused { .. }) => Ok(Vec::new()),
         list => list,
     }
 }
 
-impl From<User> for Person {
+impl From<User> for UserRow {
     fn from(user: User) -> Self {
         let certificate = Certificate::from_pem(&user.certificate).ok();
         let subject = certificate.as_ref().map_or("", Certificate::subject);
@@ -142,7 +145,7 @@ impl From<User> for Person {
     }
 }
 
-impl From<UserIdentity> for Person {
+impl From<UserIdentity> for UserRow {
     fn from(user: UserIdentity) -> Self {
         let UserIdentity { id, data, .. } = user;
         let sign_in = match data.tenant_id.strip_prefix("https://") {
@@ -159,7 +162,7 @@ impl From<UserIdentity> for Person {
     }
 }
 
-impl From<UserInvitation> for Invited {
+impl From<UserInvitation> for InvitationRow {
     fn from(invitation: UserInvitation) -> Self {
         let value = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let values = invitation.claims.values().flatten().map(value).collect::<Vec<_>>();
@@ -177,7 +180,7 @@ mod tests {
 
     use super::*;
 
-    fn person(number: usize) -> Person {
+    fn person(number: usize) -> UserRow {
         let user =
             json!({"id": format!("u{number}"), "data": {"tenantId": "t", "identifier": format!("Ana {number}")}});
         serde_json::from_value::<UserIdentity>(user).unwrap().into()
@@ -186,14 +189,14 @@ mod tests {
     #[test]
     fn long_user_list_is_paginated() {
         let page = |find: &str, after| {
-            let search = Search {
+            let search = UserQuery {
                 find: find.into(),
                 after,
             };
-            Users::page((0..120).map(person).collect(), Vec::new(), search)
+            UserList::page((0..120).map(person).collect(), Vec::new(), search)
         };
         let first = page("ana", 0);
-        assert_eq!((first.all, first.found, first.shown.len()), (120, 120, PAGE));
+        assert_eq!((first.all, first.found, first.shown.len()), (120, 120, PAGE_SIZE));
         assert_eq!(first.next.as_deref(), Some("?find=ana&after=50#users"));
         let last = page("", 100);
         assert_eq!((last.shown.len(), last.next), (20, None));
@@ -206,10 +209,10 @@ mod tests {
         let invitation = |id: &str, status: &str| {
             let one =
                 json!({"invitationId": id, "status": status, "claims": {"preferred_username": ["a@x"], "tid": [5]}});
-            Invited::from(serde_json::from_value::<UserInvitation>(one).unwrap())
+            InvitationRow::from(serde_json::from_value::<UserInvitation>(one).unwrap())
         };
         let list = vec![invitation("a", "Open"), invitation("b", "Accepted")];
-        let users = Users::page(Vec::new(), list, Search::default());
+        let users = UserList::page(Vec::new(), list, UserQuery::default());
         let shown: Vec<_> = users
             .invitations
             .iter()

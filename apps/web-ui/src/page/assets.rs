@@ -12,41 +12,47 @@ const CSS: &str = include_str!("../../static/style.css");
 
 const HTMX: &str = include_str!("../../static/htmx.min.js");
 
-const DROP: &str = include_str!("../../static/drop.js");
+const DROP_JS: &str = include_str!("../../static/drop.js");
 
-const SIGNATURE: &str = include_str!("../../static/icon.svg");
+const ICON_SVG: &str = include_str!("../../static/icon.svg");
 
-const KEPT: &str = "public, max-age=31536000, immutable";
+const CACHE_FOREVER: &str = "public, max-age=31536000, immutable";
 
 /// URL of the stylesheet.
-pub(crate) static STYLE: LazyLock<String> = LazyLock::new(|| address("/ui/static/style.css", CSS));
+pub(crate) static STYLE: LazyLock<String> = LazyLock::new(|| hashed_url("/ui/static/style.css", CSS));
 
 /// URL of the htmx script.
-pub(crate) static SCRIPT: LazyLock<String> = LazyLock::new(|| address("/ui/static/htmx.js", HTMX));
+pub(crate) static SCRIPT: LazyLock<String> = LazyLock::new(|| hashed_url("/ui/static/htmx.js", HTMX));
 
 /// URL of the script that handles drag-and-drop file uploads.
-pub(crate) static DROP_SCRIPT: LazyLock<String> = LazyLock::new(|| address("/ui/static/drop.js", DROP));
+pub(crate) static DROP_SCRIPT: LazyLock<String> = LazyLock::new(|| hashed_url("/ui/static/drop.js", DROP_JS));
 
 /// URL of the icon.
-pub(crate) static ICON: LazyLock<String> = LazyLock::new(|| address("/ui/static/icon.svg", SIGNATURE));
+pub(crate) static ICON: LazyLock<String> = LazyLock::new(|| hashed_url("/ui/static/icon.svg", ICON_SVG));
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
-        .page("/ui/static/style.css", async || file("text/css; charset=utf-8", CSS))
+        .page("/ui/static/style.css", async || {
+            static_file("text/css; charset=utf-8", CSS)
+        })
         .page("/ui/static/htmx.js", async || {
-            file("text/javascript; charset=utf-8", HTMX)
+            static_file("text/javascript; charset=utf-8", HTMX)
         })
         .page("/ui/static/drop.js", async || {
-            file("text/javascript; charset=utf-8", DROP)
+            static_file("text/javascript; charset=utf-8", DROP_JS)
         })
-        .page("/ui/static/icon.svg", async || file("image/svg+xml", SIGNATURE))
+        .page("/ui/static/icon.svg", async || static_file("image/svg+xml", ICON_SVG))
 }
 
-fn address(path: &str, content: &str) -> String {
+fn hashed_url(path: &str, content: &str) -> String {
     let digest = hex::encode(crypto::sha256(content.as_bytes()));
     format!("{path}?{}", digest.get(..16).unwrap_or_default())
 }
 
-fn file(kind: &'static str, content: &'static str) -> Response {
-    ([(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, KEPT)], content).into_response()
+fn static_file(kind: &'static str, content: &'static str) -> Response {
+    (
+        [(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, CACHE_FOREVER)],
+        content,
+    )
+        .into_response()
 }

@@ -10,7 +10,7 @@ use askama::{Template, filters::Safe};
 use client::{ClientError, Names, Service, Write};
 use protocol::tables::CONTRACT_TERMS;
 use serde_json::Value;
-use workflows::check::{Finding, Severity, check_actions};
+use workflows::check::{ProposalFinding, Severity, check_actions};
 
 use super::details::ProposalDetails;
 use crate::{
@@ -18,19 +18,19 @@ use crate::{
     document_view::TimeLimit,
     error_page::Result,
     findings,
-    proposals::create::meaning,
+    proposals::create::render_description,
     read_marks::sealed::SealedClauses,
     terms::{Fact, facts, risks},
     text::{escape, phrase, segment},
 };
 pub(crate) use policies::{policy_part, proposed_policy_part};
-use text::Text;
+use text::ProposedText;
 
 /// Maximum length of a change that can be voted on directly in the inbox, which is about one screenful.
 const MAX_SHORT_CHARS: usize = 1200;
 
 /// A page section that describes part of a change.
-pub(crate) struct Part {
+pub(crate) struct ChangeSection {
     pub(crate) title: String,
     /// A short note shown next to the title.
     pub(crate) note: String,
@@ -41,7 +41,7 @@ pub(crate) struct Part {
     pub(crate) sealed: Option<SealedClauses>,
 }
 
-impl Part {
+impl ChangeSection {
     pub(crate) fn new(title: &str, note: impl Into<String>, body: Safe<String>) -> Self {
         Self {
             title: title.to_owned(),
@@ -54,7 +54,7 @@ impl Part {
 }
 
 /// Builds the page sections that describe a proposal's change.
-pub(crate) async fn parts(details: &ProposalDetails, visit: &PageContext) -> Result<Vec<Part>> {
+pub(crate) async fn parts(details: &ProposalDetails, visit: &PageContext) -> Result<Vec<ChangeSection>> {
     let service = visit.service();
     let names = &visit.names;
     let limit = TimeLimit::new();
@@ -63,7 +63,7 @@ pub(crate) async fn parts(details: &ProposalDetails, visit: &PageContext) -> Res
         text::load(details, &visit.site, service),
         policies::load(details, service),
         deployments(details, service),
-        meaning(details, visit),
+        render_description(details, visit),
         risks(&visit.site, service),
         warnings(details, service)
     );
@@ -73,14 +73,14 @@ pub(crate) async fn parts(details: &ProposalDetails, visit: &PageContext) -> Res
     let deployments = deployments?;
     let meaning = meaning?;
     let is_explained = meaning.as_ref().is_some_and(|meaning| meaning.is_complete);
-    let mut parts: Vec<Part> = meaning
+    let mut parts: Vec<ChangeSection> = meaning
         .into_iter()
-        .map(|meant| Part::new(meant.title, "", meant.html))
+        .map(|meant| ChangeSection::new(meant.title, "", meant.html))
         .collect();
     parts.extend(departures(details, service, names).await?);
     let renewed = renewed_budgets(details, service).await?;
     for text in &texts {
-        parts.extend(text.mistake(details.proposal.is_open()));
+        parts.extend(text.deployment_warning(details.proposal.is_open()));
         // Show the terms first: the parties, the expiry date and who receives results.
         let mut terms = text.terms(details, names)?;
         if let Some((first, brief)) = terms.first_mut().zip(text.brief(&risks)) {
@@ -108,19 +108,19 @@ pub(crate) async fn parts(details: &ProposalDetails, visit: &PageContext) -> Res
 }
 
 /// Returns a section with warnings about an open proposal's actions, if there are any.
-async fn warnings(details: &ProposalDetails, service: &Service) -> Result<Option<Part>> {
+async fn warnings(details: &ProposalDetails, service: &Service) -> Result<Option<ChangeSection>> {
     if !details.proposal.is_open() {
         return Ok(None);
     }
     let findings = check_actions(&details.actions, service).await?;
-    let paragraph = |finding: &Finding| format!("<p class=\"no\">{}</p>", escape(&finding_sentence(finding)));
+    let paragraph = |finding: &ProposalFinding| format!("<p class=\"no\">{}</p>", escape(&finding_sentence(finding)));
     let body: String = findings.iter().map(paragraph).collect();
-    Ok((!body.is_empty()).then(|| Part::new("Before you sign", "", Safe(body))))
+    Ok((!body.is_empty()).then(|| ChangeSection::new("Before you sign", "", Safe(body))))
 }
 
 /// Formats a finding as a sentence. Its text is not capitalised, because it can begin with the name of a member,
 /// contract or claim.
-pub(crate) fn finding_sentence(finding: &Finding) -> String {
+pub(crate) fn finding_sentence(finding: &ProposalFinding) -> String {
     let label = if finding.severity == Severity::Note {
         "Note"
     } else {
@@ -130,19 +130,19 @@ pub(crate) fn finding_sentence(finding: &Finding) -> String {
 }
 
 /// Records that the viewer has been shown the proposal's full text in these sections.
-pub(crate) fn note_shown(details: &ProposalDetails, parts: &[Part], visit: &PageContext) {
+pub(crate) fn mark_shown(details: &ProposalDetails, parts: &[ChangeSection], visit: &PageContext) {
     if !details.proposal.is_open() {
         return;
     }
     let service = visit.service();
-    text::note_shown(details, &visit.site, service);
+    text::mark_shown(details, &visit.site, service);
     for sealed in parts.iter().filter_map(|part| part.sealed.as_ref()) {
-        sealed.note(visit.site.agent(), service);
+        sealed.mark_shown(visit.site.agent(), service);
     }
 }
 
 /// Describes the consequences of the member removals in an open proposal, starting with the affected contracts.
-async fn departures(details: &ProposalDetails, service: &Service, names: &Names) -> Result<Vec<Part>> {
+async fn departures(details: &ProposalDetails, service: &Service, names: &Names) -> Result<Vec<ChangeSection>> {
     let is_about_members = |name: &str| ["remove_member", "set_member_data"].contains(&name);
     if !details.proposal.is_open() || !details.actions.iter().any(|action| is_about_members(&action.name)) {
         return Ok(Vec::new());
@@ -150,7 +150,7 @@ async fn departures(details: &ProposalDetails, service: &Service, names: &Names)
     let members = service.members().await?;
     let removed = details.actions.iter().any(|action| action.name == "remove_member");
     let mut lines = Vec::new();
-    for id in workflows::leaving(&details.actions, members.iter()) {
+    for id in workflows::departing_voters(&details.actions, members.iter()) {
         let contracts = service.contracts_of_member(id).await?;
         lines.extend(
             workflows::Departure {
@@ -172,12 +172,12 @@ async fn departures(details: &ProposalDetails, service: &Service, names: &Names)
             );
         }
     }
-    let part = Part::new("Consequences", "", Safe(format!("<ul>{items}</ul>")));
+    let part = ChangeSection::new("Consequences", "", Safe(format!("<ul>{items}</ul>")));
     Ok(if items.is_empty() { Vec::new() } else { vec![part] })
 }
 
 /// For a contract that would replace another, describes whether each budget carries over or is reset.
-async fn renewed_budgets(details: &ProposalDetails, service: &Service) -> Result<Option<Part>> {
+async fn renewed_budgets(details: &ProposalDetails, service: &Service) -> Result<Option<ChangeSection>> {
     if !details.proposal.is_open() {
         return Ok(None);
     }
@@ -191,23 +191,23 @@ async fn renewed_budgets(details: &ProposalDetails, service: &Service) -> Result
             items += &format!("<li>{}</li>", phrase(&budget).0);
         }
     }
-    let part = Part::new("Budgets", "", Safe(format!("<ul>{items}</ul>")));
+    let part = ChangeSection::new("Budgets", "", Safe(format!("<ul>{items}</ul>")));
     Ok(Some(part).filter(|_| !items.is_empty()))
 }
 
 /// Checks the deployments that an open proposal would create.
-async fn deployments(details: &ProposalDetails, service: &Service) -> Result<Vec<Part>> {
+async fn deployments(details: &ProposalDetails, service: &Service) -> Result<Vec<ChangeSection>> {
     if !details.proposal.is_open() {
         return Ok(Vec::new());
     }
-    let plans = match deployment::plans_of(service, &details.proposal.id, &details.actions).await {
+    let plans = match deployment::plans_for_proposal(service, &details.proposal.id, &details.actions).await {
         // The service refuses the request if the contract is not accepted yet.
         Err(ClientError::Refused { .. }) => Vec::new(),
         plans => plans?,
     };
     let part = |plan: deployment::Plan| {
         let found = plan.check(None);
-        Ok(Part::new(
+        Ok(ChangeSection::new(
             "Deployment",
             findings::verdict(&found),
             findings::html(&found)?,
@@ -217,11 +217,11 @@ async fn deployments(details: &ProposalDetails, service: &Service) -> Result<Vec
 }
 
 /// Returns whether a change is short enough to be voted on directly in the inbox.
-pub(crate) fn is_short(parts: &[Part]) -> bool {
+pub(crate) fn is_short(parts: &[ChangeSection]) -> bool {
     parts.iter().map(|part| visible_chars(&part.body.0)).sum::<usize>() <= MAX_SHORT_CHARS
 }
 
-impl Part {
+impl ChangeSection {
     /// Returns whether this section is short enough to show alongside others, such as a contract's terms above a link
     /// to its text.
     pub(crate) fn is_brief(&self) -> bool {
@@ -237,18 +237,18 @@ fn visible_chars(html: &str) -> usize {
 }
 
 /// Returns the URL of a proposal's page.
-pub(crate) fn address(proposal: &str) -> String {
+pub(crate) fn proposal_url(proposal: &str) -> String {
     format!("/ui/proposals/{}", segment(proposal))
 }
 
 #[derive(Template)]
 #[template(path = "terms.html")]
-struct Terms {
+struct TermsView {
     facts: Vec<Fact>,
 }
 
 /// Pairs each new item with the matching old item, then appends the old items that were removed.
-fn paired<T>(mut old: Vec<T>, new: Vec<T>, is_same: impl Fn(&T, &T) -> bool) -> Vec<(Option<T>, Option<T>)> {
+fn pair_up<T>(mut old: Vec<T>, new: Vec<T>, is_same: impl Fn(&T, &T) -> bool) -> Vec<(Option<T>, Option<T>)> {
     let mut pairs = Vec::new();
     for now in new {
         let earlier = old
@@ -262,18 +262,23 @@ fn paired<T>(mut old: Vec<T>, new: Vec<T>, is_same: impl Fn(&T, &T) -> bool) -> 
 }
 
 /// Wraps the old HTML in `<del>` and the new HTML in `<ins>`.
-fn marked(before: Option<&str>, after: Option<&str>) -> String {
+fn mark_change(before: Option<&str>, after: Option<&str>) -> String {
     let before = before.map(|before| format!("<del>{before}</del>"));
     let after = after.map(|after| format!("<ins>{after}</ins>"));
     before.into_iter().chain(after).collect::<Vec<_>>().join(" ")
 }
 
 /// Returns a section that shows a contract's terms with any changes highlighted.
-pub(crate) fn part(title: &str, before: Option<&Value>, after: Option<&Value>, names: &Names) -> Result<Part> {
+pub(crate) fn terms_section(
+    title: &str,
+    before: Option<&Value>,
+    after: Option<&Value>,
+    names: &Names,
+) -> Result<ChangeSection> {
     let old = before
         .map(|before| facts(Some(before), None, &[], names))
         .unwrap_or_default();
-    let pairs = paired(old, facts(after, None, &[], names), |old, new| old.label == new.label);
+    let pairs = pair_up(old, facts(after, None, &[], names), |old, new| old.label == new.label);
     let mut changes = 0;
     let mut shown = Vec::new();
     for (earlier, now) in pairs {
@@ -285,7 +290,7 @@ pub(crate) fn part(title: &str, before: Option<&Value>, after: Option<&Value>, n
         changes += usize::from(is_marked);
         shown.extend(now.or(earlier).map(|fact| Fact {
             text: if is_marked {
-                Safe(marked(was.as_deref(), is.as_deref()))
+                Safe(mark_change(was.as_deref(), is.as_deref()))
             } else {
                 fact.text
             },
@@ -297,7 +302,11 @@ pub(crate) fn part(title: &str, before: Option<&Value>, after: Option<&Value>, n
         (_, 0) => "No changes.",
         _ => "Changes are highlighted.",
     };
-    Ok(Part::new(title, note, Safe(Terms { facts: shown }.render()?)))
+    Ok(ChangeSection::new(
+        title,
+        note,
+        Safe(TermsView { facts: shown }.render()?),
+    ))
 }
 
 /// Returns a written record's key if it is a string.
@@ -306,7 +315,7 @@ fn key(write: &Write) -> Option<&str> {
 }
 
 /// Returns sections for the contracts whose terms the proposal extends.
-fn extensions(details: &ProposalDetails, texts: &[Text], names: &Names) -> Result<Vec<Part>> {
+fn extensions(details: &ProposalDetails, texts: &[ProposedText], names: &Names) -> Result<Vec<ChangeSection>> {
     let writes = details
         .writes()
         .iter()
@@ -316,7 +325,7 @@ fn extensions(details: &ProposalDetails, texts: &[Text], names: &Names) -> Resul
     extended
         .map(|write| {
             let title = format!("Terms of {}", key(write).unwrap_or_default());
-            part(
+            terms_section(
                 &title,
                 terms(&write.before).as_ref(),
                 terms(&write.after).as_ref(),
@@ -335,14 +344,14 @@ mod tests {
     #[test]
     fn length_counts_only_visible_characters() {
         assert_eq!(visible_chars("<p class=\"x\">ab<b>ü</b></p> d"), 5);
-        let part = |chars: usize| Part::new("", "", Safe(format!("<p>{}</p>", "x".repeat(chars))));
+        let part = |chars: usize| ChangeSection::new("", "", Safe(format!("<p>{}</p>", "x".repeat(chars))));
         assert!(is_short(&[part(600), part(600)]) && !is_short(&[part(600), part(601)]));
     }
 
     #[test]
     fn changed_terms_are_marked() {
         let [old, new] = ["2100-06-30T00:00:00Z", "2100-12-31T00:00:00Z"].map(|end| json!({ "validUntil": end }));
-        let part = |before: Option<&Value>| part("", before, Some(&new), &Names::default()).ok().unwrap();
+        let part = |before: Option<&Value>| terms_section("", before, Some(&new), &Names::default()).ok().unwrap();
         let changed = part(Some(&old));
         assert!(
             changed.body.0.contains("<del>") && changed.body.0.contains("<ins>"),

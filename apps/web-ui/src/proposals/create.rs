@@ -23,12 +23,12 @@ use serde_json::json;
 use workflows::Phrase;
 
 use crate::{
-    Act,
+    FormPermission,
     context::PageContext,
     document_view::TimeLimit,
     error_page::{Refusal, Result},
     form::{Form, check_seen, seen},
-    page::{Frame, Section, lead_to, page_with},
+    page::{PageLayout, Section, page_with, redirect_to},
     proposals::{self, deciders},
     rich_text::RichText,
     routes::Routes,
@@ -36,45 +36,55 @@ use crate::{
     text::first_names,
     user::{ApprovalPage, FormAction, approval_page},
 };
-pub(crate) use deployments::has_answers_room;
-use description::{SignedValue, Words};
-pub(crate) use fields::Fields;
-pub(crate) use meaning::meaning;
+pub(crate) use deployments::has_query_engine_images;
+use description::{ProposalDescription, SignedValue};
+pub(crate) use fields::ProposalFields;
+pub(crate) use meaning::render_description;
 pub(crate) use members::data_fields;
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
-        .upload("/ui/propose", Act::Proposals, MAX_FILES_BYTES, sign)
-        .upload("/ui/propose/shown", Act::Look, MAX_FILES_BYTES, shown)
+        .upload("/ui/propose", FormPermission::Proposals, MAX_FILES_BYTES, sign)
+        .upload(
+            "/ui/propose/shown",
+            FormPermission::Look,
+            MAX_FILES_BYTES,
+            show_for_approver,
+        )
         .page("/ui/propose/{what}", from_query)
-        .upload("/ui/propose/{what}", Act::Prepare, MAX_FILES_BYTES, from_form)
-        .page("/ui/propose/kept/{digest}", kept)
+        .upload(
+            "/ui/propose/{what}",
+            FormPermission::Prepare,
+            MAX_FILES_BYTES,
+            from_form,
+        )
+        .page("/ui/propose/kept/{digest}", show_stored_actions)
 }
 
 /// Maximum total size of a form's uploaded files.
 const MAX_FILES_BYTES: usize = 8 << 20;
 
 /// The reason why a form's fields could not be turned into a proposal.
-enum Problem {
+enum ProposeError {
     /// The input is invalid. The form is shown again with the user's values.
     Input(String),
     /// Any other failure.
     Refused(Refusal),
 }
 
-impl From<ClientError> for Problem {
+impl From<ClientError> for ProposeError {
     fn from(why: ClientError) -> Self {
         Self::Refused(why.into())
     }
 }
 
-impl From<Refusal> for Problem {
+impl From<Refusal> for ProposeError {
     fn from(why: Refusal) -> Self {
         Self::Refused(why)
     }
 }
 
-impl Problem {
+impl ProposeError {
     fn input(why: impl Into<String>) -> Self {
         Self::Input(why.into())
     }
@@ -85,15 +95,15 @@ async fn from_query(
     Path(what): Path<String>,
     Query(texts): Query<Vec<(String, String)>>,
 ) -> Result {
-    ask(&visit, &what, Fields::from(texts)).await
+    preview_proposal(&visit, &what, ProposalFields::from(texts)).await
 }
 
-async fn from_form(visit: PageContext, Path(what): Path<String>, fields: Fields) -> Result {
-    ask(&visit, &what, fields).await
+async fn from_form(visit: PageContext, Path(what): Path<String>, fields: ProposalFields) -> Result {
+    preview_proposal(&visit, &what, fields).await
 }
 
 /// Shows the proposal built from the form's fields, or the form again if they are invalid.
-async fn ask(visit: &PageContext, what: &str, mut fields: Fields) -> Result {
+async fn preview_proposal(visit: &PageContext, what: &str, mut fields: ProposalFields) -> Result {
     require_membership(visit)?;
     let actions = match members::actions(what, &mut fields, visit).await {
         Ok(None) if what == "deployment" => deployments::actions(&fields, visit).await.map(Some),
@@ -103,8 +113,8 @@ async fn ask(visit: &PageContext, what: &str, mut fields: Fields) -> Result {
     match actions {
         Ok(Some(actions)) => show(visit, &actions, "", None).await,
         Ok(None) => Err(crate::error_page::no_such_page().await),
-        Err(Problem::Refused(refusal)) => Err(refusal),
-        Err(Problem::Input(problem)) => Again::response(visit, what, fields, problem).await,
+        Err(ProposeError::Refused(refusal)) => Err(refusal),
+        Err(ProposeError::Input(problem)) => RetryFormPage::response(visit, what, fields, problem).await,
     }
 }
 
@@ -131,17 +141,17 @@ pub(crate) fn require_membership(visit: &PageContext) -> Result<()> {
 /// A proposal form shown again with a validation error.
 #[derive(Template)]
 #[template(path = "propose/again.html")]
-struct Again<'a> {
-    frame: Frame,
+struct RetryFormPage<'a> {
+    frame: PageLayout,
     what: &'a str,
-    fields: Fields,
+    fields: ProposalFields,
     problem: String,
     /// The trusted token issuers.
     issuers: Vec<String>,
 }
 
 /// The proposal forms that can be shown again after a validation error.
-const FORMS: [&str; 7] = [
+const RETRYABLE_FORMS: [&str; 7] = [
     "member",
     "member-data",
     "user",
@@ -151,9 +161,9 @@ const FORMS: [&str; 7] = [
     "deployment",
 ];
 
-impl<'a> Again<'a> {
-    async fn response(visit: &PageContext, what: &'a str, fields: Fields, problem: String) -> Result {
-        if !FORMS.contains(&what) {
+impl<'a> RetryFormPage<'a> {
+    async fn response(visit: &PageContext, what: &'a str, fields: ProposalFields, problem: String) -> Result {
+        if !RETRYABLE_FORMS.contains(&what) {
             return Err(Refusal::invalid("This cannot be proposed.", problem));
         }
         let issuers = match what {
@@ -189,10 +199,10 @@ fn section(what: &str) -> Section {
 /// The confirmation page for a proposal that has not been signed yet.
 #[derive(Template)]
 #[template(path = "propose/ask.html")]
-struct Ask<'a> {
-    frame: Frame,
+struct ConfirmProposalPage<'a> {
+    frame: PageLayout,
     request: Phrase,
-    words: &'a Words,
+    words: &'a ProposalDescription,
     /// The actions as the form submits them back, or their digest if they are long.
     actions: String,
     /// The actions verbatim, if they are short.
@@ -203,7 +213,7 @@ struct Ask<'a> {
     reason: &'a str,
     problem: Option<String>,
     /// Open proposals that request the same thing.
-    similar: Vec<Similar>,
+    similar: Vec<SimilarProposal>,
     /// Whether the proposal has personal values, such as names, that are kept out of the ledger.
     has_private_values: bool,
     /// Whether the viewer is a voting member.
@@ -215,7 +225,7 @@ struct Ask<'a> {
     limit: TimeLimit,
 }
 
-impl Ask<'_> {
+impl ConfirmProposalPage<'_> {
     fn headline(&self) -> RichText {
         RichText::from_text("You are proposing to ")
             .add_phrase(&self.request)
@@ -227,7 +237,7 @@ impl Ask<'_> {
     }
 }
 
-impl ApprovalPage for Ask<'_> {
+impl ApprovalPage for ConfirmProposalPage<'_> {
     fn plain_headline(&self) -> String {
         self.headline().plain().to_owned()
     }
@@ -238,12 +248,12 @@ impl ApprovalPage for Ask<'_> {
 }
 
 async fn show(visit: &PageContext, actions: &[Action], reason: &str, problem: Option<String>) -> Result {
-    let request = workflows::request(&principal(actions), &visit.names);
+    let request = workflows::request(&headline_actions(actions), &visit.names);
     let (others, words, similar, judged) = tokio::join!(
-        others(visit, actions),
-        Words::checked(visit, actions),
-        Similar::to(&request, visit),
-        deployments::judged(actions, visit)
+        describe_other_signers(visit, actions),
+        ProposalDescription::with_checks(visit, actions),
+        SimilarProposal::find(&request, visit),
+        deployments::render_deployment_check(actions, visit)
     );
     let (words, error) = words?;
     let problem = problem.or(error);
@@ -264,10 +274,10 @@ async fn show(visit: &PageContext, actions: &[Action], reason: &str, problem: Op
     // Escape invisible characters here, because the page would otherwise replace them.
     let text = text_diff::visible_in_json(&document.to_string()).into_owned();
     let is_long = text.len() > MAX_ACTIONS_BYTES;
-    let ask = Ask {
+    let ask = ConfirmProposalPage {
         frame: visit.frame(section),
         request,
-        actions: if is_long { visit.site.keep_actions(text) } else { text },
+        actions: if is_long { visit.site.cache_actions(text) } else { text },
         document: Some(document).filter(|_| !is_long),
         judged: judged?,
         seen: seen(&words),
@@ -285,7 +295,7 @@ async fn show(visit: &PageContext, actions: &[Action], reason: &str, problem: Op
 }
 
 /// Returns HTML that explains which members other than the viewer must sign a proposal.
-async fn others(visit: &PageContext, actions: &[Action]) -> client::Result<Safe<String>> {
+async fn describe_other_signers(visit: &PageContext, actions: &[Action]) -> client::Result<Safe<String>> {
     let at_once = || Safe("This takes effect immediately, because no other votes are needed.".to_owned());
     if !visit.has_shipped_rules {
         let why = "This service's custom rules determine whose signatures are required. You can withdraw the proposal \
@@ -296,7 +306,7 @@ async fn others(visit: &PageContext, actions: &[Action]) -> client::Result<Safe<
         return Ok(at_once());
     }
     let me = visit.session.member_id();
-    let mut others = deciders::of(actions, &visit.electorate()).await?;
+    let mut others = deciders::required_approvers(actions, &visit.electorate()).await?;
     others.retain(|id| me != Some(id));
     if others.is_empty() {
         return Ok(at_once());
@@ -325,7 +335,7 @@ pub(crate) fn needs_one_party(actions: &[Action]) -> bool {
 }
 
 /// Returns the actions to mention in the headline, omitting those that only prepare or restrict another action.
-fn principal(actions: &[Action]) -> Vec<Action> {
+fn headline_actions(actions: &[Action]) -> Vec<Action> {
     let issuer: Vec<Action> = actions
         .iter()
         .filter(|action| action.name == "set_jwt_issuer")
@@ -339,14 +349,14 @@ fn principal(actions: &[Action]) -> Vec<Action> {
 const MAX_ACTIONS_BYTES: usize = 20_000;
 
 /// Serves a long proposal's actions verbatim, looked up by digest.
-async fn kept(State(site): State<Site>, Path(digest): Path<String>) -> Result {
-    let text = site.kept_actions(&digest).ok_or_else(forgotten)?;
-    Ok(proposals::word_for_word(
+async fn show_stored_actions(State(site): State<Site>, Path(digest): Path<String>) -> Result {
+    let text = site.cached_actions(&digest).ok_or_else(expired_actions_error)?;
+    Ok(proposals::raw_actions_response(
         &serde_json::from_str::<Vec<Action>>(&text).unwrap_or_default(),
     ))
 }
 
-fn forgotten() -> Refusal {
+fn expired_actions_error() -> Refusal {
     let why = "This page has expired, because your member agent restarted or you have since prepared other proposals. \
          Choose the files again.";
     Refusal::new(StatusCode::GONE, "Nothing was sent.", why)
@@ -364,26 +374,26 @@ struct ProposalForm {
 }
 
 /// Parses a form's `actions` field, which contains either the actions as JSON or their digest.
-pub(crate) fn actions_in(field: &str, site: &Site) -> Result<Vec<Action>> {
+pub(crate) fn parse_actions_field(field: &str, site: &Site) -> Result<Vec<Action>> {
     let broken = |why: serde_json::Error| Refusal::invalid("Not sent.", format!("The form is incomplete: {why}."));
     if crypto::is_sha256(field) {
-        let kept = site.kept_actions(field).ok_or_else(forgotten)?;
+        let kept = site.cached_actions(field).ok_or_else(expired_actions_error)?;
         return serde_json::from_str(&kept).map_err(broken);
     }
     serde_json::from_str(field).map_err(broken)
 }
 
 /// Shows a proposal's confirmation page again, for the second approver in a dual approval.
-async fn shown(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
-    let actions = actions_in(&form.actions, &visit.site)?;
+async fn show_for_approver(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
+    let actions = parse_actions_field(&form.actions, &visit.site)?;
     show(&visit, &actions, &form.reason, None).await
 }
 
 /// Signs the proposal that was shown, and the member's vote for it.
 async fn sign(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
     require_membership(&visit)?;
-    let actions = actions_in(&form.actions, &visit.site)?;
-    let (words, error) = Words::checked(&visit, &actions).await?;
+    let actions = parse_actions_field(&form.actions, &visit.site)?;
+    let (words, error) = ProposalDescription::with_checks(&visit, &actions).await?;
     check_seen("The subject of this proposal", &form.seen, &words)?;
     if error.is_some() {
         return show(&visit, &actions, &form.reason, error).await;
@@ -395,18 +405,24 @@ async fn sign(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
         let problem = format!("The reason is {length} characters long, but the limit is {MAX_REASON_CHARS}.");
         return show(&visit, &actions, &form.reason, Some(problem)).await;
     }
-    let sent = visit.site.sent(&form.form);
+    let sent = visit.site.submitted_proposal(&form.form);
     let mut made = sent.lock().await;
     if let Some(id) = made.as_ref().filter(|_| !form.form.is_empty()) {
-        return Ok(lead_to(&format!("/ui/proposals/{id}")));
+        return Ok(redirect_to(&format!("/ui/proposals/{id}")));
     }
     match submit(&visit, &actions, &reason).await {
         Ok(id) => {
             *made = Some(id.clone());
-            Ok(lead_to(&format!("/ui/proposals/{id}")))
+            Ok(redirect_to(&format!("/ui/proposals/{id}")))
         }
         Err(why) if (400..500).contains(&why.status()) => {
-            show(&visit, &actions, &form.reason, Some(crate::error_page::words(&why))).await
+            show(
+                &visit,
+                &actions,
+                &form.reason,
+                Some(crate::error_page::user_message(&why)),
+            )
+            .await
         }
         Err(why) => Err(why.into()),
     }
@@ -443,15 +459,15 @@ const MAX_COMPARED: usize = 50;
 
 /// An open proposal on the same subject.
 #[derive(Debug)]
-struct Similar {
+struct SimilarProposal {
     id: String,
     /// The proposer's name, or `None` if the caller proposed it.
     by: Option<String>,
 }
 
-impl Similar {
+impl SimilarProposal {
     /// Finds the open proposals whose description matches `request`.
-    async fn to(request: &Phrase, visit: &PageContext) -> client::Result<Vec<Self>> {
+    async fn find(request: &Phrase, visit: &PageContext) -> client::Result<Vec<Self>> {
         let service = visit.service();
         let open: Vec<Proposal> = service
             .proposals()
@@ -466,7 +482,7 @@ impl Similar {
         }
         let mut similar = Vec::new();
         for (proposal, actions) in open.iter().zip(join_all(requests).await) {
-            let actions: Vec<Action> = principal(&actions?);
+            let actions: Vec<Action> = headline_actions(&actions?);
             if workflows::request(&actions, &visit.names) == *request {
                 let is_mine = visit.session.member_id() == Some(&proposal.proposer_id);
                 let by = (!is_mine).then(|| visit.names.of(&proposal.proposer_id).to_owned());

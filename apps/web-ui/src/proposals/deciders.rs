@@ -20,7 +20,7 @@ pub(crate) struct Electorate<'a> {
 }
 
 impl<'a> Electorate<'a> {
-    pub(crate) fn of(service: &'a Service, members: &'a [Member]) -> Self {
+    pub(crate) fn new(service: &'a Service, members: &'a [Member]) -> Self {
         Self {
             service,
             members,
@@ -51,7 +51,7 @@ impl<'a> Electorate<'a> {
 ///
 /// # Errors
 /// Fails if a request to the service fails.
-pub(crate) async fn of(actions: &[Action], electorate: &Electorate<'_>) -> client::Result<Vec<String>> {
+pub(crate) async fn required_approvers(actions: &[Action], electorate: &Electorate<'_>) -> client::Result<Vec<String>> {
     let proposal = Matter::new(actions);
     let mut in_force = BTreeMap::new();
     for contract in proposal.contracts() {

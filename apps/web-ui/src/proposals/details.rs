@@ -21,7 +21,7 @@ pub(crate) struct ProposalDetails {
 }
 
 /// The data fetched in addition to a proposal and its effect.
-struct Rest {
+struct ProposalExtras {
     actions: Vec<Action>,
     log: Vec<LogEntry>,
     personal: Vec<PersonalValue>,
@@ -47,14 +47,18 @@ impl ProposalDetails {
         let (proposal, effect, rest) = tokio::join!(
             service.proposal(id),
             service.effect(id),
-            Self::rest(site, electorate, id)
+            Self::load_extras(site, electorate, id)
         );
         Self::new(proposal?, Some(effect), rest?)
     }
 
     /// Fetches the details of a proposal that the service has already listed, which takes fewer requests than
     /// [`Self::load`].
-    pub(crate) async fn of(site: &Site, electorate: &Electorate<'_>, proposal: Proposal) -> client::Result<Self> {
+    pub(crate) async fn from_listed(
+        site: &Site,
+        electorate: &Electorate<'_>,
+        proposal: Proposal,
+    ) -> client::Result<Self> {
         let (effect, rest) = tokio::join!(
             async {
                 if proposal.is_open() {
@@ -63,12 +67,12 @@ impl ProposalDetails {
                     None
                 }
             },
-            Self::rest(site, electorate, &proposal.id)
+            Self::load_extras(site, electorate, &proposal.id)
         );
         Self::new(proposal, effect, rest?)
     }
 
-    async fn rest(site: &Site, electorate: &Electorate<'_>, id: &str) -> client::Result<Rest> {
+    async fn load_extras(site: &Site, electorate: &Electorate<'_>, id: &str) -> client::Result<ProposalExtras> {
         let service = electorate.service();
         let (actions, log) = tokio::join!(service.proposal_actions(id), service.proposal_log(id));
         let actions = actions?;
@@ -77,10 +81,10 @@ impl ProposalDetails {
             .iter()
             .any(|entry| entry.kind == "decision" || entry.kind == "withdrawal");
         let deciders = async {
-            if is_decided || !site.has_shipped_rules(service).await? {
+            if is_decided || !site.has_default_constitution(service).await? {
                 return Ok(None);
             }
-            deciders::of(&actions, electorate).await.map(Some)
+            deciders::required_approvers(&actions, electorate).await.map(Some)
         };
         // `personal_data` makes no request if the actions contain no digests.
         let (deciders, personal) = tokio::join!(deciders, service.personal_data(id, &actions));
@@ -88,7 +92,7 @@ impl ProposalDetails {
             Err(ClientError::Refused { status: 401 | 403, .. }) => Vec::new(),
             values => values?,
         };
-        Ok(Rest {
+        Ok(ProposalExtras {
             deciders: deciders?,
             actions,
             log,
@@ -96,8 +100,8 @@ impl ProposalDetails {
         })
     }
 
-    fn new(proposal: Proposal, effect: Option<client::Result<Effect>>, rest: Rest) -> client::Result<Self> {
-        let Rest {
+    fn new(proposal: Proposal, effect: Option<client::Result<Effect>>, rest: ProposalExtras) -> client::Result<Self> {
+        let ProposalExtras {
             actions,
             log,
             personal,
@@ -133,12 +137,12 @@ impl ProposalDetails {
     }
 
     /// Returns when the proposal was submitted.
-    pub(crate) fn created(&self) -> Option<i64> {
+    pub(crate) fn created_at(&self) -> Option<i64> {
         self.log.iter().find(|entry| entry.kind == "proposal")?.time
     }
 
     /// Returns when the proposal was decided or withdrawn.
-    pub(crate) fn decided(&self) -> Option<i64> {
+    pub(crate) fn decided_at(&self) -> Option<i64> {
         self.log
             .iter()
             .find(|entry| matches!(entry.kind.as_str(), "decision" | "withdrawal"))?
@@ -182,7 +186,7 @@ impl ProposalDetails {
                     .is_none_or(|deciders| deciders.iter().any(|decider| decider == id)),
             });
         }
-        let missing = self.missing().unwrap_or_default().into_iter();
+        let missing = self.missing_voters().unwrap_or_default().into_iter();
         let missing: Vec<Voter> = missing
             .filter(|id| voters.iter().all(|voter| voter.id != *id))
             .map(|id| Voter {
@@ -198,7 +202,7 @@ impl ProposalDetails {
     }
 
     /// Returns the members whose votes an open proposal still needs, or `None` if the constitution does not say.
-    pub(crate) fn missing(&self) -> Option<Vec<String>> {
+    pub(crate) fn missing_voters(&self) -> Option<Vec<String>> {
         let Some(deciders) = &self.deciders else {
             return self.known_effect()?.waiting_for.clone();
         };
@@ -208,12 +212,12 @@ impl ProposalDetails {
 
     /// Returns whether it is known whose votes an open proposal needs.
     pub(crate) fn has_known_deciders(&self) -> bool {
-        self.missing().is_some()
+        self.missing_voters().is_some()
     }
 
     /// Returns whether a member can still vote and its vote could affect the outcome.
     pub(crate) fn awaits(&self, member: &Member) -> bool {
-        let decides = self.missing().is_none_or(|missing| missing.contains(&member.id));
+        let decides = self.missing_voters().is_none_or(|missing| missing.contains(&member.id));
         self.proposal.is_open() && member.is_active() && self.ballot(&member.id).is_none() && decides
     }
 
@@ -234,7 +238,7 @@ impl ProposalDetails {
     }
 
     /// Returns the content that a ballot covers, for hashing with [`crate::form::seen`].
-    pub(crate) fn signed(&self) -> impl serde::Serialize {
+    pub(crate) fn signed_content(&self) -> impl serde::Serialize {
         (&self.proposal.id, &self.actions, &self.personal)
     }
 
@@ -251,7 +255,7 @@ impl ProposalDetails {
     }
 
     /// Returns an error message unless the service returned every personal value that the proposer signed.
-    pub(crate) fn unknown_person(&self) -> Option<String> {
+    pub(crate) fn personal_data_error(&self) -> Option<String> {
         let unknown = self
             .personal
             .iter()
@@ -358,7 +362,7 @@ pub(crate) mod tests {
             ["a", "b", "c"].map(|id| between_two.awaits(&member(id))),
             [false, true, false]
         );
-        assert_eq!(between_two.missing(), Some(vec!["b".into()]));
+        assert_eq!(between_two.missing_voters(), Some(vec!["b".into()]));
         let mut decided = waits;
         decided.proposal.state = "Withdrawn".into();
         assert!(!decided.awaits(&member("b")));
@@ -382,13 +386,13 @@ pub(crate) mod tests {
             vec![serde_json::from_value(value).unwrap()]
         };
         details.personal = value("verified");
-        assert_eq!(details.unknown_person(), None);
+        assert_eq!(details.personal_data_error(), None);
         for (state, says) in [
             ("missing", "does not have the email of invitation analyst"),
             ("forged", "does not match what the proposer signed"),
         ] {
             details.personal = value(state);
-            assert!(details.unknown_person().unwrap().contains(says));
+            assert!(details.personal_data_error().unwrap().contains(says));
         }
     }
 }

@@ -19,7 +19,7 @@ const INVITED_DAYS: u8 = 7;
 
 /// The viewer of a proposal, and the member details needed to describe it.
 #[derive(Clone, Copy)]
-pub(crate) struct Reader<'a> {
+pub(crate) struct ProposalViewer<'a> {
     /// The viewer's member ID, or `None` for a user.
     pub(crate) me: Option<&'a str>,
     pub(crate) names: &'a Names,
@@ -27,7 +27,7 @@ pub(crate) struct Reader<'a> {
     pub(crate) has_shipped_rules: bool,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> ProposalViewer<'a> {
     pub(crate) fn new(context: &'a PartContext, has_shipped_rules: bool) -> Self {
         Self {
             me: context.session.member_id(),
@@ -38,14 +38,14 @@ impl<'a> Reader<'a> {
     }
 }
 
-impl<'a> From<&'a PageContext> for Reader<'a> {
+impl<'a> From<&'a PageContext> for ProposalViewer<'a> {
     fn from(visit: &'a PageContext) -> Self {
         Self::new(visit, visit.has_shipped_rules)
     }
 }
 
 /// Returns HTML that explains what a proposal still needs, or how it ended.
-pub(crate) fn lead(details: &ProposalDetails, reader: Reader<'_>) -> String {
+pub(crate) fn lead(details: &ProposalDetails, reader: ProposalViewer<'_>) -> String {
     if let Some(failure) = &details.proposal.failure {
         return format!(
             "The proposal was accepted, but it failed and made no changes: {}",
@@ -73,9 +73,9 @@ pub(crate) fn lead(details: &ProposalDetails, reader: Reader<'_>) -> String {
 }
 
 /// Returns HTML that explains what will happen given the current votes.
-fn outlook(effect: &Effect, details: &ProposalDetails, reader: Reader<'_>) -> String {
+fn outlook(effect: &Effect, details: &ProposalDetails, reader: ProposalViewer<'_>) -> String {
     let me = reader.me;
-    let missing = details.missing();
+    let missing = details.missing_voters();
     match (effect.would_be.as_str(), missing.as_deref()) {
         ("Rejected", _) => "With the current votes, the proposal would be rejected.".into(),
         ("Accepted" | "Failed", Some([])) => {
@@ -84,20 +84,25 @@ fn outlook(effect: &Effect, details: &ProposalDetails, reader: Reader<'_>) -> St
         ("Accepted" | "Failed", Some([one])) if me == Some(one) => {
             "Everyone else has signed. The proposal takes effect as soon as you sign.".into()
         }
-        ("Accepted" | "Failed", Some(missing)) if reader.has_shipped_rules && removes_one(details, missing) => {
-            removal(details, missing, reader)
+        ("Accepted" | "Failed", Some(missing))
+            if reader.has_shipped_rules && removes_missing_voter(details, missing) =>
+        {
+            describe_removal(details, missing, reader)
         }
         ("Accepted" | "Failed", Some(missing)) => {
-            format!("The proposal takes effect as soon as {} signed.", have(missing, reader))
+            format!(
+                "The proposal takes effect as soon as {} signed.",
+                names_with_have(missing, reader)
+            )
         }
         ("Accepted" | "Failed", None) => "This service's custom rules determine whose signatures are required.".into(),
-        _ => obstacle(details, reader),
+        _ => describe_obstacle(details, reader),
     }
 }
 
 /// Lists members' names followed by "has" or "have".
-fn have(ids: &[String], reader: Reader<'_>) -> String {
-    let names = list(&proposals::people(ids, reader.names, reader.me));
+fn names_with_have(ids: &[String], reader: ProposalViewer<'_>) -> String {
+    let names = list(&proposals::member_names(ids, reader.names, reader.me));
     match ids {
         [one] if reader.me != Some(one) => format!("{names} has"),
         _ => format!("{names} have"),
@@ -105,7 +110,7 @@ fn have(ids: &[String], reader: Reader<'_>) -> String {
 }
 
 /// Returns whether a proposal removes one of the members whose votes are missing.
-fn removes_one(details: &ProposalDetails, missing: &[String]) -> bool {
+fn removes_missing_voter(details: &ProposalDetails, missing: &[String]) -> bool {
     missing.iter().any(|id| is_removed(details, id))
 }
 
@@ -119,18 +124,21 @@ fn is_removed(details: &ProposalDetails, id: &str) -> bool {
 
 /// Explains what a removal is waiting for. The removed members' own votes are not required, since they may have lost
 /// their keys.
-fn removal(details: &ProposalDetails, missing: &[String], reader: Reader<'_>) -> String {
+fn describe_removal(details: &ProposalDetails, missing: &[String], reader: ProposalViewer<'_>) -> String {
     let (removed, others): (Vec<String>, Vec<String>) = missing.iter().cloned().partition(|id| is_removed(details, id));
     let own = match removed.as_slice() {
         [one] if reader.me == Some(one) => "Your signature".to_owned(),
         removed => format!(
             "A signature from {}",
-            list(&proposals::people(removed, reader.names, reader.me))
+            list(&proposals::member_names(removed, reader.names, reader.me))
         ),
     };
     let when = match others.as_slice() {
         [] => "Everyone else has signed.".to_owned(),
-        others => format!("The proposal stays open until {} signed.", have(others, reader)),
+        others => format!(
+            "The proposal stays open until {} signed.",
+            names_with_have(others, reader)
+        ),
     };
     format!(
         "{when} {own} is not required. Without it, the removal takes effect {REMOVAL_DAYS} days after everyone else \
@@ -139,7 +147,7 @@ fn removal(details: &ProposalDetails, missing: &[String], reader: Reader<'_>) ->
 }
 
 /// Explains why a proposal would not be accepted even if all remaining members approved.
-fn obstacle(details: &ProposalDetails, reader: Reader<'_>) -> String {
+fn describe_obstacle(details: &ProposalDetails, reader: ProposalViewer<'_>) -> String {
     let me = reader.me;
     let against = details.voters().into_iter();
     let (mine, others): (Vec<String>, Vec<String>) = against
@@ -147,7 +155,7 @@ fn obstacle(details: &ProposalDetails, reader: Reader<'_>) -> String {
         .map(|voter| voter.id)
         .partition(|id| me == Some(id));
     if !others.is_empty() {
-        let others = have(&others, reader);
+        let others = names_with_have(&others, reader);
         return format!("{others} rejected this proposal, so it can no longer be accepted. A new proposal is needed.");
     }
     if !mine.is_empty() {
@@ -168,7 +176,7 @@ fn obstacle(details: &ProposalDetails, reader: Reader<'_>) -> String {
     };
     format!(
         "The proposal also waits until {} joined the service{at_most}.",
-        have(&invited, reader)
+        names_with_have(&invited, reader)
     )
 }
 
@@ -192,7 +200,7 @@ mod tests {
         let details = details(&actions, &json!({"waitingFor": ["ada", "birch"]}), &[]);
         let names = Names::default();
         let said = |me: &str| {
-            let reader = Reader {
+            let reader = ProposalViewer {
                 me: Some(me),
                 names: &names,
                 members: &[],

@@ -7,17 +7,17 @@ use http::StatusCode;
 use serde_json::Value;
 
 use super::{
-    change::{self, Part, address},
+    change::{self, ChangeSection, proposal_url},
     details::ProposalDetails,
     outlook::lead,
-    vote_form::{AnswerForm, Draft, GivenAnswer, Vote, problem},
+    vote_form::{Vote, VoteDraft, VoteForm, VoteSubmission, validation_error},
 };
 use crate::{
     context::PageContext,
     document_view,
     error_page::{Refusal, Result},
-    form::{self, Form, Nothing},
-    page::{Frame, Section, lead_to},
+    form::{self, EmptyForm, Form},
+    page::{PageLayout, Section, redirect_to},
     proposals,
     rich_text::RichText,
     user::{ApprovalPage, FormAction, approval_page},
@@ -31,17 +31,17 @@ const WITHDRAWAL_CONSEQUENCE: &str = "This ends the vote for everyone.";
 #[derive(Template)]
 #[template(path = "proposal.html")]
 struct ProposalsShowPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     details: &'a ProposalDetails,
     address: String,
     title: String,
     headline: RichText,
     lead: Safe<String>,
-    parts: Vec<Part>,
+    parts: Vec<ChangeSection>,
     votes: Safe<String>,
     /// The signed actions verbatim, if they are short enough to show inline.
     signed: Option<Safe<String>>,
-    answer: Option<AnswerForm>,
+    answer: Option<VoteForm>,
     can_withdraw: bool,
     /// The contract that the proposal concerns, linked once the viewer has nothing left to sign.
     contract: Option<&'a str>,
@@ -77,36 +77,36 @@ impl ApprovalPage for ProposalsShowPage<'_> {
 
 pub(super) async fn page(visit: PageContext, Path(id): Path<String>) -> Result {
     let details = ProposalDetails::load(&visit.site, &visit.electorate(), &id).await?;
-    render(&visit, &details, &Draft::default()).await
+    render(&visit, &details, &VoteDraft::default()).await
 }
 
 /// Serves the proposal's signed actions as plain text.
-pub(super) async fn signed(visit: PageContext, Path(id): Path<String>) -> Result {
+pub(super) async fn show_signed_actions(visit: PageContext, Path(id): Path<String>) -> Result {
     let actions = visit.service().proposal_actions(&id).await?;
-    Ok(proposals::word_for_word(&actions))
+    Ok(proposals::raw_actions_response(&actions))
 }
 
 /// Renders a proposal's page. `draft` refills the voting form after a failed submission.
-async fn render(visit: &PageContext, details: &ProposalDetails, draft: &Draft) -> Result {
+async fn render(visit: &PageContext, details: &ProposalDetails, draft: &VoteDraft) -> Result {
     let names = &visit.names;
     let me = visit.session.member_id();
     let request = workflows::request(&details.actions, names);
     let parts = change::parts(details, visit).await?;
-    change::note_shown(details, &parts, visit);
+    change::mark_shown(details, &parts, visit);
     let actions: Vec<Value> = details.actions.iter().map(|action| serde_json::json!(action)).collect();
     let signed = document_view::document(&Value::Array(actions));
     let page = ProposalsShowPage {
         frame: visit.frame(Section::Inbox),
-        address: address(&details.proposal.id),
+        address: proposal_url(&details.proposal.id),
         title: request.clone().capitalized().to_string(),
         headline: headline(details, visit),
         lead: Safe(lead(details, visit.into())),
         parts,
-        votes: proposals::part(details, names, me)?,
+        votes: proposals::render_votes(details, names, me)?,
         signed: Some(signed).filter(|signed| signed.0.len() <= MAX_SIGNED_BYTES),
         answer: visit
             .my_record()
-            .and_then(|member| AnswerForm::new(details, visit, member, draft)),
+            .and_then(|member| VoteForm::new(details, visit, member, draft)),
         contract: contract_of(details),
         can_withdraw: details.proposal.is_open() && me == Some(details.proposal.proposer_id.as_str()),
         details,
@@ -121,26 +121,26 @@ async fn render(visit: &PageContext, details: &ProposalDetails, draft: &Draft) -
 }
 
 /// Signs and submits the viewer's vote.
-pub(super) async fn vote(Path(id): Path<String>, visit: PageContext, Form(given): Form<GivenAnswer>) -> Result {
+pub(super) async fn vote(Path(id): Path<String>, visit: PageContext, Form(given): Form<VoteSubmission>) -> Result {
     let is_yes = given.vote == Vote::Yes;
     let details = ProposalDetails::load(&visit.site, &visit.electorate(), &id).await?;
     let has_signed =
         |details: &ProposalDetails| visit.session.member_id().and_then(|me| details.vote_of(me)) == Some(is_yes);
     if has_signed(&details) {
         // The vote is already recorded, so the form was submitted twice.
-        return Ok(lead_to(&address(&id)));
+        return Ok(redirect_to(&proposal_url(&id)));
     }
     if !details.proposal.is_open() {
         return Err(decided_meanwhile(&details));
     }
-    form::check_seen("The proposal", &given.seen, &details.signed())?;
+    form::check_seen("The proposal", &given.seen, &details.signed_content())?;
     let reason: Vec<&str> = given.reason.split_whitespace().collect();
     let reason = reason.join(" ");
-    let again = |error| Draft {
+    let again = |error| VoteDraft {
         reason: given.reason.clone(),
         error: Some(error),
     };
-    if let Some(error) = problem(&details, &given, &reason) {
+    if let Some(error) = validation_error(&details, &given, &reason) {
         return render(&visit, &details, &again(error)).await;
     }
     let ballot = if is_yes { Ballot::Accept } else { Ballot::Reject };
@@ -152,19 +152,23 @@ pub(super) async fn vote(Path(id): Path<String>, visit: PageContext, Form(given)
         // If the form was submitted twice concurrently, one submission fails although the vote was recorded.
         let now = ProposalDetails::load(&visit.site, &visit.electorate(), &id).await;
         if now.is_ok_and(|now| has_signed(&now)) {
-            return Ok(lead_to(&address(&id)));
+            return Ok(redirect_to(&proposal_url(&id)));
         }
-        return render(&visit, &details, &again(crate::error_page::words(&why))).await;
+        return render(&visit, &details, &again(crate::error_page::user_message(&why))).await;
     }
     visit.site.forget_rules();
-    Ok(lead_to(&address(&id)))
+    Ok(redirect_to(&proposal_url(&id)))
 }
 
-pub(super) async fn withdraw(Path(id): Path<String>, visit: PageContext, Form(Nothing {}): Form<Nothing>) -> Result {
+pub(super) async fn withdraw(
+    Path(id): Path<String>,
+    visit: PageContext,
+    Form(EmptyForm {}): Form<EmptyForm>,
+) -> Result {
     let details = ProposalDetails::load(&visit.site, &visit.electorate(), &id).await?;
     let is_mine = visit.session.member_id() == Some(&details.proposal.proposer_id);
     if is_mine && details.proposal.state == "Withdrawn" {
-        return Ok(lead_to(&address(&id)));
+        return Ok(redirect_to(&proposal_url(&id)));
     }
     if !details.proposal.is_open() {
         return Err(decided_meanwhile(&details));
@@ -174,12 +178,12 @@ pub(super) async fn withdraw(Path(id): Path<String>, visit: PageContext, Form(No
         .session
         .signed(|service| async move { service.withdraw(&proposal).await })
         .await?;
-    Ok(lead_to(&address(&id)))
+    Ok(redirect_to(&proposal_url(&id)))
 }
 
 /// Redirects to the proposal's page when the user reloads a form's URL after an error.
-pub(super) async fn back(Path(id): Path<String>) -> Response {
-    lead_to(&address(&id))
+pub(super) async fn redirect_to_proposal(Path(id): Path<String>) -> Response {
+    redirect_to(&proposal_url(&id))
 }
 
 fn decided_meanwhile(details: &ProposalDetails) -> Refusal {
@@ -215,7 +219,7 @@ pub(crate) fn headline(details: &ProposalDetails, visit: &PageContext) -> RichTe
 }
 
 /// Returns the display label for a personal data field.
-fn field(name: &str) -> &str {
+fn field_label(name: &str) -> &str {
     match name {
         "preferred_username" | "upn" => "Username",
         "email" => "Email",
@@ -227,7 +231,7 @@ fn field(name: &str) -> &str {
 }
 
 /// Returns the personal value behind a digest, or explains why it is unknown.
-fn personal(value: &PersonalValue) -> String {
+fn describe_personal_value(value: &PersonalValue) -> String {
     match (value.state, &value.value) {
         (PersonalValueState::Verified, Some(value)) => value.clone(),
         (PersonalValueState::Forged, _) => {
@@ -248,7 +252,7 @@ mod tests {
     fn approval_view_lists_actions_and_omits_their_forms_and_headings() {
         let details = details(&json!([]), &json!({}), &[]);
         let page = ProposalsShowPage {
-            frame: Frame::bare(""),
+            frame: PageLayout::bare(""),
             details: &details,
             address: "/ui/proposals/1".into(),
             title: String::new(),
@@ -257,7 +261,7 @@ mod tests {
             parts: Vec::new(),
             votes: Safe(String::new()),
             signed: None,
-            answer: Some(AnswerForm {
+            answer: Some(VoteForm {
                 seen: "ab12".into(),
                 basis: "cd34".into(),
                 subject: "R&D".into(),
@@ -288,7 +292,7 @@ mod tests {
     fn vote_error_is_shown_first() {
         let details = details(&json!([]), &json!({}), &[]);
         let page = ProposalsShowPage {
-            frame: Frame::bare(""),
+            frame: PageLayout::bare(""),
             details: &details,
             address: String::new(),
             title: "Remove Birch".into(),

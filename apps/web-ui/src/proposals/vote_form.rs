@@ -9,7 +9,7 @@ use crate::{context::PageContext, form};
 
 /// The voting form shown below a proposal.
 #[derive(Debug)]
-pub(crate) struct AnswerForm {
+pub(crate) struct VoteForm {
     /// Digest of the proposal's signed actions.
     pub(crate) seen: String,
     /// Digest of the state against which the proposal's effect was computed.
@@ -25,14 +25,14 @@ pub(crate) struct AnswerForm {
 
 /// The input and error from a failed vote submission, used to refill the form.
 #[derive(Debug, Default)]
-pub(crate) struct Draft {
+pub(crate) struct VoteDraft {
     pub(crate) reason: String,
     pub(crate) error: Option<String>,
 }
 
 /// A submitted voting form.
 #[derive(Debug, Deserialize)]
-pub(super) struct GivenAnswer {
+pub(super) struct VoteSubmission {
     pub(super) vote: Vote,
     #[serde(default)]
     pub(super) reason: String,
@@ -48,13 +48,18 @@ pub(super) enum Vote {
     No,
 }
 
-impl AnswerForm {
+impl VoteForm {
     /// Creates the voting form. Returns `None` if the member has already voted or its vote is not needed.
-    pub(crate) fn new(details: &ProposalDetails, visit: &PageContext, member: &Member, draft: &Draft) -> Option<Self> {
+    pub(crate) fn new(
+        details: &ProposalDetails,
+        visit: &PageContext,
+        member: &Member,
+        draft: &VoteDraft,
+    ) -> Option<Self> {
         if !details.awaits(member) {
             return None;
         }
-        let approve = match details.missing() {
+        let approve = match details.missing_voters() {
             Some(missing) if missing == [member.id.clone()] => {
                 "Everyone else has signed, so the proposal takes effect immediately. You cannot undo your signature."
             }
@@ -72,10 +77,12 @@ impl AnswerForm {
             (true, false) => "This prevents the proposal from being accepted. You cannot undo your signature.",
         };
         Some(Self {
-            seen: form::seen(&details.signed()),
+            seen: form::seen(&details.signed_content()),
             basis: form::seen(&details.basis()),
             subject: subject(details),
-            approve: details.unknown_person().map_or_else(|| Ok(approve.to_owned()), Err),
+            approve: details
+                .personal_data_error()
+                .map_or_else(|| Ok(approve.to_owned()), Err),
             reject,
             reason: (!has_sealed_text(details)).then(|| draft.reason.clone()),
         })
@@ -107,7 +114,7 @@ fn has_sealed_text(details: &ProposalDetails) -> bool {
 }
 
 /// Returns the reason, if any, why a submitted vote cannot be signed.
-pub(super) fn problem(details: &ProposalDetails, given: &GivenAnswer, reason: &str) -> Option<String> {
+pub(super) fn validation_error(details: &ProposalDetails, given: &VoteSubmission, reason: &str) -> Option<String> {
     let length = reason.chars().count();
     if length > MAX_REASON_CHARS {
         return Some(format!(
@@ -125,7 +132,7 @@ pub(super) fn problem(details: &ProposalDetails, given: &GivenAnswer, reason: &s
             "Another decision has changed the effect of this proposal. Review it again before you sign.".into(),
         );
     }
-    details.unknown_person()
+    details.personal_data_error()
 }
 
 #[cfg(test)]
@@ -143,24 +150,24 @@ mod tests {
     #[test]
     fn approval_requires_unchanged_effect() {
         let details = contract(json!("text"));
-        let given = |vote, basis: &str| GivenAnswer {
+        let given = |vote, basis: &str| VoteSubmission {
             vote,
             reason: String::new(),
             seen: String::new(),
             basis: basis.into(),
         };
         let basis = form::seen(&details.basis());
-        assert_eq!(problem(&details, &given(Vote::Yes, &basis), ""), None);
+        assert_eq!(validation_error(&details, &given(Vote::Yes, &basis), ""), None);
         assert!(
-            problem(&details, &given(Vote::Yes, "other"), "")
+            validation_error(&details, &given(Vote::Yes, "other"), "")
                 .unwrap()
                 .contains("Review it again")
         );
         // A rejection is allowed even if the effect has changed.
-        assert_eq!(problem(&details, &given(Vote::No, "other"), ""), None);
+        assert_eq!(validation_error(&details, &given(Vote::No, "other"), ""), None);
         let long = "ü".repeat(MAX_REASON_CHARS + 1);
         assert!(
-            problem(&details, &given(Vote::No, ""), &long)
+            validation_error(&details, &given(Vote::No, ""), &long)
                 .unwrap()
                 .contains("1001 characters")
         );
@@ -169,13 +176,16 @@ mod tests {
     #[test]
     fn vote_on_sealed_text_cannot_give_reason() {
         let details = contract(json!({"sealed": "ab".repeat(32)}));
-        let given = GivenAnswer {
+        let given = VoteSubmission {
             vote: Vote::No,
             reason: String::new(),
             seen: String::new(),
             basis: String::new(),
         };
-        assert!(problem(&details, &given, "since § 3 …").is_some() && problem(&details, &given, "").is_none());
+        assert!(
+            validation_error(&details, &given, "since § 3 …").is_some()
+                && validation_error(&details, &given, "").is_none()
+        );
     }
 
     #[test]

@@ -9,14 +9,14 @@ use serde_json::Value;
 use tabular::Table;
 use workflows::answers::{SumBounds, clamping_warning, margin_of_error};
 
-use super::{analysis::Analysis, catalog::Described, dry_run};
-use crate::{TrialError, error_page::Result, page::render, state::Site};
+use super::{analysis::Analysis, catalog::DescribedTable, dry_run};
+use crate::{AnalysisDryRunError, error_page::Result, page::render, state::Site};
 
 /// The accuracy figures shared by all answers to an analysis. A figure is `None` if it depends on the question's
 /// parameter values.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Figures {
+struct AccuracyFigures {
     people_within: Option<u64>,
     sum_within: Option<u64>,
     sum_bounds: Option<SumBounds>,
@@ -37,16 +37,18 @@ struct AccuracyFacts {
 }
 
 /// Renders an analysis's accuracy as entries in an HTML description list.
-pub(super) async fn html(site: &Site, tables: &[Described], analysis: &Analysis) -> Result<Safe<String>> {
+pub(super) async fn html(site: &Site, tables: &[DescribedTable], analysis: &Analysis) -> Result<Safe<String>> {
     let response = dry_run::accuracy(site, tables, analysis).await;
     Ok(Safe(render(&AccuracyFacts::new(tables, analysis, response.as_ref()))?))
 }
 
 impl AccuracyFacts {
-    fn new(tables: &[Described], analysis: &Analysis, response: Result<&Value, &TrialError>) -> Self {
+    fn new(tables: &[DescribedTable], analysis: &Analysis, response: Result<&Value, &AnalysisDryRunError>) -> Self {
         let has = |member: &str| response.is_ok_and(|response| response.get(member).is_some());
         let is_summed = has("sumWithin") || analysis.source().has_sum();
-        let figures = response.ok().and_then(|response| Figures::deserialize(response).ok());
+        let figures = response
+            .ok()
+            .and_then(|response| AccuracyFigures::deserialize(response).ok());
         let figures = figures.unwrap_or_default();
         let margin = match figures.people_within {
             Some(people) if is_summed && figures.sum_within.is_none() => {
@@ -87,9 +89,14 @@ mod tests {
 
     use super::*;
 
-    fn rendered(text: &str, response: Result<&Value, &TrialError>) -> String {
+    fn rendered(text: &str, response: Result<&Value, &AnalysisDryRunError>) -> String {
         let data = json!({"analysis": {"language": "people_1", "text": text, "amounts": {"privacy": 500}}});
-        render(&AccuracyFacts::new(&[], &Analysis::of(&data).unwrap(), response)).unwrap()
+        render(&AccuracyFacts::new(
+            &[],
+            &Analysis::from_document(&data).unwrap(),
+            response,
+        ))
+        .unwrap()
     }
 
     #[test]
@@ -109,11 +116,11 @@ mod tests {
     fn margin_is_shown_only_if_clean_room_provides_it() {
         for (response, why) in [
             (
-                Err(TrialError::Unavailable("Install Python.".into())),
+                Err(AnalysisDryRunError::Unavailable("Install Python.".into())),
                 "could not be calculated in advance. Install Python.",
             ),
             (
-                Err(TrialError::TimedOut(std::time::Duration::from_secs(10))),
+                Err(AnalysisDryRunError::TimedOut(std::time::Duration::from_secs(10))),
                 "in advance. The calculation timed out after 10 seconds.",
             ),
             (Ok(json!({"peopleWithin": null})), "may depend on the parameter values"),

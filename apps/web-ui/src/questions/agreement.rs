@@ -5,18 +5,18 @@ use axum::extract::{Path, Query};
 use client::{Approver, ContractState, Service, UserDocument};
 use workflows::TextKind;
 
-use super::ask_address;
+use super::ask_url;
 use crate::{
     context::PartContext,
     drafts::TextPages as _,
     error_page::Result,
-    polling::{self, Known},
+    polling::{self, PollQuery},
     text::first_names,
 };
 
 #[derive(Template)]
 #[template(path = "questions/agreement.html")]
-struct Agreement {
+struct ApprovalStatus {
     state: ContractState,
     /// Names of the other approvers that have not voted, as HTML.
     undecided: Safe<String>,
@@ -26,10 +26,10 @@ struct Agreement {
     ask: String,
 }
 
-impl Agreement {
+impl ApprovalStatus {
     async fn read(context: &PartContext, id: &str) -> Result<Self> {
         let document = context.service().user_document(id).await?;
-        let undecided = undecided(context.service(), &document).await?;
+        let undecided = pending_approvers(context.service(), &document).await?;
         let is_other = |approver: &&Approver| context.session.member_id() != Some(&approver.id);
         let names = undecided.iter().filter(is_other);
         let names: Vec<String> = names.map(|pending| context.names.of(&pending.id).to_owned()).collect();
@@ -37,13 +37,13 @@ impl Agreement {
             state: document.state,
             undecided: first_names(&names, "/ui/members"),
             document: TextKind::UserDocument.address(id),
-            ask: ask_address(&document.contract_id, id),
+            ask: ask_url(&document.contract_id, id),
         })
     }
 }
 
 /// Returns the approvers that have not yet voted on a proposed document.
-async fn undecided(service: &Service, document: &UserDocument) -> client::Result<Vec<Approver>> {
+async fn pending_approvers(service: &Service, document: &UserDocument) -> client::Result<Vec<Approver>> {
     if document.state != ContractState::Proposed {
         return Ok(Vec::new());
     }
@@ -54,8 +54,8 @@ async fn undecided(service: &Service, document: &UserDocument) -> client::Result
     Ok(approvers)
 }
 
-fn live_address(contract: &str, document: &str) -> String {
-    format!("{}/agreement", ask_address(contract, document))
+fn poll_url(contract: &str, document: &str) -> String {
+    format!("{}/agreement", ask_url(contract, document))
 }
 
 /// Renders an analysis's approval status as a live fragment.
@@ -64,20 +64,20 @@ fn live_address(contract: &str, document: &str) -> String {
 /// Fails if a request to the service fails.
 pub(super) async fn html(context: &PartContext, contract: &str, document: &str) -> Result<Safe<String>> {
     polling::part(
-        &live_address(contract, document),
-        &Agreement::read(context, document).await?,
+        &poll_url(contract, document),
+        &ApprovalStatus::read(context, document).await?,
     )
 }
 
 /// Responds to a poll with the approval status if it has changed.
-pub(super) async fn follow(
+pub(super) async fn poll(
     context: PartContext,
     Path((contract, document)): Path<(String, String)>,
-    Query(known): Query<Known>,
+    Query(known): Query<PollQuery>,
 ) -> Result {
-    polling::answer(
-        &live_address(&contract, &document),
+    polling::respond_to_poll(
+        &poll_url(&contract, &document),
         &known,
-        &Agreement::read(&context, &document).await?,
+        &ApprovalStatus::read(&context, &document).await?,
     )
 }

@@ -68,7 +68,7 @@ pub(super) enum ValueRange {
 
 impl Analysis {
     /// Parses a document's data. Returns `None` if it is not a plain-language analysis or exceeds the size limits.
-    pub(super) fn of(data: &Value) -> Option<Self> {
+    pub(super) fn from_document(data: &Value) -> Option<Self> {
         let members = data.as_object().filter(|members| members.len() == 1)?;
         let analysis = Self::deserialize(members.get("analysis")?).ok()?;
         (analysis.language == LANGUAGE && analysis.source().check_size().is_ok()).then_some(analysis)
@@ -89,11 +89,11 @@ impl Analysis {
 
     /// Returns a default value for each parameter: the bounds that give the widest allowed range, or the first choice
     /// for a string.
-    pub(super) fn usual_values(&self) -> Map<String, Value> {
+    pub(super) fn default_values(&self) -> Map<String, Value> {
         let words = self.text.split_whitespace();
         let pairs = words.clone().zip(words.skip(1)).filter(|(before, _)| *before == "to");
         let ends: BTreeSet<&str> = pairs.filter_map(|(_, word)| word.strip_prefix('$')).collect();
-        let usual = |(name, range): (&str, ValueRange)| (name.to_owned(), range.usual(ends.contains(name)));
+        let usual = |(name, range): (&str, ValueRange)| (name.to_owned(), range.default_value(ends.contains(name)));
         self.choices().into_iter().map(usual).collect()
     }
 
@@ -105,7 +105,7 @@ impl Analysis {
 
     /// Like [`Self::sentence`], with the plain text as well.
     pub(super) fn rich_sentence(&self, values: &Map<String, Value>) -> RichText {
-        self.render(&self.text, |name| self.place(name, values))
+        self.render(&self.text, |name| self.render_parameter(name, values))
     }
 
     /// Renders the sentence for a list row, truncating it if it is long.
@@ -129,7 +129,7 @@ impl Analysis {
             if length > MAX_SUMMARY_BYTES {
                 return RichText::from_text("…");
             }
-            let place = self.place(name, values);
+            let place = self.render_parameter(name, values);
             length += place.html().0.len();
             place
         });
@@ -142,25 +142,25 @@ impl Analysis {
         let mut without_field: BTreeMap<&str, ValueRange> = self.choices().into_iter().collect();
         let sentence = self.render(&self.text, |name| match without_field.remove(name) {
             Some(range) => RichText::from_markup(field(name, &range)),
-            None => gap(&name.replace('_', " ")),
+            None => placeholder(&name.replace('_', " ")),
         });
         sentence.html()
     }
 
     /// Returns the sentence as plain text, for use in a title.
-    pub(super) fn words(&self, values: &Map<String, Value>) -> String {
+    pub(super) fn plain_sentence(&self, values: &Map<String, Value>) -> String {
         let lines: Vec<&str> = self.source().lines().collect();
         let text = lines.join(", ");
-        self.pieces(&text)
+        self.split_line(&text)
             .into_iter()
             .fold(String::from("Count "), |words, piece| match piece {
-                Piece::Text(text) => words + text,
-                Piece::Place(name) => words + &values.get(name).map_or_else(|| "…".to_owned(), plain),
+                LineSegment::Text(text) => words + text,
+                LineSegment::Place(name) => words + &values.get(name).map_or_else(|| "…".to_owned(), plain),
             })
     }
 
     /// Renders a parameter's value. Without a value, renders its choices if they are short, or else its name.
-    fn place(&self, name: &str, values: &Map<String, Value>) -> RichText {
+    fn render_parameter(&self, name: &str, values: &Map<String, Value>) -> RichText {
         if let Some(value) = values.get(name) {
             return RichText::from_text(&plain(value)).enclose("<b>", "</b>");
         }
@@ -173,7 +173,7 @@ impl Analysis {
                 break;
             }
         }
-        gap(&if words.is_empty() {
+        placeholder(&if words.is_empty() {
             name.replace('_', " ")
         } else {
             words
@@ -190,14 +190,14 @@ impl Analysis {
             }
             let end = if lines.peek().is_some() { "," } else { "" };
             sentence = sentence
-                .append(&with_places(self.pieces(line), end, &mut place))
+                .append(&render_line(self.split_line(line), end, &mut place))
                 .add_text(if end.is_empty() { "" } else { " " });
         }
         sentence
     }
 
     /// Splits a line into literal text and parameters. A `$` that is not followed by a parameter name is literal text.
-    fn pieces<'a>(&self, line: &'a str) -> Vec<Piece<'a>> {
+    fn split_line<'a>(&self, line: &'a str) -> Vec<LineSegment<'a>> {
         let mut pieces = Vec::new();
         let mut start = 0;
         for (index, _) in line.match_indices('$') {
@@ -205,39 +205,39 @@ impl Analysis {
             let name = rest.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next();
             if let Some(name) = name.filter(|name| self.parameters.contains_key(*name)) {
                 pieces.extend([
-                    Piece::Text(line.get(start..index).unwrap_or_default()),
-                    Piece::Place(name),
+                    LineSegment::Text(line.get(start..index).unwrap_or_default()),
+                    LineSegment::Place(name),
                 ]);
                 start = index + 1 + name.len();
             }
         }
-        pieces.push(Piece::Text(line.get(start..).unwrap_or_default()));
-        pieces.retain(|piece| !matches!(piece, Piece::Text("")));
+        pieces.push(LineSegment::Text(line.get(start..).unwrap_or_default()));
+        pieces.retain(|piece| !matches!(piece, LineSegment::Text("")));
         pieces
     }
 }
 
 /// A segment of an analysis line: literal text or a parameter.
-enum Piece<'a> {
+enum LineSegment<'a> {
     Text(&'a str),
     /// A parameter's name, without the `$`.
     Place(&'a str),
 }
 
-fn gap(words: &str) -> RichText {
+fn placeholder(words: &str) -> RichText {
     RichText::from_text(words).enclose(r#"<span class="gap">"#, "</span>")
 }
 
 /// Renders a line as HTML followed by the punctuation `end`, which is kept from wrapping away from a preceding field.
-fn with_places(pieces: Vec<Piece<'_>>, end: &str, place: &mut impl FnMut(&str) -> RichText) -> RichText {
+fn render_line(pieces: Vec<LineSegment<'_>>, end: &str, place: &mut impl FnMut(&str) -> RichText) -> RichText {
     let mut line = RichText::default();
     let mut pieces = pieces.into_iter().peekable();
     while let Some(piece) = pieces.next() {
         let end = if pieces.peek().is_none() { end } else { "" };
         line = line.append(&match piece {
-            Piece::Text(text) => RichText::from_text(text).add_text(end),
-            Piece::Place(name) if end.is_empty() => place(name),
-            Piece::Place(name) => place(name).add_text(end).enclose(r#"<span class="kept">"#, "</span>"),
+            LineSegment::Text(text) => RichText::from_text(text).add_text(end),
+            LineSegment::Place(name) if end.is_empty() => place(name),
+            LineSegment::Place(name) => place(name).add_text(end).enclose(r#"<span class="kept">"#, "</span>"),
         });
     }
     line
@@ -250,7 +250,7 @@ pub(super) fn plain(value: &Value) -> String {
 
 impl ValueRange {
     /// Returns the first allowed value, or the last if the parameter is the upper bound of a range.
-    fn usual(&self, is_end: bool) -> Value {
+    fn default_value(&self, is_end: bool) -> Value {
         match self {
             Self::Date { least, most } => if is_end { most } else { least }.as_str().into(),
             Self::Integer { least, most } => (*if is_end { most } else { least }).into(),
@@ -259,7 +259,7 @@ impl ValueRange {
     }
 
     /// Returns the bounds of a date or integer range, or empty strings for a set of choices.
-    pub(super) fn ends(&self) -> (String, String) {
+    pub(super) fn bounds(&self) -> (String, String) {
         match self {
             Self::Date { least, most } => (least.clone(), most.clone()),
             Self::Integer { least, most } => (least.to_string(), most.to_string()),
@@ -285,7 +285,7 @@ impl ValueRange {
     }
 
     /// Describes the allowed values.
-    pub(super) fn words(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         match self {
             Self::Date { least, most } => format!("{least} to {most}"),
             Self::Integer { least, most } => format!("{least} to {most}"),
@@ -376,7 +376,7 @@ mod tests {
             "parameters": {"youngest": {"type": "integer", "least": 40, "most": 70},
                            "group": {"type": "text", "choices": ["patients.ward", "<b>"]}},
         }});
-        Analysis::of(&data).unwrap()
+        Analysis::from_document(&data).unwrap()
     }
 
     #[test]
@@ -392,7 +392,7 @@ mod tests {
         assert!(open.contains(r#"<span class="gap">youngest</span> to 99"#), "{open}");
         assert!(open.contains("patients.ward or &#60;b&#62;"), "{open}");
         assert_eq!(
-            analysis.words(values.as_object().unwrap()),
+            analysis.plain_sentence(values.as_object().unwrap()),
             "Count people in patients and claims, with patients.age 60 to 99, by <b>"
         );
     }
@@ -402,7 +402,7 @@ mod tests {
         let mut data = json!({ "analysis": analysis("people in a") });
         for text in ["$group".repeat(257), "x".repeat(262_145)] {
             data["analysis"]["text"] = text.into();
-            assert_eq!(Analysis::of(&data), None);
+            assert_eq!(Analysis::from_document(&data), None);
         }
     }
 

@@ -13,16 +13,17 @@ use super::{
     analysis::Analysis,
     answer::html as html_of,
     budgets::Budgets,
-    catalog::{self, Approved},
-    dry_run::{Tried, try_out},
-    or_nothing, trial_address,
+    catalog::{self, ApprovedAnalysis},
+    default_if_missing,
+    dry_run::{DryRun, dry_run},
+    dry_run_url,
 };
 use crate::{
     context::PageContext,
     drafts::TextPages as _,
     error_page::{Refusal, Result},
     form::Form,
-    page::{Frame, Section, page, render},
+    page::{PageLayout, Section, page, render},
     rich_text::RichText,
     text::{first_names, list},
 };
@@ -30,7 +31,7 @@ use crate::{
 /// An analysis and its implications, as shown to approvers.
 #[derive(Template)]
 #[template(path = "questions/shown.html")]
-struct ShownAnalysis<'a> {
+struct AnalysisView<'a> {
     analysis: &'a Analysis,
     /// Each parameter's name and allowed values.
     places: Vec<(&'a str, String)>,
@@ -58,19 +59,19 @@ pub(super) async fn html(visit: &PageContext, contract: &str, analysis: &Analysi
         let names: Vec<String> = ids.iter().map(|id| visit.names.of(id).to_owned()).collect();
         first_names(&names, "/ui/members")
     };
-    let shown = ShownAnalysis {
+    let shown = AnalysisView {
         places: analysis
             .choices()
             .into_iter()
-            .map(|(name, range)| (name, range.words()))
+            .map(|(name, range)| (name, range.describe()))
             .collect(),
         accuracy: accuracy::html(&visit.site, &tables, analysis).await?,
-        charge: budgets.charge(analysis),
+        charge: budgets.describe_charge(analysis),
         answers_left: budgets.answers_left(analysis),
         askers: analysis.askers.as_deref().map(names),
         reviewers: names(&reviewers(visit, contract).await?),
         json: json!({ "analysis": analysis }).to_string(),
-        trial: trial_address(contract),
+        trial: dry_run_url(contract),
         form_token: visit.site.form_token(),
         analysis,
     };
@@ -99,16 +100,16 @@ pub(super) async fn budgets(visit: &PageContext, contract: &str) -> Result<Budge
     let tables = tables?;
     let privacy_budgets: Vec<&str> = tables.iter().map(|described| described.table.budget.as_str()).collect();
     Ok(Budgets::new(
-        or_nothing(budgets)?,
+        default_if_missing(budgets)?,
         &privacy_budgets,
-        &or_nothing(questions)?,
+        &default_if_missing(questions)?,
         &approved?,
         &visit.names,
     ))
 }
 
 /// The sections that a document's page shows for a plain-language analysis.
-pub(crate) struct DocumentPart {
+pub(crate) struct AnalysisSections {
     pub(crate) sentence: RichText,
     /// The analysis's implications, such as its accuracy and budget charge.
     pub(crate) shown: Safe<String>,
@@ -121,13 +122,13 @@ pub(crate) struct DocumentPart {
 ///
 /// # Errors
 /// Fails if a request to the service fails.
-pub(crate) async fn document(visit: &PageContext, now: &CurrentText) -> Result<Option<DocumentPart>> {
+pub(crate) async fn document(visit: &PageContext, now: &CurrentText) -> Result<Option<AnalysisSections>> {
     // Only user documents can be run as analyses, and the service checks parameters for no other kind.
-    let analysis = Analysis::of(&now.data).filter(|_| now.kind == TextKind::UserDocument);
+    let analysis = Analysis::from_document(&now.data).filter(|_| now.kind == TextKind::UserDocument);
     let Some((analysis, contract)) = analysis.zip(now.contract.as_deref()) else {
         return Ok(None);
     };
-    Ok(Some(DocumentPart {
+    Ok(Some(AnalysisSections {
         sentence: analysis.rich_sentence(&serde_json::Map::new()),
         shown: html(visit, contract, &analysis).await?,
         agreement: agreement::html(visit, contract, &now.id).await?,
@@ -143,20 +144,20 @@ pub(crate) fn size_problem(now: &CurrentText) -> Option<String> {
 
 /// The form that requests a dry run of an analysis.
 #[derive(Debug, Deserialize)]
-pub(super) struct TrialFields {
+pub(super) struct DryRunForm {
     /// The analysis document's data, as JSON.
     analysis: String,
 }
 
 #[derive(Template)]
 #[template(path = "questions/tried.html")]
-struct TriedPage<'a> {
-    frame: Frame,
+struct DryRunPage<'a> {
+    frame: PageLayout,
     contract: &'a str,
     /// URL of the contract page.
     back: String,
     sentence: Safe<String>,
-    tried: Tried,
+    tried: DryRun,
     /// The parameter values used for the dry run, such as `width = 0`. Empty if there are no parameters.
     values: String,
     answer: Option<Safe<String>>,
@@ -166,18 +167,18 @@ struct TriedPage<'a> {
 pub(super) async fn try_analysis(
     visit: PageContext,
     Path(contract): Path<String>,
-    Form(fields): Form<TrialFields>,
+    Form(fields): Form<DryRunForm>,
 ) -> Result {
     let analysis = parse(&fields.analysis)?;
     let tables = catalog::tables(visit.service(), &contract).await?;
-    let values = analysis.usual_values();
-    let tried = try_out(&visit.site, &tables, &analysis, &values).await;
+    let values = analysis.default_values();
+    let tried = dry_run(&visit.site, &tables, &analysis, &values).await;
     let answer = match &tried {
-        Tried::Answer(answer) => Some(html_of(answer)?),
+        DryRun::Answer(answer) => Some(html_of(answer)?),
         _ => None,
     };
     let assignments = values.iter().map(|(name, value)| format!("{name} = {value}"));
-    Ok(page(&TriedPage {
+    Ok(page(&DryRunPage {
         frame: visit.frame(Section::Contracts),
         contract: &contract,
         back: TextKind::Contract.address(&contract),
@@ -191,7 +192,7 @@ pub(super) async fn try_analysis(
 /// Parses an analysis from a hidden form field.
 pub(super) fn parse(field: &str) -> Result<Analysis> {
     let data = serde_json::from_str::<Value>(field).ok();
-    let analysis = data.as_ref().and_then(Analysis::of);
+    let analysis = data.as_ref().and_then(Analysis::from_document);
     analysis.ok_or_else(|| {
         Refusal::invalid(
             "No changes were made.",
@@ -204,7 +205,7 @@ pub(super) fn parse(field: &str) -> Result<Analysis> {
 ///
 /// # Errors
 /// Returns a 404 refusal if the document is not an approved analysis of this contract.
-pub(super) async fn approved(visit: &PageContext, contract: &str, document: &str) -> Result<Approved> {
+pub(super) async fn find_approved(visit: &PageContext, contract: &str, document: &str) -> Result<ApprovedAnalysis> {
     let all = catalog::analyses(visit.service(), contract).await?;
     all.into_iter().find(|entry| entry.document == document).ok_or_else(|| {
         let why = "The analysis has not been approved yet, or it belongs to a different contract.";

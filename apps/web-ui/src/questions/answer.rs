@@ -7,7 +7,7 @@ use super::analysis::number;
 use crate::{error_page::Result, page::render, text::csv_field};
 
 /// Width of the bar chart in its own coordinate units.
-const WIDTH: i64 = 1000;
+const CHART_WIDTH: i64 = 1000;
 
 #[derive(Template)]
 #[template(path = "questions/answer.html")]
@@ -116,8 +116,8 @@ impl<'a> AnswerTable<'a> {
         let largest = counts.groups.iter().filter_map(|group| group.people).max();
         let longest = largest.unwrap_or_default().saturating_add(within).max(1);
         let at = |people: i64| {
-            let place = i128::from(people.clamp(0, longest)) * i128::from(WIDTH) / i128::from(longest);
-            i64::try_from(place).unwrap_or(WIDTH)
+            let place = i128::from(people.clamp(0, longest)) * i128::from(CHART_WIDTH) / i128::from(longest);
+            i64::try_from(place).unwrap_or(CHART_WIDTH)
         };
         let rows = counts.groups.iter().map(|group| AnswerRow {
             names: &group.group,
@@ -131,7 +131,7 @@ impl<'a> AnswerTable<'a> {
         });
         let rows: Vec<AnswerRow<'_>> = rows.collect();
         Self {
-            by: counts.by.iter().map(|name| breaking(name)).collect(),
+            by: counts.by.iter().map(|name| with_word_breaks(name)).collect(),
             people_within: number(within),
             sum_within: counts
                 .sum_within
@@ -146,7 +146,7 @@ impl<'a> AnswerTable<'a> {
 }
 
 /// Renders a column name such as `patients.admitted_on` as HTML with line break opportunities between its words.
-fn breaking(name: &str) -> Safe<String> {
+fn with_word_breaks(name: &str) -> Safe<String> {
     Safe(crate::text::escape(name).replace('.', ".<wbr>").replace('_', "_<wbr>"))
 }
 

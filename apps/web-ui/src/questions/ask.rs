@@ -13,19 +13,19 @@ use workflows::TextKind;
 
 use super::{
     analysis::{Analysis, plain},
-    analysis_view, ask_address,
-    catalog::{self, Approved, Described},
+    analysis_view, ask_url,
+    catalog::{self, ApprovedAnalysis, DescribedTable},
     parameters::Choices,
     progress::latest_first,
-    question_address,
+    question_url,
 };
 use crate::{
     context::PageContext,
     drafts::TextPages as _,
     error_page::Result,
     form::{Form, check_seen, seen},
-    page::{Frame, Section, lead_to, page, page_with},
-    proposals::people,
+    page::{PageLayout, Section, page, page_with, redirect_to},
+    proposals::member_names,
     rich_text::RichText,
     state::Site,
     text::{first_names, list, name},
@@ -33,15 +33,15 @@ use crate::{
 };
 
 /// Maximum number of characters of the analysis name used in a question's ID.
-const MAX_NAME: usize = 40;
+const MAX_NAME_CHARS: usize = 40;
 
 /// Prefix for parameter field names, which prevents collisions with the form's other fields.
-const PLACE: &str = "place.";
+const PARAMETER_PREFIX: &str = "place.";
 
 #[derive(Template)]
 #[template(path = "questions/ask.html")]
 struct AskPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     contract: &'a str,
     /// URL of the contract page.
     back: String,
@@ -90,7 +90,7 @@ pub(super) async fn show(
     Path((contract, document)): Path<(String, String)>,
     Query(given): Query<BTreeMap<String, String>>,
 ) -> Result {
-    let approved = analysis_view::approved(&visit, &contract, &document).await?;
+    let approved = analysis_view::find_approved(&visit, &contract, &document).await?;
     let given: Map<String, Value> = given.into_iter().map(|(name, value)| (name, value.into())).collect();
     let asked = AskPage::new(&visit, &contract, &approved, &given).await?;
     Ok(approval_page(StatusCode::OK, &asked))
@@ -118,11 +118,11 @@ impl ApprovalPage for AskPage<'_> {
 
 /// Returns the URL of a question form's page, with the submitted parameter values in its query string.
 #[must_use]
-pub fn ask_page(form: &str, fields: &[(String, String)]) -> String {
+pub fn prefilled_question_url(form: &str, fields: &[(String, String)]) -> String {
     let page = form.strip_suffix("/ask").unwrap_or(form);
     let places = fields
         .iter()
-        .filter_map(|(name, value)| Some((name.strip_prefix(PLACE)?, value)));
+        .filter_map(|(name, value)| Some((name.strip_prefix(PARAMETER_PREFIX)?, value)));
     let query = serde_urlencoded::to_string(places.collect::<Vec<_>>()).unwrap_or_default();
     if query.is_empty() {
         page.to_owned()
@@ -135,10 +135,10 @@ impl<'a> AskPage<'a> {
     async fn new(
         visit: &PageContext,
         contract: &'a str,
-        approved: &Approved,
+        approved: &ApprovedAnalysis,
         given: &Map<String, Value>,
     ) -> Result<Self> {
-        let Approved {
+        let ApprovedAnalysis {
             document,
             approvers,
             analysis,
@@ -160,36 +160,36 @@ impl<'a> AskPage<'a> {
         let is_asker = |ids: &&Vec<String>| me.is_some_and(|me| ids.iter().any(|id| id == me));
         let askers = analysis.askers.as_ref().filter(|ids| !is_asker(ids));
         let askers = askers.map(|ids| ids.iter().map(|id| visit.names.of(id).to_owned()).collect::<Vec<_>>());
-        let usual = analysis.usual_values();
+        let usual = analysis.default_values();
         let sentence = analysis.sentence_with_fields(|name, range| {
             let chosen = given
                 .get(name)
                 .or_else(|| usual.get(name))
                 .map(plain)
                 .unwrap_or_default();
-            range.field(&format!("{PLACE}{name}"), &name.replace('_', " "), &chosen)
+            range.field(&format!("{PARAMETER_PREFIX}{name}"), &name.replace('_', " "), &chosen)
         });
         Ok(Self {
             frame: visit.frame(Section::Contracts),
             contract,
             back: TextKind::Contract.address(contract),
             document: TextKind::UserDocument.address(document),
-            address: ask_address(contract, document),
+            address: ask_url(contract, document),
             sentence,
             words: analysis.rich_sentence(&Map::new()),
             seen: seen(analysis),
             id: new_id(document)?,
             has_places: !analysis.parameters.is_empty(),
             reviewers: first_names(&reviewers, "/ui/members"),
-            charge: budgets.charge(analysis),
+            charge: budgets.describe_charge(analysis),
             left_after: left.map(|left| left.saturating_sub(1)),
             askers: askers.map(|names| first_names(&names, "/ui/members")),
             fits: left != Some(0),
             before: None,
             again: String::new(),
             problem: None,
-            stopped: stopped(visit, &all?, &consent),
-            taken_back: taken_back(analysis, &tables?),
+            stopped: describe_withdrawn_consent(visit, &all?, &consent),
+            taken_back: withdrawn_tables(analysis, &tables?),
             mine: me
                 .filter(|me| approvers.iter().any(|id| id == me))
                 .map(|me| !has_stopped(me)),
@@ -199,9 +199,9 @@ impl<'a> AskPage<'a> {
 }
 
 /// Explains, as HTML, who has withdrawn consent to the whole contract or else paused the analysis.
-fn stopped(visit: &PageContext, contract: &Consent, analysis: &Consent) -> Option<Safe<String>> {
+fn describe_withdrawn_consent(visit: &PageContext, contract: &Consent, analysis: &Consent) -> Option<Safe<String>> {
     let stoppers = |consent: &Consent| {
-        let people = people(&consent.disabled_by, &visit.names, visit.session.member_id());
+        let people = member_names(&consent.disabled_by, &visit.names, visit.session.member_id());
         (!people.is_empty()).then(|| list(&people))
     };
     let words = match (stoppers(contract), stoppers(analysis)) {
@@ -218,7 +218,7 @@ fn stopped(visit: &PageContext, contract: &Consent, analysis: &Consent) -> Optio
 }
 
 /// Lists, as HTML, the analysis's tables that clean rooms are currently not allowed to use.
-fn taken_back(analysis: &Analysis, tables: &[Described]) -> Safe<String> {
+fn withdrawn_tables(analysis: &Analysis, tables: &[DescribedTable]) -> Safe<String> {
     let is_in_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let words: BTreeSet<&str> = analysis.text.split(|c: char| !is_in_name(c)).collect();
     let missing = tables
@@ -232,7 +232,7 @@ fn taken_back(analysis: &Analysis, tables: &[Described]) -> Safe<String> {
 fn new_id(document: &str) -> client::Result<String> {
     let is_known = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     let name = document.chars().map(|c| if is_known(c) { c } else { '-' });
-    let name: String = name.take(MAX_NAME).collect();
+    let name: String = name.take(MAX_NAME_CHARS).collect();
     let digits = random_bytes::<4>().map_err(client::ClientError::from)?;
     Ok(format!("{name}-{}", hex::encode(digits)))
 }
@@ -243,26 +243,26 @@ pub(super) async fn ask(
     Path((contract, document)): Path<(String, String)>,
     Form(fields): Form<Vec<(String, String)>>,
 ) -> Result {
-    let approved = analysis_view::approved(&visit, &contract, &document).await?;
+    let approved = analysis_view::find_approved(&visit, &contract, &document).await?;
     let analysis = &approved.analysis;
     let fields = Choices(fields);
-    check_seen("The analysis", fields.one("seen"), analysis)?;
-    let id = fields.one("id").to_owned();
+    check_seen("The analysis", fields.value("seen"), analysis)?;
+    let id = fields.value("id").to_owned();
     let given = analysis.parameters.keys().map(|name| {
-        let typed = fields.one(&format!("{PLACE}{name}"));
+        let typed = fields.value(&format!("{PARAMETER_PREFIX}{name}"));
         (name.clone(), Value::from(typed))
     });
     let given: Map<String, Value> = given.collect();
-    let problem = match values(analysis, &fields) {
+    let problem = match parse_parameters(analysis, &fields) {
         Ok(parameters) => {
-            let before = latest_same(visit.service().questions(&contract).await?, &document, &parameters);
+            let before = latest_identical_question(visit.service().questions(&contract).await?, &document, &parameters);
             let is_meant = before
                 .as_ref()
-                .is_none_or(|before| before.id == id || fields.one("again") == before.id);
+                .is_none_or(|before| before.id == id || fields.value("again") == before.id);
             if let Some(before) = before.filter(|_| !is_meant) {
                 let asked = AskPage {
                     before: Some((
-                        question_address(&contract, &before.id),
+                        question_url(&contract, &before.id),
                         visit.names.of(&before.by).to_owned(),
                     )),
                     again: before.id,
@@ -279,10 +279,10 @@ pub(super) async fn ask(
                 .session
                 .signed(|service| async move { service.ask(&of, &asked, &named, &parameters).await });
             match asking.await {
-                Ok(_) => return Ok(lead_to(&question_address(&contract, &id))),
+                Ok(_) => return Ok(redirect_to(&question_url(&contract, &id))),
                 // Show an error page if the outcome is unknown, or if some other action is needed first.
                 Err(why) if why.status() >= 500 || why.code().is_none() => return Err(why.into()),
-                Err(why) => crate::error_page::words(&why),
+                Err(why) => crate::error_page::user_message(&why),
             }
         }
         Err(why) => text_diff::sentence(&why),
@@ -313,7 +313,7 @@ pub(super) async fn consent(
     } else {
         Switch::Disabled
     };
-    let address = ask_address(&contract, &document);
+    let address = ask_url(&contract, &document);
     let read_at = fields.read_at;
     let session = site.session().await?;
     session
@@ -322,11 +322,15 @@ pub(super) async fn consent(
             client::with_precondition(read_at, switching).await
         })
         .await?;
-    Ok(lead_to(&address))
+    Ok(redirect_to(&address))
 }
 
 /// Returns the most recent question with the same analysis and values that is answered or still pending.
-fn latest_same(mut questions: Vec<Question>, document: &str, parameters: &Map<String, Value>) -> Option<Question> {
+fn latest_identical_question(
+    mut questions: Vec<Question>,
+    document: &str,
+    parameters: &Map<String, Value>,
+) -> Option<Question> {
     latest_first(&mut questions);
     let is_same = |question: &Question| question.analysis == document && question.parameters == *parameters;
     let has_answer = |question: &Question| question.is_open() || question.state == QuestionState::Answered;
@@ -339,9 +343,9 @@ fn latest_same(mut questions: Vec<Question>, document: &str, parameters: &Map<St
 ///
 /// # Errors
 /// Returns a user-facing message with the parameter's name and allowed range.
-fn values(analysis: &Analysis, fields: &Choices) -> Result<Map<String, Value>, String> {
+fn parse_parameters(analysis: &Analysis, fields: &Choices) -> Result<Map<String, Value>, String> {
     let choices = analysis.choices().into_iter().map(|(name, range)| {
-        let typed = fields.one(&format!("{PLACE}{name}"));
+        let typed = fields.value(&format!("{PARAMETER_PREFIX}{name}"));
         let value = range
             .parse(typed)
             .map_err(|why| format!("{}: {why}.", name.replace('_', " ")))?;
@@ -360,16 +364,16 @@ mod tests {
     fn parameter_values_are_validated_before_signing() {
         let data = json!({"analysis": {"language": "people_1", "text": "people in a\nwith a.age $age_from to 99", "parameters":
             {"age_from": {"type": "integer", "least": 40, "most": 70}}}});
-        let analysis = Analysis::of(&data).unwrap();
-        let typed = |value: &str| Choices(vec![(format!("{PLACE}age_from"), value.into())]);
+        let analysis = Analysis::from_document(&data).unwrap();
+        let typed = |value: &str| Choices(vec![(format!("{PARAMETER_PREFIX}age_from"), value.into())]);
         assert_eq!(
-            Value::from(values(&analysis, &typed("60")).unwrap()),
+            Value::from(parse_parameters(&analysis, &typed("60")).unwrap()),
             json!({"age_from": 60})
         );
-        let why = values(&analysis, &typed("7")).unwrap_err();
+        let why = parse_parameters(&analysis, &typed("7")).unwrap_err();
         assert_eq!(why, "age from: “7” is not a whole number between 40 and 70.");
         assert!(
-            values(&analysis, &Choices::default())
+            parse_parameters(&analysis, &Choices::default())
                 .unwrap_err()
                 .starts_with("age from: choose ")
         );
@@ -385,10 +389,10 @@ mod tests {
         ];
         let page = "/ui/contracts/c/analyses/a";
         assert_eq!(
-            ask_page(&format!("{page}/ask"), &fields),
+            prefilled_question_url(&format!("{page}/ask"), &fields),
             format!("{page}?age_from=60&town=A+%26+B")
         );
-        assert_eq!(ask_page(&format!("{page}/ask"), &[]), page);
+        assert_eq!(prefilled_question_url(&format!("{page}/ask"), &[]), page);
     }
 
     #[test]
@@ -405,7 +409,8 @@ mod tests {
             question("b", "costs", 60),
             question("c", "wards", 60),
         ];
-        let found = |low: u8| latest_same(questions.clone(), "wards", json!({"low": low}).as_object().unwrap());
+        let found =
+            |low: u8| latest_identical_question(questions.clone(), "wards", json!({"low": low}).as_object().unwrap());
         assert_eq!(found(60).unwrap().id, "c");
         assert!(found(61).is_none());
     }
@@ -413,6 +418,6 @@ mod tests {
     #[test]
     fn question_id_is_valid_for_any_analysis_name() {
         let id = new_id(&format!("über.{}", "x".repeat(60))).unwrap();
-        assert!(id.starts_with("-ber-xxx") && id.len() == MAX_NAME + 9, "{id}");
+        assert!(id.starts_with("-ber-xxx") && id.len() == MAX_NAME_CHARS + 9, "{id}");
     }
 }

@@ -7,11 +7,11 @@ use askama::{Template, filters::Safe};
 use client::{BudgetStatus, Names, Question, QuestionState};
 use strict_input::amount::Amount;
 
-use super::{analysis::Analysis, catalog::Approved};
+use super::{analysis::Analysis, catalog::ApprovedAnalysis};
 use crate::{error_page::Result, page::render};
 
 /// Width of a budget bar in its own coordinate units.
-const WIDTH: u64 = 1000;
+const BAR_WIDTH: u64 = 1000;
 
 /// A contract's budgets and their usage.
 #[derive(Debug, Clone, Default)]
@@ -32,20 +32,20 @@ struct Budget {
 
 #[derive(Template)]
 #[template(path = "questions/budgets.html")]
-struct Rulers {
-    budgets: Vec<Ruler>,
+struct BudgetBars {
+    budgets: Vec<BudgetBar>,
 }
 
-struct Ruler {
+struct BudgetBar {
     name: String,
     is_privacy: bool,
     most: Amount,
     left: Amount,
-    cuts: Vec<Cut>,
+    cuts: Vec<BarSegment>,
 }
 
 /// A segment of a budget bar.
-struct Cut {
+struct BarSegment {
     words: String,
     amount: Amount,
     from: u64,
@@ -58,7 +58,7 @@ impl Budgets {
         budgets: Vec<BudgetStatus>,
         privacy_budgets: &[&str],
         questions: &[Question],
-        approved: &[Approved],
+        approved: &[ApprovedAnalysis],
         names: &Names,
     ) -> Self {
         let all = budgets.into_iter().map(|status| Budget::new(status, privacy_budgets));
@@ -92,7 +92,7 @@ impl Budgets {
     }
 
     /// Describes what one answer charges, such as `ε = 0.5 of the privacy budget of 8 (“people”)`.
-    pub(super) fn charge(&self, analysis: &Analysis) -> String {
+    pub(super) fn describe_charge(&self, analysis: &Analysis) -> String {
         let amounts = analysis.amounts.iter().map(|(name, amount)| {
             let amount = decimal(*amount);
             match self.0.iter().find(|budget| budget.name == *name) {
@@ -111,8 +111,8 @@ impl Budgets {
 
     /// Renders a bar for each budget, segmented by which member spent it.
     pub(super) fn html(&self) -> Result<Safe<String>> {
-        let budgets = self.0.iter().map(Budget::ruler).collect();
-        Ok(Safe(render(&Rulers { budgets })?))
+        let budgets = self.0.iter().map(Budget::bar).collect();
+        Ok(Safe(render(&BudgetBars { budgets })?))
     }
 }
 
@@ -126,22 +126,22 @@ impl Budget {
     fn new(status: BudgetStatus, privacy_budgets: &[&str]) -> Self {
         Self {
             is_privacy: privacy_budgets.contains(&status.name.as_str()),
-            most: Amount::of_record(status.most, status.exact_most.as_deref()),
-            left: Amount::of_record(status.left, status.exact_left.as_deref()),
+            most: Amount::from_record(status.most, status.exact_most.as_deref()),
+            left: Amount::from_record(status.left, status.exact_left.as_deref()),
             name: status.name,
             reserved: Amount::default(),
             spent: BTreeMap::new(),
         }
     }
 
-    fn ruler(&self) -> Ruler {
+    fn bar(&self) -> BudgetBar {
         let by_questions = self.spent.values().fold(Amount::default(), |sum, one| sum.plus(*one));
         let others = self.most.minus(self.left).minus(by_questions);
         let mut parts: Vec<(String, Amount)> = self.spent.clone().into_iter().collect();
         parts.push(("workloads".into(), others));
         parts.push(("pending questions".into(), self.reserved));
         let whole = self.most.thousandths_up().max(1);
-        let place = |amount: Amount| amount.thousandths().min(whole).saturating_mul(WIDTH) / whole;
+        let place = |amount: Amount| amount.thousandths().min(whole).saturating_mul(BAR_WIDTH) / whole;
         let mut end = Amount::default();
         let mut cuts = Vec::new();
         for (words, amount) in parts {
@@ -150,14 +150,14 @@ impl Budget {
             }
             let from = place(end);
             end = end.plus(amount);
-            cuts.push(Cut {
+            cuts.push(BarSegment {
                 words,
                 amount,
                 from,
                 width: place(end).saturating_sub(from),
             });
         }
-        Ruler {
+        BudgetBar {
             name: self.name.clone(),
             is_privacy: self.is_privacy,
             most: self.most,
@@ -192,13 +192,13 @@ mod tests {
             question("3", "birch", false),
         ];
         let data = json!({"analysis": {"language": "people_1", "text": "people in a", "amounts": {"privacy": 500}}});
-        let analysis = Analysis::of(&data).unwrap();
-        let approved = [Approved {
+        let analysis = Analysis::from_document(&data).unwrap();
+        let approved = [ApprovedAnalysis {
             document: "wards".into(),
             approvers: Vec::new(),
             analysis: analysis.clone(),
         }];
-        let names = crate::names::of(&[]);
+        let names = crate::names::display_names(&[]);
         let budgets = Budgets::new(
             serde_json::from_value(status).unwrap(),
             &["privacy"],
@@ -207,7 +207,7 @@ mod tests {
             &names,
         );
         assert_eq!(budgets.answers_left(&analysis), Some(12));
-        let ruler = budgets.0[0].ruler();
+        let ruler = budgets.0[0].bar();
         let cuts: Vec<String> = ruler
             .cuts
             .iter()
@@ -228,12 +228,12 @@ mod tests {
     fn charge_description_includes_unit_and_total() {
         let status =
             json!([{"name": "people", "most": 8000, "left": 10}, {"name": "euros", "most": 100_000, "left": 10}]);
-        let names = crate::names::of(&[]);
+        let names = crate::names::display_names(&[]);
         let budgets = Budgets::new(serde_json::from_value(status).unwrap(), &["people"], &[], &[], &names);
         let amounts = json!({"people": 500, "euros": 5000});
         let data = json!({"analysis": {"language": "people_1", "text": "people in a", "amounts": amounts}});
         assert_eq!(
-            budgets.charge(&Analysis::of(&data).unwrap()),
+            budgets.describe_charge(&Analysis::from_document(&data).unwrap()),
             "5 of the budget of 100 (“euros”) and ε = 0.5 of the privacy budget of 8 (“people”)"
         );
     }

@@ -14,14 +14,14 @@ use supervisor::Mutex;
 use tabular::{Table, is_name};
 
 use super::analysis::Analysis;
-use crate::context::AT_ONCE;
+use crate::context::MAX_CONCURRENT_FETCHES;
 
 /// Maximum number of draft and proposed documents searched for analyses.
 const MAX_OPEN: usize = 20;
 
 /// A table whose description its data owner has accepted.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Described {
+pub(crate) struct DescribedTable {
     /// The table's name, as used in analyses.
     pub(crate) name: String,
     /// ID of the table description document.
@@ -37,7 +37,7 @@ pub(crate) struct Described {
 
 /// An analysis that its approvers have accepted.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Approved {
+pub(super) struct ApprovedAnalysis {
     /// ID of the analysis document.
     pub(super) document: String,
     /// IDs of the approvers that accepted the analysis. Any of them can pause it.
@@ -47,21 +47,21 @@ pub(super) struct Approved {
 
 /// An accepted document and its acceptance time.
 #[derive(Debug)]
-struct Agreed {
+struct AcceptedDocument {
     document: Arc<UserDocument>,
     time: Option<i64>,
 }
 
 /// A cache of a service's accepted documents, which never change.
 #[derive(Debug, Default)]
-struct KnownDocuments {
+struct DocumentCache {
     /// URL of the service from which the documents were fetched.
     url: String,
     documents: HashMap<String, Arc<UserDocument>>,
 }
 
 /// A single global cache is enough, because a process's web UI talks to only one service at a time.
-static KNOWN: LazyLock<Mutex<KnownDocuments>> = LazyLock::new(Mutex::default);
+static DOCUMENT_CACHE: LazyLock<Mutex<DocumentCache>> = LazyLock::new(Mutex::default);
 
 /// Returns whether a contract has any tables.
 ///
@@ -75,7 +75,7 @@ pub(crate) async fn has_tables(service: &Service, contract: &str) -> client::Res
 ///
 /// # Errors
 /// Fails if a request to the service fails.
-pub(crate) async fn tables(service: &Service, contract: &str) -> client::Result<Vec<Described>> {
+pub(crate) async fn tables(service: &Service, contract: &str) -> client::Result<Vec<DescribedTable>> {
     let mut found = all_tables(service, contract).await?;
     let allowed = found
         .iter()
@@ -88,15 +88,15 @@ pub(crate) async fn tables(service: &Service, contract: &str) -> client::Result<
 }
 
 /// Returns a contract's tables, sorted by name, without checking consent. `is_allowed` is always true.
-pub(super) async fn all_tables(service: &Service, contract: &str) -> client::Result<Vec<Described>> {
+pub(super) async fn all_tables(service: &Service, contract: &str) -> client::Result<Vec<DescribedTable>> {
     let prefix = format!("{contract}.");
     let mut found = Vec::new();
-    for agreed in agreed(service, contract).await? {
+    for agreed in accepted_documents(service, contract).await? {
         let UserDocument { id, data, .. } = &*agreed.document;
         let name = id.strip_prefix(&prefix).filter(|name| is_name(name));
-        let table = only_member(data, "table").and_then(|table| Table::deserialize(table).ok());
+        let table = sole_field(data, "table").and_then(|table| Table::deserialize(table).ok());
         if let Some((name, table)) = name.zip(table) {
-            found.push(Described {
+            found.push(DescribedTable {
                 name: name.to_owned(),
                 document: id.clone(),
                 owner: owner(&agreed.document),
@@ -111,13 +111,13 @@ pub(super) async fn all_tables(service: &Service, contract: &str) -> client::Res
 }
 
 /// Returns a contract's approved plain-language analyses, newest first.
-pub(super) async fn analyses(service: &Service, contract: &str) -> client::Result<Vec<Approved>> {
+pub(super) async fn analyses(service: &Service, contract: &str) -> client::Result<Vec<ApprovedAnalysis>> {
     let mut found = Vec::new();
-    let mut all = agreed(service, contract).await?;
+    let mut all = accepted_documents(service, contract).await?;
     all.sort_by(|first, other| (other.time, &other.document.id).cmp(&(first.time, &first.document.id)));
     for agreed in all {
-        if let Some(analysis) = Analysis::of(&agreed.document.data) {
-            found.push(Approved {
+        if let Some(analysis) = Analysis::from_document(&agreed.document.data) {
+            found.push(ApprovedAnalysis {
                 document: agreed.document.id.clone(),
                 approvers: approvers(&agreed.document).cloned().collect(),
                 analysis,
@@ -129,7 +129,7 @@ pub(super) async fn analyses(service: &Service, contract: &str) -> client::Resul
 
 /// An analysis that has not been accepted yet.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Open {
+pub(super) struct PendingAnalysis {
     /// ID of the analysis document.
     pub(super) document: String,
     pub(super) analysis: Analysis,
@@ -138,7 +138,7 @@ pub(super) struct Open {
 }
 
 /// Returns the most recent plain-language analyses that have not been accepted yet.
-pub(super) async fn open_analyses(service: &Service, contract: &str) -> client::Result<Vec<Open>> {
+pub(super) async fn open_analyses(service: &Service, contract: &str) -> client::Result<Vec<PendingAnalysis>> {
     let (written, accepted) = tokio::join!(
         service.changes(ChangeKind::UserDocuments),
         service.changes(ChangeKind::AcceptedUserDocuments)
@@ -158,8 +158,8 @@ pub(super) async fn open_analyses(service: &Service, contract: &str) -> client::
             Err(ClientError::Refused { status: 404, .. }) => continue,
             document => document?,
         };
-        let analysis = Analysis::of(&document.data).filter(|_| document.contract_id == contract);
-        found.extend(analysis.map(|analysis| Open {
+        let analysis = Analysis::from_document(&document.data).filter(|_| document.contract_id == contract);
+        found.extend(analysis.map(|analysis| PendingAnalysis {
             is_proposed: document.state == ContractState::Proposed,
             document: document.id,
             analysis,
@@ -171,42 +171,42 @@ pub(super) async fn open_analyses(service: &Service, contract: &str) -> client::
 /// Returns whether a document is a table description or an analysis, which are shown separately from the contract's
 /// annexes.
 pub(crate) fn is_for_questions(data: &Value) -> bool {
-    only_member(data, "table").is_some() || Analysis::of(data).is_some()
+    sole_field(data, "table").is_some() || Analysis::from_document(data).is_some()
 }
 
 /// Returns a contract's accepted user documents.
-async fn agreed(service: &Service, contract: &str) -> client::Result<Vec<Agreed>> {
+async fn accepted_documents(service: &Service, contract: &str) -> client::Result<Vec<AcceptedDocument>> {
     let accepted = service.changes(ChangeKind::AcceptedUserDocuments).await?;
     let times: BTreeMap<String, Option<i64>> = accepted.into_iter().map(|change| (change.id, change.time)).collect();
     let url = service.connection().url().to_owned();
     let missing: Vec<String> = {
-        let mut known = KNOWN.lock();
+        let mut known = DOCUMENT_CACHE.lock();
         if known.url != url {
-            *known = KnownDocuments {
+            *known = DocumentCache {
                 url: url.clone(),
-                ..KnownDocuments::default()
+                ..DocumentCache::default()
             };
         }
         let is_missing = |id: &&String| !known.documents.contains_key(*id);
         times.keys().filter(is_missing).cloned().collect()
     };
-    for some in missing.chunks(AT_ONCE) {
+    for some in missing.chunks(MAX_CONCURRENT_FETCHES) {
         let read = some.iter().map(|id| service.user_document(id));
         for document in join_all(read.collect::<Vec<_>>()).await {
             let document = document?;
             if document.state != ContractState::Accepted {
                 continue;
             }
-            let mut known = KNOWN.lock();
+            let mut known = DOCUMENT_CACHE.lock();
             if known.url == url {
                 known.documents.insert(document.id.clone(), Arc::new(document));
             }
         }
     }
-    let known = KNOWN.lock();
+    let known = DOCUMENT_CACHE.lock();
     let found = times.iter().filter_map(|(id, time)| {
         let document = known.documents.get(id)?;
-        Some(Agreed {
+        Some(AcceptedDocument {
             document: Arc::clone(document),
             time: *time,
         })
@@ -215,7 +215,7 @@ async fn agreed(service: &Service, contract: &str) -> client::Result<Vec<Agreed>
 }
 
 /// Returns the field `name` if it is the JSON object's only field.
-fn only_member<'a>(data: &'a Value, name: &str) -> Option<&'a Value> {
+fn sole_field<'a>(data: &'a Value, name: &str) -> Option<&'a Value> {
     let members = data.as_object().filter(|members| members.len() == 1)?;
     members.get(name)
 }

@@ -8,25 +8,25 @@ use workflows::answers::AnalysisText;
 
 use super::{
     analysis::{Analysis, LANGUAGE, ValueRange},
-    catalog::Described,
-    parameters::{ASKER, Choices, MAX_CONDITIONS, MAX_GROUPINGS, MAX_STEPS, Source},
+    catalog::DescribedTable,
+    parameters::{ASKER_CHOICE, Choices, ColumnRef, MAX_CONDITIONS, MAX_GROUPINGS, MAX_STEPS},
 };
 
 /// The default epsilon charged per answer.
-pub(super) const USUAL_AMOUNT: &str = "0.500";
+pub(super) const DEFAULT_AMOUNT: &str = "0.500";
 
 /// The default minimum group size.
-pub(super) const USUAL_SMALLEST: u64 = 10;
+pub(super) const DEFAULT_SMALLEST_GROUP: u64 = 10;
 
 /// An analysis text under construction, with its parameters.
 #[derive(Default)]
-struct Draft {
+struct AnalysisBuilder {
     text: String,
     parameters: Map<String, Value>,
 }
 
-impl Draft {
-    fn line(&mut self, line: &str) {
+impl AnalysisBuilder {
+    fn push_line(&mut self, line: &str) {
         if !self.text.is_empty() {
             self.text.push('\n');
         }
@@ -34,7 +34,7 @@ impl Draft {
     }
 
     /// Adds a parameter with a unique name based on `wanted`, and returns its `$name` reference.
-    fn open(&mut self, wanted: &str, range: &ValueRange) -> String {
+    fn add_parameter(&mut self, wanted: &str, range: &ValueRange) -> String {
         let mut name = wanted.to_owned();
         let mut number = 2;
         while self.parameters.contains_key(&name) {
@@ -50,24 +50,24 @@ impl Draft {
 ///
 /// # Errors
 /// Returns a user-facing message about what is missing or invalid.
-pub(super) fn compose(choices: &Choices, tables: &[Described]) -> Result<Analysis, String> {
+pub(super) fn compose(choices: &Choices, tables: &[DescribedTable]) -> Result<Analysis, String> {
     let chosen = chosen_tables(choices, tables);
-    let typed = choices.one("text");
-    let mut draft = Draft::default();
+    let typed = choices.value("text");
+    let mut draft = AnalysisBuilder::default();
     if typed.is_empty() {
         write_sentence(&mut draft, choices, &chosen)?;
     } else {
         typed.clone_into(&mut draft.text);
-        draft.parameters = parameters(choices.one("parameters"))?;
+        draft.parameters = parse_parameter_definitions(choices.value("parameters"))?;
     }
     AnalysisText::new(&draft.text, &draft.parameters).check_size()?;
-    let amount = choices.or("amount", USUAL_AMOUNT);
+    let amount = choices.value_or("amount", DEFAULT_AMOUNT);
     let amount = Amount::parse(&amount).filter(|amount| !amount.is_zero());
     let amount = amount.ok_or("The privacy budget for each answer must be a positive number, such as 0.5.")?;
-    let smallest = choices.or("smallest", USUAL_SMALLEST).parse::<u64>().ok();
+    let smallest = choices.value_or("smallest", DEFAULT_SMALLEST_GROUP).parse::<u64>().ok();
     let smallest = smallest.filter(|smallest| *smallest > 0);
     let smallest = smallest.ok_or("The minimum group size must be a whole number of at least 1.")?;
-    let named = tables.iter().filter(|table| names(&draft, &table.name));
+    let named = tables.iter().filter(|table| mentions_table(&draft, &table.name));
     let amounts: BTreeMap<String, Amount> = named.map(|table| (table.table.budget.clone(), amount)).collect();
     Ok(Analysis {
         language: LANGUAGE.into(),
@@ -81,9 +81,9 @@ pub(super) fn compose(choices: &Choices, tables: &[Described]) -> Result<Analysi
 }
 
 /// Returns the selected tables. All tables are selected until the user has made any choice.
-pub(super) fn chosen_tables<'a>(choices: &Choices, tables: &'a [Described]) -> Vec<&'a Described> {
-    let is_chosen = |table: &&Described| choices.has("table", &table.name);
-    let chosen: Vec<&Described> = tables.iter().filter(is_chosen).collect();
+pub(super) fn chosen_tables<'a>(choices: &Choices, tables: &'a [DescribedTable]) -> Vec<&'a DescribedTable> {
+    let is_chosen = |table: &&DescribedTable| choices.has("table", &table.name);
+    let chosen: Vec<&DescribedTable> = tables.iter().filter(is_chosen).collect();
     if chosen.is_empty() && choices.0.is_empty() {
         // Default to all tables, because questions are usually about people who appear in several parties' data.
         return tables.iter().collect();
@@ -92,11 +92,11 @@ pub(super) fn chosen_tables<'a>(choices: &Choices, tables: &'a [Described]) -> V
 }
 
 /// Parses the JSON parameter definitions for a hand-written analysis.
-fn parameters(typed: &str) -> Result<Map<String, Value>, String> {
+fn parse_parameter_definitions(typed: &str) -> Result<Map<String, Value>, String> {
     if typed.is_empty() {
         return Ok(Map::new());
     }
-    match strict_input::json::from_kept_json(typed.as_bytes()) {
+    match strict_input::json::from_storable_json(typed.as_bytes()) {
         Ok(Value::Object(parameters)) => Ok(parameters),
         Ok(_) => Err(r#"The parameters must be a JSON object, such as {"youngest": {"type": "integer", "least": 40, "most": 70}}."#.into()),
         Err(why) => Err(format!("The parameters are not valid JSON: {why}.")),
@@ -104,7 +104,7 @@ fn parameters(typed: &str) -> Result<Map<String, Value>, String> {
 }
 
 /// Returns whether the analysis text or any parameter's choices mention `table`.
-fn names(draft: &Draft, table: &str) -> bool {
+fn mentions_table(draft: &AnalysisBuilder, table: &str) -> bool {
     let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let has = |text: &str| text.split(|c: char| !is_part(c)).any(|word| word == table);
     let mut places = draft.parameters.values().filter_map(|place| place.get("choices"));
@@ -119,10 +119,10 @@ fn names(draft: &Draft, table: &str) -> bool {
         })
 }
 
-fn write_sentence(draft: &mut Draft, choices: &Choices, chosen: &[&Described]) -> Result<(), String> {
+fn write_sentence(draft: &mut AnalysisBuilder, choices: &Choices, chosen: &[&DescribedTable]) -> Result<(), String> {
     let names: Vec<&str> = chosen.iter().map(|table| table.name.as_str()).collect();
     let steps = steps(choices);
-    let sources = Source::all(chosen);
+    let sources = ColumnRef::all(chosen);
     let of = |name: &str| sources.iter().copied().find(|source| source.full_name() == name);
     match (names.as_slice(), steps.is_empty()) {
         ([], _) => return Err("Select at least one table.".into()),
@@ -133,23 +133,23 @@ fn write_sentence(draft: &mut Draft, choices: &Choices, chosen: &[&Described]) -
         }
         _ => {}
     }
-    let link = if choices.one("join") == "or" { " or " } else { " and " };
-    draft.line(&format!("people in {}", names.join(link)));
+    let link = if choices.value("join") == "or" { " or " } else { " and " };
+    draft.push_line(&format!("people in {}", names.join(link)));
     for number in 1..=MAX_CONDITIONS {
-        if let Some(source) = of(choices.one(&format!("where{number}"))) {
+        if let Some(source) = of(choices.value(&format!("where{number}"))) {
             let values = condition(draft, choices, number, source)?;
-            draft.line(&format!("with {} {values}", source.full_name()));
+            draft.push_line(&format!("with {} {values}", source.full_name()));
         }
     }
     for (table, days) in steps {
-        draft.line(&format!("then {table} within {days} days"));
+        draft.push_line(&format!("then {table} within {days} days"));
     }
     for number in 1..=MAX_GROUPINGS {
         if let Some(grouping) = grouping(draft, choices, number, &sources)? {
-            draft.line(&format!("by {grouping}"));
+            draft.push_line(&format!("by {grouping}"));
         }
     }
-    let Some(source) = of(choices.one("sum")) else {
+    let Some(source) = of(choices.value("sum")) else {
         return Ok(());
     };
     let (from, to) = source.sum_bounds(choices);
@@ -162,25 +162,30 @@ fn write_sentence(draft: &mut Draft, choices: &Choices, chosen: &[&Described]) -
             "Enter a lower and an upper bound for each person's total of {name} across all their rows."
         ));
     }
-    draft.line(&line);
+    draft.push_line(&line);
     Ok(())
 }
 
 /// Returns the selected follow-up steps as `(table, days)` pairs.
 fn steps(choices: &Choices) -> Vec<(&str, String)> {
     let step = |number: usize| {
-        let table = choices.one(&format!("then{number}"));
-        (!table.is_empty()).then(|| (table, choices.or(&format!("days{number}"), 30)))
+        let table = choices.value(&format!("then{number}"));
+        (!table.is_empty()).then(|| (table, choices.value_or(&format!("days{number}"), 30)))
     };
     (1..=MAX_STEPS).filter_map(step).collect()
 }
 
 /// Returns the value part of a condition line. If the condition is left open, the values become a parameter for the
 /// asker to choose within.
-fn condition(draft: &mut Draft, choices: &Choices, number: usize, source: Source<'_>) -> Result<String, String> {
-    let is_open = !choices.one(&format!("open{number}")).is_empty();
+fn condition(
+    draft: &mut AnalysisBuilder,
+    choices: &Choices,
+    number: usize,
+    source: ColumnRef<'_>,
+) -> Result<String, String> {
+    let is_open = !choices.value(&format!("open{number}")).is_empty();
     let name = source.name;
-    let typed = |end: &str, usual: &str| choices.or(&format!("{end}{number}"), usual);
+    let typed = |end: &str, usual: &str| choices.value_or(&format!("{end}{number}"), usual);
     match source.range() {
         ValueRange::Text { choices: all } => {
             let field = format!("value{number}");
@@ -193,45 +198,45 @@ fn condition(draft: &mut Draft, choices: &Choices, number: usize, source: Source
                 some = all;
             }
             if is_open {
-                return Ok(draft.open(name, &ValueRange::Text { choices: some }));
+                return Ok(draft.add_parameter(name, &ValueRange::Text { choices: some }));
             }
             Ok(some
                 .iter()
-                .map(|choice| quoted(choice))
+                .map(|choice| quote_if_needed(choice))
                 .collect::<Vec<_>>()
                 .join(" or "))
         }
         all @ (ValueRange::Integer { .. } | ValueRange::Date { .. }) => {
-            let (least, most) = all.ends();
+            let (least, most) = all.bounds();
             let from = all.parse(&typed("from", &least)).map_err(|why| problem(source, &why))?;
             let to = all.parse(&typed("to", &most)).map_err(|why| problem(source, &why))?;
             let range = all
                 .between(&from, &to)
                 .ok_or_else(|| problem(source, "the start of the range must not be after its end"))?;
             if is_open {
-                let from = draft.open(&format!("{name}_from"), &range);
-                let to = draft.open(&format!("{name}_to"), &range);
+                let from = draft.add_parameter(&format!("{name}_from"), &range);
+                let to = draft.add_parameter(&format!("{name}_to"), &range);
                 return Ok(format!("{from} to {to}"));
             }
-            let (from, to) = range.ends();
+            let (from, to) = range.bounds();
             Ok(format!("{from} to {to}"))
         }
     }
 }
 
-fn problem(source: Source<'_>, why: &str) -> String {
+fn problem(source: ColumnRef<'_>, why: &str) -> String {
     format!("{}: {why}.", source.full_name())
 }
 
 /// Returns the text that follows `by` in a grouping line, or `None` if no grouping is selected.
 fn grouping(
-    draft: &mut Draft,
+    draft: &mut AnalysisBuilder,
     choices: &Choices,
     number: usize,
-    sources: &[Source<'_>],
+    sources: &[ColumnRef<'_>],
 ) -> Result<Option<String>, String> {
-    let chosen = choices.one(&format!("by{number}"));
-    let width = choices.one(&format!("each{number}")).parse::<i64>().ok();
+    let chosen = choices.value(&format!("by{number}"));
+    let width = choices.value(&format!("each{number}")).parse::<i64>().ok();
     let width = width.filter(|width| *width > 0);
     let of = |name: &str, width: Option<i64>| {
         let source = sources.iter().copied().find(|source| source.full_name() == name);
@@ -243,21 +248,21 @@ fn grouping(
     };
     match chosen {
         "" => Ok(None),
-        ASKER => {
+        ASKER_CHOICE => {
             let field = format!("among{number}");
             let among: Vec<String> = choices.all(&field).map(|name| of(name, None)).collect();
             if among.is_empty() {
                 return Err("Select the groupings that the person asking can choose from.".into());
             }
             let name = if number == 1 { "group" } else { "second_group" };
-            Ok(Some(draft.open(name, &ValueRange::Text { choices: among })))
+            Ok(Some(draft.add_parameter(name, &ValueRange::Text { choices: among })))
         }
         name => Ok(Some(of(name, width))),
     }
 }
 
 /// Formats a column value for use in an analysis line, quoting it if it could be mistaken for syntax.
-fn quoted(text: &str) -> String {
+fn quote_if_needed(text: &str) -> String {
     let is_word = |word: &str| !word.is_empty() && word != "or" && !word.starts_with(['$', '"']);
     if text.split(' ').all(is_word) {
         return text.to_owned();
@@ -271,7 +276,7 @@ mod tests {
 
     use super::*;
 
-    fn tables() -> Vec<Described> {
+    fn tables() -> Vec<DescribedTable> {
         let patients = json!({
             "data": "ada/patients", "budget": "privacy", "person": {"column": "email", "kind": "email"}, "rows": "one",
             "columns": {"ward": {"type": "text", "choices": ["heart", "lungs or heart"]},
@@ -283,7 +288,7 @@ mod tests {
             "columns": {"day": {"type": "date", "least": "2025-01-01", "most": "2025-12-31"},
                         "amount": {"type": "integer", "least": 0, "most": 5000}},
         });
-        let described = |name: &str, table: Value| Described {
+        let described = |name: &str, table: Value| DescribedTable {
             name: name.into(),
             document: format!("trial.{name}"),
             owner: "m".into(),

@@ -12,31 +12,31 @@ use supervisor::Mutex;
 use tokio::sync::Semaphore;
 use workflows::answers::Answer;
 
-use super::{analysis::Analysis, catalog::Described};
-use crate::{TrialError, state::Site};
+use super::{analysis::Analysis, catalog::DescribedTable};
+use crate::{AnalysisDryRunError, state::Site};
 
 /// Limits concurrent dry runs. Each uses one CPU for about a second.
-static TRYING: Semaphore = Semaphore::const_new(2);
+static DRY_RUN_PERMITS: Semaphore = Semaphore::const_new(2);
 
 /// Limits concurrent margin of error computations. They are quick and block a page load, so they do not queue behind
 /// dry runs.
-static MEASURING: Semaphore = Semaphore::const_new(2);
+static ACCURACY_PERMITS: Semaphore = Semaphore::const_new(2);
 
 /// Maximum number of cached outcomes. Identical requests always produce the same response.
-const MAX_KNOWN: usize = 64;
+const MAX_CACHED: usize = 64;
 
 /// How long a failure is cached. A busy machine can cause a failure, so the request is retried after this time.
 const FAILURE_LIFETIME: Duration = Duration::from_secs(600);
 
-static KNOWN: LazyLock<Mutex<KnownOutcomes>> = LazyLock::new(Mutex::default);
+static OUTCOME_CACHE: LazyLock<Mutex<OutcomeCache>> = LazyLock::new(Mutex::default);
 
-type Outcome = Result<Value, TrialError>;
+type Outcome = Result<Value, AnalysisDryRunError>;
 
 /// Recent outcomes, each with its request's digest and the time it was cached.
 #[derive(Debug, Default)]
-struct KnownOutcomes(VecDeque<(String, Instant, Outcome)>);
+struct OutcomeCache(VecDeque<(String, Instant, Outcome)>);
 
-impl KnownOutcomes {
+impl OutcomeCache {
     fn get(&self, digest: &str, now: Instant) -> Option<Outcome> {
         let (_, time, outcome) = self.0.iter().rfind(|(known, ..)| known == digest)?;
         (outcome.is_ok() || now.saturating_duration_since(*time) < FAILURE_LIFETIME).then(|| outcome.clone())
@@ -44,10 +44,10 @@ impl KnownOutcomes {
 
     fn insert(&mut self, digest: String, now: Instant, outcome: &Outcome) {
         // Do not cache a missing dependency, because the user can install it at any time.
-        if matches!(outcome, Err(TrialError::Unavailable(_))) {
+        if matches!(outcome, Err(AnalysisDryRunError::Unavailable(_))) {
             return;
         }
-        if self.0.len() >= MAX_KNOWN {
+        if self.0.len() >= MAX_CACHED {
             self.0.pop_front();
         }
         self.0.push_back((digest, now, outcome.clone()));
@@ -63,11 +63,11 @@ enum Command {
 
 /// The outcome of running an analysis on synthetic data.
 #[derive(Debug, Clone)]
-pub(super) enum Tried {
+pub(super) enum DryRun {
     /// The answer computed from synthetic data.
     Answer(Arc<Answer>),
     /// The analysis text contains an error.
-    Refused(Mistake),
+    Refused(AnalysisMistake),
     /// The query engine is missing or failed. The message says what to do.
     Missing(String),
 }
@@ -75,7 +75,7 @@ pub(super) enum Tried {
 /// An error in an analysis's text.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Mistake {
+pub(super) struct AnalysisMistake {
     /// One-based line number.
     pub(super) line: u64,
     pub(super) text: String,
@@ -90,32 +90,32 @@ struct Request<'a> {
 }
 
 /// Runs an analysis on synthetic data.
-pub(super) async fn try_out(
+pub(super) async fn dry_run(
     site: &Site,
-    tables: &[Described],
+    tables: &[DescribedTable],
     analysis: &Analysis,
     parameters: &Map<String, Value>,
-) -> Tried {
-    parse_trial(run(site, Command::Try, tables, analysis, parameters).await)
+) -> DryRun {
+    parse_dry_run(run(site, Command::Try, tables, analysis, parameters).await)
 }
 
-/// Returns the response from [`crate::AnalysisTrial::accuracy`].
+/// Returns the response from [`crate::AnalysisDryRun::accuracy`].
 ///
 /// # Errors
 /// Fails if the query engine could not be run or did not respond.
-pub(super) async fn accuracy(site: &Site, tables: &[Described], analysis: &Analysis) -> Outcome {
-    run(site, Command::Accuracy, tables, analysis, &analysis.usual_values()).await
+pub(super) async fn accuracy(site: &Site, tables: &[DescribedTable], analysis: &Analysis) -> Outcome {
+    run(site, Command::Accuracy, tables, analysis, &analysis.default_values()).await
 }
 
 async fn run(
     site: &Site,
     command: Command,
-    tables: &[Described],
+    tables: &[DescribedTable],
     analysis: &Analysis,
     parameters: &Map<String, Value>,
 ) -> Outcome {
     let unavailable =
-        || TrialError::Unavailable("Previews with synthetic data are not available in this web UI.".into());
+        || AnalysisDryRunError::Unavailable("Previews with synthetic data are not available in this web UI.".into());
     let trial = site.trial().ok_or_else(unavailable)?;
     let described = tables.iter().map(|table| (table.name.clone(), json!(table.table)));
     let request = json!(Request {
@@ -124,16 +124,16 @@ async fn run(
         parameters,
     });
     let digest = hex::encode(crypto::sha256(format!("{command:?} {request}").as_bytes()));
-    if let Some(outcome) = known(&digest) {
+    if let Some(outcome) = cached_outcome(&digest) {
         return outcome;
     }
     let slots = match command {
-        Command::Try => &TRYING,
-        Command::Accuracy => &MEASURING,
+        Command::Try => &DRY_RUN_PERMITS,
+        Command::Accuracy => &ACCURACY_PERMITS,
     };
     // The semaphores are never closed, so acquiring a permit cannot fail.
     let slot = slots.acquire().await;
-    if let Some(outcome) = known(&digest) {
+    if let Some(outcome) = cached_outcome(&digest) {
         return outcome;
     }
     // The task keeps its permit and caches its outcome even if the browser stops waiting.
@@ -142,33 +142,35 @@ async fn run(
             Command::Try => trial.answer(&request),
             Command::Accuracy => trial.accuracy(&request),
         };
-        KNOWN.lock().insert(digest, Instant::now(), &outcome);
+        OUTCOME_CACHE.lock().insert(digest, Instant::now(), &outcome);
         drop(slot);
         outcome
     });
-    running.await.map_err(|why| TrialError::Failed(why.to_string()))?
+    running
+        .await
+        .map_err(|why| AnalysisDryRunError::Failed(why.to_string()))?
 }
 
-fn known(digest: &str) -> Option<Outcome> {
-    KNOWN.lock().get(digest, Instant::now())
+fn cached_outcome(digest: &str) -> Option<Outcome> {
+    OUTCOME_CACHE.lock().get(digest, Instant::now())
 }
 
-fn parse_trial(response: Outcome) -> Tried {
+fn parse_dry_run(response: Outcome) -> DryRun {
     let answer = match response {
         Ok(answer) => answer,
-        Err(why) => return Tried::Missing(why.to_string()),
+        Err(why) => return DryRun::Missing(why.to_string()),
     };
     if let Some(mistake) = answer.get("refused") {
-        return match Mistake::deserialize(mistake) {
-            Ok(mistake) => Tried::Refused(mistake),
-            Err(why) => Tried::Missing(format!(
+        return match AnalysisMistake::deserialize(mistake) {
+            Ok(mistake) => DryRun::Refused(mistake),
+            Err(why) => DryRun::Missing(format!(
                 "The preview returned a response that this version of cgs cannot read: {why}."
             )),
         };
     }
     match Answer::deserialize(&answer) {
-        Ok(answer) => Tried::Answer(Arc::new(answer)),
-        Err(_) => Tried::Missing("The preview returned a response that this version of cgs cannot read.".into()),
+        Ok(answer) => DryRun::Answer(Arc::new(answer)),
+        Err(_) => DryRun::Missing("The preview returned a response that this version of cgs cannot read.".into()),
     }
 }
 
@@ -178,27 +180,30 @@ mod tests {
 
     #[test]
     fn dry_run_yields_answer_or_actionable_error() {
-        let tried = parse_trial;
+        let tried = parse_dry_run;
         let counts = json!({"by": [], "groups": [{"group": [], "people": 12}], "peopleWithin": 6, "smallestShown": 22});
-        assert!(matches!(tried(Ok(counts)), Tried::Answer(_)));
+        assert!(matches!(tried(Ok(counts)), DryRun::Answer(_)));
         let refused = json!({"refused": {"line": 2, "text": "No table is called `x`.", "wayOut": "Write another."}});
-        assert!(matches!(tried(Ok(refused)), Tried::Refused(Mistake { line: 2, .. })));
-        assert!(matches!(tried(Ok(json!({"groups": 7}))), Tried::Missing(_)));
+        assert!(matches!(
+            tried(Ok(refused)),
+            DryRun::Refused(AnalysisMistake { line: 2, .. })
+        ));
+        assert!(matches!(tried(Ok(json!({"groups": 7}))), DryRun::Missing(_)));
         assert!(
-            matches!(tried(Err(TrialError::Unavailable("Install it.".into()))), Tried::Missing(why) if why == "Install it.")
+            matches!(tried(Err(AnalysisDryRunError::Unavailable("Install it.".into()))), DryRun::Missing(why) if why == "Install it.")
         );
     }
 
     #[test]
     fn failures_are_cached_briefly_unless_engine_is_missing() {
         let start = Instant::now();
-        let mut known = KnownOutcomes::default();
-        let timeout = Err(TrialError::TimedOut(Duration::from_secs(10)));
+        let mut known = OutcomeCache::default();
+        let timeout = Err(AnalysisDryRunError::TimedOut(Duration::from_secs(10)));
         known.insert("slow".into(), start, &timeout);
         known.insert(
             "missing".into(),
             start,
-            &Err(TrialError::Unavailable("Install it.".into())),
+            &Err(AnalysisDryRunError::Unavailable("Install it.".into())),
         );
         assert_eq!(
             (known.get("slow", start), known.get("missing", start)),

@@ -8,38 +8,38 @@ use serde_json::Map;
 
 use super::{
     analysis::Analysis,
-    catalog::{self, Approved},
+    catalog::{self, ApprovedAnalysis},
 };
 use crate::rich_text::RichText;
 
 /// Maximum number of documents fetched concurrently. Other members control how many documents are pending and how large
 /// they are.
-const DOCUMENTS_AT_ONCE: usize = 8;
+const MAX_CONCURRENT_DOCUMENTS: usize = 8;
 
 /// A contract's questions and its approved analyses.
-type Asked = (Vec<Question>, Vec<Approved>);
+type ContractQuestions = (Vec<Question>, Vec<ApprovedAnalysis>);
 
 /// Returns an HTML sentence for each inbox item about an analysis or answer. Other items, and items that fail to load,
 /// get `None` so that the inbox still renders.
 pub(crate) async fn sentences(service: &Service, items: &[&InboxItem]) -> Vec<Option<RichText>> {
     let results = items.iter().filter(|item| is_result(item));
     let contracts: BTreeSet<&str> = results.filter_map(|item| item.contract.as_deref()).collect();
-    let mut asked: BTreeMap<&str, Asked> = BTreeMap::new();
+    let mut asked: BTreeMap<&str, ContractQuestions> = BTreeMap::new();
     for contract in contracts {
         asked.insert(contract, read(service, contract).await.unwrap_or_default());
     }
     let mut found = Vec::new();
-    for some in items.chunks(DOCUMENTS_AT_ONCE) {
+    for some in items.chunks(MAX_CONCURRENT_DOCUMENTS) {
         let summaries = some.iter().map(|item| summary(service, item, &asked));
         found.extend(join_all(summaries.collect::<Vec<_>>()).await);
     }
     found
 }
 
-async fn summary(service: &Service, item: &InboxItem, asked: &BTreeMap<&str, Asked>) -> Option<RichText> {
+async fn summary(service: &Service, item: &InboxItem, asked: &BTreeMap<&str, ContractQuestions>) -> Option<RichText> {
     if item.kind == InboxKind::UserDocument {
         let document = service.user_document(&item.id).await.ok()?;
-        return Some(Analysis::of(&document.data)?.rich_summary(&Map::new()));
+        return Some(Analysis::from_document(&document.data)?.rich_summary(&Map::new()));
     }
     let contract = item.contract.as_deref().filter(|_| is_result(item))?;
     let (questions, approved) = asked.get(contract)?;
@@ -52,10 +52,10 @@ fn is_result(item: &InboxItem) -> bool {
     matches!(item.kind, InboxKind::Review | InboxKind::Result)
 }
 
-async fn read(service: &Service, contract: &str) -> client::Result<Asked> {
+async fn read(service: &Service, contract: &str) -> client::Result<ContractQuestions> {
     let questions = service.questions(contract).await?;
     if questions.is_empty() {
-        return Ok(Asked::default());
+        return Ok(ContractQuestions::default());
     }
     Ok((questions, catalog::analyses(service, contract).await?))
 }

@@ -13,12 +13,13 @@ use super::{
     analysis::{Analysis, ValueRange},
     analysis_view,
     budgets::decimal,
-    catalog::{self, Described},
-    compose::{USUAL_AMOUNT, USUAL_SMALLEST, chosen_tables, compose},
-    dry_run::{Tried, try_out},
-    new_address,
+    catalog::{self, DescribedTable},
+    compose::{DEFAULT_AMOUNT, DEFAULT_SMALLEST_GROUP, chosen_tables, compose},
+    dry_run::{DryRun, dry_run},
+    new_analysis_url,
     parameters::{
-        ASKER, Choice, Choices, MAX_CONDITIONS, MAX_GROUPINGS, MAX_STEPS, Source, input, round_width, select,
+        ASKER_CHOICE, Choices, ColumnRef, MAX_CONDITIONS, MAX_GROUPINGS, MAX_STEPS, SelectOption, input, round_width,
+        select,
     },
 };
 use crate::{
@@ -26,7 +27,7 @@ use crate::{
     drafts::{TextPages as _, free_name},
     error_page::{Refusal, Result},
     form::Form,
-    page::{Frame, Section, lead_to, page},
+    page::{PageLayout, Section, page, redirect_to},
     text::first_names,
 };
 
@@ -34,28 +35,28 @@ use crate::{
 const AMOUNTS: [u64; 5] = [100, 250, 500, 1000, 2000];
 
 /// Maximum number of a column's values that are shown as individual checkboxes.
-const MAX_BOXES: usize = 12;
+const MAX_CHECKBOXES: usize = 12;
 
 #[derive(Template)]
 #[template(path = "questions/new.html")]
 struct NewAnalysisPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     contract: &'a str,
     /// URL of the contract page.
     back: String,
     /// URL of this page.
     address: String,
     /// The sentence builder's fields, or `None` if the user is writing the analysis by hand.
-    gaps: Option<Gaps>,
+    gaps: Option<SentenceFields>,
     typed: &'a str,
     typed_parameters: &'a str,
     /// Why the current choices do not form an analysis yet.
     problem: Option<String>,
-    made: Option<Made>,
+    made: Option<ComposedAnalysis>,
 }
 
 /// A complete analysis that is ready to be signed.
-struct Made {
+struct ComposedAnalysis {
     sentence: Safe<String>,
     shown: Safe<String>,
     /// The analysis document as JSON.
@@ -70,13 +71,13 @@ struct Made {
 }
 
 /// The sentence builder's fields, rendered as HTML.
-struct Gaps {
-    tables: Vec<Tick>,
+struct SentenceFields {
+    tables: Vec<CheckboxField>,
     /// The selector for whether to count people who are in all the tables or in any of them.
     link: Option<Safe<String>>,
     conditions: Vec<Condition>,
     steps: Vec<Step>,
-    groupings: Vec<Grouping>,
+    groupings: Vec<GroupingFields>,
     sum: Option<Safe<String>>,
     /// The bounds on each person's contribution to the sum.
     bounds: Option<BoundFields>,
@@ -95,7 +96,7 @@ struct BoundFields {
     to: Safe<String>,
 }
 
-struct Tick {
+struct CheckboxField {
     value: String,
     is_on: bool,
 }
@@ -106,7 +107,7 @@ struct Condition {
     /// The inputs for a range's lower and upper bounds.
     range: Option<(Safe<String>, Safe<String>)>,
     /// The string values to choose from.
-    texts: Vec<Tick>,
+    texts: Vec<CheckboxField>,
     /// Whether there are too many values for checkboxes, so a list is shown instead.
     has_list: bool,
     is_open: bool,
@@ -117,13 +118,13 @@ struct Step {
     days: Option<Safe<String>>,
 }
 
-struct Grouping {
+struct GroupingFields {
     number: usize,
     column: Safe<String>,
     /// The input for the width of numeric bands.
     width: Option<Safe<String>>,
     /// The groupings from which the asker can choose.
-    among: Vec<Tick>,
+    among: Vec<CheckboxField>,
 }
 
 /// Shows the sentence builder with the choices made so far.
@@ -133,7 +134,7 @@ pub(super) async fn show(
     Query(chosen): Query<Vec<(String, String)>>,
 ) -> Result {
     let service = visit.service();
-    let choices = Choices::of_query(chosen);
+    let choices = Choices::from_query(chosen);
     let tables = catalog::tables(service, &contract).await?;
     let back = TextKind::Contract.address(&contract);
     if tables.is_empty() {
@@ -146,26 +147,26 @@ pub(super) async fn show(
     }
     let composed = compose(&choices, &tables);
     let made = match &composed {
-        Ok(analysis) => Some(Made::new(&visit, &contract, analysis).await?),
+        Ok(analysis) => Some(ComposedAnalysis::new(&visit, &contract, analysis).await?),
         Err(_) => None,
     };
-    let is_typed = !choices.one("text").is_empty();
+    let is_typed = !choices.value("text").is_empty();
     let text = match &composed {
         Ok(analysis) => analysis.text.clone(),
-        Err(_) => choices.one("text").to_owned(),
+        Err(_) => choices.value("text").to_owned(),
     };
     let parameters = match &composed {
         Ok(analysis) if !analysis.parameters.is_empty() => {
             serde_json::to_string_pretty(&analysis.parameters).unwrap_or_default()
         }
-        _ => choices.one("parameters").to_owned(),
+        _ => choices.value("parameters").to_owned(),
     };
     Ok(page(&NewAnalysisPage {
         frame: visit.frame(Section::Contracts),
         contract: &contract,
         back,
-        address: new_address(&contract),
-        gaps: (!is_typed).then(|| Gaps::new(&choices, &tables)),
+        address: new_analysis_url(&contract),
+        gaps: (!is_typed).then(|| SentenceFields::new(&choices, &tables)),
         typed: &text,
         typed_parameters: &parameters,
         problem: composed.err(),
@@ -173,7 +174,7 @@ pub(super) async fn show(
     }))
 }
 
-impl Made {
+impl ComposedAnalysis {
     async fn new(visit: &PageContext, contract: &str, analysis: &Analysis) -> Result<Self> {
         let data = json!({ "analysis": analysis });
         let service = visit.service();
@@ -195,7 +196,7 @@ impl Made {
             name: name?,
             decides: approvers.iter().any(|approver| is_me(&approver.id)),
             others: first_names(&others, "/ui/members"),
-            is_for_several: crate::user::present().is_some(),
+            is_for_several: crate::user::current_user().is_some(),
         })
     }
 }
@@ -213,17 +214,17 @@ fn title(analysis: &Analysis) -> String {
     lines.collect::<Vec<_>>().join(" by ").replace('$', "")
 }
 
-impl Gaps {
-    fn new(choices: &Choices, tables: &[Described]) -> Self {
+impl SentenceFields {
+    fn new(choices: &Choices, tables: &[DescribedTable]) -> Self {
         let chosen = chosen_tables(choices, tables);
-        let sources = Source::all(&chosen);
+        let sources = ColumnRef::all(&chosen);
         let link = [
-            Choice::new("and", "all of these tables"),
-            Choice::new("or", "at least one of these tables"),
+            SelectOption::new("and", "all of these tables"),
+            SelectOption::new("or", "at least one of these tables"),
         ];
         let has_several = chosen.len() > 1;
         let sum = columns(&sources, "nothing", |source| source.bounds().is_some());
-        let summed = sources.iter().find(|source| source.full_name() == choices.one("sum"));
+        let summed = sources.iter().find(|source| source.full_name() == choices.value("sum"));
         let bounds = summed.filter(|source| source.bounds().is_some()).map(|source| {
             let (from, to) = source.sum_bounds(choices);
             BoundFields {
@@ -234,26 +235,26 @@ impl Gaps {
                 to: input("sum_to", "Upper bound per person", "number", &to),
             }
         });
-        let amount = choices.or("amount", USUAL_AMOUNT);
+        let amount = choices.value_or("amount", DEFAULT_AMOUNT);
         Self {
             tables: tables
                 .iter()
-                .map(|table| Tick {
+                .map(|table| CheckboxField {
                     value: table.name.clone(),
                     is_on: chosen.iter().any(|selected| selected.name == table.name),
                 })
                 .collect(),
-            link: has_several.then(|| select("join", "People to count", &link, choices.one("join"))),
+            link: has_several.then(|| select("join", "People to count", &link, choices.value("join"))),
             conditions: conditions(choices, &sources),
             steps: steps(choices, &chosen, tables),
             groupings: groupings(choices, &sources, &chosen, tables),
-            sum: (sum.len() > 1).then(|| select("sum", "Column to add up", &sum, choices.one("sum"))),
+            sum: (sum.len() > 1).then(|| select("sum", "Column to add up", &sum, choices.value("sum"))),
             epsilon: select("amount", "Privacy budget used by each answer", &epsilons(), &amount),
             smallest: input(
                 "smallest",
                 "Minimum group size",
                 "number",
-                &choices.or("smallest", USUAL_SMALLEST),
+                &choices.value_or("smallest", DEFAULT_SMALLEST_GROUP),
             ),
             bounds,
         }
@@ -261,34 +262,36 @@ impl Gaps {
 }
 
 /// Returns the options for the epsilon charged per answer.
-fn epsilons() -> [Choice; AMOUNTS.len()] {
-    let amounts = AMOUNTS.map(strict_input::amount::Amount::of_thousandths);
-    amounts.map(|amount| Choice::new(amount.to_string(), format!("ε = {}", decimal(amount))))
+fn epsilons() -> [SelectOption; AMOUNTS.len()] {
+    let amounts = AMOUNTS.map(strict_input::amount::Amount::from_thousandths);
+    amounts.map(|amount| SelectOption::new(amount.to_string(), format!("ε = {}", decimal(amount))))
 }
 
 /// Returns the column options, preceded by an empty option labelled `none`.
-fn columns(sources: &[Source<'_>], none: &str, is_wanted: impl Fn(&Source<'_>) -> bool) -> Vec<Choice> {
+fn columns(sources: &[ColumnRef<'_>], none: &str, is_wanted: impl Fn(&ColumnRef<'_>) -> bool) -> Vec<SelectOption> {
     let wanted = sources.iter().filter(|source| is_wanted(source));
-    let names = wanted.map(|source| Choice::new(source.full_name(), source.full_name()));
-    std::iter::once(Choice::new("", none)).chain(names).collect()
+    let names = wanted.map(|source| SelectOption::new(source.full_name(), source.full_name()));
+    std::iter::once(SelectOption::new("", none)).chain(names).collect()
 }
 
 /// Returns how many fields of a kind to show: all that are filled in, plus one empty field.
-fn shown_gaps(choices: &Choices, name: &str, most: usize) -> usize {
-    let is_chosen = |number: &usize| !choices.one(&format!("{name}{number}")).is_empty();
+fn visible_field_count(choices: &Choices, name: &str, most: usize) -> usize {
+    let is_chosen = |number: &usize| !choices.value(&format!("{name}{number}")).is_empty();
     let last = (1..=most).rev().find(is_chosen).unwrap_or_default();
     (last + 1).min(most)
 }
 
-fn conditions(choices: &Choices, sources: &[Source<'_>]) -> Vec<Condition> {
+fn conditions(choices: &Choices, sources: &[ColumnRef<'_>]) -> Vec<Condition> {
     let condition = |number: usize| {
         let field = format!("where{number}");
-        let source = sources.iter().find(|source| source.full_name() == choices.one(&field));
+        let source = sources
+            .iter()
+            .find(|source| source.full_name() == choices.value(&field));
         let range = source.map(|source| source.range());
         let value = format!("value{number}");
         let (ends, texts) = match &range {
             Some(ValueRange::Text { choices: all }) => (None, all.as_slice()),
-            Some(range) => (Some(range.ends()), &[][..]),
+            Some(range) => (Some(range.bounds()), &[][..]),
             None => (None, &[][..]),
         };
         let kind = if matches!(range, Some(ValueRange::Date { .. })) {
@@ -298,7 +301,7 @@ fn conditions(choices: &Choices, sources: &[Source<'_>]) -> Vec<Condition> {
         };
         let end = |name: &str, label: &str, usual: &str| {
             let field = format!("{name}{number}");
-            input(&field, label, kind, &choices.or(&field, usual))
+            input(&field, label, kind, &choices.value_or(&field, usual))
         };
         let is_any = texts.iter().all(|text| !choices.has(&value, text));
         Condition {
@@ -306,45 +309,47 @@ fn conditions(choices: &Choices, sources: &[Source<'_>]) -> Vec<Condition> {
                 &field,
                 "Column to filter by",
                 &columns(sources, "any values", |_| true),
-                choices.one(&field),
+                choices.value(&field),
             ),
             range: ends.map(|(least, most)| (end("from", "From", &least), end("to", "To", &most))),
-            has_list: texts.len() > MAX_BOXES,
+            has_list: texts.len() > MAX_CHECKBOXES,
             texts: texts
                 .iter()
-                .map(|text| Tick {
+                .map(|text| CheckboxField {
                     value: text.clone(),
                     is_on: is_any || choices.has(&value, text),
                 })
                 .collect(),
-            is_open: !choices.one(&format!("open{number}")).is_empty(),
+            is_open: !choices.value(&format!("open{number}")).is_empty(),
             number,
         }
     };
-    (1..=shown_gaps(choices, "where", MAX_CONDITIONS))
+    (1..=visible_field_count(choices, "where", MAX_CONDITIONS))
         .map(condition)
         .collect()
 }
 
 /// Returns the fields for steps after the first. Only tables with ordered rows can be steps.
-fn steps(choices: &Choices, chosen: &[&Described], tables: &[Described]) -> Vec<Step> {
-    let has_order = |table: &Described| matches!(table.table.rows, Rows::Several(Some(_)));
+fn steps(choices: &Choices, chosen: &[&DescribedTable], tables: &[DescribedTable]) -> Vec<Step> {
+    let has_order = |table: &DescribedTable| matches!(table.table.rows, Rows::Several(Some(_)));
     let [first] = chosen else {
         return Vec::new();
     };
-    let others: Vec<&Described> = tables
+    let others: Vec<&DescribedTable> = tables
         .iter()
         .filter(|table| table.name != first.name && has_order(table))
         .collect();
     if !has_order(first) || others.is_empty() {
         return Vec::new();
     }
-    let names = others.iter().map(|table| Choice::new(&table.name, &table.name));
-    let names: Vec<Choice> = std::iter::once(Choice::new("", "no more steps")).chain(names).collect();
+    let names = others.iter().map(|table| SelectOption::new(&table.name, &table.name));
+    let names: Vec<SelectOption> = std::iter::once(SelectOption::new("", "no more steps"))
+        .chain(names)
+        .collect();
     let step = |number: usize| {
         let field = format!("then{number}");
         let days = format!("days{number}");
-        let table = choices.one(&field);
+        let table = choices.value(&field);
         Step {
             table: select(&field, "Next step", &names, table),
             days: (!table.is_empty()).then(|| {
@@ -352,36 +357,43 @@ fn steps(choices: &Choices, chosen: &[&Described], tables: &[Described]) -> Vec<
                     &days,
                     "Maximum number of days between steps",
                     "number",
-                    &choices.or(&days, 30),
+                    &choices.value_or(&days, 30),
                 )
             }),
         }
     };
     let most = others.len().min(MAX_STEPS);
-    (1..=shown_gaps(choices, "then", most)).map(step).collect()
+    (1..=visible_field_count(choices, "then", most)).map(step).collect()
 }
 
-fn groupings(choices: &Choices, sources: &[Source<'_>], chosen: &[&Described], tables: &[Described]) -> Vec<Grouping> {
+fn groupings(
+    choices: &Choices,
+    sources: &[ColumnRef<'_>],
+    chosen: &[&DescribedTable],
+    tables: &[DescribedTable],
+) -> Vec<GroupingFields> {
     let mut names = columns(sources, "no grouping", |_| true);
-    let has_all = choices.one("join") != "or" || chosen.len() < 2;
+    let has_all = choices.value("join") != "or" || chosen.len() < 2;
     // Grouping by presence in a table is pointless if every counted person must be in that table.
-    let is_open = |table: &&Described| !has_all || chosen.iter().all(|selected| selected.name != table.name);
+    let is_open = |table: &&DescribedTable| !has_all || chosen.iter().all(|selected| selected.name != table.name);
     let others = tables.iter().filter(is_open);
-    names.extend(others.map(|table| Choice::new(&table.name, format!("in {} or not", table.name))));
-    names.push(Choice::new(ASKER, "a column chosen when asking"));
+    names.extend(others.map(|table| SelectOption::new(&table.name, format!("in {} or not", table.name))));
+    names.push(SelectOption::new(ASKER_CHOICE, "a column chosen when asking"));
     let grouping = |number: usize| {
         let field = format!("by{number}");
         let among = format!("among{number}");
         let width = format!("each{number}");
-        let column = choices.one(&field);
+        let column = choices.value(&field);
         let source = sources.iter().find(|source| source.full_name() == column);
         let bands = source.and_then(|source| source.bounds());
-        let possible = names.iter().filter(|name| !["", ASKER].contains(&name.value.as_str()));
-        let tick = |name: &Choice| Tick {
+        let possible = names
+            .iter()
+            .filter(|name| !["", ASKER_CHOICE].contains(&name.value.as_str()));
+        let tick = |name: &SelectOption| CheckboxField {
             value: name.value.clone(),
             is_on: choices.has(&among, &name.value),
         };
-        Grouping {
+        GroupingFields {
             column: select(
                 &field,
                 if number == 1 { "Group by" } else { "Then group by" },
@@ -390,9 +402,9 @@ fn groupings(choices: &Choices, sources: &[Source<'_>], chosen: &[&Described], t
             ),
             width: bands.map(|(least, most)| {
                 let usual = round_width(least, most);
-                input(&width, "Group width", "number", &choices.or(&width, usual))
+                input(&width, "Group width", "number", &choices.value_or(&width, usual))
             }),
-            among: if column == ASKER {
+            among: if column == ASKER_CHOICE {
                 possible.map(tick).collect()
             } else {
                 Vec::new()
@@ -400,7 +412,9 @@ fn groupings(choices: &Choices, sources: &[Source<'_>], chosen: &[&Described], t
             number,
         }
     };
-    (1..=shown_gaps(choices, "by", MAX_GROUPINGS)).map(grouping).collect()
+    (1..=visible_field_count(choices, "by", MAX_GROUPINGS))
+        .map(grouping)
+        .collect()
 }
 
 // Saving and proposing analyses.
@@ -416,12 +430,12 @@ pub(super) struct NewAnalysis {
 
 /// Proposes an analysis to its approvers, and approves it on the member's behalf if the member is one of them.
 pub(super) async fn propose(visit: PageContext, Path(contract): Path<String>, Form(new): Form<NewAnalysis>) -> Result {
-    if crate::user::present().is_some() {
+    if crate::user::current_user().is_some() {
         let why = "Save the analysis as a draft first, so that a colleague can review it before it is signed.";
         return Err(Refusal::new(StatusCode::CONFLICT, "Nothing was signed.", why));
     }
-    let Some(data) = checked(&visit, &contract, &new).await? else {
-        return Ok(lead_to(&TextKind::UserDocument.address(new.name.trim())));
+    let Some(data) = validate_new_analysis(&visit, &contract, &new).await? else {
+        return Ok(redirect_to(&TextKind::UserDocument.address(new.name.trim())));
     };
     let name = new.name.trim().to_owned();
     let written = name.clone();
@@ -447,19 +461,19 @@ pub(super) async fn propose(visit: PageContext, Path(contract): Path<String>, Fo
         Ok(())
     });
     signing.await?;
-    Ok(lead_to(&TextKind::UserDocument.address(&name)))
+    Ok(redirect_to(&TextKind::UserDocument.address(&name)))
 }
 
 /// Saves an analysis as a draft, which can then be proposed from its own page.
 pub(super) async fn save(visit: PageContext, Path(contract): Path<String>, Form(new): Form<NewAnalysis>) -> Result {
-    if let Some(data) = checked(&visit, &contract, &new).await? {
+    if let Some(data) = validate_new_analysis(&visit, &contract, &new).await? {
         let name = new.name.trim().to_owned();
         let saving = visit
             .session
             .signed(|service| async move { write(&service, &contract, &name, &data).await });
         saving.await?;
     }
-    Ok(lead_to(&TextKind::UserDocument.address(new.name.trim())))
+    Ok(redirect_to(&TextKind::UserDocument.address(new.name.trim())))
 }
 
 /// Writes the draft, unless a previous attempt already did.
@@ -482,7 +496,7 @@ async fn write(service: &client::Service, contract: &str, name: &str, data: &Val
 
 /// Validates a new analysis and returns its document data. Returns `None` if a duplicate submission has already
 /// proposed it.
-async fn checked(visit: &PageContext, contract: &str, new: &NewAnalysis) -> Result<Option<Value>> {
+async fn validate_new_analysis(visit: &PageContext, contract: &str, new: &NewAnalysis) -> Result<Option<Value>> {
     let service = visit.service();
     let analysis = analysis_view::parse(&new.analysis)?;
     let data = json!({ "analysis": analysis });
@@ -500,11 +514,11 @@ async fn checked(visit: &PageContext, contract: &str, new: &NewAnalysis) -> Resu
     }
     let tables = catalog::tables(service, contract).await?;
     // Try the analysis on synthetic data now, because its text cannot be changed once it is accepted.
-    match try_out(&visit.site, &tables, &analysis, &analysis.usual_values()).await {
-        Tried::Refused(mistake) => {
+    match dry_run(&visit.site, &tables, &analysis, &analysis.default_values()).await {
+        DryRun::Refused(mistake) => {
             let why = format!("Line {}: {} {}", mistake.line, mistake.text, mistake.way_out);
             Err(Refusal::invalid("Nothing was signed.", why))
         }
-        Tried::Answer(_) | Tried::Missing(_) => Ok(Some(data)),
+        DryRun::Answer(_) | DryRun::Missing(_) => Ok(Some(data)),
     }
 }

@@ -4,9 +4,9 @@
 
 use askama::filters::Safe;
 use tabular::{Column, Rows};
-use workflows::answers::RowCuts;
+use workflows::answers::RowLimits;
 
-use super::{analysis::ValueRange, catalog::Described};
+use super::{analysis::ValueRange, catalog::DescribedTable};
 use crate::text::{escape, value};
 
 /// Maximum number of conditions in the sentence builder, which also limits groupings and steps. Hand-written analyses
@@ -16,7 +16,7 @@ pub(super) const MAX_GROUPINGS: usize = 2;
 pub(super) const MAX_STEPS: usize = 4;
 
 /// The option value that leaves a choice to the asker.
-pub(super) const ASKER: &str = "?";
+pub(super) const ASKER_CHOICE: &str = "?";
 
 /// The field values from a query string or form.
 #[derive(Debug, Clone, Default)]
@@ -24,7 +24,7 @@ pub(super) struct Choices(pub(super) Vec<(String, String)>);
 
 impl Choices {
     /// Reads the choices from a query string, normalising the CRLF line breaks that browsers send.
-    pub(super) fn of_query(query: Vec<(String, String)>) -> Self {
+    pub(super) fn from_query(query: Vec<(String, String)>) -> Self {
         let choices = query.into_iter();
         Self(
             choices
@@ -34,7 +34,7 @@ impl Choices {
     }
 
     /// Returns a field's trimmed value, or an empty string if it is missing.
-    pub(super) fn one(&self, name: &str) -> &str {
+    pub(super) fn value(&self, name: &str) -> &str {
         let found = self.0.iter().find(|(one, _)| one == name);
         found.map_or("", |(_, value)| value.trim())
     }
@@ -50,8 +50,8 @@ impl Choices {
     }
 
     /// Returns a field's value, or the default `usual` if it is empty.
-    pub(super) fn or(&self, name: &str, usual: impl ToString) -> String {
-        match self.one(name) {
+    pub(super) fn value_or(&self, name: &str, usual: impl ToString) -> String {
+        match self.value(name) {
             "" => usual.to_string(),
             chosen => chosen.to_owned(),
         }
@@ -60,15 +60,15 @@ impl Choices {
 
 /// A table column that an analysis line can refer to.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Source<'a> {
-    pub(super) table: &'a Described,
+pub(super) struct ColumnRef<'a> {
+    pub(super) table: &'a DescribedTable,
     pub(super) name: &'a str,
     pub(super) column: &'a Column,
 }
 
-impl<'a> Source<'a> {
+impl<'a> ColumnRef<'a> {
     /// Returns all columns of the given tables, in order.
-    pub(super) fn all(tables: &[&'a Described]) -> Vec<Self> {
+    pub(super) fn all(tables: &[&'a DescribedTable]) -> Vec<Self> {
         let columns = tables.iter().flat_map(|&table| {
             let columns = table.table.columns.iter();
             columns.map(move |(name, column)| Self { table, name, column })
@@ -100,7 +100,7 @@ impl<'a> Source<'a> {
 
     /// Returns the qualified name, prefixed with the aggregate that selects one value per person (`total`, `first` or
     /// `least`).
-    fn of_person(self) -> String {
+    fn per_person_name(self) -> String {
         let word = match (&self.table.table.rows, self.column) {
             (Rows::One, _) => "",
             (_, Column::Integer { .. }) => "total ",
@@ -113,7 +113,7 @@ impl<'a> Source<'a> {
     /// Returns the text that follows `by` when grouping by this column. Numbers are grouped into bands, about ten by
     /// default.
     pub(super) fn grouping(self, width: Option<i64>) -> String {
-        let name = self.of_person();
+        let name = self.per_person_name();
         let Column::Integer { least, most, .. } = self.column else {
             return name;
         };
@@ -128,7 +128,7 @@ impl<'a> Source<'a> {
     /// Returns the `sum` line for this column, or `None` if the column is not numeric.
     pub(super) fn sum(self, bounds: (&str, &str)) -> Option<String> {
         let (from, to) = bounds;
-        matches!(self.column, Column::Integer { .. }).then(|| format!("sum {} {from} to {to}", self.of_person()))
+        matches!(self.column, Column::Integer { .. }).then(|| format!("sum {} {from} to {to}", self.per_person_name()))
     }
 
     /// Returns whether a person's value is the total of several rows.
@@ -140,8 +140,8 @@ impl<'a> Source<'a> {
     }
 
     /// Returns the per-row limits that can bias a sum of this column.
-    pub(super) fn row_cuts(self) -> RowCuts {
-        let mut cuts = RowCuts::default();
+    pub(super) fn row_cuts(self) -> RowLimits {
+        let mut cuts = RowLimits::default();
         cuts.add_bounds(&self.full_name(), self.column);
         cuts.add_limit(&self.table.name, &self.table.table);
         cuts
@@ -156,11 +156,11 @@ impl<'a> Source<'a> {
             _ => (String::new(), String::new()),
         };
         // After the author has changed the column, the form still sends the bounds of the previous one.
-        let entered_for = choices.one("sum_of");
+        let entered_for = choices.value("sum_of");
         if !entered_for.is_empty() && entered_for != self.full_name() {
             return (least, most);
         }
-        (choices.or("sum_from", least), choices.or("sum_to", most))
+        (choices.value_or("sum_from", least), choices.value_or("sum_to", most))
     }
 
     /// Returns the column's minimum and maximum, or `None` if it is not numeric.
@@ -186,12 +186,12 @@ pub(super) fn round_width(least: i64, most: i64) -> i64 {
 
 /// An option in a drop-down list.
 #[derive(Debug, Clone)]
-pub(super) struct Choice {
+pub(super) struct SelectOption {
     pub(super) value: String,
     pub(super) words: String,
 }
 
-impl Choice {
+impl SelectOption {
     pub(super) fn new(value: impl Into<String>, words: impl Into<String>) -> Self {
         Self {
             value: value.into(),
@@ -201,7 +201,7 @@ impl Choice {
 }
 
 /// Renders a drop-down list. `label` is for screen reader users, who cannot see the field's position in the sentence.
-pub(super) fn select(name: &str, label: &str, choices: &[Choice], chosen: &str) -> Safe<String> {
+pub(super) fn select(name: &str, label: &str, choices: &[SelectOption], chosen: &str) -> Safe<String> {
     let options = choices.iter().map(|choice| {
         let selected = if choice.value == chosen { " selected" } else { "" };
         format!(

@@ -7,29 +7,29 @@ use axum::{
 };
 use client::{CleanRoomResult, Question, QuestionState, ResultState, ResultTerms, Service};
 use http::{HeaderName, HeaderValue, StatusCode};
-use workflows::{TextKind, answers::why_not_begun};
+use workflows::{TextKind, answers::explain_start_failure};
 
 use super::{
     analysis::{Analysis, plain},
-    ask_address,
-    catalog::Approved,
-    question_address,
+    ask_url,
+    catalog::ApprovedAnalysis,
+    question_url,
 };
 use crate::{
     context::{ContractContext, PageContext, PartContext},
     drafts::TextPages as _,
     error_page::{Refusal, Result},
-    page::{Frame, Section, lead_to, page},
-    polling::{self, Known},
+    page::{PageLayout, Section, page, redirect_to},
+    polling::{self, PollQuery},
     rich_text::RichText,
     text::{list, name, parse, segment},
 };
 
 /// Seconds within which a running clean room normally picks up a question.
-const USUAL_WAIT: i64 = 60;
+const EXPECTED_PICKUP_SECONDS: i64 = 60;
 
 /// A question as shown in a list, with its sentence and status.
-pub(super) struct ShownQuestion {
+pub(super) struct QuestionRow {
     pub(super) sentence: Safe<String>,
     /// URL of the question's page, or of its answer if it has one.
     pub(super) address: String,
@@ -56,18 +56,18 @@ fn analysis_with_values(question: &Question) -> String {
     format!("{} with {}", question.analysis, list(&values))
 }
 
-impl ShownQuestion {
+impl QuestionRow {
     pub(super) fn new(
         view: ContractContext<'_>,
         question: &Question,
-        approved: &[Approved],
+        approved: &[ApprovedAnalysis],
         results: &[CleanRoomResult],
         terms: &ResultTerms,
     ) -> Self {
         let analysis = approved.iter().find(|entry| entry.document == question.analysis);
         let result = results.iter().find(|result| result.id == question.id);
         let state = match (question.state, result) {
-            (QuestionState::Answered, Some(result)) => decided(view, result, terms),
+            (QuestionState::Answered, Some(result)) => review_status(view, result, terms),
             (QuestionState::Answered, None) => "Answered".into(),
             (QuestionState::Asked, _) if is_late(question) => "<b>Waiting for a clean room</b>".into(),
             (QuestionState::Asked, _) => "Submitted".into(),
@@ -80,7 +80,7 @@ impl ShownQuestion {
                 || sentence(question, None).html(),
                 |entry| entry.analysis.summary(&question.parameters),
             ),
-            address: question_address(view.contract, &question.id),
+            address: question_url(view.contract, &question.id),
             state: Safe(state),
             time: parse(&question.time),
         }
@@ -88,7 +88,7 @@ impl ShownQuestion {
 }
 
 /// Describes an answer's review status, as HTML.
-fn decided(view: ContractContext<'_>, result: &CleanRoomResult, terms: &ResultTerms) -> String {
+fn review_status(view: ContractContext<'_>, result: &CleanRoomResult, terms: &ResultTerms) -> String {
     match result.state {
         ResultState::Approved => "Answered".into(),
         ResultState::Rejected => r#"<b class="no">Rejected</b>"#.into(),
@@ -108,7 +108,7 @@ fn decided(view: ContractContext<'_>, result: &CleanRoomResult, terms: &ResultTe
 #[derive(Template)]
 #[template(path = "questions/question.html")]
 struct QuestionPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     contract: &'a str,
     /// URL of the contract page.
     back: String,
@@ -121,7 +121,7 @@ struct QuestionPage<'a> {
 
 #[derive(Template)]
 #[template(path = "questions/progress.html")]
-struct Progress {
+struct QuestionProgress {
     state: QuestionState,
     /// Whether the question has waited longer than a running clean room would take to pick it up.
     is_late: bool,
@@ -133,7 +133,7 @@ struct Progress {
     again: String,
 }
 
-impl Progress {
+impl QuestionProgress {
     async fn read(context: &PartContext, contract: &str, question: &Question) -> Result<Self> {
         let is_begun = question.state == QuestionState::Begun;
         Ok(Self {
@@ -141,19 +141,19 @@ impl Progress {
             is_late: is_late(question),
             is_blocked: is_begun && is_consent_withdrawn(context.service(), contract, question).await?,
             begun: question.begun.as_deref().and_then(parse),
-            failure: question.failure.as_deref().map(why_not_begun),
-            again: again_address(contract, question),
+            failure: question.failure.as_deref().map(explain_start_failure),
+            again: ask_again_url(contract, question),
         })
     }
 }
 
 /// Returns the URL for asking the same question again.
-fn again_address(contract: &str, question: &Question) -> String {
+fn ask_again_url(contract: &str, question: &Question) -> String {
     let values = question.parameters.iter();
     let values: Vec<String> = values
         .map(|(name, value)| format!("{}={}", segment(name), segment(&plain(value))))
         .collect();
-    format!("{}?{}", ask_address(contract, &question.analysis), values.join("&"))
+    format!("{}?{}", ask_url(contract, &question.analysis), values.join("&"))
 }
 
 /// Returns whether consent has been withdrawn for the question's contract, its analysis or any table that it uses.
@@ -176,18 +176,18 @@ async fn is_consent_withdrawn(service: &Service, contract: &str, question: &Ques
 /// Returns whether a question has waited so long that no clean room can be running.
 pub(super) fn is_late(question: &Question) -> bool {
     let since = parse(&question.time).unwrap_or_default();
-    question.state == QuestionState::Asked && client::now().saturating_sub(since) > USUAL_WAIT
+    question.state == QuestionState::Asked && client::now().saturating_sub(since) > EXPECTED_PICKUP_SECONDS
 }
 
 /// Shows a question's page, or redirects to its result if it has been answered.
 pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String, String)>) -> Result {
     let question = find(&visit, &contract, &id).await?;
     if question.state == QuestionState::Answered {
-        return Ok(lead_to(&result_address(&contract, &id)));
+        return Ok(redirect_to(&result_url(&contract, &id)));
     }
     let approved = super::catalog::analyses(visit.service(), &contract).await?;
     let analysis = approved.iter().find(|entry| entry.document == question.analysis);
-    let words = analysis.map(|entry| entry.analysis.words(&question.parameters));
+    let words = analysis.map(|entry| entry.analysis.plain_sentence(&question.parameters));
     Ok(page(&QuestionPage {
         frame: visit.frame(Section::Contracts),
         contract: &contract,
@@ -197,37 +197,37 @@ pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String,
         asker: visit.names.of(&question.by),
         time: parse(&question.time),
         progress: polling::part(
-            &live_address(&contract, &id),
-            &Progress::read(&visit, &contract, &question).await?,
+            &poll_url(&contract, &id),
+            &QuestionProgress::read(&visit, &contract, &question).await?,
         )?,
     }))
 }
 
 /// Responds to a poll with the question's progress if it has changed. Once the question is answered, redirects the page
 /// to the answer.
-pub(super) async fn follow(
+pub(super) async fn poll(
     context: PartContext,
     Path((contract, id)): Path<(String, String)>,
-    Query(known): Query<Known>,
+    Query(known): Query<PollQuery>,
 ) -> Result {
     let question = find(&context, &contract, &id).await?;
     if question.state == QuestionState::Answered {
-        let address = HeaderValue::from_str(&result_address(&contract, &id));
+        let address = HeaderValue::from_str(&result_url(&contract, &id));
         let address = address.unwrap_or_else(|_| HeaderValue::from_static("/ui"));
         return Ok((StatusCode::OK, [(HeaderName::from_static("hx-redirect"), address)]).into_response());
     }
-    polling::answer(
-        &live_address(&contract, &id),
+    polling::respond_to_poll(
+        &poll_url(&contract, &id),
         &known,
-        &Progress::read(&context, &contract, &question).await?,
+        &QuestionProgress::read(&context, &contract, &question).await?,
     )
 }
 
-fn live_address(contract: &str, id: &str) -> String {
-    format!("{}/live", question_address(contract, id))
+fn poll_url(contract: &str, id: &str) -> String {
+    format!("{}/live", question_url(contract, id))
 }
 
-fn result_address(contract: &str, id: &str) -> String {
+fn result_url(contract: &str, id: &str) -> String {
     format!("/ui/contracts/{}/results/{}", segment(contract), segment(id))
 }
 
@@ -241,7 +241,7 @@ async fn find(context: &PartContext, contract: &str, id: &str) -> Result<Questio
 }
 
 /// The question that a result answers, as shown on the result's page.
-pub(crate) struct Answered {
+pub(crate) struct AnsweredQuestion {
     /// The analysis sentence with the question's parameter values filled in.
     pub(crate) sentence: RichText,
     /// The sentence as plain text.
@@ -258,7 +258,11 @@ pub(crate) struct Answered {
 ///
 /// # Errors
 /// Fails if a request to the service fails.
-pub(crate) async fn answered(context: &PartContext, contract: &str, id: &str) -> Result<Option<Answered>> {
+pub(crate) async fn question_for_result(
+    context: &PartContext,
+    contract: &str,
+    id: &str,
+) -> Result<Option<AnsweredQuestion>> {
     let service = context.service();
     let (questions, approved) = tokio::join!(service.questions(contract), super::catalog::analyses(service, contract));
     let Some(question) = questions?.into_iter().find(|question| question.id == id) else {
@@ -266,14 +270,14 @@ pub(crate) async fn answered(context: &PartContext, contract: &str, id: &str) ->
     };
     let approved = approved?;
     let analysis = approved.iter().find(|entry| entry.document == question.analysis);
-    let words = analysis.map(|entry| entry.analysis.words(&question.parameters));
-    Ok(Some(Answered {
+    let words = analysis.map(|entry| entry.analysis.plain_sentence(&question.parameters));
+    Ok(Some(AnsweredQuestion {
         sentence: sentence(&question, analysis.map(|entry| &entry.analysis)),
         title: words.unwrap_or_else(|| question.analysis.clone()),
         asked: analysis_with_values(&question),
         asker: context.names.of(&question.by).to_owned(),
         time: parse(&question.time),
-        again: again_address(contract, &question),
+        again: ask_again_url(contract, &question),
     }))
 }
 
@@ -291,7 +295,7 @@ mod tests {
     #[test]
     fn blocked_question_is_not_shown_as_running() {
         for is_blocked in [true, false] {
-            let progress = Progress {
+            let progress = QuestionProgress {
                 state: QuestionState::Begun,
                 is_late: false,
                 is_blocked,

@@ -8,7 +8,7 @@ use client::Service;
 use serde_json::Value;
 
 use super::shown;
-use crate::document_view::{self, Marked};
+use crate::document_view::{self, MarkedDocument};
 
 /// Length of a truncated clause digest, which is enough to distinguish the clauses of one contract.
 const DIGEST_BYTES: usize = 12;
@@ -22,9 +22,9 @@ pub(crate) struct SealedClauses {
 }
 
 /// The changes in sealed text since the viewer last saw it.
-pub(crate) struct Unread {
+pub(crate) struct SealedChanges {
     /// The rendered text, with new clauses highlighted.
-    pub(crate) text: Marked,
+    pub(crate) text: MarkedDocument,
     /// Number of clauses that have been removed.
     pub(crate) removed: usize,
     /// Digests of the clauses that the viewer has already seen.
@@ -49,16 +49,16 @@ impl SealedClauses {
     }
 
     /// Compares the text with what the viewer saw previously. Returns `None` on the first viewing.
-    pub(crate) fn unread(&self, agent: &Agent, service: &Service, text: &Value) -> Option<Unread> {
-        let (known, _) = shown::before(agent, service, &self.thing, &self.digests)?;
-        Some(self.compared(&known, text))
+    pub(crate) fn unread(&self, agent: &Agent, service: &Service, text: &Value) -> Option<SealedChanges> {
+        let (known, _) = shown::previous_state(agent, service, &self.thing, &self.digests)?;
+        Some(self.compare_with(&known, text))
     }
 
-    fn compared(&self, known: &[String], text: &Value) -> Unread {
+    fn compare_with(&self, known: &[String], text: &Value) -> SealedChanges {
         let now: BTreeSet<String> = self.digests.iter().cloned().collect();
         let known: BTreeSet<String> = known.iter().cloned().collect();
-        Unread {
-            text: document_view::marked_where(text, |clause| !known.contains(&digest(clause))),
+        SealedChanges {
+            text: document_view::mark_new_clauses(text, |clause| !known.contains(&digest(clause))),
             removed: known.difference(&now).count(),
             known,
             has_clauses: text.is_string(),
@@ -66,12 +66,12 @@ impl SealedClauses {
     }
 
     /// Records that the viewer has been shown this text.
-    pub(crate) fn note(&self, agent: &Agent, service: &Service) {
-        shown::note(agent, service, &self.thing, self.digests.clone());
+    pub(crate) fn mark_shown(&self, agent: &Agent, service: &Service) {
+        shown::mark_shown(agent, service, &self.thing, self.digests.clone());
     }
 }
 
-impl Unread {
+impl SealedChanges {
     /// Returns whether a clause, given by its [identity](document_view::identities), is new to the viewer.
     pub(crate) fn is_new(&self, clause: &str) -> bool {
         !self.known.contains(&digest(clause))
@@ -82,7 +82,7 @@ impl Unread {
     }
 
     /// Summarises the changes in a sentence.
-    pub(crate) fn note(&self) -> String {
+    pub(crate) fn summary(&self) -> String {
         if !self.has_clauses && self.is_changed() {
             return "The text has changed since you last read it. Previous versions of a sealed text are not kept"
                 .to_owned();
@@ -109,22 +109,30 @@ mod tests {
     fn sealed_text_changes_are_detected_from_digests() {
         let text = |days: &str| json!(format!("Purpose.\n\nData stay {days} days.\n\nLaw."));
         let known = SealedClauses::new("trial", &text("30")).digests;
-        let compared = |now: &Value| SealedClauses::new("trial", now).compared(&known, now);
+        let compared = |now: &Value| SealedClauses::new("trial", now).compare_with(&known, now);
         assert!(!compared(&text("30")).is_changed());
         let changed = compared(&text("3"));
         assert!(changed.is_changed() && changed.text.html.0.contains("<ins>Data stay 3 days.</ins>"));
-        assert!(changed.note().contains("1 clause has changed"), "{}", changed.note());
+        assert!(
+            changed.summary().contains("1 clause has changed"),
+            "{}",
+            changed.summary()
+        );
         let shorter = compared(&json!("Purpose.\n\nLaw."));
         assert_eq!((shorter.text.changes, shorter.removed), (0, 1));
         assert!(
-            shorter.note().starts_with("1 clause has been removed"),
+            shorter.summary().starts_with("1 clause has been removed"),
             "{}",
-            shorter.note()
+            shorter.summary()
         );
 
         let known = SealedClauses::new("trial", &json!({"days": 30})).digests;
         let now = json!({"days": 3});
-        let changed = SealedClauses::new("trial", &now).compared(&known, &now);
-        assert!(changed.note().starts_with("The text has changed"), "{}", changed.note());
+        let changed = SealedClauses::new("trial", &now).compare_with(&known, &now);
+        assert!(
+            changed.summary().starts_with("The text has changed"),
+            "{}",
+            changed.summary()
+        );
     }
 }

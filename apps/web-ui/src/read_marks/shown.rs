@@ -5,10 +5,10 @@ use agent::Agent;
 use client::Service;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::whose;
+use super::viewer_key;
 
 /// How long changes stay highlighted after the viewer first sees them.
-const MARKED_SECONDS: i64 = 24 * 3600;
+const HIGHLIGHT_SECONDS: i64 = 24 * 3600;
 
 /// The last state shown and the state before it, so that changes stay highlighted when the page is reloaded.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,17 +20,17 @@ struct ShownState<T> {
 }
 
 /// Returns the name of the agent note for an item such as `sealed/trial`.
-fn name(service: &Service, thing: &str) -> String {
-    let digest = hex::encode(crypto::sha256(format!("{}/{thing}", whose(service)).as_bytes()));
+fn note_name(service: &Service, thing: &str) -> String {
+    let digest = hex::encode(crypto::sha256(format!("{}/{thing}", viewer_key(service)).as_bytes()));
     format!("shown-{}", digest.get(..32).unwrap_or_default())
 }
 
 /// Returns the state that the viewer saw before `now`, and how many seconds ago `now` was first shown.
-pub(crate) fn before<T>(agent: &Agent, service: &Service, thing: &str, now: &T) -> Option<(T, i64)>
+pub(crate) fn previous_state<T>(agent: &Agent, service: &Service, thing: &str, now: &T) -> Option<(T, i64)>
 where
     T: PartialEq + DeserializeOwned,
 {
-    let known: ShownState<T> = agent.note(&name(service, thing))?;
+    let known: ShownState<T> = agent.note(&note_name(service, thing))?;
     if known.last == *now {
         return Some((known.before?, client::now() - known.at));
     }
@@ -39,23 +39,23 @@ where
 
 /// Records `now` as shown and returns the state that the viewer saw before it. The previous state is returned for one
 /// day after `now` was first shown.
-pub(crate) fn lately<T>(agent: &Agent, service: &Service, thing: &str, now: &T) -> Option<T>
+pub(crate) fn track_recent_change<T>(agent: &Agent, service: &Service, thing: &str, now: &T) -> Option<T>
 where
     T: Clone + PartialEq + Serialize + DeserializeOwned,
 {
-    let before = before(agent, service, thing, now);
-    note(agent, service, thing, now.clone());
+    let before = previous_state(agent, service, thing, now);
+    mark_shown(agent, service, thing, now.clone());
     before
-        .filter(|(_, age)| *age < MARKED_SECONDS)
+        .filter(|(_, age)| *age < HIGHLIGHT_SECONDS)
         .map(|(before, _)| before)
 }
 
 /// Records that the viewer has been shown the state `now`.
-pub(crate) fn note<T>(agent: &Agent, service: &Service, thing: &str, now: T)
+pub(crate) fn mark_shown<T>(agent: &Agent, service: &Service, thing: &str, now: T)
 where
     T: PartialEq + Serialize + DeserializeOwned,
 {
-    let name = name(service, thing);
+    let name = note_name(service, thing);
     let known: Option<ShownState<T>> = agent.note(&name);
     if known.as_ref().is_some_and(|known| known.last == now) {
         return;
@@ -65,7 +65,7 @@ where
         before: known.map(|known| known.last),
         at: client::now(),
     };
-    if let Err(why) = agent.keep_note(&name, &shown) {
+    if let Err(why) = agent.save_note(&name, &shown) {
         tracing::warn!(why = why.message(), thing, "failed to record what was viewed");
     }
 }

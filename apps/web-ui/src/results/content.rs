@@ -2,17 +2,17 @@
 
 use axum::extract::{Path, State};
 use crypto::streaming_aead;
-use workflows::{answers::Answer, results::note_read};
+use workflows::{answers::Answer, results::record_review};
 
 use super::{
-    decide::address,
-    open::{Limited, other_file, prepare},
+    decide::result_url,
+    open::{BoundedBuffer, fetch_key_and_description, wrong_file_error},
 };
 use crate::{
     context::PartContext,
     error_page::{Refusal, Result},
-    form::{Form, Nothing},
-    page::{download, lead_to},
+    form::{EmptyForm, Form},
+    page::{download, redirect_to},
     questions,
     state::Site,
     text::attachment,
@@ -22,31 +22,32 @@ use crate::{
 pub(super) async fn open(
     State(site): State<Site>,
     Path((contract, id)): Path<(String, String)>,
-    Form(Nothing {}): Form<Nothing>,
+    Form(EmptyForm {}): Form<EmptyForm>,
 ) -> Result {
     let session = site.session().await?;
-    let (result, key) = prepare(&session, &contract, &id).await?;
+    let (result, key) = fetch_key_and_description(&session, &contract, &id).await?;
     let encrypted = session.service().result_content(&contract, &id).await?;
-    let mut content = Limited {
+    let mut content = BoundedBuffer {
         bytes: Vec::new(),
         most: result.description.as_ref().map_or(0, |description| description.size),
     };
-    let read = streaming_aead::decrypt(&key, encrypted.as_slice(), &mut content).map_err(|_| other_file(&result))?;
-    if !note_read(session.service(), &contract, &result, &read)? {
-        return Err(other_file(&result));
+    let read =
+        streaming_aead::decrypt(&key, encrypted.as_slice(), &mut content).map_err(|_| wrong_file_error(&result))?;
+    if !record_review(session.service(), &contract, &result, &read)? {
+        return Err(wrong_file_error(&result));
     }
     let Some(answer) = Answer::parse(&content.bytes) else {
         let why = "The answer is in a format that this version of cgs does not support.";
         return Err(Refusal::invalid("The answer cannot be shown.", why));
     };
-    site.opened_answers().keep(&result, answer);
-    Ok(lead_to(&address(&contract, &id)))
+    site.opened_answers().insert(&result, answer);
+    Ok(redirect_to(&result_url(&contract, &id)))
 }
 
 /// Serves an opened answer as a CSV download.
 pub(super) async fn csv(context: PartContext, Path((contract, id)): Path<(String, String)>) -> Result {
     let result = context.service().result(&contract, &id).await?;
-    let question = questions::answered(&context, &contract, &id).await?;
+    let question = questions::question_for_result(&context, &contract, &id).await?;
     match context.site.opened_answers().get(&result).zip(question) {
         // The asker chooses the ID, so the file name is no evidence of what was asked. Put the question in the file
         // itself.
@@ -55,6 +56,6 @@ pub(super) async fn csv(context: PartContext, Path((contract, id)): Path<(String
             attachment(&format!("{id}.csv")),
             questions::csv(&answer, &format!("{}. {}", question.title, question.asked)),
         )),
-        None => Ok(lead_to(&address(&contract, &id))),
+        None => Ok(redirect_to(&result_url(&contract, &id))),
     }
 }

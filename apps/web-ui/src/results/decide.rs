@@ -10,21 +10,21 @@ use http::StatusCode;
 use serde::Deserialize;
 use workflows::results::ResultVerdict;
 
-use super::{ShownResult, open::MAX_FILE_BYTES};
+use super::{ResultView, open::MAX_FILE_BYTES};
 use crate::{
     context::{ContractContext, PageContext, PartContext},
     error_page::Result,
     form::Form,
-    page::{Frame, Section, lead_to, page_with, render},
-    polling::{self, Known},
-    questions::{self, Answered, answered},
+    page::{PageLayout, Section, page_with, redirect_to, render},
+    polling::{self, PollQuery},
+    questions::{self, AnsweredQuestion, question_for_result},
     rich_text::RichText,
     text::segment,
     user::{ApprovalPage, FormAction, FormSection, approval_page},
 };
 
 /// A decision that could not be signed, used to refill the form.
-struct Attempt {
+struct FailedDecision {
     decision: ResultVerdict,
     reason: String,
     why: String,
@@ -33,8 +33,8 @@ struct Attempt {
 /// A result's description, the form for opening it, and the forms for approving or rejecting it.
 #[derive(Template)]
 #[template(path = "results/answers.html")]
-pub(super) struct Answers<'a> {
-    shown: &'a ShownResult,
+pub(super) struct ReviewPanel<'a> {
+    shown: &'a ResultView,
     /// URL of the result's page.
     address: String,
     form_token: &'a str,
@@ -42,13 +42,13 @@ pub(super) struct Answers<'a> {
     decided: Safe<String>,
     /// The decrypted answer, if the result answers a question and the viewer has opened it.
     answer: Option<Safe<String>>,
-    attempt: Option<Attempt>,
+    attempt: Option<FailedDecision>,
 }
 
 #[derive(Template)]
 #[template(path = "results/decided.html")]
 struct DecidedResult<'a> {
-    shown: &'a ShownResult,
+    shown: &'a ResultView,
     /// The result's URL for reloading, set if the member's available actions have changed since the page was rendered.
     changed: Option<String>,
 }
@@ -56,11 +56,11 @@ struct DecidedResult<'a> {
 #[derive(Template)]
 #[template(path = "results/one.html")]
 struct OneResultPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     contract: &'a str,
-    shown: &'a ShownResult,
+    shown: &'a ResultView,
     /// The question that the result answers.
-    question: Option<Answered>,
+    question: Option<AnsweredQuestion>,
     /// The CSV download URL, if the viewer has opened the answer.
     csv: Option<String>,
     answers: FormSection,
@@ -69,11 +69,11 @@ struct OneResultPage<'a> {
     is_refused: bool,
 }
 
-impl<'a> Answers<'a> {
-    pub(super) fn new(view: ContractContext<'a>, shown: &'a ShownResult) -> Result<Self> {
-        let address = address(view.contract, &shown.result.id);
+impl<'a> ReviewPanel<'a> {
+    pub(super) fn new(view: ContractContext<'a>, shown: &'a ResultView) -> Result<Self> {
+        let address = result_url(view.contract, &shown.result.id);
         let decided = polling::part(
-            &live_address(&address, &shown.choices()),
+            &poll_url(&address, &shown.choices()),
             &DecidedResult { shown, changed: None },
         )?;
         let answer = view.context.site.opened_answers().get(&shown.result);
@@ -159,16 +159,16 @@ impl<'a> Answers<'a> {
     }
 }
 
-pub(super) fn address(contract: &str, id: &str) -> String {
+pub(super) fn result_url(contract: &str, id: &str) -> String {
     format!("/ui/contracts/{}/results/{}", segment(contract), segment(id))
 }
 
-fn live_address(address: &str, choices: &str) -> String {
+fn poll_url(address: &str, choices: &str) -> String {
     format!("{address}/live?choices={}", segment(choices))
 }
 
 /// Fetches a result, including its description if the member is allowed to read it.
-pub(super) async fn one(view: ContractContext<'_>, id: &str) -> Result<ShownResult> {
+pub(super) async fn load_result(view: ContractContext<'_>, id: &str) -> Result<ResultView> {
     let service = view.service();
     let contract = view.contract;
     let (result, terms, changes) = tokio::join!(
@@ -179,16 +179,16 @@ pub(super) async fn one(view: ContractContext<'_>, id: &str) -> Result<ShownResu
     let terms = workflows::terms::in_force(&terms?).results.unwrap_or_default();
     let change = changes?.into_iter().find(|change| change.id == id);
     let time = change.as_ref().and_then(|change| change.time);
-    Ok(ShownResult {
+    Ok(ResultView {
         transaction: change.map(|change| change.transaction_id),
-        ..ShownResult::new(view, result?, &terms, time)
+        ..ResultView::new(view, result?, &terms, time)
     })
 }
 
 pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String, String)>) -> Result {
     let view = ContractContext::new(&visit, &contract);
-    let shown = one(view, &id).await?;
-    let answers = Answers::new(view, &shown)?;
+    let shown = load_result(view, &id).await?;
+    let answers = ReviewPanel::new(view, &shown)?;
     let page = OneResultPage::new(&visit, view, &shown, answers).await?;
     Ok(approval_page(StatusCode::OK, &page))
 }
@@ -197,11 +197,11 @@ impl<'a> OneResultPage<'a> {
     async fn new(
         visit: &PageContext,
         view: ContractContext<'a>,
-        shown: &'a ShownResult,
-        answers: Answers<'_>,
+        shown: &'a ResultView,
+        answers: ReviewPanel<'_>,
     ) -> Result<Self> {
         let question = if shown.result.has_content {
-            answered(visit, view.contract, &shown.result.id).await?
+            question_for_result(visit, view.contract, &shown.result.id).await?
         } else {
             None
         };
@@ -246,28 +246,28 @@ impl ApprovalPage for OneResultPage<'_> {
 
 /// Query parameter with the actions that the polling page currently offers.
 #[derive(Debug, Deserialize)]
-pub(super) struct Choices {
+pub(super) struct AvailableActionsQuery {
     #[serde(default)]
     choices: String,
 }
 
 /// Responds to a poll with the reviewers' decisions if they have changed.
-pub(super) async fn follow(
+pub(super) async fn poll_decisions(
     context: PartContext,
     Path((contract, id)): Path<(String, String)>,
-    Query(Choices { choices }): Query<Choices>,
-    Query(known): Query<Known>,
+    Query(AvailableActionsQuery { choices }): Query<AvailableActionsQuery>,
+    Query(known): Query<PollQuery>,
 ) -> Result {
     let view = ContractContext::new(&context, &contract);
-    let shown = one(view, &id).await?;
-    let address = address(&contract, &id);
+    let shown = load_result(view, &id).await?;
+    let address = result_url(&contract, &id);
     let changed = (shown.choices() != choices).then(|| address.clone());
     if changed.is_some() && shown.result.has_content && !shown.may_reject {
         // Reload the whole page, which is safe because it has no form input to lose.
         return Ok((StatusCode::OK, [("hx-refresh", "true")]).into_response());
     }
-    polling::answer(
-        &live_address(&address, &choices),
+    polling::respond_to_poll(
+        &poll_url(&address, &choices),
         &known,
         &DecidedResult { shown: &shown, changed },
     )
@@ -298,27 +298,27 @@ async fn decide(
     decision: ResultVerdict,
 ) -> Result {
     let view = ContractContext::new(&visit, &contract);
-    let shown = one(view, &id).await?;
+    let shown = load_result(view, &id).await?;
     if decision.is_signed(&shown.result, view.session.member_id()) {
         // The decision is already recorded, so the form was submitted twice.
-        return Ok(lead_to(&address(&contract, &id)));
+        return Ok(redirect_to(&result_url(&contract, &id)));
     }
     let reason = fields.reason.trim().to_owned();
     let why = match obstacle(view, &shown, &fields.seen, &reason, decision)? {
         Some(why) => why,
         None => match sign(view, shown.result.clone(), decision, &reason).await {
-            Ok(()) => return Ok(lead_to(&address(&contract, &id))),
+            Ok(()) => return Ok(redirect_to(&result_url(&contract, &id))),
             Err(why) => why.message(),
         },
     };
-    let attempt = Some(Attempt {
+    let attempt = Some(FailedDecision {
         decision,
         reason: fields.reason,
         why,
     });
-    let answers = Answers {
+    let answers = ReviewPanel {
         attempt,
-        ..Answers::new(view, &shown)?
+        ..ReviewPanel::new(view, &shown)?
     };
     let refused = OneResultPage::new(&visit, view, &shown, answers).await?;
     Ok(page_with(StatusCode::CONFLICT, &refused))
@@ -327,7 +327,7 @@ async fn decide(
 /// Returns the reason, if any, why a decision cannot be signed: the result has changed or has not been reviewed.
 fn obstacle(
     view: ContractContext<'_>,
-    shown: &ShownResult,
+    shown: &ResultView,
     seen: &str,
     reason: &str,
     decision: ResultVerdict,
@@ -383,7 +383,7 @@ mod tests {
         let mut result: CleanRoomResult = serde_json::from_value(result).unwrap();
         let description = json!({"name": "model", "digest": "cd34", "size": 1, "summary": ""});
         result.description = Some(serde_json::from_value(description).unwrap());
-        let shown = ShownResult {
+        let shown = ResultView {
             result,
             name: "model".into(),
             changed: None,
@@ -395,7 +395,7 @@ mod tests {
             may_reject: true,
             transaction: None,
         };
-        let answers = Answers {
+        let answers = ReviewPanel {
             shown: &shown,
             address: "/ui/r".into(),
             form_token: "",
@@ -405,7 +405,7 @@ mod tests {
         };
         let view = request_view(|| {
             let page = OneResultPage {
-                frame: Frame::bare(""),
+                frame: PageLayout::bare(""),
                 contract: "trial",
                 shown: &shown,
                 question: None,

@@ -14,7 +14,7 @@ use crypto::{
 };
 use http::StatusCode;
 use tokio::sync::{Semaphore, mpsc};
-use workflows::results::note_read;
+use workflows::results::record_review;
 
 use super::size;
 use crate::{
@@ -30,9 +30,9 @@ pub(super) const MAX_FILE_BYTES: u64 = 256 << 20;
 /// Maximum upload size, which allows for an authentication tag per encrypted segment and for the form's other fields.
 pub(super) const MAX_UPLOAD_BYTES: usize = (257 << 20) + (64 << 10);
 /// Limits the number of files decrypted concurrently.
-static OPENING: Semaphore = Semaphore::const_new(2);
+static DECRYPTION_PERMITS: Semaphore = Semaphore::const_new(2);
 /// Number of uploaded chunks buffered while waiting for decryption.
-const QUEUE: usize = 4;
+const CHUNK_QUEUE_LEN: usize = 4;
 
 /// Decrypts an uploaded result file and serves it as a download.
 pub(super) async fn open(
@@ -43,14 +43,14 @@ pub(super) async fn open(
     let token = form
         .next_field()
         .await
-        .map_err(|why| broken(&why))?
+        .map_err(|why| upload_error(&why))?
         .filter(|field| field.name() == Some("form_token"));
     let token = match token {
-        Some(token) => Some(token.text().await.map_err(|why| broken(&why))?),
+        Some(token) => Some(token.text().await.map_err(|why| upload_error(&why))?),
         None => None,
     };
     check_token(&site, token.as_deref())?;
-    let file = form.next_field().await.map_err(|why| broken(&why))?;
+    let file = form.next_field().await.map_err(|why| upload_error(&why))?;
     let file =
         file.filter(|field| field.name() == Some("file") && field.file_name().is_some_and(|name| !name.is_empty()));
     let file =
@@ -59,19 +59,19 @@ pub(super) async fn open(
         let why = "Too many files are being opened right now. Try again in a moment.";
         Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "The result could not be opened.", why)
     };
-    let _slot = OPENING.try_acquire().map_err(|_| busy())?;
+    let _slot = DECRYPTION_PERMITS.try_acquire().map_err(|_| busy())?;
     let session = site.session().await?;
-    let (result, key) = prepare(&session, &contract, &id).await?;
+    let (result, key) = fetch_key_and_description(&session, &contract, &id).await?;
     let (read, content) = decrypt(file, key, &result).await?;
-    if !note_read(session.service(), &contract, &result, &read)? {
-        return Err(other_file(&result));
+    if !record_review(session.service(), &contract, &result, &read)? {
+        return Err(wrong_file_error(&result));
     }
     let name = result.name.as_deref().unwrap_or(&id);
     Ok(download("application/octet-stream", attachment(name), content))
 }
 
 /// Fetches a result's key, and the description that the decrypted content must match.
-pub(super) async fn prepare(
+pub(super) async fn fetch_key_and_description(
     session: &Session,
     contract: &str,
     id: &str,
@@ -121,16 +121,16 @@ async fn decrypt(
     key: Zeroizing<[u8; 32]>,
     result: &CleanRoomResult,
 ) -> Result<(Plaintext, Bytes)> {
-    let (sender, receiver) = mpsc::channel(QUEUE);
+    let (sender, receiver) = mpsc::channel(CHUNK_QUEUE_LEN);
     let length = result.description.as_ref().map_or(0, |description| description.size);
     let decrypting = tokio::task::spawn_blocking(move || {
-        let mut content = Limited {
+        let mut content = BoundedBuffer {
             bytes: Vec::new(),
             most: length,
         };
         let read = streaming_aead::decrypt(
             &key,
-            Incoming {
+            ChunkReader {
                 receiver,
                 part: Bytes::new(),
             },
@@ -140,16 +140,16 @@ async fn decrypt(
     });
     // Read the whole upload even if decryption has already failed, because browsers show no response until the upload
     // finishes.
-    while let Some(part) = file.chunk().await.map_err(|why| broken(&why))? {
+    while let Some(part) = file.chunk().await.map_err(|why| upload_error(&why))? {
         let _ = sender.send(part).await;
     }
     drop(sender);
-    let decrypted = decrypting.await.map_err(|why| stopped(&why))?;
-    let (read, content) = decrypted.map_err(|_| other_file(result))?;
+    let decrypted = decrypting.await.map_err(|why| decryption_task_error(&why))?;
+    let (read, content) = decrypted.map_err(|_| wrong_file_error(result))?;
     Ok((read, content.into()))
 }
 
-pub(super) fn other_file(result: &CleanRoomResult) -> Refusal {
+pub(super) fn wrong_file_error(result: &CleanRoomResult) -> Refusal {
     let name = result.name.as_deref().unwrap_or(&result.id);
     let why = format!(
         "The file is damaged, incomplete or belongs to a different result. Request a new copy of the encrypted file \
@@ -161,7 +161,7 @@ pub(super) fn other_file(result: &CleanRoomResult) -> Refusal {
     )
 }
 
-fn broken(why: &axum::extract::multipart::MultipartError) -> Refusal {
+fn upload_error(why: &axum::extract::multipart::MultipartError) -> Refusal {
     if why.status() == StatusCode::PAYLOAD_TOO_LARGE {
         let why = format!("The web UI can only open files of up to {}.", size(MAX_FILE_BYTES));
         return Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "The result could not be opened.", why);
@@ -172,7 +172,7 @@ fn broken(why: &axum::extract::multipart::MultipartError) -> Refusal {
     )
 }
 
-fn stopped(why: &tokio::task::JoinError) -> Refusal {
+fn decryption_task_error(why: &tokio::task::JoinError) -> Refusal {
     Refusal::new(
         StatusCode::INTERNAL_SERVER_ERROR,
         "The result could not be opened.",
@@ -181,12 +181,12 @@ fn stopped(why: &tokio::task::JoinError) -> Refusal {
 }
 
 /// Adapts the channel of uploaded chunks to a blocking reader.
-struct Incoming {
+struct ChunkReader {
     receiver: mpsc::Receiver<Bytes>,
     part: Bytes,
 }
 
-impl Read for Incoming {
+impl Read for ChunkReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.part.is_empty() {
             match self.receiver.blocking_recv() {
@@ -204,12 +204,12 @@ impl Read for Incoming {
 }
 
 /// A buffer that rejects content longer than the announced size.
-pub(super) struct Limited {
+pub(super) struct BoundedBuffer {
     pub(super) bytes: Vec<u8>,
     pub(super) most: u64,
 }
 
-impl io::Write for Limited {
+impl io::Write for BoundedBuffer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if (self.bytes.len() + bytes.len()) as u64 > self.most {
             return Err(io::Error::other("the content is longer than its declared size"));
@@ -243,13 +243,13 @@ mod tests {
 
     #[test]
     fn chunk_reader_concatenates_chunks() {
-        let (sender, receiver) = mpsc::channel(QUEUE);
+        let (sender, receiver) = mpsc::channel(CHUNK_QUEUE_LEN);
         for part in [&b"ab"[..], b"", b"cde"] {
             sender.try_send(Bytes::copy_from_slice(part)).unwrap();
         }
         drop(sender);
         let mut text = String::new();
-        Incoming {
+        ChunkReader {
             receiver,
             part: Bytes::new(),
         }
@@ -260,7 +260,7 @@ mod tests {
 
     #[test]
     fn content_longer_than_announced_is_rejected() {
-        let mut content = Limited {
+        let mut content = BoundedBuffer {
             bytes: Vec::new(),
             most: 3,
         };

@@ -7,12 +7,12 @@ use client::{
 use serde::Deserialize;
 use text_diff::sentence;
 
-use super::present_state;
+use super::assess_current_state;
 use crate::{
     context::PageContext,
     error_page::{Refusal, Result},
     form::{Form, check_seen, seen},
-    page::lead_to,
+    page::redirect_to,
 };
 
 /// Data for the acknowledgement section of the service page.
@@ -32,8 +32,8 @@ impl Confirmation {
     pub(super) fn new(visit: &PageContext, assessment: &Assessment) -> Self {
         let me = visit.my_record();
         Self {
-            seen: seen(&state(&assessment.judged)),
-            at: visit.site.confirmed(),
+            seen: seen(&without_transaction_id(&assessment.judged)),
+            at: visit.site.last_confirmation(),
             is_possible: me.is_some() && assessment.verdict() != Verdict::NotAsExpected,
             is_first: me.is_some_and(|me| !me.is_active()),
         }
@@ -41,7 +41,7 @@ impl Confirmation {
 }
 
 /// Returns the assessed state with its transaction ID cleared, so that states read at different times can be compared.
-fn state(judged: &Judged) -> Judged {
+fn without_transaction_id(judged: &Judged) -> Judged {
     Judged {
         transaction_id: String::new(),
         ..judged.clone()
@@ -55,8 +55,8 @@ pub(super) struct StateForm {
 
 /// Signs an acknowledgement of the service state that the page displayed.
 pub(super) async fn sign(visit: PageContext, Form(form): Form<StateForm>) -> Result {
-    let assessment = present_state(visit.service()).await?;
-    check_seen("The service", &form.seen, &state(&assessment.judged))?;
+    let assessment = assess_current_state(visit.service()).await?;
+    check_seen("The service", &form.seen, &without_transaction_id(&assessment.judged))?;
     if assessment.verdict() == Verdict::NotAsExpected {
         return Err(Refusal::changed(
             "The service does not match what was agreed, so nothing was sent.",
@@ -77,5 +77,5 @@ pub(super) async fn sign(visit: PageContext, Form(form): Form<StateForm>) -> Res
         signed => signed?,
     };
     visit.site.remember_confirmation();
-    Ok(lead_to("/ui/service#confirmation"))
+    Ok(redirect_to("/ui/service#confirmation"))
 }

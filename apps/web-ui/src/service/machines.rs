@@ -32,7 +32,7 @@ pub(super) struct Machine {
 /// The digests that the members have approved in the join policy. They determine which software a new node may run.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(super) struct Admitted {
+pub(super) struct AdmittedSoftware {
     /// Hex-encoded digests of container policies.
     pub(super) host_data: BTreeMap<String, Value>,
     /// Hex-encoded launch measurements.
@@ -43,12 +43,12 @@ pub(super) struct Admitted {
 #[derive(Default, Deserialize)]
 struct JoinPolicy {
     #[serde(default)]
-    snp: Admitted,
+    snp: AdmittedSoftware,
 }
 
-impl Admitted {
+impl AdmittedSoftware {
     /// Fetches the SEV-SNP part of the join policy.
-    pub(super) async fn of(service: &Service) -> client::Result<Self> {
+    pub(super) async fn fetch(service: &Service) -> client::Result<Self> {
         let answer = service
             .connection()
             .get(&format!("/gov/service/join-policy?{API_VERSION}"))
@@ -82,8 +82,8 @@ struct Quotes {
 
 impl Machine {
     /// Fetches all nodes of the service.
-    pub(super) async fn all(service: &Service) -> client::Result<Vec<Self>> {
-        let (nodes, quotes) = tokio::join!(service.nodes(), quotes(service));
+    pub(super) async fn fetch_all(service: &Service) -> client::Result<Vec<Self>> {
+        let (nodes, quotes) = tokio::join!(service.nodes(), fetch_quotes(service));
         let quotes = if_allowed(quotes)?.unwrap_or_default().quotes;
         let here = service
             .connection()
@@ -108,7 +108,7 @@ impl Machine {
     }
 }
 
-async fn quotes(service: &Service) -> client::Result<Quotes> {
+async fn fetch_quotes(service: &Service) -> client::Result<Quotes> {
     let path = "/node/quotes";
     service.connection().get(path).await?.json(path)
 }
@@ -148,14 +148,14 @@ impl From<NodeRecord> for Machine {
 #[derive(Debug)]
 pub(super) struct Issuers {
     /// External issuers whose tokens users can sign in with.
-    pub(super) trusted: Vec<Trusted>,
+    pub(super) trusted: Vec<TrustedIssuer>,
     /// The service's own token issuer, or `None` if the service issues no tokens.
-    pub(super) own: Option<Own>,
+    pub(super) own: Option<ServiceIssuer>,
 }
 
 /// An external issuer of user tokens.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Trusted {
+pub(super) struct TrustedIssuer {
     pub(super) name: String,
     /// IDs of the issuer's signing keys.
     pub(super) keys: Vec<String>,
@@ -165,16 +165,16 @@ pub(super) struct Trusted {
     pub(super) audiences: Vec<String>,
 }
 
-impl Trusted {
+impl TrustedIssuer {
     /// Returns `true` if the service is configured to fetch the issuer's keys but has none.
-    pub(super) fn is_silent(&self) -> bool {
+    pub(super) fn is_missing_keys(&self) -> bool {
         self.is_fetched && self.keys.is_empty()
     }
 }
 
 /// The service in its role as a token issuer for clean rooms.
 #[derive(Debug)]
-pub(super) struct Own {
+pub(super) struct ServiceIssuer {
     /// URL at which verifiers can find the issuer's public keys.
     pub(super) url: Option<String>,
     pub(super) algorithm: Option<String>,
@@ -185,7 +185,7 @@ pub(super) struct Own {
 }
 
 impl Issuers {
-    pub(super) async fn of(service: &Service) -> client::Result<Self> {
+    pub(super) async fn fetch(service: &Service) -> client::Result<Self> {
         let (known, audiences, own, settings) = tokio::join!(
             service.token_issuers(),
             service.token_audiences(),
@@ -195,13 +195,13 @@ impl Issuers {
         let own = if_allowed(own)?.filter(|own| own.enabled);
         let settings = if_allowed(settings)?.unwrap_or_default();
         Ok(Self {
-            trusted: trusted(&known?, &audiences?),
-            own: own.map(|own| Own::new(own, settings)),
+            trusted: trusted_issuers(&known?, &audiences?),
+            own: own.map(|own| ServiceIssuer::new(own, settings)),
         })
     }
 }
 
-fn trusted(known: &TokenIssuers, audiences: &BTreeMap<String, Vec<String>>) -> Vec<Trusted> {
+fn trusted_issuers(known: &TokenIssuers, audiences: &BTreeMap<String, Vec<String>>) -> Vec<TrustedIssuer> {
     let keys = |issuer: &String| {
         let has_key = |keys: &Vec<client::TokenKey>| keys.iter().any(|key| key.issuer.as_ref() == Some(issuer));
         known
@@ -211,7 +211,7 @@ fn trusted(known: &TokenIssuers, audiences: &BTreeMap<String, Vec<String>>) -> V
             .map(|(id, _)| id.clone())
             .collect()
     };
-    let issuers = known.issuers.iter().map(|(issuer, how)| Trusted {
+    let issuers = known.issuers.iter().map(|(issuer, how)| TrustedIssuer {
         name: issuer.clone(),
         keys: keys(issuer),
         is_fetched: how.auto_refresh,
@@ -220,19 +220,19 @@ fn trusted(known: &TokenIssuers, audiences: &BTreeMap<String, Vec<String>>) -> V
     issuers.collect()
 }
 
-impl Own {
+impl ServiceIssuer {
     fn new(issuer: Issuer, settings: IssuerSettings) -> Self {
         Self {
             url: issuer.tenant_data.map(|tenant| tenant.issuer_url).or(issuer.issuer_url),
             algorithm: settings.token_algorithm,
-            lifetime: settings.token_lifetime_seconds.map(duration),
+            lifetime: settings.token_lifetime_seconds.map(format_duration),
             next_key: settings.next_key.and_then(|key| key.signs_from),
         }
     }
 }
 
 /// Formats a number of seconds using the largest unit that divides it exactly.
-fn duration(seconds: u64) -> String {
+fn format_duration(seconds: u64) -> String {
     const UNITS: [(u64, &str); 3] = [(86_400, "day"), (3600, "hour"), (60, "minute")];
     let unit = UNITS
         .into_iter()
@@ -297,17 +297,17 @@ mod tests {
             "keys": {"1": [{"issuer": "https://a"}], "2": [{"issuer": "https://x"}]},
         });
         let audiences = [("https://a".to_owned(), vec!["api://cgs".to_owned()])].into();
-        let found = trusted(&serde_json::from_value(known).unwrap(), &audiences);
+        let found = trusted_issuers(&serde_json::from_value(known).unwrap(), &audiences);
         assert_eq!(
             (found[0].keys.as_slice(), found[0].audiences.len()),
             (["1".to_owned()].as_slice(), 1)
         );
-        assert!(found[1].is_silent() && found[1].audiences.is_empty() && !found[0].is_silent());
+        assert!(found[1].is_missing_keys() && found[1].audiences.is_empty() && !found[0].is_missing_keys());
     }
 
     #[test]
     fn durations_use_largest_whole_unit() {
-        let shown = [60, 90, 3600, 172_800].map(duration);
+        let shown = [60, 90, 3600, 172_800].map(format_duration);
         assert_eq!(shown, ["1 minute", "90 seconds", "1 hour", "2 days"]);
     }
 }

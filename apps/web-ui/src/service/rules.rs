@@ -10,7 +10,7 @@ use crate::text::escape;
 /// Maximum number of diff lines shown on the page.
 const MAX_LINES: usize = 400;
 /// Number of unchanged context lines shown around a change.
-const NEIGHBOURS: usize = 3;
+const CONTEXT_LINES: usize = 3;
 /// Time limit for finding a minimal diff. Once it expires, the diff may be longer than necessary.
 const TIMEOUT: Duration = Duration::from_millis(40);
 
@@ -53,8 +53,8 @@ impl Difference {
         let after = Value::from(after);
         let difference = text_diff::changes_within(TIMEOUT, Some(&before), Some(&after));
         let count = |mark: char| difference.lines().filter(|line| line.starts_with(mark)).count();
-        let known = actions(shipped);
-        let now = actions(constitution);
+        let known = action_names(shipped);
+        let now = action_names(constitution);
         let only = |some: &BTreeSet<&str>, others: &BTreeSet<&str>| {
             some.difference(others).map(|name| (*name).to_owned()).collect()
         };
@@ -63,7 +63,7 @@ impl Difference {
             missing: only(&known, &now),
             added_lines: count('+'),
             removed_lines: count('-'),
-            lines: Safe(difference.lines().take(MAX_LINES).map(line).collect()),
+            lines: Safe(difference.lines().take(MAX_LINES).map(render_line).collect()),
             more: difference.lines().count().saturating_sub(MAX_LINES),
         }
     }
@@ -84,14 +84,14 @@ fn changed_part<'a>(before: &'a str, after: &'a str) -> (String, String) {
         .take(most)
         .take_while(same)
         .count();
-    let start = start.saturating_sub(NEIGHBOURS);
-    let end = end.saturating_sub(NEIGHBOURS);
+    let start = start.saturating_sub(CONTEXT_LINES);
+    let end = end.saturating_sub(CONTEXT_LINES);
     let part = |lines: &[&str]| lines.get(start..lines.len() - end).unwrap_or_default().join("\n") + "\n";
     (part(&before), part(&after))
 }
 
 /// Renders one line of a unified diff as HTML.
-fn line(line: &str) -> String {
+fn render_line(line: &str) -> String {
     let (mark, text) = line.split_at_checked(1).unwrap_or(("", line));
     match mark {
         "+" => format!("<ins>{}</ins>\n", escape(text)),
@@ -105,7 +105,7 @@ fn line(line: &str) -> String {
 
 /// Extracts the action names from a constitution's source. The action table consists of pairs whose first element is
 /// the name.
-fn actions(constitution: &str) -> BTreeSet<&str> {
+fn action_names(constitution: &str) -> BTreeSet<&str> {
     let is_name = |name: &&str| {
         name.contains('_')
             && name
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn default_constitution_has_no_diff() {
         assert!(Rules::new(sandbox::DEFAULT_CONSTITUTION).difference.is_none());
-        let actions = actions(sandbox::DEFAULT_CONSTITUTION);
+        let actions = action_names(sandbox::DEFAULT_CONSTITUTION);
         assert!(
             actions.len() > 60 && actions.contains("set_member") && actions.contains("enable_ca"),
             "{actions:?}"

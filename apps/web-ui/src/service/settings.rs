@@ -42,7 +42,7 @@ pub(crate) const DELEGATIONS: [Delegation; 4] = [
 ];
 
 impl Settings {
-    pub(super) async fn of(service: &Service) -> client::Result<Self> {
+    pub(super) async fn fetch(service: &Service) -> client::Result<Self> {
         let delegations = join_all(DELEGATIONS.map(|delegation| if_enabled(service, delegation)));
         let (info, delegations) = tokio::join!(service.service_info(), delegations);
         let enabled = delegations.into_iter().filter_map(Result::transpose);

@@ -13,10 +13,10 @@ use crate::text;
 
 /// Caches the most recent lookup of trusted verifiers.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Verifiers(Arc<Mutex<Option<Kept>>>);
+pub(super) struct VerifierCache(Arc<Mutex<Option<CachedVerifiers>>>);
 
 #[derive(Debug, Clone)]
-struct Kept {
+struct CachedVerifiers {
     url: String,
     /// Transaction ID of the members' latest decision before the policies were read, or `None` if unknown.
     decision: Option<String>,
@@ -26,13 +26,13 @@ struct Kept {
     finding: Option<Finding>,
 }
 
-impl Verifiers {
+impl VerifierCache {
     /// Returns a finding that lists the trusted verifiers. The policies are fetched again after each decision by the
     /// members, and whenever a scheduled policy takes effect.
     ///
     /// # Errors
     /// Fails if a request to the service fails.
-    pub(super) async fn of(&self, service: &Service) -> client::Result<Option<Finding>> {
+    pub(super) async fn get_or_fetch(&self, service: &Service) -> client::Result<Option<Finding>> {
         let url = service.connection().url();
         let last = service.last_change(ChangeKind::Decisions).await;
         let decision = last.ok().flatten().map(|change| change.transaction_id);
@@ -41,7 +41,7 @@ impl Verifiers {
             return Ok(kept.finding);
         }
         let TrustedVerifiers { finding, changes, .. } = TrustedVerifiers::of(service).await?;
-        *self.0.lock() = Some(Kept {
+        *self.0.lock() = Some(CachedVerifiers {
             url: url.to_owned(),
             decision,
             until: changes.iter().map(|from| text::parse(from).unwrap_or_default()).min(),
@@ -51,7 +51,7 @@ impl Verifiers {
     }
 }
 
-impl Kept {
+impl CachedVerifiers {
     /// Returns `true` if no policy can have changed since this entry was cached.
     fn is_current(&self, decision: Option<&str>, now: i64) -> bool {
         let is_over = self.until.is_some_and(|until| until <= now);
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn cache_expires_on_new_decision_or_scheduled_policy() {
-        let kept = |decision: Option<&str>, until| Kept {
+        let kept = |decision: Option<&str>, until| CachedVerifiers {
             url: String::new(),
             decision: decision.map(str::to_owned),
             until,

@@ -35,7 +35,7 @@ struct Warnings<'a> {
 }
 
 /// Renders all warnings as HTML list items.
-pub(super) fn html(
+pub(super) fn render(
     visit: &PageContext,
     assessment: &Assessment,
     machines: &[Machine],
@@ -74,7 +74,7 @@ impl Warnings<'_> {
 }
 
 /// Describes when the certificate expires, or returns `None` if it does not expire soon.
-fn ending(pem: &str) -> Option<String> {
+fn expiry_warning(pem: &str) -> Option<String> {
     expiry(&Certificate::from_pem(pem).ok()?, client::now())
 }
 
@@ -82,7 +82,7 @@ fn ending(pem: &str) -> Option<String> {
 mod tests {
     use serde_json::json;
 
-    use super::{super::machines::Trusted, *};
+    use super::{super::machines::TrustedIssuer, *};
 
     fn warnings(members: &[Member], needed: u64, issuers: &Issuers) -> String {
         let warnings = Warnings {
@@ -100,7 +100,7 @@ mod tests {
         warnings.render().unwrap()
     }
 
-    fn issuers(trusted: Vec<Trusted>) -> Issuers {
+    fn issuers(trusted: Vec<TrustedIssuer>) -> Issuers {
         Issuers { trusted, own: None }
     }
 
@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn warns_about_issuers_without_keys_or_audiences() {
-        let issuer = |keys: &[&str], audiences: &[&str]| Trusted {
+        let issuer = |keys: &[&str], audiences: &[&str]| TrustedIssuer {
             name: "https://a".into(),
             keys: keys.iter().map(|key| (*key).to_owned()).collect(),
             is_fetched: true,

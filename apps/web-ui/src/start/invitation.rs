@@ -16,26 +16,26 @@ use supervisor::Mutex;
 
 use super::{frame, is_active, key, session};
 use crate::{
-    assessment::{self, Alone, Check, Judgement},
+    assessment::{self, PropertyCheck, UnilateralPowers, VerdictSummary},
     document_view::{self, TimeLimit},
     error_page::{Refusal, Result},
-    form::{Files, Form, Nothing, check_seen, seen},
-    page::{Frame, lead_to, page},
+    form::{EmptyForm, Form, MultipartForm, check_seen, seen},
+    page::{PageLayout, page, redirect_to},
     state::Site,
 };
 
 /// Page that shows the assessment of the service before the member joins.
 #[derive(Template)]
 #[template(path = "start/judged.html")]
-struct JudgedPage<'a> {
-    frame: Frame,
+struct AssessmentPage<'a> {
+    frame: PageLayout,
     signer: Option<&'a MemberKey>,
     key: &'a MemberKey,
     file: &'a str,
     at: i64,
-    judgement: Judgement,
-    checks: Vec<Check>,
-    alone: Vec<Alone>,
+    judgement: VerdictSummary,
+    checks: Vec<PropertyCheck>,
+    alone: Vec<UnilateralPowers>,
     /// Number of voting members.
     deciders: usize,
     /// Diff between the service's constitution and the default constitution.
@@ -51,36 +51,40 @@ struct JudgedPage<'a> {
 #[derive(Template)]
 #[template(path = "start/problem.html")]
 struct ProblemPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     signer: Option<&'a MemberKey>,
     file: &'a str,
     refusal: &'a Refusal,
 }
 
-pub(super) async fn judge(State(site): State<Site>, Extension(cases): Extension<Cases>, form: Files) -> Result {
+pub(super) async fn assess_invitation(
+    State(site): State<Site>,
+    Extension(cases): Extension<AssessmentSlot>,
+    form: MultipartForm,
+) -> Result {
     key(&site)?;
     cases.set(match form.file("invitation") {
-        Some(file) => Case::of_invitation(site.agent(), &file.name, &file.content).await,
-        None => Case::without_file(),
+        Some(file) => InvitationAssessment::from_invitation(site.agent(), &file.name, &file.content).await,
+        None => InvitationAssessment::without_file(),
     });
-    Ok(lead_to("/ui/start/invitation"))
+    Ok(redirect_to("/ui/start/invitation"))
 }
 
 pub(super) async fn judge_service(
     State(site): State<Site>,
-    Extension(cases): Extension<Cases>,
-    _: Form<Nothing>,
+    Extension(cases): Extension<AssessmentSlot>,
+    _: Form<EmptyForm>,
 ) -> Result {
     key(&site)?;
     let session = session(&site).await?;
-    cases.set(Case::of_service(session.service()).await);
-    Ok(lead_to("/ui/start/invitation"))
+    cases.set(InvitationAssessment::from_service(session.service()).await);
+    Ok(redirect_to("/ui/start/invitation"))
 }
 
-pub(super) async fn judged(State(site): State<Site>, Extension(cases): Extension<Cases>) -> Result {
+pub(super) async fn show_assessment(State(site): State<Site>, Extension(cases): Extension<AssessmentSlot>) -> Result {
     let key = key(&site)?;
     let Some(case) = cases.get() else {
-        return Ok(lead_to("/ui/start"));
+        return Ok(redirect_to("/ui/start"));
     };
     let frame = frame(&site, Some(&key));
     let signer = Some(&key);
@@ -102,20 +106,20 @@ pub(super) async fn judged(State(site): State<Site>, Extension(cases): Extension
         let proposed = Value::from(assessment.constitution.as_str());
         document_view::difference(Some(&shipped), Some(&proposed), TimeLimit::new()).changed
     });
-    Ok(page(&JudgedPage {
+    Ok(page(&AssessmentPage {
         frame,
         signer,
         key: &key,
         file,
         at: case.at,
         judgement: if is_invited {
-            assessment::of_invitation(assessment)
+            assessment::summarize_for_invitee(assessment)
         } else {
-            assessment::of_service(assessment)
+            assessment::summarize_for_member(assessment)
         },
         checks: assessment::checks(assessment),
-        alone: assessment::alone(&assessment.powers),
-        deciders: assessment::deciders(&assessment.members),
+        alone: assessment::unilateral_powers(&assessment.powers),
+        deciders: assessment::count_voting_members(&assessment.members),
         rules,
         condition: condition(assessment),
         is_member: is_active(&assessment.members, &key),
@@ -129,7 +133,7 @@ pub(super) async fn judged(State(site): State<Site>, Extension(cases): Extension
 fn condition(assessment: &Assessment) -> Option<&'static str> {
     match assessment.verdict() {
         Verdict::Verified => Some(""),
-        Verdict::NotVerifiable if assessment.judged.platform == assessment::VIRTUAL => {
+        Verdict::NotVerifiable if assessment.judged.platform == assessment::VIRTUAL_PLATFORM => {
             Some("We will use this service for testing only and will not provide real data.")
         }
         Verdict::NotVerifiable => {
@@ -148,13 +152,13 @@ pub(super) struct JoiningForm {
 
 pub(super) async fn accept(
     State(site): State<Site>,
-    Extension(cases): Extension<Cases>,
+    Extension(cases): Extension<AssessmentSlot>,
     Form(answer): Form<JoiningForm>,
 ) -> Result {
     // The form was submitted twice, or the web UI restarted. The home page shows whether the first submission
     // succeeded.
     let Some(case) = cases.get() else {
-        return Ok(lead_to("/ui"));
+        return Ok(redirect_to("/ui"));
     };
     let assessment = case.outcome.as_ref().map_err(Clone::clone)?;
     check_seen("The service", &answer.seen, &assessment.judged)?;
@@ -179,7 +183,7 @@ pub(super) async fn accept(
         .await?;
     cases.clear();
     match signed {
-        Ok(_digest) => Ok(lead_to("/ui")),
+        Ok(_digest) => Ok(redirect_to("/ui")),
         Err(changes) => Err(Refusal::changed(format!(
             "The service has changed since you checked it: {}. Upload the invitation again and review the changes.",
             changes.join("; ")
@@ -189,14 +193,14 @@ pub(super) async fn accept(
 
 /// Holds the most recent assessment until the member responds to it.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Cases(Arc<Mutex<Option<Arc<Case>>>>);
+pub(super) struct AssessmentSlot(Arc<Mutex<Option<Arc<InvitationAssessment>>>>);
 
-impl Cases {
-    fn get(&self) -> Option<Arc<Case>> {
+impl AssessmentSlot {
+    fn get(&self) -> Option<Arc<InvitationAssessment>> {
         self.0.lock().clone()
     }
 
-    fn set(&self, case: Case) {
+    fn set(&self, case: InvitationAssessment) {
         *self.0.lock() = Some(Arc::new(case));
     }
 
@@ -207,7 +211,7 @@ impl Cases {
 
 /// An invitation and the assessment of its service.
 #[derive(Debug)]
-struct Case {
+struct InvitationAssessment {
     /// File name of the invitation. Empty if there is no invitation.
     file: String,
     invitation: Option<Invitation>,
@@ -216,7 +220,7 @@ struct Case {
     outcome: Result<Assessment>,
 }
 
-impl Case {
+impl InvitationAssessment {
     fn new(file: &str, invitation: Option<Invitation>, outcome: Result<Assessment>) -> Self {
         Self {
             file: file.to_owned(),
@@ -227,25 +231,29 @@ impl Case {
     }
 
     /// Parses an invitation file and assesses the service that it refers to.
-    async fn of_invitation(agent: &Agent, file: &str, content: &[u8]) -> Self {
+    async fn from_invitation(agent: &Agent, file: &str, content: &[u8]) -> Self {
         let content = content.strip_prefix(b"\xef\xbb\xbf").unwrap_or(content);
         let invitation: Invitation = match serde_json::from_slice(content) {
             Ok(invitation) => invitation,
-            Err(_) => return Self::new(file, None, Err(no_invitation())),
+            Err(_) => return Self::new(file, None, Err(invalid_invitation())),
         };
         if agent.member_key().is_some_and(|key| key.id != invitation.member_id) {
             return Self::new(file, None, Err(for_another_member()));
         }
         let outcome = match agent.visit(&invitation).await {
-            Ok(service) => look(&service, Some(&invitation)).await,
+            Ok(service) => assess_service(&service, Some(&invitation)).await,
             Err(why) => Err(why),
         };
-        Self::new(file, Some(invitation), outcome.map_err(|why| of_stranger(&why)))
+        Self::new(
+            file,
+            Some(invitation),
+            outcome.map_err(|why| refusal_before_joining(&why)),
+        )
     }
 
     /// Assesses the service that the member agent is already configured for.
-    async fn of_service(service: &Service) -> Self {
-        Self::new("", None, look(service, None).await.map_err(Refusal::from))
+    async fn from_service(service: &Service) -> Self {
+        Self::new("", None, assess_service(service, None).await.map_err(Refusal::from))
     }
 
     /// Creates the error outcome for a form that was submitted without a file.
@@ -262,13 +270,13 @@ fn for_another_member() -> Refusal {
     Refusal::invalid("This invitation is for another member.", detail)
 }
 
-fn no_invitation() -> Refusal {
+fn invalid_invitation() -> Refusal {
     let detail = "The file is damaged or in the wrong format. Ask the member who invited you to send the invitation \
          file again.";
     Refusal::invalid("This file is not a valid invitation.", detail)
 }
 
-async fn look(service: &Service, invitation: Option<&Invitation>) -> Result<Assessment, Failure> {
+async fn assess_service(service: &Service, invitation: Option<&Invitation>) -> Result<Assessment, Failure> {
     let expectations = Expectations {
         constitution: sandbox::DEFAULT_CONSTITUTION,
         invitation,
@@ -278,7 +286,7 @@ async fn look(service: &Service, invitation: Option<&Invitation>) -> Result<Asse
 }
 
 /// Builds the user-facing error for a failure involving a service that the member has not joined yet.
-fn of_stranger(why: &Failure) -> Refusal {
+fn refusal_before_joining(why: &Failure) -> Refusal {
     if why.code().as_deref() == Some("ServiceNotProven") {
         let detail = "A different service is responding at this address, or someone is intercepting the connection. \
              Contact the member who invited you through a separate channel.";
@@ -288,5 +296,5 @@ fn of_stranger(why: &Failure) -> Refusal {
             detail,
         );
     }
-    Refusal::of(why, "This invitation cannot be used here.")
+    Refusal::from_failure(why, "This invitation cannot be used here.")
 }

@@ -5,8 +5,8 @@ use axum::extract::Path;
 use client::{Precondition, with_precondition};
 use serde::Deserialize;
 
-use super::{Found, table_address};
-use crate::{context::PageContext, error_page::Result, form::Form, page::lead_to};
+use super::{LoadedTable, table_url};
+use crate::{context::PageContext, error_page::Result, form::Form, page::redirect_to};
 
 #[derive(Debug, Deserialize)]
 pub(super) struct ConsentFields {
@@ -19,11 +19,11 @@ pub(super) async fn give(
     Path((contract, name)): Path<(String, String)>,
     Form(fields): Form<ConsentFields>,
 ) -> Result {
-    Found::read(&visit, &contract, &name).await?.check_owner(&visit)?;
-    let address = table_address(&contract, &name);
+    LoadedTable::read(&visit, &contract, &name).await?.check_owner(&visit)?;
+    let address = table_url(&contract, &name);
     let signing = visit.session.signed(|service| async move {
         with_precondition(fields.read_at, workflows::tables::allow(&contract, &name, &service)).await
     });
     signing.await?;
-    Ok(lead_to(&address))
+    Ok(redirect_to(&address))
 }

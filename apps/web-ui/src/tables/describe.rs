@@ -11,25 +11,25 @@ use axum::{
 };
 use http::StatusCode;
 use protocol::terms::Budget;
-use tabular::{FileError, Guess, Table, Warning, convert_leaving_out, guess};
+use tabular::{FileError, Guess, Table, TableWarning, convert_leaving_out, guess};
 use tokio::task::spawn_blocking;
 use workflows::tables::{NewTable, Progress};
 
 use super::{
-    fields::{Kind, TableFields},
-    new_address,
+    fields::{ColumnFieldKind, TableFields},
+    new_table_url,
     problem::Problem,
     sign::{self, TableName, VersionKey},
     store::{Store, Version},
-    summary, table_address,
-    uploads::{LEAVE_OUT, WaitingFile, WaitingFiles, of_disk},
+    summary, table_url,
+    uploads::{LEAVE_OUT, PendingUpload, PendingUploads, disk_refusal},
 };
 use crate::{
     context::PageContext,
     drafts::TextPages as _,
-    error_page::{Refusal, Result, words as words_of},
+    error_page::{Refusal, Result, user_message as words_of},
     form::{Form, seen},
-    page::{Frame, Section, lead_to},
+    page::{PageLayout, Section, redirect_to},
     rich_text::RichText,
     state::Site,
     text::{count, escape, list, name},
@@ -40,7 +40,7 @@ use crate::{
 #[derive(Template)]
 #[template(path = "tables/describe.html")]
 struct DescribePage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     contract: &'a str,
     /// URL of the contract page.
     address: String,
@@ -51,7 +51,7 @@ struct DescribePage<'a> {
     fields: &'a TableFields,
     budgets: &'a [Budget],
     /// Preview of the description that the fields specify, or a validation error.
-    described: Result<Sheet, String>,
+    described: Result<DescriptionPreview, String>,
     problem: Option<Problem>,
 }
 
@@ -78,7 +78,7 @@ impl ApprovalPage for DescribePage<'_> {
 }
 
 /// Preview of the table description that will be signed.
-struct Sheet {
+struct DescriptionPreview {
     people: String,
     /// Each column's name and a description of its allowed values.
     columns: Vec<(String, Safe<String>)>,
@@ -90,13 +90,13 @@ struct Sheet {
     doubts: Vec<String>,
 }
 
-impl Sheet {
+impl DescriptionPreview {
     fn new(table: &Table, doubts: Vec<String>) -> Self {
         let document = table.to_document();
         Self {
             people: summary::people(table),
             columns: summary::columns(table),
-            made_up: summary::made_up(table),
+            made_up: summary::synthetic_rows(table),
             seen: seen(&document),
             doubts,
             document: serde_json::to_string_pretty(&document).unwrap_or_default(),
@@ -105,28 +105,28 @@ impl Sheet {
 }
 
 /// Accepts an uploaded file and redirects to the form for describing it.
-pub(super) async fn take(
+pub(super) async fn upload(
     State(site): State<Site>,
-    Extension(files): Extension<WaitingFiles>,
+    Extension(files): Extension<PendingUploads>,
     Path(contract): Path<String>,
     form: Multipart,
 ) -> Result {
     let again = |why: Refusal| {
         let tables = format!("{}#tables", workflows::TextKind::Contract.address(&contract));
-        why.leading_to(tables, "Choose another file")
+        why.with_next_step(tables, "Choose another file")
     };
-    let file = files.take(&site, &contract, form).await.map_err(again)?;
+    let file = files.receive(&site, &contract, form).await.map_err(again)?;
     // Reject a file that is not a table now, rather than on the next page.
-    if let Err(why) = guessed(&file, None).await {
+    if let Err(why) = infer_structure(&file, None).await {
         files.remove(&file.id);
         return Err(again(why));
     }
-    Ok(lead_to(&new_address(&contract, &file.id)))
+    Ok(redirect_to(&new_table_url(&contract, &file.id)))
 }
 
 /// Returns the inferred structure of a file. The result is cached, and the file is read again only if the owner has
 /// chosen a different person column.
-async fn guessed(file: &Arc<WaitingFile>, person: Option<usize>) -> Result<Arc<Guess>> {
+async fn infer_structure(file: &Arc<PendingUpload>, person: Option<usize>) -> Result<Arc<Guess>> {
     let known = file.guess.lock().clone();
     let column = known
         .as_ref()
@@ -139,7 +139,7 @@ async fn guessed(file: &Arc<WaitingFile>, person: Option<usize>) -> Result<Arc<G
     let reading = Arc::clone(file);
     let found =
         spawn_blocking(move || guess(reading.open().map_err(FileError::Read)?, u64::MAX, chosen.as_deref())).await;
-    let found = found.map_err(|why| of_disk(&io::Error::other(why)))?;
+    let found = found.map_err(|why| disk_refusal(&io::Error::other(why)))?;
     let found = found.map_err(|why| {
         let why = match why {
             FileError::NotText(_) => format!(
@@ -165,7 +165,7 @@ async fn guessed(file: &Arc<WaitingFile>, person: Option<usize>) -> Result<Arc<G
 
 /// Does a dry run of converting the file with the given description, and returns the warnings or the reason for
 /// failure. The last result is cached.
-async fn trial_conversion(file: &Arc<WaitingFile>, table: &Table) -> Result<Result<Vec<Warning>, String>> {
+async fn dry_run_conversion(file: &Arc<PendingUpload>, table: &Table) -> Result<Result<Vec<TableWarning>, String>> {
     let key = (table.file_schema(), table.row_limit());
     let known = file.warnings.lock().clone();
     if let Some((_, warnings)) = known.filter(|(known, _)| *known == key) {
@@ -174,23 +174,26 @@ async fn trial_conversion(file: &Arc<WaitingFile>, table: &Table) -> Result<Resu
     let (source, table) = (Arc::clone(file), table.clone());
     let converted =
         spawn_blocking(move || convert_leaving_out(&table, source.open().map_err(FileError::Read)?, io::sink())).await;
-    match converted.map_err(|why| of_disk(&io::Error::other(why)))? {
+    match converted.map_err(|why| disk_refusal(&io::Error::other(why)))? {
         Ok(converted) => {
             *file.warnings.lock() = Some((key, converted.warnings.clone()));
             Ok(Ok(converted.warnings))
         }
-        Err(why) => Ok(Err(Problem::of_file(why, &file.name)?.text)),
+        Err(why) => Ok(Err(Problem::from_file_error(why, &file.name)?.text)),
     }
 }
 
 /// Serves an HTML fragment for the contract page that links to the user's unsigned uploads, in case the user closed the
 /// description form.
-pub(super) async fn begun(Extension(files): Extension<WaitingFiles>, Path(contract): Path<String>) -> Html<String> {
-    let link = |file: &Arc<WaitingFile>| {
-        let address = escape(&new_address(&contract, &file.id));
+pub(super) async fn unsigned_uploads(
+    Extension(files): Extension<PendingUploads>,
+    Path(contract): Path<String>,
+) -> Html<String> {
+    let link = |file: &Arc<PendingUpload>| {
+        let address = escape(&new_table_url(&contract, &file.id));
         format!(r#"<a href="{address}">{}</a>"#, name(&file.name))
     };
-    let links: Vec<String> = files.of_reader(&contract).iter().map(link).collect();
+    let links: Vec<String> = files.for_current_user(&contract).iter().map(link).collect();
     Html(if links.is_empty() {
         String::new()
     } else {
@@ -202,26 +205,26 @@ pub(super) async fn begun(Extension(files): Extension<WaitingFiles>, Path(contra
 }
 
 /// The uploaded file, contract and field values that the description form operates on.
-struct Described<'a> {
+struct DescriptionDraft<'a> {
     visit: &'a PageContext,
     contract: &'a str,
-    file: Arc<WaitingFile>,
+    file: Arc<PendingUpload>,
     guess: Arc<Guess>,
     budgets: Vec<Budget>,
     fields: TableFields,
 }
 
-impl<'a> Described<'a> {
+impl<'a> DescriptionDraft<'a> {
     async fn read(
         visit: &'a PageContext,
-        files: &WaitingFiles,
+        files: &PendingUploads,
         contract: &'a str,
         file: &str,
         form: &[(String, String)],
     ) -> Result<Self> {
         crate::proposals::create::require_membership(visit)?;
         let file = files.get(contract, file)?;
-        let guess = guessed(&file, TableFields::chosen_person(form)).await?;
+        let guess = infer_structure(&file, TableFields::chosen_person(form)).await?;
         let budgets = own_budgets(visit, contract).await?;
         let mut fields = TableFields::new(&guess, &file.name, &budgets);
         fields.fill(form);
@@ -242,8 +245,8 @@ impl<'a> Described<'a> {
     async fn page(&self, problem: Option<Problem>) -> Result {
         let described = match self.table() {
             Ok(table) => {
-                let warnings = trial_conversion(&self.file, &table).await?;
-                warnings.map(|warnings| Sheet::new(&table, self.fields.doubts(&warnings)))
+                let warnings = dry_run_conversion(&self.file, &table).await?;
+                warnings.map(|warnings| DescriptionPreview::new(&table, self.fields.doubts(&warnings)))
             }
             Err(why) => Err(why),
         };
@@ -252,7 +255,7 @@ impl<'a> Described<'a> {
             &DescribePage {
                 frame: self.visit.frame(Section::Contracts),
                 contract: self.contract,
-                here: new_address(self.contract, &self.file.id),
+                here: new_table_url(self.contract, &self.file.id),
                 address: workflows::TextKind::Contract.address(self.contract),
                 file: &self.file.name,
                 rows: count(usize::try_from(self.guess.rows).unwrap_or(usize::MAX)),
@@ -302,32 +305,32 @@ async fn own_budgets(visit: &PageContext, contract: &str) -> Result<Vec<Budget>>
 
 pub(super) async fn show(
     visit: PageContext,
-    Extension(files): Extension<WaitingFiles>,
+    Extension(files): Extension<PendingUploads>,
     Path((contract, file)): Path<(String, String)>,
 ) -> Result {
-    let described = Described::read(&visit, &files, &contract, &file, &[]).await?;
+    let described = DescriptionDraft::read(&visit, &files, &contract, &file, &[]).await?;
     described.page(None).await
 }
 
 /// Shows the form again, with a preview of the submitted field values.
-pub(super) async fn look(
+pub(super) async fn preview(
     visit: PageContext,
-    Extension(files): Extension<WaitingFiles>,
+    Extension(files): Extension<PendingUploads>,
     Path((contract, file)): Path<(String, String)>,
     Form(form): Form<Vec<(String, String)>>,
 ) -> Result {
-    let described = Described::read(&visit, &files, &contract, &file, &form).await?;
+    let described = DescriptionDraft::read(&visit, &files, &contract, &file, &form).await?;
     described.page(None).await
 }
 
 /// Validates and encrypts the rows, then signs the table description.
 pub(super) async fn sign_for(
     visit: PageContext,
-    Extension(files): Extension<WaitingFiles>,
+    Extension(files): Extension<PendingUploads>,
     Path((contract, file)): Path<(String, String)>,
     Form(form): Form<Vec<(String, String)>>,
 ) -> Result {
-    let mut described = Described::read(&visit, &files, &contract, &file, &form).await?;
+    let mut described = DescriptionDraft::read(&visit, &files, &contract, &file, &form).await?;
     let again = |text: String| described.page(Some(Problem::new(text)));
     let table = match described.table() {
         Ok(table) => table,
@@ -351,10 +354,10 @@ pub(super) async fn sign_for(
     };
     let store = Store::new(visit.site.agent(), &contract, owner, &name)?;
     let leaves_out = form.iter().any(|(field, _)| field == LEAVE_OUT);
-    let version = match encrypted(&store, table, &described.file, leaves_out).await? {
+    let version = match encrypt_file(&store, table, &described.file, leaves_out).await? {
         Ok(version) => version,
         Err(problem) => {
-            described.fields.doubt(&problem.misfits);
+            described.fields.flag_ambiguous_columns(&problem.misfits);
             return described.page(Some(problem)).await;
         }
     };
@@ -369,16 +372,16 @@ pub(super) async fn sign_for(
         .signed(|service| async move { sign::sign(&new, progress, &of, &sent, &service).await });
     if let Err(why) = signing.await {
         if !key.may_be_stored() {
-            Store::forget(&version);
+            Store::discard(&version);
         }
         return again(words_of(&why)).await;
     }
     store.keep_only(Some(&version.file));
     files.remove(&described.file.id);
-    Ok(lead_to(&if store.is_read {
+    Ok(redirect_to(&if store.is_read {
         format!("{}#tables", workflows::TextKind::Contract.address(&contract))
     } else {
-        table_address(&contract, &name)
+        table_url(&contract, &name)
     }))
 }
 
@@ -386,18 +389,18 @@ pub(super) async fn sign_for(
 ///
 /// # Errors
 /// Fails on disk I/O errors.
-pub(super) async fn encrypted(
+pub(super) async fn encrypt_file(
     store: &Store,
     table: Table,
-    file: &Arc<WaitingFile>,
+    file: &Arc<PendingUpload>,
     leaves_out: bool,
 ) -> Result<Result<Version, Problem>> {
     let store = store.clone();
     let source = Arc::clone(file);
     let added = spawn_blocking(move || store.add(&table, &source, leaves_out)).await;
-    match added.map_err(|why| of_disk(&io::Error::other(why)))? {
+    match added.map_err(|why| disk_refusal(&io::Error::other(why)))? {
         Ok(version) => Ok(Ok(version)),
-        Err(why) => Problem::of_file(why, &file.name).map(Err),
+        Err(why) => Problem::from_file_error(why, &file.name).map(Err),
     }
 }
 
@@ -414,7 +417,7 @@ mod tests {
         let fields = TableFields::new(&guess(file.as_bytes(), u64::MAX, None).unwrap(), "wards.csv", &budgets);
         let table = fields.table("ada").unwrap();
         let page = DescribePage {
-            frame: Frame::bare(""),
+            frame: PageLayout::bare(""),
             contract: "trial",
             address: String::new(),
             here: "/ui/t".into(),
@@ -422,7 +425,7 @@ mod tests {
             rows: "60".into(),
             fields: &fields,
             budgets: &budgets,
-            described: Ok(Sheet::new(&table, Vec::new())),
+            described: Ok(DescriptionPreview::new(&table, Vec::new())),
             problem: None,
         };
         let view = request_view(|| approval_page(StatusCode::OK, &page)).unwrap();

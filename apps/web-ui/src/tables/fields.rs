@@ -6,8 +6,8 @@ use std::borrow::Borrow;
 use indexmap::IndexMap;
 use protocol::terms::Budget;
 use tabular::{
-    Column, DEFAULT_MOST_ROWS, DateForm, FoundColumn, Guess, MAX_MOST_ROWS, Misfit, NumberForm, Person, PersonKind,
-    Reason, Rows, Table, Warning, is_name, other_among,
+    Column, DEFAULT_ROW_LIMIT, DateForm, Guess, InferredColumn, MAX_ROW_LIMIT, Misfit, NumberForm, Person, PersonKind,
+    Reason, Rows, Table, TableWarning, find_other_choice, is_name,
 };
 
 use crate::text::file_name;
@@ -35,7 +35,7 @@ pub(super) struct TableFields {
     /// column.
     pub(super) person: Option<usize>,
     /// Warning that the person column was only guessed.
-    pub(super) person_warning: Option<Warning>,
+    pub(super) person_warning: Option<TableWarning>,
     pub(super) columns: Vec<ColumnFields>,
 }
 
@@ -46,7 +46,7 @@ pub(super) struct ColumnFields {
     pub(super) header: String,
     /// Name by which analyses refer to the column.
     pub(super) name: String,
-    pub(super) kind: Kind,
+    pub(super) kind: ColumnFieldKind,
     /// Start of the allowed date range, which ends at `last`.
     pub(super) first: String,
     pub(super) last: String,
@@ -59,19 +59,19 @@ pub(super) struct ColumnFields {
     pub(super) written: String,
     /// Whether the date or number format is ambiguous, so that the form must ask for it.
     pub(super) is_in_doubt: bool,
-    found: FoundColumn,
+    found: InferredColumn,
 }
 
 /// Data type chosen for a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum ColumnFieldKind {
     LeftOut,
     Text,
     Integer,
     Date,
 }
 
-impl Kind {
+impl ColumnFieldKind {
     /// Every column type, with its form value and its label.
     pub(super) const ALL: [(Self, &'static str, &'static str); 4] = [
         (Self::Text, "text", "one of these values"),
@@ -88,7 +88,10 @@ impl TableFields {
         let person = guess.person.and_then(|number| guess.columns.get(number));
         let repeats = person.is_some_and(|person| person.repeats);
         let is_day = |number: &usize| {
-            Some(*number) != guess.person && columns.get(*number).is_some_and(|column| column.kind == Kind::Date)
+            Some(*number) != guess.person
+                && columns
+                    .get(*number)
+                    .is_some_and(|column| column.kind == ColumnFieldKind::Date)
         };
         let order = (0..columns.len()).find(is_day);
         let rows = match order {
@@ -100,7 +103,7 @@ impl TableFields {
             name: table_name(file),
             budget: budgets.first().map(|budget| budget.name.clone()).unwrap_or_default(),
             rows,
-            most_rows: DEFAULT_MOST_ROWS.to_string(),
+            most_rows: DEFAULT_ROW_LIMIT.to_string(),
             person: guess.person,
             person_warning: guess.person_warning(),
             columns,
@@ -149,7 +152,7 @@ impl TableFields {
             take(&mut column.written, &of("written"));
             column.is_in_doubt = !column.written.is_empty();
             let kind = text(&of("kind"));
-            let known = Kind::ALL
+            let known = ColumnFieldKind::ALL
                 .into_iter()
                 .find(|(_, name, _)| kind.as_deref() == Some(*name));
             if let Some((kind, ..)) = known {
@@ -159,7 +162,7 @@ impl TableFields {
     }
 
     /// Flags the columns whose dates or numbers are ambiguous, so that the form asks for their format.
-    pub(super) fn doubt(&mut self, misfits: &[Misfit]) {
+    pub(super) fn flag_ambiguous_columns(&mut self, misfits: &[Misfit]) {
         for misfit in misfits {
             let is_in_doubt = matches!(
                 misfit.reason,
@@ -173,9 +176,9 @@ impl TableFields {
     }
 
     /// Returns the date columns that can order a person's rows, with their indices.
-    pub(super) fn days(&self) -> impl Iterator<Item = (usize, &ColumnFields)> {
+    pub(super) fn date_columns(&self) -> impl Iterator<Item = (usize, &ColumnFields)> {
         let columns = self.columns.iter().enumerate();
-        columns.filter(|(number, column)| column.kind == Kind::Date && self.person != Some(*number))
+        columns.filter(|(number, column)| column.kind == ColumnFieldKind::Date && self.person != Some(*number))
     }
 
     /// Returns `true` if the column with this index identifies people.
@@ -185,7 +188,7 @@ impl TableFields {
 
     /// Returns the warnings that the user should read before signing. `converted` holds the warnings from a dry-run
     /// conversion.
-    pub(super) fn doubts(&self, converted: &[Warning]) -> Vec<String> {
+    pub(super) fn doubts(&self, converted: &[TableWarning]) -> Vec<String> {
         let mut doubts: Vec<String> = self.person_warning.iter().map(ToString::to_string).collect();
         let person = self.person.and_then(|number| self.columns.get(number));
         if let Some(person) = person.filter(|person| person.found.repeats && self.rows == "one") {
@@ -203,7 +206,8 @@ impl TableFields {
             ));
         }
         let described = self.columns.iter().enumerate();
-        let described = described.filter(|(number, column)| column.kind != Kind::LeftOut && !self.is_person(number));
+        let described =
+            described.filter(|(number, column)| column.kind != ColumnFieldKind::LeftOut && !self.is_person(number));
         let warnings = described.flat_map(|(_, column)| &column.found.doubts).chain(converted);
         doubts.extend(warnings.map(ToString::to_string));
         doubts
@@ -228,7 +232,7 @@ impl TableFields {
         )?;
         let mut columns = IndexMap::new();
         for (number, column) in self.columns.iter().enumerate() {
-            if self.is_person(number) || column.kind == Kind::LeftOut {
+            if self.is_person(number) || column.kind == ColumnFieldKind::LeftOut {
                 continue;
             }
             if columns.insert(column.checked_name()?, column.column()?).is_some() {
@@ -261,7 +265,7 @@ impl TableFields {
                 kind: person.person(),
             },
             rows,
-            most_rows: Some(self.row_limit()?).filter(|most| *most != DEFAULT_MOST_ROWS),
+            most_rows: Some(self.row_limit()?).filter(|most| *most != DEFAULT_ROW_LIMIT),
             columns,
         };
         table.check().map_err(|why| format!("{why}."))?;
@@ -273,10 +277,10 @@ impl TableFields {
             .most_rows
             .parse()
             .ok()
-            .filter(|most| (1..=MAX_MOST_ROWS).contains(most));
+            .filter(|most| (1..=MAX_ROW_LIMIT).contains(most));
         most.ok_or_else(|| {
             format!(
-                "{:?} is not a valid row limit. Enter a number between 1 and {MAX_MOST_ROWS}.",
+                "{:?} is not a valid row limit. Enter a number between 1 and {MAX_ROW_LIMIT}.",
                 self.most_rows
             )
         })
@@ -284,11 +288,11 @@ impl TableFields {
 }
 
 impl ColumnFields {
-    fn new(found: &FoundColumn) -> Self {
+    fn new(found: &InferredColumn) -> Self {
         let mut fields = Self {
             header: found.header.clone(),
             name: found.name.clone(),
-            kind: Kind::LeftOut,
+            kind: ColumnFieldKind::LeftOut,
             first: String::new(),
             last: String::new(),
             least: String::new(),
@@ -300,17 +304,17 @@ impl ColumnFields {
         };
         match &found.values {
             Ok(Column::Date { least, most, .. }) => {
-                fields.kind = Kind::Date;
+                fields.kind = ColumnFieldKind::Date;
                 fields.first.clone_from(least);
                 fields.last.clone_from(most);
             }
             Ok(Column::Integer { least, most, .. }) => {
-                fields.kind = Kind::Integer;
+                fields.kind = ColumnFieldKind::Integer;
                 fields.least = least.to_string();
                 fields.most = most.to_string();
             }
             Ok(Column::Text { choices, .. }) => {
-                fields.kind = Kind::Text;
+                fields.kind = ColumnFieldKind::Text;
                 fields.choices = choices.join("\n");
             }
             Err(_) => {}
@@ -321,8 +325,8 @@ impl ColumnFields {
     /// Returns the date or number formats that the user can choose from. Empty unless the column is ambiguous.
     pub(super) fn forms(&self) -> &'static [&'static str] {
         match self.kind {
-            Kind::Date if self.is_in_doubt => &[DAY_FIRST, MONTH_FIRST],
-            Kind::Integer if self.is_in_doubt => &[DECIMAL_COMMA, DECIMAL_POINT],
+            ColumnFieldKind::Date if self.is_in_doubt => &[DAY_FIRST, MONTH_FIRST],
+            ColumnFieldKind::Integer if self.is_in_doubt => &[DECIMAL_COMMA, DECIMAL_POINT],
             _ => &[],
         }
     }
@@ -372,7 +376,7 @@ impl ColumnFields {
         let from = self.from();
         let header = &self.header;
         match self.kind {
-            Kind::Date => {
+            ColumnFieldKind::Date => {
                 if self.first.is_empty() || self.last.is_empty() || self.first > self.last {
                     return Err(format!(
                         "{header}: enter a start date and an end date, with the earlier date first."
@@ -392,7 +396,7 @@ impl ColumnFields {
                     written,
                 })
             }
-            Kind::Integer => {
+            ColumnFieldKind::Integer => {
                 let least = self.number(&self.least)?;
                 let most = self.number(&self.most)?;
                 if least > most {
@@ -420,7 +424,7 @@ impl ColumnFields {
                         "{header}: enter the allowed values, one per line, or leave the column out."
                     ));
                 }
-                let other = other_among(&choices);
+                let other = find_other_choice(&choices);
                 Ok(Column::Text { choices, other, from })
             }
         }
@@ -592,7 +596,7 @@ mod tests {
             panic!("{refused:?}")
         };
         assert!(fields.columns[1].forms().is_empty());
-        fields.doubt(&misfits.first);
+        fields.flag_ambiguous_columns(&misfits.first);
         assert_eq!(fields.columns[1].forms(), [DAY_FIRST, MONTH_FIRST]);
         fields.fill(&form(&[("written-1", MONTH_FIRST)]));
         let mut text = Vec::new();

@@ -2,9 +2,9 @@
 
 use std::io;
 
-use tabular::{FileError, Misfit, Misfits, Reason, Warning};
+use tabular::{FileError, Misfit, Misfits, Reason, TableWarning};
 
-use super::uploads::of_disk;
+use super::uploads::disk_refusal;
 use crate::{
     error_page::Refusal,
     text::{count, list},
@@ -17,11 +17,11 @@ pub(super) struct Problem {
     /// The first few values that do not match the description.
     pub(super) misfits: Vec<Misfit>,
     /// Warnings for columns in which too many values fall outside the description and would be changed.
-    pub(super) excessive: Vec<Warning>,
+    pub(super) excessive: Vec<TableWarning>,
 }
 
 /// A group of values in one column that fail to match the description for the same reason.
-pub(super) struct OddValues<'a> {
+pub(super) struct MisfitGroup<'a> {
     pub(super) column: &'a str,
     pub(super) lines: String,
     pub(super) reason: String,
@@ -54,7 +54,7 @@ impl Problem {
     ///
     /// # Errors
     /// Fails on disk I/O errors, which the user cannot fix in the form.
-    pub(super) fn of_file(why: FileError, file: &str) -> Result<Self, Refusal> {
+    pub(super) fn from_file_error(why: FileError, file: &str) -> Result<Self, Refusal> {
         match why {
             FileError::Misfits(Misfits {
                 total: 0, excessive, ..
@@ -82,14 +82,14 @@ impl Problem {
                 "The column {missing:?} is missing from {file}. The file must contain every column in the \
                  description."
             ))),
-            FileError::Write(why) => Err(of_disk(&why)),
-            FileError::Read(why) if why.kind() != io::ErrorKind::InvalidData => Err(of_disk(&why)),
+            FileError::Write(why) => Err(disk_refusal(&why)),
+            FileError::Read(why) if why.kind() != io::ErrorKind::InvalidData => Err(disk_refusal(&why)),
             why => Ok(Self::new(format!("{file}: {why}."))),
         }
     }
 
     /// Groups the first few mismatched values by column and reason.
-    pub(super) fn odd_values(&self) -> Vec<OddValues<'_>> {
+    pub(super) fn misfit_groups(&self) -> Vec<MisfitGroup<'_>> {
         let mut found: Vec<(&str, &Reason, Vec<String>)> = Vec::new();
         for Misfit {
             column, reason, line, ..
@@ -103,17 +103,17 @@ impl Problem {
                 None => found.push((column.as_str(), reason, vec![line.to_string()])),
             }
         }
-        let shown = found.into_iter().map(|(column, reason, lines)| OddValues {
+        let shown = found.into_iter().map(|(column, reason, lines)| MisfitGroup {
             column,
             lines: format!("{} {}", if lines.len() == 1 { "line" } else { "lines" }, list(&lines)),
-            reason: in_words(reason),
+            reason: describe_reason(reason),
         });
         shown.collect()
     }
 }
 
 /// Describes a mismatch for the form. The remaining reasons use their `Display` text, which mentions no JSON fields.
-fn in_words(reason: &Reason) -> String {
+fn describe_reason(reason: &Reason) -> String {
     match reason {
         Reason::NoChoice => "not one of the allowed values".into(),
         Reason::DayOutside | Reason::NumberOutside => "outside the allowed range".into(),

@@ -69,7 +69,7 @@ pub(super) async fn sign(
 pub(super) async fn replace(of: &TableName, key: &VersionKey, service: &Service) -> client::Result<()> {
     key.store(&of.contract, &of.name, service).await?;
     // In the team portal, consent requires a different role and possibly dual approval, so it has a separate form.
-    if crate::user::present().is_some() {
+    if crate::user::current_user().is_some() {
         return Ok(());
     }
     allow(&of.contract, &of.name, service).await

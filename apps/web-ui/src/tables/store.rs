@@ -18,12 +18,12 @@ use crypto::{
     age::{Encryptor, Identity},
     dataset::{DataGrant, DataLabel, GrantedFiles},
 };
-use tabular::{FileError, Table, Warning, convert, convert_leaving_out};
+use tabular::{FileError, Table, TableWarning, convert, convert_leaving_out};
 
-use super::uploads::WaitingFile;
+use super::uploads::PendingUpload;
 
 /// File name extension of encrypted tables.
-const END: &str = ".age";
+const FILE_SUFFIX: &str = ".age";
 
 /// The encrypted files of one table.
 #[derive(Debug, Clone)]
@@ -43,7 +43,7 @@ pub(super) struct Version {
     /// The key to release to clean rooms. It decrypts only this version.
     pub(super) grant: Zeroizing<String>,
     /// Warnings about the rows, for the table's owner.
-    pub(super) warnings: Vec<Warning>,
+    pub(super) warnings: Vec<TableWarning>,
 }
 
 impl Store {
@@ -68,7 +68,7 @@ impl Store {
     ///
     /// # Errors
     /// Fails if the conversion fails, in which case no file is created.
-    pub(super) fn add(&self, table: &Table, file: &WaitingFile, leaves_out: bool) -> Result<Version, FileError> {
+    pub(super) fn add(&self, table: &Table, file: &PendingUpload, leaves_out: bool) -> Result<Version, FileError> {
         let source = file.open().map_err(FileError::Read)?;
         let number = self.next_number().map_err(FileError::Write)?;
         let label = DataLabel::new(&self.name, number);
@@ -101,7 +101,7 @@ impl Store {
             left_out = converted.left_out,
             "encrypted a table"
         );
-        let path = self.folder.join(format!("{}{number}{END}", self.prefix));
+        let path = self.folder.join(format!("{}{number}{FILE_SUFFIX}", self.prefix));
         begun
             .persist_noclobber(&path)
             .map_err(|why| FileError::Write(why.error))?;
@@ -127,7 +127,7 @@ impl Store {
             let name = entry.file_name();
             let name = name
                 .to_str()
-                .and_then(|name| name.strip_prefix(&self.prefix)?.strip_suffix(END));
+                .and_then(|name| name.strip_prefix(&self.prefix)?.strip_suffix(FILE_SUFFIX));
             if let Some(number) = name.and_then(|number| number.parse().ok()) {
                 found.push((number, entry.path()));
             }
@@ -151,7 +151,7 @@ impl Store {
     }
 
     /// Deletes a version whose key was never shared.
-    pub(super) fn forget(version: &Version) {
+    pub(super) fn discard(version: &Version) {
         if let Err(why) = fs::remove_file(&version.file) {
             tracing::warn!(file = %version.file.display(), %why, "failed to remove a table version whose key was not \
                 stored");
@@ -179,7 +179,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::tables::uploads::tests::waiting;
+    use crate::tables::uploads::tests::pending_upload;
 
     fn table() -> Table {
         let document = json!({"table": {
@@ -201,8 +201,12 @@ mod tests {
         let others = folder.path().join("patients.ffffffff.1.age");
         fs::write(&others, "of somebody else").unwrap();
         let rows = "email;age\nann@ada.example;41\n";
-        let first = store.add(&table(), &waiting(folder.path(), rows), false).unwrap();
-        let second = store.add(&table(), &waiting(folder.path(), rows), false).unwrap();
+        let first = store
+            .add(&table(), &pending_upload(folder.path(), rows), false)
+            .unwrap();
+        let second = store
+            .add(&table(), &pending_upload(folder.path(), rows), false)
+            .unwrap();
         assert!(first.file < second.file);
         let opened = |version: &Version, key: &Version| {
             let grant = DataGrant::read(&key.grant).unwrap();
@@ -237,7 +241,7 @@ mod tests {
         };
         let refused = store.add(
             &table(),
-            &waiting(folder.path(), "email;age\nann@ada.example;411\n"),
+            &pending_upload(folder.path(), "email;age\nann@ada.example;411\n"),
             false,
         );
         assert!(matches!(refused, Err(FileError::Misfits(_))));

@@ -7,16 +7,16 @@ use tabular::{Column, PersonKind, Rows, Table};
 use crate::text::{count, escape, list};
 
 /// Maximum number of allowed values listed for a column. The signed description contains all of them.
-const MAX_NAMED: usize = 6;
+const MAX_LISTED_CHOICES: usize = 6;
 
 /// Number of synthetic example rows shown.
-const EXAMPLES: usize = 5;
+const EXAMPLE_ROWS: usize = 5;
 
 /// Positions of the synthetic values within their column's range, in percent.
-const PLACES: [usize; EXAMPLES] = [37, 81, 12, 64, 50];
+const RANGE_PERCENTAGES: [usize; EXAMPLE_ROWS] = [37, 81, 12, 64, 50];
 
 /// Summarises a table as HTML, for example `people identified by email; ward: heart or lungs; age: 0 to 110`.
-pub(super) fn in_words(table: &Table) -> Safe<String> {
+pub(super) fn describe_table(table: &Table) -> Safe<String> {
     let rows = match &table.rows {
         Rows::One => "",
         Rows::Several(_) => ", several rows each",
@@ -71,7 +71,7 @@ fn values(column: &Column) -> String {
         Column::Text { choices, .. } => {
             let mut named: Vec<String> = choices
                 .iter()
-                .take(MAX_NAMED)
+                .take(MAX_LISTED_CHOICES)
                 .map(|choice| format!("<bdi>{}</bdi>", escape(choice)))
                 .collect();
             let more = choices.len() - named.len();
@@ -100,7 +100,7 @@ pub(super) fn columns(table: &Table) -> Vec<(String, Safe<String>)> {
 }
 
 /// Generates synthetic rows that match the description. The rows are the same for every user and contain no real data.
-pub(super) fn made_up(table: &Table) -> Vec<Vec<String>> {
+pub(super) fn synthetic_rows(table: &Table) -> Vec<Vec<String>> {
     let row = |number: usize| {
         // If a person can have several rows, the first two rows belong to the same person.
         let person = match table.rows {
@@ -109,18 +109,21 @@ pub(super) fn made_up(table: &Table) -> Vec<Vec<String>> {
         };
         let columns = table.columns.values().enumerate();
         let values = columns.map(|(column, values)| value(values, place(number + column)));
-        std::iter::once(somebody(table.person.kind, person))
+        std::iter::once(synthetic_person(table.person.kind, person))
             .chain(values)
             .collect()
     };
-    (0..EXAMPLES).map(row).collect()
+    (0..EXAMPLE_ROWS).map(row).collect()
 }
 
 fn place(number: usize) -> usize {
-    PLACES.get(number % EXAMPLES).copied().unwrap_or_default()
+    RANGE_PERCENTAGES
+        .get(number % EXAMPLE_ROWS)
+        .copied()
+        .unwrap_or_default()
 }
 
-fn somebody(kind: PersonKind, number: usize) -> String {
+fn synthetic_person(kind: PersonKind, number: usize) -> String {
     let name = ["ann", "ben", "cleo", "dan", "eve"]
         .get(number)
         .copied()
@@ -183,7 +186,7 @@ mod tests {
     #[test]
     fn table_is_summarised_in_one_sentence() {
         assert_eq!(
-            in_words(&table()).0,
+            describe_table(&table()).0,
             "people identified by email, several rows each; ward: <bdi>&#60;b&#62;heart&#60;/b&#62;</bdi> or <bdi>lungs</bdi>; \
              room: <bdi>w1</bdi>, <bdi>w2</bdi>, <bdi>w3</bdi>, <bdi>w4</bdi>, <bdi>w5</bdi>, <bdi>w6</bdi> and 2 more; \
              age: -5 to 110; day: 2025-01-01 to 2025-12-31"
@@ -198,7 +201,7 @@ mod tests {
 
     #[test]
     fn synthetic_rows_match_description() {
-        let rows = made_up(&table());
+        let rows = synthetic_rows(&table());
         assert_eq!(rows.len(), 5);
         assert_eq!(rows[0], ["ann@mail.example", "<b>heart</b>", "w7", "8", "2025-08-21"]);
         assert_eq!(rows[0][0], rows[1][0]);

@@ -19,7 +19,7 @@ use client::Precondition;
 use crypto::age::{Decryptor, Encryptor, Identity};
 use http::StatusCode;
 use supervisor::Mutex;
-use tabular::{Guess, Warning};
+use tabular::{Guess, TableWarning};
 use tempfile::TempPath;
 use tokio::sync::mpsc;
 
@@ -27,7 +27,7 @@ use crate::{
     error_page::{Refusal, Result},
     form::check_token,
     state::Site,
-    user::present,
+    user::current_user,
 };
 
 /// Maximum size of an uploaded file, in bytes.
@@ -42,9 +42,9 @@ pub(super) const LEAVE_OUT: &str = "leave-out";
 const READ_AT: &str = "read_at";
 
 /// Maximum number of pending uploads per user. A further upload evicts the oldest.
-const MAX_OF_PERSON: usize = 4;
+const MAX_UPLOADS_PER_USER: usize = 4;
 /// Maximum number of pending uploads across all users.
-const MAX_WAITING: usize = 24;
+const MAX_PENDING_UPLOADS: usize = 24;
 /// Time after which an unused upload is discarded.
 const MAX_IDLE: Duration = Duration::from_secs(2 * 3600);
 /// Number of upload chunks buffered while waiting to be written to disk.
@@ -52,18 +52,18 @@ const QUEUE: usize = 4;
 
 /// Uploads that are waiting to be signed, oldest first.
 #[derive(Debug, Clone, Default)]
-pub(super) struct WaitingFiles {
-    files: Arc<Mutex<VecDeque<Arc<WaitingFile>>>>,
+pub(super) struct PendingUploads {
+    files: Arc<Mutex<VecDeque<Arc<PendingUpload>>>>,
     /// Lock held while a table is updated, from writing the new file until the previous file is deleted. It guards
     /// against duplicate form submissions.
     pub(super) changing: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// The file schema and the row limit of a description, which determine the warnings for a file.
-type TrialKey = (String, u32);
+type DryRunKey = (String, u32);
 
 /// An uploaded file that is waiting to be signed, encrypted on disk.
-pub(super) struct WaitingFile {
+pub(super) struct PendingUpload {
     /// Unguessable ID that identifies the upload in URLs.
     pub(super) id: String,
     /// Original file name on the user's machine.
@@ -80,7 +80,7 @@ pub(super) struct WaitingFile {
     /// The file's inferred structure, computed with the most recently selected person column.
     pub(super) guess: Mutex<Option<Arc<Guess>>>,
     /// Warnings from the last dry-run conversion.
-    pub(super) warnings: Mutex<Option<(TrialKey, Vec<Warning>)>>,
+    pub(super) warnings: Mutex<Option<(DryRunKey, Vec<TableWarning>)>>,
     used: Mutex<Instant>,
 }
 
@@ -90,7 +90,7 @@ struct SealedFile {
     key: Identity,
 }
 
-impl fmt::Debug for WaitingFile {
+impl fmt::Debug for PendingUpload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("WaitingFile")
             .field("name", &self.name)
@@ -98,7 +98,7 @@ impl fmt::Debug for WaitingFile {
     }
 }
 
-impl WaitingFile {
+impl PendingUpload {
     /// Returns a reader that decrypts the file's contents as they are read.
     pub(super) fn open(&self) -> io::Result<Decryptor<fs::File>> {
         let file = fs::File::open(&self.content.path)?;
@@ -106,23 +106,23 @@ impl WaitingFile {
     }
 }
 
-impl WaitingFiles {
+impl PendingUploads {
     /// Stores an upload. If the user has reached the limit, their oldest upload is evicted.
     ///
     /// # Errors
     /// Returns 503 if there are too many pending uploads across all users.
-    fn add(&self, file: WaitingFile) -> Result<Arc<WaitingFile>> {
+    fn add(&self, file: PendingUpload) -> Result<Arc<PendingUpload>> {
         let mut all = self.files.lock();
         all.retain(|upload| upload.used.lock().elapsed() < MAX_IDLE);
         let own = all.iter().filter(|upload| upload.person == file.person).count();
-        if own >= MAX_OF_PERSON
+        if own >= MAX_UPLOADS_PER_USER
             && let Some(oldest) = all.iter().position(|upload| upload.person == file.person)
         {
             all.remove(oldest);
         }
-        if all.len() >= MAX_WAITING {
+        if all.len() >= MAX_PENDING_UPLOADS {
             let why = format!(
-                "Your colleagues already have {MAX_WAITING} uploads waiting to be signed, which is the limit. Try \
+                "Your colleagues already have {MAX_PENDING_UPLOADS} uploads waiting to be signed, which is the limit. Try \
                  again later."
             );
             return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "The upload failed.", why));
@@ -136,7 +136,7 @@ impl WaitingFiles {
     ///
     /// # Errors
     /// Returns 404 if the upload has already been signed or discarded.
-    pub(super) fn get(&self, contract: &str, id: &str) -> Result<Arc<WaitingFile>> {
+    pub(super) fn get(&self, contract: &str, id: &str) -> Result<Arc<PendingUpload>> {
         let all = self.files.lock();
         let found = all.iter().find(|upload| upload.id == id && upload.contract == contract);
         let found = found.ok_or_else(|| {
@@ -149,8 +149,8 @@ impl WaitingFiles {
     }
 
     /// Returns the current user's unsigned uploads for a contract, newest first.
-    pub(super) fn of_reader(&self, contract: &str) -> Vec<Arc<WaitingFile>> {
-        let reader = reader();
+    pub(super) fn for_current_user(&self, contract: &str) -> Vec<Arc<PendingUpload>> {
+        let reader = current_user_id();
         let all = self.files.lock();
         let own = all.iter().rev();
         let own = own.filter(|upload| {
@@ -167,38 +167,39 @@ impl WaitingFiles {
     ///
     /// # Errors
     /// Returns 400 if the form has no file and 413 if the file is too large. Also fails on disk I/O errors.
-    pub(super) async fn take(&self, site: &Site, contract: &str, mut form: Multipart) -> Result<Arc<WaitingFile>> {
+    pub(super) async fn receive(&self, site: &Site, contract: &str, mut form: Multipart) -> Result<Arc<PendingUpload>> {
         let token = form
             .next_field()
             .await
-            .map_err(|why| broken(&why))?
+            .map_err(|why| incomplete_upload(&why))?
             .filter(|field| field.name() == Some("form_token"));
         let token = match token {
-            Some(token) => Some(token.text().await.map_err(|why| broken(&why))?),
+            Some(token) => Some(token.text().await.map_err(|why| incomplete_upload(&why))?),
             None => None,
         };
         check_token(site, token.as_deref())?;
         let mut leaves_out = false;
         let mut read_at = None;
         let chosen = loop {
-            match form.next_field().await.map_err(|why| broken(&why))? {
+            match form.next_field().await.map_err(|why| incomplete_upload(&why))? {
                 Some(field) if field.name() == Some(LEAVE_OUT) => leaves_out = true,
                 Some(field) if field.name() == Some(READ_AT) => {
-                    let text = field.text().await.map_err(|why| broken(&why))?;
-                    let invalid = |_| refused("The form data is invalid. Reload the page and choose the file again.");
+                    let text = field.text().await.map_err(|why| incomplete_upload(&why))?;
+                    let invalid =
+                        |_| upload_refusal("The form data is invalid. Reload the page and choose the file again.");
                     read_at = Some(text.parse::<Precondition>().map_err(invalid)?);
                 }
                 field => break field,
             }
         };
         let chosen = chosen.filter(|field| field.file_name().is_some_and(|name| !name.is_empty()));
-        let mut chosen = chosen.ok_or_else(|| refused("Choose a CSV file first."))?;
+        let mut chosen = chosen.ok_or_else(|| upload_refusal("Choose a CSV file first."))?;
         let name = chosen.file_name().unwrap_or_default().to_owned();
         let directory = directory(site.agent())?;
         let (sender, receiver) = mpsc::channel(QUEUE);
         let writing = tokio::task::spawn_blocking(move || seal(&directory, receiver));
         let mut length = 0;
-        while let Some(part) = chosen.chunk().await.map_err(|why| broken(&why))? {
+        while let Some(part) = chosen.chunk().await.map_err(|why| incomplete_upload(&why))? {
             length += part.len() as u64;
             // Once the size limit is exceeded or a disk write fails, the rest of the upload is read and discarded.
             if length <= MAX_FILE_BYTES {
@@ -217,15 +218,17 @@ impl WaitingFiles {
             return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "The upload failed.", why));
         }
         if length == 0 {
-            return Err(refused("The file is empty. Choose the file that contains your table."));
+            return Err(upload_refusal(
+                "The file is empty. Choose the file that contains your table.",
+            ));
         }
-        let content = written.map_err(|why| of_disk(&why))?;
+        let content = written.map_err(|why| disk_refusal(&why))?;
         let id = crypto::random_bytes::<16>().map_err(client::ClientError::from)?;
-        self.add(WaitingFile {
+        self.add(PendingUpload {
             id: hex::encode(id),
             name,
             contract: contract.to_owned(),
-            person: reader(),
+            person: current_user_id(),
             content,
             leaves_out,
             read_at,
@@ -237,8 +240,8 @@ impl WaitingFiles {
 }
 
 /// Returns the current user's ID, or an empty string in single-user mode.
-fn reader() -> String {
-    present().map(|person| person.id.clone()).unwrap_or_default()
+fn current_user_id() -> String {
+    current_user().map(|person| person.id.clone()).unwrap_or_default()
 }
 
 /// Returns the directory for pending uploads. Files left by a previous process are deleted, because their keys no
@@ -274,12 +277,12 @@ fn seal(directory: &Path, mut parts: mpsc::Receiver<Bytes>) -> io::Result<Sealed
     Ok(SealedFile { path, key })
 }
 
-fn refused(why: &str) -> Refusal {
+fn upload_refusal(why: &str) -> Refusal {
     Refusal::invalid("The upload failed.", why)
 }
 
 /// Converts a local disk error into a user-facing error.
-pub(super) fn of_disk(why: &io::Error) -> Refusal {
+pub(super) fn disk_refusal(why: &io::Error) -> Refusal {
     let words = match why.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
             "The disk on this machine is full. Free up some space, then upload the file again.".to_owned()
@@ -289,7 +292,7 @@ pub(super) fn of_disk(why: &io::Error) -> Refusal {
     Refusal::new(StatusCode::INSUFFICIENT_STORAGE, "The upload failed.", words)
 }
 
-fn broken(why: &MultipartError) -> Refusal {
+fn incomplete_upload(why: &MultipartError) -> Refusal {
     let status = why.status();
     let detail = format!("The upload was incomplete: {}. Try again.", why.body_text());
     Refusal::new(status, "The upload failed.", detail)
@@ -302,11 +305,11 @@ pub(super) mod tests {
     use super::*;
 
     /// Creates a pending upload in `directory`.
-    pub(in crate::tables) fn waiting(directory: &Path, content: &'static str) -> WaitingFile {
+    pub(in crate::tables) fn pending_upload(directory: &Path, content: &'static str) -> PendingUpload {
         let (sender, receiver) = mpsc::channel(2);
         sender.try_send(Bytes::from_static(content.as_bytes())).unwrap();
         drop(sender);
-        WaitingFile {
+        PendingUpload {
             id: content.len().to_string(),
             name: "patients.csv".into(),
             contract: "trial".into(),
@@ -323,22 +326,22 @@ pub(super) mod tests {
     #[test]
     fn pending_uploads_are_encrypted_and_deleted_after_use() {
         let directory = tempfile::tempdir().unwrap();
-        let files = WaitingFiles::default();
+        let files = PendingUploads::default();
         let texts = ["a", "ab", "abc", "abcd", "abcde"];
         for text in texts {
-            files.add(waiting(directory.path(), text)).unwrap();
+            files.add(pending_upload(directory.path(), text)).unwrap();
         }
         // The last upload evicted the first.
         let count = || fs::read_dir(directory.path()).unwrap().count();
-        assert_eq!(count(), MAX_OF_PERSON);
+        assert_eq!(count(), MAX_UPLOADS_PER_USER);
         assert!(files.get("trial", "1").is_err() && files.get("other", "5").is_err());
         let begun: Vec<String> = files
-            .of_reader("trial")
+            .for_current_user("trial")
             .iter()
             .map(|upload| upload.id.clone())
             .collect();
         assert_eq!(begun, ["5", "4", "3", "2"]);
-        assert!(files.of_reader("other").is_empty());
+        assert!(files.for_current_user("other").is_empty());
         let last = files.get("trial", "5").unwrap();
         let mut text = String::new();
         last.open().unwrap().read_to_string(&mut text).unwrap();
@@ -348,8 +351,8 @@ pub(super) mod tests {
             assert!(stored.starts_with(b"age-encryption.org/v1"));
         }
         files.remove("5");
-        assert_eq!(count(), MAX_OF_PERSON, "somebody still reads it");
+        assert_eq!(count(), MAX_UPLOADS_PER_USER, "somebody still reads it");
         drop(last);
-        assert_eq!(count(), MAX_OF_PERSON - 1);
+        assert_eq!(count(), MAX_UPLOADS_PER_USER - 1);
     }
 }

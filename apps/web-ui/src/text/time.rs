@@ -8,12 +8,12 @@ use jiff::{Timestamp, ZonedDateTime, civil::Date, tz::TimeZone};
 
 /// Formats a Unix timestamp as, for example, `today, 09:41`, `12 January, 16:20` or `3 March 2026, 10:12`.
 pub fn moment(seconds: impl Borrow<i64>) -> Safe<String> {
-    with_paper(*seconds.borrow(), brief_moment)
+    with_print_form(*seconds.borrow(), brief_moment)
 }
 
 /// Formats a Unix timestamp as a date, such as `12 January` or `3 March 2026`.
 pub(crate) fn day(seconds: impl Borrow<i64>) -> Safe<String> {
-    with_paper(*seconds.borrow(), date)
+    with_print_form(*seconds.borrow(), date)
 }
 
 /// Formats a time like [`moment`], but without markup, for use in a drop-down option.
@@ -24,18 +24,18 @@ pub(crate) fn plain(seconds: impl Borrow<i64>) -> String {
 
 /// Formats the time of day, including seconds.
 pub(crate) fn clock(seconds: impl Borrow<i64>) -> Safe<String> {
-    with_paper(*seconds.borrow(), |at, _| at.strftime("%H:%M:%S").to_string())
+    with_print_form(*seconds.borrow(), |at, _| at.strftime("%H:%M:%S").to_string())
 }
 
 /// Formats a contract's end, identically for all parties. An end at midnight UTC is shown as the contract's last day
 /// (`30 June 2027`). Any other end includes the time (`30 June 2027, 12:00 UTC`).
 pub(crate) fn last_day(seconds: impl Borrow<i64>) -> Safe<String> {
     let seconds = *seconds.borrow();
-    time(seconds, &last_day_in_words(seconds))
+    time(seconds, &last_day_plain(seconds))
 }
 
 /// Like [`last_day`], but without markup.
-pub(crate) fn last_day_in_words(seconds: impl Borrow<i64>) -> String {
+pub(crate) fn last_day_plain(seconds: impl Borrow<i64>) -> String {
     let seconds = *seconds.borrow();
     match whole_day_before(seconds) {
         Some(day) => day.strftime("%-d %B %Y").to_string(),
@@ -98,7 +98,7 @@ fn local(seconds: i64) -> Option<ZonedDateTime> {
 }
 
 /// Renders a time in two forms: brief for the screen, and in full for print.
-fn with_paper(seconds: i64, brief: impl FnOnce(&ZonedDateTime, &ZonedDateTime) -> String) -> Safe<String> {
+fn with_print_form(seconds: i64, brief: impl FnOnce(&ZonedDateTime, &ZonedDateTime) -> String) -> Safe<String> {
     let Some(at) = local(seconds) else {
         return Safe(seconds.to_string());
     };

@@ -13,7 +13,7 @@ use http::StatusCode;
 use percent_encoding::percent_decode_str;
 use text_diff::visible;
 
-use super::present;
+use super::current_user;
 use crate::{
     page::{page_with, render, render_failure},
     text::escape,
@@ -35,7 +35,7 @@ pub struct ApprovalView {
 impl ApprovalView {
     /// Returns what submitting `fields` to the URL `form` signs, or `None` if the page does not offer that action.
     #[must_use]
-    pub fn intent(&self, form: &str, fields: &[(String, String)]) -> Option<&Intent> {
+    pub fn intent(&self, form: &str, fields: &[(String, String)]) -> Option<&SigningIntent> {
         let action = self.actions.iter().find(|action| action.matches(form, fields))?;
         Some(&action.intent)
     }
@@ -50,7 +50,7 @@ impl ApprovalView {
 
 /// A description of a signature in plain text, with invisible characters spelled out.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Intent {
+pub struct SigningIntent {
     /// Completes "wants to", such as `approve trial`. The audit log and notifications record it.
     pub wants: String,
     /// The consequence of signing; empty if the page states none.
@@ -66,7 +66,7 @@ pub struct FormAction {
     button: Option<(&'static str, &'static str)>,
     /// Value of the form's `seen` field.
     digest: Option<String>,
-    intent: Intent,
+    intent: SigningIntent,
 }
 
 impl FormAction {
@@ -77,7 +77,7 @@ impl FormAction {
             form: form.into(),
             button: None,
             digest: None,
-            intent: Intent {
+            intent: SigningIntent {
                 wants: visible(wants).into_owned(),
                 follows: String::new(),
             },
@@ -172,7 +172,7 @@ pub(crate) fn approval_page(status: StatusCode, page: &impl ApprovalPage) -> Res
 
 /// Returns whether the current page is rendered for a second approver.
 pub(crate) fn is_approval() -> bool {
-    present().is_some_and(|person| person.is_approval)
+    current_user().is_some_and(|person| person.is_approval)
 }
 
 /// Returns the start tag of a page's headline. In approval mode, the page is embedded below another headline.
@@ -199,25 +199,30 @@ pub(crate) mod tests {
 
     use super::*;
     use crate::{
-        Act, Person,
-        page::{Frame, page},
-        user::{Nobody, present_to},
+        FormPermission, PortalUser,
+        page::{PageLayout, page},
+        user::{DenyAllGuard, with_current_user},
     };
 
     /// Runs `respond` in approval mode and returns the view of its response.
     pub(crate) fn request_view(respond: impl FnOnce() -> Response) -> Option<ApprovalView> {
-        let person = Person {
+        let person = PortalUser {
             id: "lou".into(),
             name: "Lou".into(),
-            acts: vec![Act::Prepare, Act::Votes, Act::Proposals, Act::Results],
+            acts: vec![
+                FormPermission::Prepare,
+                FormPermission::Votes,
+                FormPermission::Proposals,
+                FormPermission::Results,
+            ],
             member: None,
             errands: Vec::new(),
             here: None,
             notice: None,
             is_approval: true,
-            guard: Arc::new(Nobody),
+            guard: Arc::new(DenyAllGuard),
         };
-        present_to(&Arc::new(person), respond).extensions_mut().remove()
+        with_current_user(&Arc::new(person), respond).extensions_mut().remove()
     }
 
     #[derive(Template)]
@@ -225,11 +230,11 @@ pub(crate) mod tests {
         ext = "html",
         source = r#"{% extends "layout.html" %}{% block main %}
             {{- crate::headline_start() }}Edited{{ crate::headline_end() }}
-            {%- if crate::may(Act::Votes) %}<form action="/ui/edited"><button>Sign: edited</button></form>
-            {%- else %}{{ crate::who_may(Act::Votes) }}{% endif %}{% endblock %}"#
+            {%- if crate::may(FormPermission::Votes) %}<form action="/ui/edited"><button>Sign: edited</button></form>
+            {%- else %}{{ crate::permission_placeholder(FormPermission::Votes) }}{% endif %}{% endblock %}"#
     )]
     struct SamplePage {
-        frame: Frame,
+        frame: PageLayout,
     }
 
     impl ApprovalPage for SamplePage {
@@ -243,7 +248,9 @@ pub(crate) mod tests {
     }
 
     fn sample_page() -> SamplePage {
-        SamplePage { frame: Frame::bare("") }
+        SamplePage {
+            frame: PageLayout::bare(""),
+        }
     }
 
     fn view_with(actions: Vec<FormAction>) -> ApprovalView {
@@ -304,7 +311,7 @@ pub(crate) mod tests {
         let view = view_with(vec![
             FormAction::new("/ui/x", "approve a\u{202e}b").with_consequence("\u{202e}"),
         ]);
-        let Intent { wants, follows } = view.intent("/ui/x", &[]).unwrap();
+        let SigningIntent { wants, follows } = view.intent("/ui/x", &[]).unwrap();
         assert!(!wants.contains('\u{202e}') && !follows.contains('\u{202e}'));
     }
 }

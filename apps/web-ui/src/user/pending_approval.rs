@@ -1,10 +1,10 @@
 //! Dual approvals as they are presented in the member's web UI.
 
-use super::{Act, Person, present};
+use super::{FormPermission, PortalUser, current_user};
 
 /// The state of a dual approval from one user's point of view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Stage {
+pub enum ApprovalStage {
     /// This user can act as the second approver.
     Confirm,
     /// The approval is waiting for another user.
@@ -17,8 +17,8 @@ pub enum Stage {
 
 /// A dual approval that is pending, or whose outcome the requester has not seen yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Errand {
-    pub stage: Stage,
+pub struct PendingApproval {
+    pub stage: ApprovalStage,
     /// A sentence that describes the request or its outcome, without a final full stop, such as
     /// `Lea wants to approve trial`.
     pub words: String,
@@ -30,13 +30,17 @@ pub struct Errand {
     pub since: i64,
 }
 
-impl Person {
+impl PortalUser {
     /// Describes what the user's roles allow, phrased to follow "You may".
     #[must_use]
-    pub fn may(&self) -> &'static str {
+    pub fn permissions_summary(&self) -> &'static str {
         let may = |act| self.acts.contains(&act);
         // Users who can sign can also ask questions, so that is not listed separately.
-        match (may(Act::Draft), may(Act::Votes), may(Act::Ask)) {
+        match (
+            may(FormPermission::Draft),
+            may(FormPermission::Votes),
+            may(FormPermission::Ask),
+        ) {
             (true, true, _) => "write drafts and sign",
             (true, false, true) => "write drafts and ask questions",
             (true, false, false) => "write drafts",
@@ -48,30 +52,31 @@ impl Person {
 
     /// Returns the pending approval, if any, for the form on `page`.
     #[must_use]
-    pub fn errand_on(&self, page: &str) -> Option<&Errand> {
+    pub fn pending_approval_on(&self, page: &str) -> Option<&PendingApproval> {
         let mut errands = self.errands.iter();
-        errands.find(|errand| matches!(errand.stage, Stage::Confirm | Stage::Asked) && errand.page == page)
+        errands
+            .find(|errand| matches!(errand.stage, ApprovalStage::Confirm | ApprovalStage::Asked) && errand.page == page)
     }
 }
 
 /// Returns the current user's dual approvals at the given stage.
-pub(crate) fn errands(stage: Stage) -> Vec<Errand> {
-    let person = present();
+pub(crate) fn approvals_at_stage(stage: ApprovalStage) -> Vec<PendingApproval> {
+    let person = current_user();
     let errands = person.iter().flat_map(|person| &person.errands);
     errands.filter(|errand| errand.stage == stage).cloned().collect()
 }
 
 /// Returns the number of dual approvals that need the current user's attention. They count as inbox items.
-pub(crate) fn awaiting() -> usize {
-    present().map_or(0, |person| {
+pub(crate) fn approvals_needing_attention() -> usize {
+    current_user().map_or(0, |person| {
         let stages = person.errands.iter().map(|errand| errand.stage);
         stages
-            .filter(|stage| matches!(stage, Stage::Confirm | Stage::Ended))
+            .filter(|stage| matches!(stage, ApprovalStage::Confirm | ApprovalStage::Ended))
             .count()
     })
 }
 
 /// Returns whether the form on `page` has already been submitted and is waiting for a second approver.
-pub(crate) fn is_held(page: &str) -> bool {
-    present().is_some_and(|person| person.errand_on(page).is_some())
+pub(crate) fn is_awaiting_approval(page: &str) -> bool {
+    current_user().is_some_and(|person| person.pending_approval_on(page).is_some())
 }

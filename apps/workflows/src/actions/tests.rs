@@ -2,7 +2,7 @@ use serde_json::json;
 
 use super::*;
 
-fn say(actions: &[(&str, Value)]) -> String {
+fn describe(actions: &[(&str, Value)]) -> String {
     let actions: Vec<Action> = actions
         .iter()
         .map(|(name, args)| Action::new(name, args.clone()))
@@ -45,7 +45,7 @@ fn display_wording_keeps_arguments_of_default_phrase() {
         assert!(arguments_in(template).eq(arguments_in(wording)), "{wording}");
     }
     assert_eq!(
-        say(&[("enable_ca", json!({"contractId": "trial"}))]),
+        describe(&[("enable_ca", json!({"contractId": "trial"}))]),
         "issue certificates to clean rooms for trial"
     );
 }
@@ -120,7 +120,7 @@ fn request_phrase_includes_action_subject() {
         ("of_tomorrow", json!({}), "run the action of_tomorrow"),
         ("remove_node", json!(null), "remove the node ?"),
     ] {
-        assert_eq!(say(&[(name, args)]), phrase);
+        assert_eq!(describe(&[(name, args)]), phrase);
     }
 }
 
@@ -128,7 +128,7 @@ fn request_phrase_includes_action_subject() {
 fn several_actions_are_summarised() {
     let of = |id: &str| json!({"contractId": id});
     assert_eq!(
-        say(&[
+        describe(&[
             ("set_deployment_spec", of("a")),
             ("set_contract", of("a")),
             ("set_clean_room_policy", of("a"))
@@ -144,22 +144,22 @@ fn several_actions_are_summarised() {
     let mut actions: Vec<(&str, Value)> = deployment.map(|name| (name, of("a"))).into();
     actions.push(("enable_signing", json!({"kid": "k"})));
     assert_eq!(
-        say(&actions),
+        describe(&actions),
         "change the certificates, deployment and policy of a and let clean rooms request signatures"
     );
     let guard = ("assert_service_identity", json!({"service_identity": "PEM"}));
     assert_eq!(
-        say(&[guard.clone(), ("trigger_snapshot", json!(null))]),
+        describe(&[guard.clone(), ("trigger_snapshot", json!(null))]),
         "write a snapshot"
     );
-    assert_eq!(say(&[guard]), "confirm the service identity");
+    assert_eq!(describe(&[guard]), "confirm the service identity");
     let nodes = ["a", "a", "b", "c", "d"].map(|id| ("remove_node", json!({"node_id": id})));
-    assert_eq!(say(&nodes[..3]), "remove the node a and remove the node b");
+    assert_eq!(describe(&nodes[..3]), "remove the node a and remove the node b");
     assert_eq!(
-        say(&nodes),
+        describe(&nodes),
         "remove the node a, remove the node b, and make 2 more changes"
     );
-    assert_eq!(say(&[]), "make no changes");
+    assert_eq!(describe(&[]), "make no changes");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value};
 use tabular::Table;
 
-use super::RowCuts;
+use super::RowLimits;
 
 /// Maximum size of an analysis text, in bytes. The clean room applies the same limit (`language.py`).
 pub const MAX_TEXT_BYTES: usize = 256 << 10;
@@ -103,8 +103,8 @@ impl<'a> AnalysisText<'a> {
     }
 
     /// Returns the row limits that can bias an answer. `table` looks up a table description by name.
-    pub fn row_cuts<'t>(self, table: impl Fn(&str) -> Option<&'t Table>) -> RowCuts {
-        let mut cuts = RowCuts::default();
+    pub fn row_cuts<'t>(self, table: impl Fn(&str) -> Option<&'t Table>) -> RowLimits {
+        let mut cuts = RowLimits::default();
         let column = |word: &str| {
             let (name, column) = word.split_once('.')?;
             table(name)?.columns.get(column)

@@ -5,7 +5,7 @@ use crypto::{Certificate, PeerPublicKey};
 use protocol::JsonFields as _;
 use serde_json::Value;
 
-use super::{Finding, ServiceState, arguments_of};
+use super::{ProposalFinding, ServiceState, arguments_of};
 
 /// Actions that can set the recovery threshold.
 pub(super) const SET_THRESHOLD: [&str; 2] = ["set_recovery_threshold", "set_service_configuration"];
@@ -19,15 +19,15 @@ pub(crate) fn proposed_threshold(action: &Action) -> Option<u64> {
     args.get("recovery_threshold")?.as_u64()
 }
 
-pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<Finding> {
+pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<ProposalFinding> {
     let admissions = arguments_of(actions, "set_member");
-    let mut findings: Vec<Finding> = admissions
+    let mut findings: Vec<ProposalFinding> = admissions
         .flat_map(|args| check_admission(args, &state.members))
         .collect();
     let current = state.recovery_threshold;
     let proposed = actions.iter().rev().find_map(proposed_threshold);
     if let Some(lower) = proposed.filter(|proposed| *proposed < current) {
-        findings.push(Finding::warning(format!(
+        findings.push(ProposalFinding::warning(format!(
             "this lowers the recovery threshold from {current} to {lower}, so fewer members are needed to recover \
              the service and decrypt its secrets"
         )));
@@ -36,7 +36,7 @@ pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<Finding> {
 }
 
 /// Warns if a new member shares its name, its signing key or its encryption key with an existing member.
-fn check_admission(args: &Value, members: &[Member]) -> Vec<Finding> {
+fn check_admission(args: &Value, members: &[Member]) -> Vec<ProposalFinding> {
     let Some(certificate) = args.text("cert").and_then(|pem| Certificate::from_pem(pem).ok()) else {
         return Vec::new();
     };
@@ -58,7 +58,7 @@ fn check_admission(args: &Value, members: &[Member]) -> Vec<Finding> {
     if members.iter().all(|member| member.id != admitted.id)
         && let Some(same) = members.iter().find(|member| has_name(member) || has_key(member))
     {
-        findings.push(Finding::warning(format!(
+        findings.push(ProposalFinding::warning(format!(
             "{} is already a member with a different certificate, so both entries would have a vote. If the new \
              certificate is a replacement, remove the old entry once {name} is active: cgs member remove {}",
             names.of(&same.id),
@@ -74,7 +74,7 @@ fn check_admission(args: &Value, members: &[Member]) -> Vec<Finding> {
         && let Some(other) =
             others.find(|member| member.public_encryption_key.as_deref().and_then(spki).as_ref() == Some(&key))
     {
-        findings.push(Finding::warning(format!(
+        findings.push(ProposalFinding::warning(format!(
             "{name} has the same encryption key as {}. Whoever holds that key can decrypt both recovery shares, and \
              {name} cannot decrypt its own share without it",
             names.of(&other.id)

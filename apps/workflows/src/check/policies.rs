@@ -8,10 +8,10 @@ use deployment::change_policy;
 use protocol::JsonFields as _;
 use serde_json::{Map, Value};
 
-use super::{Finding, ServiceState, Severity, arguments_of};
+use super::{ProposalFinding, ServiceState, Severity, arguments_of};
 use crate::{
-    moment,
-    policy_change::{MAKER, hole},
+    format_moment,
+    policy_change::{SOFTWARE_PUBLISHER, container_policy_warning},
     policy_lint::{self, HOST_DATA},
 };
 
@@ -40,12 +40,12 @@ impl<'a> PolicyAction<'a> {
     }
 
     /// Warns about claims that this kind of evidence does not contain, which are usually misspellings.
-    fn unknown_claims(&self) -> impl Iterator<Item = Finding> {
+    fn unknown_claims(&self) -> impl Iterator<Item = ProposalFinding> {
         let kind = EvidenceKind::named(self.kind);
         let names = self.claims.keys();
         let unknown = names.filter(move |claim| kind.is_none_or(|kind| !kind.has(claim)));
         unknown.map(|claim| {
-            Finding::warning(format!(
+            ProposalFinding::warning(format!(
                 "{} evidence does not contain the claim {claim:?}, so the service will reject this policy. Check the \
                  spelling and the evidence kind",
                 self.kind
@@ -54,11 +54,11 @@ impl<'a> PolicyAction<'a> {
     }
 }
 
-pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<Finding> {
+pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<ProposalFinding> {
     let changes: Vec<PolicyAction<'_>> = arguments_of(actions, ACTION)
         .filter_map(PolicyAction::from_arguments)
         .collect();
-    let mut findings: Vec<Finding> = changes.iter().flat_map(PolicyAction::unknown_claims).collect();
+    let mut findings: Vec<ProposalFinding> = changes.iter().flat_map(PolicyAction::unknown_claims).collect();
     let contracts: BTreeSet<&str> = changes.iter().map(|change| change.contract).collect();
     for contract in contracts {
         let of_contract = changes.iter().filter(|change| change.contract == contract);
@@ -69,9 +69,9 @@ pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<Finding> {
         if immediate.iter().any(|change| change.operation == "replace")
             && let Some(next) = state.next_policies.get(contract)
         {
-            findings.push(Finding::warning(format!(
+            findings.push(ProposalFinding::warning(format!(
                 "this cancels the policy replacement scheduled for {contract} on {}",
-                moment(&next.from)
+                format_moment(&next.from)
             )));
         }
         if !immediate.is_empty() {
@@ -84,7 +84,7 @@ pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<Finding> {
 
 /// Checks the policy that results from applying `changes` in order. A change can look harmless in isolation and still
 /// leave the policy too permissive.
-fn check_result(mut policy: Map<String, Value>, changes: &[&PolicyAction<'_>]) -> Vec<Finding> {
+fn check_result(mut policy: Map<String, Value>, changes: &[&PolicyAction<'_>]) -> Vec<ProposalFinding> {
     let is_addition = !policy.is_empty()
         && changes.iter().all(|change| change.operation != "replace")
         && changes
@@ -94,10 +94,10 @@ fn check_result(mut policy: Map<String, Value>, changes: &[&PolicyAction<'_>]) -
         change_policy(&mut policy, change.operation, change.claims);
     }
     let mut findings = Vec::new();
-    if policy.contains_key(MAKER) && policy.contains_key(HOST_DATA) {
+    if policy.contains_key(SOFTWARE_PUBLISHER) && policy.contains_key(HOST_DATA) {
         // Removing host data also adds a placeholder claim, and a removal must never be blocked.
         let removes = changes.iter().any(|change| change.operation == "remove");
-        findings.push(Finding::new(
+        findings.push(ProposalFinding::new(
             if is_addition && !removes {
                 Severity::Error
             } else {
@@ -108,23 +108,23 @@ fn check_result(mut policy: Map<String, Value>, changes: &[&PolicyAction<'_>]) -
              policy replace CONTRACT --statement FILE",
         ));
     }
-    let notes = hole(&policy)
+    let notes = container_policy_warning(&policy)
         .map(str::to_owned)
         .into_iter()
-        .chain(policy_lint::trust(&policy));
-    findings.extend(notes.map(|note| Finding::new(Severity::Note, note)));
+        .chain(policy_lint::describe_trusted_parties(&policy));
+    findings.extend(notes.map(|note| ProposalFinding::new(Severity::Note, note)));
     // An existing policy may already have unproven TPM registers. Treat them as an error only if the proposal adds
     // confidential VM claims.
     let adds_machines = changes
         .iter()
         .any(|change| change.operation != "remove" && change.kind == Kind::Cvm.name());
     let error = policy_lint::unproven_registers(&policy).filter(|_| adds_machines);
-    findings.extend(error.map(|text| Finding::new(Severity::Error, text)));
+    findings.extend(error.map(|text| ProposalFinding::new(Severity::Error, text)));
     let warnings = policy_lint::check_policy(&policy).into_iter();
     findings.extend(
         warnings
             .filter(|text| Some(text.as_str()) != error)
-            .map(Finding::warning),
+            .map(ProposalFinding::warning),
     );
     findings
 }

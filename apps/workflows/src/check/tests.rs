@@ -5,7 +5,7 @@ use crypto::{
 use serde_json::json;
 
 use super::*;
-use crate::{policy_change::MAKER, policy_lint::HOST_DATA};
+use crate::{policy_change::SOFTWARE_PUBLISHER, policy_lint::HOST_DATA};
 
 const ALLOW_ALL: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
 
@@ -27,7 +27,7 @@ fn with_policy(claims: Value) -> ServiceState {
 }
 
 /// Returns the messages of all findings with the given severity, one per line.
-fn found(state: &ServiceState, actions: &[Action], severity: Severity) -> String {
+fn messages(state: &ServiceState, actions: &[Action], severity: Severity) -> String {
     let findings = state.check(actions).into_iter();
     let texts: Vec<String> = findings
         .filter(|finding| finding.severity == severity)
@@ -37,7 +37,7 @@ fn found(state: &ServiceState, actions: &[Action], severity: Severity) -> String
 }
 
 fn warnings(state: &ServiceState, actions: &[Action]) -> String {
-    found(state, actions, Severity::Warning)
+    messages(state, actions, Severity::Warning)
 }
 
 #[test]
@@ -68,14 +68,14 @@ fn resulting_policy_is_checked() {
 
 #[test]
 fn unsound_policy_is_error_only_when_claims_are_added() {
-    let errors = |state: &ServiceState, action| found(state, &[action], Severity::Error);
+    let errors = |state: &ServiceState, action| messages(state, &[action], Severity::Error);
     let registers = json!({"pcr4": ["a", "b"]});
     let added = policy("add", "snp-cvm", registers.clone());
     assert!(errors(&ServiceState::default(), added).contains("paravisor"));
     let removed = policy("remove", "snp-cvm", json!({"pcr4": ["a"]}));
     assert_eq!(errors(&with_policy(registers), removed), "");
     let digest = policy("add", "snp-caci", json!({HOST_DATA: ["ab".repeat(32)]}));
-    assert!(errors(&with_policy(json!({MAKER: ["did:x"]})), digest).contains("would have to match both"));
+    assert!(errors(&with_policy(json!({SOFTWARE_PUBLISHER: ["did:x"]})), digest).contains("would have to match both"));
 }
 
 #[test]

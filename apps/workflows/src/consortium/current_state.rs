@@ -23,7 +23,7 @@ pub(super) const OPTIONS: [&str; 2] = ["logging", "telemetry"];
 
 /// The current state of a service, for comparison with a consortium file.
 #[derive(Debug, Clone)]
-pub struct Present {
+pub struct CurrentState {
     pub members: Vec<Member>,
     /// Number of recovery shares needed to recover the service.
     pub recovery_threshold: u64,
@@ -32,7 +32,7 @@ pub struct Present {
     /// Accepted audiences, by issuer.
     pub audiences: BTreeMap<String, Vec<String>>,
     /// All contracts, by ID.
-    pub contracts: BTreeMap<String, PresentContract>,
+    pub contracts: BTreeMap<String, CurrentContract>,
     /// All member documents, by ID.
     pub documents: BTreeMap<String, CurrentText>,
     /// All open proposals, plus the closed proposals that are relevant to a plan.
@@ -41,7 +41,7 @@ pub struct Present {
 
 /// A contract's current state. If the consortium file does not list the contract, only its text is fetched.
 #[derive(Debug, Clone)]
-pub struct PresentContract {
+pub struct CurrentContract {
     /// The contract's text and approval state.
     pub text: CurrentText,
     /// The terms in force, if the contract has been accepted.
@@ -77,7 +77,7 @@ pub struct Decision {
     pub reasons: Vec<String>,
 }
 
-impl Default for Present {
+impl Default for CurrentState {
     /// Returns the state of a service without members.
     fn default() -> Self {
         Self {
@@ -96,14 +96,14 @@ impl Default for Present {
     }
 }
 
-impl PresentContract {
+impl CurrentContract {
     #[must_use]
     pub fn is_accepted(&self) -> bool {
         self.text.state == ContractState::Accepted
     }
 }
 
-impl Present {
+impl CurrentState {
     /// Fetches a service's state, with full details for the contracts listed in `wanted`, or for all contracts if
     /// `wanted` is `None`.
     ///
@@ -124,8 +124,8 @@ impl Present {
         )?;
         let ids: BTreeSet<String> = known.into_iter().chain(proposed).collect();
         let is_named = |id: &str| wanted.is_none_or(|wanted| wanted.contracts.iter().any(|contract| contract.id == id));
-        let contracts = all(ids.iter().map(|id| read_contract(id, is_named(id), service))).await?;
-        let texts = all(documents.iter().map(|id| TextKind::Document.read(service, id))).await?;
+        let contracts = fetch_all(ids.iter().map(|id| read_contract(id, is_named(id), service))).await?;
+        let texts = fetch_all(documents.iter().map(|id| TextKind::Document.read(service, id))).await?;
         let open = proposals.into_iter().filter(Proposal::is_open);
         Ok(Self {
             members,
@@ -134,7 +134,7 @@ impl Present {
             audiences,
             contracts: ids.into_iter().zip(contracts).collect(),
             documents: documents.into_iter().zip(texts).collect(),
-            proposals: all(open.map(|proposal| KnownProposal::read(proposal, service))).await?,
+            proposals: fetch_all(open.map(|proposal| KnownProposal::read(proposal, service))).await?,
         })
     }
 
@@ -148,7 +148,7 @@ impl Present {
         let closed = closed
             .into_iter()
             .filter(|proposal| ["Accepted", "Rejected", "Withdrawn"].contains(&proposal.state.as_str()));
-        let mut closed = all(closed.map(|proposal| KnownProposal::read(proposal, service))).await?;
+        let mut closed = fetch_all(closed.map(|proposal| KnownProposal::read(proposal, service))).await?;
         closed.retain(|known| is_relevant(&known.actions));
         for known in &mut closed {
             known.log = service.proposal_log(&known.proposal.id).await?;
@@ -166,7 +166,7 @@ impl Present {
     pub async fn is_threshold_voted(service: &Service) -> client::Result<bool> {
         let proposals = service.proposals().await?;
         let accepted = proposals.iter().filter(|proposal| proposal.state == "Accepted");
-        let actions = all(accepted.map(|proposal| service.proposal_actions(&proposal.id))).await?;
+        let actions = fetch_all(accepted.map(|proposal| service.proposal_actions(&proposal.id))).await?;
         Ok(actions
             .iter()
             .flatten()
@@ -196,7 +196,7 @@ impl Present {
         self.members.iter().find(|member| member.id == id)
     }
 
-    pub(super) fn open(&self) -> impl Iterator<Item = &KnownProposal> {
+    pub(super) fn open_proposals(&self) -> impl Iterator<Item = &KnownProposal> {
         self.proposals.iter().filter(|known| known.proposal.is_open())
     }
 
@@ -205,7 +205,7 @@ impl Present {
         let closed = self.proposals.iter().filter(|known| !known.proposal.is_open());
         let last = closed
             .filter(|known| is_wanted(known))
-            .max_by_key(|known| known.position());
+            .max_by_key(|known| known.closing_seqno());
         last.map(KnownProposal::decision)
     }
 }
@@ -220,7 +220,7 @@ impl KnownProposal {
     }
 
     /// Returns the seqno of the proposal's last log entry, which is where it closed.
-    fn position(&self) -> u64 {
+    fn closing_seqno(&self) -> u64 {
         let transactions = self.log.iter().filter_map(|entry| entry.transaction_id.split_once('.'));
         let positions = transactions.filter_map(|(_, seqno)| seqno.parse().ok());
         positions.max().unwrap_or_default()
@@ -247,14 +247,14 @@ impl KnownProposal {
     }
 
     /// Returns whether the proposal has exactly the same effect as `actions`.
-    pub(super) fn has_same(&self, actions: &[Action]) -> bool {
+    pub(super) fn has_same_effect(&self, actions: &[Action]) -> bool {
         same::keys(&self.actions) == same::keys(actions)
     }
 }
 
-async fn read_contract(id: &str, with_details: bool, service: &Service) -> client::Result<PresentContract> {
+async fn read_contract(id: &str, with_details: bool, service: &Service) -> client::Result<CurrentContract> {
     let text = TextKind::Contract.read(service, id).await?;
-    let mut contract = PresentContract {
+    let mut contract = CurrentContract {
         text,
         status: None,
         policy: Map::new(),
@@ -277,7 +277,9 @@ async fn read_contract(id: &str, with_details: bool, service: &Service) -> clien
 }
 
 /// Runs requests with limited concurrency, and returns their results in order.
-async fn all<T>(requests: impl Iterator<Item = impl Future<Output = client::Result<T>>>) -> client::Result<Vec<T>> {
+async fn fetch_all<T>(
+    requests: impl Iterator<Item = impl Future<Output = client::Result<T>>>,
+) -> client::Result<Vec<T>> {
     let requests: Vec<_> = requests.collect();
     stream::iter(requests).buffered(MAX_CONCURRENT).try_collect().await
 }

@@ -11,11 +11,11 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{
-    Consortium, Decision, Present, WantedIssuer, WantedMember,
+    Consortium, CurrentState, Decision, WantedIssuer, WantedMember,
     current_state::{KnownProposal, OPTIONS},
     same,
 };
-use crate::{CurrentText, check::Finding};
+use crate::{CurrentText, check::ProposalFinding};
 
 /// Number of hex digits in [`Plan::number`], enough to make it infeasible to construct two plans with the same number.
 const NUMBER_DIGITS: usize = 32;
@@ -57,7 +57,7 @@ pub struct PlannedEntry {
     /// does not include the draft's version.
     pub actions: Vec<Action>,
     /// The existing draft that this entry would overwrite.
-    pub below: Option<DraftBelow>,
+    pub below: Option<OverwrittenDraft>,
     /// The values that differ between the service and the consortium file.
     pub differences: Vec<Difference>,
     /// The last accepted decision that changed a value which these actions set.
@@ -65,7 +65,7 @@ pub struct PlannedEntry {
     /// ID of an accepted contract with the same text, of which this entry would be a duplicate.
     pub same_text: Option<String>,
     /// Errors, warnings and notes for the entry's actions.
-    pub findings: Vec<Finding>,
+    pub findings: Vec<ProposalFinding>,
     /// If an open proposal blocks this entry, how that proposal differs from it.
     pub mismatch: Option<Mismatch>,
     /// The service's current values that the actions would replace, in a canonical form that is identical for every
@@ -88,7 +88,7 @@ pub enum Step {
     /// These open proposals have exactly the same effect as the entry.
     InVote(Vec<String>),
     /// The entry must wait for other decisions.
-    Later(Vec<Missing>),
+    Later(Vec<Prerequisite>),
     /// Members have rejected or undone the entry.
     Ended(Decision),
     /// The entry cannot proceed until the consortium file changes or another proposal closes.
@@ -98,7 +98,7 @@ pub enum Step {
 /// A prerequisite that a plan entry is waiting for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Missing {
+pub enum Prerequisite {
     /// The member with this name or ID must be active.
     Member(String),
     /// The contract with this ID must be accepted.
@@ -150,7 +150,7 @@ impl Mismatch {
 
 /// An existing draft that differs from the consortium file and would be overwritten.
 #[derive(Debug, Clone)]
-pub struct DraftBelow {
+pub struct OverwrittenDraft {
     /// The draft as currently stored by the service.
     pub text: CurrentText,
     /// ID of the draft's author, if the service recorded it.
@@ -177,7 +177,7 @@ impl Plan {
     /// # Errors
     /// Fails if a request to the service fails.
     pub async fn read(wanted: &Consortium, again: &[String], service: &Service) -> client::Result<Self> {
-        let mut present = Present::read(Some(wanted), service).await?;
+        let mut present = CurrentState::read(Some(wanted), service).await?;
         let first = Self::new(wanted, again, &present);
         if !first.differs() {
             return Ok(first);
@@ -186,7 +186,7 @@ impl Plan {
         present.read_history(service, is_about_difference).await?;
         let mut plan = Self::new(wanted, again, &present);
         for below in plan.entries.iter_mut().filter_map(|entry| entry.below.as_mut()) {
-            if let Some(written) = below.text.written(service).await {
+            if let Some(written) = below.text.current_draft_record(service).await {
                 below.author = written.by.map(|author| author.id);
                 below.time = written.time;
             }
@@ -196,22 +196,30 @@ impl Plan {
 
     /// Like [`Self::read`], but uses service state that has already been fetched.
     #[must_use]
-    pub fn new(wanted: &Consortium, again: &[String], present: &Present) -> Self {
-        let mut entries: Vec<PlannedEntry> = wanted.members.iter().map(|member| of_member(member, present)).collect();
-        entries.extend(wanted.recovery_threshold.map(|number| of_threshold(number, present)));
-        entries.extend(wanted.issuers.iter().map(|issuer| of_issuer(issuer, present)));
+    pub fn new(wanted: &Consortium, again: &[String], present: &CurrentState) -> Self {
+        let mut entries: Vec<PlannedEntry> = wanted
+            .members
+            .iter()
+            .map(|member| plan_member(member, present))
+            .collect();
+        entries.extend(
+            wanted
+                .recovery_threshold
+                .map(|number| plan_recovery_threshold(number, present)),
+        );
+        entries.extend(wanted.issuers.iter().map(|issuer| plan_issuer(issuer, present)));
         for contract in &wanted.contracts {
-            entries.push(contracts::of_contract(contract, wanted, present));
+            entries.push(contracts::plan_contract(contract, wanted, present));
             let options = OPTIONS
                 .iter()
                 .filter(|option| contract.options.iter().any(|listed_option| listed_option == *option));
-            entries.extend(options.map(|option| contracts::of_option(option, &contract.id, present)));
+            entries.extend(options.map(|option| contracts::plan_option(option, &contract.id, present)));
         }
         entries.extend(
             wanted
                 .documents
                 .iter()
-                .map(|document| contracts::of_document(document, present)),
+                .map(|document| contracts::plan_document(document, present)),
         );
         // Entries can share an action, as when two issuers use one CA bundle. A proposal for one of those entries must
         // not block the other.
@@ -220,18 +228,18 @@ impl Plan {
             changing.any(|entry| entry.is_about(&known.actions) && entry.compare(&known.actions).is_none())
         };
         let planned: BTreeSet<&str> = present
-            .open()
+            .open_proposals()
             .filter(is_planned)
             .map(|known| known.proposal.id.as_str())
             .collect();
         let state = present.for_check();
         for entry in &mut entries {
             entry.findings = state.check(&entry.actions);
-            entry.decide(&planned, again.contains(&entry.name), present);
+            entry.determine_step(&planned, again.contains(&entry.name), present);
         }
         Self {
             entries,
-            unnamed: unnamed(wanted, present),
+            unnamed: unlisted_items(wanted, present),
         }
     }
 
@@ -261,7 +269,7 @@ impl Plan {
         let signed: BTreeSet<String> = signed
             .map(|entry| {
                 let below = entry.below.as_ref().map(|below| &below.text.version);
-                same::text(&json!([same::keys(&entry.actions), below, entry.replaced]))
+                same::canonical_json(&json!([same::keys(&entry.actions), below, entry.replaced]))
             })
             .collect();
         let mut number = hex::encode(crypto::sha256(json!(signed).to_string().as_bytes()));
@@ -289,7 +297,7 @@ impl PlannedEntry {
         }
     }
 
-    fn differ(&mut self, of: &'static str, before: Value, after: Value) {
+    fn add_difference(&mut self, of: &'static str, before: Value, after: Value) {
         self.differences.push(Difference { of, before, after });
     }
 
@@ -298,7 +306,7 @@ impl PlannedEntry {
         let own = || self.actions.iter().chain(&self.undone_by);
         actions
             .iter()
-            .any(|action| own().any(|own| same::is_about_same(own, action)))
+            .any(|action| own().any(|own| same::has_same_target(own, action)))
     }
 
     /// Returns whether `action` is equivalent to one of this entry's actions.
@@ -326,7 +334,7 @@ impl PlannedEntry {
 
     /// Determines the entry's next step, unless the consortium file itself must change. `planned` holds the IDs of the
     /// open proposals that match any entry.
-    fn decide(&mut self, planned: &BTreeSet<&str>, again: bool, present: &Present) {
+    fn determine_step(&mut self, planned: &BTreeSet<&str>, again: bool, present: &CurrentState) {
         let is_settled = match &self.step {
             Step::Nothing => self.actions.is_empty(),
             Step::Blocked(obstacle) => *obstacle != Obstacle::Certificate,
@@ -337,11 +345,11 @@ impl PlannedEntry {
         }
         let sets_same = |known: &KnownProposal| {
             let mut actions = known.actions.iter();
-            actions.any(|action| self.actions.iter().any(|own| same::is_about_same(own, action)))
+            actions.any(|action| self.actions.iter().any(|own| same::has_same_target(own, action)))
         };
         let mut matching = Vec::new();
         let mut other = None;
-        for known in present.open().filter(|known| sets_same(known)) {
+        for known in present.open_proposals().filter(|known| sets_same(known)) {
             let id = &known.proposal.id;
             match self.compare(&known.actions) {
                 None => matching.push(id.clone()),
@@ -349,14 +357,14 @@ impl PlannedEntry {
                 Some(_) => {}
             }
         }
-        let step = if self.findings.iter().any(Finding::is_error) {
+        let step = if self.findings.iter().any(ProposalFinding::is_error) {
             Some(Step::Blocked(Obstacle::Invalid))
         } else if let Some((id, mismatch)) = other {
             self.mismatch = Some(mismatch);
             Some(Step::Blocked(Obstacle::Proposal(id.clone())))
         } else if !matching.is_empty() {
             Some(Step::InVote(matching))
-        } else if !again && let Some(ended) = self.ended(present) {
+        } else if !again && let Some(ended) = self.ending_decision(present) {
             Some(Step::Ended(ended))
         } else {
             (self.step == Step::Nothing).then_some(Step::Propose)
@@ -369,20 +377,20 @@ impl PlannedEntry {
 
     /// Returns the decision by which members ruled this entry out: either the latest decision on exactly these actions,
     /// if it did not accept them, or an accepted proposal that undid them.
-    fn ended(&self, present: &Present) -> Option<Decision> {
-        let last = present.last_decision(|known| !self.actions.is_empty() && known.has_same(&self.actions));
+    fn ending_decision(&self, present: &CurrentState) -> Option<Decision> {
+        let last = present.last_decision(|known| !self.actions.is_empty() && known.has_same_effect(&self.actions));
         let undone = || {
             let undone_by = self.undone_by.as_ref()?;
             present.last_decision(|known| {
                 let mut actions = known.actions.iter();
-                known.proposal.state == "Accepted" && actions.any(|action| same::is_about_same(action, undone_by))
+                known.proposal.state == "Accepted" && actions.any(|action| same::has_same_target(action, undone_by))
             })
         };
         last.filter(|last| last.state != "Accepted").or_else(undone)
     }
 }
 
-fn of_member(wanted: &WantedMember, present: &Present) -> PlannedEntry {
+fn plan_member(wanted: &WantedMember, present: &CurrentState) -> PlannedEntry {
     let mut entry = PlannedEntry::new(EntryKind::Member, &wanted.name);
     if present.member(&wanted.id).is_some() {
         return entry;
@@ -395,10 +403,10 @@ fn of_member(wanted: &WantedMember, present: &Present) -> PlannedEntry {
     entry
 }
 
-fn of_threshold(number: u64, present: &Present) -> PlannedEntry {
+fn plan_recovery_threshold(number: u64, present: &CurrentState) -> PlannedEntry {
     let mut entry = PlannedEntry::new(EntryKind::Service, "recovery-threshold");
     if number != present.recovery_threshold {
-        entry.differ("recovery threshold", present.recovery_threshold.into(), number.into());
+        entry.add_difference("recovery threshold", present.recovery_threshold.into(), number.into());
         entry.replaced.push(present.recovery_threshold.into());
         let threshold = json!({ "recovery_threshold": number });
         entry.actions.push(Action::new("set_recovery_threshold", threshold));
@@ -406,7 +414,7 @@ fn of_threshold(number: u64, present: &Present) -> PlannedEntry {
     entry
 }
 
-fn of_issuer(wanted: &WantedIssuer, present: &Present) -> PlannedEntry {
+fn plan_issuer(wanted: &WantedIssuer, present: &CurrentState) -> PlannedEntry {
     let url = &wanted.url;
     let mut entry = PlannedEntry::new(EntryKind::Issuer, url);
     let known = present.issuers.issuers.get(url);
@@ -470,7 +478,7 @@ fn of_issuer(wanted: &WantedIssuer, present: &Present) -> PlannedEntry {
         if voted == audiences.iter().collect() {
             entry.also.push(action);
         } else {
-            entry.differ(
+            entry.add_difference(
                 "audiences",
                 json!(voted),
                 json!(audiences.iter().collect::<BTreeSet<_>>()),
@@ -496,7 +504,7 @@ fn public_keys(set: &Value) -> BTreeSet<(String, String)> {
 }
 
 /// Returns the keys that the service currently holds for `issuer`, as pairs of key ID and public key.
-fn known_keys(issuer: &str, present: &Present) -> BTreeSet<(String, String)> {
+fn known_keys(issuer: &str, present: &CurrentState) -> BTreeSet<(String, String)> {
     let all = present
         .issuers
         .keys
@@ -516,7 +524,7 @@ fn known_keys(issuer: &str, present: &Present) -> BTreeSet<(String, String)> {
     named.collect()
 }
 
-fn unnamed(wanted: &Consortium, present: &Present) -> Vec<(EntryKind, String)> {
+fn unlisted_items(wanted: &Consortium, present: &CurrentState) -> Vec<(EntryKind, String)> {
     let mut unnamed = Vec::new();
     for member in &present.members {
         if !wanted.members.iter().any(|listed| listed.id == member.id) {

@@ -10,40 +10,40 @@ use protocol::{JsonFields as _, terms::TermsDocument};
 use serde_json::{Map, Value, json};
 
 /// Fields that the service adds to a stored draft, which are ignored in comparisons.
-const OF_DRAFT: [&str; 5] = ["id", "state", "version", "proposalId", "finalVotes"];
+const DRAFT_METADATA_FIELDS: [&str; 5] = ["id", "state", "version", "proposalId", "finalVotes"];
 /// The arguments that identify the item on which an action operates.
 const SUBJECTS: [&str; 6] = ["contractId", "documentId", "issuer", "name", "cert", "member_id"];
 /// The JSON Web Key fields that the service stores in addition to the key material.
-const OF_KEY: [&str; 2] = ["kid", "issuer"];
+const STORED_JWK_FIELDS: [&str; 2] = ["kid", "issuer"];
 /// Name of the action that changes a clean room policy.
 const SET_POLICY: &str = "set_clean_room_policy";
 /// The arguments of a policy change that takes effect immediately.
-const OF_POLICY: [&str; 4] = ["contractId", "type", "policyType", "claims"];
+const IMMEDIATE_POLICY_ARGS: [&str; 4] = ["contractId", "type", "policyType", "claims"];
 
 /// Returns a comparison key that is equal for two actions if and only if they are equivalent.
 pub(super) fn key(action: &Action) -> String {
-    text(&json!([action.name, arguments(action)]))
+    canonical_json(&json!([action.name, arguments(action)]))
 }
 
 /// Returns an action's arguments in canonical form.
 pub(super) fn arguments(action: &Action) -> Value {
     let mut args = action.args.clone().unwrap_or_default();
     match action.name.as_str() {
-        "set_contract" => change(&mut args, "contract", draft),
-        "set_member_document" => change(&mut args, "document", draft),
+        "set_contract" => update_field(&mut args, "contract", normalise_draft),
+        "set_member_document" => update_field(&mut args, "document", normalise_draft),
         SET_POLICY => {
-            change(&mut args, "claims", |values| *values = claims(values));
+            update_field(&mut args, "claims", |values| *values = claims(values));
             if let Some(args) = args.as_object_mut() {
                 let unnamed = attestation::EvidenceKind::of_unnamed().name;
                 args.entry("policyType").or_insert_with(|| unnamed.into());
             }
         }
-        "set_jwt_issuer" => change(&mut args, "jwks", key_set),
-        "set_ca_cert_bundle" => change(&mut args, "cert_bundle", |bundle| *bundle = certificates(bundle)),
-        "set_member" => change(&mut args, "cert", |certificate| {
+        "set_jwt_issuer" => update_field(&mut args, "jwks", normalise_key_set),
+        "set_ca_cert_bundle" => update_field(&mut args, "cert_bundle", |bundle| *bundle = certificates(bundle)),
+        "set_member" => update_field(&mut args, "cert", |certificate| {
             *certificate = certificates(certificate)
         }),
-        "set_jwt_issuer_audiences" | "extend_contract" => args = in_order(args),
+        "set_jwt_issuer_audiences" | "extend_contract" => args = sort_arrays(args),
         _ => {}
     }
     args
@@ -89,7 +89,11 @@ fn merged_policy(contract: &str, parts: &[&Action]) -> Option<Action> {
         let operation = args
             .text("type")
             .filter(|operation| ["add", "replace"].contains(operation))?;
-        if !args.as_object()?.keys().all(|name| OF_POLICY.contains(&name.as_str())) {
+        if !args
+            .as_object()?
+            .keys()
+            .all(|name| IMMEDIATE_POLICY_ARGS.contains(&name.as_str()))
+        {
             return None;
         }
         if operation == "replace" {
@@ -102,7 +106,7 @@ fn merged_policy(contract: &str, parts: &[&Action]) -> Option<Action> {
 }
 
 /// Returns whether two actions set the same item, possibly to different values.
-pub(super) fn is_about_same(one: &Action, other: &Action) -> bool {
+pub(super) fn has_same_target(one: &Action, other: &Action) -> bool {
     let subject = |action: &Action| {
         let args = arguments(action);
         SUBJECTS.iter().find_map(|name| args.get(name).cloned())
@@ -111,7 +115,7 @@ pub(super) fn is_about_same(one: &Action, other: &Action) -> bool {
 }
 
 /// Serialises JSON canonically, with sorted object keys and with numbers formatted as the service formats them.
-pub(super) fn text(value: &Value) -> String {
+pub(super) fn canonical_json(value: &Value) -> String {
     let mut value = value.clone();
     value.sort_all_objects();
     handler::to_js_text(&value)
@@ -128,7 +132,7 @@ pub(super) fn data(value: &Value) -> Value {
 /// Returns contract terms in canonical form, with lists sorted and unset fields omitted.
 pub(super) fn terms(terms: &Value) -> Value {
     let known = TermsDocument::read(terms);
-    in_order(known.map_or_else(|| terms.clone(), |document| document.normalize().into()))
+    sort_arrays(known.map_or_else(|| terms.clone(), |document| document.normalize().into()))
 }
 
 /// Returns a policy's claims in canonical form, with each claim's values as a sorted list. A single value becomes a
@@ -144,7 +148,7 @@ pub(super) fn claims(claims: &Value) -> Value {
             *values = json!([values.take()]);
         }
     }
-    in_order(claims)
+    sort_arrays(claims)
 }
 
 /// Returns the sorted IDs of the certificates in a PEM bundle. A value without certificates is returned unchanged.
@@ -175,43 +179,43 @@ fn key_in_certificate(carrier: &Value) -> Option<String> {
     Some(hex::encode(certificate.spki_der()))
 }
 
-fn key_set(set: &mut Value) {
+fn normalise_key_set(set: &mut Value) {
     for key in set.get_mut("keys").and_then(Value::as_array_mut).into_iter().flatten() {
         if let Some(public) = public_key(key)
             && let Some(members) = key.as_object_mut()
         {
-            members.retain(|name, _| OF_KEY.contains(&name.as_str()));
+            members.retain(|name, _| STORED_JWK_FIELDS.contains(&name.as_str()));
             members.insert("key".into(), public.into());
         }
     }
-    *set = in_order(set.take());
+    *set = sort_arrays(set.take());
 }
 
-fn draft(draft: &mut Value) {
-    change(draft, "data", |text| *text = data(text));
-    change(draft, "terms", |all| *all = terms(all));
+fn normalise_draft(draft: &mut Value) {
+    update_field(draft, "data", |text| *text = data(text));
+    update_field(draft, "terms", |all| *all = terms(all));
     if let Some(members) = draft.as_object_mut() {
         let is_empty = |name: &str, value: &Value| name == "terms" && (value.is_null() || *value == json!({}));
-        members.retain(|name, value| !OF_DRAFT.contains(&name.as_str()) && !is_empty(name, value));
+        members.retain(|name, value| !DRAFT_METADATA_FIELDS.contains(&name.as_str()) && !is_empty(name, value));
     }
 }
 
 /// Recursively sorts every array in a JSON value.
-fn in_order(mut value: Value) -> Value {
+fn sort_arrays(mut value: Value) -> Value {
     match &mut value {
         Value::Array(items) => {
-            items.iter_mut().for_each(|item| *item = in_order(item.take()));
-            items.sort_by_cached_key(text);
+            items.iter_mut().for_each(|item| *item = sort_arrays(item.take()));
+            items.sort_by_cached_key(canonical_json);
         }
         Value::Object(members) => members
             .values_mut()
-            .for_each(|member| *member = in_order(member.take())),
+            .for_each(|member| *member = sort_arrays(member.take())),
         _ => {}
     }
     value
 }
 
-fn change(value: &mut Value, name: &str, change: impl FnOnce(&mut Value)) {
+fn update_field(value: &mut Value, name: &str, change: impl FnOnce(&mut Value)) {
     if let Some(value) = value.get_mut(name).filter(|value| !value.is_null()) {
         change(value);
     }

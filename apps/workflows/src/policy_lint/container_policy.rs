@@ -14,7 +14,7 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 /// The prefix and suffix of every policy that `az confcom` generates.
 const GENERATED: (&str, &str) = ("package policy\n", "reason := {\"errors\": data.framework.errors}");
 /// Number of line breaks that `az confcom` prints after a policy. They are not part of the policy.
-const PRINTED_AFTER: usize = 3;
+const TRAILING_NEWLINES: usize = 3;
 
 /// A base64 decoder that accepts input with or without padding.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
@@ -53,42 +53,46 @@ impl ContainerPolicy {
     /// # Errors
     /// Returns a message if the file contains no policy or several policies.
     pub fn find(bytes: &[u8]) -> Result<Self, String> {
-        let (text, form) = text(bytes)?;
+        let (text, form) = decode_text(bytes)?;
         if is_policy(&text) {
-            return match printed(&text).as_slice() {
-                [] => Ok(Self::of(text.as_bytes(), form)),
+            return match restore_printed_policies(&text).as_slice() {
+                [] => Ok(Self::from_policy_text(text.as_bytes(), form)),
                 [policy] => {
                     let of_file = std::str::from_utf8(bytes)
                         .ok()
                         .map(|text| hex::encode(crypto::sha256(text.as_bytes())));
                     Ok(Self {
                         of_file,
-                        ..Self::of(
+                        ..Self::from_policy_text(
                             policy.as_bytes(),
                             "in the form that az generated, not the form that it printed",
                         )
                     })
                 }
-                several => Err(choice(several.iter().map(|policy| Self::of(policy.as_bytes(), form)))),
+                several => Err(multiple_policies_message(
+                    several
+                        .iter()
+                        .map(|policy| Self::from_policy_text(policy.as_bytes(), form)),
+                )),
             };
         }
-        if let Some(policy) = in_base64(&text) {
-            return Ok(Self::of(&policy, "decoded from base64"));
+        if let Some(policy) = decode_base64_policy(&text) {
+            return Ok(Self::from_policy_text(&policy, "decoded from base64"));
         }
-        let found = in_template(&text);
-        let policies: BTreeSet<Vec<u8>> = found.iter().filter_map(|value| in_base64(value)).collect();
+        let found = policies_in_template(&text);
+        let policies: BTreeSet<Vec<u8>> = found.iter().filter_map(|value| decode_base64_policy(value)).collect();
         let policies: Vec<Self> = policies
             .iter()
-            .map(|policy| Self::of(policy, "decoded from base64 in a template"))
+            .map(|policy| Self::from_policy_text(policy, "decoded from base64 in a template"))
             .collect();
         match <[Self; 1]>::try_from(policies) {
             Ok([one]) => Ok(one),
-            Err(none) if none.is_empty() => Err(reason(&found)),
-            Err(several) => Err(choice(several)),
+            Err(none) if none.is_empty() => Err(missing_policy_message(&found)),
+            Err(several) => Err(multiple_policies_message(several)),
         }
     }
 
-    fn of(policy: &[u8], form: &'static str) -> Self {
+    fn from_policy_text(policy: &[u8], form: &'static str) -> Self {
         let is_open = deployment::allows_all(&String::from_utf8_lossy(policy));
         Self {
             host_data: hex::encode(crypto::sha256(policy)),
@@ -100,7 +104,7 @@ impl ContainerPolicy {
 }
 
 /// Builds the error message for a file with several policies, listing the `--host-data` option that selects each.
-fn choice(policies: impl IntoIterator<Item = ContainerPolicy>) -> String {
+fn multiple_policies_message(policies: impl IntoIterator<Item = ContainerPolicy>) -> String {
     let digests: Vec<_> = policies
         .into_iter()
         .map(|policy| format!("\n  --host-data {}", policy.host_data))
@@ -117,7 +121,7 @@ fn choice(policies: impl IntoIterator<Item = ContainerPolicy>) -> String {
 /// one line, which `--outraw-pretty-print` spreads over many. Returns an empty list if the text did not come from
 /// `az confcom` or is already in its exact form.
 #[must_use]
-pub fn printed(text: &str) -> Vec<String> {
+pub fn restore_printed_policies(text: &str) -> Vec<String> {
     let lines = text.replace("\r\n", "\n");
     let (start, end) = GENERATED;
     let whole = lines.trim_end_matches('\n');
@@ -127,7 +131,7 @@ pub fn printed(text: &str) -> Vec<String> {
             .map(|part| part.trim_start_matches('\n'))
             .filter(|part| !part.is_empty());
         parts.map(|part| with_containers_on_one_line(part) + end).collect()
-    } else if lines.len() - whole.len() >= PRINTED_AFTER {
+    } else if lines.len() - whole.len() >= TRAILING_NEWLINES {
         vec![whole.to_owned()]
     } else {
         Vec::new()
@@ -173,7 +177,7 @@ fn with_containers_on_one_line(policy: &str) -> String {
 }
 
 /// Explains why no policy was found in a file. `found` holds any `ccePolicy` values in it.
-fn reason(found: &[String]) -> String {
+fn missing_policy_message(found: &[String]) -> String {
     match found.first().map(|value| value.trim()) {
         None => {
             "it does not contain a container policy as plain text (`package policy` …), as base64 or in a template's \
@@ -190,7 +194,7 @@ fn reason(found: &[String]) -> String {
 
 /// Decodes a text file and describes its form. The digest depends on every byte, so the text is altered only to undo an
 /// encoding change made by an editor or shell.
-fn text(bytes: &[u8]) -> Result<(String, &'static str), String> {
+fn decode_text(bytes: &[u8]) -> Result<(String, &'static str), String> {
     match std::str::from_utf8(bytes) {
         Ok(text) if !text.starts_with(BYTE_ORDER_MARK) && !text.contains('\0') => {
             let form = if text.contains('\r') {
@@ -219,17 +223,17 @@ fn is_policy(text: &str) -> bool {
 
 /// Decodes a base64-encoded policy, ignoring line breaks and surrounding quotation marks.
 #[must_use]
-pub fn in_base64(text: &str) -> Option<Vec<u8>> {
+pub fn decode_base64_policy(text: &str) -> Option<Vec<u8>> {
     let digits: String = text.trim().trim_matches(['"', '\'']).split_ascii_whitespace().collect();
     let policy = BASE64.decode(digits).ok()?;
     std::str::from_utf8(&policy).is_ok_and(is_policy).then_some(policy)
 }
 
 /// Returns every container policy value in a deployment template.
-fn in_template(text: &str) -> Vec<String> {
+fn policies_in_template(text: &str) -> Vec<String> {
     if let Ok(template) = serde_json::from_str::<Value>(text) {
         let mut found = Vec::new();
-        collect(&template, &mut found);
+        collect_cce_policies(&template, &mut found);
         return found;
     }
     let Some(pattern) = IN_TEMPLATE.as_ref() else {
@@ -246,18 +250,18 @@ fn in_template(text: &str) -> Vec<String> {
 
 /// Recursively collects the values of all `ccePolicy` fields. For a template parameter, the value is nested under
 /// `value` or `defaultValue`.
-fn collect(value: &Value, found: &mut Vec<String>) {
+fn collect_cce_policies(value: &Value, found: &mut Vec<String>) {
     match value {
         Value::Object(members) => {
             for (name, value) in members {
                 let parameter = ["value", "defaultValue"].iter().find_map(|name| value.get(name));
                 match parameter.unwrap_or(value) {
                     Value::String(text) if name.to_ascii_lowercase().ends_with("ccepolicy") => found.push(text.clone()),
-                    _ => collect(value, found),
+                    _ => collect_cce_policies(value, found),
                 }
             }
         }
-        Value::Array(items) => items.iter().for_each(|item| collect(item, found)),
+        Value::Array(items) => items.iter().for_each(|item| collect_cce_policies(item, found)),
         _ => {}
     }
 }

@@ -13,15 +13,15 @@ use crate::{
 
 /// Length of the header that precedes the CPU's report. The header has eight four-byte fields: magic, version, size
 /// without padding, request type, status and three reserved words.
-const HEADER: usize = 32;
+const HEADER_LEN: usize = 32;
 const MAGIC: &[u8; 4] = b"HCLA";
 /// Supported HCL report versions, which share the same layout.
 const VERSIONS: std::ops::RangeInclusive<u32> = 1..=2;
 /// The request type of reports that are issued for guests.
-const FOR_GUESTS: u32 = 2;
+const GUEST_REQUEST_TYPE: u32 = 2;
 /// Length of the header that follows the CPU's report. The header has five four-byte fields: size including the claims,
 /// version, report type, hash type and claims size.
-const CLAIMS_HEADER: usize = 20;
+const CLAIMS_HEADER_LEN: usize = 20;
 /// Expected values of the claims header's version and hash type (SHA-256) fields.
 const VERSION_AND_HASH: [u32; 2] = [1, 1];
 /// The report type value for SEV-SNP.
@@ -29,7 +29,7 @@ const SNP: u32 = 2;
 /// The report type value for Intel TDX.
 pub(super) const TDX: u32 = 4;
 /// The privilege level (VMPL) at which the paravisor runs.
-const PARAVISOR: u32 = 0;
+const PARAVISOR_VMPL: u32 = 0;
 /// Key ID of the virtual TPM's attestation key.
 const ATTESTATION_KEY: &str = "HCLAkPub";
 
@@ -53,12 +53,14 @@ fn reject(found: &str) -> Rejection {
 /// Splits an HCL report that contains a CPU report of type `report_type`. On Intel TDX, the CPU report is shorter and
 /// padded with zeros.
 pub(super) fn split(bytes: &[u8], report_type: u32) -> Result<(&[u8], &[u8])> {
-    let (header, rest) = bytes.split_at_checked(HEADER).ok_or_else(|| reject("too few bytes"))?;
+    let (header, rest) = bytes
+        .split_at_checked(HEADER_LEN)
+        .ok_or_else(|| reject("too few bytes"))?;
     let (report, rest) = rest
         .split_at_checked(snp::SIZE)
         .ok_or_else(|| reject("too few bytes"))?;
     let (claims_header, rest) = rest
-        .split_at_checked(CLAIMS_HEADER)
+        .split_at_checked(CLAIMS_HEADER_LEN)
         .ok_or_else(|| reject("too few bytes"))?;
     let size = u32_at(claims_header, 16);
     let claims = usize::try_from(size).ok().and_then(|size| rest.split_at_checked(size));
@@ -81,7 +83,7 @@ fn check_header(header: &[u8], size: usize) -> Result<(), &'static str> {
     if usize::try_from(u32_at(header, 8)) != Ok(size) {
         return Err("an incorrect size field");
     }
-    let is_for_guests = u32_at(header, 12) == FOR_GUESTS && is_zero(header, 16..HEADER);
+    let is_for_guests = u32_at(header, 12) == GUEST_REQUEST_TYPE && is_zero(header, 16..HEADER_LEN);
     if is_for_guests {
         Ok(())
     } else {
@@ -105,9 +107,9 @@ fn check_claims_header(header: &[u8], size: u32, report_type: u32) -> Result<(),
 pub(super) fn check_privilege(report: &Report) -> Result<()> {
     let found = report.vmpl();
     Rejection::unless(
-        found == PARAVISOR,
+        found == PARAVISOR_VMPL,
         Check::HclPrivilege,
-        format!("level {PARAVISOR}"),
+        format!("level {PARAVISOR_VMPL}"),
         format!("level {found}"),
     )
 }

@@ -15,7 +15,7 @@ use roxmltree::{Document, Node, ParsingOptions};
 
 use super::check_chain;
 use crate::{Check, Rejection, Result, path_validation};
-use canonical_xml::{declarations, write_canonical};
+use canonical_xml::{namespace_declarations, write_canonical};
 
 /// Maximum size of a manifest, in bytes. Real manifests are 26 KiB.
 const MAX_BYTES: usize = 64 * 1024;
@@ -27,17 +27,17 @@ const MAX_NODES: u32 = 1024;
 const ROOT: &str = "12977b5115acb0381179279fffeb5a8c4d264971ebb32298023a465fa41df5d1";
 
 /// The XML Signature namespace.
-pub(crate) const SIGNATURES: &str = "http://www.w3.org/2000/09/xmldsig#";
+pub(crate) const XMLDSIG_NAMESPACE: &str = "http://www.w3.org/2000/09/xmldsig#";
 
 /// Namespace of the attributes that hold measurements.
-pub(crate) const MEASUREMENTS: &str = "http://www.w3.org/2001/04/xmlenc#sha384";
+pub(crate) const MEASUREMENT_NAMESPACE: &str = "http://www.w3.org/2001/04/xmlenc#sha384";
 
 /// Namespace of the attributes that hold minimum values for opaque data.
-pub(crate) const OPAQUE_DATA: &str = "https://docs.nvidia.com/attestation/specs/latest/opaque-data.html";
+pub(crate) const OPAQUE_DATA_NAMESPACE: &str = "https://docs.nvidia.com/attestation/specs/latest/opaque-data.html";
 
 /// The accepted values for one measurement index.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Accepted {
+pub(crate) enum ReferenceValue {
     /// The measurement must equal one of these digests.
     Digests(Vec<Vec<u8>>),
     /// The numeric opaque data entry must be at least this value.
@@ -46,16 +46,16 @@ pub(crate) enum Accepted {
 
 /// The reference values for one driver version or firmware version.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct References {
+pub(crate) struct ReferenceManifest {
     /// The GPU chip, such as `GH100`.
     pub(crate) chip: String,
     /// The driver or firmware version.
     pub(crate) version: String,
     /// The accepted values for each active measurement, by index.
-    pub(crate) measurements: BTreeMap<u16, Accepted>,
+    pub(crate) measurements: BTreeMap<u16, ReferenceValue>,
 }
 
-impl References {
+impl ReferenceManifest {
     /// Verifies a manifest's signature and reads its reference values.
     pub(crate) fn verify(text: &str) -> Result<Self> {
         let reject = |why: &str| {
@@ -73,13 +73,13 @@ impl References {
         let root = document.root_element();
         let signature = root
             .children()
-            .find(|child| child.has_tag_name((SIGNATURES, "Signature")))
+            .find(|child| child.has_tag_name((XMLDSIG_NAMESPACE, "Signature")))
             .ok_or_else(|| reject("no signature"))?;
         let mut canonical = String::new();
         write_canonical(root, signature, &mut canonical);
-        let signed = signed_info(&declarations(signature, None), &canonical);
+        let signed = signed_info(&namespace_declarations(signature, None), &canonical);
         check_signature(signature, &signed).map_err(|why| reject(&why))?;
-        read(&canonical).ok_or_else(|| reject("a document with a different structure"))
+        parse_manifest(&canonical).ok_or_else(|| reject("a document with a different structure"))
     }
 }
 
@@ -94,7 +94,7 @@ pub(crate) fn signed_info(namespaces: &str, canonical: &str) -> String {
         format!("<ds:CanonicalizationMethod Algorithm=\"{form}\"></ds:CanonicalizationMethod>"),
         format!("<ds:SignatureMethod Algorithm=\"{more}#ecdsa-sha384\"></ds:SignatureMethod>"),
         "<ds:Reference URI=\"\"><ds:Transforms>".to_owned(),
-        format!("<ds:Transform Algorithm=\"{SIGNATURES}enveloped-signature\"></ds:Transform>"),
+        format!("<ds:Transform Algorithm=\"{XMLDSIG_NAMESPACE}enveloped-signature\"></ds:Transform>"),
         format!("<ds:Transform Algorithm=\"{form}\"></ds:Transform></ds:Transforms>"),
         format!("<ds:DigestMethod Algorithm=\"{more}#sha384\"></ds:DigestMethod>"),
         format!("<ds:DigestValue>{digest}</ds:DigestValue></ds:Reference></ds:SignedInfo>"),
@@ -107,7 +107,7 @@ fn check_signature(signature: Node<'_, '_>, signed: &str) -> Result<(), String> 
     let values = |name: &'static str| {
         let found = signature
             .descendants()
-            .filter(move |node| node.has_tag_name((SIGNATURES, name)));
+            .filter(move |node| node.has_tag_name((XMLDSIG_NAMESPACE, name)));
         found.map(move |node| {
             let text: String = node.text().unwrap_or_default().split_ascii_whitespace().collect();
             BASE64_STANDARD.decode(text).map_err(|why| format!("{name}: {why}"))
@@ -125,7 +125,7 @@ fn check_signature(signature: Node<'_, '_>, signed: &str) -> Result<(), String> 
 }
 
 /// Reads the reference values from a signed manifest in canonical form.
-fn read(canonical: &str) -> Option<References> {
+fn parse_manifest(canonical: &str) -> Option<ReferenceManifest> {
     let document = Document::parse(canonical).ok()?;
     let elements = || document.root_element().descendants().filter(Node::is_element);
     let about = elements().find(|node| node.tag_name().name() == "Meta")?;
@@ -135,15 +135,15 @@ fn read(canonical: &str) -> Option<References> {
             continue;
         }
         let index: u16 = resource.attribute("index")?.parse().ok()?;
-        let accepted = match resource.attribute((OPAQUE_DATA, "minSvn")) {
-            Some(minimum) => Accepted::Minimum(minimum.parse().ok()?),
-            None => Accepted::Digests(digests(resource)?),
+        let accepted = match resource.attribute((OPAQUE_DATA_NAMESPACE, "minSvn")) {
+            Some(minimum) => ReferenceValue::Minimum(minimum.parse().ok()?),
+            None => ReferenceValue::Digests(digests(resource)?),
         };
         if measurements.insert(index, accepted).is_some() {
             return None;
         }
     }
-    Some(References {
+    Some(ReferenceManifest {
         chip: about.attribute("product")?.to_owned(),
         version: about.attribute("colloquialVersion")?.to_owned(),
         measurements,
@@ -154,7 +154,7 @@ fn read(canonical: &str) -> Option<References> {
 fn digests(resource: Node<'_, '_>) -> Option<Vec<Vec<u8>>> {
     let alternatives: u8 = resource.attribute("alternatives")?.parse().ok()?;
     let value = |number: u8| {
-        let digits = resource.attribute((MEASUREMENTS, format!("Hash{number}").as_str()))?;
+        let digits = resource.attribute((MEASUREMENT_NAMESPACE, format!("Hash{number}").as_str()))?;
         hex::decode(digits).ok()
     };
     (0..alternatives).map(value).collect()

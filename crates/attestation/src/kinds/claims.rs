@@ -13,7 +13,7 @@ const GPU_IDENTITY: [&str; 5] = ["model", "driver", "vbios", "mode", "difference
 
 /// Maximum age, in days, of Intel's collateral in a generated policy. Collateral is valid for 30 days, and caches can
 /// lag behind.
-const COLLATERAL_DAYS: u64 = 45;
+const MAX_COLLATERAL_AGE_DAYS: u64 = 45;
 
 impl EvidenceKind {
     /// Generates a policy that admits the software and GPUs described by these verified claims. The policy also limits
@@ -32,7 +32,7 @@ impl EvidenceKind {
         let age = self
             .age()
             .filter(|(_, date)| date.ends_with("collateral-date") && claims.contains_key(*date));
-        let age = age.map(|(age, _)| (age.to_owned(), Value::from(vec![COLLATERAL_DAYS])));
+        let age = age.map(|(age, _)| (age.to_owned(), Value::from(vec![MAX_COLLATERAL_AGE_DAYS])));
         names
             .filter_map(|name| {
                 let value = claims.get(&name)?.clone();
@@ -142,9 +142,9 @@ mod tests {
     use super::*;
 
     /// Returns the claims that the constitution allows in policies, by evidence kind.
-    fn voted_claims() -> Vec<(&'static str, BTreeSet<String>)> {
+    fn constitution_claims() -> Vec<(&'static str, BTreeSet<String>)> {
         let mut kinds: Vec<(&str, BTreeSet<String>)> = Vec::new();
-        for claim in listed("const POLICY_CLAIMS = new Map([", "\n]);") {
+        for claim in constitution_list("const POLICY_CLAIMS = new Map([", "\n]);") {
             match kinds.last_mut() {
                 Some((_, claims)) if EvidenceKind::all().all(|kind| kind.name != claim) => {
                     assert!(claims.insert(claim.clone()), "{claim} twice");
@@ -159,7 +159,7 @@ mod tests {
     }
 
     /// Extracts the strings from a list in the constitution, expanding calls to `numbered` and `named`.
-    fn listed(from: &str, to: &str) -> Vec<String> {
+    fn constitution_list(from: &str, to: &str) -> Vec<String> {
         let script = include_str!("../../../../constitution/policy.js");
         let (_, list) = script.split_once(from).unwrap();
         let (list, _) = list.split_once(to).unwrap();
@@ -176,7 +176,7 @@ mod tests {
             } else if let Some(call) = rest.strip_prefix("named(\"") {
                 let (kind, call) = call.split_once("\", ").unwrap();
                 let (name, after) = call.split_once(')').unwrap();
-                let claims = listed(&format!("const {name} = ["), "];");
+                let claims = constitution_list(&format!("const {name} = ["), "];");
                 found.extend(claims.iter().map(|claim| format!("{kind}-{claim}")));
                 rest = after;
             } else if let Some(text) = rest.strip_prefix('"') {
@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     fn d15_claim_lists_match_constitution() {
-        let voted = voted_claims();
+        let voted = constitution_claims();
         assert_eq!(voted.len(), EvidenceKind::of_policies().count());
         for kind in EvidenceKind::of_policies() {
             let listed = kind.all_claims().flat_map(|(_, names)| *names);
@@ -219,7 +219,7 @@ mod tests {
 
     #[test]
     fn each_claim_belongs_to_exactly_one_kind() {
-        for (kind, claims) in voted_claims() {
+        for (kind, claims) in constitution_claims() {
             for claim in claims {
                 let kinds: Vec<&str> = EvidenceKind::all()
                     .filter(|kind| kind.has(&claim))

@@ -7,14 +7,15 @@ use serde_json::{Map, Value};
 
 use super::{
     ClaimForm::{Hex, Number, Text, Truth, Version},
-    EvidenceKind, Format, GpuClaims, NONCE_BOUND, ParsedEvidence, Platform, base64, decode,
+    EvidenceFormat, EvidenceKind, GpuClaims, NONCE_BOUND, ParsedEvidence, Platform, base64, decode, deserialize_fields,
     gpu::gpu_claims,
     reject,
-    software::{ledgers, software},
-    typed,
+    software::{ledgers_claim_value, software},
     workload_claims::WorkloadClaims,
 };
-use crate::{Bound, Check, Claims, Document, Proven, Result, Trail, Verifier, claims::firmware, snp, statement, uvm};
+use crate::{
+    Bound, Check, Claims, Document, Proven, Result, Trail, Verifier, claims::firmware_versions, snp, statement, uvm,
+};
 
 pub(super) static KIND: EvidenceKind = EvidenceKind {
     name: "snp-caci",
@@ -85,7 +86,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     },
     required: &[],
     nonce_claim: NONCE_BOUND,
-    format: Some(Format {
+    format: Some(EvidenceFormat {
         origin: "a container",
         canned: Some("snpCACI"),
         matches: |_| true,
@@ -124,7 +125,7 @@ pub struct Caci {
 
 /// The JSON fields of container evidence in a request. The aliases are the names used in canned evidence files.
 #[derive(Deserialize)]
-struct Members {
+struct CaciFields {
     #[serde(alias = "attestation")]
     evidence: String,
     #[serde(alias = "platformCertificates")]
@@ -136,7 +137,7 @@ struct Members {
 }
 
 fn parse(json: Value) -> Result<Caci> {
-    let members: Members = typed(json)?;
+    let members: CaciFields = deserialize_fields(json)?;
     let chain = decode("endorsements", &members.endorsements)?;
     // Attestation agents send empty strings for missing values.
     let there = |text: &String| !text.is_empty();
@@ -187,7 +188,7 @@ impl ParsedEvidence for Caci {
             .map(|message| verifier.endorsements.verify(message, trail))
             .transpose()?;
         if let Some(endorsement) = &uvm {
-            trail.note(
+            trail.record(
                 Check::UvmMeasurement,
                 endorsement.check_measurement(&snp.report.measurement()),
             )?;
@@ -232,8 +233,8 @@ pub fn of_snp(verified: &snp::Verified, endorsement: Option<&uvm::Endorsement>) 
     let (r, s) = report.signature().unwrap_or(([0; 48], [0; 48]));
     let mut claims = Claims::from([
         ("x-ms-ver".to_owned(), report.version().to_string().into()),
-        ("signature-r".to_owned(), little_endian(r).into()),
-        ("signature-s".to_owned(), little_endian(s).into()),
+        ("signature-r".to_owned(), little_endian_hex(r).into()),
+        ("signature-s".to_owned(), little_endian_hex(s).into()),
     ]);
     let mut put = |name: &str, value: Value| claims.insert(format!("x-ms-sevsnpvm-{name}"), value);
     put("guestsvn", report.guest_svn().into());
@@ -248,7 +249,7 @@ pub fn of_snp(verified: &snp::Verified, endorsement: Option<&uvm::Endorsement>) 
     put("idkeydigest", hex::encode(report.id_key_digest()).into());
     put("authorkeydigest", hex::encode(report.author_key_digest()).into());
     put("reportid", hex::encode(report.report_id()).into());
-    for (name, version) in firmware(verified) {
+    for (name, version) in firmware_versions(verified) {
         put(name, version.into());
     }
     claims.insert(CONTAINER_REPORT_KNOWN.to_owned(), report.has_known_version().into());
@@ -296,11 +297,14 @@ pub fn endorsement_in(attestation: &Value) -> Option<Vec<u8>> {
 /// Adds a claim listing the ledgers that registered the utility VM endorsement. `endorsement` must be the endorsement
 /// from the evidence. Since ContainerPlat 0.2.10, endorsements are transparent statements.
 pub fn add_endorsement_ledgers(claims: &mut Claims, endorsement: &statement::VerifiedStatement) {
-    claims.insert(UVM_LEDGERS.to_owned(), ledgers(&endorsement.registrations).into());
+    claims.insert(
+        UVM_LEDGERS.to_owned(),
+        ledgers_claim_value(&endorsement.registrations).into(),
+    );
 }
 
 /// Hex-encodes a big-endian number in the report's format: little-endian and padded to 72 bytes.
-fn little_endian(mut number: [u8; 48]) -> String {
+fn little_endian_hex(mut number: [u8; 48]) -> String {
     number.reverse();
     hex::encode([&number[..], &[0; 24]].concat())
 }

@@ -6,7 +6,7 @@
 
 use serde_json::{Map, Value};
 
-use super::{ClaimForm, EvidenceKind, software::LEDGERS, workload_claims::WorkloadClaims};
+use super::{ClaimForm, EvidenceKind, software::LEDGERS_SUFFIX, workload_claims::WorkloadClaims};
 use crate::policy::{is_identical, with_defaults};
 
 /// The reason why a delegate cannot admit an evidence kind.
@@ -61,7 +61,7 @@ impl EvidenceKind {
                 policy.insert(claim, values);
                 continue;
             };
-            let combined = self.combine(&claim, &values, &named);
+            let combined = self.intersect_values(&claim, &values, &named);
             if combined.is_empty() {
                 return Err(DelegationError::Conflict {
                     claim,
@@ -109,7 +109,7 @@ impl EvidenceKind {
             // every product line.
             let feed = release("feed");
             let feeds = voted.get(&feed).zip(delegate.get(&feed));
-            if feeds.is_some_and(|(voted, named)| self.combine(&feed, voted, named).is_empty()) {
+            if feeds.is_some_and(|(voted, named)| self.intersect_values(&feed, voted, named).is_empty()) {
                 replaced.push(release("svn"));
             }
         } else if digests.any(|claims| claims.iter().all(is_named) && pins_firmware(claims)) {
@@ -119,7 +119,7 @@ impl EvidenceKind {
     }
 
     /// Intersects two lists of values for a claim. The result accepts exactly the evidence that both lists accept.
-    fn combine(&self, claim: &str, voted: &Value, named: &Value) -> Vec<Value> {
+    fn intersect_values(&self, claim: &str, voted: &Value, named: &Value) -> Vec<Value> {
         let [voted, named] = [voted, named].map(|values| values.as_array().cloned().unwrap_or_default());
         if voted.is_empty() || named.is_empty() {
             return Vec::new();
@@ -129,7 +129,7 @@ impl EvidenceKind {
             let further = named.iter().filter(|limit| !voted.contains(limit));
             return voted.iter().chain(further).cloned().collect();
         }
-        if claim.ends_with(LEDGERS) {
+        if claim.ends_with(LEDGERS_SUFFIX) {
             // Each value lists ledgers that must all have registered the statement.
             let both = |voted: &Value, named: &Value| match (voted.as_str()?, named.as_str()?) {
                 (voted, named) if voted == named => Some(Value::from(voted)),

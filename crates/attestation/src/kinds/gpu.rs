@@ -9,12 +9,12 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::{
-    EvidenceKind, Format, NONCE_BOUND, ParsedEvidence, Platform, Raw, base64, decode, identity, reject, typed,
-    workload_claims::WorkloadClaims,
+    EvidenceFormat, EvidenceKind, NONCE_BOUND, ParsedEvidence, Platform, RawFormat, base64, decode, deserialize_fields,
+    identity, reject, workload_claims::WorkloadClaims,
 };
 use crate::{
     Bound, Check, Claims, Proven, Rejection, Result, Trail, Verifier,
-    gpu::{Device, References, Report},
+    gpu::{DeviceEvidence, ReferenceManifest, Report},
     tdx::Collateral,
 };
 
@@ -65,7 +65,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     required: &[],
     // This nonce claim has no effect, since no policy for standalone GPUs can require it.
     nonce_claim: NONCE_BOUND,
-    format: Some(Format {
+    format: Some(EvidenceFormat {
         origin: "GPUs",
         canned: None,
         matches: |object| {
@@ -74,10 +74,10 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
                 .any(|name| object.get(*name).is_some_and(Value::is_array))
         },
         parse: |json| {
-            let members: Members = typed(json)?;
+            let members: GpuEvidenceFields = deserialize_fields(json)?;
             Ok(Box::new(Gpus::parse(members.evidence, members.references)?))
         },
-        raw: Some(Raw {
+        raw: Some(RawFormat {
             name: "a list of NVIDIA evidence",
             matches: |bytes| {
                 let list = bytes.trim_ascii_start().strip_prefix(b"[");
@@ -86,7 +86,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
             beside: "",
             to_json: |list, references| {
                 let references = String::from_utf8_lossy(references);
-                let references: Vec<&str> = references.split_inclusive(END).map(str::trim).collect();
+                let references: Vec<&str> = references.split_inclusive(MANIFEST_END_TAG).map(str::trim).collect();
                 let references: Vec<&str> = references.into_iter().filter(|text| !text.is_empty()).collect();
                 Ok(json!({ "evidence": super::json(list)?, "references": references }))
             },
@@ -101,10 +101,10 @@ const MAX_DEVICES: usize = 16;
 const MAX_REFERENCES: usize = 8;
 
 /// The prefix of a hex-encoded report.
-const DIGITS: &[u8] = b"11e0";
+const HEX_REPORT_PREFIX: &[u8] = b"11e0";
 
 /// The closing tag of a reference manifest. A file can contain several manifests in a row.
-const END: &str = "</SoftwareIdentity>";
+const MANIFEST_END_TAG: &str = "</SoftwareIdentity>";
 
 /// The GPU checks, each of which covers all devices.
 const CHECKS: [Check; 4] = [
@@ -117,7 +117,7 @@ const CHECKS: [Check; 4] = [
 /// Standalone GPU evidence: a list of device reports. The alias is the field name that `nvattest collect-evidence`
 /// writes.
 #[derive(Deserialize)]
-struct Members {
+struct GpuEvidenceFields {
     #[serde(alias = "evidences")]
     evidence: Value,
     #[serde(default)]
@@ -127,17 +127,21 @@ struct Members {
 /// One device in the list that NVIDIA's SDK writes. The aliases are the field names from the previous SDK. Other fields
 /// are ignored, because they are not attested.
 #[derive(Deserialize)]
-struct Entry {
+struct GpuListEntry {
     #[serde(alias = "attestationReportHexStr")]
     evidence: String,
     #[serde(alias = "certChainBase64Encoded")]
     certificate: String,
 }
 
-impl Entry {
+impl GpuListEntry {
     /// Decodes the report, which is normally base64. Older tools write hex, or base64-encoded hex.
     fn report(&self) -> Result<Vec<u8>> {
-        let of_digits = |text: &[u8]| text.starts_with(DIGITS).then(|| hex::decode(text).ok()).flatten();
+        let of_digits = |text: &[u8]| {
+            text.starts_with(HEX_REPORT_PREFIX)
+                .then(|| hex::decode(text).ok())
+                .flatten()
+        };
         if let Some(report) = of_digits(self.evidence.as_bytes()) {
             return Ok(report);
         }
@@ -149,7 +153,7 @@ impl Entry {
 /// GPU and switch reports, with NVIDIA's reference manifests for them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Gpus {
-    devices: Vec<Device>,
+    devices: Vec<DeviceEvidence>,
     references: Vec<String>,
 }
 
@@ -159,7 +163,7 @@ struct VerifiedGpus<'a>(Vec<Report<'a>>);
 impl Gpus {
     /// Parses a device list from NVIDIA's SDK, and a list of reference manifests, which can be null.
     pub(super) fn parse(list: Value, references: Value) -> Result<Self> {
-        let references: Option<Vec<String>> = typed(references)?;
+        let references: Option<Vec<String>> = deserialize_fields(references)?;
         let references = references.unwrap_or_default();
         if references.len() > MAX_REFERENCES {
             let found = format!(
@@ -168,16 +172,16 @@ impl Gpus {
             );
             return Err(reject(found));
         }
-        let entries: Vec<Entry> = typed(list)?;
+        let entries: Vec<GpuListEntry> = deserialize_fields(list)?;
         if entries.is_empty() || entries.len() > MAX_DEVICES {
             return Err(reject(format!(
                 "{} GPUs (the allowed range is 1 to {MAX_DEVICES})",
                 entries.len()
             )));
         }
-        let device = |entry: Entry| {
+        let device = |entry: GpuListEntry| {
             let chain = decode("certificate", &entry.certificate)?;
-            Ok(Device {
+            Ok(DeviceEvidence {
                 report: entry.report()?,
                 chain: String::from_utf8(chain).map_err(|_| reject("certificates that are not text"))?,
             })
@@ -187,7 +191,7 @@ impl Gpus {
     }
 
     fn to_list(&self) -> Value {
-        let entry = |device: &Device| {
+        let entry = |device: &DeviceEvidence| {
             let nonce = device
                 .parse()
                 .map(|report| hex::encode(report.nonce))
@@ -198,28 +202,32 @@ impl Gpus {
     }
 
     /// Returns the reference value check, if there are any reference manifests.
-    fn last_check(&self) -> Option<Check> {
+    fn references_check(&self) -> Option<Check> {
         (!self.references.is_empty()).then_some(Check::GpuReferences)
     }
 
-    fn verified_references(&self, trail: &mut Trail) -> Result<Vec<References>> {
+    fn verified_references(&self, trail: &mut Trail) -> Result<Vec<ReferenceManifest>> {
         if self.references.is_empty() {
             return Ok(Vec::new());
         }
-        let references = self.references.iter().map(|text| References::verify(text));
-        trail.note(Check::GpuReferences, references.collect())
+        let references = self.references.iter().map(|text| ReferenceManifest::verify(text));
+        trail.record(Check::GpuReferences, references.collect())
     }
 
-    fn examine(&self, trail: &mut Trail) -> Result<VerifiedGpus<'_>> {
-        let reports = self.devices.iter().map(Device::parse).collect::<Result<Vec<_>>>();
-        let reports = trail.note(Check::GpuFormat, reports)?;
+    fn verify_reports(&self, trail: &mut Trail) -> Result<VerifiedGpus<'_>> {
+        let reports = self
+            .devices
+            .iter()
+            .map(DeviceEvidence::parse)
+            .collect::<Result<Vec<_>>>();
+        let reports = trail.record(Check::GpuFormat, reports)?;
         let chains = reports.iter().try_for_each(|report| report.check_chain());
-        trail.note(Check::GpuChain, chains.and_then(|()| check_different(&reports)))?;
-        trail.note(
+        trail.record(Check::GpuChain, chains.and_then(|()| check_distinct_devices(&reports)))?;
+        trail.record(
             Check::GpuSignature,
             reports.iter().try_for_each(|report| report.check_signature()),
         )?;
-        trail.note(
+        trail.record(
             Check::GpuFirmware,
             reports.iter().try_for_each(|report| report.check_firmware()),
         )?;
@@ -234,7 +242,11 @@ impl Gpus {
 /// [`Check::DocumentFormat`] or [`Check::GpuFormat`]
 pub fn gpu_reference_names(list: Value) -> Result<BTreeSet<String>> {
     let gpus = Gpus::parse(list, Value::Null)?;
-    let reports = gpus.devices.iter().map(Device::parse).collect::<Result<Vec<_>>>()?;
+    let reports = gpus
+        .devices
+        .iter()
+        .map(DeviceEvidence::parse)
+        .collect::<Result<Vec<_>>>()?;
     Ok(reports.iter().filter_map(Report::reference_names).flatten().collect())
 }
 
@@ -243,11 +255,11 @@ pub fn gpu_reference_names(list: Value) -> Result<BTreeSet<String>> {
 /// # Errors
 /// [`Check::GpuReferences`]
 pub fn check_gpu_references(text: &str) -> Result<()> {
-    References::verify(text).map(drop)
+    ReferenceManifest::verify(text).map(drop)
 }
 
 /// Checks that each report comes from a different device, so that the device count claims are accurate.
-fn check_different(reports: &[Report<'_>]) -> Result<()> {
+fn check_distinct_devices(reports: &[Report<'_>]) -> Result<()> {
     let mut keys: Vec<_> = reports.iter().map(Report::device_key).collect();
     keys.sort_unstable();
     keys.dedup();
@@ -263,7 +275,7 @@ fn check_different(reports: &[Report<'_>]) -> Result<()> {
 impl VerifiedGpus<'_> {
     /// Returns the GPU claims, with names prefixed by `kind`. If the GPUs differ in a property, its claim lists all
     /// their values.
-    fn claims(&self, kind: &str, references: &[References]) -> Claims {
+    fn claims(&self, kind: &str, references: &[ReferenceManifest]) -> Claims {
         let (switches, gpus): (Vec<_>, Vec<_>) = self.0.iter().partition(|report| report.is_switch());
         let mut claims = Claims::new();
         let mut put = |name: &str, value: Value| claims.insert(format!("{kind}gpu-{name}"), value);
@@ -327,16 +339,16 @@ impl ParsedEvidence for Gpus {
     }
 
     fn checks(&self) -> Vec<Check> {
-        CHECKS.into_iter().chain(self.last_check()).collect()
+        CHECKS.into_iter().chain(self.references_check()).collect()
     }
 
     fn unchecked(&self) -> Vec<&'static str> {
         let machine = "which machine uses the GPUs: submit the GPU evidence together with the machine's evidence";
-        self.open_questions().into_iter().chain([machine]).collect()
+        self.unchecked_properties().into_iter().chain([machine]).collect()
     }
 
     fn verify(&self, _verifier: &mut Verifier, trail: &mut Trail) -> Result<Proven> {
-        let verified = self.examine(trail)?;
+        let verified = self.verify_reports(trail)?;
         let references = self.verified_references(trail)?;
         let statements: Vec<_> = verified.0.iter().map(Report::statement).collect();
         let nonce = verified.0.first().map(|report| hex::encode(report.nonce));
@@ -351,8 +363,8 @@ impl ParsedEvidence for Gpus {
 
 impl Gpus {
     /// Returns whether the reference manifests cover every GPU's driver and firmware.
-    fn are_references_for_all(&self) -> bool {
-        let references = self.references.iter().map(|text| References::verify(text));
+    fn references_cover_all_gpus(&self) -> bool {
+        let references = self.references.iter().map(|text| ReferenceManifest::verify(text));
         // Invalid manifests fail their own check, so there is no need to report them here.
         let Ok(references) = references.collect::<Result<Vec<_>>>() else {
             return true;
@@ -362,13 +374,13 @@ impl Gpus {
     }
 
     /// Returns the GPU properties that cannot be checked without more information from NVIDIA.
-    fn open_questions(&self) -> Vec<&'static str> {
+    fn unchecked_properties(&self) -> Vec<&'static str> {
         let unmeasured = if self.references.is_empty() {
             Some(
                 "whether the GPUs run the published firmware with developer mode off: the reports include no \
                  reference values",
             )
-        } else if !self.are_references_for_all() {
+        } else if !self.references_cover_all_gpus() {
             Some(
                 "whether the GPUs run the published firmware with developer mode off: the included reference values \
                  are for a different driver or firmware",
@@ -384,7 +396,7 @@ const REVOCATION: &str = "whether NVIDIA has revoked a GPU's certificate";
 
 /// A machine's evidence combined with the evidence from its GPUs.
 #[derive(Debug)]
-pub(super) struct WithGpus {
+pub(super) struct MachineWithGpus {
     machine: Box<dyn ParsedEvidence>,
     gpus: Gpus,
     /// The nonce expected in the GPU reports, if it is not derived from the data that the machine binds.
@@ -399,10 +411,10 @@ pub(super) struct WithGpus {
 pub fn with_gpus(machine: Box<dyn ParsedEvidence>, list: Value, nonce: [u8; 32]) -> Result<Box<dyn ParsedEvidence>> {
     let kind = machine.platform().kind();
     if kind.gpu.is_none() {
-        return Err(unjudged(kind));
+        return Err(reject_unsupported_gpus(kind));
     }
     let gpus = Gpus::parse(list, Value::Null)?;
-    Ok(Box::new(WithGpus {
+    Ok(Box::new(MachineWithGpus {
         machine,
         gpus,
         nonce: Some(nonce),
@@ -410,21 +422,21 @@ pub fn with_gpus(machine: Box<dyn ParsedEvidence>, list: Value, nonce: [u8; 32])
 }
 
 /// Builds the rejection for GPU reports attached to an evidence kind that has no GPU claims.
-pub(super) fn unjudged(kind: &EvidenceKind) -> Rejection {
+pub(super) fn reject_unsupported_gpus(kind: &EvidenceKind) -> Rejection {
     let holders = kind.holders;
     reject(format!(
-        "GPUs (`{MEMBER}`) in evidence from {holders}, whose policies cannot evaluate GPUs"
+        "GPUs (`{GPUS_FIELD}`) in evidence from {holders}, whose policies cannot evaluate GPUs"
     ))
 }
 
-impl WithGpus {
+impl MachineWithGpus {
     /// Parses a machine's evidence with `parse`, and attaches the GPUs from the `gpus` field, if present.
     pub(super) fn parse(
         mut attestation: Map<String, Value>,
         parse: fn(Value) -> Result<Box<dyn ParsedEvidence>>,
     ) -> Result<Box<dyn ParsedEvidence>> {
-        let gpus = attestation.remove(MEMBER);
-        let references = attestation.remove(REFERENCES).unwrap_or_default();
+        let gpus = attestation.remove(GPUS_FIELD);
+        let references = attestation.remove(REFERENCES_FIELD).unwrap_or_default();
         let machine = parse(attestation.into())?;
         match gpus {
             None | Some(Value::Null) => Ok(machine),
@@ -438,12 +450,12 @@ impl WithGpus {
 }
 
 /// Name of the evidence field that holds the GPU reports.
-pub(super) const MEMBER: &str = "gpus";
+pub(super) const GPUS_FIELD: &str = "gpus";
 
 /// Name of the evidence field that holds NVIDIA's reference manifests.
-const REFERENCES: &str = "gpuReferences";
+const REFERENCES_FIELD: &str = "gpuReferences";
 
-impl ParsedEvidence for WithGpus {
+impl ParsedEvidence for MachineWithGpus {
     fn platform(&self) -> Platform {
         self.machine.platform()
     }
@@ -451,9 +463,9 @@ impl ParsedEvidence for WithGpus {
     fn to_json(&self) -> Value {
         let mut json = self.machine.to_json();
         if let Some(members) = json.as_object_mut() {
-            members.insert(MEMBER.to_owned(), self.gpus.to_list());
+            members.insert(GPUS_FIELD.to_owned(), self.gpus.to_list());
             if !self.gpus.references.is_empty() {
-                members.insert(REFERENCES.to_owned(), json!(self.gpus.references));
+                members.insert(REFERENCES_FIELD.to_owned(), json!(self.gpus.references));
             }
         }
         json
@@ -464,13 +476,13 @@ impl ParsedEvidence for WithGpus {
         let of_gpus = CHECKS
             .into_iter()
             .chain([Check::GpuNonce])
-            .chain(self.gpus.last_check());
+            .chain(self.gpus.references_check());
         machine.chain(of_gpus).collect()
     }
 
     fn verify(&self, verifier: &mut Verifier, trail: &mut Trail) -> Result<Proven> {
         let mut proven = self.machine.verify(verifier, trail)?;
-        let verified = self.gpus.examine(trail)?;
+        let verified = self.gpus.verify_reports(trail)?;
         let nonces = match self.nonce {
             Some(nonce) => vec![nonce],
             None => proven.bound.device_nonces(),
@@ -481,7 +493,7 @@ impl ParsedEvidence for WithGpus {
             .find(|report| !nonces.iter().any(|nonce| nonce == report.nonce));
         let found = foreign.map(|report| hex::encode(report.nonce)).unwrap_or_default();
         let expected = nonces.first().map(hex::encode).unwrap_or_default();
-        trail.note(
+        trail.record(
             Check::GpuNonce,
             Rejection::unless(foreign.is_none(), Check::GpuNonce, expected, found),
         )?;
@@ -500,7 +512,7 @@ impl ParsedEvidence for WithGpus {
 
     fn unchecked(&self) -> Vec<&'static str> {
         let of_machine = self.machine.unchecked();
-        of_machine.into_iter().chain(self.gpus.open_questions()).collect()
+        of_machine.into_iter().chain(self.gpus.unchecked_properties()).collect()
     }
 
     fn snp_report(&self) -> Option<(&[u8], &str)> {

@@ -8,14 +8,13 @@ use serde_json::{Map, Value, json};
 
 use super::{
     ClaimForm::{Base64, Hex, Text, Truth, Version},
-    EvidenceKind, Format, GpuClaims, ParsedEvidence, Platform, base64, decode,
+    EvidenceFormat, EvidenceKind, GpuClaims, ParsedEvidence, Platform, base64, decode, deserialize_fields,
     gpu::gpu_claims,
     numbered, reject,
     software::software,
-    typed,
     workload_claims::WorkloadClaims,
 };
-use crate::{Bound, Check, Claims, Document, Proven, Result, Trail, Verifier, claims::firmware, cvm};
+use crate::{Bound, Check, Claims, Document, Proven, Result, Trail, Verifier, claims::firmware_versions, cvm};
 
 pub(super) static KIND: EvidenceKind = EvidenceKind {
     name: "snp-cvm",
@@ -51,7 +50,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     },
     required: &[],
     nonce_claim: NONCE_BOUND,
-    format: Some(Format {
+    format: Some(EvidenceFormat {
         origin: "a virtual machine",
         canned: Some("snpCvm"),
         matches: |object| object.get("evidence").is_some_and(Value::is_object),
@@ -114,15 +113,15 @@ pub struct Cvm {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Members {
-    evidence: Parts,
+struct CvmFields {
+    evidence: CvmEvidenceParts,
     nonce: String,
     platform_certificates: String,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Parts {
+struct CvmEvidenceParts {
     tpm_quote: String,
     hcl_report: String,
     snp_report: Option<String>,
@@ -131,11 +130,11 @@ struct Parts {
 }
 
 fn parse(json: Value) -> Result<Cvm> {
-    let Members {
+    let CvmFields {
         evidence,
         nonce,
         platform_certificates,
-    } = typed(json)?;
+    } = deserialize_fields(json)?;
     let optional = |name, text: Option<String>| text.map(|text| decode(name, &text)).transpose();
     Ok(Cvm {
         quote: decode("tpmQuote", &evidence.tpm_quote)?,
@@ -150,11 +149,11 @@ fn parse(json: Value) -> Result<Cvm> {
 
 /// Parses a virtual TPM's PCRs from a map of index to base64 value.
 pub(super) fn parse_registers(pcrs: &BTreeMap<String, String>) -> Result<BTreeMap<u8, [u8; 32]>> {
-    pcrs.iter().map(register).collect()
+    pcrs.iter().map(parse_register).collect()
 }
 
 /// Parses one PCR. The index is a JSON key, which must not have leading zeros.
-fn register((name, value): (&String, &String)) -> Result<(u8, [u8; 32])> {
+fn parse_register((name, value): (&String, &String)) -> Result<(u8, [u8; 32])> {
     let number = name.parse::<u8>().ok().filter(|number| number.to_string() == *name);
     let number = number.ok_or_else(|| reject(format!("a register named {name:?}")))?;
     let value = decode("pcrs", value)?;
@@ -212,7 +211,7 @@ impl ParsedEvidence for Cvm {
         };
         let verified = cvm::verify(&evidence, &mut verifier.chains, trail)?;
         let statements = [verified.snp.report.statement(), verified.statement];
-        let bound = Bound::of_machine(verified.runtime_claims.user_data(), &self.nonce);
+        let bound = Bound::for_cvm(verified.runtime_claims.user_data(), &self.nonce);
         let proven = Proven::new(self.platform(), of_cvm(&verified), bound, &statements);
         Ok(Proven {
             snp: Some(verified.snp),
@@ -253,7 +252,8 @@ pub fn of_cvm(verified: &cvm::Verified) -> Claims {
         hex::encode(report.measurement()).into(),
     ];
     let paravisor = PARAVISOR.map(str::to_owned).into_iter().zip(values);
-    let processor = firmware(&verified.snp).map(|(name, version)| (format!("processor-{name}"), version.into()));
+    let processor =
+        firmware_versions(&verified.snp).map(|(name, version)| (format!("processor-{name}"), version.into()));
     let known = (MACHINE_REPORT_KNOWN.to_owned(), report.has_known_version().into());
     registers.chain(paravisor).chain(processor).chain([known]).collect()
 }
@@ -266,7 +266,7 @@ mod tests {
     fn register_parsing_requires_canonical_index_and_digest() {
         let zeros = base64([0; 32]);
         let zeros = zeros.as_str().unwrap();
-        let pcrs = |name: &str, value: &str| register((&name.to_owned(), &value.to_owned()));
+        let pcrs = |name: &str, value: &str| parse_register((&name.to_owned(), &value.to_owned()));
         assert_eq!(pcrs("23", zeros).unwrap(), (23, [0; 32]));
         for name in ["00", "+1", "", "256", "x", " 1"] {
             assert!(

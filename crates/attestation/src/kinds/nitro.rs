@@ -6,12 +6,11 @@ use serde_json::{Value, json};
 
 use super::{
     ClaimForm::{Age, Hex, Text, Truth, Version},
-    EvidenceKind, Format, ParsedEvidence, Platform, Raw, base64, decode, numbered,
+    EvidenceFormat, EvidenceKind, ParsedEvidence, Platform, RawFormat, base64, decode, deserialize_fields, numbered,
     software::software,
-    typed,
     workload_claims::WorkloadClaims,
 };
-use crate::{Bound, Check, Claims, Proven, Result, Trail, Verifier, bytes::day, nitro, report_data_of};
+use crate::{Bound, Check, Claims, Proven, Result, Trail, Verifier, bytes::date_number, nitro, report_data_of};
 
 pub(super) static KIND: EvidenceKind = EvidenceKind {
     name: "nitro",
@@ -60,12 +59,12 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     },
     required: &[],
     nonce_claim: "nitro-nonce-bound",
-    format: Some(Format {
+    format: Some(EvidenceFormat {
         origin: "an AWS Nitro enclave",
         canned: Some("nitro"),
         matches: |object| matches!(object.get("evidence"), Some(Value::String(text)) if is_document(text)),
         parse: |json| Ok(Box::new(parse(json)?)),
-        raw: Some(Raw {
+        raw: Some(RawFormat {
             name: "an AWS Nitro attestation document",
             matches: nitro::is_document,
             beside: "",
@@ -87,7 +86,7 @@ pub struct Nitro {
 }
 
 #[derive(Deserialize)]
-struct Members {
+struct NitroFields {
     evidence: String,
 }
 
@@ -99,7 +98,7 @@ fn is_document(text: &str) -> bool {
 }
 
 fn parse(json: Value) -> Result<Nitro> {
-    let members: Members = typed(json)?;
+    let members: NitroFields = deserialize_fields(json)?;
     decode("evidence", &members.evidence).map(Nitro::new)
 }
 
@@ -128,8 +127,8 @@ impl ParsedEvidence for Nitro {
         let document = nitro::verify(&self.document, trail)?;
         Ok(Proven::new(
             self.platform(),
-            of_document(&document),
-            Bound::ReportData(hex::encode(bound(&document))),
+            document_claims(&document),
+            Bound::ReportData(hex::encode(bound_data(&document))),
             &[document.statement],
         ))
     }
@@ -141,7 +140,7 @@ impl ParsedEvidence for Nitro {
 ///
 /// If the document has a public key, a 64-byte nonce is ignored. The nonce then comes from the enclave's caller, who
 /// must not be able to bind its own key.
-fn bound(document: &nitro::Document) -> Vec<u8> {
+fn bound_data(document: &nitro::Document) -> Vec<u8> {
     let unkeyed = document.nonce.as_ref().filter(|_| document.public_key.is_none());
     let mut whole = [unkeyed, document.user_data.as_ref()].into_iter().flatten();
     if let Some(data) = whole.find(|data| data.len() == 64) {
@@ -156,12 +155,12 @@ fn bound(document: &nitro::Document) -> Vec<u8> {
     }
 }
 
-fn of_document(document: &nitro::Document) -> Claims {
+fn document_claims(document: &nitro::Document) -> Claims {
     let registers = document.pcrs.iter();
     let registers = registers.map(|(number, value)| (format!("nitro-pcr{number}"), hex::encode(value).into()));
     let mut claims: Claims = registers.collect();
     claims.insert("nitro-module-id".into(), document.module_id.as_str().into());
-    claims.insert("nitro-date".into(), day(document.time).into());
+    claims.insert("nitro-date".into(), date_number(document.time).into());
     for (name, value) in [
         ("nitro-public-key", &document.public_key),
         ("nitro-user-data", &document.user_data),

@@ -5,7 +5,7 @@ use crypto::sha256;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{EvidenceKind, Format, ParsedEvidence, Platform, base64, decode, reject, typed};
+use super::{EvidenceFormat, EvidenceKind, ParsedEvidence, Platform, base64, decode, deserialize_fields, reject};
 use crate::{Bound, Check, Claims, Document, Proven, Result, Trail, Verifier};
 
 pub(super) static KIND: EvidenceKind = EvidenceKind {
@@ -13,7 +13,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     summary: "Processes without a TEE",
     holder: "A process without a TEE",
     holders: "processes without a TEE",
-    format: Some(Format {
+    format: Some(EvidenceFormat {
         origin: "a virtual node",
         canned: None,
         matches: |object| object.contains_key("host_data"),
@@ -24,7 +24,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
 };
 
 /// Maximum number of bytes that evidence can bind.
-const MAX_BOUND: usize = 64;
+const MAX_REPORT_DATA_BYTES: usize = 64;
 
 /// Evidence from [`Platform::Virtual`], which is unsigned and proves nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,20 +39,20 @@ pub struct Virtual {
 
 /// The contents of the `raw` field of a quote in CCF's `Insecure_Virtual` format.
 #[derive(Deserialize)]
-struct Members {
+struct VirtualFields {
     measurement: String,
     host_data: String,
     report_data: String,
 }
 
 fn parse(json: Value) -> Result<Virtual> {
-    let members: Members = typed(json)?;
+    let members: VirtualFields = deserialize_fields(json)?;
     let mut host_data = [0; 32];
     hex::decode_to_slice(&members.host_data, &mut host_data).map_err(|why| reject(format!("host_data: {why}")))?;
     let report_data = decode("report_data", &members.report_data)?;
-    if report_data.len() > MAX_BOUND {
+    if report_data.len() > MAX_REPORT_DATA_BYTES {
         return Err(reject(format!(
-            "report_data of {} bytes (the limit is {MAX_BOUND})",
+            "report_data of {} bytes (the limit is {MAX_REPORT_DATA_BYTES})",
             report_data.len()
         )));
     }
@@ -89,7 +89,7 @@ impl ParsedEvidence for Virtual {
             "evidence from a process without a TEE",
         )?;
         let mut report_data = self.report_data.clone();
-        report_data.resize(MAX_BOUND, 0);
+        report_data.resize(MAX_REPORT_DATA_BYTES, 0);
         let statements = [self.measurement.as_bytes(), &self.host_data, &report_data].map(sha256);
         Ok(Proven::new(
             self.platform(),

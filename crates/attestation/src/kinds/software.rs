@@ -15,7 +15,7 @@ use crate::{
 
 /// The claims that a signed software version adds to an evidence kind.
 #[derive(Debug)]
-pub(super) struct Software {
+pub(super) struct SoftwareClaims {
     /// The claim name prefix, which is followed by `software-`.
     pub(super) prefix: &'static str,
     pub(super) claims: &'static [(ClaimForm, &'static [&'static str])],
@@ -27,7 +27,7 @@ pub(super) struct Software {
 /// Declares an evidence kind's signed software version claims, with names prefixed by `$prefix`.
 macro_rules! software {
     ($prefix:literal, $($of:expr),+) => {
-        Some($crate::kinds::software::Software {
+        Some($crate::kinds::software::SoftwareClaims {
             prefix: $prefix,
             claims: &[
                 (
@@ -48,11 +48,11 @@ pub(super) use software;
 
 /// Suffix of the claims that list transparency ledgers. Each value is a space-separated list of ledgers, all of which
 /// must have registered the statement.
-pub(super) const LEDGERS: &str = "-ledgers";
+pub(super) const LEDGERS_SUFFIX: &str = "-ledgers";
 
 /// Suffix of the claims that identify the publisher. Some tools write the identifier in a non-canonical form (see
 /// [`did::canonical`]).
-const ISSUER: &str = "software-issuer";
+const ISSUER_SUFFIX: &str = "software-issuer";
 
 impl EvidenceKind {
     /// Returns the digest that identifies the software in evidence with these claims, or `None` if there is none. If a
@@ -91,7 +91,7 @@ impl EvidenceKind {
         software.is_some_and(|software| software.of.iter().any(|of| of.contains(&claim)))
     }
 
-    /// Returns the full name of a signed software version claim. `part` is `issuer`, `feed`, `svn` or `ledgers`.
+    /// Returns the full name of a signed software version claim. `part` is `issuer`, `feed`, `svn` or `ledgers_claim_value`.
     #[must_use]
     pub fn release_claim(&self, part: &str) -> Option<String> {
         let software = self.software.as_ref()?;
@@ -113,7 +113,7 @@ impl EvidenceKind {
             ("issuer", Some(Value::from(release.issuer.as_str()))),
             ("feed", release.feed.as_deref().map(Value::from)),
             ("svn", release.svn.map(Value::from)),
-            ("ledgers", Some(ledgers(&release.registrations).into())),
+            ("ledgers", Some(ledgers_claim_value(&release.registrations).into())),
         ];
         let said = said
             .into_iter()
@@ -148,7 +148,7 @@ impl EvidenceKind {
 }
 
 /// Formats the value of a ledgers claim as a space-separated list of names.
-pub(crate) fn ledgers(registrations: &[Registration]) -> String {
+pub(crate) fn ledgers_claim_value(registrations: &[Registration]) -> String {
     let names: Vec<&str> = registrations
         .iter()
         .map(|registration| registration.ledger.as_str())
@@ -162,10 +162,10 @@ pub(crate) fn ledgers(registrations: &[Registration]) -> String {
 pub(crate) fn is_admitted(claim: &str, found: &Value, wanted: &Value) -> Option<bool> {
     let found = found.as_str().unwrap_or_default();
     let wanted = wanted.as_str().unwrap_or_default();
-    if claim.ends_with(ISSUER) {
+    if claim.ends_with(ISSUER_SUFFIX) {
         return Some(!wanted.is_empty() && did::canonical(found) == did::canonical(wanted));
     }
-    if !claim.ends_with(LEDGERS) {
+    if !claim.ends_with(LEDGERS_SUFFIX) {
         return None;
     }
     let found: Vec<&str> = found.split(' ').collect();

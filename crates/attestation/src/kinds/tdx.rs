@@ -4,8 +4,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
-    EvidenceKind, Format, GpuClaims, ParsedEvidence, Platform, Raw, base64, decode, gpu::gpu_claims, reject,
-    software::software, typed, workload_claims::WorkloadClaims,
+    EvidenceFormat, EvidenceKind, GpuClaims, ParsedEvidence, Platform, RawFormat, base64, decode, deserialize_fields,
+    gpu::gpu_claims, reject, software::software, workload_claims::WorkloadClaims,
 };
 use crate::{
     Bound, Check, Claims, Proven, Result, Trail, Verifier,
@@ -75,12 +75,12 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     // identifies that firmware.
     required: &["tdx-mrtd", "tdx-tcb-status"],
     nonce_claim: "tdx-nonce-bound",
-    format: Some(Format {
+    format: Some(EvidenceFormat {
         origin: "a TDX guest",
         canned: Some("tdx"),
         matches: |object| object.contains_key("collateral") && object.get("evidence").is_some_and(Value::is_string),
         parse: |json| Ok(Box::new(parse(json)?)),
-        raw: Some(Raw {
+        raw: Some(RawFormat {
             name: "a TDX quote",
             matches: tdx::is_quote,
             beside: "Intel collateral in JSON format",
@@ -92,7 +92,8 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
 };
 
 /// Describes what verifying a quote against its collateral does not check.
-pub(super) const SINCE: &str = "any updates that Intel has published since the collateral was issued (collateral-date)";
+pub(super) const UNCHECKED_UPDATES: &str =
+    "any updates that Intel has published since the collateral was issued (collateral-date)";
 
 /// Evidence from [`Platform::Tdx`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -105,13 +106,13 @@ pub struct Tdx {
 }
 
 #[derive(Deserialize)]
-struct Members {
+struct TdxFields {
     evidence: String,
     collateral: Value,
 }
 
 fn parse(json: Value) -> Result<Tdx> {
-    let members: Members = typed(json)?;
+    let members: TdxFields = deserialize_fields(json)?;
     Ok(Tdx {
         quote: decode("evidence", &members.evidence)?,
         collateral: Collateral::from_json(members.collateral)?,
@@ -152,7 +153,7 @@ impl ParsedEvidence for Tdx {
     }
 
     fn unchecked(&self) -> Vec<&'static str> {
-        vec![SINCE]
+        vec![UNCHECKED_UPDATES]
     }
 
     fn verify(&self, _verifier: &mut Verifier, trail: &mut Trail) -> Result<Proven> {
@@ -160,7 +161,7 @@ impl ParsedEvidence for Tdx {
         let report_data = verified.report().map_or([0; 64], |report| report.report_data);
         Ok(Proven::new(
             self.platform(),
-            of_quote(KIND.name, &verified),
+            claims_from_quote(KIND.name, &verified),
             Bound::ReportData(hex::encode(report_data)),
             &[verified.statement],
         ))
@@ -176,7 +177,7 @@ impl ParsedEvidence for Tdx {
 }
 
 /// Returns a TDX quote's claims, with names prefixed by `kind`.
-pub(super) fn of_quote(kind: &str, verified: &tdx::VerifiedQuote) -> Claims {
+pub(super) fn claims_from_quote(kind: &str, verified: &tdx::VerifiedQuote) -> Claims {
     let mut claims = Claims::new();
     let mut put = |name: &str, value: Value| claims.insert(format!("{kind}-{name}"), value);
     if let Some(report) = verified.report() {
@@ -201,7 +202,7 @@ pub(super) fn of_quote(kind: &str, verified: &tdx::VerifiedQuote) -> Claims {
     put("model", hex::encode(verified.model()).into());
     put("tcb-status", verified.status().into());
     put("tcb-date", verified.status_date().into());
-    put("tcb-evaluation", verified.evaluation().into());
+    put("tcb-evaluation", verified.evaluation_number().into());
     put("advisories", verified.advisories().join(" ").into());
     put("collateral-date", verified.collateral_date.into());
     claims

@@ -11,13 +11,12 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::{
-    EvidenceKind, Format, GpuClaims, ParsedEvidence, Platform, base64, decode,
+    EvidenceFormat, EvidenceKind, GpuClaims, ParsedEvidence, Platform, base64, decode, deserialize_fields,
     gpu::gpu_claims,
     machine::parse_registers,
     numbered,
     software::software,
-    tdx::{SINCE, of_quote, quote_claims},
-    typed,
+    tdx::{UNCHECKED_UPDATES, claims_from_quote, quote_claims},
     workload_claims::WorkloadClaims,
 };
 use crate::{
@@ -52,7 +51,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     // could fake a virtual TPM.
     required: &["tdx-cvm-mrtd", "tdx-cvm-tcb-status"],
     nonce_claim: "tdx-cvm-nonce-bound",
-    format: Some(Format {
+    format: Some(EvidenceFormat {
         origin: "a virtual machine on TDX",
         canned: Some("tdxCvm"),
         matches: |object| {
@@ -89,15 +88,15 @@ pub struct TdxCvm {
 }
 
 #[derive(Deserialize)]
-struct Members {
-    evidence: Parts,
+struct TdxCvmFields {
+    evidence: TdxCvmEvidenceParts,
     nonce: String,
     collateral: Value,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Parts {
+struct TdxCvmEvidenceParts {
     tpm_quote: String,
     hcl_report: String,
     td_quote: String,
@@ -106,11 +105,11 @@ struct Parts {
 }
 
 fn parse(json: Value) -> Result<TdxCvm> {
-    let Members {
+    let TdxCvmFields {
         evidence,
         nonce,
         collateral,
-    } = typed(json)?;
+    } = deserialize_fields(json)?;
     Ok(TdxCvm {
         quote: decode("tpmQuote", &evidence.tpm_quote)?,
         hcl_report: decode("hclReport", &evidence.hcl_report)?,
@@ -154,7 +153,7 @@ impl ParsedEvidence for TdxCvm {
 
     fn unchecked(&self) -> Vec<&'static str> {
         vec![
-            SINCE,
+            UNCHECKED_UPDATES,
             "which firmware reports the registers: check the tdx-cvm-mrtd claim",
         ]
     }
@@ -172,7 +171,7 @@ impl ParsedEvidence for TdxCvm {
         let claims = cvm::runtime_claims_on_tdx(&evidence, trail)?;
         let verified = tdx::verify(&self.td_quote, &self.collateral, trail)?;
         let report_data = verified.report().map_or([0; 64], |report| report.report_data);
-        trail.note(Check::HclBinding, cvm::check_binding(claims, &report_data))?;
+        trail.record(Check::HclBinding, cvm::check_binding(claims, &report_data))?;
         let guest = cvm::verify_guest(&evidence, claims, trail)?;
         let registers = self
             .pcrs
@@ -180,8 +179,11 @@ impl ParsedEvidence for TdxCvm {
             .map(|(number, value)| (format!("{}-pcr{number}", KIND.name), base64(value)));
         Ok(Proven::new(
             self.platform(),
-            of_quote(KIND.name, &verified).into_iter().chain(registers).collect(),
-            Bound::of_machine(guest.runtime_claims.user_data(), &self.nonce),
+            claims_from_quote(KIND.name, &verified)
+                .into_iter()
+                .chain(registers)
+                .collect(),
+            Bound::for_cvm(guest.runtime_claims.user_data(), &self.nonce),
             &[verified.statement, guest.statement],
         ))
     }

@@ -25,7 +25,7 @@ fn identity_depends_on_platform_and_statement_order() {
     assert_eq!(all[3], crypto::sha256(&[b"snp-caci\0".as_slice(), &[1; 32]].concat()));
 }
 
-fn found(json: &Value) -> String {
+fn rejection_reason(json: &Value) -> String {
     Document::from_json(json.to_string().as_bytes()).unwrap_err().found
 }
 
@@ -34,7 +34,7 @@ fn errors_identify_invalid_field() {
     let container = |name: &str, value: Value| {
         let mut json = json!({"evidence": "AA==", "endorsements": "AA=="});
         json[name] = value;
-        found(&json)
+        rejection_reason(&json)
     };
     for (name, value, expected) in [
         ("evidence", json!("A"), "invalid base64 in evidence"),
@@ -69,7 +69,7 @@ fn malformed_documents_without_platform_are_rejected() {
         (json!({"evidence": {}}), "missing field `tpmQuote`"),
         (json!({"host_data": "00"}), "missing field `measurement`"),
     ] {
-        let found = found(&json);
+        let found = rejection_reason(&json);
         assert!(found.contains(expected), "{json}: {found}");
     }
 }
@@ -87,8 +87,8 @@ fn virtual_evidence_fields_are_parsed_and_validated() {
         read(&json(&"ab".repeat(32), &[7; 64])).unwrap(),
         Document::Virtual(expected)
     );
-    assert!(found(&json("ab", &[])).contains("host_data"));
-    assert!(found(&json(&"ab".repeat(32), &[7; 65])).contains("report_data of 65 bytes"));
+    assert!(rejection_reason(&json("ab", &[])).contains("host_data"));
+    assert!(rejection_reason(&json(&"ab".repeat(32), &[7; 65])).contains("report_data of 65 bytes"));
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn document_size_is_limited() {
     assert!(found(256 * 1024).contains("missing field"));
 }
 
-fn check(document: &Document) {
+fn assert_round_trip(document: &Document) {
     assert_eq!(
         Document::of_platform(document.platform(), document.to_json()).as_ref(),
         Ok(document)
@@ -137,16 +137,16 @@ fn documents_round_trip() {
     let data = std::path::PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation");
     for name in ["caci", "cvm"] {
         let file = data.join(name).join("encryption/attestation.json");
-        check(&Document::from_json(&std::fs::read(file).unwrap()).unwrap());
+        assert_round_trip(&Document::from_json(&std::fs::read(file).unwrap()).unwrap());
     }
     let endorsed_tcb = Some("0300000000000004".into());
-    check(&Document::Caci(Caci {
+    assert_round_trip(&Document::Caci(Caci {
         report: vec![1],
         chain: "c".into(),
         uvm_endorsements: None,
         endorsed_tcb,
     }));
-    check(&Document::Virtual(Virtual {
+    assert_round_trip(&Document::Virtual(Virtual {
         measurement: "m".into(),
         host_data: [1; 32],
         report_data: vec![2],

@@ -10,15 +10,14 @@ use serde_json::{Map, Value, json};
 
 use super::{
     ClaimForm::{self, Age, Hex, Number, Text, Truth, Version},
-    EvidenceKind, Format, ParsedEvidence, Platform, Raw, reject,
+    EvidenceFormat, EvidenceKind, ParsedEvidence, Platform, RawFormat, deserialize_fields, reject,
     software::software,
-    typed,
     workload_claims::WorkloadClaims,
 };
 use crate::{
     Bound, Check, Claims, Proven, Result, Trail, Verifier,
-    bytes::day,
-    verifier_token::{self, Token},
+    bytes::date_number,
+    verifier_token::{self, VerifiedToken},
 };
 
 pub(super) static KIND: EvidenceKind = EvidenceKind {
@@ -70,12 +69,12 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     },
     required: &["verifier", "dbgstat"],
     nonce_claim: "verifier-nonce-bound",
-    format: Some(Format {
+    format: Some(EvidenceFormat {
         origin: "a verifier",
         canned: Some("verifierToken"),
         matches: |object| matches!(object.get("evidence"), Some(Value::String(text)) if verifier_token::is_token(text)),
         parse: |json| Ok(Box::new(parse(json)?)),
-        raw: Some(Raw {
+        raw: Some(RawFormat {
             name: "a verifier token",
             matches: |bytes| std::str::from_utf8(bytes).is_ok_and(|text| verifier_token::is_token(text.trim())),
             beside: "",
@@ -154,7 +153,7 @@ static CLAIMS: [(ClaimForm, &[&str]); 7] = [
 
 /// Defaults for the Confidential Space container claims that tokens omit when they are empty: the full command line,
 /// and the environment variables that the operator overrode.
-const EMPTY: [(&str, &str); 2] = [
+const OMITTED_CLAIM_DEFAULTS: [(&str, &str); 2] = [
     ("submods.container.args", "[]"),
     ("submods.container.env_override", "{}"),
 ];
@@ -170,13 +169,13 @@ pub struct VerifierToken {
 }
 
 #[derive(Deserialize)]
-struct Members {
+struct VerifierTokenFields {
     evidence: String,
     keys: Option<Value>,
 }
 
 fn parse(json: Value) -> Result<VerifierToken> {
-    let members: Members = typed(json)?;
+    let members: VerifierTokenFields = deserialize_fields(json)?;
     Ok(VerifierToken::new(members.evidence, members.keys))
 }
 
@@ -213,8 +212,8 @@ impl ParsedEvidence for VerifierToken {
         let token = verifier_token::verify(&self.token, self.keys.as_ref(), trail)?;
         Ok(Proven::new(
             self.platform(),
-            of_token(&token),
-            Bound::ReportData(hex::encode(bound(&token))),
+            token_claims(&token),
+            Bound::ReportData(hex::encode(bound_data(&token))),
             &[token.statement],
         ))
     }
@@ -226,7 +225,7 @@ impl ParsedEvidence for VerifierToken {
 /// - two 32-byte nonces in `eat_nonce`, since verifiers limit the nonce length
 /// - the guest data given to Intel's verifier (`attester_held_data`)
 /// - the CPU's report data
-fn bound(token: &Token) -> Vec<u8> {
+fn bound_data(token: &VerifiedToken) -> Vec<u8> {
     let nonces = match token.claims.get("eat_nonce") {
         Some(Value::Array(nonces)) => nonces.iter().collect(),
         Some(nonce) => vec![nonce],
@@ -236,24 +235,24 @@ fn bound(token: &Token) -> Vec<u8> {
     let nonces: Vec<Vec<u8>> = nonces.into_iter().filter_map(decode).collect();
     let halves = nonces.iter().filter(|nonce| nonce.len() == 32);
     let halves: Vec<u8> = halves.flatten().copied().collect();
-    let held = find(&token.claims, "attester_held_data").and_then(decode);
-    let report_data = || hex::decode(find(&token.claims, "tdx_report_data")?.as_str()?).ok();
+    let held = find_claim(&token.claims, "attester_held_data").and_then(decode);
+    let report_data = || hex::decode(find_claim(&token.claims, "tdx_report_data")?.as_str()?).ok();
     let decoded = nonces.into_iter().chain([halves]).chain(held);
     let mut decoded = decoded.filter(|bytes| bytes.len() == 64);
     decoded.next().or_else(report_data).unwrap_or_default()
 }
 
-fn of_token(token: &Token) -> Claims {
+fn token_claims(token: &VerifiedToken) -> Claims {
     let names = CLAIMS.iter().flat_map(|(_, names)| *names);
-    let found = names.filter_map(|name| Some(((*name).to_owned(), simple(find(&token.claims, name)?))));
+    let found = names.filter_map(|name| Some(((*name).to_owned(), to_policy_value(find_claim(&token.claims, name)?))));
     let mut claims: Claims = found.collect();
-    if at(&token.claims, "submods.container").is_some() {
-        for (name, empty) in EMPTY {
+    if claim_at_path(&token.claims, "submods.container").is_some() {
+        for (name, empty) in OMITTED_CLAIM_DEFAULTS {
             claims.entry(name.to_owned()).or_insert_with(|| empty.into());
         }
     }
     claims.insert("verifier".to_owned(), token.verifier.as_str().into());
-    claims.insert("verifier-date".to_owned(), day(token.issued).into());
+    claims.insert("verifier-date".to_owned(), date_number(token.issued).into());
     // Only the service can set these claims, so ignore any values from the token.
     claims.remove("verifier-nonce-bound");
     claims.remove("verifier-age");
@@ -262,25 +261,25 @@ fn of_token(token: &Token) -> Claims {
 
 /// Looks up a claim. Version 2 of the API of Intel's verifier nests the TDX guest's claims in a `tdx` object, so that
 /// object is searched too.
-fn find<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
-    at(claims, path).or_else(|| at(claims.get("tdx")?.as_object()?, path))
+fn find_claim<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
+    claim_at_path(claims, path).or_else(|| claim_at_path(claims.get("tdx")?.as_object()?, path))
 }
 
 /// Looks up a claim by its dot-separated path. `null` counts as absent, since tokens use it for some claims that have
 /// no value.
-fn at<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
+fn claim_at_path<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
     let (first, rest) = path
         .split_once('.')
         .map_or((path, None), |(first, rest)| (first, Some(rest)));
     let value = claims.get(first)?;
     match rest {
-        Some(rest) => at(value.as_object()?, rest),
+        Some(rest) => claim_at_path(value.as_object()?, rest),
         None => (!value.is_null()).then_some(value),
     }
 }
 
 /// Converts a claim to a value that policies can compare, serialising arrays and objects as JSON strings.
-fn simple(value: &Value) -> Value {
+fn to_policy_value(value: &Value) -> Value {
     let mut value = value.clone();
     if value.is_array() || value.is_object() {
         value.sort_all_objects();

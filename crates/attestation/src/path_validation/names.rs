@@ -37,17 +37,17 @@ pub(super) fn check(path: &[X509Certificate<'_>]) -> Result<(), Reason> {
 fn check_names(certificate: &X509Certificate<'_>, constraints: &NameConstraints<'_>) -> Result<(), Reason> {
     let permitted = constraints.permitted_subtrees.as_deref().unwrap_or_default();
     let excluded = constraints.excluded_subtrees.as_deref().unwrap_or_default();
-    let names = names_of(certificate)?;
+    let names = constrained_names(certificate)?;
     if names.len().saturating_mul(permitted.len() + excluded.len()) > MAX_COMPARISONS {
         return Err("there are too many names to check".into());
     }
     for name in &names {
         let permitted = matches(name, permitted)?;
         if !permitted.is_empty() && !permitted.contains(&true) {
-            return Err(format!("the name {} is not permitted", shown(name)));
+            return Err(format!("the name {} is not permitted", display_name(name)));
         }
         if matches(name, excluded)?.contains(&true) {
-            return Err(format!("the name {} is excluded", shown(name)));
+            return Err(format!("the name {} is excluded", display_name(name)));
         }
     }
     Ok(())
@@ -55,7 +55,7 @@ fn check_names(certificate: &X509Certificate<'_>, constraints: &NameConstraints<
 
 /// Returns the names that constraints apply to: the subject, any email addresses in the subject, and the subject
 /// alternative names.
-fn names_of<'a>(certificate: &'a X509Certificate<'a>) -> Result<Vec<GeneralName<'a>>, Reason> {
+fn constrained_names<'a>(certificate: &'a X509Certificate<'a>) -> Result<Vec<GeneralName<'a>>, Reason> {
     let subject = certificate.subject();
     let mut names = Vec::new();
     if subject.iter_rdn().next().is_some() {
@@ -77,23 +77,29 @@ fn names_of<'a>(certificate: &'a X509Certificate<'a>) -> Result<Vec<GeneralName<
 
 /// Returns, for each subtree of the same name type, whether `name` is within that subtree.
 fn matches(name: &GeneralName<'_>, subtrees: &[GeneralSubtree<'_>]) -> Result<Vec<bool>, Reason> {
-    let of_kind = subtrees.iter().filter(|subtree| is_of_kind(name, &subtree.base));
+    let of_kind = subtrees.iter().filter(|subtree| is_same_name_type(name, &subtree.base));
     of_kind.map(|subtree| is_within(name, &subtree.base)).collect()
 }
 
 /// Returns whether the constraint `base` applies to names of this type. A malformed name or constraint is treated as
 /// matching every type.
-fn is_of_kind(name: &GeneralName<'_>, base: &GeneralName<'_>) -> bool {
+fn is_same_name_type(name: &GeneralName<'_>, base: &GeneralName<'_>) -> bool {
     let is_malformed = |name: &GeneralName<'_>| matches!(name, GeneralName::Invalid(..));
     discriminant(name) == discriminant(base) || is_malformed(name) || is_malformed(base)
 }
 
 fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>) -> Result<bool, Reason> {
-    let unsupported = || format!("the name {} cannot be compared with {}", shown(name), shown(base));
+    let unsupported = || {
+        format!(
+            "the name {} cannot be compared with {}",
+            display_name(name),
+            display_name(base)
+        )
+    };
     let within = match (name, base) {
         (GeneralName::DNSName(name), GeneralName::DNSName(base)) => Some(is_domain_within(name, base)),
-        (GeneralName::RFC822Name(name), GeneralName::RFC822Name(base)) => is_address_within(name, base),
-        (GeneralName::URI(name), GeneralName::URI(base)) => host_of(name).map(|host| is_host_within(host, base)),
+        (GeneralName::RFC822Name(name), GeneralName::RFC822Name(base)) => is_email_within(name, base),
+        (GeneralName::URI(name), GeneralName::URI(base)) => uri_host(name).map(|host| is_host_within(host, base)),
         (GeneralName::IPAddress(name), GeneralName::IPAddress(base)) => Some(is_ip_within(name, base)),
         (GeneralName::DirectoryName(name), GeneralName::DirectoryName(base)) => is_directory_name_within(name, base),
         _ => None,
@@ -102,7 +108,7 @@ fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>) -> Result<bool, Rea
 }
 
 /// Formats a name for error messages, omitting the type label for textual names.
-fn shown(name: &GeneralName<'_>) -> String {
+fn display_name(name: &GeneralName<'_>) -> String {
     match name {
         GeneralName::RFC822Name(text) | GeneralName::DNSName(text) | GeneralName::URI(text) => (*text).to_owned(),
         GeneralName::DirectoryName(name) => name.to_string(),
@@ -122,7 +128,7 @@ fn is_domain_within(name: &str, base: &str) -> bool {
 
 /// Matches an email address against a constraint, which is a single mailbox, all mailboxes on a host, or all hosts
 /// under a domain (`.example.com`).
-fn is_address_within(name: &str, base: &str) -> Option<bool> {
+fn is_email_within(name: &str, base: &str) -> Option<bool> {
     let (mailbox, host) = name.rsplit_once('@')?;
     Some(match base.rsplit_once('@') {
         Some((only, base)) => mailbox == only && host.eq_ignore_ascii_case(base),
@@ -142,7 +148,7 @@ fn is_host_within(host: &str, base: &str) -> bool {
 
 /// Returns a URI's host name. Returns `None` if the URI has no host or uses an IP address, to which URI constraints
 /// cannot be applied.
-fn host_of(uri: &str) -> Option<&str> {
+fn uri_host(uri: &str) -> Option<&str> {
     let (_, rest) = uri.split_once("://")?;
     let authority = rest.split(['/', '?', '#']).next()?;
     let host = authority.rsplit('@').next()?;
@@ -161,13 +167,13 @@ fn is_ip_within(name: &[u8], base: &[u8]) -> bool {
 /// Matches a directory name against a constraint, which covers every name that starts with the constraint's relative
 /// distinguished names.
 fn is_directory_name_within(name: &X509Name<'_>, base: &X509Name<'_>) -> Option<bool> {
-    let parts = |name: &X509Name<'_>| name.iter_rdn().map(comparable).collect::<Option<Vec<_>>>();
+    let parts = |name: &X509Name<'_>| name.iter_rdn().map(normalize_rdn).collect::<Option<Vec<_>>>();
     Some(parts(name)?.starts_with(&parts(base)?))
 }
 
 /// Returns the attribute types and values of a relative distinguished name, normalised for case and whitespace (RFC
 /// 5280 section 7.1). Returns `None` if a value is not a string.
-fn comparable(part: &RelativeDistinguishedName<'_>) -> Option<Vec<(String, String)>> {
+fn normalize_rdn(part: &RelativeDistinguishedName<'_>) -> Option<Vec<(String, String)>> {
     let attributes = part.iter().map(|attribute| {
         let text = attribute.as_str().ok()?.to_lowercase();
         let words: Vec<&str> = text.split_whitespace().collect();

@@ -11,10 +11,10 @@ use x509_parser::{
 use super::Reason;
 
 /// OID of `anyPolicy`, which matches every policy.
-const ANY: &str = "2.5.29.32.0";
+const ANY_POLICY: &str = "2.5.29.32.0";
 
 /// Maps each valid policy of a certificate to the policy OIDs that match it in the next certificate.
-type Valid = BTreeMap<String, BTreeSet<String>>;
+type ValidPolicies = BTreeMap<String, BTreeSet<String>>;
 
 /// Checks the certificate policies along a path that is ordered from the signer to the trust anchor. The trust anchor's
 /// own extensions are ignored (RFC 5280 section 6.1.1).
@@ -29,7 +29,7 @@ pub(super) fn check(path: &[X509Certificate<'_>]) -> Result<(), Reason> {
     let mut state = PolicyVariables::new(below.len());
     for (above_signer, certificate) in below.iter().enumerate().rev() {
         state
-            .pass(certificate, above_signer == 0)
+            .process_certificate(certificate, above_signer == 0)
             .map_err(|why| format!("{}: {why}", certificate.subject()))?;
     }
     Ok(())
@@ -40,7 +40,7 @@ pub(super) fn check(path: &[X509Certificate<'_>]) -> Result<(), Reason> {
 struct PolicyVariables {
     /// The deepest level of the `valid_policy_tree`. The other levels are only needed to work out which policies the
     /// caller accepts.
-    valid: Valid,
+    valid: ValidPolicies,
     explicit_policy: usize,
     inhibit_any_policy: usize,
     policy_mapping: usize,
@@ -49,17 +49,17 @@ struct PolicyVariables {
 impl PolicyVariables {
     fn new(certificates: usize) -> Self {
         Self {
-            valid: Valid::from([(ANY.to_owned(), BTreeSet::from([ANY.to_owned()]))]),
+            valid: ValidPolicies::from([(ANY_POLICY.to_owned(), BTreeSet::from([ANY_POLICY.to_owned()]))]),
             explicit_policy: certificates + 1,
             inhibit_any_policy: certificates + 1,
             policy_mapping: certificates + 1,
         }
     }
 
-    fn pass(&mut self, certificate: &X509Certificate<'_>, is_signer: bool) -> Result<(), Reason> {
+    fn process_certificate(&mut self, certificate: &X509Certificate<'_>, is_signer: bool) -> Result<(), Reason> {
         let is_self_issued = certificate.issuer().as_raw() == certificate.subject().as_raw();
         let may_be_any = self.inhibit_any_policy > 0 || (!is_signer && is_self_issued);
-        self.valid = self.recognised(&policies(certificate), may_be_any);
+        self.valid = self.allowed_policies(&policies(certificate), may_be_any);
         self.require_policy()?;
         if !is_signer {
             return self.prepare_next(certificate, is_self_issued);
@@ -85,14 +85,14 @@ impl PolicyVariables {
     }
 
     /// Returns the subset of a certificate's policies that its issuer's certificate allows (RFC 5280 section 6.1.3 d).
-    fn recognised(&self, policies: &BTreeSet<String>, may_be_any: bool) -> Valid {
+    fn allowed_policies(&self, policies: &BTreeSet<String>, may_be_any: bool) -> ValidPolicies {
         let alone = |policy: &String| (policy.clone(), BTreeSet::from([policy.clone()]));
         let is_expected = |policy: &&String| {
-            self.valid.contains_key(ANY) || self.valid.values().any(|expected| expected.contains(*policy))
+            self.valid.contains_key(ANY_POLICY) || self.valid.values().any(|expected| expected.contains(*policy))
         };
-        let named = policies.iter().filter(|policy| *policy != ANY);
-        let mut valid: Valid = named.filter(is_expected).map(alone).collect();
-        if policies.contains(ANY) && may_be_any {
+        let named = policies.iter().filter(|policy| *policy != ANY_POLICY);
+        let mut valid: ValidPolicies = named.filter(is_expected).map(alone).collect();
+        if policies.contains(ANY_POLICY) && may_be_any {
             for policy in self.valid.values().flatten() {
                 valid
                     .entry(policy.clone())
@@ -106,13 +106,16 @@ impl PolicyVariables {
     /// 6.1.4).
     fn prepare_next(&mut self, certificate: &X509Certificate<'_>, is_self_issued: bool) -> Result<(), Reason> {
         let mappings = mappings(certificate);
-        if mappings.iter().any(|(from, to)| from == ANY || to.contains(ANY)) {
+        if mappings
+            .iter()
+            .any(|(from, to)| from == ANY_POLICY || to.contains(ANY_POLICY))
+        {
             return Err("the certificate has a policy mapping to or from anyPolicy".into());
         }
         for (policy, mapped) in mappings {
             if self.policy_mapping == 0 {
                 self.valid.remove(&policy);
-            } else if self.valid.contains_key(&policy) || self.valid.contains_key(ANY) {
+            } else if self.valid.contains_key(&policy) || self.valid.contains_key(ANY_POLICY) {
                 self.valid.insert(policy, mapped);
             }
         }
@@ -138,12 +141,15 @@ impl PolicyVariables {
             &mut self.policy_mapping,
             constraints.and_then(|found| found.inhibit_policy_mapping),
         );
-        limit(&mut self.inhibit_any_policy, inhibited(certificate));
+        limit(&mut self.inhibit_any_policy, inhibit_any_policy_skip_certs(certificate));
         Ok(())
     }
 }
 
-fn find<'a, T>(certificate: &'a X509Certificate<'a>, read: impl Fn(&'a ParsedExtension<'a>) -> Option<T>) -> Option<T> {
+fn find_extension<'a, T>(
+    certificate: &'a X509Certificate<'a>,
+    read: impl Fn(&'a ParsedExtension<'a>) -> Option<T>,
+) -> Option<T> {
     certificate
         .extensions()
         .iter()
@@ -151,7 +157,7 @@ fn find<'a, T>(certificate: &'a X509Certificate<'a>, read: impl Fn(&'a ParsedExt
 }
 
 fn policies(certificate: &X509Certificate<'_>) -> BTreeSet<String> {
-    let found = find(certificate, |extension| match extension {
+    let found = find_extension(certificate, |extension| match extension {
         ParsedExtension::CertificatePolicies(found) => {
             Some(found.iter().map(|policy| policy.policy_id.to_id_string()).collect())
         }
@@ -161,23 +167,23 @@ fn policies(certificate: &X509Certificate<'_>) -> BTreeSet<String> {
 }
 
 fn constraints<'a>(certificate: &'a X509Certificate<'a>) -> Option<&'a PolicyConstraints> {
-    find(certificate, |extension| match extension {
+    find_extension(certificate, |extension| match extension {
         ParsedExtension::PolicyConstraints(found) => Some(found),
         _ => None,
     })
 }
 
-fn inhibited(certificate: &X509Certificate<'_>) -> Option<u32> {
-    find(certificate, |extension| match extension {
+fn inhibit_any_policy_skip_certs(certificate: &X509Certificate<'_>) -> Option<u32> {
+    find_extension(certificate, |extension| match extension {
         ParsedExtension::InhibitAnyPolicy(found) => Some(found.skip_certs),
         _ => None,
     })
 }
 
 /// Maps each issuer-domain policy in the certificate to its equivalent subject-domain policies.
-fn mappings(certificate: &X509Certificate<'_>) -> Valid {
-    let mut all = Valid::new();
-    let found = find(certificate, |extension| match extension {
+fn mappings(certificate: &X509Certificate<'_>) -> ValidPolicies {
+    let mut all = ValidPolicies::new();
+    let found = find_extension(certificate, |extension| match extension {
         ParsedExtension::PolicyMappings(found) => Some(&found.mappings),
         _ => None,
     });

@@ -9,9 +9,9 @@ use time::{Duration, OffsetDateTime};
 
 use super::SimulationError;
 
-const LIFE: Duration = Duration::days(3650);
+const CERTIFICATE_VALIDITY: Duration = Duration::days(3650);
 
-const LIST_LIFE: Duration = Duration::days(30);
+const CRL_VALIDITY: Duration = Duration::days(30);
 
 pub(super) type Result<T, E = SimulationError> = std::result::Result<T, E>;
 
@@ -22,7 +22,7 @@ pub(super) struct Authority {
     params: CertificateParams,
 }
 
-pub(super) fn failed(why: impl std::fmt::Display) -> SimulationError {
+pub(super) fn simulation_error(why: impl std::fmt::Display) -> SimulationError {
     SimulationError(why.to_string())
 }
 
@@ -30,10 +30,10 @@ impl Authority {
     /// Creates a self-signed root certificate whose validity starts at `from`.
     pub(super) fn root(curve: Curve, name: &str, from: OffsetDateTime) -> Result<Self> {
         let params = params(name, from, true);
-        let key = SigningKey::generate(curve).map_err(failed)?;
-        let certificate = params.self_signed(&pair(&key)?).map_err(failed)?;
+        let key = SigningKey::generate(curve).map_err(simulation_error)?;
+        let certificate = params.self_signed(&to_key_pair(&key)?).map_err(simulation_error)?;
         Ok(Self {
-            certificate: Certificate::from_der(certificate.der()).map_err(failed)?,
+            certificate: Certificate::from_der(certificate.der()).map_err(simulation_error)?,
             key,
             params,
         })
@@ -46,11 +46,13 @@ impl Authority {
             let extension = CustomExtension::from_oid_content(oid, value.clone());
             params.custom_extensions.push(extension);
         }
-        let key = SigningKey::generate(self.key.curve()).map_err(failed)?;
-        let issuer = Issuer::from_params(&self.params, pair(&self.key)?);
-        let certificate = params.signed_by(&pair(&key)?, &issuer).map_err(failed)?;
+        let key = SigningKey::generate(self.key.curve()).map_err(simulation_error)?;
+        let issuer = Issuer::from_params(&self.params, to_key_pair(&self.key)?);
+        let certificate = params
+            .signed_by(&to_key_pair(&key)?, &issuer)
+            .map_err(simulation_error)?;
         Ok(Self {
-            certificate: Certificate::from_der(certificate.der()).map_err(failed)?,
+            certificate: Certificate::from_der(certificate.der()).map_err(simulation_error)?,
             key,
             params,
         })
@@ -70,14 +72,14 @@ impl Authority {
         });
         let params = CertificateRevocationListParams {
             this_update: now,
-            next_update: now + LIST_LIFE,
+            next_update: now + CRL_VALIDITY,
             crl_number: SerialNumber::from(1),
             issuing_distribution_point: None,
             revoked_certs: revoked.collect(),
             key_identifier_method: KeyIdMethod::Sha256,
         };
-        let issuer = Issuer::from_params(&self.params, pair(&self.key)?);
-        Ok(params.signed_by(&issuer).map_err(failed)?.der().to_vec())
+        let issuer = Issuer::from_params(&self.params, to_key_pair(&self.key)?);
+        Ok(params.signed_by(&issuer).map_err(simulation_error)?.der().to_vec())
     }
 }
 
@@ -86,7 +88,7 @@ fn params(name: &str, from: OffsetDateTime, is_authority: bool) -> CertificatePa
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
     params.not_before = from;
-    params.not_after = from + LIFE;
+    params.not_after = from + CERTIFICATE_VALIDITY;
     // Revocation lists identify certificates by serial number.
     params.serial_number = crypto::random_bytes::<16>().ok().map(|mut bytes| {
         bytes[0] = 1;
@@ -102,11 +104,11 @@ fn params(name: &str, from: OffsetDateTime, is_authority: bool) -> CertificatePa
     params
 }
 
-fn pair(key: &SigningKey) -> Result<KeyPair> {
+fn to_key_pair(key: &SigningKey) -> Result<KeyPair> {
     let algorithm: &'static SignatureAlgorithm = match key.curve() {
         Curve::P256 => &rcgen::PKCS_ECDSA_P256_SHA256,
         _ => &rcgen::PKCS_ECDSA_P384_SHA384,
     };
-    let der = key.to_pkcs8_der().map_err(failed)?;
-    KeyPair::from_pkcs8_der_and_sign_algo(&der.as_slice().into(), algorithm).map_err(failed)
+    let der = key.to_pkcs8_der().map_err(simulation_error)?;
+    KeyPair::from_pkcs8_der_and_sign_algo(&der.as_slice().into(), algorithm).map_err(simulation_error)
 }

@@ -5,22 +5,24 @@ use crypto::{Certificate, Curve};
 use serde_json::{Value, json};
 use time::{Duration, OffsetDateTime};
 
-use super::authority::{Authority, Result, failed};
-use crate::gpu::{MEASUREMENTS as HASHES, OPAQUE_DATA, SIGNATURES, VERSIONED, signed_info};
+use super::authority::{Authority, Result, simulation_error};
+use crate::gpu::{
+    MEASUREMENT_NAMESPACE as HASHES, OPAQUE_DATA_NAMESPACE, VERSIONED_MAGIC, XMLDSIG_NAMESPACE, signed_info,
+};
 
 /// OID of the certificate extension that holds the firmware digest.
-const FIRMWARE: &[u64] = &[2, 23, 133, 5, 4, 1];
+const FIRMWARE_DIGEST_OID: &[u64] = &[2, 23, 133, 5, 4, 1];
 
-const MEASUREMENTS: u8 = 64;
+const MEASUREMENT_COUNT: u8 = 64;
 
 /// Driver and firmware (VBIOS) versions that the simulated GPU reports.
-const DRIVER: &str = "590.12";
-const VBIOS: &str = "96.00.A5.00.01";
+const DRIVER_VERSION: &str = "590.12";
+const VBIOS_VERSION: &str = "96.00.A5.00.01";
 
 /// Type of the opaque data entry that holds the security version, followed by the minimum version that the reference
 /// values accept.
-const SECURITY_VERSION: u8 = 37;
-const MINIMUM: u16 = 2;
+const SECURITY_VERSION_ENTRY_TYPE: u8 = 37;
+const MIN_SECURITY_VERSION: u16 = 2;
 
 /// A simulated GPU.
 pub struct Gpu {
@@ -41,11 +43,15 @@ impl Gpu {
     /// # Errors
     /// Returns [`super::SimulationError`] if key or certificate generation fails.
     pub fn new(now: i64) -> Result<Self> {
-        let from = OffsetDateTime::from_unix_timestamp(now).map_err(failed)? - Duration::DAY;
+        let from = OffsetDateTime::from_unix_timestamp(now).map_err(simulation_error)? - Duration::DAY;
         let firmware = [0xf1; 48];
         let root = Authority::root(Curve::P384, "Simulated Device Identity CA", from)?;
         let identity = root.issue("SIM100 A01 GSP BROM", true, &[])?;
-        let device = identity.issue("SIM100 A01 GSP FMC LF", false, &[(FIRMWARE, firmware.to_vec())])?;
+        let device = identity.issue(
+            "SIM100 A01 GSP FMC LF",
+            false,
+            &[(FIRMWARE_DIGEST_OID, firmware.to_vec())],
+        )?;
         let chain = [&device, &identity, &root]
             .map(|authority| authority.certificate.to_pem())
             .concat();
@@ -72,12 +78,15 @@ impl Gpu {
     /// Returns [`super::SimulationError`] if signing fails.
     pub fn references(&self) -> Result<[String; 2]> {
         // The driver and VBIOS documents cover disjoint ranges of measurements.
-        Ok([self.published(DRIVER, 0..16)?, self.published(VBIOS, 16..MEASUREMENTS)?])
+        Ok([
+            self.sign_reference_values(DRIVER_VERSION, 0..16)?,
+            self.sign_reference_values(VBIOS_VERSION, 16..MEASUREMENT_COUNT)?,
+        ])
     }
 
     /// Builds the reference values for `version` as a canonical XML document and signs it.
-    pub(crate) fn published(&self, version: &str, active: std::ops::Range<u8>) -> Result<String> {
-        let measurements = (0..MEASUREMENTS).map(|index| {
+    pub(crate) fn sign_reference_values(&self, version: &str, active: std::ops::Range<u8>) -> Result<String> {
+        let measurements = (0..MEASUREMENT_COUNT).map(|index| {
             let is_active = if active.contains(&index) { "True" } else { "False" };
             let hash = hex::encode([index + 1; 48]);
             format!(
@@ -87,26 +96,27 @@ impl Gpu {
         });
         let tags = "http://standards.iso.org/iso/19770/-2/2015/schema.xsd";
         let head = format!(
-            "<SoftwareIdentity xmlns=\"{tags}\" xmlns:ns2=\"{HASHES}\" xmlns:ns3=\"{OPAQUE_DATA}\">\
+            "<SoftwareIdentity xmlns=\"{tags}\" xmlns:ns2=\"{HASHES}\" xmlns:ns3=\"{OPAQUE_DATA_NAMESPACE}\">\
              <Meta colloquialVersion=\"{version}\" product=\"SIM100\"></Meta><Payload>"
         );
-        let index = 0x1000 + u16::from(SECURITY_VERSION);
+        let index = 0x1000 + u16::from(SECURITY_VERSION_ENTRY_TYPE);
         let minimum = format!(
-            "<Resource active=\"True\" index=\"{index}\" type=\"Measurement\" ns3:minSvn=\"{MINIMUM}\"></Resource>"
+            "<Resource active=\"True\" index=\"{index}\" type=\"Measurement\" ns3:minSvn=\"{MIN_SECURITY_VERSION}\"></Resource>"
         );
         let minimum = self.security_version.map(|_| minimum).unwrap_or_default();
         let body = head + &measurements.collect::<String>() + &minimum + "</Payload>";
         let end = "</SoftwareIdentity>";
-        let namespaces =
-            format!(" xmlns=\"{tags}\" xmlns:ds=\"{SIGNATURES}\" xmlns:ns2=\"{HASHES}\" xmlns:ns3=\"{OPAQUE_DATA}\"");
+        let namespaces = format!(
+            " xmlns=\"{tags}\" xmlns:ds=\"{XMLDSIG_NAMESPACE}\" xmlns:ns2=\"{HASHES}\" xmlns:ns3=\"{OPAQUE_DATA_NAMESPACE}\""
+        );
         let signed = signed_info(&namespaces, &format!("{body}{end}"));
-        let signature = self.publisher.key.sign(signed.as_bytes()).map_err(failed)?;
+        let signature = self.publisher.key.sign(signed.as_bytes()).map_err(simulation_error)?;
         let certificates = [&self.publisher, &self.root].map(|authority| {
             let der = BASE64_STANDARD.encode(authority.certificate.der());
             format!("<ds:X509Certificate>{der}</ds:X509Certificate>")
         });
         Ok(format!(
-            "{body}<ds:Signature xmlns:ds=\"{SIGNATURES}\">{signed}<ds:SignatureValue>{}</ds:SignatureValue>\
+            "{body}<ds:Signature xmlns:ds=\"{XMLDSIG_NAMESPACE}\">{signed}<ds:SignatureValue>{}</ds:SignatureValue>\
              <ds:KeyInfo><ds:X509Data>{}</ds:X509Data></ds:KeyInfo></ds:Signature>{end}",
             BASE64_STANDARD.encode(signature),
             certificates.concat()
@@ -120,13 +130,13 @@ impl Gpu {
     pub fn evidence(&self, nonce: &[u8; 32]) -> Result<Value> {
         let mut report = vec![0x11, 0xe0, 1, 0xff];
         report.extend(nonce);
-        report.extend([0, 0x11, 0x60, 0, 0, MEASUREMENTS]);
-        let record: Vec<u8> = (1..=MEASUREMENTS).flat_map(measurement).collect();
-        let [low, middle, high, _] = u32::try_from(record.len()).map_err(failed)?.to_le_bytes();
+        report.extend([0, 0x11, 0x60, 0, 0, MEASUREMENT_COUNT]);
+        let record: Vec<u8> = (1..=MEASUREMENT_COUNT).flat_map(measurement).collect();
+        let [low, middle, high, _] = u32::try_from(record.len()).map_err(simulation_error)?.to_le_bytes();
         report.extend([low, middle, high]);
         report.extend(record);
         report.extend([9; 32]);
-        let driver = format!("{DRIVER}\0");
+        let driver = format!("{DRIVER_VERSION}\0");
         let entries: [(u8, &[u8]); 7] = [
             (3, driver.as_bytes()),
             (6, &[0, 0xa5, 0, 0x96, 1, 0, 0, 0]),
@@ -141,13 +151,13 @@ impl Gpu {
             Some(version) => {
                 // In the versioned format each entry also carries a value type, which the verifier ignores.
                 let entries = entries.map(|(kind, value)| entry(kind, &[0x80, 0], value)).concat();
-                let version = entry(SECURITY_VERSION, &[0x87, 0], &version.to_le_bytes());
-                [&VERSIONED[..], &[0, 0, 2, 0, 0, 0], &entries, &version].concat()
+                let version = entry(SECURITY_VERSION_ENTRY_TYPE, &[0x87, 0], &version.to_le_bytes());
+                [&VERSIONED_MAGIC[..], &[0, 0, 2, 0, 0, 0], &entries, &version].concat()
             }
         };
-        report.extend(u16::try_from(opaque.len()).map_err(failed)?.to_le_bytes());
+        report.extend(u16::try_from(opaque.len()).map_err(simulation_error)?.to_le_bytes());
         report.extend(opaque);
-        let signature = self.device.key.sign(&report).map_err(failed)?;
+        let signature = self.device.key.sign(&report).map_err(simulation_error)?;
         report.extend(signature);
         Ok(json!({
             "arch": "HOPPER",

@@ -4,7 +4,7 @@ use coset::{CborSerializable as _, CoseSign1Builder, HeaderBuilder, cbor::value:
 use crypto::{Certificate, Curve};
 use time::{Duration, OffsetDateTime};
 
-use super::authority::{Authority, Result, failed};
+use super::authority::{Authority, Result, simulation_error};
 use crate::Nitro;
 
 /// A simulated instance whose hypervisor attests enclaves.
@@ -26,7 +26,7 @@ impl NitroMachine {
     /// # Errors
     /// Returns [`super::SimulationError`] if key or certificate generation fails.
     pub fn new(now: i64) -> Result<Self> {
-        let from = OffsetDateTime::from_unix_timestamp(now).map_err(failed)? - Duration::DAY;
+        let from = OffsetDateTime::from_unix_timestamp(now).map_err(simulation_error)? - Duration::DAY;
         let root = Authority::root(Curve::P384, "simulated.nitro-enclaves", from)?;
         let authority = root.issue("simulated.region.aws.nitro-enclaves", true, &[])?;
         let signer = authority.issue("simulated-enclave", false, &[])?;
@@ -72,13 +72,13 @@ impl NitroMachine {
             ("nonce", self.nonce.clone().map_or(Value::Null, Value::Bytes)),
         ];
         let members = members.into_iter().map(|(name, value)| (Value::from(name), value));
-        let payload = Value::Map(members.collect()).to_vec().map_err(failed)?;
+        let payload = Value::Map(members.collect()).to_vec().map_err(simulation_error)?;
         let message = CoseSign1Builder::new()
             .protected(HeaderBuilder::new().algorithm(iana::Algorithm::ES384).build())
             .payload(payload)
             .try_create_signature(b"", |signed| self.signer.key.sign(signed))
-            .map_err(failed)?
+            .map_err(simulation_error)?
             .build();
-        message.to_vec().map(Nitro::new).map_err(failed)
+        message.to_vec().map(Nitro::new).map_err(simulation_error)
     }
 }

@@ -6,7 +6,7 @@ use coset::{CoseSign1Builder, Header, HeaderBuilder, TaggedCborSerializable as _
 use crypto::{Curve, SigningKey, cose, random_bytes, sha256, sha256_parts};
 use time::{Duration, OffsetDateTime};
 
-use super::authority::{Authority, Result, failed};
+use super::authority::{Authority, Result, simulation_error};
 use crate::statement::LedgerKey;
 
 /// Common name in the publisher's certificate.
@@ -43,7 +43,7 @@ impl Publisher {
     /// # Errors
     /// Returns [`super::SimulationError`] if key or certificate generation fails.
     pub fn new(now: i64) -> Result<Self> {
-        let from = OffsetDateTime::from_unix_timestamp(now).map_err(failed)? - Duration::HOUR;
+        let from = OffsetDateTime::from_unix_timestamp(now).map_err(simulation_error)? - Duration::HOUR;
         let root = Authority::root(Curve::P256, "simulated-publisher-root", from)?;
         let signer = root.issue(PUBLISHER, false, &[])?;
         Ok(Self {
@@ -122,7 +122,8 @@ impl Publisher {
         digest: &[u8],
     ) -> Result<Vec<u8>> {
         let length = digest.len();
-        let hash = cose::digest_algorithm(length).ok_or_else(|| failed(format!("a digest of {length} bytes")))?;
+        let hash =
+            cose::digest_algorithm(length).ok_or_else(|| simulation_error(format!("a digest of {length} bytes")))?;
         let header = protected
             .algorithm(iana::Algorithm::ES256)
             .value(15, Value::Map(claims.to_vec()))
@@ -133,8 +134,8 @@ impl Publisher {
             .unprotected(unprotected)
             .payload(digest.to_vec())
             .try_create_signature(b"", |signed| self.signer.key.sign(signed))
-            .map_err(failed)?;
-        message.build().to_tagged_vec().map_err(failed)
+            .map_err(simulation_error)?;
+        message.build().to_tagged_vec().map_err(simulation_error)
     }
 }
 
@@ -146,7 +147,7 @@ impl Ledger {
     pub fn new(name: &str, now: i64) -> Result<Self> {
         Ok(Self {
             name: name.to_owned(),
-            key: SigningKey::generate(Curve::P384).map_err(failed)?,
+            key: SigningKey::generate(Curve::P384).map_err(simulation_error)?,
             time: now,
         })
     }
@@ -168,7 +169,7 @@ impl Ledger {
     /// # Errors
     /// Returns [`super::SimulationError`] if the keys cannot be encoded.
     pub fn key_set(&self) -> Result<Vec<u8>> {
-        cose::key_set(&[self.key.public().clone()]).map_err(failed)
+        cose::key_set(&[self.key.public().clone()]).map_err(simulation_error)
     }
 
     /// Registers a signed statement and returns it with the new receipt added to any existing receipts.
@@ -176,11 +177,14 @@ impl Ledger {
     /// # Errors
     /// Returns [`super::SimulationError`] if `statement` is not a COSE_Sign1 message.
     pub fn register(&self, statement: &[u8]) -> Result<Vec<u8>> {
-        let statement = cose::Sign1::from_bytes(statement).map_err(failed)?;
-        let claims = sha256(&statement.registered().map_err(failed)?);
+        let statement = cose::Sign1::from_bytes(statement).map_err(simulation_error)?;
+        let claims = sha256(&statement.registered().map_err(simulation_error)?);
         let [write_set, sibling, other] = [(); 3].map(|()| random_bytes::<32>());
-        let write_set = write_set.map_err(failed)?;
-        let path = [(true, sibling.map_err(failed)?), (false, other.map_err(failed)?)];
+        let write_set = write_set.map_err(simulation_error)?;
+        let path = [
+            (true, sibling.map_err(simulation_error)?),
+            (false, other.map_err(simulation_error)?),
+        ];
         let evidence = format!("ce:2.12:{}", hex::encode(write_set));
         let leaf = sha256_parts(&[&write_set, &sha256(evidence.as_bytes()), &claims]);
         let [(_, left), (_, right)] = &path;
@@ -193,9 +197,11 @@ impl Ledger {
             &self.name,
             "scitt.ccf.signature.v1",
         )
-        .map_err(failed)?;
-        let receipt = cose::attach_proof(&signed, &write_set, &evidence, &claims, &path).map_err(failed)?;
+        .map_err(simulation_error)?;
+        let receipt = cose::attach_proof(&signed, &write_set, &evidence, &claims, &path).map_err(simulation_error)?;
         let receipts = statement.receipts().into_iter().map(<[u8]>::to_vec).chain([receipt]);
-        statement.with_receipts(&receipts.collect::<Vec<_>>()).map_err(failed)
+        statement
+            .with_receipts(&receipts.collect::<Vec<_>>())
+            .map_err(simulation_error)
     }
 }

@@ -6,17 +6,19 @@ use std::sync::LazyLock;
 
 use crypto::{Certificate, certificates_from_pem};
 
-static KNOWN: LazyLock<Vec<Certificate>> =
+static AMD_CA_CERTIFICATES: LazyLock<Vec<Certificate>> =
     LazyLock::new(|| certificates_from_pem(include_str!("authorities.pem")).unwrap_or_default());
 
 /// Returns the issuer and root certificates for a chip certificate, in PEM. Returns `None` if the issuer is unknown.
-pub(crate) fn above(chip: &Certificate) -> Option<String> {
+pub(crate) fn issuer_chain_pem(chip: &Certificate) -> Option<String> {
     let issuer = issuer_of(chip)?;
     Some(format!("{}{}", issuer.to_pem(), issuer_of(issuer)?.to_pem()))
 }
 
 fn issuer_of(certificate: &Certificate) -> Option<&'static Certificate> {
-    KNOWN.iter().find(|known| certificate.verify_peer(known).is_ok())
+    AMD_CA_CERTIFICATES
+        .iter()
+        .find(|known| certificate.verify_peer(known).is_ok())
 }
 
 #[cfg(test)]
@@ -45,7 +47,7 @@ mod tests {
         ] {
             let chain = certificates_from_pem(chain).unwrap();
             let expected: String = chain[1..].iter().map(Certificate::to_pem).collect();
-            assert_eq!(above(&chain[0]), Some(expected), "{name}");
+            assert_eq!(issuer_chain_pem(&chain[0]), Some(expected), "{name}");
         }
     }
 }

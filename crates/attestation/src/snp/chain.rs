@@ -42,27 +42,27 @@ impl Chain {
     /// # Errors
     /// Fails if any of the `chain.*` checks fails.
     pub fn verify(pem: &str, trail: &mut Trail) -> Result<Self> {
-        Self::of(parse(pem, trail)?, trail)
+        Self::from_certificates(parse(pem, trail)?, trail)
     }
 
     /// Verifies that the certificates form a chain to a pinned AMD root.
-    pub(super) fn of(certificates: [Certificate; 3], trail: &mut Trail) -> Result<Self> {
+    pub(super) fn from_certificates(certificates: [Certificate; 3], trail: &mut Trail) -> Result<Self> {
         let [.., root] = &certificates;
-        let family = trail.note(Check::ChainRoot, pinned(root))?;
-        Self::below(certificates, family, trail)
+        let family = trail.record(Check::ChainRoot, family_of_pinned_root(root))?;
+        Self::verify_under_root(certificates, family, trail)
     }
 
     /// Verifies a chain whose root the caller has already matched to `family`.
-    pub(crate) fn below(
+    pub(crate) fn verify_under_root(
         [chip, intermediate, root]: [Certificate; 3],
         family: Family,
         trail: &mut Trail,
     ) -> Result<Self> {
-        signed(Check::ChainRootSignature, &root, &root, trail)?;
-        signed(Check::ChainIntermediate, &intermediate, &root, trail)?;
-        signed(Check::ChainChip, &chip, &intermediate, trail)?;
-        let key = trail.note(Check::ChainNames, check_names(&chip, &intermediate, &root, family))?;
-        let extensions = trail.note(Check::ChainExtensions, Extensions::read(&chip, family, key))?;
+        check_issuer_signature(Check::ChainRootSignature, &root, &root, trail)?;
+        check_issuer_signature(Check::ChainIntermediate, &intermediate, &root, trail)?;
+        check_issuer_signature(Check::ChainChip, &chip, &intermediate, trail)?;
+        let key = trail.record(Check::ChainNames, check_names(&chip, &intermediate, &root, family))?;
+        let extensions = trail.record(Check::ChainExtensions, Extensions::read(&chip, family, key))?;
         let product = &extensions.product;
         trail.require(Check::ChainProduct, family.makes(product), family, product)?;
         Ok(Self {
@@ -108,9 +108,9 @@ impl Chain {
     /// # Errors
     /// [`Check::ChainFamily`], [`Check::ReportSigningKey`], [`Check::ChainChipId`], [`Check::ChainTcb`].
     pub(super) fn check_report(&self, report: &Report, trail: &mut Trail) -> Result<()> {
-        trail.note(Check::ChainFamily, self.check_family(report))?;
-        trail.note(Check::ReportSigningKey, self.check_key(report))?;
-        trail.note(Check::ChainChipId, self.check_chip_id(report))?;
+        trail.record(Check::ChainFamily, self.check_family(report))?;
+        trail.record(Check::ReportSigningKey, self.check_key(report))?;
+        trail.record(Check::ChainChipId, self.check_chip_id(report))?;
         let certified = self.extensions.tcb;
         let reported = report.reported_tcb(self.family);
         let fits = certified == reported && reported.is_reserved_zero();
@@ -141,7 +141,7 @@ impl Chain {
     }
 
     fn check_key(&self, report: &Report) -> Result<()> {
-        let wanted = self.key.number();
+        let wanted = self.key.signing_key_value();
         let found = report.signing_key();
         let name = match found {
             0 => "VCEK",
@@ -175,28 +175,28 @@ impl Chain {
 
 /// Parses a PEM chain, rejecting any text between the certificates.
 pub(super) fn parse(pem: &str, trail: &mut Trail) -> Result<[Certificate; 3]> {
-    let certificates = trail.note(Check::ChainFormat, certificates(pem))?;
+    let certificates = trail.record(Check::ChainFormat, parse_certificates(pem))?;
     let three = <[Certificate; 3]>::try_from(certificates);
-    trail.note(
+    trail.record(
         Check::ChainCount,
         three.map_err(|found| Rejection::new(Check::ChainCount, 3, found.len())),
     )
 }
 
-fn certificates(pem: &str) -> Result<Vec<Certificate>> {
+fn parse_certificates(pem: &str) -> Result<Vec<Certificate>> {
     let format = |found: String| Rejection::new(Check::ChainFormat, "PEM certificates of at most 32 KiB", found);
     if pem.len() > MAX_BYTES {
         return Err(format(format!("{} bytes", pem.len())));
     }
     let pem = pem.trim_end_matches('\0');
-    if let Some(line) = first_other_line(pem) {
+    if let Some(line) = first_non_pem_line(pem) {
         return Err(format(format!("the line {line:?}")));
     }
     certificates_from_pem(pem).map_err(|why| format(why.to_string()))
 }
 
 /// Returns the first line that is not part of a certificate.
-fn first_other_line(pem: &str) -> Option<&str> {
+fn first_non_pem_line(pem: &str) -> Option<&str> {
     let mut inside = false;
     pem.lines().map(str::trim).find(|line| match (*line, inside) {
         ("-----BEGIN CERTIFICATE-----", false) | ("-----END CERTIFICATE-----", true) => {
@@ -212,7 +212,7 @@ fn is_base64(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/' | b'=')
 }
 
-fn pinned(root: &Certificate) -> Result<Family> {
+fn family_of_pinned_root(root: &Certificate) -> Result<Family> {
     let digest = hex::encode(sha256(root.spki_der()));
     let family = Family::ALL
         .into_iter()
@@ -221,9 +221,14 @@ fn pinned(root: &Certificate) -> Result<Family> {
     family.ok_or_else(|| Rejection::new(Check::ChainRoot, "one of AMD's root keys", digest))
 }
 
-fn signed(check: Check, certificate: &Certificate, issuer: &Certificate, trail: &mut Trail) -> Result<()> {
+fn check_issuer_signature(
+    check: Check,
+    certificate: &Certificate,
+    issuer: &Certificate,
+    trail: &mut Trail,
+) -> Result<()> {
     let expected = || format!("a signature by {}", issuer.subject());
-    trail.note(
+    trail.record(
         check,
         certificate
             .verify_peer(issuer)
@@ -283,9 +288,12 @@ impl Extensions {
         let certificate = path_validation::parse(certificate).map_err(|why| reject("certificate", &why))?;
         let (chip_id, provider) = match key {
             ChipKey::Vcek => (Some(chip_id(&certificate, family)?), None),
-            ChipKey::Vlek => (None, Some(text(&certificate, "cloud provider name", "5")?)),
+            ChipKey::Vlek => (
+                None,
+                Some(parse_name_extension(&certificate, "cloud provider name", "5")?),
+            ),
         };
-        let product = text(&certificate, "product name", "2")?;
+        let product = parse_name_extension(&certificate, "product name", "2")?;
         Ok(Self {
             product,
             chip_id,
@@ -298,7 +306,7 @@ impl Extensions {
 /// Returns the chip ID, which is either the raw extension value or, in newer certificates, an OCTET STRING inside that
 /// value.
 fn chip_id(certificate: &X509Certificate<'_>, family: Family) -> Result<Vec<u8>> {
-    let raw = value(certificate, "chip identifier", "4")?;
+    let raw = extension_value(certificate, "chip identifier", "4")?;
     if raw.len() == family.chip_id_bytes() {
         return Ok(raw.to_vec());
     }
@@ -311,7 +319,7 @@ fn chip_id(certificate: &X509Certificate<'_>, family: Family) -> Result<Vec<u8>>
 }
 
 fn tcb(certificate: &X509Certificate<'_>, family: Family) -> Result<Tcb> {
-    let level = |name, arc: &str| version(certificate, name, arc);
+    let level = |name, arc: &str| parse_version_extension(certificate, name, arc);
     let loader = level("boot loader", "3.1")?;
     let tee = level("TEE", "3.2")?;
     let snp = level("SNP", "3.3")?;
@@ -324,7 +332,7 @@ fn tcb(certificate: &X509Certificate<'_>, family: Family) -> Result<Tcb> {
 }
 
 /// Returns the raw value of an extension, which must occur exactly once.
-fn value<'a>(certificate: &'a X509Certificate<'_>, name: &str, arc: &str) -> Result<&'a [u8]> {
+fn extension_value<'a>(certificate: &'a X509Certificate<'_>, name: &str, arc: &str) -> Result<&'a [u8]> {
     let oid = format!("{ARC}{arc}");
     let mut found = certificate
         .extensions()
@@ -338,8 +346,8 @@ fn value<'a>(certificate: &'a X509Certificate<'_>, name: &str, arc: &str) -> Res
 }
 
 /// Parses a version extension, which is an INTEGER from 0 to 255.
-fn version(certificate: &X509Certificate<'_>, name: &str, arc: &str) -> Result<u8> {
-    let raw = value(certificate, name, arc)?;
+fn parse_version_extension(certificate: &X509Certificate<'_>, name: &str, arc: &str) -> Result<u8> {
+    let raw = extension_value(certificate, name, arc)?;
     let number = || {
         let (rest, number) = Integer::from_der(raw).ok()?;
         number.as_u8().ok().filter(|_| rest.is_empty())
@@ -348,8 +356,8 @@ fn version(certificate: &X509Certificate<'_>, name: &str, arc: &str) -> Result<u
 }
 
 /// Parses a name extension, which is an IA5String.
-fn text(certificate: &X509Certificate<'_>, name: &str, arc: &str) -> Result<String> {
-    let raw = value(certificate, name, arc)?;
+fn parse_name_extension(certificate: &X509Certificate<'_>, name: &str, arc: &str) -> Result<String> {
+    let raw = extension_value(certificate, name, arc)?;
     let text = || {
         let (rest, object) = der::parse_der(raw).ok()?;
         match object.content {

@@ -100,7 +100,7 @@ impl ChipKey {
     }
 
     /// Value of the report's `SIGNING_KEY` field.
-    pub(super) fn number(self) -> u32 {
+    pub(super) fn signing_key_value(self) -> u32 {
         match self {
             Self::Vcek => 0,
             Self::Vlek => 1,
@@ -124,9 +124,9 @@ pub const ACCEPTS_SIMULATED_PROCESSOR: bool = cfg!(all(feature = "simulated-proc
 
 /// SHA-256 of the SubjectPublicKeyInfo of the simulated CPU's root key,
 /// `tests/data/attestation/simulated/root_privk.pem`.
-const ROOT: &str = "3f5140c972bc2fca2ff1be122c8f8df4e28041ef5a623abd0ac700fd536e3082";
+const SIMULATED_ROOT: &str = "3f5140c972bc2fca2ff1be122c8f8df4e28041ef5a623abd0ac700fd536e3082";
 
 /// Returns the family that the simulated CPU claims, if `root` is the simulated root and this build accepts it.
 pub(super) fn simulated_family(root: &str) -> Option<Family> {
-    (ACCEPTS_SIMULATED_PROCESSOR && root == ROOT).then_some(Family::Milan)
+    (ACCEPTS_SIMULATED_PROCESSOR && root == SIMULATED_ROOT).then_some(Family::Milan)
 }

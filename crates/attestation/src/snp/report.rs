@@ -14,13 +14,13 @@ use crate::{
 pub const SIZE: usize = 1184;
 
 /// Oldest supported report format version.
-const OLDEST: u32 = 2;
+const MIN_VERSION: u32 = 2;
 
 /// Newest report format version whose fields are all known (AMD 56860, revision 1.59).
-const NEWEST_KNOWN: u32 = 6;
+const MAX_KNOWN_VERSION: u32 = 6;
 
 /// Length of the signed part of a report, in bytes. The signature comes immediately after it.
-pub(super) const SIGNED: usize = 0x2a0;
+pub(super) const SIGNED_LEN: usize = 0x2a0;
 
 /// An attestation report (AMD 56860, "ATTESTATION_REPORT"). Parsing a report does not verify it.
 #[derive(Clone, PartialEq, Eq)]
@@ -53,11 +53,11 @@ impl Report {
             .try_into()
             .map_err(|_| Rejection::new(Check::ReportSize, SIZE, bytes.len()));
         let report = Self {
-            bytes: Box::new(trail.note(Check::ReportSize, array)?),
+            bytes: Box::new(trail.record(Check::ReportSize, array)?),
         };
         let version = report.version();
-        trail.require(Check::ReportVersion, version >= OLDEST, "2 or later", version)?;
-        trail.note(Check::ReportReserved, report.check_reserved())?;
+        trail.require(Check::ReportVersion, version >= MIN_VERSION, "2 or later", version)?;
+        trail.record(Check::ReportReserved, report.check_reserved())?;
         Ok(report)
     }
 
@@ -71,7 +71,7 @@ impl Report {
     /// Returns whether this code knows every field in the report's format version.
     #[must_use]
     pub fn has_known_version(&self) -> bool {
-        self.version() <= NEWEST_KNOWN
+        self.version() <= MAX_KNOWN_VERSION
     }
 
     /// Returns the security version that the guest's owner assigned.
@@ -211,11 +211,14 @@ impl Report {
     /// Returns r and s of the signature, big-endian, if both fit in 48 bytes.
     #[must_use]
     pub fn signature(&self) -> Option<([u8; 48], [u8; 48])> {
-        Some((self.number(SIGNED)?, self.number(SIGNED + 72)?))
+        Some((
+            self.signature_component(SIGNED_LEN)?,
+            self.signature_component(SIGNED_LEN + 72)?,
+        ))
     }
 
     /// Reads a 72-byte little-endian integer and returns it as 48 big-endian bytes, or `None` if it does not fit.
-    fn number(&self, at: usize) -> Option<[u8; 48]> {
+    fn signature_component(&self, at: usize) -> Option<[u8; 48]> {
         let mut number: [u8; 48] = array(&*self.bytes, at);
         number.reverse();
         is_zero(&*self.bytes, at + 48..at + 72).then_some(number)
@@ -224,11 +227,11 @@ impl Report {
     /// Returns the SHA-256 digest of the signed part of the report.
     #[must_use]
     pub fn statement(&self) -> Digest {
-        sha256(self.signed())
+        sha256(self.signed_bytes())
     }
 
-    pub(super) fn signed(&self) -> &[u8] {
-        self.bytes.get(..SIGNED).unwrap_or_default()
+    pub(super) fn signed_bytes(&self) -> &[u8] {
+        self.bytes.get(..SIGNED_LEN).unwrap_or_default()
     }
 
     fn check_reserved(&self) -> Result<()> {
@@ -255,8 +258,8 @@ impl Report {
                 is_zero(bytes, 0x208..0x220),
             ),
             ("extended firmware versions", from_version(6, 0x220..0x280)),
-            ("bytes before the signature", is_zero(bytes, 0x280..SIGNED)),
-            ("bytes after the signature", is_zero(bytes, SIGNED + 144..SIZE)),
+            ("bytes before the signature", is_zero(bytes, 0x280..SIGNED_LEN)),
+            ("bytes after the signature", is_zero(bytes, SIGNED_LEN + 144..SIZE)),
         ];
         let violated = places.iter().find(|(_, holds)| !holds);
         violated.map_or(Ok(()), |(place, _)| {

@@ -54,10 +54,10 @@ impl Verified {
 /// Returns the first check that fails.
 pub fn verify(evidence: &Evidence<'_>, cache: &mut ChainCache, trail: &mut Trail) -> Result<Verified> {
     let report = Report::parse(evidence.report, trail)?;
-    trail.note(Check::ReportAlgorithm, check_algorithm(&report))?;
+    trail.record(Check::ReportAlgorithm, check_algorithm(&report))?;
     check_guest(&report, trail)?;
     let chain = cache.verify(evidence.chain, trail)?;
-    conclude(report, chain, evidence.endorsed_tcb, trail)
+    verify_against_chain(report, chain, evidence.endorsed_tcb, trail)
 }
 
 /// The report checks that do not need a certificate chain, in execution order.
@@ -96,17 +96,17 @@ fn check_guest(report: &Report, trail: &mut Trail) -> Result<()> {
 }
 
 /// Checks that the report matches the chain and is signed by the chain's chip key.
-pub(crate) fn conclude(
+pub(crate) fn verify_against_chain(
     report: Report,
     chain: Chain,
     endorsed_tcb: Option<&str>,
     trail: &mut Trail,
 ) -> Result<Verified> {
     chain.check_report(&report, trail)?;
-    trail.note(Check::ReportSignature, check(&report, chain.chip()))?;
+    trail.record(Check::ReportSignature, check_signature(&report, chain.chip()))?;
     let verified = Verified { report, chain };
     if let Some(endorsed) = endorsed_tcb {
-        trail.note(Check::EndorsedTcb, check_endorsed(&verified, endorsed))?;
+        trail.record(Check::EndorsedTcb, check_endorsed(&verified, endorsed))?;
     }
     Ok(verified)
 }
@@ -126,13 +126,13 @@ fn check_endorsed(verified: &Verified, endorsed: &str) -> Result<()> {
 const ECDSA_P384_SHA384: u32 = 1;
 
 /// Verifies the report signature with the chip's key.
-pub(super) fn check(report: &Report, chip: &Certificate) -> Result<()> {
+pub(super) fn check_signature(report: &Report, chip: &Certificate) -> Result<()> {
     let fits = || {
         let (r, s) = report.signature()?;
         let key = chip.peer_public_key().ok()?;
         key.verify(
             Scheme::EcdsaFixed(Curve::P384, Hash::Sha384),
-            report.signed(),
+            report.signed_bytes(),
             &[r, s].concat(),
         )
         .ok()
@@ -174,8 +174,9 @@ impl ChainCache {
     pub fn verify(&mut self, pem: &str, trail: &mut Trail) -> Result<Chain> {
         let certificates = chain::parse(pem, trail)?;
         let digest = sha256_parts(&certificates.each_ref().map(Certificate::der));
-        self.0
-            .verified(digest, &chain::CHECKS, trail, |trail| Chain::of(certificates, trail))
+        self.0.get_or_verify(digest, &chain::CHECKS, trail, |trail| {
+            Chain::from_certificates(certificates, trail)
+        })
     }
 
     /// Returns the number of cached chains.

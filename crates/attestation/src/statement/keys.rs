@@ -97,7 +97,7 @@ impl LedgerKey {
         self.id == id || self.key.id() == id
     }
 
-    fn named(id: Option<String>, key: PublicKey) -> Self {
+    fn with_optional_id(id: Option<String>, key: PublicKey) -> Self {
         let id = id.filter(|id| !id.is_empty()).unwrap_or_else(|| key.id());
         Self { id, key }
     }
@@ -105,7 +105,7 @@ impl LedgerKey {
 
 /// Converts a COSE key ID to a string. CCF ledgers use ASCII digits, which are returned unchanged. Other ledgers use
 /// raw bytes, which are hex-encoded.
-pub(super) fn id_of(bytes: &[u8]) -> String {
+pub(super) fn key_id_to_string(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Ok(text) if text.bytes().all(|byte| byte.is_ascii_graphic()) => text.to_owned(),
         _ => hex::encode(bytes),
@@ -113,13 +113,13 @@ pub(super) fn id_of(bytes: &[u8]) -> String {
 }
 
 /// A parsed ledger key, or the reason why the key is unusable.
-type Found = Result<LedgerKey, String>;
+type ParsedLedgerKey = Result<LedgerKey, String>;
 
 fn invalid(why: impl std::fmt::Display) -> InvalidKeys {
     InvalidKeys(why.to_string())
 }
 
-fn from_json(document: &Value) -> Vec<Found> {
+fn from_json(document: &Value) -> Vec<ParsedLedgerKey> {
     let list = |name: &str| document.get(name).and_then(Value::as_array);
     if let Some(certificates) = list("parameters") {
         return certificates.iter().map(from_service_certificate).collect();
@@ -129,7 +129,7 @@ fn from_json(document: &Value) -> Vec<Found> {
     keys.iter().map(from_jwk).collect()
 }
 
-fn from_service_certificate(entry: &Value) -> Found {
+fn from_service_certificate(entry: &Value) -> ParsedLedgerKey {
     let text = entry.get("serviceCertificate").and_then(Value::as_str);
     let der = BASE64_STANDARD
         .decode(text.ok_or("an entry is missing serviceCertificate")?)
@@ -140,16 +140,16 @@ fn from_service_certificate(entry: &Value) -> Found {
         .map_err(|why| why.to_string())
 }
 
-fn from_jwk(jwk: &Value) -> Found {
+fn from_jwk(jwk: &Value) -> ParsedLedgerKey {
     let Ok(KeyParts::Ec { curve, x, y }) = KeyParts::from_jwk(jwk) else {
         return Err("a key is not an ECDSA key on P-256, P-384 or P-521".into());
     };
     let key = PublicKey::from_coordinates(curve, &x, &y).map_err(|why| why.to_string())?;
     let id = jwk.get("kid").and_then(Value::as_str).map(str::to_owned);
-    Ok(LedgerKey::named(id, key))
+    Ok(LedgerKey::with_optional_id(id, key))
 }
 
-fn from_pem(text: &str) -> Vec<Found> {
+fn from_pem(text: &str) -> Vec<ParsedLedgerKey> {
     let certificates = certificates_from_pem(text).unwrap_or_default();
     if certificates.is_empty() {
         let key = PublicKey::from_pem(text).map(LedgerKey::of);
@@ -164,7 +164,7 @@ fn from_pem(text: &str) -> Vec<Found> {
     certificates.iter().map(key).collect()
 }
 
-fn from_cbor(document: &[u8]) -> Result<Vec<Found>, InvalidKeys> {
+fn from_cbor(document: &[u8]) -> Result<Vec<ParsedLedgerKey>, InvalidKeys> {
     let mut rest = document;
     let form = "expected a COSE key set, a JWK set, service certificates as JSON, or PEM";
     let set: Cbor = cbor::de::from_reader(&mut rest).map_err(|_| invalid(form))?;
@@ -173,12 +173,12 @@ fn from_cbor(document: &[u8]) -> Result<Vec<Found>, InvalidKeys> {
         Cbor::Map(_) if rest.is_empty() => std::slice::from_ref(&set),
         _ => return Err(invalid(form)),
     };
-    let key = |key: &Cbor| -> Found {
+    let key = |key: &Cbor| -> ParsedLedgerKey {
         let fields = key.as_map().map(Vec::as_slice).unwrap_or_default();
         let id = fields.iter().find(|(label, _)| *label == Cbor::from(2));
-        let id = id.and_then(|(_, id)| id.as_bytes()).map(|id| id_of(id));
+        let id = id.and_then(|(_, id)| id.as_bytes()).map(|id| key_id_to_string(id));
         let key = cose::ec_key(key).map_err(|why| why.to_string())?;
-        Ok(LedgerKey::named(id, key))
+        Ok(LedgerKey::with_optional_id(id, key))
     };
     Ok(keys.iter().map(key).collect())
 }

@@ -9,8 +9,8 @@ use serde_json::{Map, Value, value::RawValue};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use x509_parser::{prelude::FromDer, revocation_list::CertificateRevocationList};
 
-use super::CHAIN;
-use crate::{Check, Rejection, Result, bytes::day, did::percent_decode, encoding};
+use super::CERT_TYPE_PCK_CHAIN;
+use crate::{Check, Rejection, Result, bytes::date_number, did::percent_decode, encoding};
 
 /// The Intel-signed collateral for a quote: the status of the CPU model (*TCB info*), the quoting enclave identity, and
 /// revocation lists.
@@ -22,13 +22,13 @@ pub struct Collateral(Box<QuoteCollateralV3>);
 
 /// For each signed object: its collateral JSON field, its field in the response from Intel's service, and the
 /// collateral field that holds its signature.
-const SIGNED: [(&str, &str, &str); 2] = [
+const SIGNED_OBJECT_FIELDS: [(&str, &str, &str); 2] = [
     ("tcb_info", "tcbInfo", "tcb_info_signature"),
     ("qe_identity", "enclaveIdentity", "qe_identity_signature"),
 ];
 
 /// Collateral JSON fields that hold certificate chains.
-const CHAINS: [&str; 4] = [
+const CHAIN_FIELDS: [&str; 4] = [
     "pck_crl_issuer_chain",
     "tcb_info_issuer_chain",
     "qe_identity_issuer_chain",
@@ -36,7 +36,7 @@ const CHAINS: [&str; 4] = [
 ];
 
 /// Collateral JSON fields that hold revocation lists.
-const LISTS: [&str; 2] = ["root_ca_crl", "pck_crl"];
+const CRL_FIELDS: [&str; 2] = ["root_ca_crl", "pck_crl"];
 
 impl Collateral {
     /// Parses collateral JSON, also accepting the variants that other tools produce.
@@ -81,7 +81,7 @@ impl Collateral {
     /// would tie the collateral to a single CPU.
     pub(super) fn for_quote(&self, quote: &Quote) -> Self {
         let mut parts = self.0.clone();
-        if quote.inner_cert_type() == CHAIN {
+        if quote.inner_cert_type() == CERT_TYPE_PCK_CHAIN {
             parts.pck_certificate_chain = None;
         }
         Self(parts)
@@ -114,7 +114,7 @@ impl Collateral {
 
 /// Converts collateral fields written by other tools to the `dcap-qvl` format.
 fn normalize(members: &mut Map<String, Value>) {
-    for (name, object, signature) in SIGNED {
+    for (name, object, signature) in SIGNED_OBJECT_FIELDS {
         let text = match members.get(name) {
             Some(Value::String(text)) => text.trim_end_matches('\0').to_owned(),
             Some(response @ Value::Object(_)) => response.to_string(),
@@ -131,7 +131,7 @@ fn normalize(members: &mut Map<String, Value>) {
         };
         members.insert(name.to_owned(), signed.into());
     }
-    for name in CHAINS {
+    for name in CHAIN_FIELDS {
         // Intel's service sends certificate chains percent-encoded in HTTP headers, and some tools store them
         // undecoded.
         let text = members.get(name).and_then(Value::as_str);
@@ -140,16 +140,16 @@ fn normalize(members: &mut Map<String, Value>) {
             members.insert(name.to_owned(), chain.into());
         }
     }
-    for name in LISTS {
+    for name in CRL_FIELDS {
         let bytes = match members.get(name) {
             Some(Value::String(text)) => text.clone().into_bytes(),
-            Some(list) => encoding::in_json(list).unwrap_or_default(),
+            Some(list) => encoding::bytes_from_json(list).unwrap_or_default(),
             None => continue,
         };
-        members.insert(name.to_owned(), hex::encode(encoding::der(&bytes)).into());
+        members.insert(name.to_owned(), hex::encode(encoding::extract_der(&bytes)).into());
     }
-    for (_, _, signature) in SIGNED {
-        if let Some(bytes) = members.get(signature).and_then(encoding::in_json) {
+    for (_, _, signature) in SIGNED_OBJECT_FIELDS {
+        if let Some(bytes) = members.get(signature).and_then(encoding::bytes_from_json) {
             members.insert(signature.to_owned(), hex::encode(bytes).into());
         }
     }
@@ -159,7 +159,7 @@ fn normalize(members: &mut Map<String, Value>) {
 pub(super) struct Dates {
     /// Issue time of the newest part of the evidence, in Unix seconds. The quote is verified as of this time.
     pub(super) newest: i64,
-    /// Issue date of the oldest document that Intel renews monthly, in the format of [`day`].
+    /// Issue date of the oldest document that Intel renews monthly, in the format of [`date_number`].
     pub(super) collateral: u64,
 }
 
@@ -173,7 +173,7 @@ struct Period {
 /// The validity dates in a signed collateral object.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Dated {
+struct SignedObjectDates {
     issue_date: String,
     next_update: String,
 }
@@ -182,17 +182,17 @@ impl Dates {
     /// Checks that every part of the evidence was valid when the newest part was issued. The newest part can be a
     /// certificate: a CPU receives a new certificate after an update, and Intel renews its signing certificates every
     /// few years.
-    pub(super) fn of(collateral: &Collateral, certificates: &[Certificate]) -> Result<Self> {
+    pub(super) fn from_collateral(collateral: &Collateral, certificates: &[Certificate]) -> Result<Self> {
         if collateral.is_missing() {
             return Err(reject("a quote without collateral".to_owned()));
         }
         let parts = collateral.parts();
         let monthly = [
-            object("TCB info", &parts.tcb_info)?,
-            object("quoting enclave identity", &parts.qe_identity)?,
-            list("processor revocation list", &parts.pck_crl)?,
+            signed_object_period("TCB info", &parts.tcb_info)?,
+            signed_object_period("quoting enclave identity", &parts.qe_identity)?,
+            crl_period("processor revocation list", &parts.pck_crl)?,
         ];
-        let yearly = list("root revocation list", &parts.root_ca_crl)?;
+        let yearly = crl_period("root revocation list", &parts.root_ca_crl)?;
         let certified = certificates.iter().map(Certificate::not_before);
         let issued = monthly
             .iter()
@@ -204,14 +204,14 @@ impl Dates {
             let found = format!(
                 "a {} that expired on {}, before another part of the collateral was issued",
                 ended.part,
-                day(ended.until)
+                date_number(ended.until)
             );
             return Err(reject(found));
         }
         let oldest = monthly.iter().map(|period| period.from).min().unwrap_or_default();
         Ok(Self {
             newest,
-            collateral: day(oldest),
+            collateral: date_number(oldest),
         })
     }
 }
@@ -222,9 +222,9 @@ fn reject(found: String) -> Rejection {
 }
 
 /// Reads the validity period of a signed collateral object.
-fn object(part: &'static str, json: &str) -> Result<Period> {
+fn signed_object_period(part: &'static str, json: &str) -> Result<Period> {
     let odd = |why: String| reject(format!("a malformed {part}: {why}"));
-    let dated: Dated = serde_json::from_str(json).map_err(|why| odd(why.to_string()))?;
+    let dated: SignedObjectDates = serde_json::from_str(json).map_err(|why| odd(why.to_string()))?;
     let seconds = |text: &str| {
         let time = OffsetDateTime::parse(text, &Rfc3339).map_err(|why| odd(why.to_string()))?;
         Ok(time.unix_timestamp())
@@ -237,7 +237,7 @@ fn object(part: &'static str, json: &str) -> Result<Period> {
 }
 
 /// Reads the validity period of a certificate revocation list.
-fn list(part: &'static str, der: &[u8]) -> Result<Period> {
+fn crl_period(part: &'static str, der: &[u8]) -> Result<Period> {
     let odd = |why: String| reject(format!("a malformed {part}: {why}"));
     let (_, list) = CertificateRevocationList::from_der(der).map_err(|why| odd(why.to_string()))?;
     let until = list

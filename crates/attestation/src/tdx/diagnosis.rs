@@ -21,16 +21,16 @@ pub(super) const CHECKS: [Check; 8] = [
 ];
 
 /// Intel's ECDSA signature encoding: fixed-length r ‖ s.
-const FIXED: Scheme = Scheme::EcdsaFixed(Curve::P256, Hash::Sha256);
+const FIXED_ECDSA_SCHEME: Scheme = Scheme::EcdsaFixed(Curve::P256, Hash::Sha256);
 
 /// Byte range of the bound data within the quoting enclave's report.
-const BOUND: std::ops::Range<usize> = 320..352;
+const QE_REPORT_DATA_RANGE: std::ops::Range<usize> = 320..352;
 
 /// Mask of the debugging and profiling flags in a guest's attributes.
 const UNDER_DEBUG: u8 = 0xff;
 
 /// The parts of a rejected quote and its collateral that the diagnosis re-verifies.
-struct Parts<'a> {
+struct QuoteDiagnosis<'a> {
     quote: &'a Quote,
     bytes: &'a [u8],
     collateral: &'a Collateral,
@@ -51,7 +51,7 @@ pub(super) fn explain(
     why: &str,
     trail: &mut Trail,
 ) -> Rejection {
-    let parts = Parts {
+    let parts = QuoteDiagnosis {
         quote,
         bytes,
         collateral,
@@ -64,7 +64,7 @@ pub(super) fn explain(
         let result = parts
             .examine(check)
             .map_err(|(expected, found)| Rejection::new(check, expected, found));
-        if let Err(rejection) = trail.note(check, result) {
+        if let Err(rejection) = trail.record(check, result) {
             return rejection;
         }
         if check == Check::TdxAttributes {
@@ -79,7 +79,7 @@ pub(super) fn explain(
 /// The expected and the actual value.
 type Mismatch = (&'static str, String);
 
-impl Parts<'_> {
+impl QuoteDiagnosis<'_> {
     fn examine(&self, check: Check) -> Result<(), Mismatch> {
         let parts = self.collateral.parts();
         match check {
@@ -123,9 +123,9 @@ impl Parts<'_> {
         let [leaf, authority, ..] = self.chain.as_slice() else {
             return Err(format!("{} certificates in the processor's chain", self.chain.len()));
         };
-        issued(leaf, authority)?;
-        issued(authority, root)?;
-        issued(root, root)?;
+        check_issued_by(leaf, authority)?;
+        check_issued_by(authority, root)?;
+        check_issued_by(root, root)?;
         [leaf, authority, root]
             .into_iter()
             .try_for_each(|certificate| self.check_validity(certificate))
@@ -148,7 +148,7 @@ impl Parts<'_> {
         let chain = certificates_from_pem(chain).map_err(|why| why.to_string())?;
         let signer = chain.first().ok_or("no signer certificate")?;
         let root = self.root.ok_or("no Intel root certificate")?;
-        issued(signer, root)?;
+        check_issued_by(signer, root)?;
         self.check_validity(signer)?;
         verify(signer, object.as_bytes(), signature)
     }
@@ -162,8 +162,8 @@ impl Parts<'_> {
         let signers = [&parts.tcb_info_issuer_chain, &parts.qe_identity_issuer_chain];
         let signers = signers.map(|chain| certificates_from_pem(chain).unwrap_or_default().into_iter().next());
         let below_root: Vec<&Certificate> = [root, authority].into_iter().chain(signers.iter().flatten()).collect();
-        check_list(&parts.root_ca_crl, root, &below_root)?;
-        check_list(&parts.pck_crl, authority, &[leaf])
+        check_crl(&parts.root_ca_crl, root, &below_root)?;
+        check_crl(&parts.pck_crl, authority, &[leaf])
     }
 
     fn check_enclave(&self) -> Result<(), String> {
@@ -171,7 +171,7 @@ impl Parts<'_> {
         let leaf = self.chain.first().ok_or("no processor certificate")?;
         verify(leaf, &signed.qe_report, &signed.qe_report_signature)?;
         let binds = sha256_parts(&[&signed.ecdsa_attestation_key, &signed.qe_auth_data.data]);
-        if signed.qe_report.get(BOUND) == Some(&binds) {
+        if signed.qe_report.get(QE_REPORT_DATA_RANGE) == Some(&binds) {
             Ok(())
         } else {
             Err("a report that binds a different key".into())
@@ -182,7 +182,7 @@ impl Parts<'_> {
         let (x, y) = self.signed.ecdsa_attestation_key.split_at(32);
         let key = PeerPublicKey::from_ec(Curve::P256, x, y).map_err(|why| why.to_string())?;
         let signed = self.bytes.get(..self.quote.signed_length()).unwrap_or_default();
-        key.verify(FIXED, signed, &self.signed.ecdsa_signature)
+        key.verify(FIXED_ECDSA_SCHEME, signed, &self.signed.ecdsa_signature)
             .map_err(|why| why.to_string())
     }
 
@@ -211,7 +211,7 @@ impl Parts<'_> {
     }
 }
 
-fn issued(certificate: &Certificate, issuer: &Certificate) -> Result<(), String> {
+fn check_issued_by(certificate: &Certificate, issuer: &Certificate) -> Result<(), String> {
     let found = |why: String| format!("{}: {why}", certificate.subject());
     certificate.verify_peer(issuer).map_err(|why| found(why.to_string()))
 }
@@ -219,11 +219,12 @@ fn issued(certificate: &Certificate, issuer: &Certificate) -> Result<(), String>
 /// Verifies a fixed-length r ‖ s signature with the key in `signer`.
 fn verify(signer: &Certificate, message: &[u8], signature: &[u8]) -> Result<(), String> {
     let key = signer.peer_public_key().map_err(|why| why.to_string())?;
-    key.verify(FIXED, message, signature).map_err(|why| why.to_string())
+    key.verify(FIXED_ECDSA_SCHEME, message, signature)
+        .map_err(|why| why.to_string())
 }
 
 /// Checks that a revocation list is signed by `issuer` and revokes none of `certificates`.
-fn check_list(der: &[u8], issuer: &Certificate, certificates: &[&Certificate]) -> Result<(), String> {
+fn check_crl(der: &[u8], issuer: &Certificate, certificates: &[&Certificate]) -> Result<(), String> {
     let (_, list) = CertificateRevocationList::from_der(der).map_err(|why| why.to_string())?;
     let key = issuer.peer_public_key().map_err(|why| why.to_string())?;
     key.verify(

@@ -5,9 +5,9 @@ use rcgen::{CustomExtension, DnType, DnValue, Issuer, KeyPair, KeyUsagePurpose};
 use serde_json::{Value, json};
 
 use super::{
-    forge::{self, Authority, authority, named},
-    makers::{Maker, USAGE, signer},
-    samples::{machine, refused_machine},
+    forge::{self, Authority, authority, params_with_common_name},
+    makers::{TestUvmVendor, USAGE, signer},
+    samples::{failed_cvm_check, machine},
 };
 use crate::{
     Check, Document, Trail,
@@ -19,7 +19,7 @@ use crate::{
 #[test]
 fn malformed_aik_certificate_is_rejected() {
     for der in [vec![0x30, 0], vec![0x05, 0, 0, 0], vec![0x30]] {
-        let found = refused_machine(&machine(), |changed| changed.aik_certificate = Some(der.clone()));
+        let found = failed_cvm_check(&machine(), |changed| changed.aik_certificate = Some(der.clone()));
         assert_eq!(found, Some(Check::AikCertificate), "{der:?}");
     }
 }
@@ -110,7 +110,11 @@ fn malformed_extensions_are_rejected() {
         params
     };
     let issuer = |usage| with(authority("issuer", KeyUsagePurpose::KeyCertSign), usage);
-    let of = |issuer, signer| Maker::of(Authority::root("root", 1), issuer, signer).verify().err();
+    let of = |issuer, signer| {
+        TestUvmVendor::from_params(Authority::root("root", 1), issuer, signer)
+            .verify()
+            .err()
+    };
     assert_eq!(of(issuer(false), signer()), None);
     assert_eq!(
         of(issuer(false), with(signer(), true)),
@@ -118,7 +122,7 @@ fn malformed_extensions_are_rejected() {
         "the signer's use"
     );
     assert_eq!(of(issuer(true), signer()), Some(Check::UvmChain), "the issuer's use");
-    let mut constrained = named("issuer");
+    let mut constrained = params_with_common_name("issuer");
     constrained.custom_extensions.push(malformed(&[2, 5, 29, 19]));
     assert_eq!(
         of(constrained, signer()),
@@ -128,7 +132,7 @@ fn malformed_extensions_are_rejected() {
 }
 
 /// Re-signs a certificate with its version changed to 2.
-fn of_version_two(one: &Certificate, issuer: &SigningKey) -> Certificate {
+fn resign_as_version_2(one: &Certificate, issuer: &SigningKey) -> Certificate {
     let der = one.der();
     let length = usize::from(u16::from_be_bytes([der[6], der[7]])) + 4;
     let mut signed = der[4..4 + length].to_vec();
@@ -160,16 +164,16 @@ fn of_version_two(one: &Certificate, issuer: &SigningKey) -> Certificate {
 
 #[test]
 fn non_v3_certificate_is_rejected() {
-    let mut maker = Maker::new();
+    let mut maker = TestUvmVendor::new();
     assert!(maker.verify().is_ok());
-    let older = of_version_two(&maker.chain[0].certificate, &maker.chain[1].key);
+    let older = resign_as_version_2(&maker.chain[0].certificate, &maker.chain[1].key);
     older.verify_peer(&maker.chain[1].certificate).unwrap();
     maker.chain[0].certificate = older;
     assert_eq!(maker.verify().err(), Some(Check::UvmChain));
 }
 
 /// Issues a certificate for an unsupported key type (Ed25519).
-fn of_another_kind(issuer: &Authority, params: rcgen::CertificateParams) -> Certificate {
+fn issue_ed25519_certificate(issuer: &Authority, params: rcgen::CertificateParams) -> Certificate {
     let pair = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
     let der = issuer.key.to_pkcs8_der().unwrap();
     let own = KeyPair::from_pkcs8_der_and_sign_algo(&der.as_slice().into(), &rcgen::PKCS_ECDSA_P384_SHA384).unwrap();
@@ -181,22 +185,24 @@ fn of_another_kind(issuer: &Authority, params: rcgen::CertificateParams) -> Cert
 
 #[test]
 fn uvm_signer_with_unsupported_key_type_is_rejected() {
-    let mut maker = Maker::new();
-    maker.chain[0].certificate = of_another_kind(&maker.chain[1], signer());
+    let mut maker = TestUvmVendor::new();
+    maker.chain[0].certificate = issue_ed25519_certificate(&maker.chain[1], signer());
     assert_eq!(maker.verify().err(), Some(Check::UvmSignature));
 }
 
 #[test]
 fn chip_with_unsupported_key_type_is_rejected() {
-    let maker = forge::Maker::of(Family::Milan);
+    let maker = forge::ChipChainBuilder::for_vcek(Family::Milan);
     let (root, intermediate, chip) = maker.authorities();
-    let other = of_another_kind(&intermediate, chip.params().clone());
+    let other = issue_ed25519_certificate(&intermediate, chip.params().clone());
     let certificates = [other, intermediate.certificate.clone(), root.certificate.clone()];
     let mut trail = Trail::new();
-    let chain = snp::Chain::below(certificates, Family::Milan, &mut trail).unwrap();
+    let chain = snp::Chain::verify_under_root(certificates, Family::Milan, &mut trail).unwrap();
     let report = Report::parse(&forge::report(Family::Milan), &mut trail).unwrap();
     assert_eq!(
-        snp::conclude(report, chain, None, &mut trail).unwrap_err().check,
+        snp::verify_against_chain(report, chain, None, &mut trail)
+            .unwrap_err()
+            .check,
         Check::ReportSignature
     );
 }
@@ -205,7 +211,7 @@ fn chip_with_unsupported_key_type_is_rejected() {
 fn chip_certificate_requires_single_common_name() {
     let common_name = DnType::CustomDnType(vec![2, 5, 4, 3]);
     let chain = |change: &dyn Fn(&mut rcgen::CertificateParams)| {
-        let (root, intermediate, chip) = forge::Maker::of(Family::Milan).authorities();
+        let (root, intermediate, chip) = forge::ChipChainBuilder::for_vcek(Family::Milan).authorities();
         let mut params = chip.params().clone();
         change(&mut params);
         let certificates = [
@@ -213,13 +219,13 @@ fn chip_certificate_requires_single_common_name() {
             intermediate.certificate,
             root.certificate,
         ];
-        snp::Chain::below(certificates, Family::Milan, &mut Trail::new())
+        snp::Chain::verify_under_root(certificates, Family::Milan, &mut Trail::new())
             .err()
             .map(|rejection| rejection.check)
     };
     assert_eq!(chain(&|_| ()), None);
     assert_eq!(
-        chain(&|params| params.distinguished_name = named("").distinguished_name),
+        chain(&|params| params.distinguished_name = params_with_common_name("").distinguished_name),
         Some(Check::ChainNames)
     );
     assert_eq!(
@@ -239,7 +245,7 @@ fn chip_certificate_requires_single_common_name() {
 
 #[test]
 fn amd_extensions_must_be_der() {
-    let maker = forge::Maker::of(Family::Milan).with(&[2], Some(&[0x16, 5, 65]));
+    let maker = forge::ChipChainBuilder::for_vcek(Family::Milan).with(&[2], Some(&[0x16, 5, 65]));
     let found = maker
         .make()
         .chain(&mut Trail::new())
@@ -250,7 +256,7 @@ fn amd_extensions_must_be_der() {
 
 #[test]
 fn missing_amd_extension_is_reported() {
-    let without = forge::Maker::of(Family::Milan)
+    let without = forge::ChipChainBuilder::for_vcek(Family::Milan)
         .with(&[2], None)
         .make()
         .chain(&mut Trail::new())
@@ -265,7 +271,7 @@ fn missing_amd_extension_is_reported() {
 fn root_with_zero_path_length_can_issue_signer() {
     let root = Authority::root("root", 0);
     let signer = root.issue(signer());
-    let mut maker = Maker::with_chain(vec![signer, root]);
+    let mut maker = TestUvmVendor::with_chain(vec![signer, root]);
     maker.iss = Some(maker.did(1, &format!("::eku:{USAGE}")).into());
     assert!(maker.verify().is_ok(), "none, and none there");
 }
@@ -275,7 +281,10 @@ fn rejection_reports_signing_key_type() {
     let rejection = |number: u8| {
         let mut report = forge::report(Family::Milan);
         report[0x48] = number << 2;
-        forge::Maker::of(Family::Milan).make().verify(&mut report).unwrap_err()
+        forge::ChipChainBuilder::for_vcek(Family::Milan)
+            .make()
+            .verify(&mut report)
+            .unwrap_err()
     };
     for (number, expected) in [
         (1, "1 (VLEK)"),
@@ -289,7 +298,7 @@ fn rejection_reports_signing_key_type() {
         );
         assert_eq!(rejection.expected, "0 (VCEK)");
     }
-    let lent = forge::Maker::lending(Family::Milan)
+    let lent = forge::ChipChainBuilder::for_vlek(Family::Milan)
         .make()
         .verify(&mut forge::report(Family::Milan))
         .unwrap_err();

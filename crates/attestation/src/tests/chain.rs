@@ -3,15 +3,15 @@
 use rcgen::KeyUsagePurpose;
 
 use super::{
-    forge::{Maker, report},
-    samples::{bare, bytes, refused, reports, split, verify},
+    forge::{ChipChainBuilder, report},
+    samples::{bare, bytes, failed_caci_check, reports, split, verify},
 };
 use crate::{
     Check, Document, Trail,
     snp::{Chain, ChainCache, Family},
 };
 
-fn of(chain: &str) -> Result<Chain, Check> {
+fn verify_chain(chain: &str) -> Result<Chain, Check> {
     Chain::verify(chain, &mut Trail::new()).map_err(|rejection| rejection.check)
 }
 
@@ -46,7 +46,7 @@ fn every_modified_certificate_is_rejected() {
             let found = |at: usize, bit: usize| {
                 let mut changed = genuine.clone();
                 changed[which][at] ^= 1 << bit;
-                of(&pem(&changed)).expect_err("a changed certificate")
+                verify_chain(&pem(&changed)).expect_err("a changed certificate")
             };
             // In each certificate, the signed part follows a four-byte header and the signature is the last 512 bytes.
             let signed = [Check::ChainChip, Check::ChainIntermediate, Check::ChainRootSignature][which];
@@ -101,7 +101,7 @@ fn certificate_with_modified_key_is_rejected() {
         // key.
         let last = at + key.len() - 8;
         changed[which][last] ^= 2;
-        let found = of(&pem(&changed)).unwrap_err();
+        let found = verify_chain(&pem(&changed)).unwrap_err();
         assert!(found == expected || found == Check::ChainFormat, "{which}: {found}");
     }
 }
@@ -126,7 +126,7 @@ fn wrong_certificate_order_or_count_is_rejected() {
         (vec![chip, root, root], Check::ChainChip),
     ] {
         assert_eq!(
-            of(&certificates.concat()),
+            verify_chain(&certificates.concat()),
             Err(expected),
             "{} certificates",
             certificates.len()
@@ -152,7 +152,7 @@ fn chain_mixing_families_or_key_types_is_rejected() {
         let mixed = |which: usize| {
             let mut mixed = ours.clone();
             mixed[which].clone_from(&theirs[which]);
-            of(&mixed.concat())
+            verify_chain(&mixed.concat())
         };
         // Milan's VCEK and VLEK chains share the same root.
         let same_family = from % 2 == 1 && other % 2 == 1;
@@ -175,27 +175,27 @@ fn chain_mixing_families_or_key_types_is_rejected() {
 #[test]
 fn forged_root_with_amd_names_is_rejected() {
     for family in Family::ALL {
-        let chip = Maker::of(family).make();
+        let chip = ChipChainBuilder::for_vcek(family).make();
         let pem: String = chip.certificates.iter().map(crypto::Certificate::to_pem).collect();
-        assert_eq!(of(&pem), Err(Check::ChainRoot), "{family}");
+        assert_eq!(verify_chain(&pem), Err(Check::ChainRoot), "{family}");
         let mut forged = report(family);
         chip.sign(&mut forged);
-        let found = refused(&bare("genoa"), |changed| {
+        let found = failed_caci_check(&bare("genoa"), |changed| {
             changed.chain.clone_from(&pem);
             changed.report = forged.to_vec();
         });
         assert_eq!(found, Some(Check::ChainRoot), "{family}");
         // AMD's root did not sign the forged intermediate.
-        let amd = split(&bytes_of(family)).remove(2);
+        let amd = split(&genuine_chain_pem(family)).remove(2);
         let certificates: Vec<String> = chip.certificates.iter().map(crypto::Certificate::to_pem).collect();
         assert_eq!(
-            of(&[&certificates[0], &certificates[1], &amd].map(String::as_str).concat()),
+            verify_chain(&[&certificates[0], &certificates[1], &amd].map(String::as_str).concat()),
             Err(Check::ChainIntermediate)
         );
     }
 }
 
-fn bytes_of(family: Family) -> String {
+fn genuine_chain_pem(family: Family) -> String {
     let name = if family == Family::Milan {
         "milan-v2".to_owned()
     } else {
@@ -208,8 +208,11 @@ fn bytes_of(family: Family) -> String {
 fn chain_with_non_certificate_content_is_rejected() {
     let genuine = bare("genoa").chain;
     let spaced = format!("\n{}\n\n", genuine.replace('\n', "\r\n"));
-    assert!(of(&spaced).is_ok());
-    assert!(of(&format!("{genuine}\0")).is_ok(), "agents end it like a C string");
+    assert!(verify_chain(&spaced).is_ok());
+    assert!(
+        verify_chain(&format!("{genuine}\0")).is_ok(),
+        "agents end it like a C string"
+    );
     for changed in [
         format!("{genuine}x"),
         format!("x\n{genuine}"),
@@ -225,28 +228,33 @@ fn chain_with_non_certificate_content_is_rejected() {
         "x".repeat(10),
         "\n".repeat(32 * 1024 + 1),
     ] {
-        assert_eq!(of(&changed).err(), Some(Check::ChainFormat), "{:?}", changed.get(..40));
+        assert_eq!(
+            verify_chain(&changed).err(),
+            Some(Check::ChainFormat),
+            "{:?}",
+            changed.get(..40)
+        );
     }
     let room = 32 * 1024 - genuine.len();
     assert!(
-        of(&format!("{genuine}{}", "\n".repeat(room))).is_ok(),
+        verify_chain(&format!("{genuine}{}", "\n".repeat(room))).is_ok(),
         "as long as a chain may be"
     );
     assert_eq!(
-        of(&format!("{genuine}{}", "\n".repeat(room + 1))).err(),
+        verify_chain(&format!("{genuine}{}", "\n".repeat(room + 1))).err(),
         Some(Check::ChainFormat)
     );
     let cut = &genuine[..genuine.len() - 40];
-    assert_eq!(of(cut).err(), Some(Check::ChainCount));
+    assert_eq!(verify_chain(cut).err(), Some(Check::ChainCount));
 }
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn invalid_chip_certificates_are_rejected() {
-    let milan = || Maker::of(Family::Milan);
-    let lending = || Maker::lending(Family::Milan);
+    let milan = || ChipChainBuilder::for_vcek(Family::Milan);
+    let lending = || ChipChainBuilder::for_vlek(Family::Milan);
     let integer = |bytes: &[u8]| [&[2, u8::try_from(bytes.len()).unwrap()], bytes].concat();
-    let twice = |mut maker: Maker| {
+    let twice = |mut maker: ChipChainBuilder| {
         maker.extensions.push(maker.extensions[0].clone());
         maker
     };
@@ -256,7 +264,7 @@ fn invalid_chip_certificates_are_rejected() {
         ("as AMD lends it", lending(), None),
         (
             "another root",
-            Maker {
+            ChipChainBuilder {
                 root: "ARK-Genoa".into(),
                 ..milan()
             },
@@ -264,7 +272,7 @@ fn invalid_chip_certificates_are_rejected() {
         ),
         (
             "another intermediate",
-            Maker {
+            ChipChainBuilder {
                 intermediate: "SEV-Genoa".into(),
                 ..milan()
             },
@@ -272,7 +280,7 @@ fn invalid_chip_certificates_are_rejected() {
         ),
         (
             "another chip",
-            Maker {
+            ChipChainBuilder {
                 chip: "SEV-VLEK".into(),
                 ..milan()
             },
@@ -280,7 +288,7 @@ fn invalid_chip_certificates_are_rejected() {
         ),
         (
             "another key",
-            Maker {
+            ChipChainBuilder {
                 chip: "SEV-VCEK".into(),
                 ..lending()
             },
@@ -288,7 +296,7 @@ fn invalid_chip_certificates_are_rejected() {
         ),
         (
             "a chip that issues",
-            Maker {
+            ChipChainBuilder {
                 chip_is_authority: true,
                 ..milan()
             },
@@ -296,7 +304,7 @@ fn invalid_chip_certificates_are_rejected() {
         ),
         (
             "an intermediate that may not",
-            Maker {
+            ChipChainBuilder {
                 intermediate_is_authority: false,
                 ..milan()
             },
@@ -304,7 +312,7 @@ fn invalid_chip_certificates_are_rejected() {
         ),
         (
             "an intermediate that signs",
-            Maker {
+            ChipChainBuilder {
                 intermediate_usage: KeyUsagePurpose::DigitalSignature,
                 ..milan()
             },
@@ -312,7 +320,7 @@ fn invalid_chip_certificates_are_rejected() {
         ),
         (
             "a root that allows none",
-            Maker {
+            ChipChainBuilder {
                 root_allows: 0,
                 ..milan()
             },
@@ -363,7 +371,7 @@ fn invalid_chip_certificates_are_rejected() {
         ("no provider", lending().with(&[5], None), Some(ChainExtensions)),
         (
             "no FMC",
-            Maker::of(Family::Turin).with(&[3, 9], None),
+            ChipChainBuilder::for_vcek(Family::Turin).with(&[3, 9], None),
             Some(ChainExtensions),
         ),
     ] {
@@ -379,7 +387,9 @@ fn invalid_chip_certificates_are_rejected() {
 #[test]
 fn chip_id_of_wrong_length_is_rejected() {
     for bytes in [0, 63, 65] {
-        let chip = Maker::of(Family::Milan).with(&[4], Some(&vec![0x11; bytes])).make();
+        let chip = ChipChainBuilder::for_vcek(Family::Milan)
+            .with(&[4], Some(&vec![0x11; bytes]))
+            .make();
         assert_eq!(
             chip.verify(&mut report(Family::Milan)).unwrap_err().check,
             Check::ChainChipId,
@@ -394,7 +404,7 @@ fn both_amd_chip_id_encodings_are_accepted() {
         let id = vec![0x11; family.chip_id_bytes()];
         let octets = [&[4, u8::try_from(id.len()).unwrap()], &id[..]].concat();
         for value in [&id[..], &octets[..]] {
-            let chip = Maker::of(family).with(&[4], Some(value)).make();
+            let chip = ChipChainBuilder::for_vcek(family).with(&[4], Some(value)).make();
             assert!(
                 chip.verify(&mut report(family)).is_ok(),
                 "{family}: {} bytes",
@@ -402,7 +412,7 @@ fn both_amd_chip_id_encodings_are_accepted() {
             );
         }
         let other = [&octets[..2], &vec![0x12; id.len()][..]].concat();
-        let chip = Maker::of(family).with(&[4], Some(&other)).make();
+        let chip = ChipChainBuilder::for_vcek(family).with(&[4], Some(&other)).make();
         assert_eq!(chip.verify(&mut report(family)).unwrap_err().check, Check::ChainChipId);
     }
 }

@@ -7,25 +7,25 @@ use rcgen::{
 };
 
 use super::{
-    forge::{Authority, authority, named},
+    forge::{Authority, authority, params_with_common_name},
     makers::signer,
 };
 use crate::path_validation::check_path;
 
 /// Builds a chain of root, intermediate and signer, and returns the reason why it is rejected, if any.
-fn refused(root: CertificateParams, issuer: CertificateParams, signer: CertificateParams) -> Option<String> {
+fn rejection_reason(root: CertificateParams, issuer: CertificateParams, signer: CertificateParams) -> Option<String> {
     let root = Authority::self_signed(root);
     let issuer = root.issue(issuer);
     let signer = issuer.issue(signer);
     check_path([&signer.certificate, &issuer.certificate, &root.certificate]).err()
 }
 
-fn certifier(name: &str) -> CertificateParams {
+fn ca_params(name: &str) -> CertificateParams {
     authority(name, KeyUsagePurpose::KeyCertSign)
 }
 
-fn limited(permitted: Vec<GeneralSubtree>, excluded: Vec<GeneralSubtree>) -> CertificateParams {
-    let mut params = certifier("limited");
+fn name_constrained_ca(permitted: Vec<GeneralSubtree>, excluded: Vec<GeneralSubtree>) -> CertificateParams {
+    let mut params = ca_params("limited");
     params.name_constraints = Some(NameConstraints {
         permitted_subtrees: permitted,
         excluded_subtrees: excluded,
@@ -33,7 +33,7 @@ fn limited(permitted: Vec<GeneralSubtree>, excluded: Vec<GeneralSubtree>) -> Cer
     params
 }
 
-fn called(name: SanType) -> CertificateParams {
+fn signer_with_alt_name(name: SanType) -> CertificateParams {
     let mut params = signer();
     params.subject_alt_names = vec![name];
     params
@@ -86,7 +86,13 @@ fn name_constraints_match_according_to_name_type() {
         (network.clone(), SanType::IpAddress([10, 1, 2, 3].into()), true),
         (network, SanType::IpAddress([11, 1, 2, 3].into()), false),
     ] {
-        let of = |permitted, excluded| refused(certifier("root"), limited(permitted, excluded), called(name.clone()));
+        let of = |permitted, excluded| {
+            rejection_reason(
+                ca_params("root"),
+                name_constrained_ca(permitted, excluded),
+                signer_with_alt_name(name.clone()),
+            )
+        };
         assert_eq!(of(vec![base.clone()], vec![]).is_none(), is_within, "{base:?} {name:?}");
         assert_eq!(of(vec![], vec![base.clone()]).is_some(), is_within, "{base:?} {name:?}");
     }
@@ -96,7 +102,7 @@ fn name_constraints_match_according_to_name_type() {
 fn uri_constraints_apply_to_host() {
     let permitted = |base: &str| {
         let subtrees = der(0xa0, &[&der(0x30, &[&der(0x86, &[base.as_bytes()])])]);
-        let mut params = certifier("limited");
+        let mut params = ca_params("limited");
         params.custom_extensions = vec![extension(30, &der(0x30, &[&subtrees]), true)];
         params
     };
@@ -108,7 +114,7 @@ fn uri_constraints_apply_to_host() {
         ("example.com", "https://10.0.0.1/example.com", false),
         ("example.com", "urn:example.com", false),
     ] {
-        let found = refused(certifier("root"), permitted(base), called(uri(name)));
+        let found = rejection_reason(ca_params("root"), permitted(base), signer_with_alt_name(uri(name)));
         assert_eq!(found.is_none(), is_taken, "{base} {name}: {found:?}");
     }
 }
@@ -127,21 +133,24 @@ fn constraints_cover_whole_chain_and_errors_identify_certificate() {
         params.distinguished_name = name;
         params
     };
-    let root = || limited(permitted("Birch  AG"), vec![]);
-    let issuer = |name: &str| of(name, certifier("issuer"));
-    assert_eq!(refused(root(), issuer("birch ag"), of("Birch AG", signer())), None);
+    let root = || name_constrained_ca(permitted("Birch  AG"), vec![]);
+    let issuer = |name: &str| of(name, ca_params("issuer"));
     assert_eq!(
-        refused(root(), issuer("Birch AG"), of("Ada", signer())).as_deref(),
+        rejection_reason(root(), issuer("birch ag"), of("Birch AG", signer())),
+        None
+    );
+    assert_eq!(
+        rejection_reason(root(), issuer("Birch AG"), of("Ada", signer())).as_deref(),
         Some("O=Ada, CN=someone: the name O=Ada, CN=someone is not permitted under the name constraints of CN=limited")
     );
-    let found = refused(root(), issuer("Ada"), of("Birch AG", signer())).unwrap();
+    let found = rejection_reason(root(), issuer("Ada"), of("Birch AG", signer())).unwrap();
     assert!(found.starts_with("O=Ada, CN=someone: "), "{found}");
     let mut with_mail = of("Birch AG", signer());
     let address = DnType::CustomDnType(vec![1, 2, 840, 113_549, 1, 9, 1]);
     with_mail.distinguished_name.push(address, "maker@elsewhere.example");
-    let only_mail = limited(vec![GeneralSubtree::Rfc822Name("example.com".into())], vec![]);
+    let only_mail = name_constrained_ca(vec![GeneralSubtree::Rfc822Name("example.com".into())], vec![]);
     assert!(
-        refused(only_mail, issuer("Birch AG"), with_mail).is_some(),
+        rejection_reason(only_mail, issuer("Birch AG"), with_mail).is_some(),
         "an address in the subject"
     );
 }
@@ -150,11 +159,14 @@ fn constraints_cover_whole_chain_and_errors_identify_certificate() {
 fn unsupported_name_types_are_rejected_only_if_constrained() {
     let other = SanType::OtherName((vec![1, 2, 3], "x".into()));
     let subtrees = der(0xa0, &[&der(0x30, &[&der(0x88, &[&[0x2a, 3]])])]);
-    let mut limited = certifier("limited");
+    let mut limited = ca_params("limited");
     limited.custom_extensions = vec![extension(30, &der(0x30, &[&subtrees]), true)];
-    assert_eq!(refused(certifier("root"), limited.clone(), called(other)), None);
+    assert_eq!(
+        rejection_reason(ca_params("root"), limited.clone(), signer_with_alt_name(other)),
+        None
+    );
     limited.custom_extensions = vec![extension(30, &[5, 0], true)];
-    let found = refused(certifier("root"), limited, signer()).unwrap();
+    let found = rejection_reason(ca_params("root"), limited, signer()).unwrap();
     let place = "in the issuer's certificate (CN=limited): the critical extension 2.5.29.30 is malformed";
     assert!(found.contains(place), "{found}");
 }
@@ -233,17 +245,17 @@ fn ca_can_require_recognised_policies() {
             false,
         ),
     ] {
-        let root = Authority::self_signed(certifier("root"));
+        let root = Authority::self_signed(ca_params("root"));
         let upper = root.issue(with(
-            certifier("upper"),
+            ca_params("upper"),
             if upper.is_empty() {
                 vec![policies(&[ANY])]
             } else {
                 upper
             },
         ));
-        let issuer = upper.issue(with(certifier("issuer"), issuer));
-        let signer = issuer.issue(with(named("signer"), signer_has));
+        let issuer = upper.issue(with(ca_params("issuer"), issuer));
+        let signer = issuer.issue(with(params_with_common_name("signer"), signer_has));
         let chain = [&signer, &issuer, &upper, &root].map(|ca| &ca.certificate);
         let found = check_path(chain).err();
         assert_eq!(found.is_none(), is_taken, "{what}: {found:?}");

@@ -9,7 +9,7 @@ use super::samples::{CANNED, bytes};
 use crate::{Bound, Check, Claims, Document, Platform, Proven, RunsAsVirtual, Trail, Verifier};
 
 /// A genuine document with its verified contents.
-struct Genuine {
+struct GenuineDocument {
     text: Vec<u8>,
     document: Document,
     claims: Claims,
@@ -17,7 +17,7 @@ struct Genuine {
     identity: crypto::Digest,
 }
 
-static GENUINE: LazyLock<Vec<Genuine>> = LazyLock::new(|| {
+static GENUINE: LazyLock<Vec<GenuineDocument>> = LazyLock::new(|| {
     let read = |name: &&str| {
         let text = bytes(name);
         let document = Document::from_json(&text).unwrap();
@@ -27,7 +27,7 @@ static GENUINE: LazyLock<Vec<Genuine>> = LazyLock::new(|| {
             identity,
             ..
         } = Verifier::new(0).verify(&document, &mut Trail::new()).unwrap();
-        Genuine {
+        GenuineDocument {
             text,
             document,
             claims,
@@ -43,7 +43,7 @@ thread_local! {
     static VERIFIER: RefCell<Verifier> = RefCell::new(Verifier::new(4));
 }
 
-impl Genuine {
+impl GenuineDocument {
     /// Checks that a modified document is either rejected or proves the same claims as the original. The endorsement
     /// claims may be absent, because evidence without an endorsement is valid (D27).
     fn check(&self, changed: &Document) -> Result<(), TestCaseError> {
@@ -129,7 +129,7 @@ proptest! {
     }
 }
 
-fn unprotected() -> Document {
+fn virtual_evidence() -> Document {
     let json = json!({
         "measurement": "Insecure hard-coded virtual measurement v1",
         "host_data": "4f".repeat(32),
@@ -140,7 +140,7 @@ fn unprotected() -> Document {
 
 #[test]
 fn unprotected_evidence_is_rejected_by_default() {
-    let document = unprotected();
+    let document = virtual_evidence();
     assert_eq!(document.platform(), Platform::Virtual);
     let mut trail = Trail::new();
     let refused = Verifier::new(1).verify(&document, &mut trail).unwrap_err();

@@ -4,9 +4,9 @@ use coset::{CborSerializable as _, CoseSign1, Label, TaggedCborSerializable as _
 use rcgen::{BasicConstraints, CustomExtension, IsCa, KeyUsagePurpose};
 
 use super::{
-    forge::{Authority, authority, named},
-    makers::{Maker, USAGE, payload, signer, verify},
-    samples::{bare, container, refused},
+    forge::{Authority, authority, params_with_common_name},
+    makers::{TestUvmVendor, USAGE, payload, signer, verify},
+    samples::{bare, container, failed_caci_check},
 };
 use crate::{Check, Trail, policy::Policy, uvm};
 
@@ -15,7 +15,7 @@ fn genuine() -> Vec<u8> {
 }
 
 /// Returns the byte range of the first occurrence of `part` in `message`.
-fn place(message: &[u8], part: &[u8]) -> std::ops::Range<usize> {
+fn find_range(message: &[u8], part: &[u8]) -> std::ops::Range<usize> {
     let at = message.windows(part.len()).position(|window| window == part).unwrap();
     at..at + part.len()
 }
@@ -32,18 +32,18 @@ fn every_modified_endorsement_is_rejected() {
         .into_iter()
         .map(<[u8]>::to_vec)
         .collect::<Vec<_>>();
-    let protected = place(&message, parsed.protected.original_data.as_ref().unwrap());
-    let certificate = |at: usize| place(&message, &certificates[at]);
-    let text = |text: &str| place(&message, text.as_bytes());
+    let protected = find_range(&message, parsed.protected.original_data.as_ref().unwrap());
+    let certificate = |at: usize| find_range(&message, &certificates[at]);
+    let text = |text: &str| find_range(&message, text.as_bytes());
     let mut random = fastrand::Rng::with_seed(3);
     for (part, place, allowed) in [
         ("tag", 0..1, &[UvmFormat][..]),
         (
             "payload",
-            place(&message, parsed.payload.as_ref().unwrap()),
+            find_range(&message, parsed.payload.as_ref().unwrap()),
             &[UvmSignature, UvmPayload],
         ),
-        ("signature", place(&message, &parsed.signature), &[UvmSignature]),
+        ("signature", find_range(&message, &parsed.signature), &[UvmSignature]),
         (
             "algorithm",
             protected.start + 1..protected.start + 4,
@@ -82,7 +82,7 @@ fn corrupt_signature_on_any_certificate_is_rejected() {
     let message = genuine();
     for der in crypto::cose::Sign1::from_bytes(&message).unwrap().x5chain().unwrap() {
         let mut changed = message.clone();
-        changed[place(&message, der).end - 1] ^= 1;
+        changed[find_range(&message, der).end - 1] ^= 1;
         assert_eq!(verify(&changed), Err(Check::UvmChain));
     }
 }
@@ -115,7 +115,7 @@ fn unprotected_headers_are_ignored() {
         .rest
         .push((Label::Text("feed".into()), Value::from("another")));
     assert_eq!(verify(&parsed.to_tagged_vec().unwrap()), Ok(expected));
-    let mut maker = Maker::new();
+    let mut maker = TestUvmVendor::new();
     maker.feed = None;
     let mut message = CoseSign1::from_tagged_slice(&maker.sign()).unwrap();
     message
@@ -133,7 +133,7 @@ fn truncated_padded_or_oversized_endorsement_is_rejected() {
         assert_eq!(verify(&message[..length]), Err(Check::UvmFormat), "{length}");
     }
     assert_eq!(verify(&[&message[..], &[0]].concat()), Err(Check::UvmFormat));
-    let mut maker = Maker::new();
+    let mut maker = TestUvmVendor::new();
     let room = 64 * 1024 - maker.sign().len();
     maker.payload.extend(vec![b' '; room - 1]);
     assert_eq!(maker.sign().len(), 64 * 1024);
@@ -146,14 +146,14 @@ fn truncated_padded_or_oversized_endorsement_is_rejected() {
 fn endorsement_of_different_measurement_is_rejected() {
     let mut other = bare("genoa");
     other.uvm_endorsements = Some(genuine());
-    assert_eq!(refused(&other, |_| ()), Some(Check::UvmMeasurement));
+    assert_eq!(failed_caci_check(&other, |_| ()), Some(Check::UvmMeasurement));
     assert!(verify(&genuine()).unwrap().check_measurement(&[0; 48]).is_err());
 }
 
 #[test]
 fn d27_policy_decides_which_vendor_is_trusted() {
     let mut evidence = bare("genoa");
-    let mut maker = Maker::new();
+    let mut maker = TestUvmVendor::new();
     maker.payload = payload(&hex::encode(&evidence.report[0x90..0xc0]), "103");
     maker.feed = Some("ContainerPlat-AMD-UVM".into());
     evidence.uvm_endorsements = Some(maker.sign());
@@ -170,7 +170,7 @@ fn d27_policy_decides_which_vendor_is_trusted() {
 
 #[test]
 fn endorsement_headers_are_validated() {
-    let endorsement = Maker::new().verify().unwrap();
+    let endorsement = TestUvmVendor::new().verify().unwrap();
     assert_eq!(
         (
             endorsement.feed.as_str(),
@@ -180,7 +180,7 @@ fn endorsement_headers_are_validated() {
         ("feed", "7", [0xab; 48])
     );
     for (what, change) in [
-        ("no issuer", (|maker| maker.iss = None) as fn(&mut Maker)),
+        ("no issuer", (|maker| maker.iss = None) as fn(&mut TestUvmVendor)),
         ("an issuer of bytes", |maker| maker.iss = Some(Value::Bytes(vec![1]))),
         ("no feed", |maker| maker.feed = None),
         ("a feed of another type", |maker| maker.feed = Some(1.into())),
@@ -189,16 +189,16 @@ fn endorsement_headers_are_validated() {
         ("another content type", |maker| maker.content_type = Some("text/plain")),
         ("a critical header", |maker| maker.critical = true),
     ] {
-        let mut maker = Maker::new();
+        let mut maker = TestUvmVendor::new();
         change(&mut maker);
         let found = if what == "two feeds" {
-            twice(&maker)
+            verify_with_duplicate_header(&maker)
         } else {
             maker.verify()
         };
         assert_eq!(found.err(), Some(Check::UvmFormat), "{what}");
     }
-    let mut maker = Maker::new();
+    let mut maker = TestUvmVendor::new();
     maker.more = vec![(Label::Text("other".into()), Value::Null)];
     assert!(maker.verify().is_ok(), "headers that are not critical");
 }
@@ -207,9 +207,9 @@ fn endorsement_headers_are_validated() {
 #[test]
 fn feed_length_is_limited() {
     for (length, expected) in [(256, None), (257, Some(Check::UvmFormat))] {
-        let maker = Maker {
+        let maker = TestUvmVendor {
             feed: Some("f".repeat(length).into()),
-            ..Maker::new()
+            ..TestUvmVendor::new()
         };
         assert_eq!(maker.verify().err(), expected, "{length} bytes");
     }
@@ -217,7 +217,7 @@ fn feed_length_is_limited() {
 
 /// Verifies an endorsement that has a duplicate header. The message is encoded by hand because the COSE library cannot
 /// produce duplicates.
-fn twice(maker: &Maker) -> Result<uvm::Endorsement, Check> {
+fn verify_with_duplicate_header(maker: &TestUvmVendor) -> Result<uvm::Endorsement, Check> {
     let mut header = Vec::new();
     let Ok(Value::Map(mut map)) = Value::from_slice(&maker.header().to_vec().unwrap()) else {
         panic!("a map")
@@ -271,25 +271,25 @@ fn payload_must_be_json_with_measurement_and_version() {
         ("another version", payload(&valid, "1e2")),
         ("two versions", twice.into_bytes()),
     ] {
-        let maker = Maker {
+        let maker = TestUvmVendor {
             payload,
-            ..Maker::new()
+            ..TestUvmVendor::new()
         };
         assert_eq!(maker.verify(), Err(Check::UvmPayload), "{what}");
     }
-    let maker = Maker {
+    let maker = TestUvmVendor {
         payload: payload(&valid, &"1".repeat(20)),
-        ..Maker::new()
+        ..TestUvmVendor::new()
     };
     assert_eq!(maker.verify().unwrap().svn, "1".repeat(20));
 }
 
 #[test]
 fn missing_payload_or_wrong_signer_is_rejected() {
-    let mut message = CoseSign1::from_tagged_slice(&Maker::new().sign()).unwrap();
+    let mut message = CoseSign1::from_tagged_slice(&TestUvmVendor::new().sign()).unwrap();
     message.payload = None;
     assert_eq!(verify(&message.to_tagged_vec().unwrap()), Err(Check::UvmSignature));
-    let mut maker = Maker::new();
+    let mut maker = TestUvmVendor::new();
     let stranger = maker.chain[1].issue(signer());
     let certificates = maker.certificates();
     maker.chain[0] = stranger;
@@ -299,7 +299,7 @@ fn missing_payload_or_wrong_signer_is_rejected() {
 
 #[test]
 fn chain_must_have_two_to_eight_certificates() {
-    let maker = Maker::new();
+    let maker = TestUvmVendor::new();
     let certificate = Value::Bytes(maker.chain[0].certificate.der().to_vec());
     for (what, chain) in [
         ("a single one", certificate.clone()),
@@ -316,9 +316,9 @@ fn chain_must_have_two_to_eight_certificates() {
             Value::Array(vec![certificate, Value::Bytes(vec![0x30])]),
         ),
     ] {
-        let maker = Maker {
+        let maker = TestUvmVendor {
             more: vec![(Label::Int(33), chain)],
-            ..Maker::new()
+            ..TestUvmVendor::new()
         };
         assert_eq!(maker.verify(), Err(Check::UvmChain), "{what}");
     }
@@ -328,7 +328,7 @@ fn chain_must_have_two_to_eight_certificates() {
     }
     chain.push(chain[6].issue(signer()));
     chain.reverse();
-    assert!(Maker::with_chain(chain).verify().is_ok(), "eight");
+    assert!(TestUvmVendor::with_chain(chain).verify().is_ok(), "eight");
 }
 
 #[test]
@@ -347,10 +347,14 @@ fn each_issuer_must_be_allowed_to_issue_certificates() {
     };
     let usage = |usage: KeyUsagePurpose| move |params: &mut rcgen::CertificateParams| params.key_usages = vec![usage];
     for (what, maker, is_taken) in [
-        ("as it should be", Maker::of(root(), issuer(), signer()), true),
+        (
+            "as it should be",
+            TestUvmVendor::from_params(root(), issuer(), signer()),
+            true,
+        ),
         (
             "an issuer that is no authority",
-            Maker::of(
+            TestUvmVendor::from_params(
                 root(),
                 params(issuer(), &|params| params.is_ca = IsCa::ExplicitNoCa),
                 signer(),
@@ -359,12 +363,12 @@ fn each_issuer_must_be_allowed_to_issue_certificates() {
         ),
         (
             "an issuer that does not say it",
-            Maker::of(root(), params(issuer(), &|params| params.is_ca = IsCa::NoCa), signer()),
+            TestUvmVendor::from_params(root(), params(issuer(), &|params| params.is_ca = IsCa::NoCa), signer()),
             false,
         ),
         (
             "an issuer's key for signatures",
-            Maker::of(
+            TestUvmVendor::from_params(
                 root(),
                 params(issuer(), &usage(KeyUsagePurpose::DigitalSignature)),
                 signer(),
@@ -373,17 +377,17 @@ fn each_issuer_must_be_allowed_to_issue_certificates() {
         ),
         (
             "an issuer's key for anything",
-            Maker::of(root(), params(issuer(), &|params| params.key_usages.clear()), signer()),
+            TestUvmVendor::from_params(root(), params(issuer(), &|params| params.key_usages.clear()), signer()),
             true,
         ),
         (
             "a root that allows none below",
-            Maker::of(Authority::root("root", 0), issuer(), signer()),
+            TestUvmVendor::from_params(Authority::root("root", 0), issuer(), signer()),
             false,
         ),
         (
             "an issuer that allows none below",
-            Maker::of(
+            TestUvmVendor::from_params(
                 root(),
                 params(issuer(), &|params| {
                     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0))
@@ -394,17 +398,17 @@ fn each_issuer_must_be_allowed_to_issue_certificates() {
         ),
         (
             "a signer's key for certificates",
-            Maker::of(root(), issuer(), params(signer(), &usage(KeyUsagePurpose::KeyCertSign))),
+            TestUvmVendor::from_params(root(), issuer(), params(signer(), &usage(KeyUsagePurpose::KeyCertSign))),
             false,
         ),
         (
             "a signer's key for anything",
-            Maker::of(root(), issuer(), params(signer(), &|params| params.key_usages.clear())),
+            TestUvmVendor::from_params(root(), issuer(), params(signer(), &|params| params.key_usages.clear())),
             true,
         ),
         (
             "a signer with an unknown extension",
-            Maker::of(
+            TestUvmVendor::from_params(
                 root(),
                 issuer(),
                 params(signer(), &|params| params.custom_extensions.push(unknown(false))),
@@ -413,7 +417,7 @@ fn each_issuer_must_be_allowed_to_issue_certificates() {
         ),
         (
             "a critical one",
-            Maker::of(
+            TestUvmVendor::from_params(
                 root(),
                 issuer(),
                 params(signer(), &|params| params.custom_extensions.push(unknown(true))),
@@ -422,7 +426,7 @@ fn each_issuer_must_be_allowed_to_issue_certificates() {
         ),
         (
             "two of them",
-            Maker::of(
+            TestUvmVendor::from_params(
                 root(),
                 issuer(),
                 params(signer(), &|params| {
@@ -433,7 +437,7 @@ fn each_issuer_must_be_allowed_to_issue_certificates() {
         ),
         (
             "a critical one of the issuer",
-            Maker::of(
+            TestUvmVendor::from_params(
                 root(),
                 params(issuer(), &|params| params.custom_extensions.push(unknown(true))),
                 signer(),
@@ -442,7 +446,7 @@ fn each_issuer_must_be_allowed_to_issue_certificates() {
         ),
         (
             "a critical one of the root",
-            Maker::of(
+            TestUvmVendor::from_params(
                 Authority::self_signed(params(authority("root", KeyUsagePurpose::KeyCertSign), &|params| {
                     params.custom_extensions.push(unknown(true))
                 })),
@@ -453,7 +457,7 @@ fn each_issuer_must_be_allowed_to_issue_certificates() {
         ),
         (
             "a root's key for signatures",
-            Maker::of(
+            TestUvmVendor::from_params(
                 Authority::self_signed(authority("root", KeyUsagePurpose::DigitalSignature)),
                 issuer(),
                 signer(),
@@ -462,7 +466,11 @@ fn each_issuer_must_be_allowed_to_issue_certificates() {
         ),
         (
             "a root that is no authority",
-            Maker::of(Authority::self_signed(named("root")), issuer(), signer()),
+            TestUvmVendor::from_params(
+                Authority::self_signed(params_with_common_name("root")),
+                issuer(),
+                signer(),
+            ),
             false,
         ),
     ] {
@@ -472,22 +480,22 @@ fn each_issuer_must_be_allowed_to_issue_certificates() {
 
 #[test]
 fn issuer_names_must_match_along_chain() {
-    let mut maker = Maker::new();
+    let mut maker = TestUvmVendor::new();
     // Replace the root so that its name no longer matches the issuer name in the certificate below it.
     let other = Authority::root("other", 1);
     maker.chain[2] = other;
     assert_eq!(maker.verify(), Err(Check::UvmChain));
-    let mut maker = Maker::new();
+    let mut maker = TestUvmVendor::new();
     maker.chain[2] = Authority::root("root", 1);
     assert_eq!(maker.verify(), Err(Check::UvmChain), "the same name, another key");
-    let mut maker = Maker::new();
+    let mut maker = TestUvmVendor::new();
     maker.chain.swap(0, 1);
     assert_eq!(maker.verify(), Err(Check::UvmChain), "another order");
 }
 
 #[test]
 fn intermediate_ca_can_be_trust_anchor() {
-    let mut maker = Maker::new();
+    let mut maker = TestUvmVendor::new();
     maker.iss = Some(maker.did(1, &format!("::eku:{USAGE}")).into());
     assert!(maker.verify().is_ok());
     maker.chain.pop();

@@ -4,14 +4,14 @@
 use coset::{Label, cbor::value::Value};
 
 use super::{
-    makers::{Maker, verify},
-    samples::{one_in, outside},
+    makers::{TestUvmVendor, verify},
+    samples::{external_sample, one_in},
 };
 use crate::{Check, uvm};
 
 /// Creates an endorsement builder for the format that ContainerPlat has used since 0.2.10.
-fn maker() -> Maker {
-    let mut maker = Maker::new();
+fn maker() -> TestUvmVendor {
+    let mut maker = TestUvmVendor::new();
     let iss = maker.iss.take().unwrap();
     let claims = vec![
         (1.into(), iss),
@@ -33,14 +33,14 @@ fn maker() -> Maker {
 }
 
 /// Returns the CWT claims that `maker` will put in its next endorsement.
-fn claims(maker: &mut Maker) -> &mut Vec<(Value, Value)> {
+fn claims(maker: &mut TestUvmVendor) -> &mut Vec<(Value, Value)> {
     maker.more[2].1.as_map_mut().unwrap()
 }
 
 #[test]
 #[ignore = "needs ../shared/testdata/attestation/uvm"]
 fn genuine_cwt_endorsement_is_accepted() {
-    let message = outside("uvm/uvm_0.2.10.cose");
+    let message = external_sample("uvm/uvm_0.2.10.cose");
     let endorsement = verify(&message).unwrap();
     assert_eq!(
         (endorsement.did.as_str(), endorsement.feed.as_str()),
@@ -89,7 +89,7 @@ fn cwt_claims_and_payload_are_validated() {
     for (what, change, check) in [
         (
             "no content type",
-            (|maker| drop(maker.more.remove(1))) as fn(&mut Maker),
+            (|maker| drop(maker.more.remove(1))) as fn(&mut TestUvmVendor),
             Check::UvmFormat,
         ),
         (
@@ -165,9 +165,9 @@ fn payload_version_can_be_string_or_number() {
     ] {
         let payload =
             format!(r#"{{"x-ms-sevsnpvm-launchmeasurement":"{measurement}","x-ms-sevsnpvm-guestsvn":{svn}}}"#);
-        let maker = Maker {
+        let maker = TestUvmVendor {
             payload: payload.into_bytes(),
-            ..Maker::new()
+            ..TestUvmVendor::new()
         };
         let found = maker.verify();
         assert_eq!(

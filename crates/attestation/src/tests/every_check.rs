@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    forge::{Maker, report},
+    forge::{ChipChainBuilder, report},
     samples::{bare, container, machine, split},
 };
 use crate::{
@@ -13,23 +13,23 @@ use crate::{
 };
 
 /// Returns the rejection for evidence that fails `check` after passing all the checks before it.
-fn provoke(check: Check) -> Rejection {
+fn provoke_rejection(check: Check) -> Rejection {
     match check {
         Check::DocumentFormat => Document::from_json(b"{}").unwrap_err(),
         Check::MinimumTcb => minimum().unwrap_err(),
         Check::EndorsedTcb => caci(|changed| changed.endorsed_tcb = Some("00".into())),
         Check::ReportSize => caci(|changed| changed.report.truncate(1183)),
-        Check::ReportVersion => byte(0, 1),
-        Check::ReportReserved => byte(0x18b, 1),
-        Check::ReportAlgorithm => byte(0x34, 2),
-        Check::Vmpl => byte(0x30, 4),
-        Check::PolicyDebug => byte(0x0a, 0x0b),
-        Check::PolicyMigration => byte(0x0a, 0x07),
-        Check::ReportSigningKey => byte(0x48, 4),
-        Check::ReportSignature => byte(0x50, 0),
-        Check::ChainFamily => byte(0x189, 0x10),
-        Check::ChainChipId => byte(0x1a0, 0),
-        Check::ChainTcb => byte(0x180, 0),
+        Check::ReportVersion => rejection_with_report_byte(0, 1),
+        Check::ReportReserved => rejection_with_report_byte(0x18b, 1),
+        Check::ReportAlgorithm => rejection_with_report_byte(0x34, 2),
+        Check::Vmpl => rejection_with_report_byte(0x30, 4),
+        Check::PolicyDebug => rejection_with_report_byte(0x0a, 0x0b),
+        Check::PolicyMigration => rejection_with_report_byte(0x0a, 0x07),
+        Check::ReportSigningKey => rejection_with_report_byte(0x48, 4),
+        Check::ReportSignature => rejection_with_report_byte(0x50, 0),
+        Check::ChainFamily => rejection_with_report_byte(0x189, 0x10),
+        Check::ChainChipId => rejection_with_report_byte(0x1a0, 0),
+        Check::ChainTcb => rejection_with_report_byte(0x180, 0),
         _ if check.name().starts_with("tdx.") => super::tdx::provoke(check),
         _ if check.name().starts_with("nitro.") => super::nitro::provoke(check),
         _ if check.name().starts_with("gpu.") => super::gpu::provoke(check),
@@ -60,7 +60,7 @@ fn caci(change: impl FnOnce(&mut Caci)) -> Rejection {
     refuse(&Document::Caci(evidence))
 }
 
-fn byte(at: usize, value: u8) -> Rejection {
+fn rejection_with_report_byte(at: usize, value: u8) -> Rejection {
     caci(|changed| changed.report[at] = value)
 }
 
@@ -89,12 +89,12 @@ fn chain(check: Check) -> Rejection {
         Check::ChainIntermediate => of(&[chip, &other[1], root]),
         Check::ChainChip => of(&[&other[0], intermediate, root]),
         Check::ChainNames => of(&[intermediate, root, root]),
-        Check::ChainExtensions => of_maker(&Maker::of(Family::Milan).with(&[4], None)),
-        _ => of_maker(&Maker::of(Family::Milan).with(&[2], Some(b"\x16\x01x"))),
+        Check::ChainExtensions => forged_chain_rejection(&ChipChainBuilder::for_vcek(Family::Milan).with(&[4], None)),
+        _ => forged_chain_rejection(&ChipChainBuilder::for_vcek(Family::Milan).with(&[2], Some(b"\x16\x01x"))),
     }
 }
 
-fn of_maker(maker: &Maker) -> Rejection {
+fn forged_chain_rejection(maker: &ChipChainBuilder) -> Rejection {
     maker.make().chain(&mut Trail::new()).unwrap_err()
 }
 
@@ -111,7 +111,7 @@ fn endorsement(check: Check) -> Rejection {
         Check::UvmChain => change(b"Microsoft SCD Products RSA CA", 0),
         Check::UvmIssuer => change(b"I__iuL25", 0),
         Check::UvmSignature => change(b"x-ms-sevsnpvm-launchmeasurement", 0),
-        Check::UvmPayload => super::makers::without_payload(),
+        Check::UvmPayload => super::makers::empty_payload_rejection(),
         _ => refuse(&Document::Caci(Caci {
             uvm_endorsements: Some(message),
             ..bare("genoa")
@@ -135,17 +135,20 @@ fn paravisor(check: Check) -> Rejection {
         Check::QuoteNonce => of(|changed| changed.nonce[0] ^= 1),
         Check::QuoteSelection => of(|changed| changed.pcrs.retain(|number, _| *number != 7)),
         Check::QuoteDigest => of(|changed| changed.pcrs.get_mut(&7).unwrap()[0] ^= 1),
-        Check::HclPrivilege => of_level(1, b""),
-        _ => of_level(0, b"no claims"),
+        Check::HclPrivilege => paravisor_report_rejection(1, b""),
+        _ => paravisor_report_rejection(0, b"no claims"),
     }
 }
 
 /// Returns the rejection for a paravisor report with this privilege level (VMPL) and these runtime claims.
-fn of_level(vmpl: u8, claims: &[u8]) -> Rejection {
+fn paravisor_report_rejection(vmpl: u8, claims: &[u8]) -> Rejection {
     let mut bytes = report(Family::Turin);
     bytes[0x30] = vmpl;
     bytes[0x50..0x70].copy_from_slice(&crypto::sha256(claims));
-    let snp: snp::Verified = Maker::of(Family::Turin).make().verify(&mut bytes).unwrap();
+    let snp: snp::Verified = ChipChainBuilder::for_vcek(Family::Turin)
+        .make()
+        .verify(&mut bytes)
+        .unwrap();
     let evidence = cvm::Evidence {
         quote: &[],
         hcl_report: &[],
@@ -155,13 +158,13 @@ fn of_level(vmpl: u8, claims: &[u8]) -> Rejection {
         nonce: &[],
         chain: "",
     };
-    cvm::conclude(&evidence, claims, snp, &mut Trail::new()).unwrap_err()
+    cvm::verify_with_report(&evidence, claims, snp, &mut Trail::new()).unwrap_err()
 }
 
 #[test]
 fn every_check_can_fail() {
     for check in Check::ALL {
-        let rejection = provoke(*check);
+        let rejection = provoke_rejection(*check);
         assert_eq!(rejection.check, *check);
         assert!(
             !rejection.expected.is_empty() && !rejection.found.is_empty(),

@@ -14,7 +14,7 @@ use crate::{
 
 /// Builder for an AMD-style certificate chain.
 #[derive(Clone)]
-pub(super) struct Maker {
+pub(super) struct ChipChainBuilder {
     pub(super) family: Family,
     pub(super) root: String,
     pub(super) intermediate: String,
@@ -38,10 +38,10 @@ pub(super) struct Chip {
     pub(super) key: SigningKey,
 }
 
-impl Maker {
+impl ChipChainBuilder {
     /// Creates a builder for an AMD-style VCEK chain. The chip ID is 0x11 repeated, and the firmware versions match
     /// [`report`].
-    pub(super) fn of(family: Family) -> Self {
+    pub(super) fn for_vcek(family: Family) -> Self {
         let integer = |value| vec![2, 1, value];
         let mut extensions = vec![
             (vec![2], ia5(family.name())),
@@ -68,8 +68,8 @@ impl Maker {
     }
 
     /// Creates a builder for an AMD-style VLEK chain.
-    pub(super) fn lending(family: Family) -> Self {
-        let mut maker = Self::of(family);
+    pub(super) fn for_vlek(family: Family) -> Self {
+        let mut maker = Self::for_vcek(family);
         maker.chip = "SEV-VLEK".into();
         maker.intermediate = format!("SEV-VLEK-{family}");
         maker.extensions.retain(|(arc, _)| arc != &[4]);
@@ -93,7 +93,7 @@ impl Maker {
             params.is_ca = IsCa::ExplicitNoCa;
         }
         let intermediate = root.issue(params);
-        let mut params = named(&self.chip);
+        let mut params = params_with_common_name(&self.chip);
         if self.chip_is_authority {
             params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         }
@@ -121,7 +121,7 @@ impl Maker {
 impl Chip {
     /// Verifies the chip's certificate chain, skipping the pinned-root check.
     pub(super) fn chain(&self, trail: &mut Trail) -> Result<Chain> {
-        Chain::below(self.certificates.clone(), self.family, trail)
+        Chain::verify_under_root(self.certificates.clone(), self.family, trail)
     }
 
     pub(super) fn sign(&self, report: &mut [u8; snp::SIZE]) {
@@ -142,11 +142,11 @@ impl Chip {
     pub(super) fn verify_signed(&self, report: &[u8]) -> Result<snp::Verified> {
         let mut trail = Trail::new();
         let report = Report::parse(report, &mut trail)?;
-        snp::conclude(report, self.chain(&mut trail)?, None, &mut trail)
+        snp::verify_against_chain(report, self.chain(&mut trail)?, None, &mut trail)
     }
 }
 
-/// Creates an unsigned report that matches the chain that [`Maker::of`] builds for `family`.
+/// Creates an unsigned report that matches the chain that [`ChipChainBuilder::of`] builds for `family`.
 pub(super) fn report(family: Family) -> [u8; snp::SIZE] {
     let mut report = [0; snp::SIZE];
     report[0] = 3;
@@ -203,7 +203,7 @@ impl Authority {
     }
 }
 
-pub(super) fn named(name: &str) -> CertificateParams {
+pub(super) fn params_with_common_name(name: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
@@ -211,7 +211,7 @@ pub(super) fn named(name: &str) -> CertificateParams {
 }
 
 pub(super) fn authority(name: &str, usage: KeyUsagePurpose) -> CertificateParams {
-    let mut params = named(name);
+    let mut params = params_with_common_name(name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![usage];
     params

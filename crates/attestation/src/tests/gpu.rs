@@ -4,10 +4,10 @@
 use base64::prelude::*;
 use serde_json::{Value, json};
 
-use super::samples::{one_in, outside};
+use super::samples::{external_sample, one_in};
 use crate::{
     Check, EvidenceKind, ParsedEvidence, Proven, Rejection, Result, Trail, Verifier,
-    gpu::References,
+    gpu::ReferenceManifest,
     policy::Policy,
     quote_nonce_of,
     simulated::{self, Gpu, TdxMachine},
@@ -165,7 +165,7 @@ fn measurements_are_compared_with_reference_values() {
     let both = [driver.clone(), firmware.clone()];
     let half = std::slice::from_ref(&driver);
     assert_eq!([unchecked(&both), unchecked(half), unchecked(&[])], [2, 3, 3]);
-    let of_another_board = gpu.published("96.00.A5.00.01", 15..17).unwrap();
+    let of_another_board = gpu.sign_reference_values("96.00.A5.00.01", 15..17).unwrap();
     assert_eq!(
         claims(&[driver.clone(), of_another_board.clone()]),
         json!(["fail", "15", null, null])
@@ -226,11 +226,11 @@ fn modified_reference_values_are_rejected() {
 #[test]
 #[ignore = "needs ../shared/testdata/attestation/nvidia"]
 fn genuine_measurements_match_reference_values() {
-    let expected = outside("nvidia/expected.json");
+    let expected = external_sample("nvidia/expected.json");
     let expected: Value = serde_json::from_slice(&expected).unwrap();
-    let read = |name: &str| String::from_utf8(outside(&format!("nvidia/{name}"))).unwrap();
+    let read = |name: &str| String::from_utf8(external_sample(&format!("nvidia/{name}"))).unwrap();
     for (name, values) in expected["rims"].as_object().unwrap() {
-        let found = References::verify(&read(&format!("rim/{name}")));
+        let found = ReferenceManifest::verify(&read(&format!("rim/{name}")));
         let is_signed = values["digest"] == true && values["signature"] == true;
         assert_eq!(found.is_ok(), is_signed, "{name}: {found:?}");
         let active = found.map(|found| found.measurements.into_keys().collect::<Vec<u16>>());
@@ -274,11 +274,11 @@ fn gpus_are_rejected_for_evidence_kinds_without_gpu_claims() {
 #[test]
 #[ignore = "needs ../shared/testdata/attestation/nvidia"]
 fn genuine_gpus_and_switches_verify() {
-    let expected = outside("nvidia/expected.json");
+    let expected = external_sample("nvidia/expected.json");
     let expected: Value = serde_json::from_slice(&expected).unwrap();
     for (name, devices) in expected["evidence"].as_object().unwrap() {
         let devices = devices.as_array().unwrap();
-        let list: Value = serde_json::from_slice(&outside(&format!("nvidia/{name}"))).unwrap();
+        let list: Value = serde_json::from_slice(&external_sample(&format!("nvidia/{name}"))).unwrap();
         let list = if list.is_array() { list } else { json!([list]) };
         for (entry, device) in list.as_array().unwrap().iter().zip(devices) {
             let one = EvidenceKind::parse_raw(json!([entry]).to_string().as_bytes(), None)

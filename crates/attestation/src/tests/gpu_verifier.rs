@@ -10,17 +10,17 @@ use base64::prelude::*;
 use fastrand::Rng;
 use serde_json::{Value, json};
 
-use super::samples::outside;
-use crate::gpu::{Device, References};
+use super::samples::external_sample;
+use crate::gpu::{DeviceEvidence, ReferenceManifest};
 
 /// Returns how many modified reports, and how many modified reference documents, to test. `DIFFERENTIAL_CASES`
 /// overrides the small default.
-fn changes() -> usize {
+fn case_count() -> usize {
     std::env::var("DIFFERENTIAL_CASES").map_or(6, |text| text.parse().unwrap())
 }
 
 /// Runs NVIDIA's verifier on `cases`. If `cases` is empty, returns the verifier's bundled samples.
-fn ask(python: &PathBuf, cases: &[Value]) -> Value {
+fn run_nvidia_verifier(python: &PathBuf, cases: &[Value]) -> Value {
     let script = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/interop/gpu_verifier.py");
     let mut child = Command::new(python)
         .arg(script)
@@ -38,27 +38,29 @@ fn ask(python: &PathBuf, cases: &[Value]) -> Value {
 }
 
 /// Evaluates a case with this crate's verifier, returning the result in the same form as `gpu_verifier.py`.
-fn judge(case: &Value) -> Value {
+fn evaluate_case(case: &Value) -> Value {
     let text = |value: &Value| value.as_str().unwrap().to_owned();
-    let device = Device {
+    let device = DeviceEvidence {
         report: BASE64_STANDARD.decode(text(&case["report"])).unwrap(),
         chain: text(&case["certificate"]),
     };
     let report = device.parse().ok();
     let report = report.filter(|report| report.check_chain().and_then(|()| report.check_signature()).is_ok());
     let references = case["references"].as_array().unwrap().iter();
-    let references: Vec<_> = references.map(|document| References::verify(&text(document))).collect();
+    let references: Vec<_> = references
+        .map(|document| ReferenceManifest::verify(&text(document)))
+        .collect();
     let is_signed: Vec<bool> = references.iter().map(Result::is_ok).collect();
-    let references: Vec<References> = references.into_iter().flatten().collect();
+    let references: Vec<ReferenceManifest> = references.into_iter().flatten().collect();
     let is_equal = match (&report, &references[..]) {
-        (Some(report), [driver, firmware]) => Some(report.differing(driver, firmware).is_empty()),
+        (Some(report), [driver, firmware]) => Some(report.mismatches(driver, firmware).is_empty()),
         _ => None,
     };
     json!({ "signature": report.is_some(), "references": is_signed, "measurements": is_equal })
 }
 
 /// Returns a copy of `bytes` with one bit flipped at a random offset before `end`.
-fn changed(bytes: &[u8], end: usize, random: &mut Rng) -> Vec<u8> {
+fn flip_random_bit(bytes: &[u8], end: usize, random: &mut Rng) -> Vec<u8> {
     let mut changed = bytes.to_vec();
     changed[random.usize(..end)] ^= 1;
     changed
@@ -75,17 +77,17 @@ fn results_match_nvidia_verifier() {
 fn nvidia_verifier_agrees_on_matching_reference_values() {
     // NVIDIA's package does not include the reference values for its sample report.
     let names = ["DRIVER_GH100_550.90.07", "VBIOS_1010_0200_882_96009F0001"];
-    let documents = names.map(|name| outside(&format!("nvidia/rim/NV_GPU_{name}.xml")));
+    let documents = names.map(|name| external_sample(&format!("nvidia/rim/NV_GPU_{name}.xml")));
     compare_verifiers(Some(documents.map(|text| json!(String::from_utf8(text).unwrap()))));
 }
 
 /// `matching` holds the driver and VBIOS reference values that belong to the package's sample report.
 fn compare_verifiers(matching: Option<[Value; 2]>) {
     let python = PathBuf::from(std::env::var_os("CGS_GPU_VERIFIER").expect("CGS_GPU_VERIFIER is not set"));
-    let samples = ask(&python, &[]);
+    let samples = run_nvidia_verifier(&python, &[]);
     let mut documents = samples["references"].as_array().unwrap().clone();
     let is_driver = |document: &Value| {
-        !References::verify(document.as_str().unwrap())
+        !ReferenceManifest::verify(document.as_str().unwrap())
             .unwrap()
             .version
             .contains("96.00")
@@ -100,17 +102,17 @@ fn compare_verifiers(matching: Option<[Value; 2]>) {
     let mut cases: Vec<Value> = documents.iter().map(|firmware| case(report, firmware)).collect();
     let mut random = Rng::with_seed(1);
     let bytes = BASE64_STANDARD.decode(report.as_str().unwrap()).unwrap();
-    for _ in 0..changes() {
-        let other = BASE64_STANDARD.encode(changed(&bytes, bytes.len(), &mut random));
+    for _ in 0..case_count() {
+        let other = BASE64_STANDARD.encode(flip_random_bit(&bytes, bytes.len(), &mut random));
         cases.push(case(&json!(other), &documents[0]));
         let text = documents[random.usize(..documents.len())].as_str().unwrap();
         // Only modify the signed part, because the signature element has several valid encodings.
         let signed = text.find("<ds:Signature").unwrap();
-        let other = String::from_utf8(changed(text.as_bytes(), signed, &mut random)).unwrap();
+        let other = String::from_utf8(flip_random_bit(text.as_bytes(), signed, &mut random)).unwrap();
         cases.push(case(report, &json!(other)));
     }
-    let theirs = ask(&python, &cases);
+    let theirs = run_nvidia_verifier(&python, &cases);
     for (case, theirs) in cases.iter().zip(theirs.as_array().unwrap()) {
-        assert_eq!(judge(case), *theirs);
+        assert_eq!(evaluate_case(case), *theirs);
     }
 }

@@ -52,7 +52,7 @@ fn number_pointers(value: &Value, pointer: &str) -> Vec<String> {
 #[test]
 fn modified_field_or_missing_vcek_is_rejected() {
     for family in [Family::Genoa, Family::Turin] {
-        let chip = forge::Maker::of(family).make();
+        let chip = forge::ChipChainBuilder::for_vcek(family).make();
         let mut report = forge::report(family);
         // The mitigation vectors exist from version 5 on.
         report[0] = 5;

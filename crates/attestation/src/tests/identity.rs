@@ -5,7 +5,7 @@ use crypto::{Digest, sha256};
 use serde_json::json;
 
 use super::{
-    machine::Own,
+    machine::TestCvm,
     report::negate,
     samples::{bare, container, machine, verify},
 };
@@ -16,7 +16,7 @@ fn identity(document: Document) -> Digest {
 }
 
 /// Computes the identity digest independently, following its documented definition.
-fn recomputed(platform: &str, statements: &[&[u8]]) -> Digest {
+fn expected_identity(platform: &str, statements: &[&[u8]]) -> Digest {
     let digests: Vec<u8> = statements.iter().flat_map(|statement| sha256(statement)).collect();
     sha256(&[platform.as_bytes(), &[0], &digests].concat())
 }
@@ -26,21 +26,21 @@ fn d33_identity_is_digest_of_signed_parts() {
     let genoa = bare("genoa");
     assert_eq!(
         identity(Document::Caci(genoa.clone())),
-        recomputed("snp-caci", &[&genoa.report[..672]])
+        expected_identity("snp-caci", &[&genoa.report[..672]])
     );
     let endorsed = container("encryption");
     let message = CoseSign1::from_tagged_slice(endorsed.uvm_endorsements.as_ref().unwrap()).unwrap();
     let statements = [&endorsed.report[..672], &message.tbs_data(b"")];
     assert_eq!(
         identity(Document::Caci(endorsed.clone())),
-        recomputed("snp-caci", &statements)
+        expected_identity("snp-caci", &statements)
     );
     let machine = machine();
     let attest = usize::from(u16::from_be_bytes([machine.quote[0], machine.quote[1]]));
     let statements = [&machine.hcl_report[32..32 + 672], &machine.quote[2..2 + attest]];
     assert_eq!(
         identity(Document::Cvm(machine.clone())),
-        recomputed("snp-cvm", &statements)
+        expected_identity("snp-cvm", &statements)
     );
 }
 
@@ -120,7 +120,7 @@ fn d33_distinct_evidence_has_distinct_identity() {
 
 #[test]
 fn d33_quotes_with_different_nonces_have_distinct_identity() {
-    let quoted = |nonce: &[u8]| Own::asked(nonce).verify().unwrap().statement;
+    let quoted = |nonce: &[u8]| TestCvm::with_nonce(nonce).verify().unwrap().statement;
     assert_ne!(quoted(b"one"), quoted(b"other"));
     assert_eq!(quoted(b"one"), quoted(b"one"));
 }
@@ -130,7 +130,7 @@ fn policy_can_pin_trusted_paravisor() {
     let policy = |claims: serde_json::Value| Policy::from_json(claims.as_object().unwrap()).unwrap();
     let genuine = verify(&Document::Cvm(machine())).unwrap().claims;
     // Simulate a modified paravisor that runs on genuine hardware and reports the same PCR values.
-    let mut lying = crate::claims::of_cvm(&Own::new().verify().unwrap());
+    let mut lying = crate::claims::of_cvm(&TestCvm::new().verify().unwrap());
     lying.extend(genuine.clone().into_iter().filter(|(name, _)| name.starts_with("pcr")));
     let registers = json!({"pcr4": [genuine["pcr4"]], "pcr7": [genuine["pcr7"]]});
     assert!(policy(registers.clone()).is_met(&genuine) && policy(registers.clone()).is_met(&lying));

@@ -6,7 +6,7 @@ use crypto::{KeyParts, PeerPublicKey, SigningKey, sha256, sign_rs256};
 
 use super::{
     forge::{self, Chip},
-    samples::{bare, bytes, machine, one_in, refused_machine, verify},
+    samples::{bare, bytes, failed_cvm_check, machine, one_in, verify},
 };
 use crate::{
     Bound, Check, Document, TdxCvm, Trail, cvm,
@@ -54,17 +54,17 @@ fn every_modified_quote_is_rejected() {
     ] {
         for at in place {
             for bit in (0..8).filter(|bit| (at + bit).is_multiple_of(one_in(8))) {
-                let found = refused_machine(&genuine, |changed| changed.quote[at] ^= 1 << bit);
+                let found = failed_cvm_check(&genuine, |changed| changed.quote[at] ^= 1 << bit);
                 assert_eq!(found, Some(expected), "{part}, byte {at}, bit {bit}");
             }
         }
     }
     for length in [0, 1, algorithm, genuine.quote.len() - 1] {
-        let found = refused_machine(&genuine, |changed| changed.quote.truncate(length));
+        let found = failed_cvm_check(&genuine, |changed| changed.quote.truncate(length));
         assert_eq!(found, Some(Check::QuoteFormat), "{length}");
     }
     assert_eq!(
-        refused_machine(&genuine, |changed| changed.quote.push(0)),
+        failed_cvm_check(&genuine, |changed| changed.quote.push(0)),
         Some(Check::QuoteFormat)
     );
 }
@@ -76,23 +76,23 @@ fn d16_pcrs_must_match_quoted_pcrs_exactly() {
     for number in 0..24 {
         let at = random.usize(..32);
         let bit = random.usize(..8);
-        let found = refused_machine(&genuine, |changed| {
+        let found = failed_cvm_check(&genuine, |changed| {
             changed.pcrs.get_mut(&number).unwrap()[at] ^= 1 << bit
         });
         assert_eq!(found, Some(Check::QuoteDigest), "register {number}");
-        let found = refused_machine(&genuine, |changed| changed.pcrs.retain(|index, _| *index != number));
+        let found = failed_cvm_check(&genuine, |changed| changed.pcrs.retain(|index, _| *index != number));
         assert_eq!(found, Some(Check::QuoteSelection), "without register {number}");
     }
-    let found = refused_machine(&genuine, |changed| {
+    let found = failed_cvm_check(&genuine, |changed| {
         let first = changed.pcrs[&0];
         let second = changed.pcrs[&1];
         changed.pcrs.extend([(0, second), (1, first)]);
     });
     assert_eq!(found, Some(Check::QuoteDigest), "two registers swapped");
-    let found = refused_machine(&genuine, |changed| changed.pcrs.extend([(24, [0; 32])]));
+    let found = failed_cvm_check(&genuine, |changed| changed.pcrs.extend([(24, [0; 32])]));
     assert_eq!(found, Some(Check::CvmFormat), "a register that there is not");
     assert_eq!(
-        refused_machine(&genuine, |changed| changed.pcrs.clear()),
+        failed_cvm_check(&genuine, |changed| changed.pcrs.clear()),
         Some(Check::CvmFormat)
     );
 }
@@ -103,8 +103,8 @@ fn every_modified_hcl_report_is_rejected() {
     let claims_end = 1236 + 1110;
     let alone = |changed: &mut crate::Cvm| changed.snp_report = None;
     let flip = |at: usize, bit: usize| {
-        let with = refused_machine(&genuine, |changed| changed.hcl_report[at] ^= 1 << bit);
-        let without = refused_machine(&genuine, |changed| {
+        let with = failed_cvm_check(&genuine, |changed| changed.hcl_report[at] ^= 1 << bit);
+        let without = failed_cvm_check(&genuine, |changed| {
             alone(changed);
             changed.hcl_report[at] ^= 1 << bit;
         });
@@ -147,22 +147,22 @@ fn every_modified_hcl_report_is_rejected() {
         );
     }
     for length in [0, 31, 32, 1215, 1235, 1236, claims_end - 1] {
-        let found = refused_machine(&genuine, |changed| changed.hcl_report.truncate(length));
+        let found = failed_cvm_check(&genuine, |changed| changed.hcl_report.truncate(length));
         assert_eq!(found, Some(Check::HclReport), "{length}");
     }
-    let versions = [0, 1, 2, 3].map(|version| refused_machine(&genuine, |changed| changed.hcl_report[4] = version));
+    let versions = [0, 1, 2, 3].map(|version| failed_cvm_check(&genuine, |changed| changed.hcl_report[4] = version));
     assert_eq!(versions, [Some(Check::HclReport), None, None, Some(Check::HclReport)]);
     assert_eq!(
-        refused_machine(&genuine, |changed| changed.hcl_report.truncate(claims_end)),
+        failed_cvm_check(&genuine, |changed| changed.hcl_report.truncate(claims_end)),
         None,
         "without padding"
     );
     assert_eq!(
-        refused_machine(&genuine, |changed| changed.hcl_report.push(0)),
+        failed_cvm_check(&genuine, |changed| changed.hcl_report.push(0)),
         None,
         "more of it"
     );
-    assert_eq!(refused_machine(&genuine, alone), None);
+    assert_eq!(failed_cvm_check(&genuine, alone), None);
 }
 
 #[test]
@@ -170,11 +170,11 @@ fn separate_snp_report_must_match_embedded_report() {
     let genuine = machine();
     let other = bare("milan-v2").report;
     assert_eq!(
-        refused_machine(&genuine, |changed| changed.snp_report = Some(other)),
+        failed_cvm_check(&genuine, |changed| changed.snp_report = Some(other)),
         Some(Check::HclReport)
     );
     assert_eq!(
-        refused_machine(&genuine, |changed| changed.snp_report = Some(Vec::new())),
+        failed_cvm_check(&genuine, |changed| changed.snp_report = Some(Vec::new())),
         Some(Check::HclReport)
     );
 }
@@ -183,7 +183,7 @@ fn separate_snp_report_must_match_embedded_report() {
 fn aik_certificate_must_match_attestation_key() {
     let genuine = machine();
     let change = |change: &dyn Fn(&mut Vec<u8>)| {
-        refused_machine(&genuine, |changed| change(changed.aik_certificate.as_mut().unwrap()))
+        failed_cvm_check(&genuine, |changed| change(changed.aik_certificate.as_mut().unwrap()))
     };
     let padded = genuine.aik_certificate.clone().unwrap();
     let certificate = crypto::Certificate::from_der(&padded[..1009]).unwrap();
@@ -215,19 +215,19 @@ fn aik_certificate_must_match_attestation_key() {
 fn nonce_must_match_quoted_nonce() {
     let genuine = machine();
     assert_eq!(
-        refused_machine(&genuine, |changed| changed.nonce[0] ^= 1),
+        failed_cvm_check(&genuine, |changed| changed.nonce[0] ^= 1),
         Some(Check::QuoteNonce)
     );
     assert_eq!(
-        refused_machine(&genuine, |changed| changed.nonce.truncate(31)),
+        failed_cvm_check(&genuine, |changed| changed.nonce.truncate(31)),
         Some(Check::QuoteNonce)
     );
     assert_eq!(
-        refused_machine(&genuine, |changed| changed.nonce.push(0)),
+        failed_cvm_check(&genuine, |changed| changed.nonce.push(0)),
         Some(Check::QuoteNonce)
     );
     assert_eq!(
-        refused_machine(&genuine, |changed| changed.nonce.clear()),
+        failed_cvm_check(&genuine, |changed| changed.nonce.clear()),
         Some(Check::CvmFormat)
     );
 }
@@ -243,7 +243,7 @@ fn cvm_evidence_parts_have_size_limits() {
         (4, Check::QuoteNonce),
     ] {
         let grow = |size: usize| {
-            refused_machine(&genuine, |changed| {
+            failed_cvm_check(&genuine, |changed| {
                 let crate::Cvm {
                     quote,
                     hcl_report,
@@ -270,7 +270,7 @@ fn chain_from_other_chip_is_rejected() {
         ("vlek", Check::ReportSigningKey),
     ] {
         assert_eq!(
-            refused_machine(&machine(), |changed| changed.chain = bare(name).chain),
+            failed_cvm_check(&machine(), |changed| changed.chain = bare(name).chain),
             Some(expected),
             "{name}"
         );
@@ -278,7 +278,7 @@ fn chain_from_other_chip_is_rejected() {
 }
 
 /// A confidential VM built entirely from test keys, in which a test chip signs the paravisor's report.
-pub(super) struct Own {
+pub(super) struct TestCvm {
     chip: Chip,
     vmpl: u8,
     claims: String,
@@ -322,17 +322,17 @@ fn attest(nonce: &[u8], selection: &[u8], pcrs: &BTreeMap<u8, [u8; 32]>) -> Vec<
     .concat()
 }
 
-impl Own {
+impl TestCvm {
     pub(super) fn new() -> Self {
-        Self::asked(b"nonce")
+        Self::with_nonce(b"nonce")
     }
 
     /// Creates a test VM whose quote covers `nonce`.
-    pub(super) fn asked(nonce: &[u8]) -> Self {
+    pub(super) fn with_nonce(nonce: &[u8]) -> Self {
         let pcrs = BTreeMap::from([(0, [1; 32]), (9, [2; 32])]);
         let nonce = nonce.to_vec();
         let attest = attest(&nonce, &[0, 0, 0, 1, 0, 0x0b, 3, 1, 2, 0], &pcrs);
-        let chip = forge::Maker::of(Family::Genoa).make();
+        let chip = forge::ChipChainBuilder::for_vcek(Family::Genoa).make();
         Self {
             chip,
             vmpl: 0,
@@ -344,7 +344,7 @@ impl Own {
         }
     }
 
-    fn selecting(selection: &[u8]) -> Self {
+    fn with_selection(selection: &[u8]) -> Self {
         let own = Self::new();
         let attest = attest(&own.nonce, selection, &own.pcrs);
         Self { attest, ..own }
@@ -409,7 +409,7 @@ impl Own {
             nonce: &self.nonce,
             chain: "",
         };
-        let verified = cvm::conclude(&evidence, self.claims.as_bytes(), snp, &mut Trail::new());
+        let verified = cvm::verify_with_report(&evidence, self.claims.as_bytes(), snp, &mut Trail::new());
         verified.map_err(|rejection| rejection.check)
     }
 }
@@ -417,10 +417,10 @@ impl Own {
 /// A guest chooses the report data in the reports that it requests, so such reports could bind arbitrary claims.
 #[test]
 fn guest_requested_reports_are_rejected() {
-    assert!(Own::new().verify().is_ok());
+    assert!(TestCvm::new().verify().is_ok());
     for vmpl in 1..=3 {
         assert_eq!(
-            Own { vmpl, ..Own::new() }.verify().err(),
+            TestCvm { vmpl, ..TestCvm::new() }.verify().err(),
             Some(Check::HclPrivilege),
             "{vmpl}"
         );
@@ -448,12 +448,15 @@ fn runtime_claims_require_exactly_one_attestation_key() {
             claims(std::slice::from_ref(&key)).replace(r#""user-data""#, r#""keys":[],"user-data""#),
         ),
     ] {
-        let own = Own { claims, ..Own::new() };
+        let own = TestCvm {
+            claims,
+            ..TestCvm::new()
+        };
         assert_eq!(own.verify().err(), Some(Check::HclClaims), "{what}");
     }
-    let own = Own {
+    let own = TestCvm {
         claims: claims(&[jwk("HCLEkPub"), key]),
-        ..Own::new()
+        ..TestCvm::new()
     };
     let claims = own.verify().unwrap().runtime_claims;
     assert_eq!(
@@ -461,9 +464,9 @@ fn runtime_claims_require_exactly_one_attestation_key() {
         (Some("AB"), Some("HCLAkPub"))
     );
     assert!(claims.attestation_key().spki_der().len() > 256);
-    let nothing = Own {
+    let nothing = TestCvm {
         claims: format!(r#"{{"keys":[{}]}}"#, jwk("HCLAkPub")),
-        ..Own::new()
+        ..TestCvm::new()
     };
     assert_eq!(nothing.verify().unwrap().runtime_claims.user_data(), None);
 }
@@ -521,21 +524,32 @@ fn d16_quote_must_select_pcrs_from_one_bank() {
             Some(Check::QuoteFormat),
         ),
     ] {
-        assert_eq!(Own::selecting(selection).verify().err(), expected, "{what}");
+        assert_eq!(TestCvm::with_selection(selection).verify().err(), expected, "{what}");
     }
     let sixteen = [&[0, 0, 0, 16][..], &[0, 0x0b, 0].repeat(16)].concat();
     let seventeen = [&[0, 0, 0, 17][..], &[0, 0x0b, 0].repeat(17)].concat();
-    assert_eq!(Own::selecting(&sixteen).verify().err(), Some(Check::QuoteSelection));
-    assert_eq!(Own::selecting(&seventeen).verify().err(), Some(Check::QuoteFormat));
+    assert_eq!(
+        TestCvm::with_selection(&sixteen).verify().err(),
+        Some(Check::QuoteSelection)
+    );
+    assert_eq!(
+        TestCvm::with_selection(&seventeen).verify().err(),
+        Some(Check::QuoteFormat)
+    );
 }
 
 #[test]
 fn malformed_quotes_are_rejected() {
-    let own = Own::new();
+    let own = TestCvm::new();
     let change = |change: &dyn Fn(&mut Vec<u8>)| {
         let mut attest = own.attest.clone();
         change(&mut attest);
-        Own { attest, ..Own::new() }.verify().err()
+        TestCvm {
+            attest,
+            ..TestCvm::new()
+        }
+        .verify()
+        .err()
     };
     assert_eq!(
         change(&|attest| attest.push(0)),
@@ -557,17 +571,17 @@ fn malformed_quotes_are_rejected() {
         "not a quote"
     );
     assert_eq!(
-        Own {
+        TestCvm {
             behind: vec![0],
-            ..Own::new()
+            ..TestCvm::new()
         }
         .verify()
         .err(),
         Some(Check::QuoteFormat)
     );
-    let other = Own {
+    let other = TestCvm {
         pcrs: BTreeMap::from([(0, [1; 32]), (9, [3; 32])]),
-        ..Own::new()
+        ..TestCvm::new()
     };
     assert_eq!(other.verify().err(), Some(Check::QuoteDigest));
 }
@@ -575,13 +589,13 @@ fn malformed_quotes_are_rejected() {
 #[test]
 fn quote_signed_by_other_key_is_rejected() {
     let genuine = machine();
-    let own = Own::new();
+    let own = TestCvm::new();
     assert_eq!(
-        refused_machine(&genuine, |changed| changed.quote = own.quote()),
+        failed_cvm_check(&genuine, |changed| changed.quote = own.quote()),
         Some(Check::QuoteSignature)
     );
     let claims = format!(r#"{{"keys":[{}]}}"#, jwk("HCLAkPub"));
-    let found = refused_machine(&genuine, |changed| {
+    let found = failed_cvm_check(&genuine, |changed| {
         let report = &mut changed.hcl_report;
         report.truncate(1236);
         report.extend_from_slice(claims.as_bytes());

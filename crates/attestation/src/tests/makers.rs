@@ -5,14 +5,14 @@ use coset::{CoseSign1Builder, Header, HeaderBuilder, Label, TaggedCborSerializab
 use crypto::sha256;
 use rcgen::{ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose};
 
-use super::forge::{Authority, authority, named};
+use super::forge::{Authority, authority, params_with_common_name};
 use crate::{Check, Trail, uvm};
 
 /// The extended key usage OID in a UVM vendor's signing certificate.
 pub(super) const USAGE: &str = "1.3.6.1.4.1.311.76.59.1.2";
 
 /// A test UVM vendor with a certificate chain of signer, intermediate and root.
-pub(super) struct Maker {
+pub(super) struct TestUvmVendor {
     pub(super) chain: Vec<Authority>,
     /// This field and the following ones set the headers of the next endorsement.
     pub(super) iss: Option<Value>,
@@ -23,16 +23,20 @@ pub(super) struct Maker {
     pub(super) payload: Vec<u8>,
 }
 
-impl Maker {
+impl TestUvmVendor {
     pub(super) fn new() -> Self {
-        Self::of(
+        Self::from_params(
             Authority::root("root", 1),
             authority("issuer", KeyUsagePurpose::KeyCertSign),
             signer(),
         )
     }
 
-    pub(super) fn of(root: Authority, issuer: rcgen::CertificateParams, signer: rcgen::CertificateParams) -> Self {
+    pub(super) fn from_params(
+        root: Authority,
+        issuer: rcgen::CertificateParams,
+        signer: rcgen::CertificateParams,
+    ) -> Self {
         let issuer = root.issue(issuer);
         let signer = issuer.issue(signer);
         Self::with_chain(vec![signer, issuer, root])
@@ -101,7 +105,7 @@ impl Maker {
 
 /// Returns the default parameters for the signer's certificate.
 pub(super) fn signer() -> rcgen::CertificateParams {
-    let mut params = named("signer");
+    let mut params = params_with_common_name("signer");
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     let usage: Vec<u64> = USAGE.split('.').map(|part| part.parse().unwrap()).collect();
@@ -118,10 +122,10 @@ pub(super) fn verify(message: &[u8]) -> Result<uvm::Endorsement, Check> {
 }
 
 /// Returns the rejection for an endorsement with an empty payload.
-pub(super) fn without_payload() -> crate::Rejection {
-    let maker = Maker {
+pub(super) fn empty_payload_rejection() -> crate::Rejection {
+    let maker = TestUvmVendor {
         payload: Vec::new(),
-        ..Maker::new()
+        ..TestUvmVendor::new()
     };
     uvm::verify(&maker.sign(), &mut Trail::new()).unwrap_err()
 }

@@ -6,14 +6,14 @@ use proptest::prelude::*;
 use rcgen::{CustomExtension, ExtendedKeyUsagePurpose, KeyUsagePurpose, SanType};
 
 use super::{
-    forge::{Authority, authority, named},
-    makers::{Maker, USAGE, signer},
+    forge::{Authority, authority, params_with_common_name},
+    makers::{TestUvmVendor, USAGE, signer},
 };
 use crate::{Check, did};
 
 /// Returns whether a did:x509 with these `policies` resolves for a signer certificate with these `params`.
 fn resolves(params: rcgen::CertificateParams, policies: &str) -> bool {
-    let maker = Maker::of(
+    let maker = TestUvmVendor::from_params(
         Authority::root("root", 1),
         authority("issuer", KeyUsagePurpose::KeyCertSign),
         params,
@@ -54,7 +54,7 @@ fn did_resolves_by_extended_key_usage() {
         (ExtendedKeyUsagePurpose::OcspSigning, "1.3.6.1.5.5.7.3.9"),
     ];
     for (usage, oid) in &usages {
-        let mut params = named("signer");
+        let mut params = params_with_common_name("signer");
         params.extended_key_usages = vec![usage.clone()];
         let found: Vec<&str> = usages
             .iter()
@@ -64,14 +64,14 @@ fn did_resolves_by_extended_key_usage() {
         assert_eq!(found, [*oid]);
     }
     assert!(
-        !resolves(named("signer"), "::eku:2.5.29.37.0"),
+        !resolves(params_with_common_name("signer"), "::eku:2.5.29.37.0"),
         "no extended key usage at all"
     );
 }
 
 #[test]
 fn did_resolves_by_subject() {
-    let mut params = named("a b");
+    let mut params = params_with_common_name("a b");
     params
         .distinguished_name
         .push(rcgen::DnType::OrganizationName, "Über:GmbH");
@@ -106,7 +106,7 @@ fn did_resolves_by_subject() {
     ] {
         assert_eq!(resolves(params.clone(), policies), resolved, "{policies}");
     }
-    let mut twice = named("one");
+    let mut twice = params_with_common_name("one");
     twice
         .distinguished_name
         .push(rcgen::DnType::CustomDnType(vec![2, 5, 4, 3]), "two");
@@ -115,7 +115,7 @@ fn did_resolves_by_subject() {
 
 #[test]
 fn did_resolves_by_alt_name_and_token_issuer() {
-    let mut params = named("signer");
+    let mut params = params_with_common_name("signer");
     params.subject_alt_names = vec![
         SanType::Rfc822Name("bob@example.com".try_into().unwrap()),
         SanType::DnsName("example.com".try_into().unwrap()),
@@ -144,13 +144,16 @@ fn did_resolves_by_alt_name_and_token_issuer() {
     ] {
         assert_eq!(resolves(params.clone(), policies), resolved, "{policies}");
     }
-    assert!(!resolves(named("signer"), "::san:dns:example.com"));
-    assert!(!resolves(named("signer"), "::fulcio-issuer:accounts.example.com"));
+    assert!(!resolves(params_with_common_name("signer"), "::san:dns:example.com"));
+    assert!(!resolves(
+        params_with_common_name("signer"),
+        "::fulcio-issuer:accounts.example.com"
+    ));
 }
 
 #[test]
 fn malformed_identifiers_are_rejected() {
-    let maker = Maker::new();
+    let maker = TestUvmVendor::new();
     let chain: Vec<_> = maker.chain.iter().map(|ca| ca.certificate.clone()).collect();
     let policy = format!("::eku:{USAGE}");
     let valid = maker.did(2, &policy);

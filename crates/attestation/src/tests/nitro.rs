@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::samples::{one_in, outside};
+use super::samples::{external_sample, one_in};
 use crate::{
     Check, EvidenceKind, Nitro, ParsedEvidence, Proven, Rejection, Result, Trail, Verifier, report_data_of,
     simulated::{self, NitroMachine},
@@ -87,10 +87,10 @@ fn bit_flip_in_document_fails_corresponding_check() {
 #[test]
 #[ignore = "needs ../shared/testdata/attestation/nitro"]
 fn genuine_documents_verify_unless_in_debug_mode() {
-    let expected = outside("nitro/expected.json");
+    let expected = external_sample("nitro/expected.json");
     let expected: Value = serde_json::from_slice(&expected).unwrap();
     for (name, sample) in expected.as_object().unwrap() {
-        let document = outside(&format!("nitro/{name}"));
+        let document = external_sample(&format!("nitro/{name}"));
         let evidence = EvidenceKind::parse_raw(&document, None).unwrap().unwrap();
         let parsed = EvidenceKind::parse_any(evidence.to_json().to_string().as_bytes()).unwrap();
         assert_eq!(parsed.platform().name(), "nitro");

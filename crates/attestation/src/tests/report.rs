@@ -3,12 +3,12 @@
 use proptest::prelude::*;
 
 use super::{
-    forge::{Maker, report},
-    samples::{bare, container, one_in, refused, reports, verify},
+    forge::{ChipChainBuilder, report},
+    samples::{bare, container, failed_caci_check, one_in, reports, verify},
 };
 use crate::{
     Check, Document, Trail,
-    snp::{Family, Report, SIZE, conclude},
+    snp::{Family, Report, SIZE, verify_against_chain},
 };
 
 /// The report fields in order, each with its name, its offset and the check that rejects a change to any of its bits.
@@ -72,10 +72,10 @@ const FIELDS: [(&str, usize, Check); 53] = [
 
 /// Returns the check expected to reject a report with this bit flipped, based on `FIELDS` and the exceptions for
 /// individual bits.
-fn expected(at: usize, bit: u32, report: &[u8]) -> Check {
+fn expected_check(at: usize, bit: u32, report: &[u8]) -> Check {
     let version = u32::from(report[0]);
     match (at, bit) {
-        (0x00..=0x03, _) => other_version(version, version ^ 1 << (8 * at + bit as usize)),
+        (0x00..=0x03, _) => check_for_changed_version(version, version ^ 1 << (8 * at + bit as usize)),
         (0x0a, 1) | (0x0b, 2..) => Check::ReportReserved,
         (0x0a, 2) => Check::PolicyMigration,
         (0x0a, 3) => Check::PolicyDebug,
@@ -84,7 +84,7 @@ fn expected(at: usize, bit: u32, report: &[u8]) -> Check {
         (0x48, 0 | 1) => Check::ReportSignature,
         (0x48, 5..) => Check::ReportReserved,
         (0x188..=0x18a, _) if version < 3 => Check::ReportReserved,
-        (0x189, bit) => other_model(report, report[0x189] ^ 1 << bit),
+        (0x189, bit) => check_for_changed_model(report, report[0x189] ^ 1 << bit),
         // A VLEK is not bound to a chip ID.
         (0x1a0..0x1e0, _) if report[0x48] >> 2 & 1 == 1 => Check::ReportSignature,
         (0x1f8..0x208, _) if version == 5 => Check::ReportSignature,
@@ -98,7 +98,7 @@ fn expected(at: usize, bit: u32, report: &[u8]) -> Check {
 
 /// Returns the check expected to fail when a report's version changes. Bytes that are reserved in one version are
 /// fields in another.
-fn other_version(from: u32, to: u32) -> Check {
+fn check_for_changed_version(from: u32, to: u32) -> Check {
     match (from, to) {
         (_, 0 | 1) => Check::ReportVersion,
         (5, 3 | 4) | (3.., 2) => Check::ReportReserved,
@@ -107,7 +107,7 @@ fn other_version(from: u32, to: u32) -> Check {
     }
 }
 
-fn other_model(report: &[u8], model: u8) -> Check {
+fn check_for_changed_model(report: &[u8], model: u8) -> Check {
     let family = |model| Family::of_cpuid(report[0x188], model);
     if family(model) == family(report[0x189]) {
         Check::ReportSignature
@@ -135,8 +135,8 @@ fn bit_flip_in_report_fails_check_for_its_field() {
             for chosen in chosen {
                 let at = first + chosen / 8;
                 let bit = u32::try_from(chosen % 8).unwrap();
-                let found = refused(&evidence, |changed| changed.report[at] ^= 1 << bit);
-                let expected = expected(at, bit, &evidence.report);
+                let found = failed_caci_check(&evidence, |changed| changed.report[at] ^= 1 << bit);
+                let expected = expected_check(at, bit, &evidence.report);
                 assert_eq!(found, Some(expected), "{name}: {field}, byte {at:#x}, bit {bit}");
             }
         }
@@ -148,7 +148,7 @@ fn field_table_covers_every_byte_once() {
     let firsts: Vec<usize> = FIELDS[..47].iter().map(|(_, first, _)| *first).collect();
     assert!(firsts.is_sorted() && firsts[0] == 0 && firsts[46] < SIZE);
     for (name, first, check) in &FIELDS[47..] {
-        let bit = (0..8).find(|bit| expected(*first, *bit, &bare("genoa").report) == *check);
+        let bit = (0..8).find(|bit| expected_check(*first, *bit, &bare("genoa").report) == *check);
         assert!(bit.is_some(), "{name}");
     }
 }
@@ -158,7 +158,7 @@ fn report_of_wrong_size_is_rejected() {
     let genuine = bare("genoa");
     for size in [0, 1, SIZE - 1, SIZE + 1, 2 * SIZE, 1 << 20] {
         assert_eq!(
-            refused(&genuine, |changed| changed.report.resize(size, 0)),
+            failed_caci_check(&genuine, |changed| changed.report.resize(size, 0)),
             Some(Check::ReportSize),
             "{size}"
         );
@@ -177,21 +177,21 @@ fn report_with_other_chip_chain_is_rejected() {
     let ours = bare("genoa");
     let other = bare("milan-v2");
     assert_eq!(
-        refused(&ours, |changed| changed.chain = other.chain.clone()),
+        failed_caci_check(&ours, |changed| changed.chain = other.chain.clone()),
         Some(Check::ChainFamily)
     );
     let ours = bare("milan-v2");
     let other = container("signing");
     assert_eq!(
-        refused(&ours, |changed| changed.chain = other.chain.clone()),
+        failed_caci_check(&ours, |changed| changed.chain = other.chain.clone()),
         Some(Check::ChainChipId)
     );
     assert_eq!(
-        refused(&ours, |changed| changed.chain = bare("vlek").chain),
+        failed_caci_check(&ours, |changed| changed.chain = bare("vlek").chain),
         Some(Check::ReportSigningKey)
     );
     assert_eq!(
-        refused(&bare("vlek"), |changed| changed.chain = other.chain.clone()),
+        failed_caci_check(&bare("vlek"), |changed| changed.chain = other.chain.clone()),
         Some(Check::ReportSigningKey)
     );
 }
@@ -201,7 +201,7 @@ fn signature_from_other_report_of_same_chip_is_rejected() {
     let one = container("encryption");
     let other = container("signing");
     assert_ne!(one.report, other.report);
-    let found = refused(&one, |changed| {
+    let found = failed_caci_check(&one, |changed| {
         changed.report[0x2a0..].copy_from_slice(&other.report[0x2a0..])
     });
     assert_eq!(found, Some(Check::ReportSignature));
@@ -227,7 +227,7 @@ fn unendorsed_firmware_version_is_rejected() {
         ("x", Some(Check::EndorsedTcb)),
     ] {
         assert_eq!(
-            refused(&genuine, |changed| changed.endorsed_tcb = Some(tcb.into())),
+            failed_caci_check(&genuine, |changed| changed.endorsed_tcb = Some(tcb.into())),
             found,
             "{tcb}"
         );
@@ -244,11 +244,11 @@ fn signature_with_boundary_scalars_is_rejected() {
     let genuine = bare("genoa");
     for number in [vec![0; 48], order.clone(), vec![0xff; 48]] {
         for at in [0x2a0, 0x2e8] {
-            let found = refused(&genuine, |changed| changed.report[at..at + 48].copy_from_slice(&number));
+            let found = failed_caci_check(&genuine, |changed| changed.report[at..at + 48].copy_from_slice(&number));
             assert_eq!(found, Some(Check::ReportSignature), "{at:#x}: {}", hex::encode(&number));
         }
     }
-    let found = refused(&genuine, |changed| changed.report[0x2a0..0x330].fill(0));
+    let found = failed_caci_check(&genuine, |changed| changed.report[0x2a0..0x330].fill(0));
     assert_eq!(found, Some(Check::ReportSignature), "a signature of zeros");
 }
 
@@ -282,7 +282,7 @@ pub(super) fn negate(number: &mut [u8]) {
 #[test]
 fn test_chip_reports_undergo_same_checks() {
     for family in Family::ALL {
-        let chip = Maker::of(family).make();
+        let chip = ChipChainBuilder::for_vcek(family).make();
         assert_eq!(chip.verify(&mut report(family)).unwrap().chain.family(), family);
         for (name, at, value, check) in [
             ("a byte of the chip", 0x1a0, 0x12, Check::ChainChipId),
@@ -298,10 +298,10 @@ fn test_chip_reports_undergo_same_checks() {
             assert_eq!(chip.verify(&mut changed).unwrap_err().check, check, "{family}: {name}");
         }
         let mut by_stranger = report(family);
-        Maker::of(family).make().sign(&mut by_stranger);
+        ChipChainBuilder::for_vcek(family).make().sign(&mut by_stranger);
         let by_stranger = Report::parse(&by_stranger, &mut Trail::new()).unwrap();
         let chain = chip.chain(&mut Trail::new()).unwrap();
-        let found = conclude(by_stranger, chain, None, &mut Trail::new()).unwrap_err();
+        let found = verify_against_chain(by_stranger, chain, None, &mut Trail::new()).unwrap_err();
         assert_eq!(
             found.check,
             Check::ReportSignature,
@@ -312,15 +312,15 @@ fn test_chip_reports_undergo_same_checks() {
 
 #[test]
 fn masked_chip_id_still_requires_valid_signature() {
-    let chip = Maker::of(Family::Milan).make();
+    let chip = ChipChainBuilder::for_vcek(Family::Milan).make();
     let mut hidden = report(Family::Milan);
     hidden[0x1a0..0x1e0].fill(0);
     assert!(chip.verify(&mut hidden).is_ok());
-    let stranger = Maker::of(Family::Milan).make();
+    let stranger = ChipChainBuilder::for_vcek(Family::Milan).make();
     stranger.sign(&mut hidden);
     let by_stranger = Report::parse(&hidden, &mut Trail::new()).unwrap();
     let chain = chip.chain(&mut Trail::new()).unwrap();
-    let rejection = conclude(by_stranger, chain, None, &mut Trail::new()).unwrap_err();
+    let rejection = verify_against_chain(by_stranger, chain, None, &mut Trail::new()).unwrap_err();
     assert_eq!(rejection.check, Check::ReportSignature, "{rejection}");
     let mut unsigned = report(Family::Milan);
     unsigned[0x48] = 7 << 2;
@@ -332,7 +332,7 @@ fn masked_chip_id_still_requires_valid_signature() {
 
 #[test]
 fn vlek_is_valid_for_any_chip() {
-    let chip = Maker::lending(Family::Genoa).make();
+    let chip = ChipChainBuilder::for_vlek(Family::Genoa).make();
     for id in [0, 0x11] {
         let mut report = report(Family::Genoa);
         report[0x48] = 1 << 2;
@@ -348,10 +348,10 @@ proptest! {
     #[test]
     fn random_report_is_rejected(mut bytes in prop::collection::vec(any::<u8>(), SIZE), version in 2..6_u8) {
         let genuine = bare("genoa");
-        prop_assert!(refused(&genuine, |changed| changed.report.clone_from(&bytes)).is_some());
+        prop_assert!(failed_caci_check(&genuine, |changed| changed.report.clone_from(&bytes)).is_some());
         // Even with a valid version and algorithm, a later check must reject the report.
         bytes[..4].copy_from_slice(&[version, 0, 0, 0]);
         bytes[0x34..0x38].copy_from_slice(&[1, 0, 0, 0]);
-        prop_assert!(refused(&genuine, |changed| changed.report.clone_from(&bytes)).is_some());
+        prop_assert!(failed_caci_check(&genuine, |changed| changed.report.clone_from(&bytes)).is_some());
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn bytes(name: &str) -> Vec<u8> {
 }
 
 /// Reads a sample that is not part of the repository, from the directory in `CGS_SAMPLES` or next to the repository.
-pub(crate) fn outside(name: &str) -> Vec<u8> {
+pub(crate) fn external_sample(name: &str) -> Vec<u8> {
     let beside = || PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../shared/testdata/attestation");
     let file = std::env::var_os("CGS_SAMPLES")
         .map_or_else(beside, PathBuf::from)
@@ -107,14 +107,14 @@ pub(super) fn verify(document: &Document) -> Result<Proven, Rejection> {
 }
 
 /// Applies `change` to a copy of the container evidence and returns the check that rejects it, if any.
-pub(super) fn refused(evidence: &Caci, change: impl FnOnce(&mut Caci)) -> Option<Check> {
+pub(super) fn failed_caci_check(evidence: &Caci, change: impl FnOnce(&mut Caci)) -> Option<Check> {
     let mut changed = evidence.clone();
     change(&mut changed);
     check_with_known_chains(&Document::Caci(changed))
 }
 
 /// Applies `change` to a copy of the confidential VM evidence and returns the check that rejects it, if any.
-pub(super) fn refused_machine(evidence: &Cvm, change: impl FnOnce(&mut Cvm)) -> Option<Check> {
+pub(super) fn failed_cvm_check(evidence: &Cvm, change: impl FnOnce(&mut Cvm)) -> Option<Check> {
     let mut changed = evidence.clone();
     change(&mut changed);
     check_with_known_chains(&Document::Cvm(changed))

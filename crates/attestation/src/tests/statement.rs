@@ -25,7 +25,7 @@ const RELEASE: Release<'_> = Release {
     digest: &[0xab; 32],
 };
 
-fn trusting(ledgers: &[&Ledger]) -> Ledgers {
+fn trusted_ledgers(ledgers: &[&Ledger]) -> Ledgers {
     let mut trusted = Ledgers::default();
     for ledger in ledgers {
         trusted.trust(ledger.name(), [ledger.key()]);
@@ -47,7 +47,7 @@ fn check(statement: &[u8], ledgers: &Ledgers) -> Result<VerifiedStatement, Rejec
 pub(super) fn provoke(wanted: Check) -> Rejection {
     let publisher = Publisher::new(NOW).unwrap();
     let ledger = Ledger::new("ledger.example", NOW).unwrap();
-    let trusted = trusting(&[&ledger]);
+    let trusted = trusted_ledgers(&[&ledger]);
     let signed = publisher.sign(RELEASE).unwrap();
     let registered = ledger.register(&signed).unwrap();
     if wanted == Check::StatementSoftware {
@@ -68,7 +68,10 @@ pub(super) fn provoke(wanted: Check) -> Rejection {
         Check::StatementFormat => check(&registered[1..], &trusted),
         Check::StatementSignature => changed(&[0xab; 32], 0),
         Check::ReceiptFormat => check(&signed, &trusted),
-        Check::ReceiptKey => check(&registered, &trusting(&[&Ledger::new("ledger.example", NOW).unwrap()])),
+        Check::ReceiptKey => check(
+            &registered,
+            &trusted_ledgers(&[&Ledger::new("ledger.example", NOW).unwrap()]),
+        ),
         Check::ReceiptStatement => {
             let other = publisher.sign(Release { svn: 4, ..RELEASE }).unwrap();
             let receipts = crypto::cose::Sign1::from_bytes(&registered).unwrap();
@@ -79,7 +82,7 @@ pub(super) fn provoke(wanted: Check) -> Rejection {
         Check::ReceiptSignature => changed(b"ce:2.12:", 4),
         Check::StatementChain => {
             let late = Ledger::new("ledger.example", NOW + 11 * 366 * 86_400).unwrap();
-            check(&late.register(&signed).unwrap(), &trusting(&[&late]))
+            check(&late.register(&signed).unwrap(), &trusted_ledgers(&[&late]))
         }
         _ => {
             let other = Publisher::new(NOW).unwrap();
@@ -100,7 +103,7 @@ fn verified_statement_reports_what_publisher_signed() {
         for ledger in [&two, &stranger, &one] {
             message = ledger.register(&message).unwrap();
         }
-        let verified = check(&message, &trusting(&[&one, &two])).unwrap();
+        let verified = check(&message, &trusted_ledgers(&[&one, &two])).unwrap();
         assert_eq!(
             (
                 verified.issuer,
@@ -129,7 +132,7 @@ fn verified_statement_reports_what_publisher_signed() {
 fn unprotected_certificates_require_protected_thumbprint() {
     let publisher = Publisher::new(NOW).unwrap();
     let ledger = Ledger::new("ledger.example", NOW).unwrap();
-    let trusted = trusting(&[&ledger]);
+    let trusted = trusted_ledgers(&[&ledger]);
     let signed = publisher.sign_by_thumbprint(RELEASE).unwrap();
     let verified = check(&ledger.register(&signed).unwrap(), &trusted).unwrap();
     assert_eq!((verified.issuer, verified.svn), (publisher.issuer(), Some(3)));
@@ -196,7 +199,7 @@ fn claims_are_parsed_in_several_encodings() {
 fn corrupted_byte_in_registered_statement_is_rejected() {
     let publisher = Publisher::new(NOW).unwrap();
     let ledger = Ledger::new("ledger.example", NOW).unwrap();
-    let trusted = trusting(&[&ledger]);
+    let trusted = trusted_ledgers(&[&ledger]);
     let signed = publisher.sign(RELEASE).unwrap();
     let message = ledger.register(&signed).unwrap();
     check(&message, &trusted).unwrap();
@@ -374,7 +377,7 @@ fn policy_accepts_signed_version_instead_of_digest_for_each_kind() {
                 ..RELEASE
             })
             .unwrap();
-        let release = check(&ledger.register(&signed).unwrap(), &trusting(&[&ledger])).unwrap();
+        let release = check(&ledger.register(&signed).unwrap(), &trusted_ledgers(&[&ledger])).unwrap();
         let mut claims = kind.with_release(&claims, &release).unwrap();
         let claim = |part: &str| kind.release_claim(part).unwrap();
         let mut policy = json!({

@@ -5,13 +5,13 @@ use base64::prelude::*;
 use serde_json::Value;
 
 use super::{
-    machine::Own,
-    samples::{one_in, outside},
+    machine::TestCvm,
+    samples::{external_sample, one_in},
 };
 use crate::{
     Check, EvidenceKind, ParsedEvidence, Proven, Rejection, Result, Tdx, TdxCvm, Trail, Verifier,
     policy::Policy,
-    simulated::{self, Judgement, TdxMachine},
+    simulated::{self, TcbAssessment, TdxMachine},
     tdx::Collateral,
 };
 
@@ -19,14 +19,14 @@ use crate::{
 const NOW: i64 = 1_800_000_000;
 
 /// The TCB status of an up-to-date CPU.
-const CURRENT: Judgement = Judgement {
+const UP_TO_DATE: TcbAssessment = TcbAssessment {
     status: "UpToDate",
     advisories: &[],
     is_revoked: false,
 };
 
-fn machine(judgement: &Judgement) -> TdxMachine {
-    let machine = TdxMachine::judged(NOW, judgement).unwrap();
+fn machine(judgement: &TcbAssessment) -> TdxMachine {
+    let machine = TdxMachine::with_assessment(NOW, judgement).unwrap();
     simulated::accept_root(&hex::encode(crypto::sha256(machine.root().der())));
     machine
 }
@@ -50,7 +50,7 @@ fn refused(evidence: &Tdx) -> Rejection {
     rejection
 }
 
-fn with(evidence: &Tdx, name: &str, change: impl FnOnce(&str) -> String) -> Tdx {
+fn with_collateral_field(evidence: &Tdx, name: &str, change: impl FnOnce(&str) -> String) -> Tdx {
     let mut json = evidence.collateral.to_json();
     json[name] = change(json[name].as_str().unwrap()).into();
     Tdx::new(evidence.quote.clone(), Collateral::from_json(json).unwrap())
@@ -58,7 +58,7 @@ fn with(evidence: &Tdx, name: &str, change: impl FnOnce(&str) -> String) -> Tdx 
 
 /// Returns a rejection caused by `check`, which must be a TDX-specific check.
 pub(super) fn provoke(check: Check) -> Rejection {
-    let mut machine = machine(&CURRENT);
+    let mut machine = machine(&UP_TO_DATE);
     let genuine = machine.evidence(&[0; 64]).unwrap();
     let byte = |at: usize| {
         let mut evidence = genuine.clone();
@@ -67,17 +67,19 @@ pub(super) fn provoke(check: Check) -> Rejection {
     };
     refused(&match check {
         Check::TdxQuote => byte(0),
-        Check::TdxCollateral => with(&genuine, "pck_crl", |_| String::new()),
+        Check::TdxCollateral => with_collateral_field(&genuine, "pck_crl", |_| String::new()),
         Check::TdxChain => {
             let other = TdxMachine::new(NOW).unwrap();
             other.evidence(&[0; 64]).unwrap()
         }
-        Check::TdxTcbInfo => with(&genuine, "tcb_info", |text| text.replace("OutOfDate", "UpToDate") + " "),
-        Check::TdxQeIdentity => with(&genuine, "qe_identity", |text| text.to_owned() + " "),
+        Check::TdxTcbInfo => {
+            with_collateral_field(&genuine, "tcb_info", |text| text.replace("OutOfDate", "UpToDate") + " ")
+        }
+        Check::TdxQeIdentity => with_collateral_field(&genuine, "qe_identity", |text| text.to_owned() + " "),
         Check::TdxRevocation => {
-            let revoked = Judgement {
+            let revoked = TcbAssessment {
                 is_revoked: true,
-                ..CURRENT
+                ..UP_TO_DATE
             };
             self::machine(&revoked).evidence(&[0; 64]).unwrap()
         }
@@ -88,9 +90,9 @@ pub(super) fn provoke(check: Check) -> Rejection {
             machine.evidence(&[0; 64]).unwrap()
         }
         _ => {
-            let revoked = Judgement {
+            let revoked = TcbAssessment {
                 status: "Revoked",
-                ..CURRENT
+                ..UP_TO_DATE
             };
             self::machine(&revoked).evidence(&[0; 64]).unwrap()
         }
@@ -99,7 +101,7 @@ pub(super) fn provoke(check: Check) -> Rejection {
 
 #[test]
 fn simulated_quote_verifies_only_with_accepted_root() {
-    let machine = machine(&CURRENT);
+    let machine = machine(&UP_TO_DATE);
     let evidence = machine.evidence(&[7; 64]).unwrap();
     let (proven, passed) = verify(&evidence);
     let proven = proven.unwrap();
@@ -114,7 +116,7 @@ fn simulated_quote_verifies_only_with_accepted_root() {
 /// Every bit in the signed parts of a quote is covered by a signature. No later check relies on the unsigned bytes.
 #[test]
 fn bit_flip_in_quote_fails_corresponding_check() {
-    let machine = machine(&CURRENT);
+    let machine = machine(&UP_TO_DATE);
     let genuine = machine.evidence(&[7; 64]).unwrap();
     let signed = 48 + 584;
     let key = signed + 4 + 64;
@@ -136,7 +138,7 @@ fn bit_flip_in_quote_fails_corresponding_check() {
 
 #[test]
 fn modified_collateral_fails_corresponding_check() {
-    let genuine = machine(&CURRENT).evidence(&[7; 64]).unwrap();
+    let genuine = machine(&UP_TO_DATE).evidence(&[7; 64]).unwrap();
     let flip_hex = |text: &str| {
         let mut bytes = hex::decode(text).unwrap();
         *bytes.last_mut().unwrap() ^= 1;
@@ -148,12 +150,16 @@ fn modified_collateral_fails_corresponding_check() {
         ("root_ca_crl", Check::TdxRevocation),
         ("pck_crl", Check::TdxRevocation),
     ] {
-        assert_eq!(refused(&with(&genuine, name, flip_hex)).check, expected, "{name}");
+        assert_eq!(
+            refused(&with_collateral_field(&genuine, name, flip_hex)).check,
+            expected,
+            "{name}"
+        );
     }
     for (name, expected) in [("tcb_info", Check::TdxTcbInfo), ("qe_identity", Check::TdxQeIdentity)] {
         let length = genuine.collateral.to_json()[name].as_str().unwrap().len();
         for at in (0..length).step_by(one_in(23)) {
-            let changed = with(&genuine, name, |text| {
+            let changed = with_collateral_field(&genuine, name, |text| {
                 let mut bytes = text.as_bytes().to_vec();
                 bytes[at] ^= 1;
                 String::from_utf8(bytes).unwrap()
@@ -169,7 +175,7 @@ fn modified_collateral_fails_corresponding_check() {
 
 #[test]
 fn collateral_accepts_whole_responses_and_text_encoded_crls() {
-    let genuine = machine(&CURRENT).evidence(&[7; 64]).unwrap();
+    let genuine = machine(&UP_TO_DATE).evidence(&[7; 64]).unwrap();
     let ours = genuine.collateral.to_json();
     let text = |name: &str| ours[name].as_str().unwrap();
     let response = |object: &str, name: &str| {
@@ -218,10 +224,10 @@ fn collateral_accepts_whole_responses_and_text_encoded_crls() {
 
 #[test]
 fn policy_rejects_outdated_tcb_status() {
-    let outdated = Judgement {
+    let outdated = TcbAssessment {
         status: "OutOfDate",
         advisories: &["INTEL-SA-00960", "INTEL-SA-00982"],
-        ..CURRENT
+        ..UP_TO_DATE
     };
     let machine = machine(&outdated);
     let proven = verify(&machine.evidence(&[0; 64]).unwrap()).0.unwrap();
@@ -261,7 +267,7 @@ fn policy_rejects_outdated_tcb_status() {
 #[test]
 #[ignore = "needs ../shared/testdata/attestation/tdx"]
 fn genuine_quotes_have_expected_tcb_status() {
-    let expected = outside("tdx/expected.json");
+    let expected = external_sample("tdx/expected.json");
     let expected: Value = serde_json::from_slice(&expected).unwrap();
     let mut verified = 0;
     for (name, sample) in expected.as_object().unwrap() {
@@ -269,10 +275,10 @@ fn genuine_quotes_have_expected_tcb_status() {
         if name.ends_with(".yaml") {
             continue;
         }
-        let quote = outside(&format!("tdx/{name}"));
+        let quote = external_sample(&format!("tdx/{name}"));
         for result in sample["results"].as_array().unwrap() {
             let collateral = result["collateral"].as_str().unwrap();
-            let collateral = outside(&format!("tdx/{collateral}"));
+            let collateral = external_sample(&format!("tdx/{collateral}"));
             let evidence = EvidenceKind::parse_raw(&quote, Some(&collateral)).unwrap().unwrap();
             let (proven, _) = verify(&*evidence);
             match (proven, result["status"].as_str()) {
@@ -331,8 +337,9 @@ fn text_after(yaml: &str, name: &str) -> String {
 
 /// Returns evidence recorded from a genuine Azure VM in December 2025.
 fn azure_machine() -> Value {
-    let yaml = String::from_utf8(outside("tdx/azure-vtpm-2025-12.yaml")).unwrap();
-    let collateral: Value = serde_json::from_slice(&outside("tdx/collateral/90c06f000000-2026-02-19.json")).unwrap();
+    let yaml = String::from_utf8(external_sample("tdx/azure-vtpm-2025-12.yaml")).unwrap();
+    let collateral: Value =
+        serde_json::from_slice(&external_sample("tdx/collateral/90c06f000000-2026-02-19.json")).unwrap();
     let blob = |name: &str| {
         let bytes = BASE64_URL_SAFE_NO_PAD
             .decode(text_after(&yaml, name).trim_end_matches('='))
@@ -402,7 +409,7 @@ fn genuine_azure_tdx_vm_verifies() {
 
 #[test]
 fn modified_parts_of_a_simulated_azure_vm_are_rejected() {
-    let evidence = Own::new().on_tdx(&machine(&CURRENT));
+    let evidence = TestCvm::new().on_tdx(&machine(&UP_TO_DATE));
     let (proven, passed) = verify(&evidence);
     assert_eq!(proven.unwrap().claims["tdx-cvm-tcb-status"], "UpToDate");
     assert_eq!(passed, evidence.checks());

@@ -3,7 +3,7 @@
 use base64::prelude::*;
 use serde_json::{Value, json};
 
-use super::samples::outside;
+use super::samples::external_sample;
 use crate::{
     Check, EvidenceKind, ParsedEvidence, Proven, Rejection, Result, Trail, Verifier, VerifierToken, policy::Policy,
     report_data_of, simulated::TokenIssuer,
@@ -136,12 +136,12 @@ fn every_modified_token_character_is_rejected() {
 #[test]
 #[ignore = "needs ../shared/testdata/attestation/verifier-tokens"]
 fn genuine_tokens_verify_with_their_verifier_keys() {
-    let expected = outside("verifier-tokens/expected.json");
+    let expected = external_sample("verifier-tokens/expected.json");
     let expected: Value = serde_json::from_slice(&expected).unwrap();
     for (name, sample) in expected.as_object().unwrap() {
-        let token = outside(&format!("verifier-tokens/{name}"));
+        let token = external_sample(&format!("verifier-tokens/{name}"));
         let keys = sample["keys"].as_str().filter(|keys| keys.ends_with(".json"));
-        let keys = keys.map(|keys| outside(&format!("verifier-tokens/{keys}")));
+        let keys = keys.map(|keys| external_sample(&format!("verifier-tokens/{keys}")));
         let evidence = EvidenceKind::parse_raw(&token, keys.as_deref()).unwrap().unwrap();
         assert_eq!(evidence.platform().name(), "verifier-token");
         let result = verify(&*evidence);

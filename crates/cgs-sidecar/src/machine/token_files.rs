@@ -68,7 +68,7 @@ fn group(text: &str) -> std::result::Result<u32, String> {
 
 impl TokenFiles {
     /// Prepares the token files without writing any tokens yet.
-    pub(crate) fn of(&self, room: &CleanRoom) -> std::result::Result<Vec<TokenFile>, CommandError> {
+    pub(crate) fn prepare(&self, room: &CleanRoom) -> std::result::Result<Vec<TokenFile>, CommandError> {
         let one = |(path, audience): &(PathBuf, String)| {
             let usual = room.token_for(audience)?;
             let mut file = TokenFile::new(

@@ -18,13 +18,13 @@ use crate::{
     error::{CliError, Result},
     logging,
     signals::serve_until_stopped,
-    support::{files, query_engine::PageTrials},
+    support::{files, query_engine::AnalysisTestRunner},
 };
 
 /// Directory, inside the profile store, of an agent that has no profile. It is not a valid profile name.
-const CONFIGURED: &str = ".agent";
+const STANDALONE_AGENT_DIR: &str = ".agent";
 /// Subdirectory of a profile that holds the state of that profile's agent.
-const OF_PROFILE: &str = "agent";
+const PROFILE_AGENT_DIR: &str = "agent";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AgentCommand {
@@ -60,7 +60,7 @@ pub(crate) struct AgentArgs {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["address", "docker_api", "token_file", "directory"])]
     config: Option<PathBuf>,
     /// Address to serve the API on
-    #[arg(long, default_value = "127.0.0.1:8290", value_name = "HOST:PORT", value_parser = address)]
+    #[arg(long, default_value = "127.0.0.1:8290", value_name = "HOST:PORT", value_parser = parse_address)]
     address: SocketAddr,
     /// Also serve the Docker Engine API that az uses to find its client, at unix:///PATH or tcp://127.0.0.1:PORT
     #[arg(long, value_name = "ADDRESS")]
@@ -94,7 +94,7 @@ pub(crate) struct AgentArgs {
 pub(crate) async fn run(verb: &AgentCommand, context: &Context) -> Result {
     match verb {
         AgentCommand::Serve(args) => match &args.config {
-            Some(file) => desk::serve(file, context, |settings| args.watching(settings)).await,
+            Some(file) => desk::serve(file, context, |settings| args.with_watch_options(settings)).await,
             None => serve(args, context).await,
         },
         AgentCommand::Init(args) => desk::init(args, context),
@@ -106,7 +106,7 @@ pub(crate) async fn run(verb: &AgentCommand, context: &Context) -> Result {
 async fn serve(args: &AgentArgs, context: &Context) -> Result {
     let settings = args.settings(context)?;
     logging::start_for_server(context.output.is_json())?;
-    let agent = Agent::open(settings).await.map_err(failed)?;
+    let agent = Agent::open(settings).await.map_err(agent_error)?;
     let listener = TcpListener::bind(args.address).await.map_err(|why| {
         CliError::Usage(format!(
             "cannot listen on {}: {why}. Check whether another agent is running, or choose a different --address",
@@ -140,19 +140,19 @@ async fn serve(args: &AgentArgs, context: &Context) -> Result {
 
 /// Serves until a signal arrives, then drains in-flight requests unless a second signal arrives.
 pub(crate) async fn until_stopped(listener: TcpListener, agent: Agent, docker: Option<DockerApi>) -> Result {
-    serve_with_trials(listener, agent, docker, PageTrials::default()).await
+    serve_with_test_runs(listener, agent, docker, AnalysisTestRunner::default()).await
 }
 
 /// Like [`until_stopped`], but with the given program for test-running analyses.
-pub(crate) async fn serve_with_trials(
+pub(crate) async fn serve_with_test_runs(
     listener: TcpListener,
     agent: Agent,
     docker: Option<DockerApi>,
-    trials: PageTrials,
+    trials: AnalysisTestRunner,
 ) -> Result {
     let tools = web_ui::Tools {
-        auditor: Some(std::sync::Arc::new(crate::commands::audit::web::PageAudits)),
-        founder: Some(std::sync::Arc::new(crate::commands::ui::Founding)),
+        auditor: Some(std::sync::Arc::new(crate::commands::audit::web::WebUiAuditor)),
+        founder: Some(std::sync::Arc::new(crate::commands::ui::SubprocessFounder)),
         trial: Some(std::sync::Arc::new(trials)),
     };
     let pages = web_ui::pages_with(agent.clone(), tools)?;
@@ -172,9 +172,9 @@ pub(crate) async fn serve_with_trials(
 
 impl AgentArgs {
     /// Applies the watch interval and webhook options to `settings`.
-    fn watching(&self, settings: Settings) -> Settings {
+    fn with_watch_options(&self, settings: Settings) -> Settings {
         let settings = settings.with_watch_interval(Duration::from_secs(self.watch_interval));
-        match given(self.webhook.as_ref()) {
+        match non_empty(self.webhook.as_ref()) {
             Some(url) => settings.with_webhook(url.clone()),
             None => settings,
         }
@@ -186,23 +186,23 @@ impl AgentArgs {
         let directory = self
             .directory
             .clone()
-            .unwrap_or_else(|| directory_of(profiles, profile));
-        let mut settings = self.watching(Settings::new(directory));
+            .unwrap_or_else(|| agent_directory(profiles, profile));
+        let mut settings = self.with_watch_options(Settings::new(directory));
         settings = match profile {
             Some(name) => settings.for_profile(profiles.clone(), name.to_owned()),
             None => settings.for_newcomer(profiles.clone(), None),
         };
         if let Some(file) = &self.reminders {
-            settings = settings.with_reminders(Reminders::read(file).map_err(failed)?);
+            settings = settings.with_reminders(Reminders::read(file).map_err(agent_error)?);
         }
-        if let Some(url) = given(self.local_idp.as_ref()) {
+        if let Some(url) = non_empty(self.local_idp.as_ref()) {
             settings = settings.with_local_idp(url.clone());
         }
         if let Some(directory) = self.token_cache.clone().filter(|path| !path.as_os_str().is_empty()) {
             settings = settings.with_token_cache(directory);
         }
         match &self.token_file {
-            Some(file) => settings = settings.with_token(files::text(file)?.trim()).map_err(failed)?,
+            Some(file) => settings = settings.with_token(files::text(file)?.trim()).map_err(agent_error)?,
             None if !self.address.ip().is_loopback() => {
                 let why = format!(
                     "{} is reachable from other machines, so the agent would sign for anyone who connects. Require a \
@@ -222,18 +222,18 @@ impl AgentArgs {
 }
 
 /// Returns the agent directory for a profile, or for the agent without a profile.
-pub(crate) fn directory_of(profiles: &Profiles, profile: Option<&str>) -> PathBuf {
+pub(crate) fn agent_directory(profiles: &Profiles, profile: Option<&str>) -> PathBuf {
     match profile {
-        Some(name) => profiles.directory().join(name).join(OF_PROFILE),
-        None => profiles.directory().join(CONFIGURED),
+        Some(name) => profiles.directory().join(name).join(PROFILE_AGENT_DIR),
+        None => profiles.directory().join(STANDALONE_AGENT_DIR),
     }
 }
 
-fn given(text: Option<&String>) -> Option<&String> {
+fn non_empty(text: Option<&String>) -> Option<&String> {
     text.filter(|text| !text.is_empty())
 }
 
-pub(crate) fn failed(why: AgentError) -> CliError {
+pub(crate) fn agent_error(why: AgentError) -> CliError {
     match why {
         AgentError::Client(why) => why.into(),
         why @ AgentError::InUse { .. } => CliError::Usage(format!("{why} with --directory")),
@@ -242,7 +242,7 @@ pub(crate) fn failed(why: AgentError) -> CliError {
 }
 
 /// Parses a socket address, treating `localhost` as 127.0.0.1.
-fn address(text: &str) -> Result<SocketAddr, String> {
+fn parse_address(text: &str) -> Result<SocketAddr, String> {
     let port = text.strip_prefix("localhost:").and_then(|port| port.parse().ok());
     let local = port.map(|port| SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port));
     let address = local.or_else(|| text.parse().ok());
@@ -255,10 +255,10 @@ mod tests {
 
     #[test]
     fn listen_address_requires_ip_and_port() {
-        assert_eq!(address("localhost:1"), Ok(SocketAddr::from(([127, 0, 0, 1], 1))));
-        assert_eq!(address("0.0.0.0:80"), Ok(SocketAddr::from(([0, 0, 0, 0], 80))));
+        assert_eq!(parse_address("localhost:1"), Ok(SocketAddr::from(([127, 0, 0, 1], 1))));
+        assert_eq!(parse_address("0.0.0.0:80"), Ok(SocketAddr::from(([0, 0, 0, 0], 80))));
         for bad in ["localhost", "8290", "agent.example:8290", "127.0.0.1:70000"] {
-            assert!(address(bad).is_err(), "{bad}");
+            assert!(parse_address(bad).is_err(), "{bad}");
         }
     }
 }

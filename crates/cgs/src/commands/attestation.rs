@@ -19,8 +19,8 @@ use crate::{
     error::{CliError, Result, usage},
     support,
 };
-pub(crate) use files::{Beside, read};
-use files::{Named, policies};
+use files::{NamedPolicy, policies};
+pub(crate) use files::{SupportingFiles, read};
 pub(crate) use text::policy;
 use verdict::Verdict;
 
@@ -66,7 +66,7 @@ pub(crate) struct VerifyArgs {
     /// The evidence file, or `-` to read from standard input
     file: PathBuf,
     #[command(flatten)]
-    beside: Beside,
+    beside: SupportingFiles,
     /// An attestation policy to check the evidence against (can be repeated)
     #[arg(long, value_name = "FILE")]
     policy: Vec<PathBuf>,
@@ -84,7 +84,7 @@ pub(crate) struct SignedSoftware {
     #[arg(long, value_name = "FILE", requires = "ledger")]
     statement: Option<PathBuf>,
     /// Trust a transparency ledger, given as the name in its receipts and its key file (can be repeated)
-    #[arg(long, value_name = "NAME=KEYS", value_parser = software::ledger)]
+    #[arg(long, value_name = "NAME=KEYS", value_parser = software::parse_ledger_argument)]
     ledger: Vec<(String, PathBuf)>,
 }
 
@@ -105,7 +105,12 @@ pub(crate) fn run(verb: &AttestationCommand, context: &Context) -> Result {
 
 impl VerifyArgs {
     /// Creates the arguments for verifying evidence against the given policies.
-    pub(crate) fn with_policies(file: PathBuf, beside: Beside, policy: Vec<PathBuf>, software: SignedSoftware) -> Self {
+    pub(crate) fn with_policies(
+        file: PathBuf,
+        beside: SupportingFiles,
+        policy: Vec<PathBuf>,
+        software: SignedSoftware,
+    ) -> Self {
         Self {
             file,
             beside,
@@ -129,7 +134,7 @@ pub(crate) fn verify(args: &VerifyArgs, context: &Context) -> Result {
         .as_ref()
         .ok()
         .and_then(|evidence| endorsement_in(&evidence.to_json()));
-    let mut verdict = Verdict::of(document);
+    let mut verdict = Verdict::from_evidence(document);
     let ledgers = args.software.ledgers()?;
     if let Some(endorsement) = endorsement.filter(|_| !ledgers.is_empty()) {
         verdict.add_registration(&endorsement, &ledgers);
@@ -141,16 +146,22 @@ pub(crate) fn verify(args: &VerifyArgs, context: &Context) -> Result {
         verdict.policy = explain(&policies, proven.platform.kind(), &proven.claims)?;
         verdict.key = key.map(|pem| proven.bound.check_key(&pem));
     }
-    context.show(&verdict.to_json(), || text::of(&verdict, &args.file, context.verbose))?;
+    context.show(&verdict.to_json(), || {
+        text::format_verdict(&verdict, &args.file, context.verbose)
+    })?;
     verdict.exit().map_or(Ok(()), |exit| Err(CliError::Verdict(exit)))
 }
 
 /// Compares claims with the policies for this kind of evidence. Policy claims that exist only for other kinds of
 /// evidence belong to a different alternative and are ignored (D10). Unknown claim names are retained, so that a typo
 /// is reported.
-fn explain(policies: &[Named], kind: &EvidenceKind, claims: &::attestation::Claims) -> Result<Option<Explanation>> {
+fn explain(
+    policies: &[NamedPolicy],
+    kind: &EvidenceKind,
+    claims: &::attestation::Claims,
+) -> Result<Option<Explanation>> {
     let others = |name: &str| EvidenceKind::of_policies().any(|other| other != kind && other.has(name));
-    let wanted = |(name, all): &Named| {
+    let wanted = |(name, all): &NamedPolicy| {
         let own = all
             .iter()
             .filter(|(claim, _)| !others(claim))

@@ -9,8 +9,8 @@ use std::{
 };
 
 use ::audit::{
-    Answer, AnsweredRow, Answers, AuditError, AuditInput, Budget, Checklist, CommandNames, Contradiction,
-    MAX_CHECKLIST_BYTES, Report, TimeZone, Verdict,
+    AnsweredRow, AuditError, AuditInput, Budget, Checklist, ChecklistAnswer, ChecklistAnswers, CommandPaths,
+    Contradiction, MAX_CHECKLIST_BYTES, Report, TimeZone, Verdict,
 };
 use crypto::shell_path;
 use sandbox::{Pool, PoolOptions};
@@ -19,7 +19,7 @@ use serde_json::json;
 use crate::{
     context::Context,
     error::{CliError, Exit, Result, bail},
-    output::{Line, Table, counted, one_line, visible, visible_in_json},
+    output::{ProgressLine, Table, one_line, pluralise, visible, visible_in_json},
     script_hosts,
     support::{files, key_files},
 };
@@ -89,14 +89,14 @@ pub(crate) struct ReportArgs {
     #[arg(long, value_name = "ZONE", value_parser = TimeZone::named)]
     time_zone: Option<TimeZone>,
     /// Write the report to a .html or .json file, or write every entry to a .jsonl file (can be repeated)
-    #[arg(long = "file", short = 'o', value_name = "FILE", value_parser = file)]
+    #[arg(long = "file", short = 'o', value_name = "FILE", value_parser = parse_report_path)]
     files: Vec<PathBuf>,
 }
 
 impl ReportArgs {
     /// Returns the report output files, excluding the `.jsonl` file that lists all entries.
     fn reports(&self) -> impl Iterator<Item = &PathBuf> {
-        self.files.iter().filter(|file| !is(file, "jsonl"))
+        self.files.iter().filter(|file| !has_extension(file, "jsonl"))
     }
 }
 
@@ -112,23 +112,26 @@ fn checklist(name: &str) -> Result<Checklist, String> {
 }
 
 /// Parses the name of a report file, whose extension selects the format.
-fn file(name: &str) -> Result<PathBuf, String> {
+fn parse_report_path(name: &str) -> Result<PathBuf, String> {
     let path = PathBuf::from(name);
-    if ["html", "json", "jsonl"].iter().any(|ending| is(&path, ending)) {
+    if ["html", "json", "jsonl"]
+        .iter()
+        .any(|ending| has_extension(&path, ending))
+    {
         Ok(path)
     } else {
         Err("the file name must end in .html or .json for a report, or in .jsonl for a list of all entries".into())
     }
 }
 
-fn is(path: &Path, ending: &str) -> bool {
+fn has_extension(path: &Path, ending: &str) -> bool {
     path.extension()
         .is_some_and(|extension| extension.eq_ignore_ascii_case(ending))
 }
 
 pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
     let AuditCommand::Report(args) = verb;
-    let service = key_files::of_service(&args.service_cert)?;
+    let service = key_files::read_service_certificate(&args.service_cert)?;
     if let Some(evidence) = args.evidence.as_deref().filter(|evidence| !evidence.is_dir()) {
         bail!(
             "{} is not a directory. --evidence expects the directory created by `cgs contract evidence CONTRACT --to \
@@ -136,16 +139,16 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
             evidence.display()
         );
     }
-    let entries = EntriesFile::of(args)?;
-    let records = args.records.iter().map(|record| web::desk_record(record));
+    let entries = EntriesFile::from_args(args)?;
+    let records = args.records.iter().map(|record| web::read_portal_audit_log(record));
     let records = records.collect::<Result<Vec<_>>>()?;
     let pool = script_pool().map_err(CliError::Audit)?;
-    let directory = crate::commands::ledger::in_directory(&args.dir)?;
+    let directory = crate::commands::ledger::resolve_ledger_directory(&args.dir)?;
     let ledger = shell_path(&args.dir);
     let service_cert = shell_path(&args.service_cert);
     let evidence = args.evidence.as_deref().map(shell_path);
-    let names = CommandNames::default();
-    let names = CommandNames {
+    let names = CommandPaths::default();
+    let names = CommandPaths {
         ledger: &ledger,
         service_cert: &service_cert,
         evidence: evidence.as_deref().unwrap_or(names.evidence),
@@ -159,7 +162,7 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
         names,
         ..AuditInput::new(&directory, &service)
     };
-    let mut line = Line::for_directory(&directory);
+    let mut line = ProgressLine::for_directory(&directory);
     let report = ::audit::audit(&input, &pool, &mut |bytes| {
         line.show(bytes, "of signatures and decisions checked");
     });
@@ -200,8 +203,8 @@ struct EntriesFile<'a> {
 
 impl<'a> EntriesFile<'a> {
     /// Returns the `.jsonl` file requested in the arguments, if any.
-    fn of(args: &'a ReportArgs) -> Result<Option<Self>> {
-        let mut files = args.files.iter().filter(|file| is(file, "jsonl"));
+    fn from_args(args: &'a ReportArgs) -> Result<Option<Self>> {
+        let mut files = args.files.iter().filter(|file| has_extension(file, "jsonl"));
         let Some(file) = files.next() else { return Ok(None) };
         if let Some(other) = files.next() {
             let why = format!("cannot also write {}: only one .jsonl file is allowed", other.display());
@@ -245,7 +248,7 @@ fn script_pool() -> Result<Pool, String> {
 
 /// Writes the report as HTML or JSON, depending on the file extension.
 fn save(file: &Path, report: &Report, zone: &TimeZone) -> Result {
-    let text = if is(file, "json") {
+    let text = if has_extension(file, "json") {
         json(report)?
     } else {
         html(report, zone)?
@@ -258,7 +261,7 @@ fn json(report: &Report) -> Result<String> {
 }
 
 fn html(report: &Report, zone: &TimeZone) -> Result<String> {
-    let now = format!("{} UTC", crate::output::moment());
+    let now = format!("{} UTC", crate::output::format_now());
     let made = format!(
         "generated {} by cgs {}",
         zone.shown(&now).unwrap_or(now),
@@ -278,7 +281,7 @@ fn summary(report: &Report, args: &ReportArgs) -> serde_json::Value {
 }
 
 /// Maximum number of inconsistencies printed to the terminal. The report lists more.
-const MAX_SHOWN: usize = 10;
+const MAX_PRINTED_INCONSISTENCIES: usize = 10;
 
 fn text(report: &Report, args: &ReportArgs, verbose: bool) -> String {
     let mut table = Table::pairs();
@@ -293,14 +296,17 @@ fn text(report: &Report, args: &ReportArgs, verbose: bool) -> String {
         "ledger",
         format!("covered by valid signatures up to transaction {covered}"),
     );
-    table.pair("signed by members", vouched(report.vouched(), report.transactions()));
+    table.pair(
+        "signed by members",
+        describe_member_coverage(report.vouched(), report.transactions()),
+    );
     for budget in &report.budgets {
-        table.pair("budget", spent(budget, report.contract.is_none()));
+        table.pair("budget", describe_budget(budget, report.contract.is_none()));
     }
     if let Some(evidence) = &report.evidence {
         let text = format!(
             "{} verified (key releases and charges: {} with evidence, {} without)",
-            counted(evidence.verified, "document"),
+            pluralise(evidence.verified, "document"),
             evidence.records,
             evidence.without
         );
@@ -311,12 +317,12 @@ fn text(report: &Report, args: &ReportArgs, verbose: bool) -> String {
         "replayed",
         format!(
             "{}, {}",
-            counted(again.proposals, "proposal"),
-            counted(again.ballots, "vote")
+            pluralise(again.proposals, "proposal"),
+            pluralise(again.ballots, "vote")
         ),
     );
     if verbose || report.left_out > 0 {
-        let listed = counted(report.timeline.len() as u64, "transaction");
+        let listed = pluralise(report.timeline.len() as u64, "transaction");
         let omitted = match report.left_out {
             0 => String::new(),
             omitted => format!(" ({omitted} more checked but not listed)"),
@@ -324,17 +330,21 @@ fn text(report: &Report, args: &ReportArgs, verbose: bool) -> String {
         table.pair("listed", format!("{listed} in the report{omitted}"));
     }
     for list in &report.checklists {
-        table.pair("checklist", answers(list));
+        table.pair("checklist", format_checklist(list));
     }
     for file in &args.files {
-        let name = if is(file, "jsonl") { "entries" } else { "report" };
+        let name = if has_extension(file, "jsonl") {
+            "entries"
+        } else {
+            "report"
+        };
         table.pair(name, file.display());
     }
     table.to_string()
 }
 
 /// Describes how much of a ledger is covered by members' acknowledgements, votes and restart confirmations.
-fn vouched(signed: u64, last: u64) -> String {
+fn describe_member_coverage(signed: u64, last: u64) -> String {
     match signed {
         0 => "none, so only the service vouches for this ledger".into(),
         _ => format!(
@@ -346,10 +356,11 @@ fn vouched(signed: u64, last: u64) -> String {
 
 /// Adds the inconsistencies and warnings of a report to a table.
 fn add_problems(report: &Report, table: &mut Table) {
-    for contradiction in report.contradictions.iter().take(MAX_SHOWN) {
+    for contradiction in report.contradictions.iter().take(MAX_PRINTED_INCONSISTENCIES) {
         table.pair("INCONSISTENCY", describe(contradiction));
     }
-    let more = report.more_contradictions + report.contradictions.len().saturating_sub(MAX_SHOWN) as u64;
+    let more =
+        report.more_contradictions + report.contradictions.len().saturating_sub(MAX_PRINTED_INCONSISTENCIES) as u64;
     if more > 0 {
         table.pair(
             "INCONSISTENCIES",
@@ -357,19 +368,19 @@ fn add_problems(report: &Report, table: &mut Table) {
         );
     }
     if report.ledger.uncovered > 0 {
-        let tail = counted(report.ledger.uncovered, "transaction");
+        let tail = pluralise(report.ledger.uncovered, "transaction");
         table.pair("WARNING", format!("no valid signature covers the last {tail}"));
     }
     let again = &report.recomputed;
     if again.limited > 0 {
-        let decisions = counted(again.limited, "decision");
+        let decisions = pluralise(again.limited, "decision");
         table.pair(
             "WARNING",
             format!("for {decisions}, the audit relies on the ledger's claim that a script hit a resource limit"),
         );
     }
     if again.failed > 0 {
-        let decisions = counted(again.failed, "decision");
+        let decisions = pluralise(again.failed, "decision");
         table.pair(
             "WARNING",
             format!("{decisions} could not be replayed. Try again when this machine is less busy"),
@@ -378,7 +389,7 @@ fn add_problems(report: &Report, table: &mut Table) {
 }
 
 /// Describes a budget, such as `privacy: 3.345 of 9.000 spent, 5.655 left (2 charges)`.
-fn spent(budget: &Budget, has_others: bool) -> String {
+fn describe_budget(budget: &Budget, has_others: bool) -> String {
     let Budget {
         contract,
         name,
@@ -395,17 +406,22 @@ fn spent(budget: &Budget, has_others: bool) -> String {
     };
     format!(
         "{name}{of}: {spent} of {agreed} spent, {left} left ({})",
-        counted(*charges, "charge")
+        pluralise(*charges, "charge")
     )
 }
 
 /// Lists the outcome of each checklist item, followed by totals. The supporting evidence appears only in the report.
-fn answers(list: &Answers) -> String {
+fn format_checklist(list: &ChecklistAnswers) -> String {
     let rows = list.rows.iter();
-    let row = |row: &AnsweredRow| format!("{:9}  {}: {}", row.answer.words(), row.number, row.asks);
+    let row = |row: &AnsweredRow| format!("{:9}  {}: {}", row.answer.label(), row.number, row.asks);
     let rows = rows.map(|answered| one_line(&row(answered)).into_owned() + "\n");
-    let counts = [Answer::Shown, Answer::NotShown, Answer::NoCase, Answer::ByHand];
-    let counts = counts.map(|answer| format!("{} {}", list.count(&answer), answer.words()));
+    let counts = [
+        ChecklistAnswer::Shown,
+        ChecklistAnswer::NotShown,
+        ChecklistAnswer::NoCase,
+        ChecklistAnswer::ByHand,
+    ];
+    let counts = counts.map(|answer| format!("{} {}", list.count(&answer), answer.label()));
     format!(
         "{}\n{}{}",
         one_line(&list.title),
@@ -447,7 +463,11 @@ mod tests {
 
     #[test]
     fn file_extension_selects_report_format() {
-        assert!(file("a/report.html").is_ok() && file("report.JSON").is_ok() && file("entries.jsonl").is_ok());
-        assert!(file("report.pdf").is_err() && file("report").is_err());
+        assert!(
+            parse_report_path("a/report.html").is_ok()
+                && parse_report_path("report.JSON").is_ok()
+                && parse_report_path("entries.jsonl").is_ok()
+        );
+        assert!(parse_report_path("report.pdf").is_err() && parse_report_path("report").is_err());
     }
 }

@@ -7,7 +7,7 @@ use crate::{
     context::{Context, Session},
     error::{CliError, Result, bail},
     output::{short, show_file},
-    support::{service_key::propose_and_make, voting::Proposing},
+    support::{service_key::propose_and_generate, voting::ProposeOptions},
 };
 
 /// Subcommands.
@@ -54,7 +54,7 @@ pub(crate) struct CaChange {
     /// The ID of an accepted contract
     contract: String,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 /// Selects a contract whose authority gets a new key.
@@ -74,7 +74,7 @@ pub(crate) async fn run(verb: &CaCommand, context: &Context) -> Result {
             CaCommand::Rotate(rotation) => rotate(rotation, session, context).await,
             CaCommand::GenerateKey { contract } => {
                 let made = session.generate_authority_key(contract).await;
-                let key = json!({ "requestId": made.map_err(CliError::about("ca enable", contract))? });
+                let key = json!({ "requestId": made.map_err(CliError::for_object("ca enable", contract))? });
                 context.show(&key, || {
                     context.complete(&format!(
                         "{contract} has a certificate authority\nnext: cgs ca show {contract}"
@@ -83,7 +83,7 @@ pub(crate) async fn run(verb: &CaCommand, context: &Context) -> Result {
             }
             CaCommand::Show { contract } => {
                 let authority = session.authority(contract).await?;
-                if let Some(remark) = outdated(contract, &authority) {
+                if let Some(remark) = key_usage_warning(contract, &authority) {
                     context.remark(&remark);
                 }
                 show_file(
@@ -120,12 +120,12 @@ async fn propose(action: &str, change: &CaChange, session: &Session, context: &C
         Ok::<_, CliError>(json!({ "requestId": request }))
     };
     let next = format!("cgs ca generate-key {contract}");
-    propose_and_make(action, change.proposing, make, &next, session, context).await
+    propose_and_generate(action, change.proposing, make, &next, session, context).await
 }
 
 /// Returns a warning if the CA certificate is an older one without the keyUsage extension, which strict verifiers
 /// require.
-fn outdated(contract: &str, authority: &Authority) -> Option<String> {
+fn key_usage_warning(contract: &str, authority: &Authority) -> Option<String> {
     let bundle = crypto::certificates_from_pem(authority.certificate.as_deref()?).ok()?;
     let certificate = bundle.first()?;
     let text = || {
@@ -171,7 +171,7 @@ mod tests {
     #[test]
     fn certificate_without_key_usage_triggers_warning() {
         let of = |certificate: Option<String>| {
-            outdated(
+            key_usage_warning(
                 "trial",
                 &Authority {
                     enabled: true,

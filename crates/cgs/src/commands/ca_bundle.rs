@@ -11,7 +11,7 @@ use crate::{
     output::Table,
     support::{
         key_files,
-        voting::{self, Proposing},
+        voting::{self, ProposeOptions},
     },
 };
 
@@ -37,7 +37,7 @@ pub(crate) enum CaBundleCommand {
         #[arg(long, short, value_name = "FILE")]
         file: PathBuf,
         #[command(flatten)]
-        proposing: Proposing,
+        proposing: ProposeOptions,
     },
     /// Propose removing a CA bundle
     ///
@@ -47,7 +47,7 @@ pub(crate) enum CaBundleCommand {
         /// The bundle name
         name: String,
         #[command(flatten)]
-        proposing: Proposing,
+        proposing: ProposeOptions,
     },
 }
 
@@ -55,7 +55,7 @@ pub(crate) async fn run(verb: &CaBundleCommand, context: &Context) -> Result {
     match verb {
         CaBundleCommand::List => list(context).await,
         CaBundleCommand::Set { name, file, proposing } => {
-            let bundle = key_files::bundle(file, context.output)?;
+            let bundle = key_files::read_bundle(file, context.output)?;
             let action = Action::new("set_ca_cert_bundle", json!({ "name": name, "cert_bundle": bundle }));
             voting::propose_action(context, action, *proposing).await
         }
@@ -63,7 +63,7 @@ pub(crate) async fn run(verb: &CaBundleCommand, context: &Context) -> Result {
     }
 }
 
-async fn remove(name: &str, proposing: Proposing, context: &Context) -> Result {
+async fn remove(name: &str, proposing: ProposeOptions, context: &Context) -> Result {
     let action = Action::new("remove_ca_cert_bundle", json!({ "name": name }));
     context
         .online(async |session| {

@@ -10,11 +10,11 @@ use crate::{
     context::Context,
     error::{CliError, Exit, Result},
     output::{one_line, short, visible},
-    support::known_names::{Known, KnownNames},
+    support::known_names::{CachedName, NameCache},
 };
 
 /// How long cached names are used before the service is queried again.
-const RECENT: Duration = Duration::from_secs(10);
+const NAME_CACHE_TTL: Duration = Duration::from_secs(10);
 
 /// Timeout for querying the service. It is short because the user is waiting at the prompt.
 const TIMEOUT: Duration = Duration::from_millis(700);
@@ -72,9 +72,9 @@ pub(crate) async fn complete(args: &CompleteArgs, mut command: clap::Command, co
         .collect();
     let cursor = Cursor::at(&command, &words);
     let candidates = match cursor.expected() {
-        Expected::Words(candidates) => candidates,
-        Expected::Names(kind) => candidates(kind, &cursor, context).await,
-        Expected::File => return Err(CliError::Verdict(Exit::Failed)),
+        CompletionKind::Words(candidates) => candidates,
+        CompletionKind::Names(kind) => candidates(kind, &cursor, context).await,
+        CompletionKind::File => return Err(CliError::Verdict(Exit::Failed)),
     };
     for candidate in candidates
         .iter()
@@ -99,7 +99,7 @@ enum NameKind {
 impl NameKind {
     /// Returns the kind of name that an argument takes. `path` is the sequence of subcommands that leads to the
     /// argument.
-    fn of(path: &[&str], argument: &str) -> Option<Self> {
+    fn for_argument(path: &[&str], argument: &str) -> Option<Self> {
         match (path, argument) {
             (["contract", "create"], "id") => None,
             (_, "profile") | (["profile", _] | ["login"], "name") => Some(Self::Profiles),
@@ -136,10 +136,10 @@ async fn candidates(kind: NameKind, cursor: &Cursor<'_>, context: &Context) -> V
     let Ok(profile) = profiles.load(&name) else {
         return Vec::new();
     };
-    let mut names = KnownNames::read(profiles, &name, &profile);
-    if !names.is_recent(RECENT) {
+    let mut names = NameCache::read(profiles, &name, &profile);
+    if !names.is_recent(NAME_CACHE_TTL) {
         refresh(&mut names, &profile).await;
-        names.keep(profiles, &name);
+        names.save(profiles, &name);
     }
     match kind {
         NameKind::Contracts => names
@@ -163,8 +163,8 @@ fn profile_candidate(profiles: &Profiles, name: String) -> Candidate {
 }
 
 /// Refreshes the cached names. If the service does not respond in time, the cache is left unchanged and the next
-/// attempt waits for [`RECENT`].
-async fn refresh(names: &mut KnownNames, profile: &Profile) {
+/// attempt waits for [`NAME_CACHE_TTL`].
+async fn refresh(names: &mut NameCache, profile: &Profile) {
     names.note_attempt();
     let anonymous = || {
         Profile {
@@ -192,7 +192,7 @@ async fn refresh(names: &mut KnownNames, profile: &Profile) {
 }
 
 /// Completes a member by name, or by ID if the name is not a plain shell word.
-fn member_candidate(known: &Known) -> Candidate {
+fn member_candidate(known: &CachedName) -> Candidate {
     let is_word = known
         .name
         .chars()
@@ -234,7 +234,7 @@ impl Candidate {
 
 /// What can complete the current word.
 #[derive(Debug, PartialEq, Eq)]
-enum Expected {
+enum CompletionKind {
     /// One of a fixed list of candidates.
     Words(Vec<Candidate>),
     /// The name of a contract, member, proposal or profile.
@@ -277,7 +277,7 @@ impl<'a> Cursor<'a> {
             word: "",
         };
         for word in before {
-            cursor.pass(word);
+            cursor.advance(word);
         }
         // Shells pass a word with an unclosed quote exactly as typed, including the quote.
         cursor.word = word.trim_start_matches(['"', '\'']);
@@ -292,7 +292,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Advances the parser state past a complete word.
-    fn pass(&mut self, word: &'a str) {
+    fn advance(&mut self, word: &'a str) {
         if let Some(option) = self.option {
             // bash splits `--option=value` into three words, so skip the `=`.
             if word != "=" {
@@ -361,12 +361,12 @@ impl<'a> Cursor<'a> {
         self.word.strip_prefix(self.before()).unwrap_or(self.word)
     }
 
-    fn expected(&self) -> Expected {
+    fn expected(&self) -> CompletionKind {
         if let Some(option) = self.option {
             return self.value(option);
         }
         if !self.is_escaped && self.word.starts_with('-') {
-            return Expected::Words(self.options());
+            return CompletionKind::Words(self.options());
         }
         let inner = self
             .command
@@ -376,7 +376,7 @@ impl<'a> Cursor<'a> {
             .map(|inner| Candidate::new(inner.get_name(), styled(inner.get_about())))
             .collect();
         if !inner.is_empty() {
-            return Expected::Words(inner);
+            return CompletionKind::Words(inner);
         }
         let mut positionals = self.command.get_positionals();
         let last = self
@@ -386,26 +386,26 @@ impl<'a> Cursor<'a> {
             .filter(|last| matches!(last.get_action(), ArgAction::Append));
         match positionals.nth(self.position).or(last) {
             Some(positional) => self.value(positional),
-            None => Expected::Words(self.options()),
+            None => CompletionKind::Words(self.options()),
         }
     }
 
-    fn value(&self, arg: &Arg) -> Expected {
+    fn value(&self, arg: &Arg) -> CompletionKind {
         let possible = arg.get_possible_values();
         if !possible.is_empty() {
             let shown = possible.iter().filter(|value| !value.is_hide_set());
-            return Expected::Words(
+            return CompletionKind::Words(
                 shown
                     .map(|value| Candidate::new(value.get_name(), styled(value.get_help())))
                     .collect(),
             );
         }
-        if let Some(kind) = NameKind::of(&self.path, arg.get_id().as_str()) {
-            return Expected::Names(kind);
+        if let Some(kind) = NameKind::for_argument(&self.path, arg.get_id().as_str()) {
+            return CompletionKind::Names(kind);
         }
         match arg.get_value_hint() {
-            ValueHint::AnyPath | ValueHint::FilePath | ValueHint::DirPath => Expected::File,
-            _ => Expected::Words(Vec::new()),
+            ValueHint::AnyPath | ValueHint::FilePath | ValueHint::DirPath => CompletionKind::File,
+            _ => CompletionKind::Words(Vec::new()),
         }
     }
 
@@ -435,7 +435,7 @@ mod tests {
     #[test]
     fn member_names_are_offered_only_if_shell_safe() {
         let member = |name: &str| {
-            member_candidate(&Known {
+            member_candidate(&CachedName {
                 id: "0123456789abcdef".into(),
                 name: name.into(),
             })
@@ -447,7 +447,7 @@ mod tests {
         }
     }
 
-    fn expected(line: &str) -> (Expected, String, String) {
+    fn expected(line: &str) -> (CompletionKind, String, String) {
         let mut command = Cli::command();
         command.build();
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
@@ -457,7 +457,7 @@ mod tests {
 
     fn words(line: &str) -> Vec<String> {
         match expected(line).0 {
-            Expected::Words(words) => words.into_iter().map(|candidate| candidate.word).collect(),
+            CompletionKind::Words(words) => words.into_iter().map(|candidate| candidate.word).collect(),
             other => panic!("{line}: {other:?}"),
         }
     }
@@ -490,12 +490,12 @@ mod tests {
             ("member list --profile = ", NameKind::Profiles),
             ("login ", NameKind::Profiles),
         ] {
-            assert_eq!(expected(line).0, Expected::Names(kind), "{line:?}");
+            assert_eq!(expected(line).0, CompletionKind::Names(kind), "{line:?}");
         }
         let (kind, before, typed) = expected("--profile=a");
         assert_eq!(
             (kind, before.as_str(), typed.as_str()),
-            (Expected::Names(NameKind::Profiles), "--profile=", "a")
+            (CompletionKind::Names(NameKind::Profiles), "--profile=", "a")
         );
     }
 
@@ -507,7 +507,7 @@ mod tests {
             "node --config ",
             "ledger verify ",
         ] {
-            assert_eq!(expected(line).0, Expected::File, "{line:?}");
+            assert_eq!(expected(line).0, CompletionKind::File, "{line:?}");
         }
         assert!(words("contract create ").is_empty() && words("member keygen ").is_empty());
     }

@@ -8,7 +8,7 @@ use crate::{
     context::{Context, Session},
     error::{CliError, Result},
     output::one_line,
-    support::members::People,
+    support::members::MemberDirectory,
 };
 
 const WITHDRAWAL_LIMITS: &str = "note: clean rooms keep the keys and data they have already received. Tokens and \
@@ -77,7 +77,7 @@ async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Contex
                 .await?
         }
         None => {
-            let refused = CliError::about("contract show", &one.contract);
+            let refused = CliError::for_object("contract show", &one.contract);
             session.set_consent(&one.contract, to).await.map_err(refused)?;
         }
     }
@@ -99,8 +99,8 @@ async fn show(one: &ContractArgs, has_withdrawn: bool, session: &Session, contex
     let value = json!({ "consent": status.status == Switch::Enabled, "reason": status.reason });
     // The reason lists non-consenting members by ID, so fetch the members to display their names.
     let people = match &status.reason {
-        Some(_) if !context.output.is_json() => People::new(session.members().await?),
-        _ => People::new(Vec::new()),
+        Some(_) if !context.output.is_json() => MemberDirectory::new(session.members().await?),
+        _ => MemberDirectory::new(Vec::new()),
     };
     // A hold after a recovery replaces the reason, which then no longer mentions a withdrawal of consent.
     let is_held = status
@@ -109,7 +109,7 @@ async fn show(one: &ContractArgs, has_withdrawn: bool, session: &Session, contex
         .is_some_and(|reason| reason.code == "RecoveryNotConfirmed");
     context.show(&value, || match has_withdrawn && is_held {
         true => format!("you have withdrawn your consent, so clean rooms are not allowed to use {item}"),
-        false => people.in_text(&text(item, &status)),
+        false => people.replace_ids_with_names(&text(item, &status)),
     })
 }
 
@@ -127,7 +127,7 @@ async fn show_withdrawn_documents(contract: &str, session: &Session, context: &C
 }
 
 async fn withdrawn_documents(contract: &str, session: &Session) -> Result<Vec<String>> {
-    let people = People::new(session.members().await.unwrap_or_default());
+    let people = MemberDirectory::new(session.members().await.unwrap_or_default());
     let mut lines = Vec::new();
     for document in user_document::accepted(contract, session).await? {
         let consent = session.document_consent(contract, &document.id).await?;

@@ -12,8 +12,8 @@ use crate::{
     script_hosts,
     support::{
         files::{self, digest},
-        review::Text,
-        voting::Proposing,
+        review::ReviewText,
+        voting::ProposeOptions,
     },
 };
 
@@ -82,7 +82,7 @@ pub(crate) struct ProposeArgs {
     #[arg(value_name = "PATH")]
     paths: Vec<PathBuf>,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 pub(crate) async fn run(verb: &ConstitutionCommand, context: &Context) -> Result {
@@ -137,7 +137,7 @@ fn has_other_content(file: &Path, text: &str) -> bool {
 }
 
 async fn difference(args: &DiffArgs, session: &Session, context: &Context) -> Result {
-    let (new, name) = chosen(&args.paths)?;
+    let (new, name) = load_constitution(&args.paths)?;
     let current = session.constitution().await?;
     let difference = difference_between(&current, &new, &name);
     let value = json!({ "equal": current == new, "digest": digest(&new), "diff": difference });
@@ -148,7 +148,7 @@ async fn difference(args: &DiffArgs, session: &Session, context: &Context) -> Re
 }
 
 /// Returns a constitution and its display name, read from `paths`, or the default constitution if `paths` is empty.
-fn chosen(paths: &[PathBuf]) -> Result<(String, String)> {
+fn load_constitution(paths: &[PathBuf]) -> Result<(String, String)> {
     Ok(match paths {
         [] => (sandbox::DEFAULT_CONSTITUTION.to_owned(), "shipped with cgs".to_owned()),
         paths => (read(paths)?, names(paths)),
@@ -168,7 +168,7 @@ fn names(paths: &[PathBuf]) -> String {
 }
 
 async fn propose(args: &ProposeArgs, session: &Session, context: &Context) -> Result {
-    let (new, name) = chosen(&args.paths)?;
+    let (new, name) = load_constitution(&args.paths)?;
     check(&new)?;
     let current = session.constitution().await?;
     if current == new {
@@ -183,7 +183,7 @@ async fn propose(args: &ProposeArgs, session: &Session, context: &Context) -> Re
     }
     let actions = [Action::new("set_constitution", json!({ "constitution": new }))];
     let made = session.propose(&actions).await?;
-    Text::whole(&made.id, &json!(actions)).record_made(session, context)?;
+    ReviewText::for_proposal(&made.id, &json!(actions)).record_made(session, context)?;
     let outcome = args.proposing.vote_if_asked(session, made, &actions).await?;
     let more = [
         ("digest".to_owned(), digest(&new).into()),

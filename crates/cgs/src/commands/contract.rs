@@ -10,15 +10,15 @@ use client::ContractState;
 use workflows::TextKind;
 
 use crate::{
-    commands::policy::FirstPolicy,
+    commands::policy::InitialPolicyArgs,
     context::Context,
     error::Result,
     support::{
         draft::{AtVersion, Base, OutputFile, TextTarget},
         files::Source,
         review::ReviewArgs,
-        terms::{Ends, TermsArgs},
-        voting::{Choice, Proposing},
+        terms::{ExpiryAndLimitArgs, TermsArgs},
+        voting::{Choice, ProposeOptions},
     },
 };
 
@@ -262,7 +262,7 @@ pub(crate) struct ExtendArgs {
     /// Contract ID
     id: String,
     #[command(flatten)]
-    ends: Ends,
+    ends: ExpiryAndLimitArgs,
     /// Transfer a party's role to another member; can be repeated
     #[arg(long = "new-id", value_name = "PARTY=MEMBER")]
     parties: Vec<String>,
@@ -271,7 +271,7 @@ pub(crate) struct ExtendArgs {
     #[arg(long = "first-reviewer", value_name = "MEMBER")]
     first: Vec<String>,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 /// Propose the current draft for a vote
@@ -288,9 +288,9 @@ pub(crate) struct ProposeArgs {
     #[command(flatten)]
     at: AtVersion,
     #[command(flatten)]
-    policy: FirstPolicy,
+    policy: InitialPolicyArgs,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 /// Vote on a proposed contract
@@ -332,11 +332,14 @@ pub(crate) async fn run(verb: &ContractCommand, context: &Context) -> Result {
                 ContractCommand::VerifyText { .. } => Ok(()),
                 ContractCommand::Create(args) => {
                     let given = write::details(&args.terms, session, context).await?;
-                    target(&args.id).with(given).write(&args.source, None).await
+                    target(&args.id).with_details(given).write(&args.source, None).await
                 }
                 ContractCommand::Update(args) => {
                     let given = write::details(&args.terms, session, context).await?;
-                    target(&args.id).with(given).write(&args.source, Some(&args.base)).await
+                    target(&args.id)
+                        .with_details(given)
+                        .write(&args.source, Some(&args.base))
+                        .await
                 }
                 ContractCommand::Spending { id } => read::spending(id, session, context).await,
                 ContractCommand::Evidence { id, to } => evidence::save(id, to, session, context).await,

@@ -30,13 +30,13 @@ use crate::{
     error::{CliError, Result, argument, usage},
     support::{
         files,
-        new_file::{Work, refuse_existing, write_new},
+        new_file::{InterruptibleWork, refuse_existing, write_new},
     },
 };
-use copy::{Place, Progress};
+use copy::{IoLocation, Progress};
 
 /// Default name of the key file.
-const DEFAULT: &str = "data.key";
+const DEFAULT_KEY_FILE: &str = "data.key";
 
 /// Magic bytes at the start of an age-encrypted file.
 const AGE_START: &[u8; 19] = b"age-encryption.org/";
@@ -178,7 +178,7 @@ pub(crate) async fn run(verb: DataCommand, context: &Context) -> Result {
 #[derive(Debug, clap::Args)]
 pub(crate) struct KeygenArgs {
     /// Path of the new key file, which must not already exist
-    #[arg(value_name = "FILE", default_value = DEFAULT)]
+    #[arg(value_name = "FILE", default_value = DEFAULT_KEY_FILE)]
     file: PathBuf,
 }
 
@@ -186,7 +186,7 @@ pub(crate) struct KeygenArgs {
 #[derive(Debug, clap::Args)]
 struct KeyOption {
     /// Key file created by `cgs data keygen` or `age-keygen`
-    #[arg(long, value_name = "FILE", default_value = DEFAULT)]
+    #[arg(long, value_name = "FILE", default_value = DEFAULT_KEY_FILE)]
     key: PathBuf,
 }
 
@@ -262,18 +262,18 @@ fn generate(args: &KeygenArgs, context: &Context) -> Result {
 }
 
 /// A file reader that fails once the command is interrupted by a signal.
-struct Checked<'a> {
+struct InterruptibleReader<'a> {
     file: std::fs::File,
-    work: &'a Work,
+    work: &'a InterruptibleWork,
 }
 
-impl<'a> Checked<'a> {
-    fn new(file: std::fs::File, work: &'a Work) -> Self {
+impl<'a> InterruptibleReader<'a> {
+    fn new(file: std::fs::File, work: &'a InterruptibleWork) -> Self {
         Self { file, work }
     }
 }
 
-impl Read for Checked<'_> {
+impl Read for InterruptibleReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.work
             .check()

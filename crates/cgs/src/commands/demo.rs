@@ -15,7 +15,7 @@ mod training;
 use crypto::shell_path;
 
 use crate::{
-    commands::{agent::directory_of, ui::address_soon},
+    commands::{agent::agent_directory, ui::wait_for_ui_url},
     context::Context,
     error::{CliError, Result},
     signals::stop_requested,
@@ -61,8 +61,8 @@ pub(crate) struct DemoArgs {
     #[arg(long, value_name = "NUMBER", default_value = "1", value_parser = ["1", "3"])]
     nodes: String,
     /// Type of machine that the clean room attests as
-    #[arg(long, value_enum, default_value_t = machine::Kind::Snp, conflicts_with = "keep")]
-    machine: machine::Kind,
+    #[arg(long, value_enum, default_value_t = machine::MachineKind::Snp, conflicts_with = "keep")]
+    machine: machine::MachineKind,
     /// Do not pause between steps
     #[arg(long)]
     fast: bool,
@@ -83,20 +83,20 @@ pub(crate) async fn run(args: &DemoArgs, context: &Context) -> Result {
     if played.is_err() || !args.keep {
         environment.stop().await;
     }
-    played.map_err(|error| environment.explain(error))?;
+    played.map_err(|error| environment.with_node_log(error))?;
     timeline.end()?;
     if args.keep {
         let node = environment.leave_running();
-        timeline.pages(&open_pages(&environment, node).await?)?;
-        return timeline.say(next_steps(&environment, node)?);
+        timeline.print_links(&start_web_uis(&environment, node).await?)?;
+        return timeline.print_text(next_steps(&environment, node)?);
     }
     if environment.keeps_files() {
-        timeline.say(format!(
+        timeline.print_text(format!(
             "The demo's files are in {}.\n",
             environment.directory().display()
         ))?;
     }
-    timeline.say(TRY_NEXT)
+    timeline.print_text(TRY_NEXT)
 }
 
 /// Returns suggested commands to try against the running node.
@@ -115,7 +115,7 @@ fn next_steps(environment: &Environment, node: u32) -> Result<String> {
 
 /// Starts a web UI for each party that runs until the node exits, and returns each party's name and URL. A web UI that
 /// fails to start is omitted; running `cgs ui` shows the reason.
-async fn open_pages(environment: &Environment, node: u32) -> Result<Vec<(&'static str, String)>> {
+async fn start_web_uis(environment: &Environment, node: u32) -> Result<Vec<(&'static str, String)>> {
     let node = node.to_string();
     let profiles = utf8(environment.profiles.directory())?;
     let mut waiting = Vec::new();
@@ -127,8 +127,8 @@ async fn open_pages(environment: &Environment, node: u32) -> Result<Vec<(&'stati
     }
     let mut pages = Vec::new();
     for (party, mut process) in waiting {
-        if let Some(address) = address_soon(&directory_of(&environment.profiles, Some(party.login))).await {
-            process.leave();
+        if let Some(address) = wait_for_ui_url(&agent_directory(&environment.profiles, Some(party.login))).await {
+            process.detach();
             pages.push((party.name, address));
         } else {
             process.stop().await;

@@ -11,28 +11,28 @@ mod status;
 use std::path::PathBuf;
 
 use client::{Action, ClientError, Deployment};
-use deployment::{Finding, Level, Plan, references_in};
+use deployment::{DeploymentFinding, Level, Plan, references_in};
 use serde_json::{Value, json};
 
 use crate::{
     context::{Context, Session},
     error::{CliError, Exit, Result, usage},
-    output::{set_in, short},
+    output::{indent_continuation_lines, short},
     support::{
         files,
-        voting::{self, Proposing},
+        voting::{self, ProposeOptions},
     },
 };
-use release_files::Source;
-use standalone_images::Found;
+use release_files::AzureReleaseArgs;
+use standalone_images::MeasuredImages;
 
 /// Maximum number of proposals to list in one message.
-const MAX_NAMED: usize = 5;
+const MAX_LISTED_PROPOSALS: usize = 5;
 
 /// Warns if a contract describes a clean room that cannot be deployed, because the contract's text cannot change once
 /// it is accepted.
-pub(crate) fn warn_of_mistake(id: &str, data: &Value, context: &Context) {
-    if let Some(finding) = workflows::check::undeployable(id, data) {
+pub(crate) fn warn_if_undeployable(id: &str, data: &Value, context: &Context) {
+    if let Some(finding) = workflows::check::check_deployable(id, data) {
         context.note(finding);
     }
 }
@@ -45,17 +45,17 @@ pub(crate) enum DeploymentCommand {
     Status(status::StatusArgs),
     /// Propose or show a contract's deployment template
     #[command(subcommand)]
-    Spec(Of),
+    Spec(DeploymentDocumentCommand),
     /// Propose or show information about a contract's deployment, such as its URL
     #[command(subcommand)]
-    Info(Of),
+    Info(DeploymentDocumentCommand),
     Layers(layers::LayersArgs),
     Measure(measure::DeploymentMeasureArgs),
 }
 
 /// Subcommands of both.
 #[derive(Debug, clap::Subcommand)]
-pub(crate) enum Of {
+pub(crate) enum DeploymentDocumentCommand {
     Propose(ProposeArgs),
     /// Show the accepted document and any open proposals to change it
     ///
@@ -83,17 +83,17 @@ pub(crate) struct ProposeArgs {
     #[arg(long, short, value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 /// The two deployment documents that members vote on.
 #[derive(Debug, Clone, Copy)]
-enum Kind {
+enum DeploymentDocumentKind {
     Spec,
     Info,
 }
 
-impl Kind {
+impl DeploymentDocumentKind {
     fn noun(self) -> &'static str {
         match self {
             Self::Spec => "spec",
@@ -113,25 +113,34 @@ pub(crate) async fn run(verb: &DeploymentCommand, context: &Context) -> Result {
             DeploymentCommand::Check(args) => run_check(args, session, context).await,
             DeploymentCommand::Generate(args) => generate::run(args, session, context).await,
             DeploymentCommand::Status(args) => status::run(args, session, context).await,
-            DeploymentCommand::Spec(of) => voted_document(Kind::Spec, of, session, context).await,
-            DeploymentCommand::Info(of) => voted_document(Kind::Info, of, session, context).await,
+            DeploymentCommand::Spec(of) => {
+                run_document_command(DeploymentDocumentKind::Spec, of, session, context).await
+            }
+            DeploymentCommand::Info(of) => {
+                run_document_command(DeploymentDocumentKind::Info, of, session, context).await
+            }
             DeploymentCommand::Layers(_) | DeploymentCommand::Measure(_) => Ok(()),
         })
         .await
 }
 
-async fn voted_document(kind: Kind, of: &Of, session: &Session, context: &Context) -> Result {
+async fn run_document_command(
+    kind: DeploymentDocumentKind,
+    of: &DeploymentDocumentCommand,
+    session: &Session,
+    context: &Context,
+) -> Result {
     match of {
-        Of::Propose(args) => propose(kind, args, session, context).await,
-        Of::Show { contract } => show(kind, contract, session, context).await,
+        DeploymentDocumentCommand::Propose(args) => propose(kind, args, session, context).await,
+        DeploymentDocumentCommand::Show { contract } => show(kind, contract, session, context).await,
     }
 }
 
-async fn propose(kind: Kind, args: &ProposeArgs, session: &Session, context: &Context) -> Result {
+async fn propose(kind: DeploymentDocumentKind, args: &ProposeArgs, session: &Session, context: &Context) -> Result {
     let data = files::json(&args.file)?;
     let id = &args.contract;
     session.require_accepted(id).await?;
-    for other in voted(kind, id, session).await?.proposal_ids {
+    for other in fetch_accepted(kind, id, session).await?.proposal_ids {
         context.note(format!(
             "note: another deployment {} for {id} is open for voting. If both are accepted, the one accepted last \
              takes effect. To review it, run: {}",
@@ -145,19 +154,19 @@ async fn propose(kind: Kind, args: &ProposeArgs, session: &Session, context: &Co
     voting::propose(session, context, &[action], args.proposing).await
 }
 
-async fn voted(kind: Kind, contract: &str, session: &Session) -> Result<Deployment> {
+async fn fetch_accepted(kind: DeploymentDocumentKind, contract: &str, session: &Session) -> Result<Deployment> {
     Ok(match kind {
-        Kind::Spec => session.deployment_spec(contract).await?,
-        Kind::Info => session.deployment_info(contract).await?,
+        DeploymentDocumentKind::Spec => session.deployment_spec(contract).await?,
+        DeploymentDocumentKind::Info => session.deployment_info(contract).await?,
     })
 }
 
-async fn show(kind: Kind, contract: &str, session: &Session, context: &Context) -> Result {
-    let deployment = voted(kind, contract, session).await?;
+async fn show(kind: DeploymentDocumentKind, contract: &str, session: &Session, context: &Context) -> Result {
+    let deployment = fetch_accepted(kind, contract, session).await?;
     context.show(&deployment, || text(kind, contract, &deployment, context))
 }
 
-fn text(kind: Kind, contract: &str, deployment: &Deployment, context: &Context) -> String {
+fn text(kind: DeploymentDocumentKind, contract: &str, deployment: &Deployment, context: &Context) -> String {
     let noun = kind.noun();
     let mut text = if deployment.data.as_object().is_some_and(serde_json::Map::is_empty) {
         let next = context.command(&format!("deployment {noun} propose {contract} --file FILE"));
@@ -210,7 +219,7 @@ pub(crate) struct CheckArgs {
     /// Contract ID
     contract: String,
     #[command(flatten)]
-    source: Source,
+    source: AzureReleaseArgs,
     #[command(flatten)]
     release_images: answers::ImagesFile,
     /// Regenerate the clean room from the image archives or OCI layouts in this directory, and compare the result
@@ -232,9 +241,9 @@ async fn run_check(args: &CheckArgs, session: &Session, context: &Context) -> Re
     let release = args.source.read(plans.iter().all(Plan::answers_questions))?;
     let judge = |plan: Plan| match (&args.images, references_in(&plan.template)) {
         (Some(directory), Some([sidecar, evidence])) => {
-            let found = Found::read(directory, &plan.data, [&sidecar, &evidence])?;
+            let found = MeasuredImages::read(directory, &plan.data, [&sidecar, &evidence])?;
             let findings = plan.check_images(&found.images());
-            Ok(Judged { plan, findings })
+            Ok(CheckedDeployment { plan, findings })
         }
         _ => {
             let release = release.as_ref();
@@ -242,10 +251,10 @@ async fn run_check(args: &CheckArgs, session: &Session, context: &Context) -> Re
                 Some(images) => plan.check_release(release, images),
                 None => plan.check(release),
             };
-            Ok(Judged { plan, findings })
+            Ok(CheckedDeployment { plan, findings })
         }
     };
-    let mut judged: Vec<Judged> = plans.into_iter().map(judge).collect::<Result<_>>()?;
+    let mut judged: Vec<CheckedDeployment> = plans.into_iter().map(judge).collect::<Result<_>>()?;
     if let Some((file, text)) = &other {
         for judged in &mut judged {
             let findings = deployment::compare(&judged.plan.template, text);
@@ -253,7 +262,7 @@ async fn run_check(args: &CheckArgs, session: &Session, context: &Context) -> Re
             judged.add(findings);
         }
     }
-    let value: Vec<Value> = judged.iter().map(Judged::value).collect();
+    let value: Vec<Value> = judged.iter().map(CheckedDeployment::value).collect();
     let text = || report(&judged, context.verbose);
     context.show(&json!({ "contractId": args.contract, "deployments": value }), text)?;
     for (level, exit) in [
@@ -269,7 +278,7 @@ async fn run_check(args: &CheckArgs, session: &Session, context: &Context) -> Re
 
 /// Formats the result of a check, followed by the findings. Checks that passed are only counted unless `verbose`
 /// is set.
-fn report(judged: &[Judged], verbose: bool) -> String {
+fn report(judged: &[CheckedDeployment], verbose: bool) -> String {
     let count = |level: Level| {
         let findings = judged.iter().flat_map(|judged| &judged.findings);
         findings.filter(|finding| finding.level == level).count()
@@ -281,7 +290,7 @@ fn report(judged: &[Judged], verbose: bool) -> String {
         _ => "problems found",
     };
     let is_shown = |level| verbose || level != Level::Fits;
-    let findings: Vec<String> = judged.iter().map(|judged| judged.text_of(is_shown)).collect();
+    let findings: Vec<String> = judged.iter().map(|judged| judged.format_findings(is_shown)).collect();
     let hint = if verbose || passed == 0 {
         ""
     } else {
@@ -297,23 +306,26 @@ fn report(judged: &[Judged], verbose: bool) -> String {
 // Deployment check results, formatted as text and as JSON.
 
 /// A deployment plan with the findings from checking it.
-pub(crate) struct Judged {
+pub(crate) struct CheckedDeployment {
     pub(crate) plan: Plan,
-    pub(crate) findings: Vec<Finding>,
+    pub(crate) findings: Vec<DeploymentFinding>,
 }
 
 /// Checks the deployments that an open proposal would create. Returns an empty list if the proposal does not affect a
 /// deployment.
 ///
 /// The findings are advisory and never block a vote, so a refusal from the service only prints a note.
-pub(crate) async fn of_proposal(
+pub(crate) async fn check_proposed_deployments(
     id: &str,
     actions: &[Action],
     session: &Session,
     context: &Context,
-) -> Result<Vec<Judged>> {
-    match deployment::plans_of(session, id, actions).await {
-        Ok(plans) => Ok(plans.into_iter().map(|plan| Judged::new(plan, None)).collect()),
+) -> Result<Vec<CheckedDeployment>> {
+    match deployment::plans_for_proposal(session, id, actions).await {
+        Ok(plans) => Ok(plans
+            .into_iter()
+            .map(|plan| CheckedDeployment::new(plan, None))
+            .collect()),
         Err(refused @ ClientError::Refused { .. }) => {
             context.note(format!("note: the deployment could not be checked: {refused}"));
             Ok(Vec::new())
@@ -322,14 +334,14 @@ pub(crate) async fn of_proposal(
     }
 }
 
-impl Judged {
+impl CheckedDeployment {
     pub(crate) fn new(plan: Plan, release: Option<&deployment::Release>) -> Self {
         let findings = plan.check(release);
         Self { plan, findings }
     }
 
     /// Adds findings, keeping the list sorted with the most severe first.
-    pub(crate) fn add(&mut self, findings: Vec<Finding>) {
+    pub(crate) fn add(&mut self, findings: Vec<DeploymentFinding>) {
         self.findings.extend(findings);
         self.findings.sort_by_key(|finding| finding.level);
     }
@@ -339,15 +351,15 @@ impl Judged {
     }
 
     pub(crate) fn value(&self) -> Value {
-        let finding =
-            |finding: &Finding| json!({ "level": finding.level.name(), "place": finding.place, "text": finding.text });
+        let finding = |finding: &DeploymentFinding| json!({ "level": finding.level.name(), "place": finding.place, "text": finding.text });
         let findings: Vec<Value> = self.findings.iter().map(finding).collect();
         json!({ "contractId": self.plan.contract, "proposalIds": self.plan.proposals, "findings": findings })
     }
 
     /// Formats all findings, one per line, with the most severe first.
     pub(crate) fn text(&self) -> String {
-        self.missing_template().unwrap_or_else(|| self.text_of(|_| true))
+        self.missing_template()
+            .unwrap_or_else(|| self.format_findings(|_| true))
     }
 
     /// Returns a note if the only finding is that the contract has no template.
@@ -374,29 +386,32 @@ impl Judged {
             _ => format!("({others} other findings)\n"),
         };
         self.missing_template()
-            .or_else(|| has_doubt.then(|| self.text_of(is_doubt) + &others))
+            .or_else(|| has_doubt.then(|| self.format_findings(is_doubt) + &others))
     }
 
-    fn text_of(&self, is_shown: impl Fn(Level) -> bool) -> String {
-        let mut text = self.head();
+    fn format_findings(&self, is_shown: impl Fn(Level) -> bool) -> String {
+        let mut text = self.heading();
         let mut last = None;
         for finding in self.findings.iter().filter(|finding| is_shown(finding.level)) {
             if last.replace(finding.level) != Some(finding.level) {
                 text += &format!("{}:\n", finding.level.name());
             }
-            text += &format!("  - {}\n", set_in(&format!("{}: {}", finding.place, finding.text), 4));
+            text += &format!(
+                "  - {}\n",
+                indent_continuation_lines(&format!("{}: {}", finding.place, finding.text), 4)
+            );
         }
         text
     }
 
-    fn head(&self) -> String {
+    fn heading(&self) -> String {
         let contract = &self.plan.contract;
         match self.plan.proposals.as_slice() {
             [] => format!("Deployment of {contract}, as accepted\n"),
             [one] => format!("Deployment of {contract}, if proposal {} is accepted\n", short(one)),
             several => {
-                let more = several.len().saturating_sub(MAX_NAMED);
-                let ids = several.iter().take(MAX_NAMED).map(|id| short(id).to_owned());
+                let more = several.len().saturating_sub(MAX_LISTED_PROPOSALS);
+                let ids = several.iter().take(MAX_LISTED_PROPOSALS).map(|id| short(id).to_owned());
                 let ids: Vec<String> = ids.chain((more > 0).then(|| format!("{more} more"))).collect();
                 format!(
                     "Deployment of {contract}, if proposals {} are accepted\n",

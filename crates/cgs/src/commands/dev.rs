@@ -20,13 +20,13 @@ use tokio::{
     signal::unix::{SignalKind, signal},
 };
 
-use options::Given;
+use options::OwnedArgument;
 use program::Program;
 pub(crate) use program::{WITH_PARENT, run_with_parent};
 
 use crate::{
     commands::{
-        agent::{directory_of, failed, serve_with_trials},
+        agent::{agent_directory, agent_error, serve_with_test_runs},
         member::{MemberFiles, generate_files},
     },
     context::Context,
@@ -34,10 +34,10 @@ use crate::{
     signals::stop_requested,
     support::{
         local_api,
-        local_service::{self, Founder, ISSUER, Process, Room, Sidecar, TrialNode, Workplace},
-        members::People,
+        local_service::{self, Founder, ISSUER, LocalNode, Process, Sidecar, SidecarSetup, WorkingDirectory},
+        members::MemberDirectory,
         new_file::make_directory,
-        query_engine::{Answers, PageTrials},
+        query_engine::{AnalysisTestRunner, QueryEngine},
         terms,
     },
 };
@@ -45,11 +45,11 @@ use crate::{
 /// ID of the contract that the simulated clean room runs under.
 const CONTRACT: &str = "trial";
 /// The party to create if the command line specifies none.
-const PARTY: &str = "ada";
+const DEFAULT_PARTY: &str = "ada";
 /// Default port of `cgs agent serve`. Client programs try this port first, just as they try the default port of
 /// `cgs sidecar`.
 const AGENT_PORT: u16 = 8290;
-const DAYS: u32 = 30;
+const CERTIFICATE_VALIDITY_DAYS: u32 = 30;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const WARNING: &str =
     "For testing only: the attestation evidence is simulated, and anyone on this machine can read the data.";
@@ -81,10 +81,10 @@ const WARNING: &str =
 pub(crate) struct DevArgs {
     /// File or directory that a party provides, which the workload opens as OWNER/NAME; can be repeated
     #[arg(long, value_name = "OWNER/NAME=PATH")]
-    data: Vec<Given<PathBuf>>,
+    data: Vec<OwnedArgument<PathBuf>>,
     /// Secret that a party provides; can be repeated
     #[arg(long, value_name = "OWNER/NAME=VALUE")]
-    secret: Vec<Given<options::Value>>,
+    secret: Vec<OwnedArgument<options::Value>>,
     /// Budget for the workload, in the same format as for `cgs contract create`; can be repeated
     #[arg(long, value_name = "BUDGET")]
     budget: Vec<String>,
@@ -103,12 +103,12 @@ pub(crate) struct DevArgs {
 }
 
 pub(crate) async fn run(args: &DevArgs, context: &Context) -> Result {
-    let mut parties = options::parties(&args.data, &args.secret, PARTY)?;
+    let mut parties = options::parties(&args.data, &args.secret, DEFAULT_PARTY)?;
     if args.answers {
-        parties = room::with_usual_parties(parties);
+        parties = room::with_default_parties(parties);
     }
-    let mut machine = Machine {
-        place: Workplace::new(args.dir.as_deref(), "cgs-dev-")?,
+    let mut machine = DevEnvironment {
+        place: WorkingDirectory::new(args.dir.as_deref(), "cgs-dev-")?,
         node: None,
         sidecar: None,
         answers: None,
@@ -126,9 +126,9 @@ pub(crate) async fn run(args: &DevArgs, context: &Context) -> Result {
 }
 
 /// The working directory and child processes of a `cgs dev` run.
-struct Machine {
-    place: Workplace,
-    node: Option<TrialNode>,
+struct DevEnvironment {
+    place: WorkingDirectory,
+    node: Option<LocalNode>,
     sidecar: Option<Sidecar>,
     /// The query engine's process.
     answers: Option<Process>,
@@ -142,14 +142,14 @@ struct Party {
 }
 
 /// A party's member agent with its bound listener.
-struct Listening {
+struct BoundAgent {
     party: String,
     address: SocketAddr,
     listener: TcpListener,
     agent: Agent,
 }
 
-impl Machine {
+impl DevEnvironment {
     /// Starts all components, and returns once one of them or the workload exits.
     async fn serve(&mut self, args: &DevArgs, parties: &[String], context: &Context) -> Result {
         let is_for_program = !args.program.is_empty();
@@ -166,13 +166,13 @@ impl Machine {
             )
         })?);
         let answers = match args.answers {
-            true => Some(Answers::install(&self.place.path.join("python"), context).await?),
+            true => Some(QueryEngine::install(&self.place.path.join("python"), context).await?),
             false => None,
         };
         let service = self.start_service(parties, args).await?;
-        let data = self.bring(args, &service).await?;
+        let data = self.provision_data(args, &service).await?;
         if let Some(node) = &self.node {
-            let room = Room {
+            let room = SidecarSetup {
                 directory: &self.place.path.join("clean-room"),
                 node,
                 contract: CONTRACT,
@@ -184,43 +184,53 @@ impl Machine {
         if let Some(answers) = &answers {
             self.answers = Some(room::start(answers, &self.room_directory(), port)?);
         }
-        let agents = self.agents(&service, is_for_program).await?;
+        let agents = self.open_agents(&service, is_for_program).await?;
         if is_for_program {
             context.note(WARNING);
-            self.program = Some(Program::start(&args.program, &self.settings(port, &agents))?);
+            self.program = Some(Program::start(
+                &args.program,
+                &self.environment_variables(port, &agents),
+            )?);
         } else {
-            self.tell(port, &agents, context)?;
+            self.print_instructions(port, &agents, context)?;
         }
         let serving = agents.into_iter().map(|listening| {
-            let trials = answers.clone().map_or_else(PageTrials::default, PageTrials::with);
-            Box::pin(serve_with_trials(listening.listener, listening.agent, None, trials))
+            let trials = answers
+                .clone()
+                .map_or_else(AnalysisTestRunner::default, AnalysisTestRunner::from_engine);
+            Box::pin(serve_with_test_runs(listening.listener, listening.agent, None, trials))
         });
         tokio::select! {
             (served, ..) = select_all(serving) => served,
-            ended = self.until_ended() => ended,
+            ended = self.wait_for_exit() => ended,
         }
     }
 
     /// Starts a node with the parties as founding members, and has them accept the contract.
-    async fn start_service(&mut self, parties: &[String], args: &DevArgs) -> Result<Agreed> {
+    async fn start_service(&mut self, parties: &[String], args: &DevArgs) -> Result<DevConsortium> {
         let keys = self.place.path.join("keys");
         let mut files = Vec::new();
         for (number, party) in parties.iter().enumerate() {
             // Only the first party gets an encryption key: one recovery share is enough, and this key is the slowest to
             // generate.
-            files.push(generate_files(party, &keys, number == 0, DAYS)?);
+            files.push(generate_files(party, &keys, number == 0, CERTIFICATE_VALIDITY_DAYS)?);
         }
         let founders: Vec<Founder<'_>> = parties
             .iter()
             .zip(&files)
             .map(|(name, files)| Founder { name, files })
             .collect();
-        let node = TrialNode::found(self.place.path.join("node"), &founders, &local_service::NODE, false)?;
+        let node = LocalNode::start_new_service(
+            self.place.path.join("node"),
+            &founders,
+            &local_service::NODE_ARGS,
+            false,
+        )?;
         let node = self.node.insert(node);
         let url = node.url();
-        let certificate = match node.until_answering().await {
+        let certificate = match node.wait_until_ready().await {
             Ok(certificate) => certificate,
-            Err(why) => return Err(self.explain(&why)),
+            Err(why) => return Err(self.with_node_log(&why)),
         };
         let profiles = Profiles::in_directory(self.place.path.join("profiles"));
         let mut joined = Vec::new();
@@ -232,7 +242,7 @@ impl Machine {
                 service,
             });
         }
-        let agreed = Agreed {
+        let agreed = DevConsortium {
             parties: joined,
             profiles,
         };
@@ -243,7 +253,7 @@ impl Machine {
 
     /// Encrypts the data, and stores the data keys and secrets in the service. Returns the directory containing the
     /// encrypted files.
-    async fn bring(&self, args: &DevArgs, agreed: &Agreed) -> Result<PathBuf> {
+    async fn provision_data(&self, args: &DevArgs, agreed: &DevConsortium) -> Result<PathBuf> {
         let folder = self.data_directory();
         make_directory(&folder)?;
         for data in &args.data {
@@ -261,31 +271,31 @@ impl Machine {
             let recipient = key.recipient().to_string();
             let encrypt = ["data", "encrypt", "--recipient", &recipient, "--to"];
             local_service::run_cgs(&encrypt, &[&file, &data.value])?;
-            let service = agreed.of(&data.owner)?;
+            let service = agreed.service_for(&data.owner)?;
             service.put_secret(CONTRACT, &data.name, &key.to_key_file()?).await?;
         }
         for secret in &args.secret {
-            let service = agreed.of(&secret.owner)?;
+            let service = agreed.service_for(&secret.owner)?;
             service.put_secret(CONTRACT, &secret.name, &secret.value.0).await?;
         }
         Ok(folder)
     }
 
     /// Opens a member agent for each party, on consecutive ports from the default port if they are free.
-    async fn agents(&self, agreed: &Agreed, is_for_program: bool) -> Result<Vec<Listening>> {
+    async fn open_agents(&self, agreed: &DevConsortium, is_for_program: bool) -> Result<Vec<BoundAgent>> {
         let mut agents = Vec::new();
         for (party, usual) in agreed.parties.iter().zip(AGENT_PORT..) {
             let name = &party.name;
-            let directory = directory_of(&agreed.profiles, Some(name));
+            let directory = agent_directory(&agreed.profiles, Some(name));
             let settings = Settings::new(directory)
                 .for_profile(agreed.profiles.clone(), name.clone())
                 .with_data_store(self.data_directory());
-            let agent = Agent::open(settings).await.map_err(failed)?;
+            let agent = Agent::open(settings).await.map_err(agent_error)?;
             let listener = match listen(if is_for_program { 0 } else { usual }).await {
                 Ok(listener) => listener,
                 Err(_) => listen(0).await?,
             };
-            agents.push(Listening {
+            agents.push(BoundAgent {
                 party: name.clone(),
                 address: listener.local_addr()?,
                 listener,
@@ -306,7 +316,7 @@ impl Machine {
     }
 
     /// Returns the environment variables that a workload uses to find the sidecar, profiles, data and member agent.
-    fn settings(&self, port: u16, agents: &[Listening]) -> Vec<(&'static str, String)> {
+    fn environment_variables(&self, port: u16, agents: &[BoundAgent]) -> Vec<(&'static str, String)> {
         let profiles = self.place.path.join("profiles").display().to_string();
         let mut settings = vec![
             ("GOVERNANCE_PORT", port.to_string()),
@@ -322,7 +332,7 @@ impl Machine {
     }
 
     /// Prints code snippets to paste and where to find further details.
-    fn tell(&self, port: u16, agents: &[Listening], context: &Context) -> Result {
+    fn print_instructions(&self, port: u16, agents: &[BoundAgent], context: &Context) -> Result {
         let profiles = self.place.path.join("profiles");
         let sidecar = format!("http://127.0.0.1:{port}");
         let members: Vec<Value> = agents
@@ -345,14 +355,14 @@ impl Machine {
         let mut text = format!("{WARNING}\n\n");
         if self.answers.is_some() {
             text += "Open each party's web UI to describe tables, approve an analysis and ask questions:\n\n";
-            for Listening { party, address, .. } in agents {
+            for BoundAgent { party, address, .. } in agents {
                 text += &format!("    {party}: http://{address}/ui/contracts/{CONTRACT}\n");
             }
             let data = shell_path(&self.data_directory());
             text += &format!("\nEncrypted tables are stored in {data}\n");
         } else {
             text += &format!("    from cgs import CleanRoom\n    room = {room}\n\n");
-            for Listening { party, address, .. } in agents {
+            for BoundAgent { party, address, .. } in agents {
                 text += &format!("{party}: member agent at http://{address}, web UI at http://{address}/ui\n");
             }
         }
@@ -369,7 +379,7 @@ impl Machine {
     }
 
     /// Waits for the workload to exit. Fails if the node, the sidecar or the query engine exits first.
-    async fn until_ended(&mut self) -> Result {
+    async fn wait_for_exit(&mut self) -> Result {
         loop {
             if let Some(program) = &mut self.program
                 && let Some(status) = program.child.try_wait()?
@@ -377,9 +387,9 @@ impl Machine {
                 return program.outcome(status);
             }
             if let Some(answers) = &mut self.answers
-                && let Some(status) = answers.has_ended()?
+                && let Some(status) = answers.exit_status()?
             {
-                return Err(room::ended(&self.room_directory(), status));
+                return Err(room::exit_error(&self.room_directory(), status));
             }
             let node = self.node.as_mut().map(|node| ("the node", &mut node.process));
             let sidecar = self
@@ -387,8 +397,8 @@ impl Machine {
                 .as_mut()
                 .map(|sidecar| ("the sidecar", &mut sidecar.process));
             for (what, process) in node.into_iter().chain(sidecar) {
-                if let Some(status) = process.has_ended()? {
-                    return Err(self.explain(&CliError::Node(format!("{what} exited unexpectedly ({status})"))));
+                if let Some(status) = process.exit_status()? {
+                    return Err(self.with_node_log(&CliError::Node(format!("{what} exited unexpectedly ({status})"))));
                 }
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -396,8 +406,8 @@ impl Machine {
     }
 
     /// Adds the last lines of the node's log to an error.
-    fn explain(&self, error: &CliError) -> CliError {
-        let log = self.node.as_ref().map(TrialNode::end_of_log).unwrap_or_default();
+    fn with_node_log(&self, error: &CliError) -> CliError {
+        let log = self.node.as_ref().map(LocalNode::log_tail).unwrap_or_default();
         CliError::Node(format!("{error}\nlast lines of the node log:\n{log}"))
     }
 
@@ -424,13 +434,13 @@ async fn listen(port: u16) -> std::io::Result<TcpListener> {
 // Setting up the parties' contract.
 
 /// The parties of the local service, with their connections and profiles.
-struct Agreed {
+struct DevConsortium {
     parties: Vec<Party>,
     profiles: Profiles,
 }
 
-impl Agreed {
-    fn of(&self, owner: &str) -> Result<&Service> {
+impl DevConsortium {
+    fn service_for(&self, owner: &str) -> Result<&Service> {
         let party = self.parties.iter().find(|party| party.name == owner);
         let missing = || usage!("unknown party {owner:?}");
         Ok(&party.ok_or_else(missing)?.service)
@@ -459,16 +469,16 @@ impl Agreed {
         let identity = json!({ "next_service_identity": certificate });
         self.pass(&[Action::new("transition_service_to_open", identity)])
             .await?;
-        local_service::until_open(self.first()?, CliError::Node).await
+        local_service::wait_until_open(self.first()?, CliError::Node).await
     }
 
     /// Accepts the contract and enables everything that a clean room can request. Results need one party's approval and
     /// go to all parties.
     async fn agree(&self, files: &[MemberFiles], args: &DevArgs) -> Result {
         let first = self.first()?;
-        let people = People::new(first.members().await?);
+        let people = MemberDirectory::new(first.members().await?);
         let budgets = match args.answers {
-            true => room::with_usual_budget(&args.budget),
+            true => room::with_default_budget(&args.budget),
             false => args.budget.clone(),
         };
         let budgets = budgets

@@ -8,12 +8,12 @@ use crate::{
     context::{Context, Session},
     error::Result,
     support::{
-        dates::Dates,
+        dates::ChangeDates,
         draft::{AtVersion, Base, OutputFile, TextTarget},
         files::Source,
-        members::People,
+        members::MemberDirectory,
         review::ReviewArgs,
-        voting::{self, Choice, Proposing},
+        voting::{self, Choice, ProposeOptions},
     },
 };
 
@@ -108,7 +108,7 @@ pub(crate) enum DocumentCommand {
         #[command(flatten)]
         at: AtVersion,
         #[command(flatten)]
-        proposing: Proposing,
+        proposing: ProposeOptions,
     },
     /// Vote on a proposed document
     ///
@@ -141,7 +141,7 @@ pub(crate) async fn run(verb: &DocumentCommand, context: &Context) -> Result {
                         contract: Some(contract.clone()),
                         ..DraftDetails::default()
                     };
-                    target(id).with(given).write(source, None).await
+                    target(id).with_details(given).write(source, None).await
                 }
                 DocumentCommand::Edit { id, text } => target(id).edit(*text).await,
                 DocumentCommand::Update { id, source, base } => target(id).write(source, Some(base)).await,
@@ -158,9 +158,9 @@ pub(crate) async fn run(verb: &DocumentCommand, context: &Context) -> Result {
 
 async fn list(session: &Session, context: &Context) -> Result {
     let mut ids = session.member_documents().await?;
-    let dates = Dates::of_either(session, ChangeKind::Documents, ChangeKind::AcceptedDocuments).await?;
+    let dates = ChangeDates::fetch_merged(session, ChangeKind::Documents, ChangeKind::AcceptedDocuments).await?;
     dates.sort(&mut ids, |id| id);
-    let people = People::new(session.members().await?);
+    let people = MemberDirectory::new(session.members().await?);
     let value: Vec<Value> = ids
         .iter()
         .map(|id| dates.with_change(&json!({ "id": id }), id))
@@ -169,6 +169,6 @@ async fn list(session: &Session, context: &Context) -> Result {
         [] => {
             context.complete("no documents found. To create one, run: cgs document create ID --contract ID --file FILE")
         }
-        ids => dates.ids("DOCUMENT", ids, people.names()),
+        ids => dates.format_ids("DOCUMENT", ids, people.names()),
     })
 }

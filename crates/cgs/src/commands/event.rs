@@ -22,7 +22,7 @@ pub(crate) enum EventCommand {
     #[command(verbatim_doc_comment)]
     List {
         #[command(flatten)]
-        which: Which,
+        which: EventFilterArgs,
         #[command(flatten)]
         range: RangeArgs,
     },
@@ -36,7 +36,7 @@ pub(crate) enum EventCommand {
     #[command(verbatim_doc_comment)]
     Follow {
         #[command(flatten)]
-        which: Which,
+        which: EventFilterArgs,
         #[command(flatten)]
         following: FollowOptions,
     },
@@ -44,7 +44,7 @@ pub(crate) enum EventCommand {
 
 /// Selects events.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Which {
+pub(crate) struct EventFilterArgs {
     /// Contract ID
     contract: String,
     /// Only show events with this ID [default: the contract ID]
@@ -55,7 +55,7 @@ pub(crate) struct Which {
     scope: Option<String>,
 }
 
-impl Which {
+impl EventFilterArgs {
     fn events(&self) -> Events<'_> {
         Events {
             id: self.id.as_deref(),

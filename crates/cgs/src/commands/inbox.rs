@@ -6,7 +6,7 @@ use crate::{
     context::{Context, Session},
     error::Result,
     output::{one_line, short},
-    support::time_format::{minute, timestamp},
+    support::time_format::{format_minute, timestamp},
 };
 
 /// List proposals, results and other items that need your attention
@@ -24,7 +24,7 @@ pub(crate) async fn run(_: &InboxArgs, context: &Context) -> Result {
     context
         .online(async |session| {
             let inbox = session.inbox().await?;
-            let value: Vec<Value> = inbox.items.iter().map(|item| value(item, context)).collect();
+            let value: Vec<Value> = inbox.items.iter().map(|item| item_json(item, context)).collect();
             context.show(&value, || match inbox.items.as_slice() {
                 [] => "your inbox is empty".into(),
                 _ => text(&inbox, usize::MAX, context),
@@ -54,7 +54,7 @@ async fn warn_about(item: &InboxItem, session: &Session, context: &Context) -> R
 }
 
 /// Converts an inbox item to JSON, including the suggested next commands.
-pub(crate) fn value(item: &InboxItem, context: &Context) -> Value {
+pub(crate) fn item_json(item: &InboxItem, context: &Context) -> Value {
     let mut value = json!(item);
     if let Some(members) = value.as_object_mut() {
         members.remove("since");
@@ -124,7 +124,7 @@ fn describe(item: &InboxItem, context: &Context) -> String {
         .unwrap_or_default();
     let since = item
         .since
-        .map(|since| format!(", {}", minute(since)))
+        .map(|since| format!(", {}", format_minute(since)))
         .unwrap_or_default();
     let head = format!("{task}{subject}{of}{by}{since}");
     let next: String = commands(item, context)

@@ -4,15 +4,15 @@ use client::{Action, ChangeKind, UserInvitation};
 use serde_json::{Value, json};
 
 use crate::{
-    commands::user::identity::ACCOUNT,
+    commands::user::identity::ACCOUNT_TYPE,
     context::{Context, Session},
     error::Result,
     output::Table,
     support::{
         dates::RecordList,
-        files::given,
-        personal_data::Publishing,
-        voting::{self, Proposing},
+        files::without_nulls,
+        personal_data::PublishPersonalDataArgs,
+        voting::{self, ProposeOptions},
     },
 };
 
@@ -54,7 +54,7 @@ pub(crate) enum InvitationCommand {
         /// The invitation ID
         id: String,
         #[command(flatten)]
-        proposing: Proposing,
+        proposing: ProposeOptions,
     },
 }
 
@@ -88,24 +88,25 @@ pub(crate) struct CreateArgs {
     #[arg(long, value_name = "TID")]
     tenant: Option<String>,
     #[command(flatten)]
-    publishing: Publishing,
+    publishing: PublishPersonalDataArgs,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 pub(crate) async fn run(verb: &InvitationCommand, context: &Context) -> Result {
     match verb {
         InvitationCommand::Create(args) => {
             let only = |value: &Option<String>| value.as_ref().map(|value| [value.clone()]);
-            let claims = given(json!({
+            let claims = without_nulls(json!({
                 "preferred_username": only(&args.user_name),
                 "appid": only(&args.app_id),
                 "tid": only(&args.tenant),
             }));
-            let action = json!({ "invitationId": args.id, "type": "add", "accountType": ACCOUNT, "claims": claims });
+            let action =
+                json!({ "invitationId": args.id, "type": "add", "accountType": ACCOUNT_TYPE, "claims": claims });
             let action = Action::new("set_user_invitation_by_jwt_claims", action);
             let propose = async |session: &Session| {
-                voting::propose_person(session, context, action, args.publishing, args.proposing).await
+                voting::propose_with_personal_data(session, context, action, args.publishing, args.proposing).await
             };
             context.online(propose).await
         }
@@ -134,7 +135,7 @@ async fn list(session: &Session, context: &Context) -> Result {
         head: ["INVITATION", "STATUS", "CHANGED", "REQUIRED CLAIMS"],
         row: |invitation, changed| {
             let UserInvitation { id, status, .. } = invitation;
-            [id.clone(), status.clone(), changed, wanted(invitation)]
+            [id.clone(), status.clone(), changed, format_required_claims(invitation)]
         },
     };
     list.show(session.user_invitations(), session, context).await
@@ -146,7 +147,7 @@ async fn show(id: &str, session: &Session, context: &Context) -> Result {
         let mut table = Table::pairs();
         table.pair("invitation", &invitation.id);
         table.pair("status", &invitation.status);
-        table.pair("required claims", wanted(&invitation));
+        table.pair("required claims", format_required_claims(&invitation));
         if let Some(user) = &invitation.user_info {
             table.pair("accepted by", &user.user_id);
         }
@@ -159,7 +160,7 @@ async fn show(id: &str, session: &Session, context: &Context) -> Result {
     })
 }
 
-fn wanted(invitation: &UserInvitation) -> String {
+fn format_required_claims(invitation: &UserInvitation) -> String {
     let claim = |(name, values): (&String, &Vec<Value>)| match values.as_slice() {
         [] => format!("{name} (deleted)"),
         values => format!(

@@ -18,7 +18,7 @@ use crate::{
     output::Table,
     support::{
         files, key_set,
-        voting::{self, Proposing},
+        voting::{self, ProposeOptions},
     },
 };
 
@@ -42,7 +42,7 @@ pub(crate) enum JwtIssuerCommand {
         #[arg(long, value_name = "FILE")]
         jwks: PathBuf,
         #[command(flatten)]
-        proposing: Proposing,
+        proposing: ProposeOptions,
     },
     /// Propose the list of accepted audiences for an issuer's tokens
     ///
@@ -63,7 +63,7 @@ pub(crate) enum JwtIssuerCommand {
         #[arg(long, conflicts_with = "audiences")]
         any: bool,
         #[command(flatten)]
-        proposing: Proposing,
+        proposing: ProposeOptions,
     },
     /// Propose removing a trusted token issuer
     ///
@@ -73,7 +73,7 @@ pub(crate) enum JwtIssuerCommand {
         /// The issuer, as shown by `cgs jwt-issuer list`
         issuer: String,
         #[command(flatten)]
-        proposing: Proposing,
+        proposing: ProposeOptions,
     },
 }
 
@@ -94,7 +94,7 @@ pub(crate) struct AddArgs {
     #[command(flatten)]
     entry: IssuerEntry,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 /// What the members agree on about an issuer.
@@ -157,7 +157,7 @@ async fn add(args: &AddArgs, context: &Context) -> Result {
             let known = session.token_issuers().await?;
             let is_known = known.issuers.contains_key(issuer);
             if !is_known && entry.audiences.is_empty() && !entry.any_audience {
-                ask_for_audience(issuer, context)?;
+                require_audience_choice(issuer, context)?;
             }
             // Set audiences only when needed: a new issuer has none to clear, and other services' constitutions do not
             // define this action.
@@ -179,7 +179,7 @@ async fn add(args: &AddArgs, context: &Context) -> Result {
 
 /// Rejects a new issuer that has no audience. Non-interactive callers only get a note, so that scripts written for
 /// older versions keep working.
-fn ask_for_audience(issuer: &str, context: &Context) -> Result {
+fn require_audience_choice(issuer: &str, context: &Context) -> Result {
     const CHOICE: &str = "pass --audience with the `aud` claim that identifies this service, or --any-audience to also \
                           accept tokens issued for other services";
     if io::stdin().is_terminal() && io::stderr().is_terminal() {
@@ -207,7 +207,7 @@ fn arguments(issuer: &str, entry: &IssuerEntry, context: &Context) -> Result<Val
     let keys = keys
         .map(|file| key_set::read(file, issuer, context.output))
         .transpose()?;
-    Ok(files::given(json!({
+    Ok(files::without_nulls(json!({
         "issuer": issuer,
         "auto_refresh": entry.auto_refresh.then_some(true),
         "ca_cert_bundle_name": entry.ca_bundle,
@@ -216,7 +216,7 @@ fn arguments(issuer: &str, entry: &IssuerEntry, context: &Context) -> Result<Val
 }
 
 /// Proposes a change to an issuer that is already trusted.
-async fn change(action: Action, issuer: &str, proposing: Proposing, context: &Context) -> Result {
+async fn change(action: Action, issuer: &str, proposing: ProposeOptions, context: &Context) -> Result {
     context
         .online(async |session| {
             if !session.token_issuers().await?.issuers.contains_key(issuer) {
@@ -306,7 +306,7 @@ fn requirements(issuer: &str, bundle: Option<&str>, audiences: &[String]) -> Str
     if let Some(other) = audiences
         .iter()
         .filter(|_| is_entra(issuer))
-        .find_map(|audience| other_name(audience, audiences))
+        .find_map(|audience| alternative_entra_audience(audience, audiences))
     {
         lines.push(format!(
             "a Microsoft Entra token can use either the application's ID or its URI as the audience. To also accept \
@@ -331,7 +331,7 @@ fn requirements(issuer: &str, bundle: Option<&str>, audiences: &[String]) -> Str
 
 /// Returns the alternative form of an Entra application's audience (`ID` or its default URI, `api://ID`), or `None` if
 /// that form is already in `voted`.
-fn other_name(audience: &str, voted: &[String]) -> Option<String> {
+fn alternative_entra_audience(audience: &str, voted: &[String]) -> Option<String> {
     let other = audience
         .strip_prefix("api://")
         .map_or_else(|| format!("api://{audience}"), str::to_owned);

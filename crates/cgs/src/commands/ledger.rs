@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use ::audit::Vouched;
+use ::audit::AcknowledgedHistory;
 use ::ledger::{
     chunk::{ChunkName, Selection},
     exposure::{ExposedRecord, private_keys},
@@ -25,13 +25,13 @@ use serde_json::{Value, json};
 use crate::{
     context::Context,
     error::{CliError, Result, bail, usage},
-    output::{Line, Table, counted, one_line, visible, visible_in_json},
+    output::{ProgressLine, Table, one_line, pluralise, visible, visible_in_json},
     support::{files::extend, key_files},
 };
-use checkpoint::Roots;
+use checkpoint::SignedRoots;
 
 /// Maximum number of unrelated file names to print.
-const MAX_NAMED: usize = 10;
+const MAX_LISTED_FILES: usize = 10;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -104,11 +104,11 @@ pub(crate) struct ShowArgs {
     #[arg(long, value_name = "RE")]
     table: Option<Regex>,
     /// Show only this inclusive range of sequence numbers: A..B, A.., ..B or A
-    #[arg(long, value_name = "A..B", value_parser = seqnos, default_value = "1..")]
+    #[arg(long, value_name = "A..B", value_parser = parse_seqno_range, default_value = "1..")]
     seqno: RangeInclusive<u64>,
 }
 
-fn seqnos(text: &str) -> Result<RangeInclusive<u64>, String> {
+fn parse_seqno_range(text: &str) -> Result<RangeInclusive<u64>, String> {
     let number = |part: &str, default| match part {
         "" => Ok(default),
         part => part
@@ -133,15 +133,19 @@ fn seqnos(text: &str) -> Result<RangeInclusive<u64>, String> {
 
 pub(crate) fn run(verb: &LedgerCommand, context: &Context) -> Result {
     match verb {
-        LedgerCommand::Backup(args) => crate::online()?.block_on(backup::run(args, context)),
+        LedgerCommand::Backup(args) => crate::async_runtime()?.block_on(backup::run(args, context)),
         LedgerCommand::Verify(args) => verify(args, context),
         LedgerCommand::Show(args) => show(args, context),
     }
 }
 
 fn verify(args: &VerifyArgs, context: &Context) -> Result {
-    let directory = in_directory(&args.dir)?;
-    let service = args.service_cert.as_deref().map(key_files::of_service).transpose()?;
+    let directory = resolve_ledger_directory(&args.dir)?;
+    let service = args
+        .service_cert
+        .as_deref()
+        .map(key_files::read_service_certificate)
+        .transpose()?;
     let options = Options {
         selection: Selection {
             committed_only: args.committed_only,
@@ -154,16 +158,16 @@ fn verify(args: &VerifyArgs, context: &Context) -> Result {
     // A ledger backup keeps its snapshots next to the ledger directory.
     let beside = (directory != args.dir).then(|| args.dir.join("snapshots"));
     let others: Vec<&Path> = args.snapshots.iter().chain(&beside).map(PathBuf::as_path).collect();
-    let mut line = Line::for_directory(&directory);
+    let mut line = ProgressLine::for_directory(&directory);
     let mut show = |progress: Progress| {
         let at = format_args!("verified (transaction {} in {})", progress.seqno, progress.file);
         line.show(progress.bytes, at);
     };
-    let (mut members, mut roots) = (Vouched::default(), Roots::default());
+    let (mut members, mut roots) = (AcknowledgedHistory::default(), SignedRoots::default());
     let report = verify_and_read_with(&directory, &others, options, &mut show, &mut |entries| {
         members.take(entries);
         if !args.earlier.is_empty() {
-            roots.take(entries);
+            roots.record_entries(entries);
         }
     });
     line.end();
@@ -171,7 +175,7 @@ fn verify(args: &VerifyArgs, context: &Context) -> Result {
     let report = report?;
     let mut succession = None;
     if let Some((file, service)) = args.service_cert.as_deref().zip(service.as_ref()) {
-        succession = successions(&report, service, args.successor.as_deref());
+        succession = describe_recoveries(&report, service, args.successor.as_deref());
         if succession.is_none() {
             check_service(&report, file, service, &directory)?;
         }
@@ -182,11 +186,11 @@ fn verify(args: &VerifyArgs, context: &Context) -> Result {
     }
     let exposed = private_keys(&directory, options.selection)?;
     let (signed, last) = members.extent();
-    let mut shown = in_value(value(&report), &exposed);
+    let mut shown = with_exposed_keys(value(&report), &exposed);
     extend(&mut shown, "", json!({ "signedByMembers": signed }));
     context.show(&shown, || {
         let mut table = text(&report, context.verbose);
-        table.pair("acknowledged", acknowledged(signed, last));
+        table.pair("acknowledged", describe_acknowledged_range(signed, last));
         if let Some(count) = succession {
             table.pair(
                 "successor",
@@ -199,11 +203,11 @@ fn verify(args: &VerifyArgs, context: &Context) -> Result {
         }
         table.to_string() + &exposed_keys_text(&exposed)
     })?;
-    let left_out = left_out(&directory, options.selection)?;
+    let left_out = count_excluded_recovery_files(&directory, options.selection)?;
     if left_out > 0 {
         context.note(format!(
             "warning: skipped {} from an unfinished recovery. Use --recovery to verify the recovery as well",
-            counted(left_out as u64, "file")
+            pluralise(left_out as u64, "file")
         ));
     }
     if service.is_none() {
@@ -217,7 +221,7 @@ fn verify(args: &VerifyArgs, context: &Context) -> Result {
 
 /// Describes how many recoveries have happened since the service used the certificate `earlier`, for example "2
 /// recoveries". Returns `None` unless the current service certificate is `successor`.
-fn successions(report: &Report, earlier: &Certificate, successor: Option<&str>) -> Option<String> {
+fn describe_recoveries(report: &Report, earlier: &Certificate, successor: Option<&str>) -> Option<String> {
     let present = report.services.last().map(|seen| seen.certificate.id());
     if present.as_deref() != Some(successor?) {
         return None;
@@ -290,7 +294,7 @@ fn owner(directory: &Path, certificate: &Certificate) -> Option<&'static str> {
 
 /// Resolves the ledger directory from a path to either a ledger or a backup. Rejects files, because receipts and
 /// statements are verified by a different command.
-pub(crate) fn in_directory(given: &Path) -> Result<PathBuf> {
+pub(crate) fn resolve_ledger_directory(given: &Path) -> Result<PathBuf> {
     if given.is_file() {
         let file = given.display();
         bail!(
@@ -311,11 +315,11 @@ pub(crate) fn note_strays(directory: &Path, context: &Context) {
     }
     let names = others
         .iter()
-        .take(MAX_NAMED)
+        .take(MAX_LISTED_FILES)
         .map(|name| format!("{name:?}"))
         .collect::<Vec<_>>()
         .join(", ");
-    let more = match others.len().saturating_sub(MAX_NAMED) {
+    let more = match others.len().saturating_sub(MAX_LISTED_FILES) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
@@ -325,7 +329,7 @@ pub(crate) fn note_strays(directory: &Path, context: &Context) {
 }
 
 /// Counts the recovery files that `selection` excludes.
-fn left_out(directory: &Path, selection: Selection) -> Result<usize> {
+fn count_excluded_recovery_files(directory: &Path, selection: Selection) -> Result<usize> {
     let names = if selection.recovery {
         Vec::new()
     } else {
@@ -340,10 +344,9 @@ fn value(report: &Report) -> serde_json::Value {
     let services = report.services.iter().map(
         |seen| json!({ "since": seen.since.to_string(), "status": seen.status, "certificate": seen.certificate.id() }),
     );
-    let snapshots = report
-        .snapshots
-        .iter()
-        .map(|seen| json!({ "file": seen.name.to_string(), "seqno": seen.name.seqno, "by": by(seen.voucher) }));
+    let snapshots = report.snapshots.iter().map(
+        |seen| json!({ "file": seen.name.to_string(), "seqno": seen.name.seqno, "by": voucher_label(seen.voucher) }),
+    );
     json!({
         "verified": id(report.verified),
         "first": id(report.first),
@@ -361,7 +364,7 @@ fn value(report: &Report) -> serde_json::Value {
 }
 
 /// Returns the JSON label for the source that vouches for a snapshot.
-fn by(voucher: Voucher) -> Option<&'static str> {
+fn voucher_label(voucher: Voucher) -> Option<&'static str> {
     match voucher {
         Voucher::Ledger => Some("ledger"),
         Voucher::Receipt => Some("receipt"),
@@ -371,7 +374,7 @@ fn by(voucher: Voucher) -> Option<&'static str> {
 
 /// Describes which part of a ledger members have acknowledged. An audit also verifies votes, so it may confirm a longer
 /// part.
-fn acknowledged(signed: u64, last: u64) -> String {
+fn describe_acknowledged_range(signed: u64, last: u64) -> String {
     let (part, rest) = match signed {
         0 => ("no transactions".into(), "This result relies"),
         _ => (
@@ -397,7 +400,7 @@ fn text(report: &Report, verbose: bool) -> Table {
         );
         table.pair(
             "private",
-            format!("{} with encrypted writes", counted(report.private, "transaction")),
+            format!("{} with encrypted writes", pluralise(report.private, "transaction")),
         );
     }
     for (number, identity) in identities(&report.services).into_iter().enumerate() {
@@ -405,21 +408,21 @@ fn text(report: &Report, verbose: bool) -> Table {
     }
     for seen in &report.snapshots {
         let name = seen.name;
-        match by(seen.voucher) {
+        match voucher_label(seen.voucher) {
             Some(by) if verbose => table.pair("snapshot", format!("{name}, verified against the {by}")),
             Some(_) => {}
             None => table.pair("WARNING", format!("{name} is not yet covered by a signature")),
         }
     }
     if report.unverified_tail() > 0 {
-        let tail = counted(report.unverified_tail(), "transaction");
+        let tail = pluralise(report.unverified_tail(), "transaction");
         table.pair(
             "WARNING",
             format!("{tail} after the last signature could not be verified"),
         );
     }
     if report.incomplete_tail > 0 {
-        let bytes = counted(report.incomplete_tail, "byte");
+        let bytes = pluralise(report.incomplete_tail, "byte");
         table.pair(
             "note",
             format!("the last transaction is incomplete ({bytes}), because the node is running or was killed"),
@@ -458,7 +461,7 @@ fn show(args: &ShowArgs, context: &Context) -> Result {
         table: args.table.is_some().then_some(&wanted as &dyn Fn(&str) -> bool),
         ..Filter::default()
     };
-    let directory = in_directory(&args.dir)?;
+    let directory = resolve_ledger_directory(&args.dir)?;
     files::check_ledger(&directory)?;
     note_strays(&directory, context);
     // After a failed write, for example to `head`, the remaining records are read but not printed.
@@ -478,7 +481,7 @@ fn show(args: &ShowArgs, context: &Context) -> Result {
 
 /// Returns an error that explains an empty result: the sequence numbers are out of range, or no table matches.
 fn nothing_to_show(args: &ShowArgs) -> Result<CliError> {
-    let Some(there) = seqnos_of(&in_directory(&args.dir)?, Selection::default())? else {
+    let Some(there) = seqnos_of(&resolve_ledger_directory(&args.dir)?, Selection::default())? else {
         return Ok(usage!("{}: this ledger has no transactions yet", args.dir.display()));
     };
     let first = *args.seqno.start().max(there.start());
@@ -527,7 +530,7 @@ fn print(record: &Record, context: &Context) -> std::io::Result<()> {
 fn readable_value(value: &Shown) -> String {
     let text = value.to_string();
     let json = Some(&text).filter(|text| text.contains("\\n"));
-    match json.and_then(|json| strict_input::json::from_kept_json(json.as_bytes()).ok()) {
+    match json.and_then(|json| strict_input::json::from_storable_json(json.as_bytes()).ok()) {
         Some(json) => format!("\n{}", text_diff::lines(&json)),
         None => text,
     }
@@ -536,10 +539,10 @@ fn readable_value(value: &Shown) -> String {
 // Reports private keys found in the public part of a ledger. Only their locations are shown, never their values.
 
 /// Maximum number of exposed keys to list in text output. JSON output lists all of them.
-const EXPOSED_KEYS_MAX_NAMED: usize = 20;
+const MAX_LISTED_EXPOSED_KEYS: usize = 20;
 
 /// Adds the locations of exposed private keys to a JSON report as `privateKeys`.
-pub(crate) fn in_value(mut report: Value, exposed: &[ExposedRecord]) -> Value {
+pub(crate) fn with_exposed_keys(mut report: Value, exposed: &[ExposedRecord]) -> Value {
     let record = |record: &ExposedRecord| {
         json!({
             "transactionId": record.tx_id.to_string(),
@@ -569,14 +572,14 @@ pub(crate) fn exposed_keys_text(exposed: &[ExposedRecord]) -> String {
         key,
         found,
         ..
-    } in exposed.iter().take(EXPOSED_KEYS_MAX_NAMED)
+    } in exposed.iter().take(MAX_LISTED_EXPOSED_KEYS)
     {
         text += &format!("  {tx_id}: {found}, record {} of {table}\n", one_line(&key.to_string()));
     }
-    if exposed.len() > EXPOSED_KEYS_MAX_NAMED {
+    if exposed.len() > MAX_LISTED_EXPOSED_KEYS {
         text += &format!(
             "  and {} more (use --output json to list them all)\n",
-            exposed.len() - EXPOSED_KEYS_MAX_NAMED
+            exposed.len() - MAX_LISTED_EXPOSED_KEYS
         );
     }
     text
@@ -600,13 +603,13 @@ mod tests {
 
     #[test]
     fn seqno_ranges_are_parsed() {
-        assert_eq!(seqnos("3..7"), Ok(3..=7));
-        assert_eq!(seqnos("3..=7"), Ok(3..=7));
-        assert_eq!(seqnos("3.."), Ok(3..=u64::MAX));
-        assert_eq!(seqnos("..7"), Ok(1..=7));
-        assert_eq!(seqnos("5"), Ok(5..=5));
+        assert_eq!(parse_seqno_range("3..7"), Ok(3..=7));
+        assert_eq!(parse_seqno_range("3..=7"), Ok(3..=7));
+        assert_eq!(parse_seqno_range("3.."), Ok(3..=u64::MAX));
+        assert_eq!(parse_seqno_range("..7"), Ok(1..=7));
+        assert_eq!(parse_seqno_range("5"), Ok(5..=5));
         for bad in ["x", "7..3", "1..x", "-1"] {
-            assert!(seqnos(bad).is_err(), "{bad}");
+            assert!(parse_seqno_range(bad).is_err(), "{bad}");
         }
     }
 }

@@ -10,9 +10,9 @@ use crate::{
     context::Context,
     error::Result,
     support::{
-        history::{Entry, Listing, require_contract},
-        members::People,
-        time_format::minute,
+        history::{Entry, ListPrinter, require_contract},
+        members::MemberDirectory,
+        time_format::format_minute,
     },
 };
 
@@ -78,7 +78,7 @@ impl FromStr for Since {
 
 impl Since {
     /// Returns the start of the period as a Unix time in seconds.
-    fn seconds(self) -> i64 {
+    fn unix_time(self) -> i64 {
         match self {
             Self::At(seconds) => seconds,
             Self::Ago(period) => OffsetDateTime::from(SystemTime::now())
@@ -103,10 +103,10 @@ struct Row {
 }
 
 impl Row {
-    fn new(entry: LogEntry, people: &People) -> Self {
+    fn new(entry: LogEntry, people: &MemberDirectory) -> Self {
         let member = entry.by.as_ref().filter(|_| entry.by_type.as_deref() != Some("user"));
         let by_name = member.map(|id| people.name(id).to_owned());
-        let what = people.in_text(&workflows::log::line(&entry));
+        let what = people.replace_ids_with_names(&workflows::log::line(&entry));
         Self { entry, by_name, what }
     }
 }
@@ -117,7 +117,7 @@ impl Entry for Row {
     fn row(&self) -> [String; 4] {
         let by = self.by_name.as_ref().or(self.entry.by.as_ref()).cloned();
         [
-            self.entry.time.map_or_else(|| "-".into(), minute),
+            self.entry.time.map_or_else(|| "-".into(), format_minute),
             self.entry.transaction_id.clone(),
             by.unwrap_or_else(|| actor(&self.entry).into()),
             self.what.clone(),
@@ -128,7 +128,7 @@ impl Entry for Row {
 pub(crate) async fn run(args: &LogArgs, context: &Context) -> Result {
     let mut filter = LogFilter::default();
     filter.contract.clone_from(&args.contract);
-    filter.since = args.since.map(Since::seconds);
+    filter.since = args.since.map(Since::unix_time);
     let mut left = match args.count {
         Some(count) => usize::try_from(count).unwrap_or(usize::MAX),
         None if args.since.is_some() => usize::MAX,
@@ -136,9 +136,9 @@ pub(crate) async fn run(args: &LogArgs, context: &Context) -> Result {
     };
     context
         .online(async |session| {
-            let people = People::new(session.members().await?);
+            let people = MemberDirectory::new(session.members().await?);
             let mut pages = session.log(&filter)?;
-            let mut listing = Listing::new(context.output);
+            let mut listing = ListPrinter::new(context.output);
             while left > 0
                 && let Some(page) = pages.next().await?
             {

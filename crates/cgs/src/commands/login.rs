@@ -8,7 +8,7 @@ use serde_json::json;
 use signer::KeyReference;
 
 use crate::{
-    commands::profile::tell_switch,
+    commands::profile::note_default_profile_change,
     context::Context,
     error::{CliError, Result, argument, usage},
     support::key_files,
@@ -89,7 +89,7 @@ pub(crate) struct LoginArgs {
 
 impl LoginArgs {
     /// Returns the member's certificate and key, each as an absolute path or a key reference.
-    fn member(&self) -> Result<(Option<PathBuf>, Option<PathBuf>)> {
+    fn member_credentials(&self) -> Result<(Option<PathBuf>, Option<PathBuf>)> {
         let key = self.member_key.as_deref();
         let certificate = match (&self.member_cert, key) {
             (None, Some(key)) if KeyReference::parse(key).is_none() => {
@@ -132,10 +132,10 @@ impl LoginArgs {
 
 pub(crate) async fn run(args: &LoginArgs, context: &Context) -> Result {
     if let (Some(url), None) = (&args.url, &args.service_cert) {
-        return change(args, url, context).await;
+        return update_profile(args, url, context).await;
     }
     let mut profile = profile(args, context)?;
-    if let Some(before) = before(args, context, &profile)? {
+    if let Some(before) = existing_profile(args, context, &profile)? {
         // Keep the existing node policy. Otherwise, a man-in-the-middle could make the client require less than was
         // promised.
         profile.nodes = profile.nodes.or(before.nodes);
@@ -145,7 +145,7 @@ pub(crate) async fn run(args: &LoginArgs, context: &Context) -> Result {
             profile.token_file = before.token_file;
         }
     }
-    warn_of_readable(&profile, context);
+    warn_if_secrets_readable(&profile, context);
     // Do not save a profile for a service that is currently unusable. Every later command would fail, and the currently
     // selected profile may still work.
     let refused = |error: ClientError| {
@@ -165,7 +165,7 @@ pub(crate) async fn run(args: &LoginArgs, context: &Context) -> Result {
         CliError::from(error)
     };
     let nodes = match &profile.nodes {
-        None => first_sight(&profile, context).await.map_err(refused)?,
+        None => fetch_initial_node_policy(&profile, context).await.map_err(refused)?,
         known => known.clone(),
     };
     let profile = Profile {
@@ -188,7 +188,7 @@ pub(crate) async fn run(args: &LoginArgs, context: &Context) -> Result {
     let profiles = context.profiles()?;
     let selected = profiles.current()?;
     profiles.save(&args.name, &profile)?;
-    tell_switch(context, selected.as_deref(), &args.name);
+    note_default_profile_change(context, selected.as_deref(), &args.name);
     let members = if answer.is_ok() {
         service.members().await.unwrap_or_default()
     } else {
@@ -217,7 +217,7 @@ pub(crate) async fn run(args: &LoginArgs, context: &Context) -> Result {
 
 /// Updates an existing profile's URL and any other given settings. The service at the new URL must be a continuation of
 /// the service that the profile already trusts.
-async fn change(args: &LoginArgs, url: &str, context: &Context) -> Result {
+async fn update_profile(args: &LoginArgs, url: &str, context: &Context) -> Result {
     let profiles = context.profiles()?;
     let name = &args.name;
     let before = match profiles.load(name) {
@@ -229,7 +229,7 @@ async fn change(args: &LoginArgs, url: &str, context: &Context) -> Result {
     };
     let url = Connection::new(url, before.service()?, None)?.url().to_owned();
     let promised = NodePolicy::promised(args.expect_measurement.as_deref(), args.expect_host_data.as_deref());
-    let (certificate, key) = args.member()?;
+    let (certificate, key) = args.member_credentials()?;
     let profile = Profile {
         url,
         service_certificate: before.service_certificate.clone(),
@@ -239,7 +239,7 @@ async fn change(args: &LoginArgs, url: &str, context: &Context) -> Result {
         token_file: absolute(args.token_file.as_deref())?.or(before.token_file.clone()),
     };
     if args.member_key.is_some() || args.token_file.is_some() {
-        warn_of_readable(&profile, context);
+        warn_if_secrets_readable(&profile, context);
     }
     let (identity, profile) = args.identity(profile)?;
     let member = identity.as_ref().map(Identity::id);
@@ -247,14 +247,14 @@ async fn change(args: &LoginArgs, url: &str, context: &Context) -> Result {
     client::recovery::check_address(profiles, name, &profile.url).await?;
     profiles.save(name, &profile)?;
     let opened = match Service::open(profiles, name, context.pin()).await {
-        Err(ClientError::ServiceChanged { .. }) if return_from_rehearsal(name, &profile, context).await? => {
+        Err(ClientError::ServiceChanged { .. }) if revert_after_recovery_drill(name, &profile, context).await? => {
             Service::open(profiles, name, context.pin()).await
         }
         opened => opened,
     };
     let (status, next) = match opened {
         Ok(service) => {
-            context.tell_recovered(service.recovered());
+            context.report_recoveries(service.recovered());
             service.keep_pin().await?;
             (service.network().await?.service_status, "service info")
         }
@@ -269,7 +269,7 @@ async fn change(args: &LoginArgs, url: &str, context: &Context) -> Result {
             return Err(error.into());
         }
     };
-    tell_switch(context, selected.as_deref(), name);
+    note_default_profile_change(context, selected.as_deref(), name);
     let value = json!({ "profile": name, "url": profile.url, "memberId": member, "service": status });
     context.show(&value, || {
         let next = context.follow_up().command_as(name, next);
@@ -282,7 +282,7 @@ async fn change(args: &LoginArgs, url: &str, context: &Context) -> Result {
 
 /// Makes a profile trust its pre-recovery service identity again if that service responds at the new URL. This is
 /// needed after a recovery drill in which the profile followed the recovered copy.
-async fn return_from_rehearsal(name: &str, profile: &Profile, context: &Context) -> Result<bool> {
+async fn revert_after_recovery_drill(name: &str, profile: &Profile, context: &Context) -> Result<bool> {
     let profiles = context.profiles()?;
     for earlier in profiles.earlier_services(name)? {
         let candidate = Profile {
@@ -319,7 +319,7 @@ fn is_unusable(error: &ClientError) -> bool {
 
 /// Trust on first use: if no node policy was promised, fetches the voted node policy from the service, whose nodes must
 /// then satisfy it.
-async fn first_sight(profile: &Profile, context: &Context) -> Result<Option<NodePolicy>, ClientError> {
+async fn fetch_initial_node_policy(profile: &Profile, context: &Context) -> Result<Option<NodePolicy>, ClientError> {
     match client::trust_on_first_use(&profile.url, &profile.service()?).await {
         Err(error) if is_unusable(&error) => Err(error),
         Err(why) => {
@@ -363,7 +363,7 @@ fn profile(args: &LoginArgs, context: &Context) -> Result<Profile> {
         }
         _ => return Err(argument!("pass either --invitation, or both --url and --service-cert")),
     };
-    let (member_certificate_file, member_key_file) = args.member()?;
+    let (member_certificate_file, member_key_file) = args.member_credentials()?;
     Ok(Profile {
         url,
         service_certificate,
@@ -376,7 +376,7 @@ fn profile(args: &LoginArgs, context: &Context) -> Result<Profile> {
 
 /// Reads the `--service-cert` file, and rejects it if it is the member's own certificate.
 fn service_certificate(file: &Path, args: &LoginArgs) -> Result<crypto::Certificate> {
-    let certificate = key_files::of_service(file)?;
+    let certificate = key_files::read_service_certificate(file)?;
     // The member's file may need a passphrase or be a key reference, so only PEM is compared.
     let own = args.member_cert.as_deref().filter(|own| own.is_file());
     let own = own.and_then(|own| std::fs::read_to_string(own).ok());
@@ -403,7 +403,7 @@ fn absolute(path: Option<&Path>) -> Result<Option<PathBuf>> {
 
 /// Returns the existing profile with this name, or `None` if there is none or `--replace` was given. Fails if the
 /// profile is for a different service, because replacing it silently would lose its pinned receipt.
-fn before(args: &LoginArgs, context: &Context, profile: &Profile) -> Result<Option<Profile>> {
+fn existing_profile(args: &LoginArgs, context: &Context, profile: &Profile) -> Result<Option<Profile>> {
     let before = match context.profiles()?.load(&args.name) {
         Err(ClientError::NoProfile { .. }) => return Ok(None),
         before => before?,
@@ -424,7 +424,7 @@ fn before(args: &LoginArgs, context: &Context, profile: &Profile) -> Result<Opti
 }
 
 /// Warns if the profile's key file or token file is readable by other users.
-fn warn_of_readable(profile: &Profile, context: &Context) {
+fn warn_if_secrets_readable(profile: &Profile, context: &Context) {
     for secret in [&profile.member_key_file, &profile.token_file].into_iter().flatten() {
         warn_if_readable(secret, context);
     }

@@ -23,7 +23,7 @@ use serde_json::json;
 use crate::{
     context::Context,
     error::Result,
-    support::{self, members::People},
+    support::{self, members::MemberDirectory},
 };
 pub(crate) use add::MemberEntry;
 pub(crate) use keygen::{MemberFiles, check_name, file_name, generate_files};
@@ -101,7 +101,7 @@ pub(crate) async fn run(verb: &MemberCommand, context: &Context) -> Result {
         MemberCommand::Show(args) => list::show(args, context).await,
         MemberCommand::Add(args) => add::run(args, context).await,
         MemberCommand::Remove(args) => change::remove(args, context).await,
-        MemberCommand::ContestRemoval => stay(context).await,
+        MemberCommand::ContestRemoval => contest_removal(context).await,
         MemberCommand::SetData(args) => change::set_data(args, context).await,
         MemberCommand::Invite(args) => invite(args, context).await,
         MemberCommand::Activate(args) => activate::run(args, context).await,
@@ -118,7 +118,7 @@ pub(crate) async fn run(verb: &MemberCommand, context: &Context) -> Result {
 async fn invite(args: &InviteArgs, context: &Context) -> Result {
     context
         .online(async |session| {
-            let people = People::new(session.members().await?);
+            let people = MemberDirectory::new(session.members().await?);
             let member = people.find(&args.who)?;
             let mut invitation = Invitation::of(session, &member.id).await?;
             if let Some(url) = &args.url {
@@ -138,7 +138,7 @@ async fn invite(args: &InviteArgs, context: &Context) -> Result {
         .await
 }
 
-async fn stay(context: &Context) -> Result {
+async fn contest_removal(context: &Context) -> Result {
     context
         .online(async |session| {
             let me = session.me().ok_or(ClientError::NoIdentity)?;

@@ -15,16 +15,16 @@ use crate::{
         files,
         new_file::make_directory,
         service_key,
-        time_format::minute,
-        voting::{self, Proposing},
+        time_format::format_minute,
+        voting::{self, ProposeOptions},
     },
 };
 
 /// Path of the discovery document (OpenID Connect Discovery 1.0, section 4).
-const DISCOVERY: &str = ".well-known/openid-configuration";
+const DISCOVERY_PATH: &str = ".well-known/openid-configuration";
 
 /// Path of the JWKS that the discovery document links to.
-const KEYS: &str = "keys";
+const JWKS_PATH: &str = "keys";
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -35,7 +35,7 @@ pub(crate) enum OidcCommand {
     ///
     ///   cgs oidc enable --vote
     #[command(verbatim_doc_comment)]
-    Enable(Proposing),
+    Enable(ProposeOptions),
     /// Propose a new token signing key
     ///
     /// The old key remains published until its last token expires. After the rotation, run `cgs oidc
@@ -54,7 +54,7 @@ pub(crate) enum OidcCommand {
     #[command(subcommand)]
     Issuer(IssuerVerb),
     #[command(subcommand)]
-    Set(Setting),
+    Set(OidcSettingCommand),
     /// Show the issuer's status and settings
     ///
     ///   cgs oidc show
@@ -91,7 +91,7 @@ pub(crate) struct SetArgs {
     #[arg(long, conflicts_with = "vote")]
     my_tenant: bool,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 /// Propose changing a token issuer setting
@@ -100,7 +100,7 @@ pub(crate) struct SetArgs {
 ///   cgs oidc set key-waiting-time 86400 --vote
 #[derive(Debug, clap::Subcommand)]
 #[command(verbatim_doc_comment)]
-pub(crate) enum Setting {
+pub(crate) enum OidcSettingCommand {
     /// Set the default signature algorithm for tokens
     ///
     /// The default is RS256, which is the only algorithm that works with AWS and Google and is also
@@ -113,7 +113,7 @@ pub(crate) enum Setting {
         #[arg(value_parser = ["PS256", "RS256"])]
         algorithm: String,
         #[command(flatten)]
-        proposing: Proposing,
+        proposing: ProposeOptions,
     },
     /// Set the maximum token lifetime
     ///
@@ -124,7 +124,7 @@ pub(crate) enum Setting {
         #[arg(value_parser = clap::value_parser!(u32).range(60..=86_400))]
         seconds: u32,
         #[command(flatten)]
-        proposing: Proposing,
+        proposing: ProposeOptions,
     },
     /// Set the delay between publishing a new key and signing tokens with it
     ///
@@ -139,7 +139,7 @@ pub(crate) enum Setting {
         #[arg(value_parser = clap::value_parser!(u32).range(0..=2_592_000))]
         seconds: u32,
         #[command(flatten)]
-        proposing: Proposing,
+        proposing: ProposeOptions,
     },
 }
 
@@ -168,7 +168,7 @@ pub(crate) struct RotateArgs {
     #[arg(long)]
     compromised: bool,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 pub(crate) async fn run(verb: &OidcCommand, context: &Context) -> Result {
@@ -201,7 +201,7 @@ pub(crate) async fn run(verb: &OidcCommand, context: &Context) -> Result {
 }
 
 async fn set(args: &SetArgs, session: &Session, context: &Context) -> Result {
-    check(&args.url).map_err(|why| usage!("{:?} is not a valid issuer URL: {why}", args.url))?;
+    check_issuer_url(&args.url).map_err(|why| usage!("{:?} is not a valid issuer URL: {why}", args.url))?;
     if !args.my_tenant {
         let action = Action::new("set_oidc_issuer_url", json!({ "issuer_url": args.url }));
         return voting::propose(session, context, &[action], args.proposing).await;
@@ -221,7 +221,7 @@ async fn show(session: &Session, context: &Context) -> Result {
     files::extend(&mut value, "", json!(settings));
     let seconds = |seconds: u64| format!("{seconds} seconds");
     let next = settings.next_key.map(|next| {
-        let from = next.signs_from.map(minute).unwrap_or_default();
+        let from = next.signs_from.map(format_minute).unwrap_or_default();
         format!("{}, active from {from} UTC", next.kid)
     });
     let algorithm = settings
@@ -238,7 +238,7 @@ async fn show(session: &Session, context: &Context) -> Result {
 
 /// Validates an issuer URL (OpenID Connect Discovery 1.0, section 2). The paths of the discovery document and JWKS are
 /// appended to this URL.
-fn check(url: &str) -> Result<(), &'static str> {
+fn check_issuer_url(url: &str) -> Result<(), &'static str> {
     if !url.starts_with("https://") {
         Err("it must start with https://")
     } else if url.contains(['?', '#', ' ']) {
@@ -277,49 +277,49 @@ fn text(issuer: &Issuer, voted: &[(&str, Option<String>)], has_key: bool) -> Str
 async fn export(args: &ExportArgs, session: &Session, context: &Context) -> Result {
     let issuer = match &args.issuer {
         Some(issuer) => issuer.clone(),
-        None => known(session.issuer().await?)?,
+        None => configured_issuer_url(session.issuer().await?)?,
     };
-    check(&issuer).map_err(|why| usage!("{issuer:?} is not a valid issuer URL: {why}"))?;
+    check_issuer_url(&issuer).map_err(|why| usage!("{issuer:?} is not a valid issuer URL: {why}"))?;
     let keys = session.issuer_keys().await?;
     let discovery = for_issuer(session.issuer_discovery().await?, &issuer);
     make_directory(&args.directory.join(".well-known"))?;
-    files::write(&args.directory.join(DISCOVERY), &discovery)?;
-    files::write(&args.directory.join(KEYS), &keys)?;
+    files::write(&args.directory.join(DISCOVERY_PATH), &discovery)?;
+    files::write(&args.directory.join(JWKS_PATH), &keys)?;
     // GitHub Pages omits paths that start with a dot, such as `.well-known`, unless `.nojekyll` exists.
     files::save(&args.directory.join(".nojekyll"), "")?;
     let directory = args.directory.display();
-    let value = json!({ "issuer": issuer, "directory": args.directory, "files": [DISCOVERY, KEYS] });
+    let value = json!({ "issuer": issuer, "directory": args.directory, "files": [DISCOVERY_PATH, JWKS_PATH] });
     context.show(&value, || {
         format!(
-            "written: {directory}/{DISCOVERY}\n         {directory}/{KEYS}\nnext: publish {directory} so that the \
-             first file is served at {issuer}/{DISCOVERY}"
+            "written: {directory}/{DISCOVERY_PATH}\n         {directory}/{JWKS_PATH}\nnext: publish {directory} so that the \
+             first file is served at {issuer}/{DISCOVERY_PATH}"
         )
     })
 }
 
-fn known(issuer: Issuer) -> Result<String> {
+fn configured_issuer_url(issuer: Issuer) -> Result<String> {
     let url = issuer.tenant_data.map(|tenant| tenant.issuer_url).or(issuer.issuer_url);
     url.ok_or_else(|| CliError::usage("no issuer URL is set. Run `cgs oidc issuer set URL`, or pass --issuer"))
 }
 
 /// Rewrites the discovery document for a different issuer URL that serves the same keys.
 fn for_issuer(mut discovery: Value, issuer: &str) -> Value {
-    let own = json!({ "issuer": issuer, "jwks_uri": format!("{issuer}/{KEYS}") });
+    let own = json!({ "issuer": issuer, "jwks_uri": format!("{issuer}/{JWKS_PATH}") });
     files::extend(&mut discovery, "", own);
     discovery
 }
 
-async fn propose_setting(setting: &Setting, session: &Session, context: &Context) -> Result {
+async fn propose_setting(setting: &OidcSettingCommand, session: &Session, context: &Context) -> Result {
     let (name, arguments, proposing) = match setting {
-        Setting::TokenAlgorithm { algorithm, proposing } => {
+        OidcSettingCommand::TokenAlgorithm { algorithm, proposing } => {
             ("set_oidc_token_algorithm", json!({ "algorithm": algorithm }), proposing)
         }
-        Setting::TokenLifetime { seconds, proposing } => (
+        OidcSettingCommand::TokenLifetime { seconds, proposing } => (
             "set_oidc_token_lifetime",
             json!({ "maximum_seconds": seconds }),
             proposing,
         ),
-        Setting::KeyWaitingTime { seconds, proposing } => {
+        OidcSettingCommand::KeyWaitingTime { seconds, proposing } => {
             ("set_oidc_key_waiting_time", json!({ "seconds": seconds }), proposing)
         }
     };
@@ -328,13 +328,13 @@ async fn propose_setting(setting: &Setting, session: &Session, context: &Context
 
 #[cfg(test)]
 mod tests {
-    use super::check;
+    use super::check_issuer_url;
 
     #[test]
     fn issuer_urls_are_validated() {
-        assert_eq!(check("https://tokens.example/cgs"), Ok(()));
+        assert_eq!(check_issuer_url("https://tokens.example/cgs"), Ok(()));
         for bad in ["http://x", "tokens.example", "https://x/", "https://x?a", "https://x y"] {
-            assert!(check(bad).is_err(), "{bad}");
+            assert!(check_issuer_url(bad).is_err(), "{bad}");
         }
     }
 }

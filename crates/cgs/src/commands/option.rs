@@ -7,11 +7,11 @@ use crate::{
     context::{Context, Session},
     error::{CliError, Result},
     output::short,
-    support::voting::{self, Proposing},
+    support::voting::{self, ProposeOptions},
 };
 
 /// Options that apply to a single contract rather than the whole service.
-pub(crate) const OF_CONTRACT: [&str; 2] = ["logging", "telemetry"];
+pub(crate) const CONTRACT_OPTIONS: [&str; 2] = ["logging", "telemetry"];
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -62,7 +62,7 @@ pub(crate) struct OptionChange {
     #[command(flatten)]
     one: OptionArgs,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 pub(crate) async fn run(verb: &OptionCommand, context: &Context) -> Result {
@@ -80,14 +80,14 @@ impl OptionArgs {
     /// specific.
     fn check(&self) -> Result {
         let option = self.option.as_str();
-        let why = match (&self.contract, OF_CONTRACT.contains(&option)) {
+        let why = match (&self.contract, CONTRACT_OPTIONS.contains(&option)) {
             _ if option == "execution" => {
                 "execution is controlled by consent, not by an option. See `cgs consent --help`".to_owned()
             }
             (None, true) => format!("{option} is a contract option, so --contract is required"),
             (Some(_), false) => format!(
                 "unknown contract option {option:?}; the available options are {}",
-                OF_CONTRACT.join(" and ")
+                CONTRACT_OPTIONS.join(" and ")
             ),
             _ => return Ok(()),
         };

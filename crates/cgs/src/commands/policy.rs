@@ -16,16 +16,16 @@ use workflows::{
 };
 
 use crate::{
-    commands::attestation::{self, Beside, SignedSoftware, VerifyArgs, policy},
+    commands::attestation::{self, SignedSoftware, SupportingFiles, VerifyArgs, policy},
     context::{Context, Session},
     error::{CliError, Exit, Result, bail, usage},
     output::Printer,
     support::{
         files, terms,
-        voting::{self, Proposing},
+        voting::{self, ProposeOptions},
     },
 };
-use propose::Wanted;
+use propose::ProposedClaims;
 pub(crate) use propose::admit;
 
 /// Subcommands.
@@ -104,10 +104,10 @@ pub(crate) struct ProposeArgs {
     #[arg(long)]
     remove: bool,
     /// Type of evidence that the claims in --file apply to
-    #[arg(long, value_parser = kinds(), default_value = EvidenceKind::of_unnamed().name, requires = "file")]
+    #[arg(long, value_parser = evidence_kind_parser(), default_value = EvidenceKind::of_unnamed().name, requires = "file")]
     kind: String,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 /// Propose replacing a contract's attestation policy
@@ -133,19 +133,19 @@ pub(crate) struct ReplaceArgs {
     #[command(flatten)]
     claims: Claims,
     /// Type of evidence that the claims in --file apply to
-    #[arg(long, value_parser = kinds(), default_value = EvidenceKind::of_unnamed().name, requires = "file")]
+    #[arg(long, value_parser = evidence_kind_parser(), default_value = EvidenceKind::of_unnamed().name, requires = "file")]
     kind: String,
     /// Schedule the replacement for this date or time, such as 2027-06-30 (00:00 UTC) or 2027-06-30T12:00:00Z
     #[arg(long, value_name = "DATE")]
     from: Option<String>,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 /// The first policy of a contract, which is voted together with it.
 #[derive(Debug, clap::Args)]
 #[group(multiple = false)]
-pub(crate) struct FirstPolicy {
+pub(crate) struct InitialPolicyArgs {
     /// Also propose the attestation policy in this JSON file, which lists the allowed values for each claim
     #[arg(long, value_name = "FILE")]
     policy: Option<PathBuf>,
@@ -163,7 +163,7 @@ struct Claims {
     #[command(flatten)]
     source: ClaimSource,
     #[command(flatten)]
-    beside: Beside,
+    beside: SupportingFiles,
 }
 
 /// Sources of claims.
@@ -188,7 +188,7 @@ struct ClaimSource {
 }
 
 /// Returns an argument parser for the kinds of evidence that attestation policies can admit.
-fn kinds() -> PossibleValuesParser {
+fn evidence_kind_parser() -> PossibleValuesParser {
     let kinds = EvidenceKind::of_policies().map(|kind| PossibleValue::new(kind.name).help(kind.summary));
     PossibleValuesParser::new(kinds)
 }
@@ -213,7 +213,7 @@ pub(crate) struct ExplainArgs {
     #[arg(long, short, value_name = "FILE")]
     evidence: PathBuf,
     #[command(flatten)]
-    beside: Beside,
+    beside: SupportingFiles,
     /// Publisher's signed statement for the clean room's software, including a ledger receipt
     #[arg(long, value_name = "FILE")]
     statement: Option<PathBuf>,
@@ -241,7 +241,7 @@ pub(crate) struct TestArgs {
     #[arg(long, short, value_name = "FILE")]
     evidence: PathBuf,
     #[command(flatten)]
-    beside: Beside,
+    beside: SupportingFiles,
     #[command(flatten)]
     software: SignedSoftware,
 }
@@ -270,7 +270,7 @@ pub(crate) async fn run_online(verb: &PolicyCommand, context: &Context) -> Resul
         .online(async |session| match verb {
             PolicyCommand::Propose(args) => propose::run(args, session, context).await,
             PolicyCommand::Replace(args) => run_replace(args, session, context).await,
-            PolicyCommand::CancelReplacement { contract } => run_keep(contract, session, context).await,
+            PolicyCommand::CancelReplacement { contract } => run_cancel_replacement(contract, session, context).await,
             PolicyCommand::Show { contract } => show::run(contract, session, context).await,
             PolicyCommand::Explain(args) => run_explain(args, session, context).await,
             PolicyCommand::Test(_) => Ok(()),
@@ -322,7 +322,7 @@ fn text(contract: &str, judgement: &Judgement) -> String {
     text
 }
 
-async fn run_keep(contract: &str, session: &Session, context: &Context) -> Result {
+async fn run_cancel_replacement(contract: &str, session: &Session, context: &Context) -> Result {
     if session.policy_status(contract).await?.next.is_none() {
         let show = context.command(&format!("policy show {contract}"));
         bail!(
@@ -331,17 +331,18 @@ async fn run_keep(contract: &str, session: &Session, context: &Context) -> Resul
         );
     }
     let action = Action::new("keep_clean_room_policy", json!({ "contractId": contract }));
-    voting::propose(session, context, &[action], Proposing::default()).await
+    voting::propose(session, context, &[action], ProposeOptions::default()).await
 }
 
 async fn run_replace(args: &ReplaceArgs, session: &Session, context: &Context) -> Result {
-    let mut action = whole(&args.claims, &args.kind, Operation::Replace, context.output)?.action(&args.contract);
+    let mut action =
+        read_complete_policy(&args.claims, &args.kind, Operation::Replace, context.output)?.action(&args.contract);
     let from = args.from.as_deref().map(terms::parse_moment).transpose()?;
     let from = from.map(|from| from.to_string());
     session.require_accepted(&args.contract).await?;
     let policy = session.policy_status(&args.contract).await?;
     if let Some(next) = policy.next.as_ref().filter(|_| from.is_some()) {
-        let from = terms::moment(&next.from);
+        let from = terms::format_moment(&next.from);
         let keep = context.command(&format!("policy cancel-replacement {}", args.contract));
         context.note(format!(
             "note: another policy is already scheduled to take effect at {from}. Cancel it first: {keep}"
@@ -359,7 +360,7 @@ async fn run_replace(args: &ReplaceArgs, session: &Session, context: &Context) -
     voting::propose(session, context, &[action], args.proposing).await
 }
 
-impl FirstPolicy {
+impl InitialPolicyArgs {
     /// Returns the actions that set the attestation policy, or an empty list if no policy was given.
     pub(crate) fn actions(&self, contract: &str, context: &Context) -> Result<Vec<Action>> {
         let parts = self.parts(context.output)?;
@@ -385,21 +386,21 @@ impl FirstPolicy {
         };
         let from = Claims {
             source,
-            beside: Beside::default(),
+            beside: SupportingFiles::default(),
         };
         let kind = EvidenceKind::of_unnamed().name;
-        whole(&from, kind, Operation::Add, output).map(PolicyChange::by_kind)
+        read_complete_policy(&from, kind, Operation::Add, output).map(PolicyChange::by_kind)
     }
 }
 
 /// Reads a complete attestation policy. If only host data was given, fills in the remaining claims.
-fn whole(from: &Claims, kind: &str, operation: Operation, output: Printer) -> Result<PolicyChange> {
-    let wanted = Wanted::read(from, kind, operation)?;
+fn read_complete_policy(from: &Claims, kind: &str, operation: Operation, output: Printer) -> Result<PolicyChange> {
+    let wanted = ProposedClaims::read(from, kind, operation)?;
     if let Some(note) = wanted.note {
         output.remark(note);
     }
     Ok(if wanted.is_host_data {
-        wanted.change.completed()
+        wanted.change.with_default_claims()
     } else {
         wanted.change
     })
@@ -414,7 +415,7 @@ fn remark_claims(policy: &Map<String, Value>, context: &Context) {
 
 /// Returns the notes and warnings about an attestation policy, each with its level.
 fn remarks(policy: &Map<String, Value>) -> Vec<(&'static str, String)> {
-    let trust = policy_lint::trust(policy).map(|text| ("note", text));
+    let trust = policy_lint::describe_trusted_parties(policy).map(|text| ("note", text));
     let warnings = policy_lint::check_policy(policy).into_iter();
     trust
         .into_iter()

@@ -5,7 +5,7 @@ use crate::{
     context::Context,
     error::Result,
     output::Table,
-    support::{environment::variable, known_names::KnownNames},
+    support::{environment::variable, known_names::NameCache},
 };
 
 /// Subcommands.
@@ -53,7 +53,7 @@ fn select(name: &str, context: &Context) -> Result {
     let profile = profiles.load(name)?;
     let before = profiles.current()?;
     profiles.save(name, &profile)?;
-    tell_switch(context, before.as_deref(), name);
+    note_default_profile_change(context, before.as_deref(), name);
     if let Some(own) = variable("CGS_PROFILE").filter(|own| own != name) {
         let own = own.display();
         context.note(format!(
@@ -64,7 +64,7 @@ fn select(name: &str, context: &Context) -> Result {
 }
 
 /// Prints a note if the default profile has changed from `before`, because other terminals use the default too.
-pub(crate) fn tell_switch(context: &Context, before: Option<&str>, now: &str) {
+pub(crate) fn note_default_profile_change(context: &Context, before: Option<&str>, now: &str) {
     if let Some(before) = before.filter(|before| *before != now) {
         context.note(format!(
             "note: the default profile for all terminals changed from {before} to {now}. To keep using {before} in a \
@@ -103,7 +103,7 @@ fn list(context: &Context) -> Result {
             .member_certificate_file
             .as_ref()
             .map(|file| file.display().to_string());
-        let member = KnownNames::read(profiles, &name, &profile).me.map(|me| me.name);
+        let member = NameCache::read(profiles, &name, &profile).me.map(|me| me.name);
         values.push(json!({
             "name": name, "url": profile.url, "memberCertificate": file, "memberName": member, "current": is_current,
         }));

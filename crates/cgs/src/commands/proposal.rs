@@ -14,15 +14,15 @@ use crate::{
     error::{CliError, Result, usage},
     output::{Table, short},
     support::{
-        dates::Dates,
+        dates::ChangeDates,
         files,
-        members::People,
+        members::MemberDirectory,
         personal_data,
-        review::{self, ReviewArgs, Text},
-        voting::{self, Outcome, Proposing, Reason, warn_of_conflicts},
+        review::{self, ReviewArgs, ReviewText},
+        voting::{self, ProposalOutcome, ProposeOptions, Reason, warn_of_conflicts},
     },
 };
-use target::{Default, Target};
+use target::{DefaultSelection, ProposalSelector};
 
 /// Maximum number of resolved proposals whose actions are fetched for the list.
 const MAX_RESOLVED: usize = 100;
@@ -44,7 +44,7 @@ pub(crate) enum ProposalCommand {
     ///   cgs proposal withdraw
     ///   cgs proposal withdraw 4f2a91
     #[command(verbatim_doc_comment)]
-    Withdraw(Target),
+    Withdraw(ProposalSelector),
     Create(CreateArgs),
 }
 
@@ -62,7 +62,7 @@ pub(crate) enum ProposalCommand {
 #[command(verbatim_doc_comment)]
 pub(crate) struct ShowArgs {
     #[command(flatten)]
-    target: Target,
+    target: ProposalSelector,
     /// Also show contract terms in the exact form in which they are signed and recorded
     #[arg(long)]
     details: bool,
@@ -83,7 +83,7 @@ pub(crate) struct ShowArgs {
 #[command(verbatim_doc_comment)]
 pub(crate) struct VoteArgs {
     #[command(flatten)]
-    target: Target,
+    target: ProposalSelector,
     #[command(flatten)]
     vote: Vote,
     #[command(flatten)]
@@ -107,7 +107,7 @@ pub(crate) struct CreateArgs {
     /// JSON file containing the proposal; use `-` for standard input
     file: PathBuf,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 /// The vote of a member: yes, no, or a script.
@@ -140,7 +140,7 @@ pub(crate) async fn run(verb: &ProposalCommand, context: &Context) -> Result {
         .online(async |session| match verb {
             ProposalCommand::List => list(session, context).await,
             ProposalCommand::Show(args) => {
-                let proposal = args.target.find(Default::Open, session, context).await?;
+                let proposal = args.target.find(DefaultSelection::Open, session, context).await?;
                 show::run(&proposal, args.details, session, context).await
             }
             ProposalCommand::Vote(args) => vote(args, session, context).await,
@@ -151,7 +151,10 @@ pub(crate) async fn run(verb: &ProposalCommand, context: &Context) -> Result {
 }
 
 async fn vote(args: &VoteArgs, session: &Session, context: &Context) -> Result {
-    let proposal = args.target.find(Default::AwaitingVote, session, context).await?;
+    let proposal = args
+        .target
+        .find(DefaultSelection::AwaitingVote, session, context)
+        .await?;
     let actions = session.proposal_actions(&proposal.id).await?;
     if !args.vote.reject && args.unread.is_required() {
         review::check(&proposal.id, &actions, session, context)?;
@@ -163,11 +166,11 @@ async fn vote(args: &VoteArgs, session: &Session, context: &Context) -> Result {
     voting::cast(&proposal.id, &actions, &ballot, &args.reason, session, context).await
 }
 
-async fn withdraw(target: &Target, session: &Session, context: &Context) -> Result {
-    let proposal = target.find(Default::Mine, session, context).await?;
-    let refused = CliError::about("proposal show", short(&proposal.id));
+async fn withdraw(target: &ProposalSelector, session: &Session, context: &Context) -> Result {
+    let proposal = target.find(DefaultSelection::Mine, session, context).await?;
+    let refused = CliError::for_object("proposal show", short(&proposal.id));
     let after = session.withdraw(&proposal.id).await.map_err(refused)?;
-    Outcome::of(session, after).await?.print(context)
+    ProposalOutcome::fetch(session, after).await?.print(context)
 }
 
 async fn create(args: &CreateArgs, session: &Session, context: &Context) -> Result {
@@ -190,12 +193,12 @@ async fn create(args: &CreateArgs, session: &Session, context: &Context) -> Resu
         .for_each(|warning| context.remark(warning));
     warn_of_conflicts(&actions, session, context).await?;
     let made = session.propose_text(&text).await?;
-    let recorded = Text::whole(&made.id, &json!(actions)).record_made(session, context);
+    let recorded = ReviewText::for_proposal(&made.id, &json!(actions)).record_made(session, context);
     args.proposing
         .vote_if_asked(session, made, &actions)
         .await?
         .print(context)?;
-    recorded.map_err(|why| voting::not_recorded(&why))
+    recorded.map_err(|why| voting::not_recorded_error(&why))
 }
 
 /// Checks that a proposal has the basic structure that every constitution requires.
@@ -228,9 +231,9 @@ async fn list(session: &Session, context: &Context) -> Result {
     let (members, proposals, dates) = tokio::join!(
         session.members(),
         session.proposals(),
-        Dates::of(session, ChangeKind::Proposals)
+        ChangeDates::fetch(session, ChangeKind::Proposals)
     );
-    let people = People::new(members?);
+    let people = MemberDirectory::new(members?);
     let mut proposals = proposals?;
     let dates = dates?;
     // Open proposals first, then newest first.
@@ -244,7 +247,7 @@ async fn list(session: &Session, context: &Context) -> Result {
     context.show(&value, || text(&rows, &people, &dates, context))
 }
 
-async fn look_up(session: &Session, people: &People, proposal: Proposal, number: usize) -> Result<Row> {
+async fn look_up(session: &Session, people: &MemberDirectory, proposal: Proposal, number: usize) -> Result<Row> {
     let wanted = proposal.is_open() || number < MAX_RESOLVED;
     let actions = if wanted {
         session.proposal_actions(&proposal.id).await?
@@ -270,7 +273,7 @@ async fn look_up(session: &Session, people: &People, proposal: Proposal, number:
 }
 
 impl Row {
-    fn value(&self, people: &People, dates: &Dates) -> Value {
+    fn value(&self, people: &MemberDirectory, dates: &ChangeDates) -> Value {
         let Self {
             proposal,
             actions,
@@ -297,7 +300,7 @@ impl Row {
     }
 }
 
-fn text(rows: &[Row], people: &People, dates: &Dates, context: &Context) -> String {
+fn text(rows: &[Row], people: &MemberDirectory, dates: &ChangeDates, context: &Context) -> String {
     if rows.is_empty() {
         return "no proposals found".into();
     }
@@ -305,7 +308,7 @@ fn text(rows: &[Row], people: &People, dates: &Dates, context: &Context) -> Stri
     for row in rows {
         table.row([
             short(&row.proposal.id).into(),
-            dates.shown(&row.proposal.id),
+            dates.format_time(&row.proposal.id),
             summarize_actions(&row.actions),
             people.name(&row.proposal.proposer_id).into(),
             row.proposal.state.clone(),

@@ -19,7 +19,7 @@ use crate::{
     context::{Context, Session},
     error::{CliError, Result, argument, usage},
     output::{Table, one_line},
-    support::members::People,
+    support::members::MemberDirectory,
 };
 
 /// Interval between checks of a question's state.
@@ -78,15 +78,15 @@ pub(crate) async fn run(verb: &QuestionCommand, context: &Context) -> Result {
 async fn list(contract: &str, session: &Session, context: &Context) -> Result {
     let mut questions = session.questions(contract).await?;
     questions.sort_by(|question, other| other.time.cmp(&question.time));
-    let people = People::new(session.members().await?);
+    let people = MemberDirectory::new(session.members().await?);
     context.show(&questions, || {
         let rows = questions.iter().map(|question| {
             [
                 question.id.clone(),
-                state_in_words(question),
-                workflows::moment(&question.time),
+                format_state(question),
+                workflows::format_moment(&question.time),
                 people.name(&question.by).to_owned(),
-                in_words(question),
+                format_question(question),
             ]
         });
         let none = format!("no questions have been asked yet. To ask one, run: cgs ask {contract} ANALYSIS NAME=VALUE");
@@ -99,7 +99,7 @@ async fn list(contract: &str, session: &Session, context: &Context) -> Result {
 }
 
 /// Formats a question's state, including the failure code if it failed.
-fn state_in_words(question: &Question) -> String {
+fn format_state(question: &Question) -> String {
     match &question.failure {
         Some(code) => format!("{:?}: {code}", question.state),
         None => format!("{:?}", question.state),
@@ -107,7 +107,7 @@ fn state_in_words(question: &Question) -> String {
 }
 
 /// Formats a question's analysis and parameter values as `cgs ask` arguments.
-pub(crate) fn in_words(question: &Question) -> String {
+pub(crate) fn format_question(question: &Question) -> String {
     let values = question.parameters.iter().map(|(name, value)| match value {
         Value::String(text) => format!(" {}", shell_word(&format!("{name}={text}"))),
         other => format!(" {name}={other}"),
@@ -119,21 +119,21 @@ pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
     context
         .online(async |session| {
             let contract = &args.contract;
-            let document = analysis(contract, &args.analysis, session).await?;
-            let parameters = parameters(&document, &args.values)?;
+            let document = fetch_analysis(contract, &args.analysis, session).await?;
+            let parameters = parse_parameters(&document, &args.values)?;
             warn_of_withdrawn_tables(&document, &parameters, session, context).await?;
             let questions = session.questions(contract).await?;
-            let (question, is_new) = match same_question(&questions, &document.id, &parameters).filter(|_| !args.again)
-            {
-                Some(earlier) => (earlier.clone(), false),
-                None => {
-                    let id = unused_id(&questions, &id_of(&document.id, &parameters));
-                    (session.ask(contract, &id, &document.id, &parameters).await?, true)
-                }
-            };
-            let charge = charge(contract, &document, session).await?;
+            let (question, is_new) =
+                match find_matching_question(&questions, &document.id, &parameters).filter(|_| !args.again) {
+                    Some(earlier) => (earlier.clone(), false),
+                    None => {
+                        let id = unused_id(&questions, &derive_question_id(&document.id, &parameters));
+                        (session.ask(contract, &id, &document.id, &parameters).await?, true)
+                    }
+                };
+            let charge = budget_charges(contract, &document, session).await?;
             if args.wait {
-                context.remark(&said(&question, is_new, &charge));
+                context.remark(&format_submission(&question, is_new, &charge));
                 return wait(contract, question, session, context).await;
             }
             let mut value = json!(question);
@@ -141,7 +141,7 @@ pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
                 members.insert("charges".into(), json!(charge));
             }
             context.show(&value, || {
-                let said = said(&question, is_new, &charge);
+                let said = format_submission(&question, is_new, &charge);
                 context.complete(&format!("{said}\nnext: {}", follow_up(contract, &question)))
             })
         })
@@ -149,7 +149,7 @@ pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
 }
 
 /// Fetches the user document that defines an analysis. The contract prefix in `named` is optional.
-async fn analysis(contract: &str, named: &str, session: &Session) -> Result<UserDocument> {
+async fn fetch_analysis(contract: &str, named: &str, session: &Session) -> Result<UserDocument> {
     let is_unknown = |why: &ClientError| matches!(why, ClientError::Refused { status: 404, .. });
     let found = match session.user_document(named).await {
         Err(why) if is_unknown(&why) => {
@@ -231,7 +231,7 @@ async fn warn_of_withdrawn_tables(
 
 /// Converts `NAME=VALUE` arguments to the types of the analysis's parameters. The service validates the values and
 /// explains their allowed ranges.
-fn parameters(document: &UserDocument, given: &[String]) -> Result<Map<String, Value>> {
+fn parse_parameters(document: &UserDocument, given: &[String]) -> Result<Map<String, Value>> {
     let places = document.data.pointer("/analysis/parameters");
     let mut parameters = BTreeMap::new();
     for typed in given {
@@ -257,7 +257,7 @@ fn parameters(document: &UserDocument, given: &[String]) -> Result<Map<String, V
 
 /// Returns the earliest question with this analysis and these parameter values that has not failed or expired.
 /// Questions are matched by content, because the asker chooses the ID and it proves nothing.
-fn same_question<'a>(
+fn find_matching_question<'a>(
     questions: &'a [Question],
     analysis: &str,
     parameters: &Map<String, Value>,
@@ -283,7 +283,7 @@ fn unused_id(questions: &[Question], preferred: &str) -> String {
 
 /// Derives a question ID from the analysis and its parameter values, so that sending a request twice creates only one
 /// question.
-fn id_of(document: &str, parameters: &Map<String, Value>) -> String {
+fn derive_question_id(document: &str, parameters: &Map<String, Value>) -> String {
     let name = document.rsplit('.').next().unwrap_or(document);
     let is_allowed = |c: &char| c.is_ascii_alphanumeric() || "-_".contains(*c);
     let name: String = name.chars().filter(is_allowed).take(MAX_NAME_CHARS).collect();
@@ -292,7 +292,7 @@ fn id_of(document: &str, parameters: &Map<String, Value>) -> String {
 }
 
 /// Returns the amount that an answer charges to each budget, along with the budget's remaining balance.
-async fn charge(contract: &str, document: &UserDocument, session: &Session) -> Result<Vec<Value>> {
+async fn budget_charges(contract: &str, document: &UserDocument, session: &Session) -> Result<Vec<Value>> {
     let amounts = document.data.pointer("/analysis/amounts").and_then(Value::as_object);
     let Some(amounts) = amounts.filter(|amounts| !amounts.is_empty()) else {
         return Ok(Vec::new());
@@ -300,22 +300,22 @@ async fn charge(contract: &str, document: &UserDocument, session: &Session) -> R
     let budgets = session.budgets(contract).await?;
     let charged = budgets.iter().filter_map(|budget| {
         let amount: Amount = serde_json::from_value(amounts.get(&budget.name)?.clone()).ok()?;
-        let left = Amount::of_record(budget.left, budget.exact_left.as_deref());
+        let left = Amount::from_record(budget.left, budget.exact_left.as_deref());
         Some(json!({ "budget": budget.name, "amount": amount.to_string(), "left": left.to_string() }))
     });
     Ok(charged.collect())
 }
 
 /// Formats the confirmation for a submitted or previously asked question, including its cost.
-fn said(question: &Question, is_new: bool, charge: &[Value]) -> String {
+fn format_submission(question: &Question, is_new: bool, charge: &[Value]) -> String {
     let Question { id, state, .. } = question;
     let mut text = if is_new {
-        format!("submitted question {id}: {}", in_words(question))
+        format!("submitted question {id}: {}", format_question(question))
     } else {
         format!(
             "question {id} was already asked (state: {state:?}): {}\nNothing was charged. Use --again to request a \
              new answer",
-            in_words(question)
+            format_question(question)
         )
     };
     for charge in charge.iter().filter(|_| is_new) {
@@ -364,7 +364,7 @@ async fn wait(contract: &str, mut question: Question, session: &Session, context
                     }
                 }
             }
-            _ => return Err(CliError::NotAsExpected(why_not(&question))),
+            _ => return Err(CliError::NotAsExpected(explain_unanswered(&question))),
         };
         if stage != last {
             context.remark(&format!("{} {stage}", question.id));
@@ -382,12 +382,12 @@ fn is_approved_by_caller(approvals: &[String], session: &Session) -> bool {
 }
 
 /// Explains why a question will not be answered.
-fn why_not(question: &Question) -> String {
+fn explain_unanswered(question: &Question) -> String {
     let id = &question.id;
     let Some(code) = &question.failure else {
         return format!("{id} expired before a clean room answered it. Ask again once a clean room is running");
     };
-    let why = workflows::answers::why_not_begun(code);
+    let why = workflows::answers::explain_start_failure(code);
     format!("{id} was not answered, and nothing was charged: {why}")
 }
 
@@ -415,31 +415,34 @@ mod tests {
     #[test]
     fn previous_questions_match_by_content_not_id() {
         let parameters = question("", "Asked", 60).parameters;
-        let derived = id_of("study.readmissions", &parameters);
+        let derived = derive_question_id("study.readmissions", &parameters);
         let mut questions = vec![question(&derived, "Answered", 40), question("a-failure", "Failed", 60)];
-        assert_eq!(same_question(&questions, "study.readmissions", &parameters), None);
+        assert_eq!(
+            find_matching_question(&questions, "study.readmissions", &parameters),
+            None
+        );
         assert_eq!(unused_id(&questions, &derived), format!("{derived}-2"));
 
         questions.push(question("from-the-web-ui", "Answered", 60));
         assert_eq!(
-            same_question(&questions, "study.readmissions", &parameters),
+            find_matching_question(&questions, "study.readmissions", &parameters),
             questions.last()
         );
-        assert_eq!(same_question(&questions, "study.other", &parameters), None);
+        assert_eq!(find_matching_question(&questions, "study.other", &parameters), None);
     }
 
     #[test]
     fn parameter_values_cannot_add_lines() {
         let mut asked = question("q", "Asked", 60);
         asked.parameters.insert("ward".into(), "heart\nPEOPLE 4711".into());
-        assert_eq!(in_words(&asked).lines().count(), 1);
+        assert_eq!(format_question(&asked).lines().count(), 1);
     }
 
     #[test]
     fn values_are_parsed_by_parameter_type() {
         let typed = |values: &[&str]| {
             let values: Vec<String> = values.iter().map(ToString::to_string).collect();
-            parameters(&document(), &values)
+            parse_parameters(&document(), &values)
         };
         let found = typed(&["youngest=60", "group=a=b"]).unwrap();
         assert_eq!(Value::Object(found), json!({ "group": "a=b", "youngest": 60 }));
@@ -455,10 +458,10 @@ mod tests {
 
     #[test]
     fn identical_questions_get_same_id() {
-        let id = |values: Value| id_of("study.readmissions", values.as_object().unwrap());
+        let id = |values: Value| derive_question_id("study.readmissions", values.as_object().unwrap());
         assert_eq!(id(json!({ "youngest": 60 })), id(json!({ "youngest": 60 })));
         assert_ne!(id(json!({ "youngest": 60 })), id(json!({ "youngest": 61 })));
-        let long = id_of(&"ü.x".repeat(100), &Map::new());
+        let long = derive_question_id(&"ü.x".repeat(100), &Map::new());
         assert!(id(json!({})).starts_with("readmissions-") && long.len() <= 64, "{long}");
     }
 }

@@ -101,11 +101,11 @@ pub(crate) async fn run(verb: &ReceiptCommand, context: &Context) -> Result {
 
 async fn get(args: &GetArgs, session: &Session, context: &Context) -> Result {
     if args.format == Form::Statement {
-        let proposal = proposal(&args.transaction, session).await?;
+        let proposal = resolve_proposal(&args.transaction, session).await?;
         let statement = session.decision_statement(&proposal).await?;
         return statement::save(args.file.as_deref(), &statement, session, context);
     }
-    let transaction = transaction(&args.transaction, session).await?;
+    let transaction = resolve_transaction(&args.transaction, session).await?;
     let proof = fetch(session, transaction).await?;
     if args.format == Form::Cose && proof.receipt.leaf_components.is_none() {
         bail!(
@@ -149,7 +149,7 @@ async fn get(args: &GetArgs, session: &Session, context: &Context) -> Result {
 
 /// Parses `named` as a transaction ID or, if it is a contract ID, returns the transaction of the contract's current
 /// version.
-async fn transaction(named: &str, session: &Session) -> Result<TxId> {
+async fn resolve_transaction(named: &str, session: &Session) -> Result<TxId> {
     if let Ok(id) = named.parse() {
         return Ok(id);
     }
@@ -166,11 +166,11 @@ async fn transaction(named: &str, session: &Session) -> Result<TxId> {
 }
 
 /// Minimum length of a proposal ID prefix, which matches the abbreviated IDs that cgs prints.
-const PRINTED_DIGITS: usize = 12;
+const MIN_PROPOSAL_ID_PREFIX: usize = 12;
 
 /// Resolves `named` to a proposal ID. It can be a transaction in which a proposal was decided, a contract whose current
 /// version was accepted, or a full or abbreviated proposal ID.
-async fn proposal(named: &str, session: &Session) -> Result<String> {
+async fn resolve_proposal(named: &str, session: &Session) -> Result<String> {
     if let Ok(transaction) = named.parse::<TxId>() {
         let entries = session.transaction_log(transaction).await?;
         let decided = entries.into_iter().find(|entry| entry.kind == "decision");
@@ -187,7 +187,7 @@ async fn proposal(named: &str, session: &Session) -> Result<String> {
     let id = named.to_ascii_lowercase();
     let proposals = session.proposals().await?;
     let mut matching = proposals.into_iter().filter(|proposal| proposal.id.starts_with(&id));
-    let found = matching.next().filter(|_| id.len() >= PRINTED_DIGITS);
+    let found = matching.next().filter(|_| id.len() >= MIN_PROPOSAL_ID_PREFIX);
     found.map(|proposal| proposal.id).ok_or_else(|| {
         usage!(
             "{named:?} is neither an accepted contract nor a proposal ID. See `cgs contract list` and `cgs proposal \
@@ -206,8 +206,8 @@ pub(crate) fn save(file: &Path, proof: &Proof) -> Result {
 
 fn verify_file(args: &VerifyArgs, context: &Context) -> Result {
     let service = match &args.service_cert {
-        Some(file) => key_files::of_service(file)?,
-        None => of_profile(context)?,
+        Some(file) => key_files::read_service_certificate(file)?,
+        None => profile_service_certificate(context)?,
     };
     let whose = args.service_cert.as_ref().map_or_else(
         || "the certificate in your profile".into(),
@@ -218,7 +218,7 @@ fn verify_file(args: &VerifyArgs, context: &Context) -> Result {
 }
 
 /// Returns the service certificate stored in the current profile.
-fn of_profile(context: &Context) -> Result<Certificate> {
+fn profile_service_certificate(context: &Context) -> Result<Certificate> {
     let missing = |why: CliError| usage!("pass the service certificate with --service-cert ({why})");
     let profile = context.profile().map_err(missing)?;
     Ok(context.profiles()?.load(&profile)?.service()?)
@@ -267,7 +267,7 @@ fn print(proven: &Proven, service: &Certificate, context: &Context) -> Result {
                     ),
                 );
             }
-            table.pair("registered", time_format::minute(statement.registered_at));
+            table.pair("registered", time_format::format_minute(statement.registered_at));
             table.pair("stated by", who);
             describe(&statement.facts(), &mut table);
             return table.to_string();
@@ -301,7 +301,7 @@ fn describe(facts: &[Fact], table: &mut Table) {
 
 /// Maximum size of a receipt file. The client accepts ledger entries of up to 16 MB, and a file contains the entry
 /// twice.
-const MAX: u64 = 64 << 20;
+const MAX_FILE_BYTES: u64 = 64 << 20;
 
 /// Verifies a receipt file in either supported format. `whose` describes the certificate's source in error messages.
 fn verify(path: &Path, service: &Certificate, whose: &str) -> Result<Proven> {
@@ -321,7 +321,7 @@ fn verify(path: &Path, service: &Certificate, whose: &str) -> Result<Proven> {
             path: path.to_path_buf(),
             source,
         },
-        VerifyError::Other(_) if key_files::of_service(path).is_ok() => usage!(
+        VerifyError::Other(_) if key_files::read_service_certificate(path).is_ok() => usage!(
             "{} is a certificate, not a receipt. Pass it with --service-cert",
             path.display()
         ),
@@ -331,7 +331,7 @@ fn verify(path: &Path, service: &Certificate, whose: &str) -> Result<Proven> {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>> {
-    let too_long = || usage!("{} is larger than {MAX} bytes", path.display());
+    let too_long = || usage!("{} is larger than {MAX_FILE_BYTES} bytes", path.display());
     let read = if path == Path::new("-") {
         read_at_most(io::stdin().lock())
     } else {
@@ -340,7 +340,7 @@ fn read(path: &Path) -> Result<Vec<u8>> {
             let why = "is a directory, not a receipt file. To verify a ledger, run `cgs ledger verify`";
             bail!("{} {why}", path.display());
         }
-        if file.metadata().is_ok_and(|metadata| metadata.len() > MAX) {
+        if file.metadata().is_ok_and(|metadata| metadata.len() > MAX_FILE_BYTES) {
             return Err(too_long());
         }
         read_at_most(file)
@@ -348,13 +348,13 @@ fn read(path: &Path) -> Result<Vec<u8>> {
     read.map_err(CliError::file(path))?.ok_or_else(too_long)
 }
 
-/// Reads all of `input`, or returns `None` if it is longer than [`MAX`] bytes.
+/// Reads all of `input`, or returns `None` if it is longer than [`MAX_FILE_BYTES`] bytes.
 fn read_at_most(input: impl Read) -> io::Result<Option<Vec<u8>>> {
     // Allocate up front, because a growing vector could use up to three times the memory. Unused capacity costs no
     // physical memory.
-    let mut bytes = Vec::with_capacity(usize::try_from(MAX + 1).unwrap_or_default());
-    let length = input.take(MAX + 1).read_to_end(&mut bytes)?;
-    Ok((length as u64 <= MAX).then_some(bytes))
+    let mut bytes = Vec::with_capacity(usize::try_from(MAX_FILE_BYTES + 1).unwrap_or_default());
+    let length = input.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
+    Ok((length as u64 <= MAX_FILE_BYTES).then_some(bytes))
 }
 
 #[cfg(test)]
@@ -363,12 +363,15 @@ mod tests {
 
     #[test]
     fn file_is_read_up_to_limit_without_reallocation() {
-        let whole = read_at_most(io::repeat(0).take(MAX)).unwrap().unwrap();
-        assert_eq!((whole.len() as u64, whole.capacity() as u64), (MAX, MAX + 1));
+        let whole = read_at_most(io::repeat(0).take(MAX_FILE_BYTES)).unwrap().unwrap();
+        assert_eq!(
+            (whole.len() as u64, whole.capacity() as u64),
+            (MAX_FILE_BYTES, MAX_FILE_BYTES + 1)
+        );
         assert_eq!(read_at_most(io::repeat(0)).unwrap(), None);
         let place = tempfile::tempdir().unwrap();
         let large = place.path().join("large");
-        File::create(&large).unwrap().set_len(MAX + 1).unwrap();
+        File::create(&large).unwrap().set_len(MAX_FILE_BYTES + 1).unwrap();
         assert!(
             read(&large)
                 .unwrap_err()

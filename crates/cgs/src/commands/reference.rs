@@ -157,14 +157,14 @@ fn commands_page(mut root: Command) -> String {
     text += "\n## Global options\n\n";
     options(root.get_arguments().filter(|arg| arg.is_global_set()), &mut text);
     text += "\n## Overview\n\n";
-    for command in shown(&root) {
+    for command in visible_subcommands(&root) {
         let name = command.get_name();
         line(
             &mut text,
             format_args!("- [`cgs {name}`](#cgs-{name}): {}", first_line(command)),
         );
     }
-    for command in shown(&root) {
+    for command in visible_subcommands(&root) {
         section(&format!("cgs {}", command.get_name()), 2, command, &mut text);
     }
     text
@@ -175,7 +175,7 @@ fn line(text: &mut String, more: std::fmt::Arguments<'_>) {
     let _ = writeln!(text, "{more}");
 }
 
-fn shown(command: &Command) -> impl Iterator<Item = &Command> {
+fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {
     command
         .get_subcommands()
         .filter(|command| !command.is_hide_set() && command.get_name() != "help")
@@ -193,7 +193,7 @@ fn section(path: &str, level: usize, command: &Command, text: &mut String) {
         .or(command.get_about())
         .map(ToString::to_string)
         .unwrap_or_default();
-    *text += &prose(&about);
+    *text += &help_to_markdown(&about);
     let own = || {
         command
             .get_arguments()
@@ -208,13 +208,13 @@ fn section(path: &str, level: usize, command: &Command, text: &mut String) {
         );
         options(own(), text);
     }
-    for inner in shown(command) {
+    for inner in visible_subcommands(command) {
         section(&format!("{path} {}", inner.get_name()), (level + 1).min(4), inner, text);
     }
 }
 
 /// Converts help text to Markdown. Lines indented by two spaces are examples, and become code blocks.
-fn prose(about: &str) -> String {
+fn help_to_markdown(about: &str) -> String {
     let mut text = String::new();
     for (number, line) in about.lines().enumerate() {
         let example = line.strip_prefix("  ").map(|rest| format!("    {rest}"));
@@ -328,7 +328,7 @@ mod tests {
     }
 
     /// Returns an error message if a documented command line uses an unknown command or option.
-    fn fault(root: &Command, line: &str) -> Option<String> {
+    fn find_unknown_usage(root: &Command, line: &str) -> Option<String> {
         let mut command = root;
         for word in line
             .split_whitespace()
@@ -372,7 +372,7 @@ mod tests {
             let text = std::fs::read_to_string(&page).unwrap();
             for line in text.split('`').filter(|line| line.starts_with("cgs ")) {
                 count += 1;
-                faults.extend(fault(&root, line).map(|fault| format!("{}: {fault}", page.display())));
+                faults.extend(find_unknown_usage(&root, line).map(|fault| format!("{}: {fault}", page.display())));
             }
         }
         assert!(count > 100 && faults.is_empty(), "{count}: {faults:#?}");
@@ -381,6 +381,6 @@ mod tests {
     #[test]
     fn examples_become_code_blocks() {
         let about = "Do it\n\nAnd <so> on.\n\n  cgs do it\n";
-        assert_eq!(prose(about), "Do it.\n\nAnd \\<so> on.\n\n    cgs do it\n");
+        assert_eq!(help_to_markdown(about), "Do it.\n\nAnd \\<so> on.\n\n    cgs do it\n");
     }
 }

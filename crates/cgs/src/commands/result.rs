@@ -11,13 +11,13 @@ use crate::{
     error::{CliError, Result, argument, bail},
     output::{Table, short},
     support::{
-        dates::Dates,
+        dates::ChangeDates,
         history::{self, Entry, FollowOptions},
-        members::People,
+        members::MemberDirectory,
     },
 };
 pub(crate) use content::check_content;
-pub(crate) use submit::ask as ask_sidecar;
+pub(crate) use submit::post_to_sidecar as ask_sidecar;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -144,7 +144,7 @@ const MIN_PREFIX_CHARS: usize = 4;
 async fn find(contract: &str, named: &str, session: &Session) -> Result<CleanRoomResult> {
     let results = session.results(contract).await?;
     // If nothing matches, pass the argument through so that the service reports the unknown ID.
-    let id = id_of(contract, named, &results)?.unwrap_or(named);
+    let id = resolve_result_id(contract, named, &results)?.unwrap_or(named);
     let found = session.result(contract, id).await;
     found.map_err(|error| explain_hidden_names(error.into(), contract, &results))
 }
@@ -166,7 +166,7 @@ fn explain_hidden_names(error: CliError, contract: &str, results: &[CleanRoomRes
 
 /// Resolves an ID, ID prefix or file name to a result ID. Clean rooms choose the file names, so an exact ID match
 /// always takes precedence over a name.
-fn id_of<'a>(contract: &str, named: &str, results: &'a [CleanRoomResult]) -> Result<Option<&'a str>> {
+fn resolve_result_id<'a>(contract: &str, named: &str, results: &'a [CleanRoomResult]) -> Result<Option<&'a str>> {
     if let Some(exact) = results.iter().find(|result| result.id == named) {
         return Ok(Some(&exact.id));
     }
@@ -250,7 +250,7 @@ async fn show(contract: &str, decided: &CleanRoomResult, session: &Session, cont
 }
 
 async fn print(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
-    let people = People::new(session.members().await?);
+    let people = MemberDirectory::new(session.members().await?);
     context.show(result, || context.complete(&text(contract, result, &people)))
 }
 
@@ -276,7 +276,7 @@ async fn list(args: &ListArgs, session: &Session, context: &Context) -> Result {
     if results.is_empty() {
         session.contract(contract).await?;
     }
-    let dates = Dates::of(session, ChangeKind::Results(contract.clone())).await?;
+    let dates = ChangeDates::fetch(session, ChangeKind::Results(contract.clone())).await?;
     dates.sort(&mut results, |result| &result.id);
     let value: Vec<_> = results
         .iter()
@@ -293,7 +293,7 @@ async fn list(args: &ListArgs, session: &Session, context: &Context) -> Result {
             table.row([
                 result.id.clone(),
                 format!("{:?}", result.state),
-                dates.shown(&result.id),
+                dates.format_time(&result.id),
                 approvals,
                 name,
             ]);
@@ -308,7 +308,7 @@ async fn show_result(args: &ShowArgs, session: &Session, context: &Context) -> R
 }
 
 /// Formats a result, followed by the suggested next command.
-fn text(contract: &str, result: &CleanRoomResult, people: &People) -> String {
+fn text(contract: &str, result: &CleanRoomResult, people: &MemberDirectory) -> String {
     let CleanRoomResult {
         id,
         state,
@@ -398,7 +398,7 @@ mod tests {
             result("88882222", Some("5d0e1f2a")),
             result("99993333", None),
         ];
-        let find = |named: &str| id_of("trial", named, &results);
+        let find = |named: &str| resolve_result_id("trial", named, &results);
         for (named, id) in [
             ("adapter.bin", Some("5d0e1f2a")),
             ("5d0e1f2a", Some("5d0e1f2a")),

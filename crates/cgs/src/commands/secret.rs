@@ -18,12 +18,12 @@ use crate::{
     context::{Context, Session},
     error::{CliError, Result, bail},
     output::one_line,
-    support::{dates::Dates, files, history::note_missing_contract, members::People},
+    support::{dates::ChangeDates, files, history::note_missing_contract, members::MemberDirectory},
 };
 
 /// Length of the shortest commonly used key, in bytes.
-const MIN_KEY: usize = 16;
-const LINE_BREAK: &str = "note: the value ends with a newline, which is stored as part of the secret";
+const MIN_KEY_BYTES: usize = 16;
+const TRAILING_NEWLINE_NOTE: &str = "note: the value ends with a newline, which is stored as part of the secret";
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -83,7 +83,7 @@ pub(crate) struct PutArgs {
     /// Pass the value on the command line. Use this only for testing, because it is visible in shell history and
     /// process listings
     #[arg(long, value_name = "TEXT", conflicts_with = "file")]
-    value: Option<Typed>,
+    value: Option<SecretArgument>,
     /// Encode the value as base64 before storing it; required for binary values
     #[arg(long)]
     base64: bool,
@@ -101,15 +101,15 @@ impl PutArgs {
 
 /// A secret that was passed as an argument. Its `Debug` output omits the value.
 #[derive(Clone)]
-struct Typed(Zeroizing<String>);
+struct SecretArgument(Zeroizing<String>);
 
-impl From<String> for Typed {
+impl From<String> for SecretArgument {
     fn from(value: String) -> Self {
         Self(Zeroizing::new(value))
     }
 }
 
-impl fmt::Debug for Typed {
+impl fmt::Debug for SecretArgument {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Typed")
     }
@@ -221,9 +221,9 @@ async fn list(contract: &str, session: &Session, context: &Context) -> Result {
     if ids.is_empty() {
         note_missing_contract(contract, session, context).await?;
     }
-    let dates = Dates::of(session, ChangeKind::Secrets(contract.to_owned())).await?;
+    let dates = ChangeDates::fetch(session, ChangeKind::Secrets(contract.to_owned())).await?;
     dates.sort(&mut ids, |id| id);
-    let people = People::new(session.members().await?);
+    let people = MemberDirectory::new(session.members().await?);
     let value: Vec<Value> = ids
         .iter()
         .map(|id| dates.with_change(&json!({ "secretId": id }), id))
@@ -232,7 +232,7 @@ async fn list(contract: &str, session: &Session, context: &Context) -> Result {
         [] => context.complete(&format!(
             "{contract} has no secrets. To store one, run: cgs secret put {contract} NAME --file FILE"
         )),
-        ids => dates.ids("SECRET", ids, people.names()),
+        ids => dates.format_ids("SECRET", ids, people.names()),
     })
 }
 
@@ -246,23 +246,23 @@ fn value(args: &PutArgs, context: &Context) -> Result<Zeroizing<String>> {
             Zeroizing::new(value.0.as_bytes().to_vec())
         }
         (None, Some(file)) => Zeroizing::new(files::bytes(file)?),
-        (None, None) if args.is_typed() => typed(&args.name)?,
+        (None, None) if args.is_typed() => prompt_for_value(&args.name)?,
         (None, None) => Zeroizing::new(files::bytes(Path::new("-"))?),
     };
     if bytes.is_empty() {
         bail!("nothing was stored, because the value is empty");
     }
-    if let Some(warning) = encoded_twice(&bytes, args.base64) {
+    if let Some(warning) = double_encoding_warning(&bytes, args.base64) {
         context.note(warning);
     }
     if args.base64 {
         let is_one_line = std::str::from_utf8(&bytes).is_ok_and(|text| text.lines().count() == 1);
         if is_one_line && bytes.ends_with(b"\n") {
-            context.note(LINE_BREAK);
+            context.note(TRAILING_NEWLINE_NOTE);
         }
         return Ok(Zeroizing::new(STANDARD.encode(&bytes)));
     }
-    let text = std::str::from_utf8(&bytes).map_err(|_| CliError::usage(not_text(&bytes)))?;
+    let text = std::str::from_utf8(&bytes).map_err(|_| CliError::usage(explain_invalid_text(&bytes)))?;
     if text.starts_with('\u{feff}') {
         context.note(
             "warning: the value starts with a byte order mark, which is stored as part of the secret. Some editors \
@@ -272,15 +272,15 @@ fn value(args: &PutArgs, context: &Context) -> Result<Zeroizing<String>> {
     }
     // A trailing newline is harmless in an age key file, so do not mention it.
     if text.ends_with('\n') && !crypto::age::is_key_file(text) {
-        context.note(LINE_BREAK);
+        context.note(TRAILING_NEWLINE_NOTE);
     }
     Ok(Zeroizing::new(text.to_owned()))
 }
 
 /// Returns a warning if a value appears to be encoded twice: once by the caller, and again by the caller or by
 /// `--base64`.
-fn encoded_twice(value: &[u8], is_encoded_here: bool) -> Option<String> {
-    let (form, content) = decoded(value)?;
+fn double_encoding_warning(value: &[u8], is_encoded_here: bool) -> Option<String> {
+    let (form, content) = detect_and_decode(value)?;
     if is_encoded_here {
         return Some(format!(
             "warning: the value is already encoded ({form} of {} bytes), and --base64 encodes it again. A clean room \
@@ -290,7 +290,7 @@ fn encoded_twice(value: &[u8], is_encoded_here: bool) -> Option<String> {
             value.len()
         ));
     }
-    let (inner, content) = decoded(&content)?;
+    let (inner, content) = detect_and_decode(&content)?;
     Some(format!(
         "warning: the value appears to be encoded twice ({form} of {inner} of {} bytes). If the clean room decodes \
          it only once, encode it once and store it again with --replace",
@@ -300,7 +300,7 @@ fn encoded_twice(value: &[u8], is_encoded_here: bool) -> Option<String> {
 
 /// Decodes a value that looks like a text encoding of a key or other binary data. Returns the encoding's name and the
 /// decoded bytes.
-fn decoded(value: &[u8]) -> Option<(&'static str, Zeroizing<Vec<u8>>)> {
+fn detect_and_decode(value: &[u8]) -> Option<(&'static str, Zeroizing<Vec<u8>>)> {
     let text = std::str::from_utf8(value).ok()?.trim_end();
     let mut lines = text.lines().rev().skip(1);
     // Common tools wrap base64 at 64 or 76 characters.
@@ -308,7 +308,7 @@ fn decoded(value: &[u8]) -> Option<(&'static str, Zeroizing<Vec<u8>>)> {
         return None;
     }
     let text = Zeroizing::new(text.replace(['\r', '\n'], ""));
-    if text.len() >= 2 * MIN_KEY && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+    if text.len() >= 2 * MIN_KEY_BYTES && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Some(("hexadecimal digits", Zeroizing::new(hex::decode(&*text).ok()?)));
     }
     let plain = text.trim_end_matches('=');
@@ -325,11 +325,11 @@ fn decoded(value: &[u8]) -> Option<(&'static str, Zeroizing<Vec<u8>>)> {
         plain.contains(|c: char| c.is_ascii_uppercase()) && plain.contains(|c: char| c.is_ascii_lowercase());
     let is_padded = plain.len() < text.len() && text.len().is_multiple_of(4);
     let is_likely = is_padded || plain.len() >= 60 || bytes.len().is_multiple_of(8);
-    (bytes.len() >= MIN_KEY && has_both_cases && is_likely).then_some((form, bytes))
+    (bytes.len() >= MIN_KEY_BYTES && has_both_cases && is_likely).then_some((form, bytes))
 }
 
 /// Explains why a value is not accepted as text.
-fn not_text(bytes: &[u8]) -> &'static str {
+fn explain_invalid_text(bytes: &[u8]) -> &'static str {
     if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
         return "the value is UTF-16 text. Save the file as UTF-8 without a byte order mark, or pass --base64 if it is \
              binary";
@@ -338,7 +338,7 @@ fn not_text(bytes: &[u8]) -> &'static str {
 }
 
 /// Reads the value from a hidden prompt.
-fn typed(name: &str) -> Result<Zeroizing<Vec<u8>>> {
+fn prompt_for_value(name: &str) -> Result<Zeroizing<Vec<u8>>> {
     let value = Zeroizing::new(rpassword::prompt_password(format!(
         "Value for {name} (input is hidden): "
     ))?);
@@ -367,11 +367,11 @@ mod tests {
             (hex::encode_upper(&key[..16]), "(hexadecimal digits of 16 bytes)"),
             (wrapped, "(base64 of 150 bytes)"),
         ] {
-            let said = encoded_twice(text.as_bytes(), true).unwrap_or_default();
+            let said = double_encoding_warning(text.as_bytes(), true).unwrap_or_default();
             assert!(said.contains(form) && !said.contains(&text), "{text}: {said}");
             // A single layer of encoding is fine, since the application may expect it.
-            assert_eq!(encoded_twice(text.as_bytes(), false), None, "{text}");
-            let twice = encoded_twice(STANDARD.encode(&text).as_bytes(), false).unwrap_or_default();
+            assert_eq!(double_encoding_warning(text.as_bytes(), false), None, "{text}");
+            let twice = double_encoding_warning(STANDARD.encode(&text).as_bytes(), false).unwrap_or_default();
             assert!(twice.contains("appears to be encoded twice"), "{text}: {twice}");
         }
         for plain in [
@@ -382,9 +382,9 @@ mod tests {
             "",
             "{\"a\": 1}",
         ] {
-            assert_eq!(encoded_twice(plain.as_bytes(), true), None, "{plain}");
+            assert_eq!(double_encoding_warning(plain.as_bytes(), true), None, "{plain}");
         }
-        assert_eq!(encoded_twice(&key, true), None);
+        assert_eq!(double_encoding_warning(&key, true), None);
     }
 
     #[test]

@@ -13,15 +13,15 @@ use crate::{
     commands::member::activate,
     context::{Context, Session},
     error::Result,
-    output::{Table, counted, date, show_file},
+    output::{Table, date, pluralise, show_file},
     support::{
-        members::People,
+        members::MemberDirectory,
         restart,
-        voting::{self, Outcome, Proposing},
+        voting::{self, ProposalOutcome, ProposeOptions},
     },
 };
 
-const OPEN: &str = "transition_service_to_open";
+const OPEN_ACTION: &str = "transition_service_to_open";
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -49,17 +49,17 @@ pub(crate) enum ServiceCommand {
     Recover(recover::ServiceRecoverArgs),
     Rehearse(rehearse::ServiceRehearseArgs),
     #[command(subcommand)]
-    Set(set::Setting),
+    Set(set::ServiceSettingCommand),
     /// Propose rotating the secret that encrypts future private writes, and issuing new recovery shares
     ///
     ///   cgs service rekey --vote
     #[command(verbatim_doc_comment)]
-    Rekey(Proposing),
+    Rekey(ProposeOptions),
     /// Propose issuing new recovery shares and invalidating the old ones
     ///
     ///   cgs service refresh-shares --vote
     #[command(verbatim_doc_comment)]
-    RefreshShares(Proposing),
+    RefreshShares(ProposeOptions),
     /// Print the CA certificate that pods use to authenticate the service
     ///
     /// Include this certificate in a pod's init data. Unlike the service certificate, it is valid for 20
@@ -97,7 +97,7 @@ pub(crate) async fn run(verb: &ServiceCommand, context: &Context) -> Result {
 }
 
 /// Proposes an action without arguments.
-async fn trigger(name: &str, proposing: Proposing, context: &Context) -> Result {
+async fn trigger(name: &str, proposing: ProposeOptions, context: &Context) -> Result {
     voting::propose_action(
         context,
         Action {
@@ -132,10 +132,10 @@ async fn info(session: &Session, context: &Context) -> Result {
     let application = service.application().await?;
     let quote = service.quote().await?;
     let committed = service.commit().await?;
-    let people = People::new(service.members().await?);
+    let people = MemberDirectory::new(service.members().await?);
     let resumed = service.resume_status().await?;
     let certificate = Certificate::from_pem(&info.certificate)?;
-    let warnings = warnings(&certificate, service.connection().peer().as_ref());
+    let warnings = expiry_warnings(&certificate, service.connection().peer().as_ref());
     let resume = node.resume.as_ref().map_or("unknown", |resume| resume.mode.as_str());
     let value = json!({
         "url": service.connection().url(),
@@ -169,7 +169,10 @@ async fn info(session: &Session, context: &Context) -> Result {
             );
         }
         table.pair("platform", format!("{}, resume: {resume}", quote.format));
-        if let Some(awaited) = resumed.as_ref().and_then(|resumed| restart::awaited(resumed, &people)) {
+        if let Some(awaited) = resumed
+            .as_ref()
+            .and_then(|resumed| restart::describe_pending_confirmations(resumed, &people))
+        {
             table.pair("restart", awaited);
         }
         table.pair(
@@ -191,7 +194,7 @@ async fn info(session: &Session, context: &Context) -> Result {
             "recovery",
             format!(
                 "{} needed{recoveries}",
-                counted(info.configuration.recovery_threshold, "share")
+                pluralise(info.configuration.recovery_threshold, "share")
             ),
         );
         table.to_string()
@@ -203,7 +206,7 @@ async fn info(session: &Session, context: &Context) -> Result {
 }
 
 /// Returns a warning for each certificate that expires soon, with the command that renews it (D38).
-fn warnings(service: &Certificate, node: Option<&Certificate>) -> Vec<String> {
+fn expiry_warnings(service: &Certificate, node: Option<&Certificate>) -> Vec<String> {
     let now = client::now();
     let renew = |kind: &str, command: &str| {
         format!("the {kind} certificate {{}}. To propose renewing it, run `cgs service set {command}`")
@@ -231,7 +234,7 @@ async fn open(session: &Session, context: &Context) -> Result {
     } else {
         proposal
     };
-    Outcome::of(session, after).await?.print(context)
+    ProposalOutcome::fetch(session, after).await?.print(context)
 }
 
 /// Returns the action that opens the service. The service certificate in the action always has the pinned public key.
@@ -244,7 +247,7 @@ async fn opening_action(session: &Session) -> Result<Action> {
         pinned
     };
     Ok(Action::new(
-        OPEN,
+        OPEN_ACTION,
         json!({ "next_service_identity": certificate.to_pem() }),
     ))
 }

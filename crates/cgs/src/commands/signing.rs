@@ -6,7 +6,7 @@ use crate::{
     context::Context,
     error::Result,
     output::show_file,
-    support::{service_key, voting::Proposing},
+    support::{service_key, voting::ProposeOptions},
 };
 
 /// Subcommands.
@@ -18,14 +18,14 @@ pub(crate) enum SigningCommand {
     ///
     ///   cgs signing enable --vote
     #[command(verbatim_doc_comment)]
-    Enable(Proposing),
+    Enable(ProposeOptions),
     /// Propose a new payload signing key
     ///
     /// Keep a copy of the old public key, because you need it to verify existing signatures.
     ///
     ///   cgs signing rotate --vote
     #[command(verbatim_doc_comment)]
-    Rotate(Proposing),
+    Rotate(ProposeOptions),
     /// Generate the payload signing key once the proposal has been accepted
     ///
     ///   cgs signing generate-key

@@ -14,7 +14,7 @@ use crate::{
     output::{Table, date, one_line, short},
     support::{
         files,
-        voting::{self, Proposing},
+        voting::{self, ProposeOptions},
     },
 };
 
@@ -83,7 +83,7 @@ pub(crate) enum TrustCommand {
         /// Contract ID
         contract: String,
         #[command(flatten)]
-        proposing: Proposing,
+        proposing: ProposeOptions,
     },
     /// List the trusted transparency ledgers
     ///
@@ -111,14 +111,14 @@ pub(crate) enum TrustCommand {
         /// Ledger name
         name: String,
         #[command(flatten)]
-        proposing: Proposing,
+        proposing: ProposeOptions,
     },
 }
 
 /// Selects a release.
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = true)]
-struct Which {
+struct SoftwareVersionArgs {
     /// Security version number, as shown by `cgs software list`
     #[arg(long, value_name = "SVN")]
     version: Option<u64>,
@@ -133,7 +133,7 @@ pub(crate) struct WithdrawArgs {
     /// ID of an accepted contract
     contract: String,
     #[command(flatten)]
-    which: Which,
+    which: SoftwareVersionArgs,
     /// Product line; required if the contract uses several, or if none of its clean rooms has run this software
     #[arg(long, requires = "version")]
     feed: Option<String>,
@@ -151,9 +151,9 @@ pub(crate) struct RestoreArgs {
     /// Contract ID
     contract: String,
     #[command(flatten)]
-    which: Which,
+    which: SoftwareVersionArgs,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 /// Arguments of `cgs software trust`.
@@ -169,11 +169,11 @@ pub(crate) struct TrustArgs {
     #[arg(long)]
     keep: bool,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 /// Parses `NAME=FILE`: a transparency ledger's name and the file containing its keys.
-pub(crate) fn ledger(text: &str) -> Result<(String, PathBuf), String> {
+pub(crate) fn parse_ledger_argument(text: &str) -> Result<(String, PathBuf), String> {
     match text.split_once('=') {
         Some((name, file)) if !name.is_empty() && !file.is_empty() => Ok((name.to_owned(), file.into())),
         _ => Err("expected NAME=FILE, for example ledger.example=keys.cbor".into()),
@@ -201,17 +201,25 @@ pub(crate) async fn run(verb: &SoftwareCommand, context: &Context) -> Result {
 async fn run_trust(verb: &TrustCommand, context: &Context) -> Result {
     context
         .online(async |session| {
-            let alone = Proposing::default();
+            let alone = ProposeOptions::default();
             let (name, arguments, proposing) = match verb {
                 TrustCommand::List { contract } => return list(contract, session, context).await,
                 TrustCommand::Restore(args) => return restore(args, session, context).await,
                 TrustCommand::Ledgers => return ledgers(session, context).await,
-                TrustCommand::Withdraw(args) => ("withdraw_software", withdrawn(args, session, context).await?, alone),
+                TrustCommand::Withdraw(args) => (
+                    "withdraw_software",
+                    withdrawal_arguments(args, session, context).await?,
+                    alone,
+                ),
                 TrustCommand::Hold { contract } => ("hold_software", json!({ "contractId": contract }), alone),
                 TrustCommand::Admit { contract, proposing } => {
                     ("admit_software", json!({ "contractId": contract }), *proposing)
                 }
-                TrustCommand::Trust(args) => ("set_transparency_ledger", trusted(args, session).await?, args.proposing),
+                TrustCommand::Trust(args) => (
+                    "set_transparency_ledger",
+                    trust_arguments(args, session).await?,
+                    args.proposing,
+                ),
                 TrustCommand::Distrust { name, proposing } => {
                     ("remove_transparency_ledger", json!({ "name": name }), *proposing)
                 }
@@ -242,7 +250,7 @@ fn text(contract: &str, status: &SoftwareStatus) -> String {
     for one in &status.withdrawn {
         text += &format!(
             "withdrawn: {}. For details, run: cgs proposal show {}\n",
-            described(one),
+            describe_withdrawal(one),
             short(&one.proposal_id)
         );
     }
@@ -256,7 +264,7 @@ fn text(contract: &str, status: &SoftwareStatus) -> String {
     }
 }
 
-fn described(one: &Withdrawal) -> String {
+fn describe_withdrawal(one: &Withdrawal) -> String {
     let earlier = if one.and_earlier == Some(true) {
         " and earlier"
     } else {
@@ -272,7 +280,7 @@ fn described(one: &Withdrawal) -> String {
     one_line(&named).into_owned()
 }
 
-impl Which {
+impl SoftwareVersionArgs {
     fn digest(&self) -> Result<Option<String>> {
         let Some(text) = &self.digest else { return Ok(None) };
         match workflows::policy_lint::digest(text).filter(|digest| (32..=64).contains(&digest.len())) {
@@ -285,18 +293,18 @@ impl Which {
 }
 
 /// Returns the action arguments that identify the software version to withdraw.
-async fn withdrawn(args: &WithdrawArgs, session: &Session, context: &Context) -> Result<Value> {
+async fn withdrawal_arguments(args: &WithdrawArgs, session: &Session, context: &Context) -> Result<Value> {
     let mut digest = args.which.digest()?;
     let mut line = None;
     if let Some(version) = args.which.version {
         let status = session.software(&args.contract).await?;
-        let (issuer, feed, known) = named(args, version, &status)?;
+        let (issuer, feed, known) = resolve_version(args, version, &status)?;
         digest = digest.or(known);
         check_digests(args, version, digest.is_some(), session, context).await?;
         line = Some((issuer, feed));
     }
     let (issuer, feed) = line.unzip();
-    Ok(files::given(json!({
+    Ok(files::without_nulls(json!({
         "contractId": args.contract,
         "issuer": issuer,
         "feed": feed,
@@ -344,7 +352,11 @@ async fn check_digests(
 
 /// Returns the publisher and product line of a software version, plus its digest if the contract's clean rooms have run
 /// that version.
-fn named(args: &WithdrawArgs, version: u64, status: &SoftwareStatus) -> Result<(String, String, Option<String>)> {
+fn resolve_version(
+    args: &WithdrawArgs,
+    version: u64,
+    status: &SoftwareStatus,
+) -> Result<(String, String, Option<String>)> {
     let wanted = args.issuer.as_deref().map(did::canonical);
     let is_wanted = |release: &&SoftwareRelease| {
         args.feed.as_ref().is_none_or(|feed| *feed == release.feed)
@@ -441,7 +453,7 @@ async fn check_name(name: &str, keys: &[Value], session: &Session) -> Result {
 }
 
 /// Returns the action arguments for trusting a transparency ledger: its name and its keys.
-async fn trusted(args: &TrustArgs, session: &Session) -> Result<Value> {
+async fn trust_arguments(args: &TrustArgs, session: &Session) -> Result<Value> {
     let mut keys: Vec<Value> = read_keys(&args.keys)?.iter().map(LedgerKey::to_jwk).collect();
     if args.keep {
         let known = session.trusted_ledgers().await?;

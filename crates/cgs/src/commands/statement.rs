@@ -26,7 +26,7 @@ use crate::{
     output::{Table, one_line},
     support::{
         files,
-        history::{Entry, Listing},
+        history::{Entry, ListPrinter},
         key_files::{self, write_new},
     },
 };
@@ -35,7 +35,7 @@ use crate::{
 /// by this certificate.
 const AUTHORITY_DAYS: i64 = 3650;
 
-const DAY: i64 = 86_400;
+const SECONDS_PER_DAY: i64 = 86_400;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -201,11 +201,11 @@ pub(crate) fn keygen(args: &KeygenArgs, context: &Context) -> Result {
     let now = client::now() - 3600;
     let period = |days: i64| Period {
         from: now,
-        until: now + days * DAY - 1,
+        until: now + days * SECONDS_PER_DAY - 1,
     };
     let (authority_key, authority) = if file("ca_cert").exists() {
-        let key = key_files::of_signer(&file("ca_privk"))?;
-        (key, key_files::of_service(&file("ca_cert"))?)
+        let key = key_files::read_signing_key(&file("ca_privk"))?;
+        (key, key_files::read_service_certificate(&file("ca_cert"))?)
     } else {
         let key = SigningKey::generate(Curve::P384)?;
         let serial = issue::serial_from(&random_bytes()?);
@@ -296,7 +296,7 @@ fn sha256_of_file(path: &Path) -> Result<Vec<u8>> {
 /// Signs a statement with a key from a file, a hardware token or a vault.
 fn sign_with(place: &Path, header: &StatementHeader<'_>, payload: &[u8]) -> Result<Vec<u8>> {
     let Some(reference) = KeyReference::parse(place) else {
-        let key = key_files::of_signer(place)?;
+        let key = key_files::read_signing_key(place)?;
         return Ok(header.sign(key.curve(), payload, |data| key.sign(data))?);
     };
     let reference = reference.map_err(ClientError::from)?;
@@ -361,7 +361,7 @@ fn key_id(receipt: &[u8]) -> Option<Vec<u8>> {
 
 async fn list(args: &ListArgs, session: &Session, context: &Context) -> Result {
     let mut pages = session.statements(args.subject.as_deref())?;
-    let mut listing = Listing::new(context.output);
+    let mut listing = ListPrinter::new(context.output);
     while let Some(page) = pages.next().await? {
         listing.page(&page)?;
     }
@@ -447,7 +447,10 @@ mod tests {
     #[test]
     fn invalid_statement_exits_with_proof_failed() {
         let key = SigningKey::generate(Curve::P384).unwrap();
-        let period = Period { from: 0, until: DAY };
+        let period = Period {
+            from: 0,
+            until: SECONDS_PER_DAY,
+        };
         let service = issue::authority(&key, "service", period, &issue::serial_from(&[1; 32])).unwrap();
         let statement = sign_governance(&key, "k", "any", 1, None, b"digest").unwrap();
         assert_eq!(verify(&statement, &service).unwrap_err().exit(), Exit::ProofFailed);

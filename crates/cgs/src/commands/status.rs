@@ -5,12 +5,12 @@ use crypto::Certificate;
 use serde_json::{Value, json};
 
 use crate::{
-    commands::{inbox, node::health::Group},
+    commands::{inbox, node::health::ClusterStatus},
     context::{Context, Session},
     error::Result,
     output::{Table, short},
     support::{
-        members::{People, roles},
+        members::{MemberDirectory, roles},
         restart,
     },
 };
@@ -42,9 +42,9 @@ pub(crate) async fn run(_: &StatusArgs, context: &Context) -> Result {
                 inbox => inbox?,
             };
             let network = network?;
-            let people = People::new(members?);
+            let people = MemberDirectory::new(members?);
             let resume = resume?;
-            let nodes = Group::read(service, Duration::ZERO).await?;
+            let nodes = ClusterStatus::read(service, Duration::ZERO).await?;
             let status = Status {
                 session,
                 network,
@@ -71,8 +71,8 @@ pub(crate) async fn run(_: &StatusArgs, context: &Context) -> Result {
 struct Status<'a> {
     session: &'a Session,
     network: Network,
-    people: People,
-    nodes: Group,
+    people: MemberDirectory,
+    nodes: ClusterStatus,
     inbox: Inbox,
     /// Status of the members' confirmation of the last restart.
     resume: Option<resume::Status>,
@@ -90,7 +90,7 @@ impl Status<'_> {
     }
 
     /// Briefly describes the caller's identity, status and roles.
-    fn who(&self) -> String {
+    fn describe_caller(&self) -> String {
         let has_token = || self.session.connection().has_token();
         match (self.me(), self.session.me()) {
             (Some(me), _) => {
@@ -117,7 +117,7 @@ impl Status<'_> {
                 "members": self.people.iter().count(),
                 "activeMembers": active,
                 "nodes": self.nodes.members().count(),
-                "silentNodes": self.nodes.silent().collect::<Vec<_>>(),
+                "silentNodes": self.nodes.unresponsive().collect::<Vec<_>>(),
                 "awaitedAfterRestart": self.awaited(),
             },
             "me": {
@@ -126,7 +126,7 @@ impl Status<'_> {
                 "name": self.me().map(|me| self.people.name(&me.id)),
                 "status": self.me().map(|me| &me.status),
             },
-            "inbox": self.inbox.items.iter().map(|item| inbox::value(item, context)).collect::<Vec<_>>(),
+            "inbox": self.inbox.items.iter().map(|item| inbox::item_json(item, context)).collect::<Vec<_>>(),
             "warnings": self.warnings(),
         })
     }
@@ -147,11 +147,14 @@ impl Status<'_> {
         if let Some(awaited) = self
             .resume
             .as_ref()
-            .and_then(|resume| restart::awaited(resume, &self.people))
+            .and_then(|resume| restart::describe_pending_confirmations(resume, &self.people))
         {
             table.pair("restart", awaited);
         }
-        table.pair("you", format!("{} (profile {})", self.who(), self.session.profile));
+        table.pair(
+            "you",
+            format!("{} (profile {})", self.describe_caller(), self.session.profile),
+        );
         let awaiting = match self.inbox.items.len() {
             0 => "empty".to_owned(),
             1 => "1 item".to_owned(),

@@ -9,25 +9,25 @@ use std::{
     time::Duration,
 };
 
-use ::agent::{Agent, AgentError, Settings, page_address};
+use ::agent::{Agent, AgentError, Settings, login_link};
 use client::{ClientError, Profiles};
 use serde_json::json;
 use tokio::net::TcpListener;
 
 use crate::{
-    commands::agent::{directory_of, failed, until_stopped},
+    commands::agent::{agent_directory, agent_error, until_stopped},
     context::Context,
     error::{CliError, Result, usage},
     logging,
     support::environment::variable,
 };
 
-pub(crate) use founding::Founding;
+pub(crate) use founding::SubprocessFounder;
 
-/// Start of the port range for the web UI, which spans `PORTS` ports. Browsers allow every port in this range, and
+/// Start of the port range for the web UI, which spans `PORT_COUNT` ports. Browsers allow every port in this range, and
 /// operating systems use higher ports for outgoing connections.
 const FIRST_PORT: u16 = 20_000;
-const PORTS: u16 = 10_000;
+const PORT_COUNT: u16 = 10_000;
 /// Maximum time to wait for a starting member agent to provide its URL.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -79,10 +79,10 @@ pub(crate) async fn run(args: &UiArgs, context: &Context) -> Result {
         Some(name) => Some(name.to_owned()),
         None => profiles.current()?,
     };
-    let directory = directory_of(profiles, profile.as_deref());
+    let directory = agent_directory(profiles, profile.as_deref());
     let settings = args.settings(profiles, profile.as_deref(), &directory)?;
-    if let Some(address) = page_address(&directory).await? {
-        return args.tell(&address, profile.as_deref(), false, context);
+    if let Some(address) = login_link(&directory).await? {
+        return args.announce_url(&address, profile.as_deref(), false, context);
     }
     // Log only warnings unless `CGS_LOG` asks for more, so that the URL stays visible in the terminal. The agent's
     // warning about a locked key is suppressed, because the web UI prompts for the passphrase.
@@ -91,12 +91,12 @@ pub(crate) async fn run(args: &UiArgs, context: &Context) -> Result {
     let agent = match Agent::open(settings).await {
         // Another `cgs ui` started first, or a member agent is still starting.
         Err(why @ AgentError::InUse { .. }) => {
-            return match address_soon(&directory).await {
-                Some(address) => args.tell(&address, profile.as_deref(), false, context),
-                None => Err(failed(why)),
+            return match wait_for_ui_url(&directory).await {
+                Some(address) => args.announce_url(&address, profile.as_deref(), false, context),
+                None => Err(agent_error(why)),
             };
         }
-        agent => agent.map_err(failed)?,
+        agent => agent.map_err(agent_error)?,
     };
     if agent.locked_key().is_some() && !context.output.is_json() {
         context.note("Your key is locked. Enter its passphrase in the web UI.");
@@ -105,17 +105,17 @@ pub(crate) async fn run(args: &UiArgs, context: &Context) -> Result {
     let serving = until_stopped(listener, agent, None);
     let telling = async {
         if let Some(other) = args.stop_with {
-            end_of(other).await;
+            wait_for_exit(other).await;
             return Ok(());
         }
-        let address = address_soon(&directory).await.ok_or_else(|| {
+        let address = wait_for_ui_url(&directory).await.ok_or_else(|| {
             let why = format!(
                 "cannot open the web UI, because its control socket could not be created in {}",
                 directory.display()
             );
             CliError::Usage(why)
         })?;
-        args.tell(&address, profile.as_deref(), true, context)?;
+        args.announce_url(&address, profile.as_deref(), true, context)?;
         std::future::pending().await
     };
     tokio::select! {
@@ -125,10 +125,10 @@ pub(crate) async fn run(args: &UiArgs, context: &Context) -> Result {
 }
 
 /// Waits for a starting member agent to provide its web UI URL. Returns `None` on timeout.
-pub(crate) async fn address_soon(directory: &Path) -> Option<String> {
+pub(crate) async fn wait_for_ui_url(directory: &Path) -> Option<String> {
     let asking = async {
         loop {
-            if let Ok(Some(address)) = page_address(directory).await {
+            if let Ok(Some(address)) = login_link(directory).await {
                 return address;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -138,7 +138,7 @@ pub(crate) async fn address_soon(directory: &Path) -> Option<String> {
 }
 
 /// Returns an error for an unknown profile name, listing the available profiles in case of a typo.
-fn no_profile(profiles: &Profiles, name: &str) -> Result<CliError> {
+fn unknown_profile_error(profiles: &Profiles, name: &str) -> Result<CliError> {
     let others = match profiles.names()?.as_slice() {
         [] => "no profiles exist yet".to_owned(),
         names => format!("available profiles: {}", names.join(", ")),
@@ -166,7 +166,7 @@ impl UiArgs {
             Err(ClientError::NoProfile { .. }) if self.new.is_some() => {
                 Ok(settings.for_newcomer(profiles.clone(), Some(name.to_owned())))
             }
-            Err(ClientError::NoProfile { .. }) => Err(no_profile(profiles, name)?),
+            Err(ClientError::NoProfile { .. }) => Err(unknown_profile_error(profiles, name)?),
             Err(why) => Err(why.into()),
         }
     }
@@ -182,14 +182,14 @@ impl UiArgs {
             return TcpListener::bind(at(port)).await.map_err(taken);
         }
         // Prefer the directory's stable port, so that links and bookmarks keep working.
-        match TcpListener::bind(at(usual_port(directory))).await {
+        match TcpListener::bind(at(stable_port(directory))).await {
             Err(_) => Ok(TcpListener::bind(at(0)).await?),
             listener => Ok(listener?),
         }
     }
 
     /// Opens the web UI in the browser where possible, and prints its URL.
-    fn tell(&self, address: &str, profile: Option<&str>, is_serving: bool, context: &Context) -> Result {
+    fn announce_url(&self, address: &str, profile: Option<&str>, is_serving: bool, context: &Context) -> Result {
         let is_open = !self.no_browser && !context.output.is_json() && open_browser(address);
         let value = json!({ "url": address, "profile": profile, "serving": is_serving });
         context.show(&value, || {
@@ -209,7 +209,7 @@ impl UiArgs {
 }
 
 /// Waits for a process to exit. A zombie process counts as exited, since its parent may never reap it.
-async fn end_of(process: u32) {
+async fn wait_for_exit(process: u32) {
     let is_running = || {
         let status = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
         status
@@ -222,10 +222,10 @@ async fn end_of(process: u32) {
 }
 
 /// Derives a port from a directory's path. The port is stable for a given directory, and collisions are rare.
-fn usual_port(directory: &Path) -> u16 {
+fn stable_port(directory: &Path) -> u16 {
     let absolute = std::path::absolute(directory).unwrap_or_else(|_| PathBuf::from(directory));
     let [one, other, ..] = crypto::sha256(absolute.as_os_str().as_encoded_bytes());
-    FIRST_PORT + u16::from_be_bytes([one, other]) % PORTS
+    FIRST_PORT + u16::from_be_bytes([one, other]) % PORT_COUNT
 }
 
 /// Opens a URL in the desktop's browser. Returns `false` if no browser could be opened.
@@ -251,9 +251,9 @@ mod tests {
 
     #[test]
     fn port_is_stable_per_directory() {
-        let port = usual_port(Path::new("/profiles/ada/agent"));
-        assert!((FIRST_PORT..FIRST_PORT + PORTS).contains(&port));
-        assert_eq!(port, usual_port(Path::new("/profiles/ada/agent")));
-        assert_ne!(port, usual_port(Path::new("/profiles/birch/agent")));
+        let port = stable_port(Path::new("/profiles/ada/agent"));
+        assert!((FIRST_PORT..FIRST_PORT + PORT_COUNT).contains(&port));
+        assert_eq!(port, stable_port(Path::new("/profiles/ada/agent")));
+        assert_ne!(port, stable_port(Path::new("/profiles/birch/agent")));
     }
 }

@@ -15,7 +15,7 @@ use crate::{
     support::{
         dates::RecordList,
         files, key_files, members,
-        voting::{self, Proposing},
+        voting::{self, ProposeOptions},
     },
 };
 
@@ -36,7 +36,7 @@ pub(crate) enum UserCommand {
         /// The user's ID or ID prefix
         id: String,
         #[command(flatten)]
-        proposing: Proposing,
+        proposing: ProposeOptions,
     },
     /// Propose replacing a user's data
     ///
@@ -49,7 +49,7 @@ pub(crate) enum UserCommand {
         #[arg(long, value_name = "FILE")]
         data: PathBuf,
         #[command(flatten)]
-        proposing: Proposing,
+        proposing: ProposeOptions,
     },
     /// Manage users who sign in with tokens
     #[command(subcommand)]
@@ -71,7 +71,7 @@ pub(crate) struct AddArgs {
     #[arg(long, value_name = "FILE")]
     data: Option<PathBuf>,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 pub(crate) async fn run(verb: &UserCommand, context: &Context) -> Result {
@@ -98,7 +98,7 @@ pub(crate) async fn run(verb: &UserCommand, context: &Context) -> Result {
 }
 
 async fn add(args: &AddArgs, context: &Context) -> Result {
-    let certificate = key_files::of_user(&args.cert, context.output)?;
+    let certificate = key_files::read_user_certificate(&args.cert, context.output)?;
     if let Err(why) = crypto::check_member_key(&certificate) {
         context.note(format!(
             "note: this certificate works with other HTTPS clients, but not with `cgs login`: {why}"
@@ -106,7 +106,7 @@ async fn add(args: &AddArgs, context: &Context) -> Result {
     }
     let data = args.data.as_deref().map(files::object).transpose()?.map(Value::Object);
     let arguments = json!({ "cert": certificate.to_pem(), "user_data": data });
-    let action = Action::new("set_user", files::given(arguments));
+    let action = Action::new("set_user", files::without_nulls(arguments));
     context
         .online(async |session| {
             let users = session.users().await?;
@@ -128,7 +128,7 @@ async fn add(args: &AddArgs, context: &Context) -> Result {
 async fn change(
     context: &Context,
     who: &str,
-    proposing: Proposing,
+    proposing: ProposeOptions,
     action: impl FnOnce(&str, &Value) -> Action,
 ) -> Result {
     context

@@ -12,12 +12,12 @@ use workflows::{
 use crate::{
     context::{Context, Session},
     error::{Result, argument},
-    output::{Table, set_in, short},
+    output::{Table, indent_continuation_lines, short},
     support::{
-        dates::Dates,
+        dates::ChangeDates,
         draft::{self, AtVersion, Base, OutputFile, TextTarget},
         files::{self, Source},
-        members::People,
+        members::MemberDirectory,
         review::ReviewArgs,
         voting::YesOrNo,
     },
@@ -142,7 +142,7 @@ pub(crate) struct CreateArgs {
     #[command(flatten)]
     source: Source,
     #[command(flatten)]
-    more: More,
+    more: LabelAndApproverArgs,
 }
 
 /// Update a draft document from a file
@@ -160,12 +160,12 @@ pub(crate) struct UpdateArgs {
     #[command(flatten)]
     base: Base,
     #[command(flatten)]
-    more: More,
+    more: LabelAndApproverArgs,
 }
 
 /// Labels and approvers of a user document.
 #[derive(Debug, clap::Args)]
-pub(crate) struct More {
+pub(crate) struct LabelAndApproverArgs {
     /// Add a label that can be used to filter documents; can be repeated
     #[arg(long, value_name = "NAME:VALUE")]
     label: Vec<String>,
@@ -195,12 +195,15 @@ pub(crate) async fn run(verb: &UserDocumentCommand, context: &Context) -> Result
                         contract: Some(args.contract.clone()),
                         ..args.more.read(session).await?
                     };
-                    target(&args.id).with(given).write(&args.source, None).await
+                    target(&args.id).with_details(given).write(&args.source, None).await
                 }
                 UserDocumentCommand::Edit { id, text } => target(id).edit(*text).await,
                 UserDocumentCommand::Update(args) => {
                     let given = args.more.read(session).await?;
-                    target(&args.id).with(given).write(&args.source, Some(&args.base)).await
+                    target(&args.id)
+                        .with_details(given)
+                        .write(&args.source, Some(&args.base))
+                        .await
                 }
                 UserDocumentCommand::Delete { id, at } => target(id).remove(at).await,
                 UserDocumentCommand::Propose { id, at, approver } => {
@@ -258,7 +261,7 @@ pub(crate) async fn accepted(contract: &str, session: &Session) -> Result<Vec<Us
 
 /// Parses approvers, each given as a member's name or ID, or as `user:ID`.
 async fn approvers(named: &[String], session: &Session) -> Result<Vec<Approver>> {
-    let people = People::new(session.members().await?);
+    let people = MemberDirectory::new(session.members().await?);
     let approver = |who: &String| match who.strip_prefix("user:") {
         Some(id) => Ok(Approver {
             id: id.to_owned(),
@@ -272,7 +275,7 @@ async fn approvers(named: &[String], session: &Session) -> Result<Vec<Approver>>
     named.iter().map(approver).collect()
 }
 
-impl More {
+impl LabelAndApproverArgs {
     /// Returns the labels and approvers from the command line.
     async fn read(&self, session: &Session) -> Result<DraftDetails> {
         let approvers = match self.approver.as_slice() {
@@ -280,7 +283,7 @@ impl More {
             named => Some(approvers(named, session).await?),
         };
         let labels = self.label.iter().map(|label| {
-            let (name, value) = label_of(label)?;
+            let (name, value) = parse_label(label)?;
             Ok((name.to_owned(), value.into()))
         });
         Ok(DraftDetails {
@@ -292,7 +295,7 @@ impl More {
 }
 
 /// Parses a `NAME:VALUE` label.
-fn label_of(typed: &str) -> Result<(&str, &str)> {
+fn parse_label(typed: &str) -> Result<(&str, &str)> {
     let parts = typed
         .split_once(':')
         .filter(|(name, value)| !name.is_empty() && !value.is_empty());
@@ -307,7 +310,7 @@ async fn show_signed(now: &CurrentText, session: &Session, context: &Context) ->
         let contract = contract.as_deref().unwrap_or_default();
         let mut text = format!("you are voting on {id}, which belongs to {contract}");
         if context.verbose {
-            text += &set_in(&format!(":\n{}", files::shown(None, data)), 2);
+            text += &indent_continuation_lines(&format!(":\n{}", files::display_or_location(None, data)), 2);
         }
         context.note(text);
         let tables = tables_of_analysis(session, contract, data).await?;
@@ -330,10 +333,11 @@ fn print(id: &str, proposal: &UserProposal, context: &Context) -> Result {
 }
 
 async fn list(labels: &[String], session: &Session, context: &Context) -> Result {
-    labels.iter().try_for_each(|label| label_of(label).map(drop))?;
+    labels.iter().try_for_each(|label| parse_label(label).map(drop))?;
     let selector = (!labels.is_empty()).then(|| labels.join(","));
     let found = session.user_documents(selector.as_deref()).await?;
-    let dates = Dates::of_either(session, ChangeKind::UserDocuments, ChangeKind::AcceptedUserDocuments).await?;
+    let dates =
+        ChangeDates::fetch_merged(session, ChangeKind::UserDocuments, ChangeKind::AcceptedUserDocuments).await?;
     let mut found: Vec<_> = found.into_iter().collect();
     dates.sort(&mut found, |(id, _)| id);
     let with_change = |(id, labels): &(String, _)| dates.with_change(&json!({ "id": id, "labels": labels }), id);
@@ -355,7 +359,7 @@ async fn list(labels: &[String], session: &Session, context: &Context) -> Result
             };
             table.row([
                 id.clone(),
-                dates.shown(id),
+                dates.format_time(id),
                 labels.iter().map(text).collect::<Vec<_>>().join(" "),
             ]);
         }
@@ -366,7 +370,7 @@ async fn list(labels: &[String], session: &Session, context: &Context) -> Result
 /// Adds a user document's labels and approvers to `table`, and returns the suggested next step.
 fn describe(
     now: &CurrentText,
-    people: &People,
+    people: &MemberDirectory,
     tables: &BTreeMap<String, tabular::Table>,
     table: &mut Table,
     context: &Context,
@@ -408,9 +412,12 @@ mod tests {
 
     #[test]
     fn label_requires_name_and_value() {
-        assert_eq!(label_of("type:dataset").unwrap(), ("type", "dataset"));
+        assert_eq!(parse_label("type:dataset").unwrap(), ("type", "dataset"));
         for bad in ["type", ":x", "x:", "a:b:c", "a:b,c:d"] {
-            assert!(label_of(bad).unwrap_err().to_string().contains("NAME:VALUE"), "{bad}");
+            assert!(
+                parse_label(bad).unwrap_err().to_string().contains("NAME:VALUE"),
+                "{bad}"
+            );
         }
     }
 }

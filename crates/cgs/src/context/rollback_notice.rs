@@ -5,21 +5,21 @@ use client::{PinPolicy, recovery::RollbackReport};
 use super::Context;
 
 /// File in the profile that stores the permissions that `cgs member review` last showed.
-pub(crate) const REVIEWED: &str = "reviewed.json";
+pub(crate) const REVIEWED_FILE: &str = "reviewed.json";
 
-const HELD: &str = "you have accepted a rollback, so none of your data will be released until you confirm your \
+const DATA_WITHHELD_NOTICE: &str = "you have accepted a rollback, so none of your data will be released until you confirm your \
                     consents. Once the service is open, run `cgs member review`";
 
 /// Reports whether the service is withholding the member's data after a rollback.
-pub(crate) fn tell_report(report: RollbackReport, context: &Context) {
+pub(crate) fn print_report(report: RollbackReport, context: &Context) {
     match report {
         RollbackReport::Held => {
             // Discard any review of a previous rollback. Errors can be ignored, because a confirmation is still limited
             // to the file's entries.
             if let (Ok(profiles), Ok(name)) = (context.profiles(), context.profile()) {
-                let _ = profiles.forget(&name, REVIEWED);
+                let _ = profiles.forget(&name, REVIEWED_FILE);
             }
-            context.remark(HELD);
+            context.remark(DATA_WITHHELD_NOTICE);
         }
         RollbackReport::Unsupported => context.remark(
             "warning: the node runs an older cgs version that cannot withhold your data. If you withdrew consent in \

@@ -5,10 +5,10 @@ use std::{
     path::Path,
 };
 
-use super::size;
+use super::total_chunk_bytes;
 
 /// A progress line on the terminal, shown while reading or downloading a ledger.
-pub(crate) struct Line {
+pub(crate) struct ProgressLine {
     /// Total number of bytes to process, or `None` if standard error is not a terminal.
     total: Option<u64>,
     percent: Option<u64>,
@@ -16,9 +16,9 @@ pub(crate) struct Line {
     pub(super) width: usize,
 }
 
-impl Line {
+impl ProgressLine {
     pub(crate) fn for_directory(directory: &Path) -> Self {
-        Self::with_total(|| size(directory))
+        Self::with_total(|| total_chunk_bytes(directory))
     }
 
     /// Creates a progress line for a download of `total` bytes.
@@ -44,20 +44,24 @@ impl Line {
         let percent = percent(done, total);
         if self.percent.replace(percent) != Some(percent) {
             // Ignore errors, since progress output does not matter once the terminal is closed.
-            let _ = write!(stderr(), "\r{}", fitted(&format!("{percent:3} % {text}"), self.width));
+            let _ = write!(
+                stderr(),
+                "\r{}",
+                fit_to_width(&format!("{percent:3} % {text}"), self.width)
+            );
         }
     }
 
     /// Clears the line.
     pub(crate) fn end(self) {
         if self.percent.is_some() {
-            let _ = write!(stderr(), "\r{}\r", fitted("", self.width));
+            let _ = write!(stderr(), "\r{}\r", fit_to_width("", self.width));
         }
     }
 }
 
 /// Pads or truncates `text` to `width` characters, so that it fully overwrites the previous progress line.
-fn fitted(text: &str, width: usize) -> String {
+fn fit_to_width(text: &str, width: usize) -> String {
     format!("{text:width$.width$}")
 }
 
@@ -72,7 +76,7 @@ mod tests {
 
     #[test]
     fn text_is_fitted_to_the_line() {
-        assert_eq!([fitted("größer", 4), fitted("ab", 4)], ["größ", "ab  "]);
+        assert_eq!([fit_to_width("größer", 4), fit_to_width("ab", 4)], ["größ", "ab  "]);
     }
 
     #[test]

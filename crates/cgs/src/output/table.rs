@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, fmt, io};
 
-use text_diff::{one_line, set_in, visible};
+use text_diff::{indent_continuation_lines, one_line, visible};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 /// A text table whose columns are as wide as their widest cell. Only cells in the last column can span several lines.
@@ -94,7 +94,7 @@ impl fmt::Display for Table {
         let before_last: usize = widths.iter().rev().skip(1).map(|width| width + 2).sum();
         for row in &self.rows {
             let cells = row.iter().zip(&widths).map(|(cell, width)| pad(cell, *width));
-            let text = set_in(cells.collect::<Vec<_>>().join("  ").trim_end(), before_last);
+            let text = indent_continuation_lines(cells.collect::<Vec<_>>().join("  ").trim_end(), before_last);
             let lines = text
                 .lines()
                 .map(|line| self.width.map_or(line.into(), |width| cut(line, width)));

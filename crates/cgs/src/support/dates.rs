@@ -6,7 +6,7 @@ use client::{Change, ChangeKind, ClientError, Names, TxId};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::time_format::{minute, timestamp};
+use super::time_format::{format_minute, timestamp};
 use crate::{
     context::{Context, Session},
     error::Result,
@@ -16,21 +16,21 @@ use crate::{
 
 /// The most recent change to each record in a list.
 #[derive(Debug, Default)]
-pub(crate) struct Dates {
+pub(crate) struct ChangeDates {
     /// Maps a record ID to the change's rank in ledger order (0 is the most recent) and the change itself.
     changes: HashMap<String, (usize, Change)>,
 }
 
-impl Dates {
+impl ChangeDates {
     /// Fetches the most recent changes to records of one kind. The result is empty if the service runs an older
     /// version, or if the caller can see the list but not its changes.
-    pub(crate) async fn of(session: &Session, kind: ChangeKind) -> Result<Self> {
+    pub(crate) async fn fetch(session: &Session, kind: ChangeKind) -> Result<Self> {
         Ok(Self::new(changes(session, kind).await?))
     }
 
     /// Fetches and merges the most recent changes of two kinds, for records that start as drafts and later become
     /// another kind.
-    pub(crate) async fn of_either(session: &Session, one: ChangeKind, other: ChangeKind) -> Result<Self> {
+    pub(crate) async fn fetch_merged(session: &Session, one: ChangeKind, other: ChangeKind) -> Result<Self> {
         let (one, other) = tokio::join!(changes(session, one), changes(session, other));
         let mut all = one?;
         let other = other?;
@@ -58,27 +58,28 @@ impl Dates {
     }
 
     /// Formats a record's last-modified time for a table cell, or returns `-` if it is unknown.
-    pub(crate) fn shown(&self, id: &str) -> String {
-        self.time(id).map_or_else(|| "-".into(), minute)
+    pub(crate) fn format_time(&self, id: &str) -> String {
+        self.time(id).map_or_else(|| "-".into(), format_minute)
     }
 
     /// Returns the name of the last change's author, or `-` if the ledger does not record an author.
     pub(crate) fn author(&self, id: &str, names: &Names) -> String {
-        self.by(id).map_or_else(|| "-".into(), |by| names.of(by).to_owned())
+        self.author_id(id)
+            .map_or_else(|| "-".into(), |by| names.of(by).to_owned())
     }
 
     /// Formats a list of IDs as a table on a terminal, and otherwise as one ID per line for scripts.
-    pub(crate) fn ids(&self, head: &str, ids: &[String], names: &Names) -> String {
+    pub(crate) fn format_ids(&self, head: &str, ids: &[String], names: &Names) -> String {
         if !std::io::stdout().is_terminal() {
             return ids.join("\n");
         }
         let mut table = Table::new([head, "CHANGED", "BY"]);
         ids.iter()
-            .for_each(|id| table.row([id.clone(), self.shown(id), self.author(id, names)]));
+            .for_each(|id| table.row([id.clone(), self.format_time(id), self.author(id, names)]));
         table.to_string()
     }
 
-    fn by(&self, id: &str) -> Option<&str> {
+    fn author_id(&self, id: &str) -> Option<&str> {
         self.changes.get(id)?.1.by.as_deref()
     }
 
@@ -89,7 +90,7 @@ impl Dates {
     /// Serialises a record to JSON, adding the time and author of its last change.
     pub(crate) fn with_change<T: Serialize>(&self, record: &T, id: &str) -> Value {
         let mut record = self.with_time(record, id, "changedAt");
-        if let Some(by) = self.by(id) {
+        if let Some(by) = self.author_id(id) {
             extend(&mut record, "", json!({ "changedBy": by }));
         }
         record
@@ -124,7 +125,7 @@ impl<T: Serialize, const N: usize> RecordList<T, N> {
         session: &Session,
         context: &Context,
     ) -> Result {
-        let (records, dates) = tokio::join!(records, Dates::of(session, self.kind));
+        let (records, dates) = tokio::join!(records, ChangeDates::fetch(session, self.kind));
         let mut records = records?;
         let dates = dates?;
         dates.sort(&mut records, self.id);
@@ -132,7 +133,7 @@ impl<T: Serialize, const N: usize> RecordList<T, N> {
         context.show(&records.iter().map(with_change).collect::<Vec<_>>(), || {
             let rows = records
                 .iter()
-                .map(|record| (self.row)(record, dates.shown((self.id)(record))));
+                .map(|record| (self.row)(record, dates.format_time((self.id)(record))));
             Table::list(self.head, rows, &context.complete(self.none))
         })
     }
@@ -156,7 +157,7 @@ mod tests {
         let change = |id: &str, time: Option<i64>| {
             serde_json::from_value::<Change>(json!({"id": id, "transactionId": "2.1", "time": time})).unwrap()
         };
-        let dates = Dates::new(vec![
+        let dates = ChangeDates::new(vec![
             change("new", Some(1_700_000_000)),
             change("old", None),
             change("new", None),
@@ -166,7 +167,7 @@ mod tests {
             (0, 1, usize::MAX)
         );
         assert_eq!(
-            (dates.shown("new").as_str(), dates.shown("old").as_str()),
+            (dates.format_time("new").as_str(), dates.format_time("old").as_str()),
             ("2023-11-14 22:13", "-")
         );
         let record = json!({"id": "new"});

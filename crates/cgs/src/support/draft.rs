@@ -20,15 +20,15 @@ use crate::{
     output::{Table, short},
     support::{
         files::{self, Form, Source},
-        members::People,
-        review::{ReviewArgs, Text},
+        members::MemberDirectory,
+        review::{ReviewArgs, ReviewText},
         terms,
         voting::{self, Choice},
     },
 };
 pub(crate) use output_file::OutputFile;
-pub(crate) use version_lookup::earlier;
-pub(crate) use versions::{is_unknown, show as show_earlier};
+pub(crate) use version_lookup::fetch_version;
+pub(crate) use versions::{is_version_not_found, show as show_earlier};
 
 /// Option of commands that are about the present draft.
 #[derive(Debug, clap::Args)]
@@ -79,12 +79,12 @@ impl<'a> TextTarget<'a> {
     }
 
     /// Sets the details to write along with the text, such as terms and labels.
-    pub(crate) fn with(self, given: DraftDetails) -> Self {
+    pub(crate) fn with_details(self, given: DraftDetails) -> Self {
         Self { given, ..self }
     }
 
     /// Fetches the current state of the contract or document.
-    async fn now(&self) -> Result<CurrentText> {
+    async fn fetch_current(&self) -> Result<CurrentText> {
         Ok(self.kind.read(self.session, self.id).await?)
     }
 
@@ -99,26 +99,26 @@ impl<'a> TextTarget<'a> {
         } = self;
         let details = self.details(before);
         if let Some(contract) = details.contract.as_deref() {
-            note_readers_of_document(contract, session, context).await;
+            note_document_not_sealed(contract, session, context).await;
         }
         let base = before.map(|before| before.version.as_str());
         let version = kind.write(session, id, data, &details, base).await?;
         if *kind == TextKind::Contract {
-            deployment::warn_of_mistake(id, data, context);
+            deployment::warn_if_undeployable(id, data, context);
         }
         if *kind == TextKind::UserDocument && data.as_str().is_some_and(|text| text.starts_with("analysis:")) {
             context.note(
                 "note: this document was stored as plain text, but clean rooms can only run analyses written in JSON",
             );
         }
-        let text = Text {
+        let text = ReviewText {
             noun: kind.name(),
             id,
             contract: details.contract.as_deref(),
             data,
             terms: details.terms.as_ref(),
         };
-        // For a sealed text, members sign the commitment instead of the text, so `settle` records it.
+        // For a sealed text, members sign the commitment instead of the text, so `finish_write` records it.
         if !is_sealed(text.terms) {
             text.record_version(&version.to_string(), session, context)?;
         }
@@ -133,13 +133,13 @@ impl<'a> TextTarget<'a> {
     /// exists. Returns the current state.
     pub(crate) async fn ensure(&self, data: &Value, before: Option<&CurrentText>) -> Result<CurrentText> {
         if before.is_none()
-            && let Some(now) = unless_removed(self.now().await)?
+            && let Some(now) = none_if_not_found(self.fetch_current().await)?
         {
             return Ok(now);
         }
         let written = self.put(data, before).await?;
-        self.settle(&written).await?;
-        self.now().await
+        self.finish_write(&written).await?;
+        self.fetch_current().await
     }
 
     /// Merges the caller's details with those of the draft being replaced. The version check on write guarantees that
@@ -148,7 +148,7 @@ impl<'a> TextTarget<'a> {
         let kept = before.map(CurrentText::details).unwrap_or_default();
         let given = &self.given;
         let terms = match &given.terms {
-            Some(terms) => Some(self.still_sealed(terms, kept.terms.as_ref())),
+            Some(terms) => Some(self.preserve_seal(terms, kept.terms.as_ref())),
             None => kept.terms,
         };
         DraftDetails {
@@ -166,7 +166,7 @@ impl<'a> TextTarget<'a> {
 
     /// Returns `terms` with the draft's existing seal preserved. Otherwise, omitting an option would expose the text to
     /// all members.
-    fn still_sealed(&self, terms: &Value, before: Option<&Value>) -> Value {
+    fn preserve_seal(&self, terms: &Value, before: Option<&Value>) -> Value {
         let mut terms = terms.clone();
         if is_sealed(before)
             && !is_sealed(Some(&terms))
@@ -184,14 +184,14 @@ impl<'a> TextTarget<'a> {
 
     /// Finishes a write by recording a sealed text as reviewed, in the form that members sign. Returns an error if the
     /// draft was proposed before the write took effect.
-    async fn settle(&self, written: &WrittenDraft) -> Result {
-        let after = self.now().await?;
+    async fn finish_write(&self, written: &WrittenDraft) -> Result {
+        let after = self.fetch_current().await?;
         if is_sealed(written.terms.as_ref()) && after.data == written.data && after.terms == written.terms {
             text(&after).record_read(self.session, self.context)?;
         }
         if after.state == ContractState::Proposed && after.version != written.version.to_string() {
             return Err(self
-                .in_vote(
+                .open_proposal_error(
                     "your changes were saved after the draft was proposed",
                     &after.proposal,
                     None,
@@ -206,7 +206,7 @@ impl<'a> TextTarget<'a> {
     async fn require_draft(&self, now: &CurrentText, result: &str, accepted: &str) -> Result {
         match now.state {
             ContractState::Draft => Ok(()),
-            ContractState::Proposed => Err(self.in_vote(result, &now.proposal, None).await?),
+            ContractState::Proposed => Err(self.open_proposal_error(result, &now.proposal, None).await?),
             ContractState::Accepted => Err(usage!("{} is {} and {accepted}", self.id, now.state)),
         }
     }
@@ -215,7 +215,7 @@ impl<'a> TextTarget<'a> {
     pub(crate) async fn remove(&self, at: &AtVersion) -> Result {
         let Self { id, context, .. } = self;
         let noun = self.kind.name();
-        let now = self.now().await?;
+        let now = self.fetch_current().await?;
         self.require_draft(
             &now,
             "nothing was deleted",
@@ -243,7 +243,7 @@ impl<'a> TextTarget<'a> {
 
     /// Returns the draft to propose, after checking that the caller can sign its text.
     pub(crate) async fn proposable(&self, at: &AtVersion) -> Result<CurrentText> {
-        let now = self.now().await?;
+        let now = self.fetch_current().await?;
         check_proposable(&now, at.version.as_deref())?;
         text(&now).check(self.session, self.context)?;
         Ok(now)
@@ -252,7 +252,7 @@ impl<'a> TextTarget<'a> {
     /// Returns the current text if it is open for voting and, when `wanted` is given, its proposal ID starts with
     /// `wanted`.
     pub(crate) async fn votable(&self, wanted: Option<&str>) -> Result<CurrentText> {
-        let now = self.now().await?;
+        let now = self.fetch_current().await?;
         check_votable(&now, wanted)?;
         Ok(now)
     }
@@ -266,11 +266,11 @@ impl<'a> TextTarget<'a> {
         let now = self.votable(wanted).await?;
         // The proposal contains the text itself unless the text is sealed, so check a sealed text here.
         if choice.is_yes() && now.seal != Seal::None {
-            deployment::warn_of_mistake(id, &now.data, context);
+            deployment::warn_if_undeployable(id, &now.data, context);
         }
         let proposal = &now.proposal;
         let actions = session.proposal_actions(proposal).await?;
-        let Some(text) = self.text_in(&actions) else {
+        let Some(text) = self.proposed_text(&actions) else {
             let short = short(proposal);
             bail!(
                 "the proposal for {id} also contains other actions. Review the whole proposal with `cgs proposal \
@@ -285,12 +285,12 @@ impl<'a> TextTarget<'a> {
 
     /// Returns the text that a proposal asks the members to accept, or `None` if the proposal also contains other
     /// actions.
-    fn text_in<'t>(&self, actions: &'t [Action]) -> Option<Text<'t>> {
+    fn proposed_text<'t>(&self, actions: &'t [Action]) -> Option<ReviewText<'t>> {
         let mut actions = actions.iter().filter(|action| action.name != "assert_service_identity");
         let (Some(action), None) = (actions.next(), actions.next()) else {
             return None;
         };
-        Text::of(action).filter(|text| text.noun == self.kind.name() && text.id == self.id)
+        ReviewText::from_action(action).filter(|text| text.noun == self.kind.name() && text.id == self.id)
     }
 
     /// Shows a document's current version or a previous `version`. For the current version, `end` adds further output.
@@ -298,14 +298,14 @@ impl<'a> TextTarget<'a> {
         &self,
         version: Option<&str>,
         output: &OutputFile,
-        end: impl Fn(&CurrentText, &People, &mut Table) -> String,
+        end: impl Fn(&CurrentText, &MemberDirectory, &mut Table) -> String,
     ) -> Result {
         let Self { session, context, .. } = self;
-        let found = self.now().await;
+        let found = self.fetch_current().await;
         if let Some(version) = version.filter(|version| found.as_ref().map_or(true, |now| now.version != *version)) {
-            let now = unless_removed(found)?;
+            let now = none_if_not_found(found)?;
             let draft = now.as_ref().map_or(self.kind.draft(None, self.id), CurrentText::draft);
-            let earlier = earlier(draft, version, session).await?;
+            let earlier = fetch_version(draft, version, session).await?;
             return show_earlier(self.kind, &earlier, output, session, context).await;
         }
         let now = found?;
@@ -316,11 +316,11 @@ impl<'a> TextTarget<'a> {
             None => json!(serde_json::from_value::<MemberDocument>(now.whole.clone()).ok()),
         };
         // Users who authenticate with a token may not be allowed to list the members.
-        let people = People::new(session.members().await.unwrap_or_default());
+        let people = MemberDirectory::new(session.members().await.unwrap_or_default());
         context.show(&value, || {
             let mut table = describe(&now, &people);
             let end = end(&now, &people, &mut table);
-            format!("{table}\n{}{end}", files::shown(output.path(), &now.data))
+            format!("{table}\n{}{end}", files::display_or_location(output.path(), &now.data))
         })?;
         text(&now).record_version(&now.version, session, context)
     }
@@ -332,8 +332,8 @@ impl<'a> TextTarget<'a> {
 }
 
 /// The text and terms that members must review before they sign.
-pub(crate) fn text(now: &CurrentText) -> Text<'_> {
-    Text {
+pub(crate) fn text(now: &CurrentText) -> ReviewText<'_> {
+    ReviewText {
         noun: now.kind.name(),
         id: &now.id,
         contract: now.contract.as_deref(),
@@ -343,7 +343,7 @@ pub(crate) fn text(now: &CurrentText) -> Text<'_> {
 }
 
 /// Returns a table of the fields common to contracts and documents.
-pub(crate) fn describe(now: &CurrentText, people: &People) -> Table {
+pub(crate) fn describe(now: &CurrentText, people: &MemberDirectory) -> Table {
     let mut table = Table::pairs();
     table.pair(now.kind.noun(), &now.id);
     if let Some(contract) = &now.contract {
@@ -351,7 +351,7 @@ pub(crate) fn describe(now: &CurrentText, people: &People) -> Table {
     }
     table.pair("state", now.state);
     table.pair("version", &now.version);
-    if let Some(form) = Form::of(&now.data).name() {
+    if let Some(form) = Form::detect(&now.data).name() {
         table.pair("format", form);
     }
     if !now.proposal.is_empty() && now.kind != TextKind::UserDocument {
@@ -405,7 +405,7 @@ fn check_votable(now: &CurrentText, wanted: Option<&str>) -> Result {
 }
 
 /// Converts a 404 error for a contract or document into `None`.
-fn unless_removed(found: Result<CurrentText>) -> Result<Option<CurrentText>> {
+fn none_if_not_found(found: Result<CurrentText>) -> Result<Option<CurrentText>> {
     match found {
         Err(why) if why.status() == Some(404) => Ok(None),
         found => found.map(Some),
@@ -413,10 +413,10 @@ fn unless_removed(found: Result<CurrentText>) -> Result<Option<CurrentText>> {
 }
 
 /// If the contract's text is sealed, notes that all members can still read a document attached to it.
-async fn note_readers_of_document(contract: &str, session: &Session, context: &Context) {
+async fn note_document_not_sealed(contract: &str, session: &Session, context: &Context) {
     // Errors can be ignored here, because the service rejects a document for an unknown contract.
     let whole = session.contract_json(contract).await.unwrap_or_default();
-    if is_sealed(terms::of_contract(&whole)) {
+    if is_sealed(terms::from_contract(&whole)) {
         context.note(format!(
             "note: all members can read this document. Only the text of {contract} itself is sealed"
         ));

@@ -12,14 +12,14 @@ use crypto::Zeroizing;
 use deployment::yaml;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
-use strict_input::json::NotKept;
+use strict_input::json::StorableJsonError;
 use strict_input::text::Access;
 pub(crate) use text_diff::editable;
 
 use crate::error::{CliError, Result, bail, usage};
 
 /// Number of leading bytes of a file that are scanned for a private key.
-const KEY_WITHIN: u64 = 16 << 10;
+const KEY_SCAN_BYTES: u64 = 16 << 10;
 
 /// Options that name a document.
 #[derive(Debug, clap::Args)]
@@ -82,13 +82,13 @@ pub(crate) fn object(path: &Path) -> Result<Map<String, Value>> {
 /// Parses JSON strictly, so that every parser interprets the signed document identically. Duplicate keys and numbers
 /// that JavaScript would round are rejected.
 pub(crate) fn parse(path: &Path, text: &str) -> Result<Value> {
-    strict_input::json::from_kept_json(text.as_bytes()).map_err(|why| {
+    strict_input::json::from_storable_json(text.as_bytes()).map_err(|why| {
         let file = input_name(path);
         CliError::usage(match why {
-            NotKept::Json(why) => {
-                format!("{file} is not JSON: {}{}", explain(text, &why), other_format(path))
+            StorableJsonError::Json(why) => {
+                format!("{file} is not JSON: {}{}", explain(text, &why), format_hint(path))
             }
-            NotKept::Number(number) => format!("{file}: {number}"),
+            StorableJsonError::Number(number) => format!("{file}: {number}"),
         })
     })
 }
@@ -153,7 +153,7 @@ pub(crate) fn refuse_key(file: &Path) -> Result {
         return Ok(());
     }
     let mut beginning = Zeroizing::new(Vec::new());
-    let read = File::open(file).and_then(|file| file.take(KEY_WITHIN).read_to_end(&mut beginning));
+    let read = File::open(file).and_then(|file| file.take(KEY_SCAN_BYTES).read_to_end(&mut beginning));
     let text = String::from_utf8_lossy(&beginning);
     // Check how the file starts, because a document may mention keys but does not begin with one.
     let is_pem = ["-----BEGIN ", "Bag Attributes"]
@@ -171,7 +171,7 @@ pub(crate) fn refuse_key(file: &Path) -> Result {
 }
 
 /// Removes an object's null fields, which represent options that were not given.
-pub(crate) fn given(mut object: Value) -> Value {
+pub(crate) fn without_nulls(mut object: Value) -> Value {
     if let Some(members) = object.as_object_mut() {
         members.retain(|_, value| !value.is_null());
     }
@@ -186,7 +186,7 @@ pub(crate) fn extend(document: &mut Value, pointer: &str, members: Value) {
 }
 
 /// Formats a document for display, or reports the file that it was written to.
-pub(crate) fn shown(file: Option<&Path>, document: &Value) -> String {
+pub(crate) fn display_or_location(file: Option<&Path>, document: &Value) -> String {
     match file {
         Some(file) => format!("data written to {}", file.display()),
         None => text_diff::lines(document),
@@ -241,7 +241,7 @@ fn has_extension(path: &Path, names: &[&str]) -> bool {
 }
 
 /// Returns a hint if the file extension suggests a format other than JSON, and an empty string otherwise.
-fn other_format(path: &Path) -> &'static str {
+fn format_hint(path: &Path) -> &'static str {
     if is_yaml(path) {
         " (the file has a YAML extension; convert it to JSON)"
     } else {
@@ -271,7 +271,7 @@ pub(crate) enum Form {
 
 impl Form {
     /// Detects the format of a stored document. A string that parses as a YAML mapping or sequence counts as YAML.
-    pub(crate) fn of(document: &Value) -> Self {
+    pub(crate) fn detect(document: &Value) -> Self {
         match document.as_str() {
             Some(text) if yaml::check(text) == Ok(true) => Self::Yaml,
             Some(_) => Self::Text,
@@ -429,7 +429,7 @@ mod tests {
         ] {
             std::fs::write(source(name).file, saved).unwrap();
             let document = source(name).read().unwrap();
-            assert_eq!((&document, Form::of(&document)), (&Value::from(text), Form::Yaml));
+            assert_eq!((&document, Form::detect(&document)), (&Value::from(text), Form::Yaml));
         }
         std::fs::write(source("b.yaml").file, "{\"price\": 1.5}").unwrap();
         assert_eq!(

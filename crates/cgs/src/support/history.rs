@@ -61,7 +61,7 @@ pub(crate) async fn list<T: Entry + DeserializeOwned>(
     session: &Session,
     context: &Context,
 ) -> Result {
-    let mut listing = Listing::new(context.output);
+    let mut listing = ListPrinter::new(context.output);
     while let Some(page) = pages.next().await? {
         listing.page(&page)?;
     }
@@ -72,13 +72,13 @@ pub(crate) async fn list<T: Entry + DeserializeOwned>(
 }
 
 /// Prints a list incrementally, as a table or as a JSON array with one entry per line.
-pub(crate) struct Listing {
+pub(crate) struct ListPrinter {
     output: Printer,
     columns: Columns,
     is_empty: bool,
 }
 
-impl Listing {
+impl ListPrinter {
     pub(crate) fn new(output: Printer) -> Self {
         Self {
             output,
@@ -131,7 +131,7 @@ pub(crate) async fn require_contract(contract: &str, session: &Session) -> Resul
 /// otherwise go unnoticed.
 pub(crate) async fn note_missing_contract(contract: &str, session: &Session, context: &Context) -> Result {
     match require_contract(contract, session).await {
-        Err(why) if why.is_about_unknown_contract() => {
+        Err(why) if why.is_contract_not_found() => {
             context.remark(&format!(
                 "note: contract {contract} does not exist. To list contracts, run `cgs contract list`"
             ));

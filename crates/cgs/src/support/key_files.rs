@@ -24,14 +24,14 @@ use crate::{
     output::{Printer, visible},
     support::new_file::{directory, sync_directory},
 };
-pub(crate) use renewed_certificates::{explain_earlier, explain_renewal, login_command, without_number};
+pub(crate) use renewed_certificates::{explain_renewed_files, explain_vault_renewal, login_command, without_number};
 
 /// Passphrases entered at the terminal, cached so that each is prompted for only once.
-static TYPED: Mutex<Vec<(PathBuf, Zeroizing<String>)>> = Mutex::new(Vec::new());
+static PASSPHRASE_CACHE: Mutex<Vec<(PathBuf, Zeroizing<String>)>> = Mutex::new(Vec::new());
 
 /// Prompts at the terminal for a key file's passphrase or a token's PIN, unless it is cached.
 pub(crate) fn ask_passphrase(file: &Path) -> Result<Zeroizing<String>, String> {
-    let mut typed = TYPED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut typed = PASSPHRASE_CACHE.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some((_, passphrase)) = typed.iter().find(|(path, _)| path == file) {
         return Ok(passphrase.clone());
     }
@@ -58,7 +58,7 @@ fn prompt(question: &str) -> Result<Zeroizing<String>, String> {
 pub(crate) fn new_passphrase(file: &Path) -> Result<Zeroizing<String>> {
     let needed = |why: String| usage!("{} requires a passphrase: {why}", file.display());
     let passphrase = client::passphrase_for(file).map_err(needed)?;
-    let is_typed = TYPED
+    let is_typed = PASSPHRASE_CACHE
         .lock()
         .unwrap_or_else(PoisonError::into_inner)
         .iter()
@@ -74,7 +74,7 @@ pub(crate) fn new_passphrase(file: &Path) -> Result<Zeroizing<String>> {
 }
 
 /// Extracts a public item to send to the service, and prints a note if the file also contains a private key.
-fn take_public<T>(
+fn extract_public<T>(
     file: &Path,
     expected: &str,
     output: Printer,
@@ -90,24 +90,24 @@ fn take_public<T>(
     Ok(taken)
 }
 
-pub(crate) fn of_service(file: &Path) -> Result<Certificate> {
+pub(crate) fn read_service_certificate(file: &Path) -> Result<Certificate> {
     Ok(cli_support::key_files::of_service(file)?)
 }
 
 /// Reads a member certificate, whose key must be suitable for signing requests.
-pub(crate) fn of_member(file: &Path, output: Printer) -> Result<Certificate> {
-    take_public(file, "a member certificate", output, |keys| {
+pub(crate) fn read_member_certificate(file: &Path, output: Printer) -> Result<Certificate> {
+    extract_public(file, "a member certificate", output, |keys| {
         keys.member_certificate().cloned()
     })
 }
 
-pub(crate) fn of_user(file: &Path, output: Printer) -> Result<Certificate> {
-    take_public(file, "a certificate", output, |keys| keys.certificate().cloned())
+pub(crate) fn read_user_certificate(file: &Path, output: Printer) -> Result<Certificate> {
+    extract_public(file, "a certificate", output, |keys| keys.certificate().cloned())
 }
 
 /// Reads all certificates in a file and returns them as concatenated PEM.
-pub(crate) fn bundle(file: &Path, output: Printer) -> Result<String> {
-    take_public(file, "a certificate bundle", output, |keys| {
+pub(crate) fn read_bundle(file: &Path, output: Printer) -> Result<String> {
+    extract_public(file, "a certificate bundle", output, |keys| {
         keys.certificate()
             .or_else(|why| keys.certificates().first().ok_or(why))?;
         Ok(keys.certificates().iter().map(Certificate::to_pem).collect())
@@ -115,12 +115,12 @@ pub(crate) fn bundle(file: &Path, output: Printer) -> Result<String> {
 }
 
 /// Reads the public key used to encrypt a recovery share, and returns it as PEM.
-pub(crate) fn for_share(file: &Path, output: Printer) -> Result<String> {
-    take_public(file, "an encryption key", output, KeyFile::encryption_key)
+pub(crate) fn read_share_encryption_key(file: &Path, output: Printer) -> Result<String> {
+    extract_public(file, "an encryption key", output, KeyFile::encryption_key)
 }
 
 /// Reads a member's private signing key.
-pub(crate) fn of_signer(file: &Path) -> Result<SigningKey> {
+pub(crate) fn read_signing_key(file: &Path) -> Result<SigningKey> {
     take(file, "a member's private key", |keys| {
         keys.signing_key(&|| client::passphrase_for(file))
     })
@@ -129,7 +129,7 @@ pub(crate) fn of_signer(file: &Path) -> Result<SigningKey> {
 }
 
 /// Reads the private key used to decrypt a recovery share, and returns it as PEM.
-pub(crate) fn of_share(file: &Path) -> Result<Zeroizing<String>> {
+pub(crate) fn read_share_decryption_key(file: &Path) -> Result<Zeroizing<String>> {
     take(file, "a private key for decrypting recovery shares", |keys| {
         keys.decryption_key(&|| client::passphrase_for(file))
     })
@@ -252,11 +252,11 @@ mod tests {
         ]
         .concat();
         std::fs::write(&file, both.replace('\n', "\r\n")).unwrap();
-        assert_eq!(bundle(&file, output).unwrap(), certificate.to_pem().repeat(2));
-        assert_eq!(of_member(&file, output).unwrap(), certificate);
+        assert_eq!(read_bundle(&file, output).unwrap(), certificate.to_pem().repeat(2));
+        assert_eq!(read_member_certificate(&file, output).unwrap(), certificate);
         std::fs::write(&file, [private.as_str(), &public].concat()).unwrap();
-        assert_eq!(for_share(&file, output).unwrap(), public);
-        let why = bundle(&file, output).unwrap_err().to_string();
+        assert_eq!(read_share_encryption_key(&file, output).unwrap(), public);
+        let why = read_bundle(&file, output).unwrap_err().to_string();
         assert!(
             why.contains("both.pem is not a certificate bundle: expected a certificate"),
             "{why}"

@@ -20,14 +20,14 @@ use crate::{
 };
 
 /// JWK parameters that hold private values (RFC 7518, section 6), which must never reach the public ledger.
-const SECRETS: [&str; 8] = ["d", "p", "q", "dp", "dq", "qi", "oth", "k"];
+const PRIVATE_PARAMETERS: [&str; 8] = ["d", "p", "q", "dp", "dq", "qi", "oth", "k"];
 /// Validity in days of the certificates that wrap a bare key. Their dates are never checked.
-const DAYS: u32 = 3650;
+const CARRIER_VALIDITY_DAYS: u32 = 3650;
 
 /// Reads the keys that can verify tokens of `issuer`, in a form that every constitution accepts. Skips the other keys with a
 /// warning.
 pub(crate) fn read(file: &Path, issuer: &str, output: Printer) -> Result<Value> {
-    let set = with_list(file, files::object(file)?)?;
+    let set = normalise_key_set(file, files::object(file)?)?;
     let (set, had_secrets) = without_secrets(set);
     if had_secrets {
         output.remark(format!(
@@ -56,7 +56,7 @@ pub(crate) fn read(file: &Path, issuer: &str, output: Printer) -> Result<Value> 
 }
 
 /// Returns the keys that the service holds for an issuer, in the format that [`read`] accepts.
-pub(crate) fn of_service(known: &TokenIssuers, issuer: &str) -> Result<Value> {
+pub(crate) fn from_service(known: &TokenIssuers, issuer: &str) -> Result<Value> {
     let mut keys = Vec::new();
     for (id, with_id) in &known.keys {
         for key in with_id.iter().filter(|key| key.issuer.as_deref() == Some(issuer)) {
@@ -69,7 +69,7 @@ pub(crate) fn of_service(known: &TokenIssuers, issuer: &str) -> Result<Value> {
                 // Skip OKP keys, which no service accepts.
                 KeyParts::Okp { .. } => continue,
             };
-            let mut key = files::given(json!({ "kid": id, "issuer": key.constraint }));
+            let mut key = files::without_nulls(json!({ "kid": id, "issuer": key.constraint }));
             files::extend(&mut key, "", members);
             keys.push(key);
         }
@@ -78,7 +78,7 @@ pub(crate) fn of_service(known: &TokenIssuers, issuer: &str) -> Result<Value> {
 }
 
 /// Normalises a JSON object to a key set, wrapping a single key in a list.
-fn with_list(file: &Path, set: Map<String, Value>) -> Result<Value> {
+fn normalise_key_set(file: &Path, set: Map<String, Value>) -> Result<Value> {
     if set.get("keys").is_some_and(Value::is_array) {
         return Ok(set.into());
     }
@@ -96,7 +96,7 @@ fn without_secrets(mut set: Value) -> (Value, bool) {
     let mut found = false;
     for key in set.get_mut("keys").and_then(Value::as_array_mut).into_iter().flatten() {
         if let Some(key) = key.as_object_mut() {
-            for name in SECRETS {
+            for name in PRIVATE_PARAMETERS {
                 found |= key.shift_remove(name).is_some();
             }
         }
@@ -115,7 +115,7 @@ fn with_certificate(mut key: Value) -> Result<Value> {
             "key of a token issuer",
             Validity {
                 from: client::now(),
-                days: DAYS,
+                days: CARRIER_VALIDITY_DAYS,
             },
         )?;
         files::extend(&mut key, "", json!({ "x5c": [STANDARD.encode(carrier.der())] }));
@@ -173,7 +173,7 @@ mod tests {
         let key = rsa("1");
         let public = KeyParts::from_jwk(&key).unwrap().to_pem().unwrap();
         let known = json!({ "keys": { "1": [{ "issuer": ISSUER, "publicKey": public }, { "issuer": "other" }] } });
-        let set = of_service(&serde_json::from_value(known).unwrap(), ISSUER).unwrap();
+        let set = from_service(&serde_json::from_value(known).unwrap(), ISSUER).unwrap();
         assert_eq!(set, json!({ "keys": [key] }));
         assert_eq!(read_value(&set).unwrap()["keys"][0]["n"], key["n"]);
     }

@@ -19,7 +19,7 @@ const MEMBERS_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 /// A cached ID and its description.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Known {
+pub(crate) struct CachedName {
     pub(crate) id: String,
     /// A member's display name or a proposal's summary. Empty if unknown.
     #[serde(default)]
@@ -29,7 +29,7 @@ pub(crate) struct Known {
 /// A service's names, cached from the last time they were fetched.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct KnownNames {
+pub(crate) struct NameCache {
     /// ID of the service certificate. A cache for a different service is ignored.
     service: String,
     /// Time of the last refresh attempt, in Unix seconds.
@@ -37,14 +37,14 @@ pub(crate) struct KnownNames {
     /// Time at which the members were last fetched, in Unix seconds.
     members_at: i64,
     /// The caller's entry, if the caller is a member.
-    pub(crate) me: Option<Known>,
-    pub(crate) members: Vec<Known>,
-    pub(crate) contracts: Vec<Known>,
+    pub(crate) me: Option<CachedName>,
+    pub(crate) members: Vec<CachedName>,
+    pub(crate) contracts: Vec<CachedName>,
     /// Open proposals.
-    pub(crate) proposals: Vec<Known>,
+    pub(crate) proposals: Vec<CachedName>,
 }
 
-impl KnownNames {
+impl NameCache {
     /// Loads a profile's name cache. Returns an empty cache if it is missing or unreadable.
     pub(crate) fn read(profiles: &Profiles, name: &str, profile: &Profile) -> Self {
         let service = profile
@@ -59,7 +59,7 @@ impl KnownNames {
     }
 
     /// Saves the cache. Errors are ignored, because they only make completion slower.
-    pub(crate) fn keep(&self, profiles: &Profiles, name: &str) {
+    pub(crate) fn save(&self, profiles: &Profiles, name: &str) {
         let _ = profiles.remember(name, FILE, self);
     }
 
@@ -87,7 +87,7 @@ impl KnownNames {
             self.set_members(&members, service);
         }
         if let Ok(contracts) = contracts {
-            let known = contracts.into_iter().map(|id| Known {
+            let known = contracts.into_iter().map(|id| CachedName {
                 id,
                 name: String::new(),
             });
@@ -100,7 +100,7 @@ impl KnownNames {
 
     fn set_members(&mut self, members: &[Member], service: &Service) {
         let names = Names::new(members);
-        let known = members.iter().map(|member| Known {
+        let known = members.iter().map(|member| CachedName {
             id: member.id.clone(),
             name: names.of(&member.id).to_owned(),
         });
@@ -116,7 +116,7 @@ impl KnownNames {
         let open = proposals.iter().filter(|proposal| proposal.is_open());
         let known = open.map(|proposal| {
             let before = self.proposals.iter().find(|before| before.id == proposal.id);
-            before.cloned().unwrap_or_else(|| Known {
+            before.cloned().unwrap_or_else(|| CachedName {
                 id: proposal.id.clone(),
                 name: String::new(),
             })

@@ -10,15 +10,15 @@ use tokio::net::TcpStream;
 /// Address of the sidecar in the same clean room.
 pub(crate) const ADDRESS: &str = "localhost:8300";
 
-const MAX_RESPONSE: usize = 16 << 20;
+const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct SidecarResponse {
     pub(crate) status: u16,
     pub(crate) body: Value,
 }
 
-impl Answer {
+impl SidecarResponse {
     /// Returns the string at a JSON pointer in the body, or an empty string if there is none.
     pub(crate) fn text(&self, pointer: &str) -> &str {
         self.body.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
@@ -29,7 +29,12 @@ impl Answer {
 ///
 /// # Errors
 /// Returns a message that describes why the request failed.
-pub(crate) async fn ask(address: &str, method: Method, path: &str, body: Option<&Value>) -> Result<Answer, String> {
+pub(crate) async fn send_request(
+    address: &str,
+    method: Method,
+    path: &str,
+    body: Option<&Value>,
+) -> Result<SidecarResponse, String> {
     let stream = TcpStream::connect(address).await.map_err(|why| why.to_string())?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
         .await
@@ -42,11 +47,11 @@ pub(crate) async fn ask(address: &str, method: Method, path: &str, body: Option<
         .map_err(|why| why.to_string())?;
     let response = sender.send_request(request).await.map_err(|why| why.to_string())?;
     let status = response.status().as_u16();
-    let body = Limited::new(response.into_body(), MAX_RESPONSE)
+    let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES)
         .collect()
         .await
         .map_err(|why| why.to_string())?;
-    Ok(Answer {
+    Ok(SidecarResponse {
         status,
         body: serde_json::from_slice(&body.to_bytes()).unwrap_or_default(),
     })

@@ -23,7 +23,7 @@ use crate::{
     error::{CliError, Result, bail, usage},
     support::{
         files::extend,
-        local_api::{self, Answer},
+        local_api::{self, SidecarResponse},
         new_file::make_directory,
     },
 };
@@ -52,7 +52,7 @@ const LOG: &str = "node.log";
 const CERTIFICATE: &str = "service_cert.pem";
 
 /// Number of trailing log lines to include in an error.
-const LAST_LINES: usize = 12;
+const LOG_TAIL_LINES: usize = 12;
 
 /// Lowest port to choose, which is above the ports of well-known services.
 const MIN_PORT: u16 = 10_000;
@@ -82,13 +82,13 @@ pub(crate) fn free_port() -> Result<u16> {
 
 /// The working directory of a local service, which is temporary unless the user chooses a directory.
 #[derive(Debug)]
-pub(crate) struct Workplace {
+pub(crate) struct WorkingDirectory {
     pub(crate) path: PathBuf,
     /// Deletes the directory on drop.
     pub(crate) temporary: Option<TempDir>,
 }
 
-impl Workplace {
+impl WorkingDirectory {
     /// Uses the chosen directory, which must be empty or not exist yet, or creates a temporary directory.
     pub(crate) fn new(chosen: Option<&Path>, prefix: &str) -> Result<Self> {
         let Some(directory) = chosen else {
@@ -111,11 +111,11 @@ impl Workplace {
 }
 
 /// Returns the last lines of a log file, for inclusion in an error message.
-pub(crate) fn end_of_log(log: &Path) -> String {
+pub(crate) fn log_tail(log: &Path) -> String {
     let text = std::fs::read_to_string(log).unwrap_or_default();
     let lines: Vec<&str> = text.lines().collect();
     lines
-        .get(lines.len().saturating_sub(LAST_LINES)..)
+        .get(lines.len().saturating_sub(LOG_TAIL_LINES)..)
         .unwrap_or_default()
         .join("\n")
 }
@@ -162,21 +162,21 @@ pub(crate) struct Founder<'a> {
 }
 
 /// `cgs` arguments that run a node with the configuration in its working directory.
-pub(crate) const NODE: [&str; 3] = ["node", "--config", "node.json"];
+pub(crate) const NODE_ARGS: [&str; 3] = ["node", "--config", "node.json"];
 
 /// A node process on this machine, with its own directory.
 #[derive(Debug)]
-pub(crate) struct TrialNode {
+pub(crate) struct LocalNode {
     pub(crate) directory: PathBuf,
     /// The node's address, as `HOST:PORT`.
     pub(crate) address: String,
     pub(crate) process: Process,
 }
 
-impl TrialNode {
-    /// Starts the first node of a new service with `arguments`, such as [`NODE`]. If `outlives` is set, the node keeps
+impl LocalNode {
+    /// Starts the first node of a new service with `arguments`, such as [`NODE_ARGS`]. If `outlives` is set, the node keeps
     /// running after this process exits.
-    pub(crate) fn found(
+    pub(crate) fn start_new_service(
         directory: PathBuf,
         founders: &[Founder<'_>],
         arguments: &[&str],
@@ -209,7 +209,7 @@ impl TrialNode {
     }
 
     /// Starts an additional node that joins the service through this node.
-    pub(crate) fn start_beside(&self, directory: PathBuf, arguments: &[&str], outlives: bool) -> Result<Self> {
+    pub(crate) fn start_joining_node(&self, directory: PathBuf, arguments: &[&str], outlives: bool) -> Result<Self> {
         make_directory(&directory)?;
         let certificate = directory.join(CERTIFICATE);
         std::fs::copy(self.certificate(), &certificate).map_err(CliError::file(&certificate))?;
@@ -244,18 +244,18 @@ impl TrialNode {
     }
 
     /// Returns the last lines of the node's log, for inclusion in an error message.
-    pub(crate) fn end_of_log(&self) -> String {
-        end_of_log(&self.directory.join(LOG))
+    pub(crate) fn log_tail(&self) -> String {
+        log_tail(&self.directory.join(LOG))
     }
 
     /// Waits until the node responds, and returns the service certificate.
-    pub(crate) async fn until_answering(&mut self) -> Result<String> {
+    pub(crate) async fn wait_until_ready(&mut self) -> Result<String> {
         let deadline = tokio::time::Instant::now() + READY_TIMEOUT;
         while tokio::time::Instant::now() < deadline {
-            if let Some(status) = self.process.has_ended()? {
+            if let Some(status) = self.process.exit_status()? {
                 return Err(CliError::Demo(format!("the node exited during startup ({status})")));
             }
-            if let Some(certificate) = self.answer().await? {
+            if let Some(certificate) = self.probe().await? {
                 return Ok(certificate);
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -265,7 +265,7 @@ impl TrialNode {
         )))
     }
 
-    async fn answer(&self) -> Result<Option<String>> {
+    async fn probe(&self) -> Result<Option<String>> {
         let pem = std::fs::read_to_string(self.certificate()).unwrap_or_default();
         // The certificate file may exist before it has been written completely.
         let Ok(certificate) = Certificate::from_pem(&pem) else {
@@ -315,7 +315,7 @@ pub(crate) async fn vote_for(proposal: Proposal, parties: &[&Service]) -> Result
 }
 
 /// Waits until the service is open for clean rooms. On timeout, builds the error with `failed`.
-pub(crate) async fn until_open(service: &Service, failed: fn(String) -> CliError) -> Result {
+pub(crate) async fn wait_until_open(service: &Service, failed: fn(String) -> CliError) -> Result {
     let opening = async {
         while !service.is_open().await? {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -357,11 +357,11 @@ pub(crate) struct Sidecar {
 
 /// Settings for starting a local clean room's sidecar.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Room<'a> {
+pub(crate) struct SidecarSetup<'a> {
     /// Directory for the evidence, the log and the pinned receipt written on exit.
     pub(crate) directory: &'a Path,
     /// The node that the sidecar connects to.
-    pub(crate) node: &'a TrialNode,
+    pub(crate) node: &'a LocalNode,
     pub(crate) contract: &'a str,
     pub(crate) port: u16,
     /// The evidence that the sidecar presents, such as [`EVIDENCE`].
@@ -371,7 +371,7 @@ pub(crate) struct Room<'a> {
 impl Sidecar {
     /// Starts a sidecar and waits until it is ready. If a previous sidecar left a pinned receipt in the directory, the
     /// new sidecar loads it.
-    pub(crate) async fn start(room: Room<'_>, options: &[&str]) -> Result<Self> {
+    pub(crate) async fn start(room: SidecarSetup<'_>, options: &[&str]) -> Result<Self> {
         let directory = room.directory;
         make_directory(directory)?;
         write(&directory.join("attestation.json"), room.evidence)?;
@@ -398,9 +398,9 @@ impl Sidecar {
 
     async fn until_ready(&mut self, log: &Path) -> Result {
         let deadline = tokio::time::Instant::now() + READY_TIMEOUT;
-        while self.process.has_ended()?.is_none() && tokio::time::Instant::now() < deadline {
+        while self.process.exit_status()?.is_none() && tokio::time::Instant::now() < deadline {
             if self
-                .ask(Method::GET, "/ready", None)
+                .request(Method::GET, "/ready", None)
                 .await
                 .is_ok_and(|answer| answer.status == 200)
             {
@@ -410,14 +410,14 @@ impl Sidecar {
         }
         Err(CliError::Demo(format!(
             "the sidecar did not become ready:\n{}",
-            end_of_log(log)
+            log_tail(log)
         )))
     }
 
     /// Sends a request to the sidecar's local API.
-    pub(crate) async fn ask(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Answer> {
+    pub(crate) async fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Result<SidecarResponse> {
         let failed = |why: String| CliError::Demo(format!("the sidecar request to {path} failed: {why}"));
-        local_api::ask(&format!("127.0.0.1:{}", self.port), method, path, body)
+        local_api::send_request(&format!("127.0.0.1:{}", self.port), method, path, body)
             .await
             .map_err(failed)
     }

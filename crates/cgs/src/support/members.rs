@@ -3,26 +3,26 @@
 use client::{Member, Names, Removal};
 use serde_json::{Map, Value};
 
-use super::time_format::minute;
+use super::time_format::format_minute;
 use crate::{
-    error::{Result, argument, question, usage},
+    error::{Result, argument, did_you_mean, usage},
     output::{cut, one_line, short},
 };
 
 /// Minimum length of an ID prefix, in characters.
-const LEAST: usize = 4;
+const MIN_ID_PREFIX: usize = 4;
 
 /// Maximum width of a member's name in a table column.
 const MAX_NAME_WIDTH: usize = 40;
 
 /// A service's members, searchable by ID and by name.
 #[derive(Debug)]
-pub(crate) struct People {
+pub(crate) struct MemberDirectory {
     members: Vec<Member>,
     names: Names,
 }
 
-impl People {
+impl MemberDirectory {
     pub(crate) fn new(members: Vec<Member>) -> Self {
         Self {
             names: Names::new(&members),
@@ -44,18 +44,18 @@ impl People {
     }
 
     /// Describes a pending removal that all other members have voted for, including when it takes effect.
-    pub(crate) fn removal(&self, id: &str, removal: &Removal) -> String {
+    pub(crate) fn describe_removal(&self, id: &str, removal: &Removal) -> String {
         format!(
             "all other members have voted to remove {}. The removal takes effect on {} unless the member signs any \
              request before then",
             self.name(id),
-            minute(removal.until)
+            format_minute(removal.until)
         )
     }
 
     /// Replaces member IDs in `text` with names, even where an ID is part of a longer one such as `ID_data-key`. Names
     /// are escaped so that they cannot close a quotation or start a new line.
-    pub(crate) fn in_text(&self, text: &str) -> String {
+    pub(crate) fn replace_ids_with_names(&self, text: &str) -> String {
         self.members
             .iter()
             .filter(|member| text.contains(&member.id))
@@ -67,7 +67,7 @@ impl People {
     }
 
     /// Replaces each `m[ID]` in a service error message with the member's name and short ID.
-    pub(crate) fn in_refusal(&self, text: &str) -> String {
+    pub(crate) fn replace_ids_in_refusal(&self, text: &str) -> String {
         self.members.iter().fold(text.to_owned(), |text, member| {
             let (name, id) = (one_line(self.name(&member.id)), short(&member.id));
             // The display name already includes the ID if the member has no name or shares its name with another
@@ -109,7 +109,7 @@ impl People {
             Some(member) => Ok(member),
             None => {
                 let names = self.members.iter().map(|member| self.name(&member.id));
-                let question = question(who, names);
+                let question = did_you_mean(who, names);
                 Err(usage!(
                     "member {who:?} not found. Run `cgs member list` to see all members{question}"
                 ))
@@ -144,7 +144,7 @@ pub(crate) fn roles(member: &Member) -> String {
 
 /// Finds an ID by a unique prefix. `list` is the command to suggest for listing all IDs.
 pub(crate) fn find_id<'a>(noun: &str, list: &str, ids: impl Iterator<Item = &'a str>, who: &str) -> Result<&'a str> {
-    let meant = |id: &&str| *id == who || (who.len() >= LEAST && id.starts_with(&who.to_ascii_lowercase()));
+    let meant = |id: &&str| *id == who || (who.len() >= MIN_ID_PREFIX && id.starts_with(&who.to_ascii_lowercase()));
     let mut found = ids.filter(meant);
     match (found.next(), found.next()) {
         (Some(id), None) => Ok(id),
@@ -176,7 +176,7 @@ pub(crate) mod tests {
 
     use super::*;
 
-    pub(crate) fn people() -> People {
+    pub(crate) fn people() -> MemberDirectory {
         let member = |id: &str, name: &str| {
             let data = json!({ "identifier": name });
             let member = json!({
@@ -184,7 +184,7 @@ pub(crate) mod tests {
             });
             serde_json::from_value(member).unwrap()
         };
-        People::new(vec![
+        MemberDirectory::new(vec![
             member("aaaa1111", "ada"),
             member("aaaa2222", "birch"),
             member("bbbb", "birch"),
@@ -207,15 +207,15 @@ pub(crate) mod tests {
         }
         let mut hostile = people.members.clone();
         hostile[2].member_data = json!({"identifier": "aaaa1"});
-        let hostile = People::new(hostile);
+        let hostile = MemberDirectory::new(hostile);
         assert!(hostile.find("aaaa1").unwrap_err().to_string().contains("more than one"));
         assert_eq!(hostile.find("aaaa1111").unwrap().name(), Some("ada"));
         assert_eq!(
-            people.in_text("m[aaaa2222], bbbb_key, cccc"),
+            people.replace_ids_with_names("m[aaaa2222], bbbb_key, cccc"),
             "birch (aaaa2222), birch (bbbb)_key, cccc"
         );
         assert_eq!(
-            people.in_refusal("m[aaaa1111], m[aaaa2222], m[cccc], aaaa1111_key"),
+            people.replace_ids_in_refusal("m[aaaa1111], m[aaaa2222], m[cccc], aaaa1111_key"),
             "ada (aaaa1111), birch (aaaa2222), m[cccc], aaaa1111_key"
         );
         assert_eq!(

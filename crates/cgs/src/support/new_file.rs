@@ -29,8 +29,8 @@ use crate::{
 /// Time allowed for work to stop after a signal. The work may be blocked on a pipe.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// File name suffix of incomplete files.
-const PARTIAL: &str = ".partial";
-const BUFFER: usize = 256 << 10;
+const PARTIAL_SUFFIX: &str = ".partial";
+const WRITE_BUFFER_BYTES: usize = 256 << 10;
 
 /// Returns an error if anything already exists at `file`.
 pub(crate) fn refuse_existing(file: &Path) -> Result {
@@ -42,7 +42,7 @@ pub(crate) fn refuse_existing(file: &Path) -> Result {
 
 /// Atomically creates a file that only its owner can read.
 pub(crate) fn write_new<T>(file: &Path, write: impl FnOnce(&mut BufWriter<&File>) -> Result<T>) -> Result<T> {
-    Work::default().write_new(file, 0o600, write)
+    InterruptibleWork::default().write_new(file, 0o600, write)
 }
 
 /// A temporary file with disk space reserved, which does not have its final name yet.
@@ -67,7 +67,7 @@ impl ReservedFile {
 
     /// Writes the content, then gives the file its final name.
     pub(crate) fn write<T>(self, write: impl FnOnce(&mut BufWriter<&File>) -> Result<T>) -> Result<T> {
-        Work::default().fill(self.whole, &self.file, write)
+        InterruptibleWork::default().fill(self.whole, &self.file, write)
     }
 }
 
@@ -88,7 +88,7 @@ fn new_partial(file: &Path, mode: u32) -> Result<NamedTempFile> {
     let directory = directory(file);
     tempfile::Builder::new()
         .prefix(&prefix(file))
-        .suffix(PARTIAL)
+        .suffix(PARTIAL_SUFFIX)
         .permissions(Permissions::from_mode(mode))
         .tempfile_in(directory)
         .map_err(CliError::file(directory))
@@ -96,13 +96,13 @@ fn new_partial(file: &Path, mode: u32) -> Result<NamedTempFile> {
 
 /// A long-running write that a signal can interrupt without leaving partial files behind.
 #[derive(Debug, Default)]
-pub(crate) struct Work {
+pub(crate) struct InterruptibleWork {
     is_stopping: AtomicBool,
     /// Path of the incomplete file or directory.
     partial: Mutex<Option<PathBuf>>,
 }
 
-impl Work {
+impl InterruptibleWork {
     /// Runs `work` on a dedicated thread until it finishes or a signal arrives.
     pub(crate) async fn run<T: Send + 'static>(work: impl FnOnce(&Self) -> Result<T> + Send + 'static) -> Result<T> {
         let state = Arc::new(Self::default());
@@ -156,7 +156,7 @@ impl Work {
         file: &Path,
         write: impl FnOnce(&mut BufWriter<&File>) -> Result<T>,
     ) -> Result<T> {
-        let mut output = BufWriter::with_capacity(BUFFER, whole.as_file());
+        let mut output = BufWriter::with_capacity(WRITE_BUFFER_BYTES, whole.as_file());
         let written = write(&mut output)?;
         output
             .into_inner()
@@ -175,7 +175,7 @@ impl Work {
         let parent = directory(folder);
         let whole = tempfile::Builder::new()
             .prefix(&prefix(folder))
-            .suffix(PARTIAL)
+            .suffix(PARTIAL_SUFFIX)
             .permissions(Permissions::from_mode(0o700))
             .tempdir_in(parent)
             .map_err(CliError::file(parent))?;
@@ -255,7 +255,7 @@ mod tests {
     fn failed_fill_leaves_no_directory() {
         let directory = tempfile::tempdir().unwrap();
         let to = directory.path().join("out");
-        let work = Work::default();
+        let work = InterruptibleWork::default();
         let fill = |folder: &Path| fs::write(folder.join("a"), "a").map_err(CliError::Io);
         let refused = work.make_folder(&to, |folder| fill(folder).and(Err::<(), _>(CliError::usage("no"))));
         assert!(refused.is_err());

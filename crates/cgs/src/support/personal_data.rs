@@ -11,7 +11,7 @@ use crate::{
 
 /// Option of the commands that propose people.
 #[derive(Debug, Clone, Copy, clap::Args)]
-pub(crate) struct Publishing {
+pub(crate) struct PublishPersonalDataArgs {
     /// Record names and claims in plaintext, where anyone with a copy of the ledger can read them permanently
     #[arg(long)]
     pub(crate) public: bool,
@@ -26,7 +26,7 @@ pub(crate) struct CheckedPersonalData {
 
 impl CheckedPersonalData {
     /// Fetches a proposal's personal values. Makes no request if the proposal contains no digests.
-    pub(crate) async fn of(proposal: &str, actions: &[Action], session: &Session) -> Result<Self> {
+    pub(crate) async fn fetch(proposal: &str, actions: &[Action], session: &Session) -> Result<Self> {
         match session.personal_data(proposal, actions).await {
             Ok(values) => Ok(Self {
                 values,
@@ -74,7 +74,7 @@ impl CheckedPersonalData {
     /// # Errors
     /// Returns [`CliError::NotAsExpected`], identifying the first field whose value is missing or does not match.
     pub(crate) fn require(&self) -> Result {
-        match workflows::unknown_value(&self.values) {
+        match workflows::unverified_value_message(&self.values) {
             None => Ok(()),
             Some(why) => Err(CliError::NotAsExpected(
                 one_line(&format!("nothing was signed: {why}")).into_owned(),

@@ -13,14 +13,14 @@ use std::{
     time::Duration,
 };
 
-pub(crate) use dry_run::PageTrials;
+pub(crate) use dry_run::AnalysisTestRunner;
 
 use crate::{
     context::Context,
     error::{CliError, Result, bail, usage},
     support::{
         environment::variable,
-        new_file::{Work, directory, make_directory},
+        new_file::{InterruptibleWork, directory, make_directory},
     },
 };
 
@@ -31,21 +31,21 @@ const REQUIREMENTS: &str = include_str!("../../../../packages/answers/requiremen
 /// Libraries that an existing `python3` must have at exactly the pinned versions.
 const LIBRARIES: [&str; 2] = ["duckdb", "opendp"];
 /// Python script that prints the versions of the libraries given as arguments. It fails before Python 3.10.
-const VERSIONS: &str = "import sys; from importlib.metadata import version; \
+const VERSIONS_SCRIPT: &str = "import sys; from importlib.metadata import version; \
                         assert sys.version_info >= (3, 10); print(*map(version, sys.argv[1:]))";
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum amount of pip's output, taken from the end, that is included in an error, in bytes.
-const MAX_SHOWN: usize = 2000;
+const MAX_ERROR_OUTPUT_BYTES: usize = 2000;
 
 /// An installed query engine that is ready to run.
 #[derive(Debug, Clone)]
-pub(crate) struct Answers {
+pub(crate) struct QueryEngine {
     python: PathBuf,
     /// Folder that contains the engine's Python modules.
     sources: PathBuf,
 }
 
-impl Answers {
+impl QueryEngine {
     /// Writes the engine's sources into `folder`, and finds a suitable Python or creates a virtual environment.
     pub(crate) async fn install(folder: &Path, context: &Context) -> Result<Self> {
         let python = match find_python()? {
@@ -92,7 +92,7 @@ impl Answers {
     }
 
     /// Returns the arguments of the command `python3 -m answers`.
-    pub(crate) fn words(&self) -> [&std::ffi::OsStr; 3] {
+    pub(crate) fn command_line(&self) -> [&std::ffi::OsStr; 3] {
         [self.python.as_os_str(), "-m".as_ref(), "answers".as_ref()]
     }
 
@@ -127,7 +127,7 @@ fn find_python() -> Result<Option<PathBuf>> {
 
 fn has_libraries(python: &Path) -> bool {
     let asked = Command::new(python)
-        .args(["-c", VERSIONS])
+        .args(["-c", VERSIONS_SCRIPT])
         .args(LIBRARIES)
         .env("PYTHONSAFEPATH", "1")
         .stdin(Stdio::null())
@@ -167,7 +167,7 @@ async fn make_environment(context: &Context) -> Result<PathBuf> {
         folder.display()
     ));
     let target = folder.clone();
-    let made = Work::run(move |work| work.make_folder(&target, |new| fill_environment(new, work))).await;
+    let made = InterruptibleWork::run(move |work| work.make_folder(&target, |new| fill_environment(new, work))).await;
     let python = folder.join("bin/python3");
     // Ignore a failure if a concurrent `cgs dev --answers` has already created the environment.
     if !has_libraries(&python) {
@@ -181,7 +181,7 @@ async fn make_environment(context: &Context) -> Result<PathBuf> {
     Ok(python)
 }
 
-fn fill_environment(folder: &Path, work: &Work) -> Result {
+fn fill_environment(folder: &Path, work: &InterruptibleWork) -> Result {
     let mut make = Command::new("python3");
     make.args(["-I", "-m", "venv"]).arg(folder);
     let way_out = "install Python 3.10 or later with the venv module (on Debian and Ubuntu: apt install python3-venv)";
@@ -206,14 +206,14 @@ fn fill_environment(folder: &Path, work: &Work) -> Result {
 }
 
 /// Runs a command until it exits or a signal arrives. On failure, the error includes the end of the command's output.
-fn run(mut command: Command, folder: &Path, work: &Work, way_out: &str) -> Result {
+fn run(mut command: Command, folder: &Path, work: &InterruptibleWork, way_out: &str) -> Result {
     let log = folder.join("install.log");
     let output = File::create(&log).map_err(CliError::file(&log))?;
     let errors = output.try_clone()?;
     command.stdin(Stdio::null()).stdout(output).stderr(errors);
     let program = command.get_program().display().to_string();
     let started = command.spawn();
-    let mut child = Running(started.map_err(|why| usage!("failed to start {program} ({why}): {way_out}"))?);
+    let mut child = KillOnDrop(started.map_err(|why| usage!("failed to start {program} ({why}): {way_out}"))?);
     let status = loop {
         if let Some(status) = child.0.try_wait()? {
             break status;
@@ -225,15 +225,15 @@ fn run(mut command: Command, folder: &Path, work: &Work, way_out: &str) -> Resul
         return Ok(());
     }
     let said = fs::read_to_string(&log).unwrap_or_default();
-    let end = said.ceil_char_boundary(said.len().saturating_sub(MAX_SHOWN));
+    let end = said.ceil_char_boundary(said.len().saturating_sub(MAX_ERROR_OUTPUT_BYTES));
     let said = said.get(end..).unwrap_or_default().trim();
     bail!("{program} failed ({status}): {way_out}\n{said}")
 }
 
 /// A child process that is killed on drop.
-struct Running(std::process::Child);
+struct KillOnDrop(std::process::Child);
 
-impl Drop for Running {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         // An error only means that the process has already exited.
         let _ = self.0.kill();

@@ -12,15 +12,15 @@ use serde_json::{Value, json};
 use crate::{
     context::{Context, rollback_notice},
     error::{CliError, Result, usage},
-    output::{counted, one_line},
-    support::{members::People, voting},
+    output::{one_line, pluralise},
+    support::{members::MemberDirectory, voting},
 };
 
-const OPEN: &str = "transition_service_to_open";
+const OPEN_ACTION: &str = "transition_service_to_open";
 /// Interval between checks of the recovery's state.
-const PAUSE: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to tolerate an unreachable service while following a recovery.
-const PATIENCE: Duration = Duration::from_secs(60);
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A connection to a recovering service, as the profile's member.
 pub(crate) struct Recovery<'a> {
@@ -76,7 +76,7 @@ impl<'a> Recovery<'a> {
 
     /// Returns a member's display name, escaped to a single line.
     pub(crate) async fn name_of(&self, member: &str) -> Result<String> {
-        let people = People::new(self.service().members().await?);
+        let people = MemberDirectory::new(self.service().members().await?);
         Ok(one_line(people.name(member)).into_owned())
     }
 
@@ -85,7 +85,7 @@ impl<'a> Recovery<'a> {
         if self.context.pin() == PinPolicy::Forget {
             self.context
                 .note("warning: skipped the check for missing transactions (--accept-rollback)");
-            rollback_notice::tell_report(self.recovering.accept_rollback().await?, self.context);
+            rollback_notice::print_report(self.recovering.accept_rollback().await?, self.context);
             return Ok(None);
         }
         let pin = self.recovering.check_pin().await.inspect_err(|why| {
@@ -114,7 +114,7 @@ impl<'a> Recovery<'a> {
         if state.is_open() {
             // The service is open, so the members' signatures prove its new identity.
             let service = Service::open(self.context.profiles()?, &self.context.profile()?, PinPolicy::Forget).await?;
-            rollback_notice::tell_report(service.report_rollback().await?, self.context);
+            rollback_notice::print_report(service.report_rollback().await?, self.context);
             service.keep_pin().await?;
         } else {
             self.recovering.forget_pin()?;
@@ -145,14 +145,14 @@ impl<'a> Recovery<'a> {
         if state.is_open() {
             return Ok(state);
         }
-        let people = People::new(service.members().await?);
+        let people = MemberDirectory::new(service.members().await?);
         if let Some(shares) = &state.shares {
             let name = |id: &str| match shares.owners.iter().any(|owner| owner == id) {
                 true => format!("{} (can recover alone)", people.name(id)),
                 false => people.name(id).to_owned(),
             };
             state.holders = shares.missing().map(name).collect();
-        } else if let Some(proposal) = self.pending(&state).await? {
+        } else if let Some(proposal) = self.find_opening_proposal(&state).await? {
             let threshold = service.service_info().await?.configuration.recovery_threshold;
             let members: Vec<Member> = people.iter().cloned().collect();
             let needed = votes_to_reopen(&members, threshold, &service.constitution().await?);
@@ -172,22 +172,22 @@ impl<'a> Recovery<'a> {
     }
 
     /// Finds the pending proposal to open the recovered service.
-    async fn pending(&self, state: &RecoveryState) -> Result<Option<Proposal>> {
+    async fn find_opening_proposal(&self, state: &RecoveryState) -> Result<Option<Proposal>> {
         let is_opening = |open: &[Action]| matches!(open, [only] if state.is_opened_by(only));
         voting::find_open(self.service(), is_opening).await
     }
 
     /// Votes to open the recovered service, creating the proposal if it does not exist. Errors are ignored if other
     /// members decide the proposal concurrently.
-    pub(crate) async fn support(&self, state: &RecoveryState) -> Result {
-        let outcome = self.try_support(state).await;
+    pub(crate) async fn vote_to_open(&self, state: &RecoveryState) -> Result {
+        let outcome = self.try_vote_to_open(state).await;
         if outcome.is_err() && self.service().network().await?.service_status != "Recovering" {
             return Ok(());
         }
         outcome
     }
 
-    async fn try_support(&self, state: &RecoveryState) -> Result {
+    async fn try_vote_to_open(&self, state: &RecoveryState) -> Result {
         let service = self.service();
         let proposal = match &state.proposal {
             Some(proposal) => proposal.clone(),
@@ -203,7 +203,7 @@ impl<'a> Recovery<'a> {
             false => proposal,
         };
         match voted.failure {
-            Some(why) => Err(usage!("the service cannot be opened: {}", voting::reason(&why))),
+            Some(why) => Err(usage!("the service cannot be opened: {}", voting::failure_reason(&why))),
             None => Ok(()),
         }
     }
@@ -232,7 +232,7 @@ impl<'a> Recovery<'a> {
             match self.state().await {
                 Ok(state) if is_done(&state) => return Ok(state),
                 // Members that start at the same time each create a proposal. All of them vote for the first proposal.
-                Ok(state) if state.awaits_me => self.support(&state).await?,
+                Ok(state) if state.awaits_me => self.vote_to_open(&state).await?,
                 Ok(state) => {
                     seen = Instant::now();
                     let text = state.text(self.context);
@@ -241,10 +241,10 @@ impl<'a> Recovery<'a> {
                         shown = text;
                     }
                 }
-                Err(CliError::Client(ClientError::Unreachable { .. })) if seen.elapsed() < PATIENCE => {}
+                Err(CliError::Client(ClientError::Unreachable { .. })) if seen.elapsed() < UNREACHABLE_TIMEOUT => {}
                 Err(why) => return Err(why),
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -255,7 +255,7 @@ impl RecoveryState {
     }
 
     /// Whether enough shares have been submitted for the service to complete the recovery automatically.
-    pub(crate) fn completes(&self) -> bool {
+    pub(crate) fn has_enough_shares(&self) -> bool {
         self.private.is_some()
     }
 
@@ -268,7 +268,7 @@ impl RecoveryState {
     fn action(&self) -> Option<Action> {
         let (previous, next) = self.identities.as_ref()?;
         let arguments = json!({ "previous_service_identity": previous, "next_service_identity": next });
-        Some(Action::new(OPEN, arguments))
+        Some(Action::new(OPEN_ACTION, arguments))
     }
 
     fn is_opened_by(&self, action: &Action) -> bool {
@@ -283,7 +283,7 @@ impl RecoveryState {
             Some(identities) => identities,
             None => return false,
         };
-        action.name == OPEN && same("previous_service_identity", previous) && same("next_service_identity", next)
+        action.name == OPEN_ACTION && same("previous_service_identity", previous) && same("next_service_identity", next)
     }
 
     /// Describes the recovery's progress and the next step for the members that still need to act.
@@ -315,7 +315,7 @@ impl RecoveryState {
             ("Recovering", None, None) if self.proposal.is_some() => {
                 let missing = self.missing_votes;
                 let whose = if missing < self.votes.len() {
-                    format!("{} from any of", counted(missing as u64, "more vote"))
+                    format!("{} from any of", pluralise(missing as u64, "more vote"))
                 } else {
                     "a vote from".to_owned()
                 };

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::output::{date, one_line};
 
-const DAY: i64 = 86_400;
+const SECONDS_PER_DAY: i64 = 86_400;
 
 /// A member that holds a recovery share.
 pub(crate) struct ShareHolder {
@@ -17,12 +17,12 @@ pub(crate) struct ShareHolder {
 }
 
 /// The recovery drill status of every member that holds a recovery share.
-pub(crate) struct Rehearsals {
+pub(crate) struct RecoveryDrills {
     needed: u64,
     holders: Vec<ShareHolder>,
 }
 
-impl Rehearsals {
+impl RecoveryDrills {
     /// `needed` is the recovery threshold: the number of shares required to recover the service.
     pub(crate) fn new(needed: u64, holders: Vec<ShareHolder>) -> Self {
         Self { needed, holders }
@@ -30,7 +30,11 @@ impl Rehearsals {
 
     /// Returns whether the members with a recent recovery drill hold enough shares to recover the service.
     pub(crate) fn are_enough(&self, now: i64) -> bool {
-        let is_recent = |holder: &&ShareHolder| holder.rehearsed.is_some_and(|at| now - at <= REHEARSAL_DAYS * DAY);
+        let is_recent = |holder: &&ShareHolder| {
+            holder
+                .rehearsed
+                .is_some_and(|at| now - at <= REHEARSAL_DAYS * SECONDS_PER_DAY)
+        };
         let recent = || self.holders.iter().filter(is_recent);
         let participants = recent().filter(|holder| !holder.is_owner).count() as u64;
         recent().any(|holder| holder.is_owner) || participants >= self.needed.max(1)
@@ -67,21 +71,21 @@ impl Rehearsals {
 mod tests {
     use super::*;
 
-    fn rehearsals(dates: [Option<i64>; 3]) -> Rehearsals {
+    fn rehearsals(dates: [Option<i64>; 3]) -> RecoveryDrills {
         let names = ["ada", "birch", "cedar"].into_iter();
         let holders = names.zip(dates).map(|(name, rehearsed)| ShareHolder {
             name: name.into(),
             is_owner: false,
             rehearsed,
         });
-        Rehearsals::new(2, holders.collect())
+        RecoveryDrills::new(2, holders.collect())
     }
 
     #[test]
     fn threshold_of_holders_must_have_recent_drill() {
-        let now = 500 * DAY;
-        assert!(rehearsals([Some(now), Some(now - 400 * DAY), None]).are_enough(now));
-        assert!(!rehearsals([Some(now), Some(now - 401 * DAY), None]).are_enough(now));
+        let now = 500 * SECONDS_PER_DAY;
+        assert!(rehearsals([Some(now), Some(now - 400 * SECONDS_PER_DAY), None]).are_enough(now));
+        assert!(!rehearsals([Some(now), Some(now - 401 * SECONDS_PER_DAY), None]).are_enough(now));
         assert!(!rehearsals([None; 3]).are_enough(now));
     }
 

@@ -2,11 +2,11 @@
 
 use client::resume::Status;
 
-use crate::support::members::People;
+use crate::support::members::MemberDirectory;
 
 /// Describes which members have yet to confirm a restart and what is blocked until they do. Returns `None` if no
 /// confirmation is pending.
-pub(crate) fn awaited(status: &Status, people: &People) -> Option<String> {
+pub(crate) fn describe_pending_confirmations(status: &Status, people: &MemberDirectory) -> Option<String> {
     let is_leaving = |id: &&String| status.leaving.contains(id);
     let (leaving, awaited): (Vec<&String>, Vec<&String>) = status.awaited.iter().partition(is_leaving);
     let names = |ids: &[&String]| ids.iter().map(|id| people.name(id)).collect::<Vec<_>>().join(", ");
@@ -45,12 +45,12 @@ mod tests {
             let status = json!({ "counter": 1, "statement": statement, "awaited": awaited, "signed": ["bbbb"] });
             serde_json::from_value::<Status>(status).unwrap()
         };
-        let text = awaited(&status(&["aaaa1111", "unknown"]), &people());
+        let text = describe_pending_confirmations(&status(&["aaaa1111", "unknown"]), &people());
         assert_eq!(text.as_deref(), Some("waiting for ada, unknown (1 of 3 has confirmed)"));
-        assert_eq!(awaited(&status(&[]), &people()), None);
+        assert_eq!(describe_pending_confirmations(&status(&[]), &people()), None);
         let mut with_leaving = status(&["aaaa1111"]);
         with_leaving.leaving = vec!["aaaa1111".into()];
-        let text = awaited(&with_leaving, &people()).unwrap();
+        let text = describe_pending_confirmations(&with_leaving, &people()).unwrap();
         assert!(
             text.starts_with("withholding data that belongs to ada (pending removal)"),
             "{text}"

@@ -33,7 +33,7 @@ impl ReviewArgs {
 
 /// Content that must be reviewed before signing: a contract, a document with its contract ID, or all actions of a
 /// proposal.
-pub(crate) struct Text<'a> {
+pub(crate) struct ReviewText<'a> {
     /// The command group: `contract`, `document`, `user-document` or `proposal`.
     pub(crate) noun: &'static str,
     pub(crate) id: &'a str,
@@ -45,11 +45,11 @@ pub(crate) struct Text<'a> {
 
 /// JSON key that holds the terms in a contract's review record. A contract whose data contains this key is wrapped in
 /// the same way, so that a contract without terms can never be mistaken for a contract with terms.
-const TERMS: &str = "terms of the contract";
+const TERMS_KEY: &str = "terms of the contract";
 
-impl<'a> Text<'a> {
+impl<'a> ReviewText<'a> {
     /// Extracts the contract or document that an action proposes, if there is one.
-    pub(crate) fn of(action: &'a Action) -> Option<Self> {
+    pub(crate) fn from_action(action: &'a Action) -> Option<Self> {
         let args = action.args.as_ref()?;
         let (noun, key) = match action.name.as_str() {
             "set_contract" => ("contract", "contractId"),
@@ -61,7 +61,7 @@ impl<'a> Text<'a> {
             .get("contractId")
             .and_then(Value::as_str)
             .filter(|_| noun == "document");
-        let terms = terms::of_contract(text).filter(|_| noun == "contract");
+        let terms = terms::from_contract(text).filter(|_| noun == "contract");
         Some(Self {
             noun,
             id: args.get(key)?.as_str()?,
@@ -72,7 +72,7 @@ impl<'a> Text<'a> {
     }
 
     /// Creates a review text that covers all actions of a proposal.
-    pub(crate) fn whole(id: &'a str, actions: &'a Value) -> Self {
+    pub(crate) fn for_proposal(id: &'a str, actions: &'a Value) -> Self {
         Self {
             noun: PROPOSAL,
             id,
@@ -84,7 +84,7 @@ impl<'a> Text<'a> {
 
     /// Records that this text was shown to, or written by, the profile's user.
     pub(crate) fn record_read(&self, session: &Session, context: &Context) -> Result {
-        self.keep("read", session, context)
+        self.save_record("read", session, context)
     }
 
     /// Like [`Self::record_read`], but also saves this version's text as the base for merging later changes.
@@ -98,10 +98,10 @@ impl<'a> Text<'a> {
 
     /// Records that the profile created this proposal, even though it was not displayed.
     pub(crate) fn record_made(&self, session: &Session, context: &Context) -> Result {
-        self.keep("made", session, context)
+        self.save_record("made", session, context)
     }
 
-    fn keep(&self, how: &str, session: &Session, context: &Context) -> Result {
+    fn save_record(&self, how: &str, session: &Session, context: &Context) -> Result {
         Ok(context
             .profiles()?
             .remember(&session.profile, &self.file(how), &self.value()?)?)
@@ -120,13 +120,13 @@ impl<'a> Text<'a> {
             read => read,
         };
         let Some(read) = read else {
-            return Err(self.unread(context));
+            return Err(self.unread_error(context));
         };
         if now == read {
             return Ok(());
         }
         let id = self.name();
-        let show = self.show(context);
+        let show = self.show_command(context);
         let difference = text_diff::documents("the version you read", "the current version", &read, &now);
         Err(CliError::Conflict(format!(
             "nothing was signed: {id} has changed since you last read or edited it.\n\n{difference}\nRead it again \
@@ -136,7 +136,7 @@ impl<'a> Text<'a> {
 
     /// Like [`Self::check`], but accepts a review made with any of the user's profiles. This is sufficient for
     /// proposals, because they never change.
-    fn check_person(&self, session: &Session, context: &Context) -> Result {
+    fn check_any_profile(&self, session: &Session, context: &Context) -> Result {
         let now = self.value()?;
         let profiles = context.profiles()?;
         for name in profiles.names()? {
@@ -150,12 +150,12 @@ impl<'a> Text<'a> {
         self.check(session, context)
     }
 
-    fn unread(&self, context: &Context) -> CliError {
+    fn unread_error(&self, context: &Context) -> CliError {
         usage!(
             "nothing was signed: you have not read {} yet. Read it before you continue: {}\n(scripts that verify the \
              text themselves can vote with --unread)",
             self.name(),
-            self.show(context)
+            self.show_command(context)
         )
     }
 
@@ -169,7 +169,7 @@ impl<'a> Text<'a> {
     }
 
     /// Returns the command that shows this text.
-    fn show(&self, context: &Context) -> String {
+    fn show_command(&self, context: &Context) -> String {
         let id = if self.noun == PROPOSAL { short(self.id) } else { self.id };
         context.command(&format!("{} show {id}", self.noun))
     }
@@ -178,8 +178,8 @@ impl<'a> Text<'a> {
     /// `1` for `1.0`.
     fn value(&self) -> Result<Value> {
         let whole = match self.noun {
-            "contract" if self.terms.is_some() || self.data.get(TERMS).is_some() => {
-                json!({ TERMS: self.terms, "data": self.data })
+            "contract" if self.terms.is_some() || self.data.get(TERMS_KEY).is_some() => {
+                json!({ TERMS_KEY: self.terms, "data": self.data })
             }
             "contract" | PROPOSAL => self.data.clone(),
             _ => json!({ "contractId": self.contract, "data": self.data }),
@@ -192,12 +192,12 @@ impl<'a> Text<'a> {
     }
 
     fn file(&self, how: &str) -> String {
-        file(how, self.noun, self.id)
+        record_file_name(how, self.noun, self.id)
     }
 }
 
 /// Returns the saved text of `version`, if that is the version that the profile last read or wrote.
-pub(crate) fn version(
+pub(crate) fn saved_version(
     noun: &str,
     id: &str,
     version: &str,
@@ -206,13 +206,13 @@ pub(crate) fn version(
 ) -> Result<Option<Value>> {
     let kept: Option<Value> = context
         .profiles()?
-        .recall(&session.profile, &file("version", noun, id))?;
+        .recall(&session.profile, &record_file_name("version", noun, id))?;
     let kept = kept.filter(|kept| kept.get("version").is_some_and(|kept| kept == version));
     Ok(kept.and_then(|mut kept| kept.get_mut("data").map(Value::take)))
 }
 
 /// Returns the name of the profile file that stores a review record.
-fn file(how: &str, noun: &str, id: &str) -> String {
+fn record_file_name(how: &str, noun: &str, id: &str) -> String {
     let digest = hex::encode(crypto::sha256(format!("{noun} {id}").as_bytes()));
     format!("{how}-{}.json", digest.get(..32).unwrap_or_default())
 }
@@ -221,19 +221,19 @@ fn file(how: &str, noun: &str, id: &str) -> String {
 /// reviewed with its own `show` command, whereas other texts are reviewed as part of the proposal.
 pub(crate) fn check(id: &str, actions: &[Action], session: &Session, context: &Context) -> Result {
     if let [action] = actions
-        && let Some(text) = Text::of(action)
+        && let Some(text) = ReviewText::from_action(action)
     {
         return text.check(session, context);
     }
     let whole = json!(actions);
-    let whole = Text::whole(id, &whole);
+    let whole = ReviewText::for_proposal(id, &whole);
     if actions
         .iter()
-        .any(|action| Text::of(action).is_some() || action.name == "set_constitution")
+        .any(|action| ReviewText::from_action(action).is_some() || action.name == "set_constitution")
     {
         whole.check(session, context)
     } else if actions.iter().any(has_text) {
-        whole.check_person(session, context)
+        whole.check_any_profile(session, context)
     } else {
         Ok(())
     }
@@ -265,7 +265,7 @@ mod tests {
     fn contracts_and_documents_are_found_in_actions() {
         let of = |name: &str, args: Value| {
             let action = Action::new(name, args);
-            Text::of(&action).map(|text| (text.noun, text.id.to_owned(), text.value().unwrap()))
+            ReviewText::from_action(&action).map(|text| (text.noun, text.id.to_owned(), text.value().unwrap()))
         };
         let contract = json!({"contractId": "c", "contract": {"data": {"epsilon": 1.0}, "version": "2.1"}});
         assert_eq!(

@@ -4,11 +4,11 @@
 use client::Action;
 use serde_json::{Value, json};
 
-use super::time_format::minute;
+use super::time_format::format_minute;
 use crate::{
     context::{Context, Session},
     error::{CliError, Result, bail, usage},
-    support::{files::extend, voting::Proposing},
+    support::{files::extend, voting::ProposeOptions},
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,7 +27,7 @@ impl ServiceKeyKind {
         }
     }
 
-    fn enabling(self) -> Result<Action> {
+    fn enable_action(self) -> Result<Action> {
         let kid = hex::encode(crypto::random_bytes::<16>()?);
         let name = match self {
             Self::Issuer => "enable_oidc_issuer",
@@ -36,7 +36,7 @@ impl ServiceKeyKind {
         Ok(Action::new(name, json!({ "kid": kid })))
     }
 
-    fn rotating(self) -> Action {
+    fn rotate_action(self) -> Action {
         let name = match self {
             Self::Issuer => "oidc_issuer_enable_rotate_signing_key",
             Self::Signing => "signing_enable_rotate_signing_key",
@@ -62,7 +62,7 @@ impl ServiceKeyKind {
 }
 
 /// Proposes enabling a key, and generates the key if the proposal is accepted immediately.
-pub(crate) async fn enable(kind: ServiceKeyKind, how: Proposing, session: &Session, context: &Context) -> Result {
+pub(crate) async fn enable(kind: ServiceKeyKind, how: ProposeOptions, session: &Session, context: &Context) -> Result {
     let noun = kind.noun();
     if kind.is_enabled(session).await? {
         bail!(
@@ -70,17 +70,21 @@ pub(crate) async fn enable(kind: ServiceKeyKind, how: Proposing, session: &Sessi
              rotate` to propose a new key"
         );
     }
-    propose(kind, kind.enabling()?, how, session, context).await
+    propose(kind, kind.enable_action()?, how, session, context).await
 }
 
 /// Proposes rotating a key, and generates the new key if the proposal is accepted immediately.
-pub(crate) async fn rotate(kind: ServiceKeyKind, how: Proposing, session: &Session, context: &Context) -> Result {
+pub(crate) async fn rotate(kind: ServiceKeyKind, how: ProposeOptions, session: &Session, context: &Context) -> Result {
     require_enabled(kind, session).await?;
-    propose(kind, kind.rotating(), how, session, context).await
+    propose(kind, kind.rotate_action(), how, session, context).await
 }
 
 /// Proposes replacing a compromised ID token signing key.
-pub(crate) async fn replace_compromised_issuer_key(how: Proposing, session: &Session, context: &Context) -> Result {
+pub(crate) async fn replace_compromised_issuer_key(
+    how: ProposeOptions,
+    session: &Session,
+    context: &Context,
+) -> Result {
     let kind = ServiceKeyKind::Issuer;
     require_enabled(kind, session).await?;
     let action = Action::new("oidc_issuer_replace_compromised_signing_key", json!({}));
@@ -97,17 +101,23 @@ async fn require_enabled(kind: ServiceKeyKind, session: &Session) -> Result {
     ))
 }
 
-async fn propose(kind: ServiceKeyKind, action: Action, how: Proposing, session: &Session, context: &Context) -> Result {
+async fn propose(
+    kind: ServiceKeyKind,
+    action: Action,
+    how: ProposeOptions,
+    session: &Session,
+    context: &Context,
+) -> Result {
     let make = async || kind.generate(session).await;
     let next = format!("cgs {} generate-key", kind.noun());
-    propose_and_make(action, how, make, &next, session, context).await
+    propose_and_generate(action, how, make, &next, session, context).await
 }
 
 /// Submits a proposal, and runs `make` to generate the key if the proposal is accepted immediately. Otherwise prints
 /// `next`, the command that generates the key later.
-pub(crate) async fn propose_and_make(
+pub(crate) async fn propose_and_generate(
     action: Action,
-    how: Proposing,
+    how: ProposeOptions,
     make: impl AsyncFnOnce() -> Result<Value>,
     next: &str,
     session: &Session,
@@ -141,7 +151,7 @@ pub(crate) async fn propose_and_make(
 
 /// Generates and reports any keys that an accepted proposal calls for. The command that casts the deciding vote does
 /// this, so that no member has to run a separate command afterwards.
-pub(crate) async fn make_accepted(actions: &[Action], session: &Session, context: &Context) {
+pub(crate) async fn generate_accepted_keys(actions: &[Action], session: &Session, context: &Context) {
     for action in actions {
         let contract = action
             .args
@@ -187,7 +197,7 @@ pub(crate) fn describe(key: &Value) -> String {
         Some(from) => format!(
             "{name}, which becomes active at {} UTC\nnext: cgs oidc export DIR, and publish the result before then \
              so that verifiers have the new key",
-            minute(from)
+            format_minute(from)
         ),
     }
 }

@@ -24,9 +24,9 @@ const WITHOUT_PROFILE: [&str; 13] = [
     "user invitation accept ",
 ];
 /// Phrases that introduce a command for other members to run with their own profiles.
-const OF_OTHERS: [&str; 2] = ["they should run: ", "Members confirm by running `"];
+const OTHER_MEMBER_PREFIXES: [&str; 2] = ["they should run: ", "Members confirm by running `"];
 /// Prefixes that mark `cgs` as the start of a command, rather than the program's name in a sentence.
-const BEFORE_COMMAND: [&str; 5] = ["`", ": ", ", ", " or ", "\n"];
+const COMMAND_PREFIXES: [&str; 5] = ["`", ": ", ", ", " or ", "\n"];
 
 /// The global options that select a profile, as the caller gave them on the command line or in the environment.
 #[derive(Debug, Clone, Default)]
@@ -84,8 +84,8 @@ impl FollowUp {
         let mut parts = text.split("cgs ");
         let mut whole = parts.next().unwrap_or_default().to_owned();
         for words in parts {
-            let is_of_others = OF_OTHERS.iter().any(|before| whole.ends_with(*before));
-            let is_command = !is_of_others && BEFORE_COMMAND.iter().any(|before| whole.ends_with(*before));
+            let is_of_others = OTHER_MEMBER_PREFIXES.iter().any(|before| whole.ends_with(*before));
+            let is_command = !is_of_others && COMMAND_PREFIXES.iter().any(|before| whole.ends_with(*before));
             whole += "cgs ";
             if is_command && !WITHOUT_PROFILE.iter().any(|other| words.starts_with(*other)) {
                 // `cgs login` takes the profile name as an argument, so omit `--profile`.
@@ -126,14 +126,15 @@ fn with_version(arguments: &[String], version: &str) -> Option<Vec<String>> {
 mod tests {
     use super::*;
 
-    fn typed(line: &str) -> Vec<String> {
+    fn split_arguments(line: &str) -> Vec<String> {
         line.split(' ').map(str::to_owned).collect()
     }
 
     #[test]
     fn the_base_version_is_replaced() {
-        let line =
-            |line: &str| with_version(&typed(line), "2.9").map(|arguments| FollowUp::default().repeat(&arguments));
+        let line = |line: &str| {
+            with_version(&split_arguments(line), "2.9").map(|arguments| FollowUp::default().repeat(&arguments))
+        };
         assert_eq!(
             line("contract update a --version 2.1 --text").unwrap(),
             "cgs contract update a --version 2.9 --text"

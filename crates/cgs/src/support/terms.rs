@@ -6,26 +6,26 @@ use client::{ClientError, TermsStatus};
 use protocol::terms::{Budget, Limit, LimitedKind, Moment, Terms, TermsDocument, key};
 use serde_json::Value;
 use strict_input::amount::Amount;
-pub(crate) use workflows::moment;
+pub(crate) use workflows::format_moment;
 use workflows::{Phrase, terms::UNITS};
 
 use crate::{
     context::{Context, Session},
     error::{Result, argument},
     output::Table,
-    support::members::People,
+    support::members::MemberDirectory,
 };
-pub(crate) use args::{Ends, TermsArgs, keys};
+pub(crate) use args::{ExpiryAndLimitArgs, TermsArgs, keys};
 
 /// Extracts the terms from a contract's JSON, or returns `None` if they are missing or empty.
-pub(crate) fn of_contract(contract: &Value) -> Option<&Value> {
+pub(crate) fn from_contract(contract: &Value) -> Option<&Value> {
     contract
         .get("terms")
         .filter(|terms| terms.as_object().is_some_and(|terms| !terms.is_empty()))
 }
 
 /// Adds a contract's terms to a name-value table. `status` is the terms' status if the contract has been accepted.
-pub(crate) fn describe(table: &mut Table, terms: &Value, status: Option<&TermsStatus>, people: &People) {
+pub(crate) fn describe(table: &mut Table, terms: &Value, status: Option<&TermsStatus>, people: &MemberDirectory) {
     let in_force = status.and_then(|status| status.terms.as_ref().map(TermsDocument::from));
     let Some(document) = in_force.or_else(|| TermsDocument::read(terms)) else {
         // Show terms from a newer version as raw JSON rather than omitting them.
@@ -45,7 +45,10 @@ pub(crate) fn describe(table: &mut Table, terms: &Value, status: Option<&TermsSt
         table.pair("parties", workflows::terms::parties(parties, people.names()));
     }
     if let Some(end) = document.expiry_text() {
-        table.pair("expires", format!("{}; key releases stop at that time", moment(end)));
+        table.pair(
+            "expires",
+            format!("{}; key releases stop at that time", format_moment(end)),
+        );
     }
     for (at, limit) in limits.iter().enumerate() {
         let left = status.and_then(|status| status.left.get(at)).copied();
@@ -95,11 +98,14 @@ pub(crate) async fn renewed_budgets(terms: &Value, session: &Session) -> Result<
 }
 
 /// Adds a row explaining why key releases to the contract's clean rooms are blocked, if they are.
-pub(crate) fn describe_obstacle(table: &mut Table, status: &TermsStatus, people: &People) {
+pub(crate) fn describe_obstacle(table: &mut Table, status: &TermsStatus, people: &MemberDirectory) {
     if let Some(reason) = &status.reason {
         table.pair(
             "status",
-            format!("key releases are blocked: {}", people.in_text(&reason.message)),
+            format!(
+                "key releases are blocked: {}",
+                people.replace_ids_with_names(&reason.message)
+            ),
         );
     }
 }
@@ -112,7 +118,7 @@ pub(crate) fn describe_next_policy(table: &mut Table, contract: &str, status: &T
             "policy",
             format!(
                 "will be replaced at {}. Until then, any party can keep it by running: {keep}",
-                moment(&next.from)
+                format_moment(&next.from)
             ),
         );
     }
@@ -134,7 +140,7 @@ pub(crate) fn parties(terms: &Value) -> Option<Vec<String>> {
 
 /// Parses a budget such as `privacy of vitals-2025: 8.000; warning at 80%; protects ada and birch; only approved
 /// analyses`.
-pub(crate) fn parse_budget(text: &str, people: &People) -> Result<Budget> {
+pub(crate) fn parse_budget(text: &str, people: &MemberDirectory) -> Result<Budget> {
     let wrong = || {
         argument!(
             "invalid budget {text:?}: expected a name and an amount with at most nine decimal places, such as \
@@ -183,7 +189,7 @@ pub(crate) fn parse_moment(text: &str) -> Result<Moment> {
 }
 
 /// Returns an error unless a contract's expiry date is valid and in the future.
-fn check_end(text: &str) -> Result {
+fn check_expiry(text: &str) -> Result {
     let end = parse_moment(text)?;
     let now = time::OffsetDateTime::from_unix_timestamp(client::now()).unwrap_or(time::OffsetDateTime::UNIX_EPOCH);
     if end.0 > now.unix_timestamp() {
@@ -192,7 +198,7 @@ fn check_end(text: &str) -> Result {
     let today = now.date();
     Err(argument!(
         "--until {text} is in the past: the contract would expire at {}, and today is {today}",
-        workflows::moment(&end.to_string())
+        workflows::format_moment(&end.to_string())
     ))
 }
 
@@ -206,7 +212,7 @@ fn day_before(date: &str) -> Option<String> {
 ///
 /// A secret belongs to the caller, `me`, unless it is written with an owner (`ada/KEY`) or as a full ID. Owner names
 /// can contain spaces, but secret names cannot.
-fn parse_limit(text: &str, me: Option<&str>, people: &People) -> Result<Limit> {
+fn parse_limit(text: &str, me: Option<&str>, people: &MemberDirectory) -> Result<Limit> {
     let wrong = || {
         argument!(
             "invalid limit {text:?}: expected a value such as \"secret data-key: 20\" or \"tokens: 1 an hour\". You \
@@ -251,7 +257,7 @@ fn window_seconds(words: &[&str]) -> Option<Option<u64>> {
     number.checked_mul(seconds).map(Some)
 }
 
-fn secret_id(name: &str, me: Option<&str>, people: &People) -> Result<String> {
+fn secret_id(name: &str, me: Option<&str>, people: &MemberDirectory) -> Result<String> {
     if let Some((owner, name)) = name.rsplit_once('/') {
         return Ok(format!("{}_{name}", people.find(owner.trim())?.id));
     }
@@ -268,7 +274,7 @@ fn secret_id(name: &str, me: Option<&str>, people: &People) -> Result<String> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use workflows::moment;
+    use workflows::format_moment;
 
     use super::*;
     use crate::{error::Exit, support::members::tests::people};
@@ -304,8 +310,8 @@ mod tests {
 
     #[test]
     fn empty_terms_are_none() {
-        assert_eq!(of_contract(&json!({"terms": {}})), None);
-        assert!(of_contract(&json!({"terms": {"validUntil": "x"}})).is_some());
+        assert_eq!(from_contract(&json!({"terms": {}})), None);
+        assert!(from_contract(&json!({"terms": {"validUntil": "x"}})).is_some());
     }
 
     #[test]
@@ -402,14 +408,14 @@ mod tests {
         for text in ["30.6.2027", "2027-02-30", "tomorrow", "2027-06-30T12:30:15+02:00"] {
             assert!(parse_moment(text).is_err(), "{text}");
         }
-        assert_eq!(moment("2027-06-30T12:30:00Z"), "2027-06-30 12:30 UTC");
+        assert_eq!(format_moment("2027-06-30T12:30:00Z"), "2027-06-30 12:30 UTC");
     }
 
     #[test]
     fn expiry_must_be_in_future() {
-        let error = check_end("2020-01-01").unwrap_err().to_string();
+        let error = check_expiry("2020-01-01").unwrap_err().to_string();
         assert!(error.contains("would expire at 2020-01-01 00:00 UTC"), "{error}");
-        check_end("2999-12-31").unwrap();
+        check_expiry("2999-12-31").unwrap();
         assert_eq!(day_before("2027-03-01").as_deref(), Some("2027-02-28"));
     }
 }

@@ -3,7 +3,7 @@
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 /// Formats a Unix time as `YYYY-MM-DD HH:MM` in UTC.
-pub(crate) fn minute(seconds: i64) -> String {
+pub(crate) fn format_minute(seconds: i64) -> String {
     let form = time::macros::format_description!("[year]-[month]-[day] [hour]:[minute]");
     OffsetDateTime::from_unix_timestamp(seconds)
         .ok()

@@ -9,19 +9,19 @@ use client::{Action, Ballot, ClientError, sealed_commitment};
 use serde_json::{Map, Value, json};
 
 use crate::{
-    commands::deployment::{self, Judged},
+    commands::deployment::{self, CheckedDeployment},
     context::{Context, Session},
     error::{CliError, Result, bail},
     output::{one_line, short},
-    support::{members::People, personal_data::CheckedPersonalData, service_key, terms},
+    support::{members::MemberDirectory, personal_data::CheckedPersonalData, service_key, terms},
 };
-use action_summary::{beginning, proposed_terms};
+use action_summary::{proposed_terms, truncate_lines};
 pub(crate) use proposing::{
-    Outcome, Proposing, decided_removals, find_open, make, not_recorded, print_findings, propose, propose_action,
-    propose_person, reason, warn_of_conflicts,
+    ProposalOutcome, ProposeOptions, decided_removals, failure_reason, find_open, not_recorded_error, print_findings,
+    propose, propose_action, propose_with_personal_data, submit_planned, warn_of_conflicts,
 };
 
-pub(crate) use action_summary::{WrittenTerms, all_terms_in_words, describe_actions, without_terms};
+pub(crate) use action_summary::{FormattedTerms, describe_actions, format_all_terms, without_terms};
 
 /// Number of actions that a proposal's one-line summary is guaranteed to mention.
 const MAX_SUMMARISED: usize = 2;
@@ -86,12 +86,12 @@ pub(crate) async fn cast(
     context: &Context,
 ) -> Result {
     if reason.text.is_some() {
-        refuse_for_sealed_text(actions, session).await?;
+        reject_reason_for_sealed_text(actions, session).await?;
     }
-    let personal = CheckedPersonalData::of(id, actions, session).await?;
+    let personal = CheckedPersonalData::fetch(id, actions, session).await?;
     let mut known_people = None;
     if !context.output.is_json() {
-        let people = People::new(session.members().await?);
+        let people = MemberDirectory::new(session.members().await?);
         let request = workflows::request(actions, people.names()).to_string();
         let details = if context.verbose {
             details(id, actions, &people, session, context).await?
@@ -109,28 +109,28 @@ pub(crate) async fn cast(
     if !matches!(ballot, Ballot::Reject) {
         personal.require()?;
         print_findings(actions, session, context).await?;
-        let deployments = deployment::of_proposal(id, actions, session, context).await?;
+        let deployments = deployment::check_proposed_deployments(id, actions, session, context).await?;
         deployments
             .iter()
-            .filter_map(Judged::warning)
+            .filter_map(CheckedDeployment::warning)
             .for_each(|warning| context.note(warning));
     }
     let after = match &reason.text {
         None => session.vote(id, ballot).await,
         Some(reason) => session.vote_with_reason(id, ballot, reason).await,
     };
-    let after = after.map_err(CliError::about("proposal show", short(id)))?;
-    let outcome = Outcome::about(actions, known_people, after, session).await?;
+    let after = after.map_err(CliError::for_object("proposal show", short(id)))?;
+    let outcome = ProposalOutcome::from_actions(actions, known_people, after, session).await?;
     outcome.show(Map::from_iter([("actions".to_owned(), json!(actions))]), context)?;
     if outcome.proposal.state == "Accepted" {
-        service_key::make_accepted(actions, session, context).await;
+        service_key::generate_accepted_keys(actions, session, context).await;
     }
     outcome.check()
 }
 
 /// Formats what a voter must see even without `--verbose`: the actions that a one-line summary can omit, and whether
 /// a replacement contract resets a budget.
-async fn essentials(actions: &[Action], people: &People, session: &Session) -> Result<String> {
+async fn essentials(actions: &[Action], people: &MemberDirectory, session: &Session) -> Result<String> {
     let mut lines = Vec::new();
     if actions.len() > MAX_SUMMARISED {
         let requests = actions
@@ -153,21 +153,21 @@ async fn essentials(actions: &[Action], people: &People, session: &Session) -> R
 async fn details(
     id: &str,
     actions: &[Action],
-    people: &People,
+    people: &MemberDirectory,
     session: &Session,
     context: &Context,
 ) -> Result<String> {
     let without_terms: Vec<Action> = actions.iter().map(without_terms).collect();
     let text = describe_actions(&without_terms, session).await?;
     let rest = context.command(&format!("proposal show {}", short(id)));
-    let terms = all_terms_in_words(actions, session, people).await?;
+    let terms = format_all_terms(actions, session, people).await?;
     let terms: String = terms.iter().map(|terms| format!("\n{}", terms.text)).collect();
-    Ok(terms + &people.in_text(&beginning(&text, &rest)))
+    Ok(terms + &people.replace_ids_with_names(&truncate_lines(&text, &rest)))
 }
 
 /// Rejects a vote reason if the proposal concerns a contract with sealed text, because reasons are public and could
 /// reveal that text.
-async fn refuse_for_sealed_text(actions: &[Action], session: &Session) -> Result {
+async fn reject_reason_for_sealed_text(actions: &[Action], session: &Session) -> Result {
     let mut contracts = BTreeSet::new();
     for args in actions.iter().filter_map(|action| action.args.as_ref()) {
         let Some(id) = args.get("contractId").and_then(Value::as_str) else {

@@ -16,7 +16,7 @@ use crate::support::Person;
 use serde_json::{Value, json};
 
 /// A test user with a scratch directory for evidence files.
-struct Place {
+struct VerifyFixture {
     scratch: tempfile::TempDir,
     person: Person,
 }
@@ -38,7 +38,7 @@ impl Place {
     }
 }
 
-fn genuine(name: &str) -> String {
+fn genuine_evidence_path(name: &str) -> String {
     let data = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation");
     data.join(name).canonicalize().unwrap().display().to_string()
 }

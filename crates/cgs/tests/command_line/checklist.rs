@@ -14,12 +14,12 @@ use crate::support::Person;
 
 const GUIDE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operate/audit.md");
 /// The markers that precede and follow the checklist in the audit guide.
-const AROUND: [&str; 2] = [
+const CHECKLIST_MARKERS: [&str; 2] = [
     "<!-- checklist: written by `cargo xtask docs` -->\n\n```text\n",
     "```\n",
 ];
 /// Environment variable that makes the test update the guide instead of comparing against it.
-const WRITES: &str = "CGS_WRITE_DOCS";
+const WRITE_DOCS_VARIABLE: &str = "CGS_WRITE_DOCS";
 
 /// Extracts the checklist from a report's output, without its `checklist:` label.
 fn checklist(said: &str) -> String {

@@ -21,7 +21,7 @@ const TERMS: &str = "party: [member0, ada], until: 2099-06-30, limit: [\"tokens:
 const ALLOW_ALL: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
 
 /// Two members and the `consortium.yaml` that they both apply.
-struct Text {
+struct ConsortiumFixture {
     founder: Person,
     ada: Person,
     /// The YAML entries of the `members` section.
@@ -54,7 +54,7 @@ impl Text {
         )
     }
 
-    fn proposals(&self) -> usize {
+    fn proposal_count(&self) -> usize {
         self.founder.ask("proposal list").as_array().unwrap().len()
     }
 }
@@ -168,7 +168,7 @@ fn a_removed_entry_changes_nothing(text: &Text, all: &str) {
     text.write(all);
 }
 
-fn what_somebody_has_ended_stays_ended(text: &Text, all: &str) {
+fn disabled_option_stays_disabled(text: &Text, all: &str) {
     text.ada.say("option disable logging --contract trial").ended_with(0);
     text.write(&all.replace(
         "contracts:\n",
@@ -233,7 +233,7 @@ fn a_draft_of_another_party_is_not_overwritten(text: &Text, all: &str) {
     assert_eq!(text.founder.ask("contract show next")["data"], "Mine\n");
 }
 
-fn the_same_text_votes_and_another_does_not(text: &Text, all: &str) {
+fn apply_votes_only_for_matching_text(text: &Text, all: &str) {
     fs::write(text.founder.directory.join("next.md"), "Other\n").unwrap();
     let blocked = text.ada.say("apply . --vote").ended_with(5);
     assert!(blocked.contains("a conflicting proposal is open"), "{blocked}");

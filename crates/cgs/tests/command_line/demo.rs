@@ -23,7 +23,7 @@ use crate::{
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Several times the demo's duration on an idle machine, to allow for tests running in parallel.
-const LIMIT: Duration = Duration::from_secs(40);
+const DEMO_TIMEOUT: Duration = Duration::from_secs(40);
 
 #[test]
 fn dev_exits_with_workload_exit_code() {
@@ -34,7 +34,7 @@ fn dev_exits_with_workload_exit_code() {
 }
 
 /// Runs the demo to completion with its temporary files under `scratch`, and returns its output.
-fn watch(scratch: &Path, arguments: &[&str]) -> String {
+fn run_demo(scratch: &Path, arguments: &[&str]) -> String {
     let person = Person::new(scratch, "profiles");
     let output = person.command(arguments).env("TMPDIR", scratch).output().unwrap();
     let said = String::from_utf8(output.stdout).unwrap();

@@ -25,7 +25,7 @@ fn edit(person: &Person, command: &str, script: &str) -> Finished {
 }
 
 /// Returns a shell command that runs `cgs` as another user, for use in an editor script.
-fn by(person: &Person, command: &str) -> String {
+fn command_as(person: &Person, command: &str) -> String {
     format!(
         "XDG_CONFIG_HOME={} cgs {command} > /dev/null",
         person.profiles.parent().unwrap().display()
@@ -40,7 +40,7 @@ fn version(person: &Person, id: &str) -> String {
 }
 
 /// Extracts the path of the saved edits from a command's output.
-fn kept(said: &str) -> PathBuf {
+fn saved_edits_path(said: &str) -> PathBuf {
     let line = said
         .lines()
         .find_map(|line| line.strip_prefix("your edits are kept in "))

@@ -149,7 +149,7 @@ fn keygen_on_full_disk_leaves_no_partial_file_and_can_be_retried() {
 }
 
 /// Extracts the `cgs login` command that an error message suggests.
-fn named_login(said: &str) -> &str {
+fn suggested_login(said: &str) -> &str {
     said[said.find("cgs login ").unwrap()..].lines().next().unwrap()
 }
 

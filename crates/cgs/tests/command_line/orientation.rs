@@ -16,7 +16,7 @@ use crate::support::{Node, Person, free_port, login, open_service};
 use serde_json::{Value, json};
 
 /// Returns the shell completions for the last of `words`.
-fn completed(person: &Person, words: &[&str]) -> Vec<String> {
+fn completions_for(person: &Person, words: &[&str]) -> Vec<String> {
     let lines = person.cgs(&[&["complete", "--"], words].concat()).ended_with(0);
     lines
         .lines()
@@ -388,7 +388,7 @@ fn node_check_validates_config_without_starting() {
 }
 
 /// Starts a server that closes every connection, and returns its address.
-fn refusing() -> String {
+fn closing_server() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     std::thread::spawn(move || listener.incoming().for_each(drop));

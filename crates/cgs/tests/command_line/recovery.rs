@@ -19,10 +19,10 @@ use std::{
 use crate::support::{CGS, Node, Person, copy, free_port, open_service};
 use serde_json::json;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The node of a recovered service, which simulates a new machine. The process is killed on drop.
-struct Successor {
+struct RecoveryNode {
     url: String,
     child: Child,
 }
@@ -67,7 +67,7 @@ impl Drop for Successor {
 }
 
 /// Starts a second node and waits until the members have admitted it.
-fn joined(scratch: &Path, first: &Node, me: &Person) -> Node {
+fn add_second_node(scratch: &Path, first: &Node, me: &Person) -> Node {
     let mut second = Node::join(scratch, "second", first);
     admit(&mut second, me);
     second
@@ -213,7 +213,7 @@ fn node_with_damaged_log_waits_for_peer_and_rejoins() {
 }
 
 /// Simulates the loss of a node's machine by deleting its data and configuration. The member's keys are kept.
-fn lose(node: &mut Node) {
+fn lose_machine(node: &mut Node) {
     node.kill();
     for part in ["ledger", "ledger.state", "snapshots"] {
         let _ = fs::remove_dir_all(node.directory.join(part));
@@ -289,7 +289,7 @@ fn service_is_recovered_from_backup_with_two_commands() {
 }
 
 /// Starts a node that is expected to refuse to run, and returns its error output.
-fn refused(directory: &Path) -> String {
+fn expect_startup_failure(directory: &Path) -> String {
     let mut command = Command::new(CGS);
     command
         .args(["node", "--config", "node.json", "--stop-with-parent"])

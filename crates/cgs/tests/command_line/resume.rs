@@ -27,10 +27,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// Much longer than a member agent needs to react, and much shorter than the interval between its periodic checks.
-const SOON: Duration = Duration::from_secs(25);
+const AGENT_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Starts a service whose two members, `me` and `ada`, must confirm its restarts.
-fn witnessed() -> (TempDir, Node, Person, Person) {
+fn witnessed_service() -> (TempDir, Node, Person, Person) {
     let (scratch, node, me) =
         open_service_with(|configuration| configuration["command"]["start"]["resume"] = "witnessed".into());
     let ada = me.with_member("ada");
@@ -67,7 +67,7 @@ struct Agent {
 }
 
 impl Agent {
-    fn of(person: &Person, profile: &str) -> Self {
+    fn start(person: &Person, profile: &str) -> Self {
         let log = person.profiles.join("agent.log");
         let mut command = person.command(&["agent", "serve", "--address", "127.0.0.1:0", "--profile", profile]);
         let child = command
@@ -83,7 +83,7 @@ impl Agent {
     }
 
     /// Waits until the agent's log contains `text`.
-    fn says(&self, text: &str) {
+    fn wait_for_log(&self, text: &str) {
         let started = Instant::now();
         while !self.log().contains(text) {
             assert!(started.elapsed() < SOON, "{text}: {}", self.log());
@@ -152,7 +152,7 @@ fn d31_restart_blocks_key_release_until_all_members_confirm() {
 }
 
 /// Adds a third member, with the votes of the first two.
-pub(crate) fn third(name: &str, me: &Person, ada: &Person) -> Person {
+pub(crate) fn add_third_member(name: &str, me: &Person, ada: &Person) -> Person {
     write_keys(name, &me.directory);
     me.say(&format!("member add {name} --cert {name}_cert.pem --vote"))
         .ended_with(0);

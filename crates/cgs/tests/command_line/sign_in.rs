@@ -36,7 +36,7 @@ pub(crate) struct Issuer {
 
 impl Issuer {
     /// Generates a key and writes the JWKS that the issuer would publish. `more` holds extra JWK parameters.
-    pub(crate) fn publishing(person: &Person, more: &Value) -> Self {
+    pub(crate) fn with_published_keys(person: &Person, more: &Value) -> Self {
         let (public, private) = generate_rsa_pair().unwrap();
         let (n, e) = rsa_numbers(&public).unwrap();
         let number = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);

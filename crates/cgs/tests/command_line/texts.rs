@@ -13,7 +13,7 @@ use crate::support::{Person, open_service};
 use serde_json::json;
 
 /// Runs each command suggested in the output `answer`, as if pasted into a shell.
-fn copy(person: &Person, answer: &str) {
+fn run_suggested_commands(person: &Person, answer: &str) {
     let commands: Vec<&str> = answer.lines().filter_map(|line| line.strip_prefix("  ")).collect();
     assert!(
         !commands.is_empty() && commands.iter().all(|line| line.starts_with("cgs ")),

@@ -65,7 +65,7 @@ impl Browser {
 }
 
 /// Runs `cgs ui` for the duration of `work`, which receives the single-use login link.
-fn with_page<T>(person: &Person, arguments: &[&str], work: impl FnOnce(&str) -> T) -> T {
+fn with_web_ui<T>(person: &Person, arguments: &[&str], work: impl FnOnce(&str) -> T) -> T {
     let mut serving = person
         .command(&[&["ui", "--no-browser"], arguments].concat())
         .stdout(Stdio::piped())

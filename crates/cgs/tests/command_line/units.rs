@@ -28,7 +28,7 @@ const UNITS: [&str; 3] = [
     "systemd/cgs-desk.service",
     "debian/cgs@.service",
 ];
-const START_WITHIN: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// systemd's default `TimeoutStopSec`: the seconds between asking a process to stop and killing it.
 const STOP_TIMEOUT: &str = "90";
 /// systemd's default `StartLimitIntervalSec`. systemd gives up on a unit after five starts within this many seconds.
@@ -77,7 +77,7 @@ impl Unit {
 }
 
 /// A process started from a unit, which is killed on drop.
-struct Started {
+struct UnitProcess {
     child: Child,
     log: PathBuf,
 }
@@ -90,7 +90,7 @@ impl Started {
     }
 
     /// Waits until the process's log contains `text`.
-    fn says(&mut self, text: &str) {
+    fn wait_for_log(&mut self, text: &str) {
         let begun = Instant::now();
         loop {
             let log = fs::read_to_string(&self.log).unwrap();
@@ -104,7 +104,7 @@ impl Started {
     }
 
     /// Sends SIGTERM as systemd does, and asserts that the process exits cleanly within the unit's stop timeout.
-    fn stops(mut self, unit: &Unit) {
+    fn assert_stops(mut self, unit: &Unit) {
         let limit = Duration::from_secs_f64(unit.seconds("TimeoutStopSec", STOP_TIMEOUT));
         let begun = Instant::now();
         kill_process(Pid::from_child(&self.child), Signal::TERM).unwrap();

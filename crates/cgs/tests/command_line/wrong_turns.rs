@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 /// Asserts that `said` contains every string in `parts`.
 #[track_caller]
-fn says(said: &str, parts: &[&str]) {
+fn assert_contains_all(said: &str, parts: &[&str]) {
     for part in parts {
         assert!(said.contains(part), "{part:?} is not in: {said}");
     }

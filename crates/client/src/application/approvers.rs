@@ -20,9 +20,9 @@ impl Service {
             Err(ClientError::Refused { .. } | ClientError::Name { .. }) => None,
             status => status?.terms,
         };
-        let ids = match terms.as_ref().and_then(|terms| owners(terms, data)) {
+        let ids = match terms.as_ref().and_then(|terms| approvers_from_terms(terms, data)) {
             Some(ids) => ids,
-            None => self.members_with_a_vote().await?,
+            None => self.voting_member_ids().await?,
         };
         let approver = |id| Approver {
             id,
@@ -31,7 +31,7 @@ impl Service {
         Ok(ids.into_iter().map(approver).collect())
     }
 
-    async fn members_with_a_vote(&self) -> Result<BTreeSet<String>> {
+    async fn voting_member_ids(&self) -> Result<BTreeSet<String>> {
         let members = self.members().await?;
         let deciders = members.into_iter().filter(|member| member.decides());
         Ok(deciders.map(|member| member.id).collect())
@@ -39,7 +39,7 @@ impl Service {
 }
 
 /// Returns the approvers that the terms imply for a document, or `None` if all voting members must approve.
-fn owners(terms: &Terms, data: &Value) -> Option<BTreeSet<String>> {
+fn approvers_from_terms(terms: &Terms, data: &Value) -> Option<BTreeSet<String>> {
     let amounts = data.pointer("/analysis/amounts").and_then(Value::as_object);
     let is_charged = |name: &str| amounts.is_some_and(|amounts| amounts.contains_key(name));
     let mut charged = terms
@@ -70,8 +70,9 @@ mod tests {
             "budgets": [{"name": "vitals", "most": 1, "owners": ["birch"]}, {"name": "all", "most": 1}],
         });
         let terms: Terms = serde_json::from_value(terms).unwrap();
-        let asked =
-            |terms: &Terms, data: &Value| owners(terms, data).map(|ids| ids.into_iter().collect::<Vec<_>>().join(" "));
+        let asked = |terms: &Terms, data: &Value| {
+            approvers_from_terms(terms, data).map(|ids| ids.into_iter().collect::<Vec<_>>().join(" "))
+        };
         let charging = |amounts: Value| json!({"analysis": {"amounts": amounts}});
         for (data, expected) in [
             (charging(json!({"vitals": 1})), "birch"),

@@ -127,16 +127,17 @@ impl BudgetStatus {
     /// Returns whether spending has reached the threshold at which the budget's owners are warned.
     #[must_use]
     pub fn is_low(&self) -> bool {
-        let most = Amount::of_record(self.most, self.exact_most.as_deref());
+        let most = Amount::from_record(self.most, self.exact_most.as_deref());
         let spent = self.spent();
-        self.warn_at.is_some_and(|share| spent.is_share_of(most, share))
+        self.warn_at
+            .is_some_and(|share| spent.is_at_least_percent_of(most, share))
     }
 }
 
 impl BudgetStatus {
     pub(super) fn spent(&self) -> Amount {
-        let most = Amount::of_record(self.most, self.exact_most.as_deref());
-        most.minus(Amount::of_record(self.left, self.exact_left.as_deref()))
+        let most = Amount::from_record(self.most, self.exact_most.as_deref());
+        most.minus(Amount::from_record(self.left, self.exact_left.as_deref()))
     }
 }
 

@@ -24,7 +24,7 @@ pub struct Authority {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Made {
+struct GeneratedCaKey {
     request_id: String,
 }
 
@@ -49,7 +49,7 @@ impl Service {
             .connection()
             .post_change(&path, Body::Empty)
             .await?
-            .json::<Made>("the new key")?
+            .json::<GeneratedCaKey>("the new key")?
             .request_id)
     }
 }

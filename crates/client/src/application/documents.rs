@@ -81,7 +81,7 @@ impl Service {
         version: Option<&str>,
     ) -> Result<TxId> {
         let path = format!("/app/memberdocuments/{}", path::segment("document", id)?);
-        self.put_draft(&path, draft(contract, data, version)).await
+        self.put_draft(&path, draft_fields(contract, data, version)).await
     }
 
     /// Writes a draft and returns its version.
@@ -100,7 +100,7 @@ impl Service {
 }
 
 /// Builds the JSON fields that member and user document drafts have in common.
-pub(super) fn draft(contract: &str, data: &Value, version: Option<&str>) -> Map<String, Value> {
+pub(super) fn draft_fields(contract: &str, data: &Value, version: Option<&str>) -> Map<String, Value> {
     let mut draft = Map::from_iter([
         ("contractId".to_owned(), contract.into()),
         ("data".to_owned(), data.clone()),
@@ -226,7 +226,7 @@ impl Service {
     /// # Errors
     /// The same as [`Self::put_contract`].
     pub async fn put_user_document(&self, id: &str, of: &UserDraft<'_>) -> Result<TxId> {
-        let mut body = draft(of.contract, &of.data, of.version);
+        let mut body = draft_fields(of.contract, &of.data, of.version);
         if !of.labels.is_empty() {
             body.insert("labels".into(), json!(of.labels));
         }
@@ -268,7 +268,7 @@ impl Service {
     /// # Errors
     /// The common request errors (see [`Self::application`]).
     pub async fn user_proposal(&self, id: &str) -> Result<UserProposal> {
-        let path = step_path(id, "status")?;
+        let path = user_proposal_path(id, "status")?;
         self.read(&path, "the proposal").await
     }
 
@@ -278,7 +278,7 @@ impl Service {
     /// 403 `NotProposalApprover`, 409 `BallotAlreadySubmitted`, and the common request errors (see
     /// [`Self::application`]).
     pub async fn decide_user_proposal(&self, id: &str, ballot: UserBallot) -> Result<UserProposal> {
-        self.step(id, "ballots/submit", Body::Json(json!({ "ballot": ballot })))
+        self.post_to_user_proposal(id, "ballots/submit", Body::Json(json!({ "ballot": ballot })))
             .await
     }
 
@@ -287,18 +287,18 @@ impl Service {
     /// # Errors
     /// 403 `NotProposalOwner`, and the common request errors (see [`Self::application`]).
     pub async fn withdraw_user_proposal(&self, id: &str) -> Result<UserProposal> {
-        self.step(id, "withdraw", Body::Empty).await
+        self.post_to_user_proposal(id, "withdraw", Body::Empty).await
     }
 
-    async fn step(&self, id: &str, what: &str, body: Body) -> Result<UserProposal> {
+    async fn post_to_user_proposal(&self, id: &str, what: &str, body: Body) -> Result<UserProposal> {
         self.connection()
-            .post(&step_path(id, what)?, body)
+            .post(&user_proposal_path(id, what)?, body)
             .await?
             .json("the proposal")
     }
 }
 
-fn step_path(id: &str, what: &str) -> Result<String> {
+fn user_proposal_path(id: &str, what: &str) -> Result<String> {
     Ok(format!(
         "/app/users/proposals/{}/{what}",
         path::segment("proposal", id)?

@@ -80,7 +80,7 @@ impl Service {
     /// [`ClientError::Name`] if the contract ID is invalid.
     pub fn events(&self, contract: &str, which: Events<'_>, range: Range) -> Result<Pages<'_, Event>> {
         let path = events_path(contract, "", which, range.from.or(Some(1)), range.to)?;
-        Ok(Pages::new(self, path, "the list of events").without_end_if(range.to.is_none()))
+        Ok(Pages::new(self, path, "the list of events").with_open_end(range.to.is_none()))
     }
 
     /// Returns the key releases to a contract's clean rooms, oldest first.
@@ -89,7 +89,7 @@ impl Service {
     /// See [`Self::events`].
     pub fn releases(&self, contract: &str, range: Range) -> Result<Pages<'_, Release>> {
         let path = releases_path(contract, "", range.from, range.to)?;
-        Ok(Pages::new(self, path, "the list of key releases").without_end_if(range.to.is_none()))
+        Ok(Pages::new(self, path, "the list of key releases").with_open_end(range.to.is_none()))
     }
 }
 

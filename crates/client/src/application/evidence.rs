@@ -17,7 +17,7 @@ pub struct CleanRoomEvidence {
 }
 
 #[derive(Deserialize)]
-struct Kept {
+struct StoredEvidenceEntry {
     digest: String,
 }
 
@@ -29,7 +29,7 @@ impl Service {
     /// See [`Self::application`]. Includes 403 `NotParty`.
     pub async fn evidence_digests(&self, contract: &str) -> Result<Vec<String>> {
         let path = path::contract(contract)? + "/evidence";
-        let kept: Vec<Kept> = self.connection().get(&path).await?.list("the list of evidence")?;
+        let kept: Vec<StoredEvidenceEntry> = self.connection().get(&path).await?.list("the list of evidence")?;
         Ok(kept.into_iter().map(|kept| kept.digest).collect())
     }
 

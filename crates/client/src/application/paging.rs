@@ -40,7 +40,7 @@ impl<'a, T: DeserializeOwned> Pages<'a, T> {
 
     /// Sets whether the range is open-ended. An open-ended range that starts after the last entry is empty rather than
     /// an error.
-    pub(super) fn without_end_if(self, has_no_end: bool) -> Self {
+    pub(super) fn with_open_end(self, has_no_end: bool) -> Self {
         Self { has_no_end, ..self }
     }
 

@@ -14,7 +14,7 @@ const DIGEST_PREFIX: &str = "hmac-sha256:";
 
 /// The identity field that stays in plaintext, because tokens are checked against it. The field identifies an
 /// organisation, not a person.
-const TENANT: &str = "tenantId";
+const TENANT_FIELD: &str = "tenantId";
 
 /// Proposal actions whose personal values have been replaced by digests, together with the original values.
 ///
@@ -23,12 +23,12 @@ const TENANT: &str = "tenantId";
 #[derive(Clone)]
 pub struct PrivateActions {
     actions: Vec<Action>,
-    values: Vec<Opening>,
+    values: Vec<DigestOpening>,
 }
 
 /// The plaintext value and salt from which a personal data digest was computed.
 #[derive(Clone, Serialize, Deserialize)]
-struct Opening {
+struct DigestOpening {
     digest: String,
     /// Hex-encoded HMAC key.
     salt: String,
@@ -70,13 +70,13 @@ pub enum PersonalValueState {
 
 /// The record and field that a personal value belongs to. Both are included in the digest, so that a digest cannot be
 /// reused elsewhere.
-struct Field<'a> {
+struct PersonalField<'a> {
     kind: &'static str,
     id: &'a str,
     name: &'a str,
 }
 
-impl Field<'_> {
+impl PersonalField<'_> {
     fn digest(&self, salt: &[u8], value: &str) -> String {
         let message = json!([self.kind, self.id, self.name, value]).to_string();
         format!("{DIGEST_PREFIX}{}", hex::encode(hmac_sha256(salt, message.as_bytes())))
@@ -84,7 +84,10 @@ impl Field<'_> {
 }
 
 /// Calls `visit` for each string in the actions' personal data fields.
-fn visit_values(actions: &mut [Action], mut visit: impl FnMut(&Field<'_>, &mut String) -> Result<()>) -> Result<()> {
+fn visit_values(
+    actions: &mut [Action],
+    mut visit: impl FnMut(&PersonalField<'_>, &mut String) -> Result<()>,
+) -> Result<()> {
     for action in actions {
         let (kind, id, values) = match action.name.as_str() {
             "set_user_invitation_by_jwt_claims" => ("invitation", "invitationId", "claims"),
@@ -100,8 +103,8 @@ fn visit_values(actions: &mut [Action], mut visit: impl FnMut(&Field<'_>, &mut S
             .and_then(Value::as_object_mut)
             .into_iter()
             .flatten();
-        for (name, value) in values.filter(|(name, _)| *name != TENANT) {
-            let field = Field { kind, id: &id, name };
+        for (name, value) in values.filter(|(name, _)| *name != TENANT_FIELD) {
+            let field = PersonalField { kind, id: &id, name };
             match value {
                 Value::String(text) => visit(&field, text)?,
                 Value::Array(items) => items.iter_mut().try_for_each(|item| match item {
@@ -146,7 +149,7 @@ impl PrivateActions {
                 let salt: [u8; 32] = random_bytes()?;
                 let digest = field.digest(&salt, text);
                 let value = std::mem::replace(text, digest.clone());
-                values.push(Opening {
+                values.push(DigestOpening {
                     digest,
                     salt: hex::encode(salt),
                     value,
@@ -173,8 +176,8 @@ impl fmt::Debug for PrivateActions {
 }
 
 /// Verifies the personal values returned by the service against the digests in the actions.
-fn verify(actions: &[Action], openings: Vec<Opening>) -> Result<Vec<PersonalValue>> {
-    let mut openings: BTreeMap<String, Opening> = openings
+fn verify(actions: &[Action], openings: Vec<DigestOpening>) -> Result<Vec<PersonalValue>> {
+    let mut openings: BTreeMap<String, DigestOpening> = openings
         .into_iter()
         .map(|opening| (opening.digest.clone(), opening))
         .collect();
@@ -331,7 +334,7 @@ mod tests {
 
     #[test]
     fn digest_format_is_stable() {
-        let field = Field {
+        let field = PersonalField {
             kind: "invitation",
             id: "i",
             name: "email",

@@ -81,7 +81,7 @@ pub struct Judgement {
 }
 
 #[derive(Deserialize)]
-struct Claims {
+struct DelegateClaims {
     claims: Map<String, Value>,
 }
 
@@ -123,7 +123,10 @@ impl Service {
         let kind = path::stored_segment("delegate", &delegate.kind)?;
         let id = path::stored_segment("delegate", &delegate.id)?;
         let path = format!("{}/cleanroompolicy/delegates/{kind}/{id}", path::contract(contract)?);
-        Ok(self.read::<Claims>(&path, "the delegate's policy").await?.claims)
+        Ok(self
+            .read::<DelegateClaims>(&path, "the delegate's policy")
+            .await?
+            .claims)
     }
 
     /// Evaluates attestation evidence against a contract's policies. `evidence` is a JSON object with the `attestation`

@@ -16,7 +16,7 @@ use crate::{Body, ClientError, Result, Service};
 /// Message type of a signed review decision.
 const MESSAGE_TYPE: &str = "result_decision";
 /// Length of a reviewer's key share, in bytes.
-const SHARE: usize = 44;
+const KEY_SHARE_LEN: usize = 44;
 
 /// State of a result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,13 +115,13 @@ pub struct ResultReader {
 /// Local record that a result was reviewed. The commitment ties an approval to the exact announcement and content that
 /// the reviewer saw.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Reviewed {
+struct ResultReviewRecord {
     commitment: String,
 }
 
 /// The response to a request for a single result, including the description and salt that open the commitment.
 #[derive(Deserialize)]
-struct Committed {
+struct CommittedResult {
     #[serde(flatten)]
     result: CleanRoomResult,
     description: Option<String>,
@@ -147,7 +147,7 @@ impl Service {
             .connection()
             .post(&result_path(contract, id, "")?, Body::Empty)
             .await?;
-        let Committed {
+        let CommittedResult {
             result,
             description,
             salt,
@@ -185,7 +185,7 @@ impl Service {
         let Some((profiles, name)) = self.profile() else {
             return Ok(());
         };
-        let reviewed = Reviewed {
+        let reviewed = ResultReviewRecord {
             commitment: result.commitment.clone(),
         };
         profiles.remember(name, &review_file(contract, &result.id), &reviewed)
@@ -199,7 +199,7 @@ impl Service {
         let Some((profiles, name)) = self.profile() else {
             return Ok(false);
         };
-        let reviewed: Option<Reviewed> = profiles.recall(name, &review_file(contract, &result.id))?;
+        let reviewed: Option<ResultReviewRecord> = profiles.recall(name, &review_file(contract, &result.id))?;
         Ok(reviewed.is_some_and(|reviewed| reviewed.commitment == result.commitment))
     }
 
@@ -214,7 +214,7 @@ impl Service {
         result: &CleanRoomResult,
         reason: Option<&str>,
     ) -> Result<CleanRoomResult> {
-        let (share, _) = self.share_of_result(contract, &result.id).await?;
+        let (share, _) = self.fetch_reviewer_share(contract, &result.id).await?;
         self.decide_result(contract, result, ("approve", reason), Some(STANDARD.encode(&*share)))
             .await
     }
@@ -266,7 +266,7 @@ impl Service {
     /// See [`Self::application`]. Includes 403 if the caller is not (yet) allowed to open the result.
     pub async fn result_key(&self, contract: &str, result: &CleanRoomResult) -> Result<Zeroizing<[u8; 32]>> {
         let share = if result.state == ResultState::Pending && self.connection().identity().is_ok() {
-            match self.share_of_result(contract, &result.id).await {
+            match self.fetch_reviewer_share(contract, &result.id).await {
                 Ok((_, Some(key))) => return Ok(key),
                 Ok((share, None)) => Some(STANDARD.encode(&*share)),
                 // The caller is not a reviewer. The `/open` request below gives a recipient a more useful response.
@@ -277,7 +277,7 @@ impl Service {
             None
         };
         #[derive(Deserialize)]
-        struct Wrapped {
+        struct WrappedResultKey {
             value: String,
         }
         let (public, private) = wrap::generate_rsa_pair()?;
@@ -286,7 +286,7 @@ impl Service {
             body.extend(share.map(|share| ("share".to_owned(), share.into())));
         }
         let path = result_path(contract, &result.id, "/open")?;
-        let wrapped: Wrapped = self
+        let wrapped: WrappedResultKey = self
             .connection()
             .post(&path, Body::Json(body))
             .await?
@@ -294,7 +294,7 @@ impl Service {
         let wrapped = STANDARD
             .decode(wrapped.value)
             .map_err(|why| ClientError::malformed("the result key", why))?;
-        key_of(&wrap::unwrap_with(&private, &wrapped)?)
+        parse_result_key(&wrap::unwrap_with(&private, &wrapped)?)
     }
 
     /// Returns the encrypted answer to a question, which the key from [`Self::result_key`] decrypts. Reviewers can
@@ -316,7 +316,7 @@ impl Service {
     }
 
     /// Fetches the reviewer's key share and, unless the reviewer is also a recipient, the result key.
-    async fn share_of_result(
+    async fn fetch_reviewer_share(
         &self,
         contract: &str,
         id: &str,
@@ -334,11 +334,15 @@ impl Service {
         let sealed = STANDARD
             .decode(sealed.sealed)
             .map_err(|why| malformed(why.to_string()))?;
-        let opened = self.decrypt_as_caller(&purpose(contract, id), sealed).await?;
+        let opened = self.decrypt_as_caller(&share_context(contract, id), sealed).await?;
         let (share, key) = opened
-            .split_at_checked(SHARE)
+            .split_at_checked(KEY_SHARE_LEN)
             .ok_or_else(|| malformed("the share is too short".into()))?;
-        let key = if key.is_empty() { None } else { Some(key_of(key)?) };
+        let key = if key.is_empty() {
+            None
+        } else {
+            Some(parse_result_key(key)?)
+        };
         Ok((Zeroizing::new(share.to_vec()), key))
     }
 
@@ -348,7 +352,7 @@ impl Service {
     /// [`ClientError::Name`] if the contract ID is invalid.
     pub fn result_steps(&self, contract: &str, range: Range) -> Result<Pages<'_, ResultStep>> {
         let path = steps_path(contract, "", range.from, range.to)?;
-        Ok(Pages::new(self, path, "the result history").without_end_if(range.to.is_none()))
+        Ok(Pages::new(self, path, "the result history").with_open_end(range.to.is_none()))
     }
 }
 
@@ -359,14 +363,14 @@ fn review_file(contract: &str, id: &str) -> String {
     format!("result-{}.json", digest.get(..32).unwrap_or_default())
 }
 
-fn key_of(bytes: &[u8]) -> Result<Zeroizing<[u8; 32]>> {
+fn parse_result_key(bytes: &[u8]) -> Result<Zeroizing<[u8; 32]>> {
     let key = bytes.try_into().map(Zeroizing::new);
     key.map_err(|_| ClientError::malformed("the result key", "the key is not 32 bytes long".to_owned()))
 }
 
 /// Returns the domain separation context for an encrypted key share: a label, the length of the contract ID as four
 /// bytes, the contract ID and the result ID.
-fn purpose(contract: &str, id: &str) -> Vec<u8> {
+fn share_context(contract: &str, id: &str) -> Vec<u8> {
     let length = u32::try_from(contract.len()).unwrap_or(u32::MAX);
     [
         b"cgs result share",
@@ -409,7 +413,7 @@ mod tests {
         let mut shown = listed;
         shown["description"] = "{}".into();
         shown["salt"] = "00".into();
-        let committed: Committed = serde_json::from_value(shown).unwrap();
+        let committed: CommittedResult = serde_json::from_value(shown).unwrap();
         assert_eq!(
             (committed.description.as_deref(), committed.result),
             (Some("{}"), result)

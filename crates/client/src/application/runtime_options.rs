@@ -8,7 +8,7 @@ use super::{Reason, path};
 use crate::{Body, Result, Service};
 
 /// Reason codes indicating that a party has withdrawn its consent.
-const WITHDRAWN: [&str; 2] = ["ContractDisabled", "UserDocumentRuntimeOptionDisabled"];
+const CONSENT_WITHDRAWN_CODES: [&str; 2] = ["ContractDisabled", "UserDocumentRuntimeOptionDisabled"];
 
 /// Whether a runtime option is enabled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,9 +57,9 @@ pub struct Consent {
 impl Consent {
     /// Fills in `disabled_by` for older services, which list the IDs only in the reason message, such as `Contract has
     /// been disabled by the following member(s): m[ID,ID].`
-    fn complete(mut self) -> Self {
+    fn with_ids_from_reason(mut self) -> Self {
         let reason = self.status.reason.as_ref().filter(|_| self.disabled_by.is_empty());
-        let reason = reason.filter(|reason| WITHDRAWN.contains(&reason.code.as_str()));
+        let reason = reason.filter(|reason| CONSENT_WITHDRAWN_CODES.contains(&reason.code.as_str()));
         let ids = reason.and_then(|reason| reason.message.rsplit_once("m[")?.1.strip_suffix("]."));
         self.disabled_by = match ids {
             Some(ids) => ids.split(',').map(str::to_owned).collect(),
@@ -76,7 +76,7 @@ impl Service {
     /// See [`Self::application`].
     pub async fn contract_consent(&self, contract: &str) -> Result<Consent> {
         let path = option_path(&path::stored_contract(contract)?, "execution", "status")?;
-        Ok(self.switch::<Consent>(&path).await?.complete())
+        Ok(self.read_option::<Consent>(&path).await?.with_ids_from_reason())
     }
 
     /// Returns whether all approvers consent to the use of a user document, and which approvers have withdrawn consent.
@@ -85,7 +85,7 @@ impl Service {
     /// See [`Self::application`].
     pub async fn document_consent(&self, contract: &str, document: &str) -> Result<Consent> {
         let path = option_path(&document_path(contract, document)?, "execution", "status")?;
-        Ok(self.switch::<Consent>(&path).await?.complete())
+        Ok(self.read_option::<Consent>(&path).await?.with_ids_from_reason())
     }
 
     /// Returns the status of a contract's runtime option: `execution` (the consent of all members), `logging` or
@@ -94,7 +94,7 @@ impl Service {
     /// # Errors
     /// See [`Self::application`].
     pub async fn contract_option(&self, contract: &str, option: &str) -> Result<Status> {
-        self.switch(&option_path(&path::stored_contract(contract)?, option, "status")?)
+        self.read_option(&option_path(&path::stored_contract(contract)?, option, "status")?)
             .await
     }
 
@@ -113,7 +113,7 @@ impl Service {
     /// # Errors
     /// See [`Self::application`]. Includes 400 `InvalidOption`.
     pub async fn service_option(&self, option: &str) -> Result<Status> {
-        self.switch(&option_path("/app", option, "status")?).await
+        self.read_option(&option_path("/app", option, "status")?).await
     }
 
     /// Returns the status of a user document's runtime option: `execution` or `telemetry`.
@@ -121,7 +121,7 @@ impl Service {
     /// # Errors
     /// See [`Self::application`].
     pub async fn document_option(&self, contract: &str, document: &str, option: &str) -> Result<Status> {
-        self.switch(&option_path(&document_path(contract, document)?, option, "status")?)
+        self.read_option(&option_path(&document_path(contract, document)?, option, "status")?)
             .await
     }
 
@@ -144,7 +144,7 @@ impl Service {
         self.connection().post_change(&path, Body::Empty).await.map(drop)
     }
 
-    async fn switch<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
+    async fn read_option<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
         self.read(path, "the option").await
     }
 }
@@ -177,7 +177,7 @@ mod tests {
     fn disabled_by(answer: Value) -> Vec<String> {
         serde_json::from_value::<Consent>(answer)
             .unwrap()
-            .complete()
+            .with_ids_from_reason()
             .disabled_by
     }
 

@@ -16,7 +16,7 @@ use crate::{Body, ClientError, Member, Result, Service};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct SecretAnswer {
+struct SecretIdResponse {
     secret_id: String,
 }
 
@@ -151,7 +151,7 @@ impl Service {
             .await?;
         Ok(answer
             .success()?
-            .json::<SecretAnswer>("the response to the secret request")?
+            .json::<SecretIdResponse>("the response to the secret request")?
             .secret_id)
     }
 
@@ -168,7 +168,7 @@ impl Service {
         let answer = self.connection().send(Method::POST, &path, Body::Empty).await?;
         Ok(answer
             .success()?
-            .json::<SecretAnswer>("the response to the deletion request")?
+            .json::<SecretIdResponse>("the response to the deletion request")?
             .secret_id)
     }
 
@@ -178,7 +178,7 @@ impl Service {
     /// See [`Self::application`].
     pub async fn secrets(&self, contract: &str) -> Result<Vec<String>> {
         let path = path::contract(contract)? + "/secrets";
-        let secrets: Vec<SecretAnswer> = self.connection().get(&path).await?.list("the list of secrets")?;
+        let secrets: Vec<SecretIdResponse> = self.connection().get(&path).await?.list("the list of secrets")?;
         let mut ids: Vec<String> = secrets.into_iter().map(|secret| secret.secret_id).collect();
         ids.sort();
         Ok(ids)

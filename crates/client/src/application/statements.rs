@@ -38,7 +38,7 @@ impl Service {
         if answer.status == 200 {
             return Ok(answer.body.to_vec());
         }
-        self.registered_statement(transaction_of(&answer)?).await
+        self.registered_statement(require_tx_id(&answer)?).await
     }
 
     /// Registers a signed statement (a COSE_Sign1 message) and returns the ID of the transaction that contains it. The
@@ -49,7 +49,7 @@ impl Service {
     pub async fn register_statement(&self, statement: Vec<u8>) -> Result<TxId> {
         let path = "/app/entries?waitForCommit=true";
         let answer = self.connection().post_change(path, Body::Cose(statement)).await?;
-        transaction_of(&answer)
+        require_tx_id(&answer)
     }
 
     /// Returns a registered statement with its receipt.
@@ -76,7 +76,7 @@ impl Service {
 }
 
 /// Returns the ID of the transaction that contains the statement, as reported in the response.
-fn transaction_of(answer: &Answer) -> Result<TxId> {
+fn require_tx_id(answer: &Answer) -> Result<TxId> {
     let missing = || ClientError::malformed("the response", "the transaction ID is missing");
     answer.tx_id.ok_or_else(missing)
 }

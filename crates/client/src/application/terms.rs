@@ -13,7 +13,7 @@ use super::{Budget, BudgetStatus, NextPolicy, Reason, path};
 use crate::{Action, ClientError, Deciders, Matter, Parties, Result, Service, concurrent::join_all};
 
 /// Maximum number of predecessors to follow in a chain of replaced contracts.
-const MAX_REPLACED: usize = 100;
+const MAX_REPLACEMENT_DEPTH: usize = 100;
 
 /// Terms of a contract.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -191,7 +191,7 @@ impl Service {
     /// # Errors
     /// See [`Self::application`].
     pub async fn spent_before(&self, terms: &Terms) -> Result<Option<BTreeMap<String, u64>>> {
-        let spent = self.sums_before(terms).await?;
+        let spent = self.carried_over_spending(terms).await?;
         let rounded = |(name, sum): (String, Amount)| (name, sum.thousandths_up());
         Ok(spent.map(|spent| spent.into_iter().map(rounded).collect()))
     }
@@ -203,17 +203,17 @@ impl Service {
     /// # Errors
     /// See [`Self::application`].
     pub async fn spending_before(&self, terms: &Terms) -> Result<Option<BTreeMap<String, String>>> {
-        let spent = self.sums_before(terms).await?;
+        let spent = self.carried_over_spending(terms).await?;
         Ok(spent.map(|spent| spent.into_iter().map(|(name, sum)| (name, sum.to_string())).collect()))
     }
 
-    async fn sums_before(&self, terms: &Terms) -> Result<Option<BTreeMap<String, Amount>>> {
+    async fn carried_over_spending(&self, terms: &Terms) -> Result<Option<BTreeMap<String, Amount>>> {
         let mut replaced = terms.replaces.clone().filter(|_| !terms.budgets.is_empty());
         if replaced.is_none() {
             return Ok(None);
         }
         let mut spent = BTreeMap::new();
-        for _ in 0..MAX_REPLACED {
+        for _ in 0..MAX_REPLACEMENT_DEPTH {
             let Some(contract) = replaced else {
                 return Ok(Some(spent));
             };

@@ -73,7 +73,7 @@ impl Finding {
         subject.unwrap_or(&self.text)
     }
 
-    pub(super) fn equal(what: &'static str, expected: &str, got: &str) -> Self {
+    pub(super) fn from_comparison(what: &'static str, expected: &str, got: &str) -> Self {
         if expected.eq_ignore_ascii_case(got) {
             Self::new(Level::Good, what, format!("{got}, as expected"))
         } else {

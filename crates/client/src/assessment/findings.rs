@@ -9,7 +9,7 @@ use http::Method;
 use text_diff::one_line;
 
 use super::{
-    Expectations, Facts, Judged, expiry,
+    Expectations, Judged, ServiceFacts, expiry,
     finding::{
         EVIDENCE, FOR_ANY_AUDIENCE, Finding, LAUNCH_MEASUREMENT, Level, PRIVATE_KEYS, RENEWABLE, SERVICE_CERTIFICATE,
         TOKEN_AUDIENCE,
@@ -19,36 +19,36 @@ use super::{
 use crate::{API_VERSION, Body, ClientError, Connection, ExposedRecord, Invitation, Result, Resume, node_attestation};
 
 /// Evidence format of the `virtual` platform. This evidence provides no security guarantees.
-pub(super) const VIRTUAL: &str = "Insecure_Virtual";
+pub(super) const VIRTUAL_EVIDENCE_FORMAT: &str = "Insecure_Virtual";
 
-pub(super) fn all(
+pub(super) fn run_checks(
     connection: &Connection,
-    facts: &Facts,
+    facts: &ServiceFacts,
     judged: &Judged,
     expectations: Expectations<'_>,
     now: i64,
 ) -> Result<Vec<Finding>> {
     let mut findings = vec![
-        identity(connection.service(), facts)?,
-        evidence(connection, facts, expectations.invitation)?,
-        constitution(judged, expectations.constitution),
-        build(judged, expectations.build),
-        resume(judged, facts.node.resume.as_ref()),
-        shares::recovery(judged),
+        check_identity(connection.service(), facts)?,
+        check_evidence(connection, facts, expectations.invitation)?,
+        check_constitution(judged, expectations.constitution),
+        check_build(judged, expectations.build),
+        check_resume_mode(judged, facts.node.resume.as_ref()),
+        shares::check_recovery_threshold(judged),
     ];
-    findings.extend(node_key(facts)?);
+    findings.extend(check_node_key(facts)?);
     if let Some(tls) = &facts.tls
         && let Ok(proven) = node_attestation::verify(&facts.quote, &tls.public_key()?)
     {
-        findings.extend(bare_measurement(proven.uvm.as_ref()));
+        findings.extend(check_bare_measurement(proven.uvm.as_ref()));
     }
-    findings.extend(facts.join_program.as_deref().map(join_program));
-    findings.extend(certificate(SERVICE_CERTIFICATE, connection.service(), now));
+    findings.extend(facts.join_program.as_deref().map(join_program_warning));
+    findings.extend(check_certificate_expiry(SERVICE_CERTIFICATE, connection.service(), now));
     findings.extend(
         facts
             .tls
             .as_ref()
-            .and_then(|tls| certificate("node certificate", tls, now)),
+            .and_then(|tls| check_certificate_expiry("node certificate", tls, now)),
     );
     if let Some(invitation) = expectations.invitation {
         let caller = connection.identity().ok().map(crate::Identity::id);
@@ -58,7 +58,7 @@ pub(super) fn all(
     Ok(findings)
 }
 
-fn identity(pinned: &Certificate, facts: &Facts) -> Result<Finding> {
+fn check_identity(pinned: &Certificate, facts: &ServiceFacts) -> Result<Finding> {
     let shown = Certificate::from_pem(&facts.info.certificate)?;
     let what = "service";
     Ok(if shown == *pinned {
@@ -86,7 +86,7 @@ fn identity(pinned: &Certificate, facts: &Facts) -> Result<Finding> {
 }
 
 /// Verifies the node's attestation evidence against the promised policy or the accepted join policy.
-fn evidence(connection: &Connection, facts: &Facts, invitation: Option<&Invitation>) -> Result<Finding> {
+fn check_evidence(connection: &Connection, facts: &ServiceFacts, invitation: Option<&Invitation>) -> Result<Finding> {
     let what = EVIDENCE;
     let failure = |why: String| Ok(Finding::new(Level::Failure, what, why));
     let promised = connection.required().filter(|policy| policy.promised);
@@ -127,7 +127,7 @@ fn evidence(connection: &Connection, facts: &Facts, invitation: Option<&Invitati
 
 /// Warns that verified evidence may not identify the running program. Anyone can sign an endorsement, so only
 /// Microsoft's endorsement of its utility VM shows that the guest enforces the container policy in the host data.
-fn bare_measurement(endorsement: Option<&uvm::Endorsement>) -> Option<Finding> {
+fn check_bare_measurement(endorsement: Option<&uvm::Endorsement>) -> Option<Finding> {
     if endorsement
         .is_some_and(|endorsement| endorsement.did == uvm::AZURE_ISSUER && endorsement.feed == uvm::AZURE_FEED)
     {
@@ -141,7 +141,7 @@ fn bare_measurement(endorsement: Option<&uvm::Endorsement>) -> Option<Finding> {
 }
 
 /// Checks that the evidence, the node ID and the TLS connection all refer to the same key.
-fn node_key(facts: &Facts) -> Result<Option<Finding>> {
+fn check_node_key(facts: &ServiceFacts) -> Result<Option<Finding>> {
     let what = "node key";
     if let Some(tls) = &facts.tls {
         let id = tls.public_key()?.id();
@@ -153,10 +153,10 @@ fn node_key(facts: &Facts) -> Result<Option<Finding>> {
             return Ok(Some(Finding::new(Level::Failure, what, text)));
         }
     }
-    if facts.quote.format != VIRTUAL {
+    if facts.quote.format != VIRTUAL_EVIDENCE_FORMAT {
         return Ok(None);
     }
-    let bound = bound_key(&facts.quote.raw);
+    let bound = bound_node_id(&facts.quote.raw);
     Ok(Some(if bound.as_deref() == Some(facts.quote.node_id.as_str()) {
         Finding::new(
             Level::Good,
@@ -174,19 +174,19 @@ fn node_key(facts: &Facts) -> Result<Option<Finding>> {
 
 /// Extracts the node ID from virtual evidence. The evidence is a base64-encoded JSON document whose report data starts
 /// with the digest of the node's key.
-fn bound_key(raw: &str) -> Option<String> {
+fn bound_node_id(raw: &str) -> Option<String> {
     let quote: serde_json::Value = serde_json::from_slice(&BASE64_STANDARD.decode(raw).ok()?).ok()?;
     let data = BASE64_STANDARD.decode(quote.get("report_data")?.as_str()?).ok()?;
     Some(hex::encode(data.get(..32)?))
 }
 
 /// Maximum number of characters of a join program to show in a finding.
-const MAX_PROGRAM: usize = 4000;
+const MAX_PROGRAM_CHARS: usize = 4000;
 
 /// Warns that the members have delegated the choice of node software to any issuer whose statements their join program
 /// accepts.
-fn join_program(program: &str) -> Finding {
-    let shown: String = program.chars().take(MAX_PROGRAM).collect();
+fn join_program_warning(program: &str) -> Finding {
+    let shown: String = program.chars().take(MAX_PROGRAM_CHARS).collect();
     let rest = if shown.len() < program.len() {
         format!(
             "… ({} bytes in total; see GET /gov/service/join-policy for the rest)",
@@ -203,7 +203,7 @@ fn join_program(program: &str) -> Finding {
     Finding::new(Level::Warning, "software of nodes", text)
 }
 
-fn constitution(judged: &Judged, shipped: &str) -> Finding {
+fn check_constitution(judged: &Judged, shipped: &str) -> Finding {
     let what = "constitution";
     if judged.constitution_digest == hex::encode(crypto::sha256(shipped.as_bytes())) {
         Finding::new(
@@ -220,11 +220,11 @@ fn constitution(judged: &Judged, shipped: &str) -> Finding {
     }
 }
 
-fn build(judged: &Judged, expected: Option<&str>) -> Finding {
+fn check_build(judged: &Judged, expected: Option<&str>) -> Finding {
     let application = &judged.application;
     let what = "application";
     match expected {
-        Some(expected) => Finding::equal(what, expected, &application.build),
+        Some(expected) => Finding::from_comparison(what, expected, &application.build),
         None => {
             let text = format!(
                 "{} {}, build {}, as reported by the node",
@@ -235,15 +235,15 @@ fn build(judged: &Judged, expected: Option<&str>) -> Finding {
     }
 }
 
-fn resume(judged: &Judged, told: Option<&Resume>) -> Finding {
+fn check_resume_mode(judged: &Judged, told: Option<&Resume>) -> Finding {
     if let Some(warning) = told
         .and_then(|resume| resume.warning.as_ref())
-        .filter(|_| judged.platform != VIRTUAL)
+        .filter(|_| judged.platform != VIRTUAL_EVIDENCE_FORMAT)
     {
         return Finding::new(Level::Warning, "resume", format!("{}: {warning}", judged.resume));
     }
     let (level, text) = match (judged.resume.as_str(), judged.platform.as_str()) {
-        ("auto", VIRTUAL) => (
+        ("auto", VIRTUAL_EVIDENCE_FORMAT) => (
             Level::Warning,
             "auto: the service restarts without the members' confirmation, so the host can roll it back to an older \
              disk. Clients detect such a rollback",
@@ -263,14 +263,14 @@ fn resume(judged: &Judged, told: Option<&Resume>) -> Finding {
     Finding::new(level, "resume", text)
 }
 
-fn certificate(what: &'static str, certificate: &Certificate, now: i64) -> Option<Finding> {
+fn check_certificate_expiry(what: &'static str, certificate: &Certificate, now: i64) -> Option<Finding> {
     expiry(certificate, now).map(|text| Finding::new(Level::Warning, what, format!("{text}{RENEWABLE}")))
 }
 
 /// Warns about private keys found in public records. Returns `None` if the service lacks the endpoint or the caller is
 /// not a member.
-pub(super) fn private_keys(exposed: Result<Vec<ExposedRecord>>) -> Result<Option<Finding>> {
-    const NAMED: usize = 10;
+pub(super) fn check_private_keys(exposed: Result<Vec<ExposedRecord>>) -> Result<Option<Finding>> {
+    const MAX_LISTED_RECORDS: usize = 10;
     let what = PRIVATE_KEYS;
     let exposed = match exposed {
         Err(ClientError::Refused {
@@ -288,9 +288,9 @@ pub(super) fn private_keys(exposed: Result<Vec<ExposedRecord>>) -> Result<Option
         } = record;
         format!("{form} in {table}, record {key:?}, transaction {transaction_id}")
     };
-    let mut places: Vec<String> = exposed.iter().take(NAMED).map(place).collect();
-    if exposed.len() > NAMED {
-        places.push(format!("and {} more", exposed.len() - NAMED));
+    let mut places: Vec<String> = exposed.iter().take(MAX_LISTED_RECORDS).map(place).collect();
+    if exposed.len() > MAX_LISTED_RECORDS {
+        places.push(format!("and {} more", exposed.len() - MAX_LISTED_RECORDS));
     }
     Ok(Some(if places.is_empty() {
         Finding::new(Level::Good, what, "none found in the public records")
@@ -309,40 +309,44 @@ fn compare_invitation(
 ) -> Result<Vec<Finding>> {
     let service = Certificate::from_pem(&invitation.service_certificate)?;
     let mut findings = vec![
-        Finding::equal(
+        Finding::from_comparison(
             "invitation: service",
             &service.public_key()?.id(),
             &connection.service().public_key()?.id(),
         ),
-        Finding::equal(
+        Finding::from_comparison(
             "invitation: constitution",
             &invitation.constitution_digest,
             &judged.constitution_digest,
         ),
-        Finding::equal(
+        Finding::from_comparison(
             "invitation: version",
             &invitation.application.version,
             &judged.application.version,
         ),
-        Finding::equal(
+        Finding::from_comparison(
             "invitation: build",
             &invitation.application.build,
             &judged.application.build,
         ),
-        Finding::equal("invitation: resume", &invitation.resume, &judged.resume),
+        Finding::from_comparison("invitation: resume", &invitation.resume, &judged.resume),
     ];
     if !judged.members.contains_key(&invitation.member_id) {
         let text = format!("{} is not a member of this service", invitation.member_id);
         findings.push(Finding::new(Level::Failure, "invitation: member", text));
     } else if let Some(caller) = caller {
-        findings.push(Finding::equal("invitation: member", &invitation.member_id, caller));
+        findings.push(Finding::from_comparison(
+            "invitation: member",
+            &invitation.member_id,
+            caller,
+        ));
     }
     Ok(findings)
 }
 
 /// Warns about token issuers that have no audience restriction, because tokens that they issue for other services are
 /// accepted too. Returns `None` if there are no issuers.
-pub(super) fn audiences(voted: &BTreeMap<String, Vec<String>>) -> Option<Finding> {
+pub(super) fn check_audiences(voted: &BTreeMap<String, Vec<String>>) -> Option<Finding> {
     let what = TOKEN_AUDIENCE;
     let open: Vec<&str> = voted
         .iter()
@@ -362,7 +366,7 @@ pub(super) fn audiences(voted: &BTreeMap<String, Vec<String>>) -> Option<Finding
 }
 
 /// Reports what an unauthenticated caller who can reach the service is able to read.
-pub(super) async fn strangers(connection: &Connection) -> Finding {
+pub(super) async fn check_anonymous_access(connection: &Connection) -> Finding {
     let what = "who can read";
     let path = format!("/gov/service/members?{API_VERSION}");
     match connection.send(Method::GET, &path, Body::Empty).await {
@@ -388,11 +392,11 @@ mod tests {
 
     #[test]
     fn digests_are_compared_case_insensitively() {
-        assert_eq!(Finding::equal("x", "AB", "ab").level, Level::Good);
-        assert_eq!(Finding::equal("x", "ab", "ac").level, Level::Failure);
-        assert_eq!(build(&judged(), Some("b")).level, Level::Good);
-        assert_eq!(build(&judged(), Some("other")).level, Level::Failure);
-        assert_eq!(build(&judged(), None).level, Level::Note);
+        assert_eq!(Finding::from_comparison("x", "AB", "ab").level, Level::Good);
+        assert_eq!(Finding::from_comparison("x", "ab", "ac").level, Level::Failure);
+        assert_eq!(check_build(&judged(), Some("b")).level, Level::Good);
+        assert_eq!(check_build(&judged(), Some("other")).level, Level::Failure);
+        assert_eq!(check_build(&judged(), None).level, Level::Note);
     }
 
     #[test]
@@ -405,7 +409,7 @@ mod tests {
                 measurement: [0; 48],
                 statement: [0; 32],
             });
-            bare_measurement(endorsement.as_ref()).map(|finding| finding.level)
+            check_bare_measurement(endorsement.as_ref()).map(|finding| finding.level)
         };
         assert_eq!(level(None), Some(Level::Warning));
         assert_eq!(
@@ -417,9 +421,9 @@ mod tests {
 
     #[test]
     fn join_program_is_escaped_and_truncated() {
-        let shown = join_program("// any\nreturn true").text;
+        let shown = join_program_warning("// any\nreturn true").text;
         assert!(shown.ends_with("The program is: // any\\nreturn true"), "{shown}");
-        let long = join_program(&"é".repeat(MAX_PROGRAM + 1)).text;
+        let long = join_program_warning(&"é".repeat(MAX_PROGRAM_CHARS + 1)).text;
         assert!(long.contains("é… (8002 bytes in total"), "{long}");
     }
 
@@ -431,7 +435,7 @@ mod tests {
             transaction_id: "2.1".into(),
             form: "PEM".into(),
         };
-        let found = private_keys(Ok((0..12).map(record).collect())).unwrap().unwrap();
+        let found = check_private_keys(Ok((0..12).map(record).collect())).unwrap().unwrap();
         assert_eq!(found.level, Level::Warning);
         assert!(
             found
@@ -441,14 +445,14 @@ mod tests {
             found.text
         );
         assert!(found.subject().starts_with("PEM in certs"), "{}", found.subject());
-        assert_eq!(private_keys(Ok(Vec::new())).unwrap().unwrap().level, Level::Good);
+        assert_eq!(check_private_keys(Ok(Vec::new())).unwrap().unwrap().level, Level::Good);
         let refused = ClientError::Refused {
             status: 404,
             code: "ResourceNotFound".into(),
             message: String::new(),
         };
-        assert_eq!(private_keys(Err(refused)).unwrap(), None);
-        assert!(private_keys(Err(ClientError::NoIdentity)).is_err());
+        assert_eq!(check_private_keys(Err(refused)).unwrap(), None);
+        assert!(check_private_keys(Err(ClientError::NoIdentity)).is_err());
     }
 
     #[test]
@@ -456,9 +460,9 @@ mod tests {
         let raw = |data: &[u8]| {
             BASE64_STANDARD.encode(serde_json::json!({"report_data": BASE64_STANDARD.encode(data)}).to_string())
         };
-        assert_eq!(bound_key(&raw(&[7; 32])), Some("07".repeat(32)));
+        assert_eq!(bound_node_id(&raw(&[7; 32])), Some("07".repeat(32)));
         for bad in ["", "!", &raw(&[7; 3]), &BASE64_STANDARD.encode("{}")] {
-            assert_eq!(bound_key(bad), None, "{bad}");
+            assert_eq!(bound_node_id(bad), None, "{bad}");
         }
     }
 
@@ -466,7 +470,7 @@ mod tests {
     fn issuers_without_audiences_are_reported() {
         let of = |voted: &[(&str, &[&str])]| {
             let own = |list: &[&str]| list.iter().map(|audience| (*audience).to_owned()).collect();
-            audiences(
+            check_audiences(
                 &voted
                     .iter()
                     .map(|(issuer, list)| ((*issuer).to_owned(), own(list)))

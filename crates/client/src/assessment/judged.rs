@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::Facts;
+use super::ServiceFacts;
 use crate::{AppVersion, Member, Result, Service};
 
 /// A snapshot of the assessed service state that can be stored and compared.
@@ -51,7 +51,7 @@ pub struct JudgedMember {
 impl Judged {
     pub(crate) async fn new(
         service: &Service,
-        facts: &Facts,
+        facts: &ServiceFacts,
         constitution: &str,
         application: AppVersion,
         members: &[Member],

@@ -21,7 +21,7 @@ pub const EACH_MEMBER: &str = "each member";
 /// The [`Power`] holder label for all voting members but one, acting together.
 pub const ALL_BUT_ONE: &str = "all voting members but one together";
 /// Suffix added to the host operator's actions when no TEE restricts them.
-const UNLIMITED: &str = " (virtual platform)";
+const VIRTUAL_PLATFORM_SUFFIX: &str = " (virtual platform)";
 
 impl Power {
     /// Returns the names of the parties that hold the power. Unnamed parties are represented by a label such as
@@ -32,7 +32,7 @@ impl Power {
 
     /// Returns the individual actions.
     pub fn actions(&self) -> impl Iterator<Item = &str> {
-        self.what.trim_end_matches(UNLIMITED).split("; ")
+        self.what.trim_end_matches(VIRTUAL_PLATFORM_SUFFIX).split("; ")
     }
 
     fn new(who: impl Into<String>, what: impl Into<String>) -> Self {
@@ -43,7 +43,7 @@ impl Power {
     }
 }
 
-const OPERATOR_BEFORE: &str = "take any operator action without limits until the first voting member is active, \
+const OPERATOR_BEFORE_ACTIVATION: &str = "take any operator action without limits until the first voting member is active, \
                                including trusting other software or issuers and adding operators";
 const OPERATOR: &str = "open the service; raise the recovery threshold; admit a node that meets the join policy; \
                         remove nodes and set their data; renew certificates up to the agreed maximum validity; raise \
@@ -54,7 +54,7 @@ const CGS_OPERATOR: &str = "replace the constitution, and therefore change anyth
 const CONTRACT_OPERATOR: &str = "set the deployment and attestation policy of accepted contracts while the \
                                  corresponding autoapprove option is enabled";
 /// Powers of non-voting members. Their approval is not required, but their rejection still counts.
-const UNCOUNTED: &str =
+const NON_VOTING_MEMBER: &str =
     "reject a contract, policy or document; disable a contract's logging and telemetry; edit drafts";
 const MEMBER: &str = "reject a contract, policy or document; block any other proposal by not voting; disable a \
                       contract's logging, telemetry and execution; withdraw software from a contract, or require a \
@@ -76,7 +76,7 @@ const SHARE: &str = "decrypt all secrets from a copy of the ledger, because one 
 #[must_use]
 pub fn powers(members: &[Member], recovery_threshold: u64, shipped: bool, is_virtual: bool) -> Vec<Power> {
     let mut powers = vec![if is_virtual {
-        let all = format!("read all secrets, and modify or roll back anything{UNLIMITED}");
+        let all = format!("read all secrets, and modify or roll back anything{VIRTUAL_PLATFORM_SUFFIX}");
         Power::new(HOST_OPERATOR, all)
     } else {
         Power::new(
@@ -128,7 +128,11 @@ fn powers_by_role(name: &str, member: &Member, active: usize) -> Vec<Power> {
     let power = |what: &str| Power::new(name, what);
     let mut powers = Vec::new();
     if member.flag("isOperator") {
-        powers.push(power(if active == 0 { OPERATOR_BEFORE } else { OPERATOR }));
+        powers.push(power(if active == 0 {
+            OPERATOR_BEFORE_ACTIVATION
+        } else {
+            OPERATOR
+        }));
     }
     if member.has_role("cgsOperator") {
         powers.push(power(CGS_OPERATOR));
@@ -139,7 +143,7 @@ fn powers_by_role(name: &str, member: &Member, active: usize) -> Vec<Power> {
     powers.push(power(match member.is_counted() {
         true if active == 1 && member.is_active() => SOLE_MEMBER,
         true => MEMBER,
-        false => UNCOUNTED,
+        false => NON_VOTING_MEMBER,
     }));
     powers
 }

@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// Reports how many recovery shares are needed to recover the service.
-pub(super) fn recovery(judged: &Judged) -> Finding {
+pub(super) fn check_recovery_threshold(judged: &Judged) -> Finding {
     let holds = |role: &str| {
         judged
             .members
@@ -57,11 +57,11 @@ pub(super) fn share_holders(members: &[Member], threshold: u64, constitution: &s
     let by_holders = match holders.len() as u64 {
         0 => None,
         held if held < threshold => None,
-        _ if threshold <= 1 => Some(alone(&holders)),
+        _ if threshold <= 1 => Some(format_sole_recoverers(&holders)),
         held if held == threshold => Some(format!("{} together", holders.join(", "))),
         _ => Some(format!("any {threshold} of {}", holders.join(", "))),
     };
-    let by_owners = (!owners.is_empty()).then(|| alone(&owners));
+    let by_owners = (!owners.is_empty()).then(|| format_sole_recoverers(&owners));
     let ways: Vec<String> = by_holders.into_iter().chain(by_owners).collect();
     if ways.is_empty()
         && members
@@ -85,7 +85,7 @@ pub(super) fn share_holders(members: &[Member], threshold: u64, constitution: &s
     } else {
         String::new()
     };
-    let votes = votes(members, threshold, constitution, shipped);
+    let votes = describe_reopen_votes(members, threshold, constitution, shipped);
     Finding::new(
         Level::Note,
         "who can recover",
@@ -94,7 +94,7 @@ pub(super) fn share_holders(members: &[Member], threshold: u64, constitution: &s
 }
 
 /// Formats a list of members, each of whom can recover the service alone.
-fn alone(names: &[&str]) -> String {
+fn format_sole_recoverers(names: &[&str]) -> String {
     match names {
         [name] => format!("{name} alone"),
         names => format!("any one of {}", names.join(", ")),
@@ -103,7 +103,7 @@ fn alone(names: &[&str]) -> String {
 
 /// Describes the votes needed to open a recovered service, if the members that hold enough recovery shares cannot open
 /// it alone.
-fn votes(members: &[Member], threshold: u64, constitution: &str, shipped: &str) -> String {
+fn describe_reopen_votes(members: &[Member], threshold: u64, constitution: &str, shipped: &str) -> String {
     let needed = votes_to_reopen(members, threshold, constitution);
     let is_enough = u64::try_from(needed).unwrap_or(u64::MAX) <= threshold.max(1);
     if is_enough
@@ -129,7 +129,11 @@ fn votes(members: &[Member], threshold: u64, constitution: &str, shipped: &str) 
 /// Reports how many members have proven in a recovery drill that they can decrypt their share. `rehearsals` maps member
 /// IDs to the time of their last drill. Those times and `now` are Unix time in seconds. Returns `None` if no member
 /// holds a share.
-pub(super) fn rehearsed(members: &[Member], rehearsals: &BTreeMap<String, i64>, now: i64) -> Option<Finding> {
+pub(super) fn check_recovery_drills(
+    members: &[Member],
+    rehearsals: &BTreeMap<String, i64>,
+    now: i64,
+) -> Option<Finding> {
     let holders: Vec<&Member> = members
         .iter()
         .filter(|member| member.holds_share() || member.holds_recovery_secret())
@@ -161,16 +165,16 @@ mod tests {
     #[test]
     fn single_sufficient_recovery_share_is_warning() {
         let mut judged = judged();
-        assert_eq!(recovery(&judged).level, Level::Warning);
+        assert_eq!(check_recovery_threshold(&judged).level, Level::Warning);
         judged.recovery_threshold = 2;
-        assert_eq!(recovery(&judged).level, Level::Good);
+        assert_eq!(check_recovery_threshold(&judged).level, Level::Good);
         judged
             .members
             .values_mut()
             .for_each(|member| member.recovery_role = "Owner".into());
-        assert!(recovery(&judged).text.contains("owner"));
+        assert!(check_recovery_threshold(&judged).text.contains("owner"));
         judged.members.clear();
-        assert!(recovery(&judged).text.contains("no member"));
+        assert!(check_recovery_threshold(&judged).text.contains("no member"));
     }
 
     #[test]
@@ -214,7 +218,7 @@ mod tests {
         let advice = |voters: &[&str], constitution: &str| {
             let voter = |name: &&str| crate::types::member(name, "Active", json!({"identifier": name}));
             let members: Vec<Member> = voters.iter().map(voter).collect();
-            let text = votes(&members, 1, constitution, RULES);
+            let text = describe_reopen_votes(&members, 1, constitution, RULES);
             assert!(text.contains("every voting member"), "{text}");
             text.contains("constitution propose")
         };
@@ -233,8 +237,8 @@ mod tests {
         let members = [holder("ada"), holder("birch"), holder("cedar")];
         let day = 86_400;
         let rehearsals = BTreeMap::from([("ada".to_owned(), 100 * day), ("birch".to_owned(), 99 * day)]);
-        let found = rehearsed(&members, &rehearsals, 500 * day).unwrap();
+        let found = check_recovery_drills(&members, &rehearsals, 500 * day).unwrap();
         assert!(found.text.contains("400 days: 1 of 3."), "{}", found.text);
-        assert!(rehearsed(&[], &rehearsals, 500 * day).is_none());
+        assert!(check_recovery_drills(&[], &rehearsals, 500 * day).is_none());
     }
 }

@@ -20,8 +20,8 @@ use ledger::{
 
 use super::{BackupError, Damage};
 
-pub(super) const LOCK: &str = "backup.lock";
-pub(super) const LEDGER: &str = "ledger";
+pub(super) const LOCK_FILE: &str = "backup.lock";
+pub(super) const LEDGER_DIR: &str = "ledger";
 /// Files and directories that operating systems create in the root of a disk or network share. See also
 /// [`SYSTEM_PREFIXES`].
 const SYSTEM_FILES: [&str; 4] = ["lost+found", "System Volume Information", "Thumbs.db", "desktop.ini"];
@@ -31,7 +31,7 @@ const SYSTEM_PREFIXES: [char; 4] = ['.', '@', '#', '$'];
 
 /// A backup directory, locked for exclusive use by this process.
 #[derive(Debug)]
-pub(super) struct Directory {
+pub(super) struct BackupDirectory {
     path: PathBuf,
     _lock: File,
 }
@@ -55,10 +55,10 @@ pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
     }
 }
 
-impl Directory {
+impl BackupDirectory {
     pub(super) fn open(path: &Path) -> Result<Self, BackupError> {
         fs::create_dir_all(path).map_err(BackupError::file(path))?;
-        let lock = path.join(LOCK);
+        let lock = path.join(LOCK_FILE);
         if !lock.exists() && has_files(path)? {
             return Err(BackupError::NoBackup {
                 directory: path.to_owned(),
@@ -74,7 +74,7 @@ impl Directory {
                 });
             }
             // Network file systems often do not support locking.
-            Err(TryLockError::Error(why)) if has_no_locks(&why) => {
+            Err(TryLockError::Error(why)) if is_locking_unsupported(&why) => {
                 tracing::warn!(
                     directory = %path.display(),
                     "this file system does not support locking, so do not run two backups to this directory at the \
@@ -89,7 +89,7 @@ impl Directory {
         };
         for part in [
             directory.ledger(),
-            directory.snapshot_files(),
+            directory.snapshot_dir(),
             directory.path.join("incoming"),
         ] {
             fs::create_dir_all(&part).map_err(BackupError::file(&part))?;
@@ -102,10 +102,10 @@ impl Directory {
     }
 
     fn ledger(&self) -> PathBuf {
-        self.path.join(LEDGER)
+        self.path.join(LEDGER_DIR)
     }
 
-    fn snapshot_files(&self) -> PathBuf {
+    fn snapshot_dir(&self) -> PathBuf {
         self.path.join("snapshots")
     }
 
@@ -115,9 +115,9 @@ impl Directory {
     }
 
     /// Returns the final path of a complete chunk or snapshot.
-    pub(super) fn path_of(&self, name: &str) -> PathBuf {
+    pub(super) fn final_path(&self, name: &str) -> PathBuf {
         let folder = if SnapshotName::is_snapshot(name) {
-            self.snapshot_files()
+            self.snapshot_dir()
         } else {
             self.ledger()
         };
@@ -137,13 +137,13 @@ impl Directory {
 
     /// Returns the snapshots, oldest first.
     pub(super) fn snapshots(&self) -> Result<Vec<SnapshotName>, BackupError> {
-        files::snapshots(&self.snapshot_files()).map_err(BackupError::damaged("snapshots"))
+        files::snapshots(&self.snapshot_dir()).map_err(BackupError::damaged("snapshots"))
     }
 
     /// Returns the point from which to verify chunks. This is the latest snapshot that falls on a chunk boundary and
     /// for which `is_recorded` confirms the snapshot and all preceding chunks. Without such a snapshot, verification
     /// starts at the first transaction.
-    pub(super) fn verified_start(
+    pub(super) fn verification_start(
         &self,
         is_recorded: impl Fn(&SnapshotName) -> bool,
     ) -> Result<Continuation, BackupError> {
@@ -152,7 +152,7 @@ impl Directory {
         let usable = |name: &SnapshotName| ends_chunk(name) && is_recorded(name);
         for name in self.snapshots()?.into_iter().rev().filter(usable) {
             // Snapshots only speed up verification, so an unreadable snapshot can be skipped.
-            let snapshot = files::read_snapshot(&self.snapshot_files(), name);
+            let snapshot = files::read_snapshot(&self.snapshot_dir(), name);
             if let Ok(verified) = snapshot.and_then(|snapshot| Continuation::after(&snapshot)) {
                 return Ok(verified);
             }
@@ -213,7 +213,7 @@ impl Directory {
 
     /// Returns the last transaction found in the chunk files, without verifying them. Returns `None` if no transaction
     /// is readable.
-    pub(super) fn claimed_last(&self) -> Result<Option<TxId>, BackupError> {
+    pub(super) fn last_unverified_tx(&self) -> Result<Option<TxId>, BackupError> {
         let complete = self.chunks()?;
         let open = complete.last().and_then(|last| last.end).map_or(1, |end| end + 1);
         for name in complete.into_iter().chain([ChunkName::open(open)]).rev() {
@@ -237,7 +237,7 @@ impl Directory {
     /// Moves a damaged file, if it exists, to `incoming/` so that it can be replaced.
     pub(super) fn set_aside(&self, name: &str) -> Result<(), BackupError> {
         let kept = self.incoming(&format!("{name}.damaged"));
-        match fs::rename(self.path_of(name), &kept) {
+        match fs::rename(self.final_path(name), &kept) {
             Err(why) if why.kind() != ErrorKind::NotFound => Err(BackupError::file(kept)(why)),
             _ => Ok(()),
         }
@@ -247,7 +247,7 @@ impl Directory {
     /// damaged file.
     pub(super) fn replace(&self, name: &str) -> Result<(), BackupError> {
         let folder = if SnapshotName::is_snapshot(name) {
-            self.snapshot_files()
+            self.snapshot_dir()
         } else {
             self.ledger()
         };
@@ -309,7 +309,7 @@ impl Directory {
         let mut verified = before.clone();
         blocking(move || {
             let fault = |why| VerifyError::new(name, None, why);
-            let file = File::open(&path).map_err(|why| fault(unreadable(name, why)))?;
+            let file = File::open(&path).map_err(|why| fault(read_error(name, why)))?;
             verified.add(ledger::chunk::ChunkReader::open(name, file).map_err(fault)?)?;
             Ok(verified)
         })
@@ -324,7 +324,7 @@ impl Directory {
         services: Vec<Certificate>,
     ) -> Result<(), LedgerError> {
         blocking(move || {
-            let file = File::open(&path).map_err(|why| unreadable(name, why))?;
+            let file = File::open(&path).map_err(|why| read_error(name, why))?;
             verify_snapshot(&Snapshot::read(name, file)?, &services)
         })
         .await
@@ -332,11 +332,11 @@ impl Directory {
 
     /// Moves a verified chunk to its final name. If the backup has an incomplete copy of the same chunk, the new chunk
     /// must extend that copy, and replaces it.
-    pub(super) fn keep_chunk(&self, file: &str, name: ChunkName) -> Result<(), BackupError> {
+    pub(super) fn install_chunk(&self, file: &str, name: ChunkName) -> Result<(), BackupError> {
         let incoming = self.incoming(file);
         let ledger = self.ledger();
         let open = ledger.join(ChunkName::open(name.start).to_string());
-        if open.exists() && !continues(&open, &incoming)? {
+        if open.exists() && !extends_chunk(&open, &incoming)? {
             return Err(BackupError::Changed { file: name.to_string() });
         }
         rename(&incoming, &ledger, &name.to_string())?;
@@ -347,16 +347,16 @@ impl Directory {
     }
 
     /// Moves a verified snapshot to its final name.
-    pub(super) fn keep_snapshot(&self, name: SnapshotName) -> Result<(), BackupError> {
+    pub(super) fn install_snapshot(&self, name: SnapshotName) -> Result<(), BackupError> {
         rename(
             &self.incoming(&name.to_string()),
-            &self.snapshot_files(),
+            &self.snapshot_dir(),
             &name.to_string(),
         )
     }
 }
 
-fn unreadable(file: impl ToString, source: std::io::Error) -> LedgerError {
+fn read_error(file: impl ToString, source: std::io::Error) -> LedgerError {
     LedgerError::Io {
         file: file.to_string(),
         source,
@@ -367,17 +367,17 @@ fn has_files(path: &Path) -> Result<bool, BackupError> {
     let entries = fs::read_dir(path).map_err(BackupError::file(path))?;
     Ok(entries
         .flatten()
-        .any(|entry| !is_of_system(&entry.file_name().to_string_lossy())))
+        .any(|entry| !is_system_file(&entry.file_name().to_string_lossy())))
 }
 
 /// Returns whether a file with this name was created by an operating system or storage device rather than by a user.
-fn is_of_system(name: &str) -> bool {
+fn is_system_file(name: &str) -> bool {
     SYSTEM_FILES.contains(&name) || name.starts_with(SYSTEM_PREFIXES)
 }
 
 /// Returns whether an error means that file locking is unavailable, because either the file system or its server does
 /// not support it.
-fn has_no_locks(why: &std::io::Error) -> bool {
+fn is_locking_unsupported(why: &std::io::Error) -> bool {
     /// Linux's `ENOLCK`.
     const NO_LOCKS: i32 = 37;
     why.kind() == ErrorKind::Unsupported || why.raw_os_error() == Some(NO_LOCKS)
@@ -391,7 +391,7 @@ fn rename(from: &Path, directory: &Path, name: &str) -> Result<(), BackupError> 
 }
 
 /// Returns whether the chunk at `later` starts with all the transactions in the previous copy at `earlier`.
-fn continues(earlier: &Path, later: &Path) -> Result<bool, BackupError> {
+fn extends_chunk(earlier: &Path, later: &Path) -> Result<bool, BackupError> {
     let open = |path: &Path| {
         let opened = File::open(path).and_then(|mut file| {
             file.seek(SeekFrom::Start(CHUNK_HEADER_LEN))?;
@@ -430,12 +430,15 @@ mod tests {
         let base = tempfile::tempdir().unwrap();
         let node = base.path().join("node");
         fs::create_dir_all(node.join("ledger")).unwrap();
-        assert!(matches!(Directory::open(&node), Err(BackupError::NoBackup { .. })));
+        assert!(matches!(
+            BackupDirectory::open(&node),
+            Err(BackupError::NoBackup { .. })
+        ));
         let copy = base.path().join("deep/copy");
-        let first = Directory::open(&copy).unwrap();
-        assert!(matches!(Directory::open(&copy), Err(BackupError::InUse { .. })));
+        let first = BackupDirectory::open(&copy).unwrap();
+        assert!(matches!(BackupDirectory::open(&copy), Err(BackupError::InUse { .. })));
         drop(first);
-        let again = Directory::open(&copy).unwrap();
+        let again = BackupDirectory::open(&copy).unwrap();
         let verified = again.verify_chunks(Continuation::default()).unwrap();
         assert_eq!((verified.last, verified.damaged), (None, None));
     }
@@ -452,12 +455,12 @@ mod tests {
         ] {
             let base = tempfile::tempdir().unwrap();
             fs::write(base.path().join(name), "").unwrap();
-            Directory::open(base.path()).unwrap_or_else(|why| panic!("{name}: {why}"));
+            BackupDirectory::open(base.path()).unwrap_or_else(|why| panic!("{name}: {why}"));
         }
         let base = tempfile::tempdir().unwrap();
         fs::write(base.path().join("node.json"), "").unwrap();
         assert!(matches!(
-            Directory::open(base.path()),
+            BackupDirectory::open(base.path()),
             Err(BackupError::NoBackup { .. })
         ));
     }
@@ -465,8 +468,8 @@ mod tests {
     #[test]
     fn gap_between_chunks_is_reported_as_missing_chunk() {
         let base = tempfile::tempdir().unwrap();
-        let directory = Directory::open(base.path()).unwrap();
-        fs::write(directory.path_of("ledger_5-9.committed"), "").unwrap();
+        let directory = BackupDirectory::open(base.path()).unwrap();
+        fs::write(directory.final_path("ledger_5-9.committed"), "").unwrap();
         let verified = directory.verify_chunks(Continuation::default()).unwrap();
         assert_eq!(
             verified.damaged,
@@ -480,22 +483,22 @@ mod tests {
     #[test]
     fn replacement_chunk_must_extend_previous_copy() {
         let base = tempfile::tempdir().unwrap();
-        let directory = Directory::open(base.path()).unwrap();
+        let directory = BackupDirectory::open(base.path()).unwrap();
         let write = |content: &str| fs::write(directory.incoming("x"), content).unwrap();
         let name = ChunkName::open(1);
         write("00000000one");
-        directory.keep_chunk("x", name).unwrap();
+        directory.install_chunk("x", name).unwrap();
         write("11111111one, two");
-        directory.keep_chunk("x", name).unwrap();
+        directory.install_chunk("x", name).unwrap();
         for other in ["11111111one", "11111111two, two, two"] {
             write(other);
             assert!(
-                matches!(directory.keep_chunk("x", name), Err(BackupError::Changed { .. })),
+                matches!(directory.install_chunk("x", name), Err(BackupError::Changed { .. })),
                 "{other}"
             );
         }
         write("22222222one, two, three");
-        directory.keep_chunk("x", ChunkName::committed(1, 3)).unwrap();
+        directory.install_chunk("x", ChunkName::committed(1, 3)).unwrap();
         let left: Vec<_> = fs::read_dir(directory.ledger())
             .unwrap()
             .map(|file| file.unwrap().file_name())

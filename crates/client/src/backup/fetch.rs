@@ -11,7 +11,10 @@ use kv::TxId;
 use ledger::{snapshot::SnapshotName, verify::Continuation};
 use tokio::{task::JoinSet, time::timeout};
 
-use super::{Backup, BackupError, Damage, Next, Progress, Update, directory::blocking, manifest::Reading, next_file};
+use super::{
+    Backup, BackupError, Damage, NextChunk, Progress, Update, directory::blocking, manifest::RereadScope,
+    parse_next_chunk,
+};
 use crate::{ClientError, Connection, Result, Service};
 
 /// Maximum size of a file to download, in bytes.
@@ -26,7 +29,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const NODE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A completed download.
-pub(super) struct Fetched {
+pub(super) struct CompletedDownload {
     pub(super) length: u64,
     /// Whether part of the file was downloaded by a previous run.
     pub(super) is_resumed: bool,
@@ -39,7 +42,7 @@ pub(super) async fn fetch(
     to: &Path,
     name: &str,
     progress: &mut (dyn FnMut(Progress) + Send),
-) -> Result<Fetched, BackupError> {
+) -> Result<CompletedDownload, BackupError> {
     let total = connection.file_info(path, false).await?.length;
     if total > MAX_BYTES {
         return Err(ClientError::malformed("the file size", format!("{total} bytes")).into());
@@ -61,8 +64,8 @@ pub(super) async fn fetch(
     while done < total {
         let before = done;
         let outcome = async {
-            let mut stream = connection.file(path, done).await?;
-            while let Some(piece) = stream.next_in_time().await? {
+            let mut stream = connection.download_from(path, done).await?;
+            while let Some(piece) = stream.next_with_timeout().await? {
                 let piece = piece.get(..piece.len().min(usize::try_from(total - done).unwrap_or(usize::MAX)));
                 let piece = piece.unwrap_or_default();
                 file.write_all(piece).map_err(failed())?;
@@ -91,7 +94,7 @@ pub(super) async fn fetch(
         }
     }
     file.sync_all().map_err(failed())?;
-    Ok(Fetched {
+    Ok(CompletedDownload {
         length: total,
         is_resumed,
     })
@@ -104,7 +107,7 @@ pub(super) async fn fetch(
 // it.
 
 /// The state of a node that is a candidate for the backup's source.
-struct Source {
+struct CandidateNode {
     url: String,
     /// Whether a primary with a quorum confirmed that the node is still part of the service.
     is_confirmed: bool,
@@ -114,32 +117,32 @@ struct Source {
 
 /// Directs subsequent requests to the most up-to-date node. Returns whether a primary confirmed that node. If not, the
 /// service may have newer transactions that no known node has.
-pub(super) async fn select(service: &Service) -> Result<bool> {
+pub(super) async fn select_node(service: &Service) -> Result<bool> {
     let connection = service.connection();
     let mut asked = JoinSet::new();
     for url in connection.urls() {
         let one = Connection::new(url, connection.service().clone(), None)?;
         let one = one.requiring_if_given(connection.required())?;
-        asked.spawn(async move { timeout(NODE_TIMEOUT, ask(one)).await.ok()?.ok() });
+        asked.spawn(async move { timeout(NODE_TIMEOUT, probe_node(one)).await.ok()?.ok() });
     }
     let found = asked.join_all().await.into_iter().flatten();
     let current = connection.url().to_owned();
     let newest = found.max_by_key(|source| (source.is_confirmed, source.last, source.url == current));
     let Some(newest) = newest else { return Ok(false) };
     connection.prefer(&newest.url);
-    connection.expect(newest.last);
+    connection.require_at_least(newest.last);
     // This response includes a transaction ID, which lets the profile save a pinned receipt and all node URLs for the
     // next run.
     service.network().await?;
     Ok(newest.is_confirmed)
 }
 
-async fn ask(connection: Connection) -> Result<Source> {
+async fn probe_node(connection: Connection) -> Result<CandidateNode> {
     let service = Service::without_pin(connection);
     let is_confirmed = service.reaches_primary().await?;
     // Once the primary has responded, this node has every transaction that was committed before that point.
     let last = service.commit().await?;
-    Ok(Source {
+    Ok(CandidateNode {
         url: service.connection().url().to_owned(),
         is_confirmed,
         last,
@@ -160,7 +163,7 @@ impl Backup {
         progress: &mut (dyn FnMut(Progress) + Send),
     ) -> Result<(), BackupError> {
         while let Some(damage) = self.damaged.first().cloned() {
-            if self.manifest.has(&damage.file) {
+            if self.manifest.contains(&damage.file) {
                 self.replace_recorded(connection, &damage, progress).await?;
             }
             update.restored.push(damage);
@@ -171,7 +174,7 @@ impl Backup {
             self.verify_from(self.complete.clone()).await?;
         }
         while let Some(damage) = self.broken.clone() {
-            let (verified, damage) = self.replace_next(connection, damage, progress).await?;
+            let (verified, damage) = self.replace_next_chunk(connection, damage, progress).await?;
             update.restored.push(damage);
             self.verify_from(verified).await?;
         }
@@ -233,7 +236,7 @@ impl Backup {
 
     /// Replaces the first chunk after the verified chunks, whose digest is unknown. Returns the state from which to
     /// continue verification, and the damage report updated with the chunk's name.
-    async fn replace_next(
+    async fn replace_next_chunk(
         &mut self,
         connection: &Connection,
         damage: Damage,
@@ -249,12 +252,12 @@ impl Backup {
         let found = connection
             .file_name(&format!("/node/ledger-chunk?since={next}"))
             .await?;
-        let Some(Next::Complete(name)) = found.map(|file| next_file(&file, next)).transpose()? else {
+        let Some(NextChunk::Complete(name)) = found.map(|file| parse_next_chunk(&file, next)).transpose()? else {
             return Err(BackupError::damaged(damage.file)(damage.fault));
         };
         let (verified, ..) = self.fetch_complete(connection, name, &self.complete, progress).await?;
         self.directory.set_aside(&damage.file)?;
-        self.directory.keep_chunk(&name.to_string(), name)?;
+        self.directory.install_chunk(&name.to_string(), name)?;
         Ok((
             verified,
             Damage {
@@ -276,13 +279,13 @@ impl Backup {
     async fn check_new_snapshots(&self, connection: &Connection, update: &mut Update) -> Result<(), BackupError> {
         for name in self.directory.snapshots()? {
             let file = name.to_string();
-            if self.manifest.has(&file) {
+            if self.manifest.contains(&file) {
                 continue;
             }
-            let services = self.services(connection, name)?;
+            let services = self.snapshot_signers(connection, name)?;
             if let Err(why) = self
                 .directory
-                .verify_snapshot(name, self.directory.path_of(&file), services)
+                .verify_snapshot(name, self.directory.final_path(&file), services)
                 .await
             {
                 self.directory.set_aside(&file)?;
@@ -296,11 +299,11 @@ impl Backup {
     }
 
     /// Re-reads every file and returns whether all of them still match the manifest.
-    pub(super) async fn is_whole(&mut self) -> Result<bool, BackupError> {
+    pub(super) async fn verify_all_files(&mut self) -> Result<bool, BackupError> {
         let directory = self.directory.clone();
         let mut manifest = self.manifest.clone();
         let (manifest, damaged) = blocking(move || {
-            let damaged = manifest.check(&directory, Reading::All);
+            let damaged = manifest.check(&directory, RereadScope::All);
             (manifest, damaged)
         })
         .await;

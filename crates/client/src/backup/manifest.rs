@@ -16,20 +16,20 @@ use kv::TxId;
 use ledger::{chunk::ChunkName, snapshot::SnapshotName};
 use serde::{Deserialize, Serialize};
 
-use super::{BackupError, Damage, directory::Directory};
+use super::{BackupError, Damage, directory::BackupDirectory};
 use crate::files;
 
-const MANIFEST: &str = "manifest.json";
+const MANIFEST_FILE: &str = "manifest.json";
 /// Minimum number of bytes of apparently unchanged files to re-read in each check. Smaller backups are re-read in full.
-const MIN_READ: u64 = 256 << 20;
+const MIN_REREAD_BYTES: u64 = 256 << 20;
 /// Each check re-reads a large backup's total size divided by this value, that is, one hundredth.
-const PART_READ: u64 = 100;
+const REREAD_DIVISOR: u64 = 100;
 /// Maximum manifest size in bytes, which is enough for a backup with a million files.
 const MAX_BYTES: u64 = 256 << 20;
 
 /// Selects which apparently unchanged files a manifest check re-reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reading {
+pub(super) enum RereadScope {
     /// Only the least recently read files.
     Share,
     /// Every file.
@@ -46,13 +46,13 @@ pub(super) struct Manifest {
     verified: Option<String>,
     /// Complete chunks and snapshots, by file name. The incomplete final chunk is not listed, because every run
     /// verifies it.
-    files: BTreeMap<String, Record>,
+    files: BTreeMap<String, FileRecord>,
 }
 
 /// The manifest entry for a verified file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Record {
+struct FileRecord {
     bytes: u64,
     /// Hex-encoded SHA-256 hash of the file.
     sha256: String,
@@ -66,21 +66,21 @@ impl Manifest {
     /// Reads a backup's manifest. A missing or malformed manifest is treated as empty, so that all files are verified
     /// again.
     pub(super) fn read(directory: &Path) -> Result<Self, BackupError> {
-        let path = directory.join(MANIFEST);
+        let path = directory.join(MANIFEST_FILE);
         let mut bytes = Vec::new();
         match File::open(&path).and_then(|file| file.take(MAX_BYTES).read_to_end(&mut bytes)) {
             Err(why) if why.kind() == ErrorKind::NotFound => return Ok(Self::default()),
             read => read.map(drop).map_err(BackupError::file(&path))?,
         }
         let mut manifest: Self = serde_json::from_slice(&bytes).unwrap_or_default();
-        manifest.files.retain(|name, _| is_recorded(name));
+        manifest.files.retain(|name, _| belongs_in_manifest(name));
         Ok(manifest)
     }
 
     /// Replaces the manifest on disk.
     pub(super) fn write(&self, directory: &Path) -> Result<(), BackupError> {
         let text = serde_json::json!(self).to_string();
-        Ok(files::replace(&directory.join(MANIFEST), text.as_bytes())?)
+        Ok(files::replace(&directory.join(MANIFEST_FILE), text.as_bytes())?)
     }
 
     /// Returns the last verified transaction in the backup.
@@ -92,7 +92,7 @@ impl Manifest {
         self.verified = last.map(|last| last.to_string());
     }
 
-    pub(super) fn has(&self, name: &str) -> bool {
+    pub(super) fn contains(&self, name: &str) -> bool {
         self.files.contains_key(name)
     }
 
@@ -122,24 +122,24 @@ impl Manifest {
     }
 
     /// Adds entries for the verified files that are not in the manifest yet.
-    pub(super) fn record_new(&mut self, directory: &Directory) -> Result<(), BackupError> {
+    pub(super) fn record_new(&mut self, directory: &BackupDirectory) -> Result<(), BackupError> {
         let chunks = directory.chunks()?.into_iter().map(|name| name.to_string());
         let snapshots = directory.snapshots()?.into_iter().map(|name| name.to_string());
         for name in chunks.chain(snapshots) {
-            if !self.has(&name) {
-                let path = directory.path_of(&name);
-                let record = self.record(&path).map_err(BackupError::file(path))?;
+            if !self.contains(&name) {
+                let path = directory.final_path(&name);
+                let record = self.create_record(&path).map_err(BackupError::file(path))?;
                 self.files.insert(name, record);
             }
         }
         Ok(())
     }
 
-    fn record(&self, path: &Path) -> std::io::Result<Record> {
+    fn create_record(&self, path: &Path) -> std::io::Result<FileRecord> {
         let metadata = fs::metadata(path)?;
         let bytes = metadata.len();
-        let modified = modified(&metadata);
-        Ok(Record {
+        let modified = modified_nanos(&metadata);
+        Ok(FileRecord {
             bytes,
             sha256: digest(path)?,
             modified,
@@ -149,19 +149,23 @@ impl Manifest {
 
     /// Returns whether the manifest lists a snapshot and all the chunks up to it.
     pub(super) fn has_all_up_to(&self, snapshot: &SnapshotName) -> bool {
-        self.has(&snapshot.to_string()) && self.covers(snapshot.seqno)
+        self.contains(&snapshot.to_string()) && self.covers(snapshot.seqno)
     }
 
     /// Compares the backup's files with the manifest and returns the files that differ.
-    pub(super) fn check(&mut self, directory: &Directory, reading: Reading) -> Result<Vec<Damage>, BackupError> {
+    pub(super) fn check(
+        &mut self,
+        directory: &BackupDirectory,
+        reading: RereadScope,
+    ) -> Result<Vec<Damage>, BackupError> {
         self.checks += 1;
         let total: u64 = self.files.values().map(|record| record.bytes).sum();
-        let mut left = if reading == Reading::All {
+        let mut left = if reading == RereadScope::All {
             total
         } else {
-            MIN_READ.max(total / PART_READ)
+            MIN_REREAD_BYTES.max(total / REREAD_DIVISOR)
         };
-        let mut records: Vec<(&String, &mut Record)> = self.files.iter_mut().collect();
+        let mut records: Vec<(&String, &mut FileRecord)> = self.files.iter_mut().collect();
         records.sort_by_key(|(_, record)| record.read_by);
         let newest = records
             .iter()
@@ -170,7 +174,7 @@ impl Manifest {
         let mut damaged = Vec::new();
         let mut deleted = Vec::new();
         for (name, record) in records {
-            let path = directory.path_of(name);
+            let path = directory.final_path(name);
             let is_due = left > 0;
             let fault = match record.compare(&path, is_due) {
                 Ok(Comparison::Same) => None,
@@ -214,12 +218,12 @@ enum Comparison {
     Differs(String),
 }
 
-impl Record {
+impl FileRecord {
     /// Compares a file with this manifest entry. The content is read only if `is_due` is set or the file appears to
     /// have changed.
     fn compare(&self, path: &Path, is_due: bool) -> std::io::Result<Comparison> {
         let metadata = fs::metadata(path)?;
-        let modified = modified(&metadata);
+        let modified = modified_nanos(&metadata);
         let is_same = match metadata.len() {
             0 if self.bytes > 0 => return Ok(Comparison::Differs("the file is empty".into())),
             bytes if bytes != self.bytes => {
@@ -244,7 +248,7 @@ impl Record {
 }
 
 /// Returns whether a file belongs in the manifest, that is, whether it is a complete chunk or a snapshot.
-fn is_recorded(name: &str) -> bool {
+fn belongs_in_manifest(name: &str) -> bool {
     let chunk = name
         .parse::<ChunkName>()
         .is_ok_and(|chunk| chunk.committed && !chunk.recovery && !chunk.ignored);
@@ -259,7 +263,7 @@ fn digest(path: &Path) -> std::io::Result<String> {
 }
 
 /// Returns the modification time in nanoseconds since the Unix epoch, or 0 if it is unknown.
-fn modified(metadata: &Metadata) -> u64 {
+fn modified_nanos(metadata: &Metadata) -> u64 {
     let since = metadata
         .modified()
         .ok()
@@ -276,10 +280,10 @@ mod tests {
     const FIRST: &str = "ledger_1-4.committed";
     const SECOND: &str = "ledger_5-9.committed";
 
-    fn copy(base: &Path) -> (Directory, Manifest) {
-        let directory = Directory::open(base).unwrap();
+    fn sample_backup(base: &Path) -> (BackupDirectory, Manifest) {
+        let directory = BackupDirectory::open(base).unwrap();
         for name in [FIRST, SECOND] {
-            fs::write(directory.path_of(name), name).unwrap();
+            fs::write(directory.final_path(name), name).unwrap();
         }
         let mut manifest = Manifest::default();
         manifest.record_new(&directory).unwrap();
@@ -289,9 +293,9 @@ mod tests {
     #[test]
     fn missing_empty_truncated_and_changed_files_are_reported() {
         let base = tempfile::tempdir().unwrap();
-        let (directory, mut manifest) = copy(base.path());
-        assert_eq!(manifest.check(&directory, Reading::Share).unwrap(), []);
-        let path = directory.path_of(FIRST);
+        let (directory, mut manifest) = sample_backup(base.path());
+        assert_eq!(manifest.check(&directory, RereadScope::Share).unwrap(), []);
+        let path = directory.final_path(FIRST);
         for (content, fault) in [
             (Some(""), "the file is empty"),
             (Some("ledger"), "the file is 6 bytes long, expected 20"),
@@ -305,7 +309,7 @@ mod tests {
                 Some(content) => fs::write(&path, content).unwrap(),
                 None => fs::remove_file(&path).unwrap(),
             }
-            let damaged = manifest.check(&directory, Reading::Share).unwrap();
+            let damaged = manifest.check(&directory, RereadScope::Share).unwrap();
             assert_eq!(
                 damaged,
                 [Damage {
@@ -319,16 +323,16 @@ mod tests {
     #[test]
     fn old_snapshots_may_be_deleted() {
         let base = tempfile::tempdir().unwrap();
-        let (directory, mut manifest) = copy(base.path());
+        let (directory, mut manifest) = sample_backup(base.path());
         let [old, new] = ["snapshot_4_5.committed", "snapshot_9_10.committed"];
         [old, new]
             .iter()
-            .for_each(|name| fs::write(directory.path_of(name), "").unwrap());
+            .for_each(|name| fs::write(directory.final_path(name), "").unwrap());
         manifest.record_new(&directory).unwrap();
         [old, new]
             .iter()
-            .for_each(|name| fs::remove_file(directory.path_of(name)).unwrap());
-        let damaged = manifest.check(&directory, Reading::Share).unwrap();
+            .for_each(|name| fs::remove_file(directory.final_path(name)).unwrap());
+        let damaged = manifest.check(&directory, RereadScope::Share).unwrap();
         assert_eq!(
             damaged,
             [Damage {
@@ -336,49 +340,49 @@ mod tests {
                 fault: "the file is missing".into()
             }]
         );
-        assert!(!manifest.has(old) && manifest.has(FIRST));
+        assert!(!manifest.contains(old) && manifest.contains(FIRST));
     }
 
     #[test]
     fn unchanged_files_in_large_backup_are_reread_in_rotation() {
         let base = tempfile::tempdir().unwrap();
-        let (directory, mut manifest) = copy(base.path());
+        let (directory, mut manifest) = sample_backup(base.path());
         let last_read = |manifest: &Manifest| [FIRST, SECOND].map(|name| manifest.files[name].read_by);
         // Use sparse files, each as large as the amount that one check re-reads.
         for name in [FIRST, SECOND] {
             File::options()
                 .write(true)
-                .open(directory.path_of(name))
+                .open(directory.final_path(name))
                 .unwrap()
-                .set_len(MIN_READ)
+                .set_len(MIN_REREAD_BYTES)
                 .unwrap();
             manifest.forget(name);
         }
         manifest.record_new(&directory).unwrap();
-        manifest.check(&directory, Reading::Share).unwrap();
+        manifest.check(&directory, RereadScope::Share).unwrap();
         assert_eq!(last_read(&manifest), [1, 0]);
-        manifest.check(&directory, Reading::Share).unwrap();
+        manifest.check(&directory, RereadScope::Share).unwrap();
         assert_eq!(last_read(&manifest), [1, 2]);
-        manifest.check(&directory, Reading::All).unwrap();
+        manifest.check(&directory, RereadScope::All).unwrap();
         assert_eq!(last_read(&manifest), [3, 3]);
     }
 
     #[test]
     fn manifest_round_trips_and_malformed_manifest_is_empty() {
         let base = tempfile::tempdir().unwrap();
-        let (directory, mut manifest) = copy(base.path());
+        let (directory, mut manifest) = sample_backup(base.path());
         manifest.set_verified(Some(TxId::new(2, 9)));
         manifest.write(base.path()).unwrap();
         let read = Manifest::read(base.path()).unwrap();
         assert_eq!((&read, read.verified()), (&manifest, Some(TxId::new(2, 9))));
         assert_eq!([0, 4, 9, 10].map(|seqno| read.covers(seqno)), [true, true, true, false]);
-        assert!(read.matches(FIRST, &directory.path_of(FIRST)).unwrap());
+        assert!(read.matches(FIRST, &directory.final_path(FIRST)).unwrap());
         for text in [
             "",
             "{",
             r#"{"files": {"../x": {"bytes": 1, "sha256": "", "modified": 0, "readBy": 0}}}"#,
         ] {
-            fs::write(base.path().join(MANIFEST), text).unwrap();
+            fs::write(base.path().join(MANIFEST_FILE), text).unwrap();
             assert_eq!(Manifest::read(base.path()).unwrap(), Manifest::default(), "{text}");
         }
     }

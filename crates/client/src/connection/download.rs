@@ -6,14 +6,14 @@ use http::{Method, header};
 use reqwest::Response;
 use tokio::time::timeout;
 
-use super::{Connection, Repeat, ResponseStream, STREAM_TIMEOUT};
+use super::{Connection, ResponseStream, RetryPolicy, STREAM_TIMEOUT};
 use crate::{
     Body, ClientError, RefusalCause, Result,
     endpoint::{Endpoint, header as text_of},
 };
 
 /// Maximum time to wait for the next part of a download.
-const PIECE_TIMEOUT: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The size and digest of a file on a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub(crate) struct FileInfo {
 impl Connection {
     /// Returns the name of the file to which the service redirects `path`, or `None` if there is no such file.
     pub(crate) async fn file_name(&self, path: &str) -> Result<Option<String>> {
-        let (response, endpoint) = self.ask_for_file(Method::GET, path, &[]).await?;
+        let (response, endpoint) = self.request_file(Method::GET, path, &[]).await?;
         if response.status().is_redirection() {
             let location = text_of(response.headers(), "location").and_then(|location| location.rsplit_once('/'));
             let name = location
@@ -36,7 +36,7 @@ impl Connection {
                 .map(Some)
                 .ok_or_else(|| ClientError::malformed("the file redirect", "the redirect has no target"));
         }
-        let refusal = endpoint.answer(response, path).await?.refusal();
+        let refusal = endpoint.read_response(response, path).await?.refusal();
         // Any other 404 response comes from a node that does not serve files.
         if refusal.cause() == Some(RefusalCause::FileMissing) {
             Ok(None)
@@ -48,11 +48,11 @@ impl Connection {
     /// Returns a file's size and, if `with_digest` is set, its digest.
     pub(crate) async fn file_info(&self, path: &str, with_digest: bool) -> Result<FileInfo> {
         let digest = with_digest.then(|| ("want-repr-digest", "sha-256=1".to_owned()));
-        let (response, _) = self.ask_for_file(Method::HEAD, path, digest.as_slice()).await?;
+        let (response, _) = self.request_file(Method::HEAD, path, digest.as_slice()).await?;
         if !response.status().is_success() {
             // HEAD responses have no body, so repeat the request as a GET to obtain the error message.
-            let (response, endpoint) = self.ask_for_file(Method::GET, path, &[]).await?;
-            return Err(endpoint.answer(response, path).await?.refusal());
+            let (response, endpoint) = self.request_file(Method::GET, path, &[]).await?;
+            return Err(endpoint.read_response(response, path).await?.refusal());
         }
         let length = text_of(response.headers(), header::CONTENT_LENGTH.as_str()).and_then(|text| text.parse().ok());
         let length =
@@ -64,9 +64,9 @@ impl Connection {
     }
 
     /// Starts downloading a file from byte offset `from`.
-    pub(crate) async fn file(&self, path: &str, from: u64) -> Result<ResponseStream> {
+    pub(crate) async fn download_from(&self, path: &str, from: u64) -> Result<ResponseStream> {
         let range = [("range", format!("bytes={from}-"))];
-        let (response, endpoint) = self.ask_for_file(Method::GET, path, &range).await?;
+        let (response, endpoint) = self.request_file(Method::GET, path, &range).await?;
         let url = endpoint.url().to_owned();
         match response.status().as_u16() {
             206 => Ok(ResponseStream { response, url }),
@@ -75,11 +75,11 @@ impl Connection {
                 "part of a file",
                 "the service sent the wrong byte range",
             )),
-            _ => Err(endpoint.answer(response, path).await?.refusal()),
+            _ => Err(endpoint.read_response(response, path).await?.refusal()),
         }
     }
 
-    async fn ask_for_file(
+    async fn request_file(
         &self,
         method: Method,
         path: &str,
@@ -87,19 +87,19 @@ impl Connection {
     ) -> Result<(Response, Arc<Endpoint>)> {
         let mut request = self.request(method, path, Body::Empty);
         (request.timeout, request.headers) = (Some(STREAM_TIMEOUT), headers);
-        self.respond(&mut request, Repeat::Always).await
+        self.dispatch_request(&mut request, RetryPolicy::Always).await
     }
 }
 
 impl ResponseStream {
-    /// Like [`Self::next`], but fails if no data arrives within `PIECE_TIMEOUT`.
-    pub(crate) async fn next_in_time(&mut self) -> Result<Option<bytes::Bytes>> {
-        let why = || format!("no data received for {} seconds", PIECE_TIMEOUT.as_secs());
+    /// Like [`Self::next`], but fails if no data arrives within `READ_TIMEOUT`.
+    pub(crate) async fn next_with_timeout(&mut self) -> Result<Option<bytes::Bytes>> {
+        let why = || format!("no data received for {} seconds", READ_TIMEOUT.as_secs());
         let late = |_| ClientError::Unreachable {
             url: self.url.clone(),
             why: why(),
         };
-        let late = timeout(PIECE_TIMEOUT, self.response.chunk()).await.map_err(late)?;
-        late.map_err(|error| crate::tls::explain(&self.url, &error))
+        let late = timeout(READ_TIMEOUT, self.response.chunk()).await.map_err(late)?;
+        late.map_err(|error| crate::tls::to_client_error(&self.url, &error))
     }
 }

@@ -14,11 +14,11 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{Connection, Repeat};
+use super::{Connection, RetryPolicy};
 use crate::{
     ClientError, Result,
-    endpoint::{self, Endpoint, Failure, NodeRequest},
-    error::Failures,
+    endpoint::{self, Endpoint, NodeRequest, SendFailure},
+    error::NodeFailures,
 };
 
 /// Timeout for a retryable request while there are other nodes left to try.
@@ -28,9 +28,9 @@ const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(300);
 /// Delay between probes of successive fallback nodes.
 const NEXT_ATTEMPT_DELAY: Duration = Duration::from_millis(100);
 /// Time without a response after which a node gets a liveness probe. Also used as the probe's timeout.
-const SILENCE: Duration = Duration::from_millis(400);
+const LIVENESS_TIMEOUT: Duration = Duration::from_millis(400);
 /// Interval between liveness probes of a node that is slow to respond.
-const NEXT_QUESTION_DELAY: Duration = Duration::from_secs(2);
+const LIVENESS_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum time spent following redirects. The nodes elect a new primary within two seconds.
 const REDIRECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before following another redirect.
@@ -44,11 +44,11 @@ const MIN_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_millis(500);
 
 /// A future that resolves to a response and the endpoint that sent it.
-type Responding<'a> = Pin<Box<dyn Future<Output = Result<(Response, Arc<Endpoint>)>> + Send + 'a>>;
+type ResponseFuture<'a> = Pin<Box<dyn Future<Output = Result<(Response, Arc<Endpoint>)>> + Send + 'a>>;
 
 /// The outcome of sending a request to one endpoint.
-enum Attempt {
-    Done(Result<Response, Failure>),
+enum AttemptOutcome {
+    Done(Result<Response, SendFailure>),
     /// The request was not sent, because the endpoint has not connected yet. The endpoint with this index accepted a
     /// connection first.
     Overtaken(usize),
@@ -62,27 +62,35 @@ impl Connection {
     ///
     /// The future is boxed because callers nest it in their own futures, and the compiler limits the nesting depth of
     /// types.
-    pub(super) fn respond<'a, 'r: 'a>(&'a self, request: &'a mut NodeRequest<'r>, repeat: Repeat) -> Responding<'a> {
-        Box::pin(self.follow(request, repeat))
+    pub(super) fn dispatch_request<'a, 'r: 'a>(
+        &'a self,
+        request: &'a mut NodeRequest<'r>,
+        repeat: RetryPolicy,
+    ) -> ResponseFuture<'a> {
+        Box::pin(self.follow_redirects(request, repeat))
     }
 
-    async fn follow(&self, request: &mut NodeRequest<'_>, repeat: Repeat) -> Result<(Response, Arc<Endpoint>)> {
+    async fn follow_redirects(
+        &self,
+        request: &mut NodeRequest<'_>,
+        repeat: RetryPolicy,
+    ) -> Result<(Response, Arc<Endpoint>)> {
         let deadline = Instant::now() + REDIRECT_TIMEOUT;
         let mut is_first = true;
         let mut target = None::<Arc<Endpoint>>;
         loop {
             let (response, endpoint) = match target.take() {
-                None => self.ask(request, repeat).await?,
+                None => self.send_with_failover(request, repeat).await?,
                 Some(endpoint) => match endpoint.send(request).await {
                     Ok(response) => {
-                        self.note_peer(&response);
+                        self.record_peer(&response);
                         (response, endpoint)
                     }
                     Err(failure) => {
                         if failure.was_sent {
-                            request.note_lost(&failure.error);
+                            request.record_lost_response(&failure.error);
                         }
-                        let may_repeat = !failure.was_sent || repeat != Repeat::IfNotSent;
+                        let may_repeat = !failure.was_sent || repeat != RetryPolicy::IfNotSent;
                         let is_unanswered = matches!(failure.error, ClientError::Unreachable { .. });
                         if !may_repeat || !is_unanswered || Instant::now() >= deadline {
                             return Err(failure.error);
@@ -93,7 +101,7 @@ impl Connection {
                     }
                 },
             };
-            let Some(url) = endpoint::redirected_to(&response) else {
+            let Some(url) = endpoint::primary_redirect_url(&response) else {
                 return Ok((response, endpoint));
             };
             if Instant::now() >= deadline {
@@ -108,30 +116,34 @@ impl Connection {
             }
             match self.index_of(&url) {
                 Some(index) => self.current.store(index, Relaxed),
-                None => target = Some(self.endpoint_of_redirect(&url)?),
+                None => target = Some(self.redirect_endpoint(&url)?),
             }
         }
     }
 
     /// Returns the endpoint for a URL that is known only from a redirect. The endpoint is cached, so that the next
     /// redirect reuses its connections.
-    fn endpoint_of_redirect(&self, url: &str) -> Result<Arc<Endpoint>> {
+    fn redirect_endpoint(&self, url: &str) -> Result<Arc<Endpoint>> {
         let mut last = self.redirected.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(endpoint) = last.as_ref().filter(|endpoint| endpoint.url() == url) {
             return Ok(endpoint.clone());
         }
-        Ok(last.insert(self.endpoint_among_others(url)?).clone())
+        Ok(last.insert(self.failover_endpoint(url)?).clone())
     }
 
     /// Sends a request to the current node, failing over to the next node that responds.
-    async fn ask(&self, request: &mut NodeRequest<'_>, repeat: Repeat) -> Result<(Response, Arc<Endpoint>)> {
+    async fn send_with_failover(
+        &self,
+        request: &mut NodeRequest<'_>,
+        repeat: RetryPolicy,
+    ) -> Result<(Response, Arc<Endpoint>)> {
         let timeout = request.timeout;
-        let mut failures = Failures::default();
-        let mut turns = VecDeque::from(self.turns());
+        let mut failures = NodeFailures::default();
+        let mut turns = VecDeque::from(self.failover_order());
         let mut overtaken = Vec::new();
         while let Some(index) = turns.pop_front() {
             let endpoint = self.endpoint(index);
-            let can_fail_over = repeat != Repeat::IfNotSent && !turns.is_empty();
+            let can_fail_over = repeat != RetryPolicy::IfNotSent && !turns.is_empty();
             request.timeout = timeout.or(can_fail_over.then_some(FAILOVER_TIMEOUT));
             // An endpoint that was skipped for connecting too slowly is retried only as a last resort.
             let is_last_resort = overtaken.contains(&index);
@@ -141,38 +153,38 @@ impl Connection {
                 .filter(|other| !is_last_resort && !overtaken.contains(other))
                 .collect();
             let failure = match self.attempt(endpoint, others, request, repeat).await {
-                Attempt::Done(Ok(response)) => {
+                AttemptOutcome::Done(Ok(response)) => {
                     request.timeout = timeout;
-                    endpoint.note(true);
-                    self.note_answer(index);
-                    self.note_peer(&response);
+                    endpoint.record_outcome(true);
+                    self.record_responder(index);
+                    self.record_peer(&response);
                     return Ok((response, endpoint.clone()));
                 }
-                Attempt::Overtaken(other) => {
+                AttemptOutcome::Overtaken(other) => {
                     tracing::debug!(url = endpoint.url(), "still not connected; trying another node");
-                    endpoint.note(false);
+                    endpoint.record_outcome(false);
                     overtaken.push(index);
                     turns.retain(|index| *index != other);
                     turns.push_front(other);
                     turns.push_back(index);
                     continue;
                 }
-                Attempt::Silent(other) => {
+                AttemptOutcome::Silent(other) => {
                     turns.retain(|index| *index != other);
                     turns.push_front(other);
                     let url = endpoint.url().to_owned();
                     let why = "this node is not responding, although other nodes are".into();
-                    Failure {
+                    SendFailure {
                         error: ClientError::Unreachable { url, why },
                         was_sent: true,
                     }
                 }
-                Attempt::Done(Err(failure)) => failure,
+                AttemptOutcome::Done(Err(failure)) => failure,
             };
-            endpoint.note(false);
+            endpoint.record_outcome(false);
             if failure.was_sent {
-                request.note_lost(&failure.error);
-                if repeat == Repeat::IfNotSent {
+                request.record_lost_response(&failure.error);
+                if repeat == RetryPolicy::IfNotSent {
                     return Err(failure.error);
                 }
             }
@@ -189,36 +201,36 @@ impl Connection {
         endpoint: &Endpoint,
         others: Vec<usize>,
         request: &NodeRequest<'_>,
-        repeat: Repeat,
-    ) -> Attempt {
-        let has_contact = endpoint.contact().is_made();
-        let is_repeatable = repeat != Repeat::IfNotSent && !endpoint.is_slow();
+        repeat: RetryPolicy,
+    ) -> AttemptOutcome {
+        let has_contact = endpoint.contact().is_set();
+        let is_repeatable = repeat != RetryPolicy::IfNotSent && !endpoint.handshake_may_block();
         if others.is_empty() || (has_contact && !is_repeatable) {
-            return Attempt::Done(endpoint.send(request).await);
+            return AttemptOutcome::Done(endpoint.send(request).await);
         }
-        if endpoint.is_slow() {
+        if endpoint.handshake_may_block() {
             // A handshake that is waiting for user interaction looks like an unresponsive node, and must not be started
             // twice.
             return tokio::select! {
                 biased;
-                _ = endpoint.knock() => Attempt::Done(endpoint.send(request).await),
-                other = self.overtake(endpoint, others) => Attempt::Overtaken(other),
+                _ = endpoint.probe_tcp() => AttemptOutcome::Done(endpoint.send(request).await),
+                other = self.fallback_if_unconnected(endpoint, others) => AttemptOutcome::Overtaken(other),
             };
         }
         tokio::select! {
             biased;
-            done = endpoint.send(request) => Attempt::Done(done),
-            other = self.overtake(endpoint, others.clone()), if !has_contact => Attempt::Overtaken(other),
-            other = self.outlive(endpoint, others.clone()), if is_repeatable => Attempt::Silent(other),
+            done = endpoint.send(request) => AttemptOutcome::Done(done),
+            other = self.fallback_if_unconnected(endpoint, others.clone()), if !has_contact => AttemptOutcome::Overtaken(other),
+            other = self.fallback_if_unresponsive(endpoint, others.clone()), if is_repeatable => AttemptOutcome::Silent(other),
         }
     }
 
     /// Returns the index of the first of `others` to accept a connection, provided that `endpoint` has still not
     /// connected. Otherwise never completes, so that a request is not abandoned once it may have been sent.
-    async fn overtake(&self, endpoint: &Endpoint, others: Vec<usize>) -> usize {
+    async fn fallback_if_unconnected(&self, endpoint: &Endpoint, others: Vec<usize>) -> usize {
         sleep(CONNECTION_ATTEMPT_DELAY).await;
         match self.first_to_accept(others).await {
-            Some(index) if !endpoint.contact().is_made() => index,
+            Some(index) if !endpoint.contact().is_set() => index,
             _ => pending().await,
         }
     }
@@ -226,10 +238,10 @@ impl Connection {
     /// Waits until the connected node at `endpoint` fails a liveness probe, then returns the index of the first of
     /// `others` to accept a connection. Never completes while the node is alive, because a request can legitimately be
     /// slow and retries would only add load to a busy service.
-    async fn outlive(&self, endpoint: &Endpoint, others: Vec<usize>) -> usize {
-        sleep(SILENCE).await;
-        while !endpoint.contact().is_made() || endpoint.shows_life(SILENCE).await {
-            sleep(NEXT_QUESTION_DELAY).await;
+    async fn fallback_if_unresponsive(&self, endpoint: &Endpoint, others: Vec<usize>) -> usize {
+        sleep(LIVENESS_TIMEOUT).await;
+        while !endpoint.contact().is_set() || endpoint.is_responsive(LIVENESS_TIMEOUT).await {
+            sleep(LIVENESS_PROBE_INTERVAL).await;
         }
         match self.first_to_accept(others).await {
             Some(index) => index,
@@ -245,7 +257,7 @@ impl Connection {
             let endpoint = self.endpoint(index).clone();
             looks.spawn(async move {
                 sleep(delay).await;
-                endpoint.knock().await.then_some(index)
+                endpoint.probe_tcp().await.then_some(index)
             });
             delay += NEXT_ATTEMPT_DELAY;
         }
@@ -259,14 +271,14 @@ impl Connection {
 
     /// Switches to another node if the current node has become unresponsive, since a non-retryable request sent to it
     /// would be lost.
-    pub(super) async fn leave_silent_node(&self) {
+    pub(super) async fn leave_unresponsive_node(&self) {
         let endpoint = self.endpoint(self.current_index());
-        let is_open = endpoint.contact().is_made() && !endpoint.is_slow();
-        if !is_open || endpoint.has_just_answered() || self.urls().count() == 1 {
+        let is_open = endpoint.contact().is_set() && !endpoint.handshake_may_block();
+        if !is_open || endpoint.responded_recently() || self.urls().count() == 1 {
             return;
         }
-        if !endpoint.shows_life(SILENCE).await {
-            endpoint.note(false);
+        if !endpoint.is_responsive(LIVENESS_TIMEOUT).await {
+            endpoint.record_outcome(false);
             self.use_next_node();
         }
     }
@@ -277,14 +289,14 @@ impl Connection {
 /// Backoff state for waiting on a node that does not have a transaction yet. The node is retried before the next node
 /// is tried.
 #[derive(Debug)]
-pub(crate) struct Lag {
+pub(crate) struct LagBackoff {
     since: Instant,
     max: Duration,
     pause: Duration,
     attempts: usize,
 }
 
-impl Lag {
+impl LagBackoff {
     /// Starts a wait that lasts at most `max`.
     pub(crate) fn new(max: Duration) -> Self {
         Self {

@@ -21,7 +21,7 @@ const FIRST_LEARNED: usize = MAX_ADDRESSES;
 /// The node URLs that the service has published. Shared between connections that are linked by
 /// [`Connection::continuing`].
 #[derive(Debug, Default)]
-pub(super) struct Published(Mutex<NodeAddresses>);
+pub(super) struct PublishedUrls(Mutex<NodeAddresses>);
 
 #[derive(Debug, Default, Clone)]
 struct NodeAddresses {
@@ -31,7 +31,7 @@ struct NodeAddresses {
     left: Vec<String>,
 }
 
-impl Published {
+impl PublishedUrls {
     fn lock(&self) -> MutexGuard<'_, NodeAddresses> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -49,22 +49,22 @@ impl NodeAddresses {
 /// Endpoints for published URLs that the caller did not supply. Each endpoint keeps its slot, even after its node has
 /// left the cluster.
 #[derive(Debug)]
-pub(super) struct Learned(Box<[OnceLock<Arc<Endpoint>>]>);
+pub(super) struct LearnedEndpoints(Box<[OnceLock<Arc<Endpoint>>]>);
 
-impl Default for Learned {
+impl Default for LearnedEndpoints {
     fn default() -> Self {
         Self((0..MAX_LEARNED).map(|_| OnceLock::new()).collect())
     }
 }
 
-impl Learned {
+impl LearnedEndpoints {
     fn get(&self, position: usize) -> Option<&Arc<Endpoint>> {
         self.0.get(position)?.get()
     }
 
     /// Returns the slot for a URL, creating an endpoint if necessary. Returns `None` if all slots are taken or the URL
     /// is unusable.
-    fn position(&self, url: &str, create: impl Fn() -> Result<Arc<Endpoint>>) -> Option<usize> {
+    fn get_or_insert(&self, url: &str, create: impl Fn() -> Result<Arc<Endpoint>>) -> Option<usize> {
         for (position, place) in self.0.iter().enumerate() {
             let endpoint = match place.get() {
                 Some(known) => known,
@@ -110,12 +110,12 @@ impl Connection {
     /// Adds node URLs that a previous connection [learned](Self::published). The URLs may be out of date.
     #[must_use]
     pub fn with_published<T: AsRef<str>>(self, addresses: impl IntoIterator<Item = T>) -> Self {
-        self.learn(addresses);
+        self.update_published_urls(addresses);
         self
     }
 
     /// Updates the set of current node URLs. Nodes that have left the cluster are tried only if no other node responds.
-    pub(crate) fn learn<T: AsRef<str>>(&self, addresses: impl IntoIterator<Item = T>) {
+    pub(crate) fn update_published_urls<T: AsRef<str>>(&self, addresses: impl IntoIterator<Item = T>) {
         let addresses = addresses.into_iter().filter_map(|url| base_url(url.as_ref()).ok());
         let has_left = {
             let mut nodes = self.published.lock();
@@ -138,7 +138,7 @@ impl Connection {
         let is_given = |url: &String| given.clone().any(|index| self.endpoint(index).url() == url);
         let present = self.published.lock().present.clone();
         let further = present.iter().filter(|url| !is_given(url));
-        let learned = further.filter_map(|url| self.learned.position(url, || self.endpoint_among_others(url)));
+        let learned = further.filter_map(|url| self.learned.get_or_insert(url, || self.failover_endpoint(url)));
         given
             .clone()
             .chain(learned.map(|position| FIRST_LEARNED + position))
@@ -166,11 +166,11 @@ impl Connection {
     /// Sends subsequent requests to the node at `url` first, provided that the URL is known.
     pub(crate) fn prefer(&self, url: &str) {
         if let Some(index) = self.index_of(url) {
-            self.note_answer(index);
+            self.record_responder(index);
         }
     }
 
-    pub(super) fn note_answer(&self, index: usize) {
+    pub(super) fn record_responder(&self, index: usize) {
         self.current.store(index, Relaxed);
         self.answered.store(index, Relaxed);
     }
@@ -184,13 +184,13 @@ impl Connection {
     /// others remain.
     pub(crate) fn use_next_node(&self) {
         let current = self.current_index();
-        if let Some(next) = self.turns().into_iter().find(|index| *index != current) {
+        if let Some(next) = self.failover_order().into_iter().find(|index| *index != current) {
             self.current.store(next, Relaxed);
         }
     }
 
     /// Returns the endpoint indices in the order to try them: the current node first, and recently failed nodes last.
-    pub(super) fn turns(&self) -> Vec<usize> {
+    pub(super) fn failover_order(&self) -> Vec<usize> {
         let current = self.current_index();
         let mut turns = self.indices();
         let start = turns.iter().position(|index| *index == current).unwrap_or_default();
@@ -200,7 +200,7 @@ impl Connection {
             let endpoint = self.endpoint(*index);
             let is_among = |urls: &[String]| urls.iter().any(|url| url == endpoint.url());
             let is_present = *index == current || is_among(&nodes.present);
-            (endpoint.has_just_failed() || is_among(&nodes.left), !is_present)
+            (endpoint.failed_recently() || is_among(&nodes.left), !is_present)
         });
         turns
     }
@@ -222,19 +222,19 @@ mod tests {
 
     fn order(connection: &Connection) -> Vec<&str> {
         let url = |index| connection.endpoint(index).url().trim_start_matches("https://");
-        connection.turns().into_iter().map(url).collect()
+        connection.failover_order().into_iter().map(url).collect()
     }
 
     #[test]
     fn preferred_node_is_last_responder_not_next_in_order() {
         let connection = connection().also_at(["b:1", "c:1"]).unwrap();
-        connection.note_answer(2);
+        connection.record_responder(2);
         connection.use_next_node();
         assert_eq!(
             (connection.url(), connection.preferred()),
             ("https://a:1", Some("https://c:1"))
         );
-        connection.endpoint(1).note(false);
+        connection.endpoint(1).record_outcome(false);
         connection.use_next_node();
         assert_eq!(
             connection.url(),
@@ -246,19 +246,19 @@ mod tests {
     #[test]
     fn failover_order_is_published_then_supplied_then_departed() {
         let connection = connection().also_at(["name:1"]).unwrap();
-        connection.learn(["a:1", "b:1"]);
+        connection.update_published_urls(["a:1", "b:1"]);
         assert_eq!(order(&connection), ["a:1", "b:1", "name:1"]);
         let known = connection.url();
-        connection.learn(["b:1", "c:1"]);
+        connection.update_published_urls(["b:1", "c:1"]);
         assert_eq!(
             order(&connection),
             ["b:1", "c:1", "name:1", "a:1"],
             "no request goes to a node that has left while others answer"
         );
         assert_eq!(known, "https://a:1");
-        connection.learn(["c:1", "d:1"]);
+        connection.update_published_urls(["c:1", "d:1"]);
         assert_eq!(order(&connection), ["c:1", "d:1", "name:1", "a:1"]);
-        connection.learn(["a:1"]);
+        connection.update_published_urls(["a:1"]);
         assert_eq!(order(&connection), ["a:1", "name:1"], "a node has come back");
     }
 
@@ -266,12 +266,12 @@ mod tests {
     fn number_of_learned_urls_is_limited() {
         let connection = connection();
         for number in 0..=MAX_LEARNED {
-            connection.learn([format!("node-{number}:1")]);
-            connection.turns();
+            connection.update_published_urls([format!("node-{number}:1")]);
+            connection.failover_order();
         }
         assert!(connection.is_full());
         assert_eq!(order(&connection), ["a:1"]);
-        connection.learn(["node-7:1"]);
+        connection.update_published_urls(["node-7:1"]);
         assert_eq!(order(&connection), ["a:1", "node-7:1"], "known ones can still be used");
     }
 
@@ -279,7 +279,7 @@ mod tests {
     fn continued_connections_share_learned_urls() {
         let earlier = connection();
         let later = connection().continuing(&earlier);
-        earlier.learn(["b:1", "c:1"]);
+        earlier.update_published_urls(["b:1", "c:1"]);
         assert_eq!(later.published(), ["https://b:1", "https://c:1"]);
         assert_eq!(order(&later), ["a:1", "b:1", "c:1"]);
     }

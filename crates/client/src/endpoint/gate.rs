@@ -5,7 +5,7 @@ use std::sync::Arc;
 use attestation::Proven;
 use crypto::PublicKey;
 
-use super::{Contact, Endpoint};
+use super::{ConnectedFlag, Endpoint};
 use crate::{
     NodePolicy, Quote, Result,
     node_attestation::{AttestedKeys, verify},
@@ -13,14 +13,14 @@ use crate::{
 
 /// Holds back requests to a URL until the node behind it has passed attestation.
 #[derive(Debug)]
-pub(crate) struct Gate {
+pub(crate) struct AttestationGate {
     pub(crate) policy: NodePolicy,
     /// An endpoint for the same URL without a client certificate, used to fetch the evidence.
     anonymous: Box<Endpoint>,
     proven: Arc<AttestedKeys>,
 }
 
-impl Gate {
+impl AttestationGate {
     pub(crate) fn new(anonymous: Endpoint, policy: NodePolicy) -> Self {
         Self {
             policy,
@@ -30,22 +30,22 @@ impl Gate {
     }
 
     /// Returns the set of attested keys, which the TLS certificate verifier consults.
-    pub(crate) fn proven(&self) -> Arc<AttestedKeys> {
+    pub(crate) fn attested_keys(&self) -> Arc<AttestedKeys> {
         self.proven.clone()
     }
 
     /// Returns the connected flag of the anonymous endpoint that fetches the evidence.
-    pub(crate) fn contact(&self) -> Contact {
+    pub(crate) fn contact(&self) -> ConnectedFlag {
         self.anonymous.contact().clone()
     }
 
     /// Attests the node, unless a node at this URL has already been attested.
     ///
     /// # Errors
-    /// See [`Self::prove`].
-    pub(crate) async fn open(&self) -> Result<()> {
+    /// See [`Self::attest`].
+    pub(crate) async fn ensure_attested(&self) -> Result<()> {
         if self.proven.is_empty() {
-            self.prove().await
+            self.attest().await
         } else {
             Ok(())
         }
@@ -56,11 +56,11 @@ impl Gate {
     ///
     /// # Errors
     /// [`ClientError::NotProven`](crate::ClientError::NotProven), or a connection error.
-    pub(crate) async fn prove(&self) -> Result<()> {
-        let (proven, key) = prove(&self.anonymous).await?;
+    pub(crate) async fn attest(&self) -> Result<()> {
+        let (proven, key) = fetch_verified_evidence(&self.anonymous).await?;
         self.policy
             .check(&proven)?
-            .map_err(|why| self.anonymous.not_proven(why))?;
+            .map_err(|why| self.anonymous.attestation_error(why))?;
         self.proven.replace(&key);
         Ok(())
     }
@@ -68,13 +68,13 @@ impl Gate {
 
 /// Fetches and verifies a node's evidence. Returns the evidence and the public key that it binds, which is the key that
 /// terminates the TLS connection.
-async fn prove(endpoint: &Endpoint) -> Result<(Proven, PublicKey)> {
+async fn fetch_verified_evidence(endpoint: &Endpoint) -> Result<(Proven, PublicKey)> {
     let path = "/node/quotes/self";
     let (answer, peer) = endpoint.get_unattested(path).await?;
     let quote: Quote = answer.success()?.json(path)?;
     let key = peer
-        .ok_or_else(|| endpoint.not_proven("the node did not present a TLS certificate"))?
+        .ok_or_else(|| endpoint.attestation_error("the node did not present a TLS certificate"))?
         .public_key()?;
-    let proven = verify(&quote, &key).map_err(|why| endpoint.not_proven(why))?;
+    let proven = verify(&quote, &key).map_err(|why| endpoint.attestation_error(why))?;
     Ok((proven, key))
 }

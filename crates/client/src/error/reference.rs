@@ -44,10 +44,10 @@ pub enum RefusalCause {
 use RefusalCause as Cause;
 
 /// Error code for rejected credentials.
-const CREDENTIALS: &str = "InvalidAuthenticationInfo";
+const INVALID_CREDENTIALS: &str = "InvalidAuthenticationInfo";
 
 /// Maps an error code and a message fragment to a cause. The first match wins.
-const TEXTS: [(&str, &str, Cause); 17] = [
+const CAUSE_PATTERNS: [(&str, &str, Cause); 17] = [
     // From `validate.js` in CCF's default constitution.
     ("ProposalFailedToValidate", "no such action", Cause::UnknownAction),
     // From `verifyAttestation` in Azure CGS.
@@ -74,15 +74,19 @@ const TEXTS: [(&str, &str, Cause); 17] = [
     ),
     // From CCF's authentication policies in `jwt_auth.cpp`, `cert_auth.cpp` and `cose_auth.cpp`. A route with several
     // policies returns the message from each.
-    (CREDENTIALS, "Expiration Time", Cause::TokenExpired),
+    (INVALID_CREDENTIALS, "Expiration Time", Cause::TokenExpired),
     // From `node::api::authn` in cgs.
-    (CREDENTIALS, "has replaced this certificate", Cause::CertificateReplaced),
-    (CREDENTIALS, "not an ACTIVE member", Cause::MemberNotActive),
-    (CREDENTIALS, "not a known member", Cause::CallerUnknown),
-    (CREDENTIALS, "Could not find matching", Cause::CallerUnknown),
-    (CREDENTIALS, "No caller", Cause::CallerMissing),
-    (CREDENTIALS, "certificate", Cause::CertificateRefused),
-    (CREDENTIALS, "Missing authorization header", Cause::TokenMissing),
+    (
+        INVALID_CREDENTIALS,
+        "has replaced this certificate",
+        Cause::CertificateReplaced,
+    ),
+    (INVALID_CREDENTIALS, "not an ACTIVE member", Cause::MemberNotActive),
+    (INVALID_CREDENTIALS, "not a known member", Cause::CallerUnknown),
+    (INVALID_CREDENTIALS, "Could not find matching", Cause::CallerUnknown),
+    (INVALID_CREDENTIALS, "No caller", Cause::CallerMissing),
+    (INVALID_CREDENTIALS, "certificate", Cause::CertificateRefused),
+    (INVALID_CREDENTIALS, "Missing authorization header", Cause::TokenMissing),
     // From `application::results::review` and `node::execute::signed` in cgs.
     ("ResultNotApproved", "firstReviewers", Cause::NobodyReviews),
     ("InvalidCreatedAt", "Correct the clock", Cause::ClockAhead),
@@ -94,7 +98,7 @@ impl RefusalCause {
     /// disambiguation.
     #[must_use]
     pub fn of(code: &str, message: &str) -> Option<Self> {
-        TEXTS
+        CAUSE_PATTERNS
             .iter()
             .find(|(of_code, part, _)| *of_code == code && message.contains(part))
             .map(|(_, _, cause)| *cause)
@@ -115,12 +119,15 @@ impl ClientError {
 // Rejections by the constitution, whose messages include a JavaScript stack trace.
 
 /// Prefix of each line in a JavaScript stack trace.
-const TRACE: &str = "    at ";
+const STACK_FRAME_PREFIX: &str = "    at ";
 
 /// Returns a constitution's error message if it contains a stack trace, which is useful to constitution authors.
 #[must_use]
 pub fn script_trace(text: &str) -> Option<&str> {
-    text.lines().skip(1).any(|line| line.starts_with(TRACE)).then_some(text)
+    text.lines()
+        .skip(1)
+        .any(|line| line.starts_with(STACK_FRAME_PREFIX))
+        .then_some(text)
 }
 
 /// Extracts the reason from a constitution's error message. Removes the stack trace, which only constitution authors
@@ -128,7 +135,7 @@ pub fn script_trace(text: &str) -> Option<&str> {
 #[must_use]
 pub fn plain_reason(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
-    for line in text.lines().filter(|line| !line.starts_with(TRACE)) {
+    for line in text.lines().filter(|line| !line.starts_with(STACK_FRAME_PREFIX)) {
         // In a list of errors, a line starting with ", " continues the list after the previous error's stack trace.
         if !plain.is_empty() && !line.starts_with(", ") {
             plain.push('\n');

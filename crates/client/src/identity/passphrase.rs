@@ -19,7 +19,7 @@ use crate::Result;
 const MAX_PASSPHRASE_FILE_BYTES: u64 = 1 << 16;
 
 /// Passphrases registered with [`keep_passphrase`], by key file path.
-static KEPT: Mutex<BTreeMap<PathBuf, Zeroizing<String>>> = Mutex::new(BTreeMap::new());
+static PASSPHRASE_CACHE: Mutex<BTreeMap<PathBuf, Zeroizing<String>>> = Mutex::new(BTreeMap::new());
 
 /// A callback that prompts for a key file's passphrase. An error explains why prompting is not possible.
 pub type Prompt = fn(&Path) -> Result<Zeroizing<String>, String>;
@@ -35,7 +35,8 @@ pub fn ask_passphrases_with(prompt: Prompt) {
 /// Caches a key file's passphrase for the lifetime of the process. The cached passphrase takes precedence over all
 /// other sources.
 pub fn keep_passphrase(file: &Path, passphrase: Zeroizing<String>) {
-    KEPT.lock()
+    PASSPHRASE_CACHE
+        .lock()
         .unwrap_or_else(PoisonError::into_inner)
         .insert(file.to_path_buf(), passphrase);
 }
@@ -46,7 +47,11 @@ pub fn keep_passphrase(file: &Path, passphrase: Zeroizing<String>) {
 /// # Errors
 /// A message explaining why no passphrase is available and how to provide one.
 pub fn passphrase_for(file: &Path) -> Result<Zeroizing<String>, String> {
-    if let Some(kept) = KEPT.lock().unwrap_or_else(PoisonError::into_inner).get(file) {
+    if let Some(kept) = PASSPHRASE_CACHE
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .get(file)
+    {
         return Ok(kept.clone());
     }
     let kept = env::var_os(PASSPHRASE_FILE).filter(|name| !name.is_empty());

@@ -17,7 +17,7 @@ impl Token {
     /// # Errors
     /// [`ClientError::File`], or [`ClientError::Content`] if the file does not contain a token.
     pub fn read(path: &Path) -> Result<Self> {
-        let text = Zeroizing::new(files::text(path)?);
+        let text = Zeroizing::new(files::read_text(path)?);
         let malformed = |why| ClientError::Content {
             path: path.to_path_buf(),
             what: "a JSON Web Token",

@@ -6,10 +6,10 @@ use crypto::{Certificate, certificates_from_pem};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Inbox, InboxItem, InboxKind, MEMBERSHIP, RESUME, join_all, summary_of};
+use super::{Inbox, InboxItem, InboxKind, MEMBERSHIP_SUMMARY, RESUME_SUMMARY, join_all, summarize_first_actions};
 use crate::{
     Action, ChangeKind, ClientError, Member, Names, Proposal, Range, Result, ResultStep, Service, TokenIssuers,
-    assessment::expiry, now, profile::short,
+    assessment::expiry, now, profile::abbreviate_id,
 };
 
 /// An inbox item as returned by the service (`GET /app/inbox`).
@@ -65,24 +65,24 @@ impl Service {
         );
         let mut ending = members
             .as_ref()
-            .map_or_else(|_| Vec::new(), |members| self.ending_certificates(members));
+            .map_or_else(|_| Vec::new(), |members| self.expiring_certificates(members));
         let is_member = members
             .as_ref()
             .is_ok_and(|members| members.iter().any(|member| self.is_caller(&member.id)));
-        ending.extend(issuers.ok().filter(|_| is_member).iter().flat_map(ending_bundles));
+        ending.extend(issuers.ok().filter(|_| is_member).iter().flat_map(expiring_bundles));
         if ending.iter().any(|item| item.kind == InboxKind::ServiceCertificate) && self.is_renewal_proposed().await? {
             ending.retain(|item| item.kind != InboxKind::ServiceCertificate);
         }
         let mut items = match answer {
-            Ok(answer) => self.describe(answer.list("the inbox")?, &members?).await?,
+            Ok(answer) => self.describe_entries(answer.list("the inbox")?, &members?).await?,
             // The service is not open yet, or is too old to provide an inbox.
-            Err(ClientError::Refused { status: 404 | 405, .. }) => self.awaiting_proposals(&members?).await?,
+            Err(ClientError::Refused { status: 404 | 405, .. }) => self.fallback_inbox_items(&members?).await?,
             Err(ClientError::Refused { status: 403, .. }) if self.connection().identity().is_err() => {
                 self.open_invitations().await?
             }
             Err(other) => return Err(other),
         };
-        self.date(&mut items).await?;
+        self.add_timestamps(&mut items).await?;
         // List the caller's own removal first. A restart comes next, because clean rooms receive nothing until it is
         // confirmed.
         let rank = |kind| {
@@ -116,14 +116,14 @@ impl Service {
     }
 
     /// Returns an item for each expiring certificate that the caller needs to renew.
-    fn ending_certificates(&self, members: &[Member]) -> Vec<InboxItem> {
+    fn expiring_certificates(&self, members: &[Member]) -> Vec<InboxItem> {
         let Some(me) = members.iter().find(|member| self.is_caller(&member.id)) else {
             return Vec::new();
         };
         let mine = Certificate::from_pem(&me.certificate).ok();
-        let mine = mine.and_then(|mine| ending(InboxKind::Certificate, "your certificate", &mine));
+        let mine = mine.and_then(|mine| expiry_item(InboxKind::Certificate, "your certificate", &mine));
         let service = self.connection().service();
-        let service = ending(InboxKind::ServiceCertificate, "the service certificate", service);
+        let service = expiry_item(InboxKind::ServiceCertificate, "the service certificate", service);
         mine.into_iter().chain(service.filter(|_| me.is_active())).collect()
     }
 
@@ -137,9 +137,12 @@ impl Service {
         Ok(open.map(|invitation| item(invitation.id)).collect())
     }
 
-    async fn describe(&self, entries: Vec<InboxEntry>, members: &[Member]) -> Result<Vec<InboxItem>> {
+    async fn describe_entries(&self, entries: Vec<InboxEntry>, members: &[Member]) -> Result<Vec<InboxItem>> {
         let names = Names::new(members);
-        let items: Vec<InboxItem> = entries.into_iter().filter_map(|entry| entry.item(&names)).collect();
+        let items: Vec<InboxItem> = entries
+            .into_iter()
+            .filter_map(|entry| entry.into_item(&names))
+            .collect();
         let with_results: BTreeSet<&str> = items
             .iter()
             .filter(|item| item.kind == InboxKind::Result)
@@ -171,7 +174,7 @@ impl Service {
     }
 
     /// Sets each item's timestamp to the time of its last change, using one request per kind of item.
-    async fn date(&self, items: &mut [InboxItem]) -> Result<()> {
+    async fn add_timestamps(&self, items: &mut [InboxItem]) -> Result<()> {
         let mut kinds: Vec<ChangeKind> = Vec::new();
         for kind in items.iter().filter_map(change_kind) {
             if !kinds.contains(&kind) {
@@ -196,7 +199,7 @@ impl Service {
 
 /// Returns an item for each CA bundle that a token issuer uses and whose certificates have all expired or will expire
 /// soon.
-fn ending_bundles(issuers: &TokenIssuers) -> Vec<InboxItem> {
+fn expiring_bundles(issuers: &TokenIssuers) -> Vec<InboxItem> {
     let used = |name: &String| {
         issuers
             .issuers
@@ -211,7 +214,7 @@ fn ending_bundles(issuers: &TokenIssuers) -> Vec<InboxItem> {
             .max_by_key(Certificate::not_after)
     };
     let item = |(name, pem): (&String, &String)| {
-        let item = ending(InboxKind::CaBundle, &format!("the CA bundle {name}"), &last(pem)?)?;
+        let item = expiry_item(InboxKind::CaBundle, &format!("the CA bundle {name}"), &last(pem)?)?;
         Some(InboxItem {
             id: name.clone(),
             ..item
@@ -221,7 +224,7 @@ fn ending_bundles(issuers: &TokenIssuers) -> Vec<InboxItem> {
 }
 
 /// Returns an item if the certificate has expired or will expire soon.
-fn ending(kind: InboxKind, what: &str, certificate: &Certificate) -> Option<InboxItem> {
+fn expiry_item(kind: InboxKind, what: &str, certificate: &Certificate) -> Option<InboxItem> {
     let ends = expiry(certificate, now())?;
     let since = Some(certificate.expiry_warning_from());
     Some(InboxItem {
@@ -257,33 +260,36 @@ fn change_kind(item: &InboxItem) -> Option<ChangeKind> {
 }
 
 impl InboxEntry {
-    fn item(self, names: &Names) -> Option<InboxItem> {
+    fn into_item(self, names: &Names) -> Option<InboxItem> {
         let kind: InboxKind = serde_json::from_value(self.kind.clone()).ok()?;
         let summary = match kind {
-            InboxKind::Membership => MEMBERSHIP.to_owned(),
-            InboxKind::Resume => RESUME.to_owned(),
-            InboxKind::Proposal => summary_of(&self.actions, self.action_count),
+            InboxKind::Membership => MEMBERSHIP_SUMMARY.to_owned(),
+            InboxKind::Resume => RESUME_SUMMARY.to_owned(),
+            InboxKind::Proposal => summarize_first_actions(&self.actions, self.action_count),
             InboxKind::UserDocument => format!("user document {}", self.id),
             InboxKind::Review | InboxKind::Result => format!("result {}", self.name.as_ref().unwrap_or(&self.id)),
             InboxKind::Removal | InboxKind::OwnRemoval => {
                 let member = self.member_id.as_deref().map(|id| names.of(id)).unwrap_or_default();
                 let until = self.until.unwrap_or_default();
                 // The caller's own removal is never shown as due, because its next signature cancels the removal.
-                removal(member, until, kind == InboxKind::Removal && until <= now())
+                describe_removal(member, until, kind == InboxKind::Removal && until <= now())
             }
             InboxKind::SpareKey => format!(
                 "replacement of your spare key on {}",
-                day(self.until.unwrap_or_default())
+                format_date(self.until.unwrap_or_default())
             ),
             InboxKind::Budget => format!(
                 "budget {} is at least {}% spent",
                 self.id,
                 self.share.unwrap_or_default()
             ),
-            InboxKind::Limit => self.limit(names),
+            InboxKind::Limit => self.describe_limit(names),
             InboxKind::Software => {
                 // Include the digest, because a publisher can sign two builds with the same version number.
-                let digest = self.digest.as_deref().map(|digest| format!(" ({})", short(digest)));
+                let digest = self
+                    .digest
+                    .as_deref()
+                    .map(|digest| format!(" ({})", abbreviate_id(digest)));
                 let version = self.version.unwrap_or_default();
                 format!("version {version} of {}{}", self.id, digest.unwrap_or_default())
             }
@@ -299,14 +305,14 @@ impl InboxEntry {
                 format!("withdrawal of {}{}", version.unwrap_or_default(), self.id)
             }
             InboxKind::TokenIssuer => {
-                let since = day(self.since.unwrap_or_default());
+                let since = format_date(self.since.unwrap_or_default());
                 format!(
                     "token issuer {}, whose keys have been unavailable since {since}",
                     self.id
                 )
             }
             InboxKind::Date => {
-                let date = day(self.until.unwrap_or_default());
+                let date = format_date(self.until.unwrap_or_default());
                 format!("date of your last signature ({date}), which makes your contracts expire too early")
             }
             InboxKind::Rules => {
@@ -337,7 +343,7 @@ impl InboxEntry {
 
 impl InboxEntry {
     /// Describes a key release limit, such as `limit of secret key of ada, 2 of 10 releases left`.
-    fn limit(&self, names: &Names) -> String {
+    fn describe_limit(&self, names: &Names) -> String {
         let released = self.released.as_deref().unwrap_or("release");
         let counted = match self.id.split_once('_') {
             // A secret ID consists of the owner's ID, an underscore and the secret's name.
@@ -357,8 +363,8 @@ impl InboxEntry {
 
 /// Describes the removal of a member without its vote. The waiting period is measured against the latest date that a
 /// member has signed, so a removal can remain overdue for a long time.
-fn removal(member: &str, until: i64, is_due: bool) -> String {
-    let date = day(until);
+fn describe_removal(member: &str, until: i64, is_due: bool) -> String {
+    let date = format_date(until);
     if is_due {
         format!(
             "removal of {member}, due since {date} (takes effect as soon as any member signs a request, such as a \
@@ -370,7 +376,7 @@ fn removal(member: &str, until: i64, is_due: bool) -> String {
 }
 
 /// Formats a Unix timestamp as a UTC date.
-fn day(seconds: i64) -> String {
+fn format_date(seconds: i64) -> String {
     let time = time::OffsetDateTime::from_unix_timestamp(seconds);
     time.map_or_else(|_| seconds.to_string(), |time| time.date().to_string())
 }
@@ -396,7 +402,7 @@ mod tests {
                 "issuers": {"https://login.example": {"autoRefresh": true, "caCertBundleName": used}},
                 "caCertBundles": {"roots": bundle},
             });
-            let items = ending_bundles(&serde_json::from_value(issuers).unwrap());
+            let items = expiring_bundles(&serde_json::from_value(issuers).unwrap());
             items.iter().map(InboxItem::command).collect::<Vec<_>>()
         };
         let ended = made(0);
@@ -407,7 +413,7 @@ mod tests {
 
     #[test]
     fn overdue_removal_explains_it_needs_signed_request() {
-        let due = removal("ada", 1_800_000_000, true);
+        let due = describe_removal("ada", 1_800_000_000, true);
         assert!(
             due.contains("due since 2027-01-15") && due.contains("signs a request"),
             "{due}"
@@ -429,7 +435,10 @@ mod tests {
         ]);
         let names = Names::new(&[types::member("m", "Active", json!({"identifier": "ada"}))]);
         let entries: Vec<InboxEntry> = serde_json::from_value(entries).unwrap();
-        let items: Vec<InboxItem> = entries.into_iter().filter_map(|entry| entry.item(&names)).collect();
+        let items: Vec<InboxItem> = entries
+            .into_iter()
+            .filter_map(|entry| entry.into_item(&names))
+            .collect();
         let shown: Vec<_> = items
             .iter()
             .map(|item| (item.summary.as_str(), item.by_name.as_deref()))

@@ -5,7 +5,7 @@ use serde::Deserialize;
 
 use crate::{
     API_VERSION, Connection, NodePolicy, Quote, Result,
-    endpoint::{Endpoint, Gate},
+    endpoint::{AttestationGate, Endpoint},
     node_attestation::JoinPolicy,
 };
 
@@ -22,26 +22,26 @@ pub async fn trust_on_first_use(url: &str, service: &Certificate) -> Result<Opti
     if quote.is_virtual() {
         return Ok(None);
     }
-    let gate = Gate::new(
+    let gate = AttestationGate::new(
         Endpoint::new(url, service, None, None)?,
-        voted_policy(&connection).await?,
+        fetch_node_policy(&connection).await?,
     );
-    gate.prove().await?;
+    gate.attest().await?;
     Ok(Some(gate.policy))
 }
 
 /// Derives a node policy from the service's accepted join policy.
-pub(super) async fn voted_policy(connection: &Connection) -> Result<NodePolicy> {
+pub(super) async fn fetch_node_policy(connection: &Connection) -> Result<NodePolicy> {
     join_policy(connection).await.map(NodePolicy::from_join_policy)
 }
 
 /// Fetches the service's accepted join policy.
 pub(crate) async fn join_policy(connection: &Connection) -> Result<JoinPolicy> {
     #[derive(Deserialize)]
-    struct JoinPolicyAnswer {
+    struct JoinPolicyResponse {
         snp: JoinPolicy,
     }
     let path = format!("/gov/service/join-policy?{}", API_VERSION);
-    let answer: JoinPolicyAnswer = connection.get(&path).await?.json("the join policy")?;
+    let answer: JoinPolicyResponse = connection.get(&path).await?.json("the join policy")?;
     Ok(answer.snp)
 }

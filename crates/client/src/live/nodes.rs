@@ -14,16 +14,16 @@ use tokio::time::sleep;
 use crate::{Result, Service};
 
 /// Delay between opening a service and the first node discovery. Most commands finish sooner.
-const FIRST_LOOK: Duration = Duration::from_secs(1);
+const FIRST_DISCOVERY_DELAY: Duration = Duration::from_secs(1);
 
 /// Interval at which an open [`LiveService`](crate::LiveService) checks for new nodes. A client loses the service if
 /// all the nodes that it knows are replaced within one interval.
 pub const NODES_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Periodically refreshes the node URLs until the service is dropped. Skips the refresh while `is_refused` is set.
-pub(super) async fn follow(service: Weak<Service>, is_refused: Arc<AtomicBool>) {
+pub(super) async fn track_nodes(service: Weak<Service>, is_refused: Arc<AtomicBool>) {
     let mut anonymous = None;
-    let mut pause = FIRST_LOOK;
+    let mut pause = FIRST_DISCOVERY_DELAY;
     loop {
         sleep(pause).await;
         pause = NODES_INTERVAL;
@@ -31,7 +31,7 @@ pub(super) async fn follow(service: Weak<Service>, is_refused: Arc<AtomicBool>) 
         if is_refused.load(Relaxed) {
             continue;
         }
-        if let Err(why) = look(&service, &mut anonymous).await {
+        if let Err(why) = discover_nodes(&service, &mut anonymous).await {
             tracing::debug!(%why, "could not get the list of node addresses from any node");
         }
     }
@@ -39,14 +39,14 @@ pub(super) async fn follow(service: Weak<Service>, is_refused: Arc<AtomicBool>) 
 
 /// Refreshes the node URLs. Uses a separate anonymous connection if connecting with the caller's key may require user
 /// interaction.
-async fn look(service: &Service, anonymous: &mut Option<Service>) -> Result<()> {
+async fn discover_nodes(service: &Service, anonymous: &mut Option<Service>) -> Result<()> {
     let connection = service.connection();
-    if !connection.may_need_person() {
-        return service.look_for_nodes().await;
+    if !connection.may_need_user_interaction() {
+        return service.refresh_node_urls().await;
     }
     let looking = match anonymous.take() {
         Some(known) => known,
         None => Service::without_pin(connection.without_identity()?),
     };
-    anonymous.insert(looking).look_for_nodes().await
+    anonymous.insert(looking).refresh_node_urls().await
 }

@@ -7,9 +7,9 @@ use tokio::task::{LocalSet, spawn_local};
 
 use super::*;
 
-const LASTS: Duration = Duration::from_millis(20);
+const ATTEMPT_DURATION: Duration = Duration::from_millis(20);
 
-fn silence() -> ClientError {
+fn unreachable_error() -> ClientError {
     ClientError::Unreachable {
         url: "https://service".into(),
         why: "silence".into(),
@@ -17,7 +17,7 @@ fn silence() -> ClientError {
 }
 
 /// Runs ten concurrent callers, and returns their results and the number of attempts made.
-async fn ten(outcome: impl Fn() -> Result<u8> + 'static) -> (Vec<Result<u8>>, u32) {
+async fn run_ten_callers(outcome: impl Fn() -> Result<u8> + 'static) -> (Vec<Result<u8>>, u32) {
     let turn = SingleFlight::default();
     let ready = RefCell::new(None);
     let attempts = Cell::new(0);
@@ -30,7 +30,7 @@ async fn ten(outcome: impl Fn() -> Result<u8> + 'static) -> (Vec<Result<u8>>, u3
                 let (turn, ready, attempts, outcome) = &*shared;
                 let attempt = async {
                     attempts.set(attempts.get() + 1);
-                    tokio::time::sleep(LASTS).await;
+                    tokio::time::sleep(ATTEMPT_DURATION).await;
                     let outcome = outcome()?;
                     ready.replace(Some(outcome));
                     Ok(outcome)
@@ -49,7 +49,7 @@ async fn ten(outcome: impl Fn() -> Result<u8> + 'static) -> (Vec<Result<u8>>, u3
 
 #[tokio::test]
 async fn concurrent_callers_share_one_failed_attempt() {
-    let (got, attempts) = ten(|| Err(silence())).await;
+    let (got, attempts) = run_ten_callers(|| Err(unreachable_error())).await;
     assert_eq!(attempts, 1);
     for error in got {
         let error = error.unwrap_err();
@@ -60,10 +60,10 @@ async fn concurrent_callers_share_one_failed_attempt() {
 
 #[tokio::test]
 async fn concurrent_callers_share_success_but_not_fast_errors() {
-    let (got, attempts) = ten(|| Ok(7)).await;
+    let (got, attempts) = run_ten_callers(|| Ok(7)).await;
     assert!(got.iter().all(|got| matches!(got, Ok(7))), "{got:?}");
     assert_eq!(attempts, 1);
-    let (got, attempts) = ten(|| Err(ClientError::NoIdentity)).await;
+    let (got, attempts) = run_ten_callers(|| Err(ClientError::NoIdentity)).await;
     assert!(got.iter().all(Result::is_err));
     assert_eq!(attempts, 10);
 }
@@ -74,7 +74,7 @@ async fn concurrent_callers_share_one_hardware_token_timeout() {
         key: "card".into(),
         why: "nobody has touched it".into(),
     };
-    let (got, attempts) = ten(move || Err(untouched().into())).await;
+    let (got, attempts) = run_ten_callers(move || Err(untouched().into())).await;
     assert!(
         got.iter().all(|got| matches!(got, Err(ClientError::Signer(_)))),
         "{got:?}"
@@ -85,16 +85,16 @@ async fn concurrent_callers_share_one_hardware_token_timeout() {
 #[tokio::test]
 async fn later_caller_starts_new_attempt() {
     let turn = SingleFlight::default();
-    let silent = async { Err::<u8, _>(silence()) };
+    let silent = async { Err::<u8, _>(unreachable_error()) };
     assert!(turn.run(|| Ok(None), silent).await.is_err());
     let answered = async { Ok::<_, ClientError>(1) };
     assert_eq!(turn.run(|| Ok(None), answered).await.unwrap(), 1);
 }
 
 /// A mock source whose service reports a changed certificate on every check.
-struct Changing;
+struct ChangingCertificateSource;
 
-impl ServiceSource for Changing {
+impl ServiceSource for ChangingCertificateSource {
     type Error = ClientError;
 
     async fn open(&self, _: Option<Arc<Service>>) -> Result<Service> {
@@ -109,7 +109,7 @@ impl ServiceSource for Changing {
     }
 
     async fn keep_pin(&self, _: &Service) -> Result<()> {
-        tokio::time::sleep(LASTS).await;
+        tokio::time::sleep(ATTEMPT_DURATION).await;
         Err(ClientError::ServiceChanged {
             url: "https://service.example".into(),
             why: "another certificate".into(),
@@ -119,10 +119,10 @@ impl ServiceSource for Changing {
 
 #[tokio::test]
 async fn waiting_request_uses_new_service_after_certificate_change() {
-    let live = LiveService::new(Changing);
+    let live = LiveService::new(ChangingCertificateSource);
     let answered = |service: Arc<Service>| async move {
         let detector = service.connection().rollback_detector();
-        detector.note(kv::TxId::new(2, 1), Some(kv::TxId::new(2, 9)));
+        detector.record(kv::TxId::new(2, 1), Some(kv::TxId::new(2, 9)));
         Ok(Answer {
             status: 200,
             tx_id: None,
@@ -131,7 +131,7 @@ async fn waiting_request_uses_new_service_after_certificate_change() {
         })
     };
     let waiting = async {
-        tokio::time::sleep(LASTS / 4).await;
+        tokio::time::sleep(ATTEMPT_DURATION / 4).await;
         live.service().await
     };
     let (first, waiting) = tokio::join!(live.send(false, answered), waiting);

@@ -33,9 +33,9 @@ impl Names {
     pub fn new(members: &[Member]) -> Self {
         let bearers = |name: &str| members.iter().filter(|member| member.name() == Some(name)).count();
         let name = |member: &Member| match member.name() {
-            Some(name) if is_plain(name) && bearers(name) == 1 => name.to_owned(),
-            Some(name) => format!("{} ({})", printable(name), short(&member.id)),
-            None => short(&member.id).to_owned(),
+            Some(name) if is_unambiguous(name) && bearers(name) == 1 => name.to_owned(),
+            Some(name) => format!("{} ({})", escape_name(name), abbreviate_id(&member.id)),
+            None => abbreviate_id(&member.id).to_owned(),
         };
         Self {
             names: members.iter().map(|member| (member.id.clone(), name(member))).collect(),
@@ -45,7 +45,7 @@ impl Names {
     /// Returns a member's display name, or the abbreviated ID if the member is unknown.
     #[must_use]
     pub fn of<'a>(&'a self, id: &'a str) -> &'a str {
-        self.get(id).unwrap_or_else(|| short(id))
+        self.get(id).unwrap_or_else(|| abbreviate_id(id))
     }
 
     /// Returns a member's display name, or `None` if the member is unknown.
@@ -55,20 +55,20 @@ impl Names {
     }
 }
 
-pub(crate) fn short(id: &str) -> &str {
+pub(crate) fn abbreviate_id(id: &str) -> &str {
     id.get(..SHORT_ID_CHARS).unwrap_or(id)
 }
 
 /// Returns whether a name is safe to show without an ID, because it cannot be mistaken for an ID, a list or another
 /// name.
-fn is_plain(name: &str) -> bool {
+fn is_unambiguous(name: &str) -> bool {
     let is_odd = |c: char| !matches!(c, ' '..='~') || "(),".contains(c);
     let looks_like_id = name.len() >= 4 && name.chars().all(|c| c.is_ascii_hexdigit());
     let spaced = name.trim() == name && !name.contains("  ");
     (1..=MAX_SHOWN_NAME_CHARS).contains(&name.chars().count()) && spaced && !looks_like_id && !name.contains(is_odd)
 }
 
-fn printable(name: &str) -> String {
+fn escape_name(name: &str) -> String {
     let mut shown = String::new();
     for c in name.chars().take(MAX_SHOWN_NAME_CHARS) {
         // Quotation marks are harmless, so leave them unescaped.

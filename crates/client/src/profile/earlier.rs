@@ -3,14 +3,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{PIN, PROFILE, Profile, Profiles};
+use super::{PIN_FILE, PROFILE_FILE, Profile, Profiles};
 use crate::{Result, known_service::KnownService};
 
 /// Name of the file that lists a profile's pre-recovery service identities.
-const EARLIER: &str = "earlier.json";
+const PREVIOUS_SERVICES_FILE: &str = "earlier.json";
 
 /// Maximum number of pre-recovery service identities to retain.
-const MAX_EARLIER: usize = 4;
+const MAX_PREVIOUS_SERVICES: usize = 4;
 
 /// A service identity that a profile trusted before a disaster recovery.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -25,19 +25,19 @@ pub struct EarlierService {
 
 impl Profiles {
     /// Switches a profile to the certificate of the service's recovered successor. The pinned receipt is retained.
-    pub(crate) fn move_to(&self, name: &str, profile: &Profile, known: &KnownService) -> Result<()> {
+    pub(crate) fn switch_to_successor(&self, name: &str, profile: &Profile, known: &KnownService) -> Result<()> {
         let before = EarlierService {
             service_certificate: self.load(name)?.service_certificate,
-            pin: self.recall(name, PIN)?,
+            pin: self.recall(name, PIN_FILE)?,
         };
         let mut earlier: Vec<EarlierService> = self.earlier_services(name)?;
         earlier.insert(0, before);
-        earlier.truncate(MAX_EARLIER);
-        self.remember(name, EARLIER, &earlier)?;
+        earlier.truncate(MAX_PREVIOUS_SERVICES);
+        self.remember(name, PREVIOUS_SERVICES_FILE, &earlier)?;
         // Write the profile first, because cached information about the new service is useless to a profile that still
         // trusts the old one.
-        self.remember(name, PROFILE, profile)?;
-        self.keep_known_service(name, known)
+        self.remember(name, PROFILE_FILE, profile)?;
+        self.save_known_service(name, known)
     }
 
     /// Returns the service identities that a profile trusted before it followed recoveries, newest first. If a recovery
@@ -46,7 +46,7 @@ impl Profiles {
     /// # Errors
     /// See [`Self::recall`].
     pub fn earlier_services(&self, name: &str) -> Result<Vec<EarlierService>> {
-        Ok(self.recall(name, EARLIER)?.unwrap_or_default())
+        Ok(self.recall(name, PREVIOUS_SERVICES_FILE)?.unwrap_or_default())
     }
 
     /// Reverts a profile to a previous service identity, restoring the receipt that was pinned for that service.
@@ -62,7 +62,7 @@ impl Profiles {
         };
         self.save(name, &profile)?;
         if let Some(pin) = &earlier.pin {
-            self.remember(name, PIN, pin)?;
+            self.remember(name, PIN_FILE, pin)?;
             self.rollback_file(name)?.remove()?;
         }
         Ok(profile)

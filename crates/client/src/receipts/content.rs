@@ -12,15 +12,15 @@ use text_diff::one_line;
 
 const USER_PROPOSALS: &str = "public:user_proposals_info";
 /// Prefixes of internal tables, which hold raw signed requests and indexes.
-const MACHINERY: [&str; 3] = [
+const INTERNAL_TABLE_PREFIXES: [&str; 3] = [
     "public:ccf.internal.",
     "public:ccf.gov.cose_",
     "public:cgs.open_user_proposals",
 ];
 /// The key used by single-value tables.
-const ONLY: &str = "0x0000000000000000";
+const SINGLE_VALUE_KEY: &str = "0x0000000000000000";
 /// Maximum number of characters shown for a value. Contracts and documents are never truncated.
-const MAX_VALUE: usize = 4000;
+const MAX_VALUE_CHARS: usize = 4000;
 /// Number of context characters shown on each side of a difference between two strings.
 const DIFFERENCE_CONTEXT: usize = 20;
 
@@ -87,10 +87,10 @@ impl Content {
     /// Describes the first difference between these writes and the writes that a receipt file claims.
     pub(crate) fn difference(&self, said: &Value) -> Option<String> {
         match said {
-            Value::Object(said) => member_difference("writes", said, &self.writes),
+            Value::Object(said) => object_difference("writes", said, &self.writes),
             said => Some(format!(
                 "writes is {} in the file, but an object in the ledger",
-                brief(said)
+                truncate_json(said)
             )),
         }
     }
@@ -123,7 +123,7 @@ impl Content {
     #[must_use]
     pub fn facts(&self) -> Vec<Fact> {
         let mut facts = Vec::new();
-        let is_machinery = |name: &String| MACHINERY.iter().any(|prefix| name.starts_with(prefix));
+        let is_machinery = |name: &String| INTERNAL_TABLE_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         if self.writes.keys().all(is_machinery) {
             let names: Vec<&str> = self.writes.keys().map(String::as_str).collect();
             let names = if names.is_empty() {
@@ -141,7 +141,7 @@ impl Content {
                         .as_object()
                         .into_iter()
                         .flatten()
-                        .flat_map(|(key, value)| record(name, key, value)),
+                        .flat_map(|(key, value)| describe_record(name, key, value)),
                 );
             }
         }
@@ -166,7 +166,7 @@ fn bytes<T: AsRef<[u8]>>(bytes: &T) -> &[u8] {
 
 /// Describes a written record. Contracts and documents are never truncated, since they are what the receipt is meant to
 /// prove.
-fn record(name: &str, key: &str, value: &Value) -> Vec<Fact> {
+fn describe_record(name: &str, key: &str, value: &Value) -> Vec<Fact> {
     let noun = match name {
         CONTRACTS => "contract",
         DOCUMENTS | USER_DOCUMENTS => "document",
@@ -183,13 +183,17 @@ fn record(name: &str, key: &str, value: &Value) -> Vec<Fact> {
             Fact::new("its text", text_diff::lines(data)),
         ];
     }
-    let key = if key == ONLY { String::new() } else { format!(" {key}") };
+    let key = if key == SINGLE_VALUE_KEY {
+        String::new()
+    } else {
+        format!(" {key}")
+    };
     let headline = one_line(&format!("{name}{key}")).into_owned();
     if value.is_null() {
         return vec![Fact::new("removed", headline)];
     }
     let text = text_diff::lines(value);
-    let end = text.char_indices().nth(MAX_VALUE).map(|(end, _)| end);
+    let end = text.char_indices().nth(MAX_VALUE_CHARS).map(|(end, _)| end);
     let begin = end.and_then(|end| text.get(..end)).unwrap_or(&text);
     vec![Fact {
         name: "wrote",
@@ -222,7 +226,7 @@ fn votes(proposal: &Value) -> Vec<(&str, &'static str)> {
 /// Describes the first difference between the file's readable content and the ledger entry.
 fn difference(path: &str, said: &Value, written: &Value) -> Option<String> {
     match (said, written) {
-        (Value::Object(said), Value::Object(written)) => member_difference(path, said, written),
+        (Value::Object(said), Value::Object(written)) => object_difference(path, said, written),
         (Value::Array(said), Value::Array(written)) if said.len() == written.len() => {
             let mut pairs = said.iter().zip(written).enumerate();
             pairs.find_map(|(index, (said, written))| difference(&format!("{path}/{index}"), said, written))
@@ -249,13 +253,13 @@ fn difference(path: &str, said: &Value, written: &Value) -> Option<String> {
         (said, written) if said == written => None,
         (said, written) => Some(format!(
             "{path} is {} in the file, but {} in the ledger",
-            brief(said),
-            brief(written)
+            truncate_json(said),
+            truncate_json(written)
         )),
     }
 }
 
-fn member_difference(path: &str, said: &Map<String, Value>, written: &Map<String, Value>) -> Option<String> {
+fn object_difference(path: &str, said: &Map<String, Value>, written: &Map<String, Value>) -> Option<String> {
     let other = written.iter().find_map(|(name, written)| match said.get(name) {
         Some(said) => difference(&format!("{path}/{name}"), said, written),
         None => Some(format!("{path}/{name} is in the ledger, but missing from the file")),
@@ -264,14 +268,14 @@ fn member_difference(path: &str, said: &Map<String, Value>, written: &Map<String
     other.or_else(|| more.map(|name| format!("{path}/{name} is not in the ledger")))
 }
 
-fn brief(value: &Value) -> String {
+fn truncate_json(value: &Value) -> String {
     let text = value.to_string();
     let begin: String = text.chars().take(2 * DIFFERENCE_CONTEXT).collect();
     if begin.len() < text.len() { begin + "…" } else { begin }
 }
 
 /// Builds the error for a receipt file whose content does not match what the receipt proves.
-pub(super) fn changed(what: impl Into<String>) -> ReceiptError {
+pub(super) fn tampered_error(what: impl Into<String>) -> ReceiptError {
     ReceiptError::Content(format!("the content was modified: {}", what.into()))
 }
 
@@ -297,7 +301,7 @@ mod tests {
     #[test]
     fn internal_only_writes_list_their_tables() {
         let table = "public:ccf.internal.snapshot_evidence";
-        let shown = content(json!({table: {ONLY: {"version": 10}}}), &[]);
+        let shown = content(json!({table: {SINGLE_VALUE_KEY: {"version": 10}}}), &[]);
         assert!(shown.starts_with("content:") && shown.contains(table), "{shown}");
     }
 
@@ -330,7 +334,7 @@ mod tests {
         let shown = content(
             json!({
                 "public:ccf.gov.policies.cleanroom-c": {"x-ms-sevsnpvm-hostdata": ["ab"], "old": null},
-                "public:ccf.gov.constitution": {ONLY: "x".repeat(2 * MAX_VALUE)},
+                "public:ccf.gov.constitution": {SINGLE_VALUE_KEY: "x".repeat(2 * MAX_VALUE_CHARS)},
                 DOCUMENTS: {"terms": {"data": "pay", "contractId": "c"}},
                 USER_PROPOSALS: {"q": {"state": "Open", "ballots": [{"approverId": "u", "ballot": "rejected"}]}},
                 PROPOSALS: {"p": {"state": "Open", "ballots": {"aa": "export function vote"}}},

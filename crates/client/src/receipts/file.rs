@@ -12,7 +12,7 @@ use ledger::{
 use serde_json::{Map, Value, json};
 
 use crate::receipts::{
-    content::{Content, changed},
+    content::{Content, tampered_error},
     statement::{self, ProvenStatement},
 };
 
@@ -137,7 +137,7 @@ pub fn verify(file: Vec<u8>, service: &Certificate) -> Result<Proven, VerifyErro
     let file = strict_input::json::from_unique_json(text.as_bytes()).map_err(|why| other(&why))?;
     drop(text);
     let receipt: Receipt = serde::Deserialize::deserialize(&file).map_err(|why: serde_json::Error| other(&why))?;
-    verify_json(&receipt, &file, service).map_err(|why| match owner(&receipt, &file, service) {
+    verify_json(&receipt, &file, service).map_err(|why| match certificate_owner(&receipt, &file, service) {
         Some(owner) if why.is_of_other_service() => VerifyError::Certificate(owner),
         _ => why.into(),
     })
@@ -145,7 +145,7 @@ pub fn verify(file: Vec<u8>, service: &Certificate) -> Result<Proven, VerifyErro
 
 /// Returns whether `certificate` belongs to a node or a member mentioned in the receipt, as a description for the error
 /// message.
-fn owner(receipt: &Receipt, file: &Value, certificate: &Certificate) -> Option<&'static str> {
+fn certificate_owner(receipt: &Receipt, file: &Value, certificate: &Certificate) -> Option<&'static str> {
     let is_node = Certificate::from_pem(&receipt.cert).is_ok_and(|node| node.spki_der() == certificate.spki_der());
     let is_member = file
         .get("members")
@@ -162,17 +162,17 @@ fn verify_json(found: &Receipt, file: &Value, service: &Certificate) -> Result<P
     let content = match (file.get("entry"), found.components().map_err(ReceiptError::Malformed)?) {
         (Some(entry), Some(components)) => {
             let entry = entry.as_str().and_then(|text| BASE64_STANDARD.decode(text).ok());
-            let entry = entry.ok_or_else(|| changed("\"entry\" is not valid base64"))?;
-            let content = open(&components, &entry, &members_of_json(file.get("members"))?)?;
+            let entry = entry.ok_or_else(|| tampered_error("\"entry\" is not valid base64"))?;
+            let content = verify_entry(&components, &entry, &parse_member_certificates(file.get("members"))?)?;
             let readable = file.get("writes").and_then(|said| content.difference(said));
             if let Some(difference) = readable {
-                return Err(changed(difference));
+                return Err(tampered_error(difference));
             }
             Some(content)
         }
         (None, _) if file.get("writes").is_none() => None,
         _ => {
-            return Err(changed(
+            return Err(tampered_error(
                 "the file lists writes, but does not include the ledger entry that proves them",
             ));
         }
@@ -201,14 +201,14 @@ fn verify_cose(found: &[u8], service: &Certificate) -> Result<Proven, ReceiptErr
                 .iter()
                 .map(|der| Certificate::from_der(der))
                 .collect::<Result<Vec<_>, _>>();
-            let members = members.map_err(|why| changed(format!("{COSE_MEMBERS}: {why}")))?;
-            Some(open(
+            let members = members.map_err(|why| tampered_error(format!("{COSE_MEMBERS}: {why}")))?;
+            Some(verify_entry(
                 &cose_components(found).map_err(ReceiptError::Cose)?,
                 entry,
                 &members,
             )?)
         }
-        _ => return Err(changed(format!("{COSE_ENTRY} must contain exactly one entry"))),
+        _ => return Err(tampered_error(format!("{COSE_ENTRY} must contain exactly one entry"))),
     };
     let claims_digest = Some(verified.claims_digest).filter(|digest| *digest != [0; 32]);
     Ok(Proven {
@@ -233,22 +233,22 @@ fn verify_statement(found: &[u8], service: &Certificate) -> Result<Proven, Recei
     })
 }
 
-fn open(of: &Components, entry: &[u8], members: &[Certificate]) -> Result<Content, ReceiptError> {
+fn verify_entry(of: &Components, entry: &[u8], members: &[Certificate]) -> Result<Content, ReceiptError> {
     let entry = of
         .read_entry(entry)
-        .map_err(|why| changed(format!("\"entry\": {why}")))?;
+        .map_err(|why| tampered_error(format!("\"entry\": {why}")))?;
     Ok(Content::new(&entry, members))
 }
 
 /// Parses the member certificates in a JSON receipt, checking that each is keyed by its own member ID.
-fn members_of_json(members: Option<&Value>) -> Result<Vec<Certificate>, ReceiptError> {
+fn parse_member_certificates(members: Option<&Value>) -> Result<Vec<Certificate>, ReceiptError> {
     let read = |(id, pem): (&String, &Value)| {
         let certificate = Certificate::from_pem(pem.as_str().unwrap_or_default());
-        let certificate = certificate.map_err(|why| changed(format!("members/{id}: {why}")))?;
+        let certificate = certificate.map_err(|why| tampered_error(format!("members/{id}: {why}")))?;
         if certificate.id() == *id {
             return Ok(certificate);
         }
-        Err(changed(format!(
+        Err(tampered_error(format!(
             "members/{id} contains the certificate of a different member, {}",
             certificate.id()
         )))
@@ -284,10 +284,10 @@ pub async fn fetch(service: &Service, tx_id: TxId) -> crate::Result<Proof> {
     };
     let entry = match service.entry(&components).await {
         Ok(entry) => entry,
-        Err(refused) => return Ok(bare(reason(&refused).ok_or(refused)?)),
+        Err(refused) => return Ok(bare(missing_entry_reason(&refused).ok_or(refused)?)),
     };
     let written = Content::new(&components.read_entry(&entry).map_err(malformed)?, &[]);
-    let members = members(service, &written.voters()).await?;
+    let members = fetch_voter_certificates(service, &written.voters()).await?;
     Ok(Proof {
         receipt,
         entry: Some(entry),
@@ -297,7 +297,7 @@ pub async fn fetch(service: &Service, tx_id: TxId) -> crate::Result<Proof> {
 }
 
 /// Explains an expected refusal by the service to return a ledger entry. Returns `None` if the refusal is a real error.
-fn reason(refused: &ClientError) -> Option<&'static str> {
+fn missing_entry_reason(refused: &ClientError) -> Option<&'static str> {
     let ClientError::Refused { status, code, .. } = refused else {
         return None;
     };
@@ -310,7 +310,7 @@ fn reason(refused: &ClientError) -> Option<&'static str> {
 }
 
 /// Fetches the certificates of the members that voted in a transaction. A member's ID is the digest of its certificate.
-async fn members(service: &Service, voters: &[&str]) -> crate::Result<Vec<Certificate>> {
+async fn fetch_voter_certificates(service: &Service, voters: &[&str]) -> crate::Result<Vec<Certificate>> {
     if voters.is_empty() {
         return Ok(Vec::new());
     }

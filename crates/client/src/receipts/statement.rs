@@ -6,7 +6,7 @@ use ledger::receipt::{CoseReceipt, ReceiptError, verify_cose_receipt};
 use serde_json::{Value, json};
 use text_diff::one_line;
 
-use crate::receipts::content::{Fact, changed};
+use crate::receipts::content::{Fact, tampered_error};
 
 /// Maximum number of receipts to examine in one statement.
 const MAX_RECEIPTS: usize = 16;
@@ -57,7 +57,7 @@ impl ProvenStatement {
         ];
         facts.extend(self.svn.map(|svn| Fact::new("version", svn.to_string())));
         match strict_input::json::from_unique_json(&self.payload) {
-            Ok(decision) if self.is_decision => facts.extend(facts_of_decision(&decision)),
+            Ok(decision) if self.is_decision => facts.extend(decision_facts(&decision)),
             Ok(payload) => facts.push(Fact::new("states", format!("JSON\n{}", text_diff::lines(&payload)))),
             Err(_) => facts.push(Fact::new("states", hex::encode(&self.payload))),
         }
@@ -66,7 +66,7 @@ impl ProvenStatement {
 }
 
 /// Describes a proposal that the members accepted, and their votes.
-fn facts_of_decision(decision: &Value) -> Vec<Fact> {
+fn decision_facts(decision: &Value) -> Vec<Fact> {
     let text = |value: &Value, name: &str| value.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
     let proposal = text(decision, "proposalId");
     let state = text(decision, "state");
@@ -104,12 +104,12 @@ pub(super) fn is_statement(message: &[u8]) -> bool {
 
 /// Verifies a statement and its receipt from this service. Receipts from other ledgers are skipped.
 pub(super) fn verify(file: &[u8], service: &Certificate) -> Result<(CoseReceipt, ProvenStatement), ReceiptError> {
-    let message = Sign1::from_bytes(file).map_err(|why| changed(why.to_string()))?;
-    let registered = message.registered().map_err(|why| changed(why.to_string()))?;
-    let (receipt, verified) = own_receipt(&message, sha256(&registered), service)?;
+    let message = Sign1::from_bytes(file).map_err(|why| tampered_error(why.to_string()))?;
+    let registered = message.registered().map_err(|why| tampered_error(why.to_string()))?;
+    let (receipt, verified) = find_service_receipt(&message, sha256(&registered), service)?;
     let registered_at = receipt.issued_at().unwrap_or_default();
     let signed_by = String::from_utf8_lossy(receipt.kid().unwrap_or_default()).into_owned();
-    let is_decision = authority(&message).is_some_and(|key| key.id() == signed_by);
+    let is_decision = issuer_root_key(&message).is_some_and(|key| key.id() == signed_by);
     let rejected = |why: attestation::Rejection| ReceiptError::Content(format!("invalid statement: {why}"));
     let statement = Statement::from_bytes(file).map_err(rejected)?;
     // Skip the validity period for the service's own statements. A service keeps running after its certificate expires,
@@ -129,14 +129,14 @@ pub(super) fn verify(file: &[u8], service: &Certificate) -> Result<(CoseReceipt,
 }
 
 /// Returns the public key of the last certificate in a statement's chain, which identifies the issuer.
-fn authority(statement: &Sign1) -> Option<PublicKey> {
+fn issuer_root_key(statement: &Sign1) -> Option<PublicKey> {
     let chain = statement.x5chain()?;
     let authority = Certificate::from_der(chain.last()?).ok()?;
     authority.public_key().ok()
 }
 
 /// Finds and verifies the receipt with which this service registered a statement.
-fn own_receipt(
+fn find_service_receipt(
     message: &Sign1,
     registered: Digest,
     service: &Certificate,
@@ -145,10 +145,10 @@ fn own_receipt(
     for bytes in message.receipts().into_iter().take(MAX_RECEIPTS) {
         match verify_cose_receipt(bytes, service) {
             Ok(verified) if verified.claims_digest == registered => {
-                let receipt = Sign1::from_bytes(bytes).map_err(|why| changed(why.to_string()))?;
+                let receipt = Sign1::from_bytes(bytes).map_err(|why| tampered_error(why.to_string()))?;
                 return Ok((receipt, verified));
             }
-            Ok(_) => failure = Some(changed("the receipt is for a different statement")),
+            Ok(_) => failure = Some(tampered_error("the receipt is for a different statement")),
             Err(why) => failure = failure.or(Some(ReceiptError::Cose(why))),
         }
     }

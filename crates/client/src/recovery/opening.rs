@@ -4,7 +4,7 @@ use crate::{InboxItem, InboxKind, Member, Result, Service};
 
 /// The table in which newer constitutions record the members that were absent from a recovery. A constitution that
 /// mentions this table does not wait for absent members.
-const ABSENT_MEMBERS: &str = "members.unconfirmed_recovery";
+const ABSENT_MEMBERS_TABLE: &str = "members.unconfirmed_recovery";
 
 /// Returns how many members must vote to open a recovered service, unless an operator opens it alone. Under older or
 /// unrecognised constitutions, all voting members are required.
@@ -12,7 +12,7 @@ const ABSENT_MEMBERS: &str = "members.unconfirmed_recovery";
 pub fn votes_to_reopen(members: &[Member], recovery_threshold: u64, constitution: &str) -> usize {
     let voters = members.iter().filter(|member| member.decides());
     let voters = voters.count();
-    if !constitution.contains(ABSENT_MEMBERS) {
+    if !constitution.contains(ABSENT_MEMBERS_TABLE) {
         return voters;
     }
     let holders = usize::try_from(recovery_threshold).unwrap_or(usize::MAX);

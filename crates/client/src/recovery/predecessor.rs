@@ -16,23 +16,23 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::successor::{Candidate, recoveries};
+use super::successor::{CandidateService, fetch_recoveries};
 use crate::{
     ClientError, Connection, Profiles, Result,
     endpoint::{Endpoint, NodeRequest},
 };
 
 /// Overall timeout for probing all the original service's URLs.
-const QUESTION_TIMEOUT: Duration = Duration::from_secs(5);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time allowed for the nodes to elect a primary.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 /// Delay before probing a node again while it has no primary.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How long a check's result is cached. A member's command repeats the check before each step.
-const VALIDITY: Duration = Duration::from_secs(10);
+const CHECK_CACHE_TTL: Duration = Duration::from_secs(10);
 /// A transaction ID that no service can have. Requiring it makes a node ask the primary whether the transaction exists,
 /// and makes the primary confirm with a quorum that it is still the primary.
-const BEYOND_ALL: TxId = TxId::new(u64::MAX, u64::MAX);
+const MAX_TX_ID: TxId = TxId::new(u64::MAX, u64::MAX);
 
 /// The pre-recovery service, as known to a user's profiles. Clones share the cached result of the last check.
 #[derive(Debug, Clone)]
@@ -45,22 +45,22 @@ pub(crate) struct Predecessor {
 
 impl Predecessor {
     /// Creates the predecessor for a service certificate, using every URL that any of the profiles has for it.
-    pub(crate) fn known_to(profiles: &Profiles, service: Certificate) -> Result<Self> {
+    pub(crate) fn from_profiles(profiles: &Profiles, service: Certificate) -> Result<Self> {
         Ok(Self {
-            urls: profiles.addresses_of(&service)?,
+            urls: profiles.urls_for_service(&service)?,
             service,
             ended: Arc::default(),
         })
     }
 
     /// Returns the service that `current` says it replaces, or `None` if it lists no recovery.
-    pub(crate) async fn of(current: &Connection, profiles: &Profiles) -> Result<Option<Self>> {
-        let recoveries = recoveries(current).await?.recoveries;
+    pub(crate) async fn for_recovering_service(current: &Connection, profiles: &Profiles) -> Result<Option<Self>> {
+        let recoveries = fetch_recoveries(current).await?.recoveries;
         let Some(last) = recoveries.last() else {
             return Ok(None);
         };
         let earlier = Certificate::from_pem(&last.previous_service_identity)?;
-        Self::known_to(profiles, earlier).map(Some)
+        Self::from_profiles(profiles, earlier).map(Some)
     }
 
     /// Checks that the original service has stopped, as far as this client can determine.
@@ -69,7 +69,7 @@ impl Predecessor {
     /// See [`check_ended`].
     pub(crate) async fn check_ended(&self) -> Result<()> {
         let ended = *self.ended.lock().unwrap_or_else(PoisonError::into_inner);
-        if ended.is_some_and(|at| at.elapsed() < VALIDITY) {
+        if ended.is_some_and(|at| at.elapsed() < CHECK_CACHE_TTL) {
             return Ok(());
         }
         check_ended(&self.service, &self.urls).await?;
@@ -86,7 +86,7 @@ impl Predecessor {
 pub async fn check_ended<T: AsRef<str>>(service: &Certificate, urls: &[T]) -> Result<()> {
     let mut questions = JoinSet::new();
     for url in urls {
-        let endpoint = Endpoint::of_any_node(url.as_ref(), service)?;
+        let endpoint = Endpoint::for_any_node(url.as_ref(), service)?;
         questions.spawn(async move { has_majority(&endpoint).await.then(|| endpoint.url().to_owned()) });
     }
     let living = async {
@@ -97,7 +97,7 @@ pub async fn check_ended<T: AsRef<str>>(service: &Certificate, urls: &[T]) -> Re
         }
         None
     };
-    match timeout(QUESTION_TIMEOUT, living).await {
+    match timeout(PROBE_TIMEOUT, living).await {
         Ok(Some(url)) => Err(ClientError::ServiceLives { url }),
         Ok(None) | Err(_) => Ok(()),
     }
@@ -113,11 +113,11 @@ pub async fn check_address(profiles: &Profiles, name: &str, url: &str) -> Result
     let profile = profiles.load(name)?;
     let service = profile.service()?;
     let policy = profile.nodes.as_ref();
-    let Ok(found) = Candidate::at(url, policy).await else {
+    let Ok(found) = CandidateService::fetch(url, policy).await else {
         return Ok(());
     };
-    if found.replaces(&service, policy).await.unwrap_or(false) {
-        Predecessor::known_to(profiles, service)?.check_ended().await?;
+    if found.claims_to_replace(&service, policy).await.unwrap_or(false) {
+        Predecessor::from_profiles(profiles, service)?.check_ended().await?;
     }
     Ok(())
 }
@@ -127,13 +127,13 @@ async fn has_majority(endpoint: &Endpoint) -> bool {
     let begin = Instant::now();
     loop {
         let request = NodeRequest {
-            seen: Some(BEYOND_ALL),
+            seen: Some(MAX_TX_ID),
             ..NodeRequest::get("/node/commit")
         };
         match endpoint.send(&request).await {
             Ok(response) if response.status().is_success() => return true,
             Ok(response) if response.status().as_u16() == 503 && begin.elapsed() < ELECTION_TIMEOUT => {
-                sleep(PAUSE).await;
+                sleep(RETRY_DELAY).await;
             }
             _ => return false,
         }

@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Predecessor, Recoveries, RollbackReport,
-    successor::{Candidate, recoveries},
+    successor::{CandidateService, fetch_recoveries},
 };
 use crate::{
     API_VERSION, Body, ClientError, PinPolicy, Profile, Profiles, Result, Service,
     endpoint::base_url,
-    error::Failures,
+    error::NodeFailures,
     pin::{Fork, Pin, PinFile},
     rollback_file::RollbackFile,
 };
@@ -56,12 +56,12 @@ impl Recovering {
     /// Profile errors, connection errors or [`ClientError::NotProven`]. Returns [`ClientError::ServiceLives`] if this
     /// is a copy of the profile's service and the original still responds with a quorum.
     pub async fn connect(profiles: &Profiles, name: &str) -> Result<Self> {
-        let predecessor = Predecessor::known_to(profiles, profiles.load(name)?.service()?)?;
-        Self::connect_after(profiles, name, &predecessor).await
+        let predecessor = Predecessor::from_profiles(profiles, profiles.load(name)?.service()?)?;
+        Self::connect_with_predecessor(profiles, name, &predecessor).await
     }
 
     /// Like [`Self::connect`], with the profile's original service already given as `known`.
-    pub(crate) async fn connect_after(profiles: &Profiles, name: &str, known: &Predecessor) -> Result<Self> {
+    pub(crate) async fn connect_with_predecessor(profiles: &Profiles, name: &str, known: &Predecessor) -> Result<Self> {
         let profile = profiles.load(name)?;
         let service = profiles.known_service(name, &profile)?;
         let others = service
@@ -69,7 +69,7 @@ impl Recovering {
             .iter()
             .filter(|other| base_url(&profile.url).ok().as_ref() != Some(*other));
         let urls = std::iter::once(&profile.url).chain(others).cloned().collect();
-        Self::find(profiles, name, &profile, urls, known).await
+        Self::connect_to_first(profiles, name, &profile, urls, known).await
     }
 
     /// Like [`Self::connect`], but connects to a new URL and saves it in the profile. The profile is unchanged if an
@@ -79,23 +79,23 @@ impl Recovering {
     /// See [`Self::connect`]. Can also return [`ClientError::Url`].
     pub async fn connect_at(profiles: &Profiles, name: &str, url: &str) -> Result<Self> {
         let profile = profiles.load(name)?;
-        let known = Predecessor::known_to(profiles, profile.service()?)?;
-        let found = Self::find(profiles, name, &profile, vec![base_url(url)?], &known).await?;
+        let known = Predecessor::from_profiles(profiles, profile.service()?)?;
+        let found = Self::connect_to_first(profiles, name, &profile, vec![base_url(url)?], &known).await?;
         profiles.set_address(name, url)?;
         Ok(found)
     }
 
     /// Connects to the first of `urls` that responds.
-    async fn find(
+    async fn connect_to_first(
         profiles: &Profiles,
         name: &str,
         profile: &Profile,
         urls: Vec<String>,
         known: &Predecessor,
     ) -> Result<Self> {
-        let mut failures = Failures::default();
+        let mut failures = NodeFailures::default();
         for url in urls {
-            let candidate = match Candidate::at(&url, profile.nodes.as_ref()).await {
+            let candidate = match CandidateService::fetch(&url, profile.nodes.as_ref()).await {
                 Ok(candidate) => candidate,
                 Err(error) => {
                     failures.add(error);
@@ -121,7 +121,9 @@ impl Recovering {
             let stored = profiles.pin_file(name)?;
             let rollback_file = profiles.rollback_file(name)?;
             return Ok(Self {
-                service: service.replacing(predecessor).with_rollback_file(rollback_file.clone()),
+                service: service
+                    .with_predecessor(predecessor)
+                    .with_rollback_file(rollback_file.clone()),
                 earlier,
                 pin: stored.read()?,
                 stored,
@@ -149,7 +151,7 @@ impl Recovering {
     /// # Errors
     /// Fails if the request fails.
     pub async fn recoveries(&self) -> Result<Recoveries> {
-        recoveries(self.service.connection()).await
+        fetch_recoveries(self.service.connection()).await
     }
 
     /// Checks that the recovered ledger contains the pinned transaction, and returns its ID. Returns `None` if the
@@ -190,7 +192,7 @@ impl Recovering {
     /// # Errors
     /// See [`Service::report_rollback`].
     pub async fn accept_rollback(&self) -> Result<RollbackReport> {
-        self.rollback_file.note_in_recovery()?;
+        self.rollback_file.record_in_recovery()?;
         self.service.report_rollback().await
     }
 
@@ -200,7 +202,7 @@ impl Recovering {
     /// # Errors
     /// [`ClientError::File`].
     pub fn forget_pin(&self) -> Result<()> {
-        self.rollback_file.note_in_recovery()?;
+        self.rollback_file.record_in_recovery()?;
         self.stored.forget()
     }
 

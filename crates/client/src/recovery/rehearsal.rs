@@ -5,12 +5,12 @@ use ledger::shares::Share;
 use serde::Deserialize;
 
 use super::Recoveries;
-use super::successor::recoveries;
+use super::successor::fetch_recoveries;
 use crate::{API_VERSION, Body, ClientError, Result, Service};
 
 /// Maximum number of attempts to prove possession of a share. Retries are needed because every other member's drill
 /// reissues all shares.
-const ATTEMPTS: usize = 10;
+const MAX_ATTEMPTS: usize = 10;
 
 impl Service {
     /// Returns the caller's recovery share, encrypted to its key and base64-encoded.
@@ -20,12 +20,12 @@ impl Service {
     pub async fn encrypted_recovery_share(&self) -> Result<String> {
         #[derive(Deserialize)]
         #[serde(rename_all = "camelCase")]
-        struct ShareAnswer {
+        struct EncryptedShareResponse {
             encrypted_share: String,
         }
         let member = self.connection().identity()?.id();
         let path = format!("/gov/recovery/encrypted-shares/{member}?{API_VERSION}");
-        let answer: ShareAnswer = self.connection().get(&path).await?.json("the recovery share")?;
+        let answer: EncryptedShareResponse = self.connection().get(&path).await?.json("the recovery share")?;
         Ok(answer.encrypted_share)
     }
 
@@ -34,7 +34,7 @@ impl Service {
     /// # Errors
     /// Fails if the request fails.
     pub async fn recoveries(&self) -> Result<Recoveries> {
-        recoveries(self.connection()).await
+        fetch_recoveries(self.connection()).await
     }
 
     /// Runs a recovery drill, proving to the service that the caller can decrypt its recovery share. `open` performs
@@ -56,10 +56,10 @@ impl Service {
                 .decode(encrypted)
                 .map_err(|why| ClientError::malformed("the recovery share", why))?;
             let share = open(&encrypted)?;
-            match self.prove(&share).await {
+            match self.submit_share_proof(&share).await {
                 Ok(true) => return Ok(()),
-                Ok(false) if attempts < ATTEMPTS => {}
-                Err(why) if why.code() == Some("SharesRenewed") && attempts < ATTEMPTS => {}
+                Ok(false) if attempts < MAX_ATTEMPTS => {}
+                Err(why) if why.code() == Some("SharesRenewed") && attempts < MAX_ATTEMPTS => {}
                 Ok(false) => {
                     return Err(ClientError::malformed(
                         "the response to the recovery drill",
@@ -74,9 +74,9 @@ impl Service {
 
     /// Submits the proof of possession for a share. Returns false if the service only reissued the shares, because an
     /// older version had issued them.
-    async fn prove(&self, share: &Share) -> Result<bool> {
+    async fn submit_share_proof(&self, share: &Share) -> Result<bool> {
         #[derive(Deserialize)]
-        struct Rehearsed {
+        struct RecoveryDrillResponse {
             state: String,
         }
         let identity = self.connection().identity()?;
@@ -85,7 +85,7 @@ impl Service {
             .sign_request("recovery_rehearsal", None, payload.as_bytes())
             .await?;
         let path = format!("/gov/recovery/members/{}:rehearse?{API_VERSION}", identity.id());
-        let answer: Rehearsed = self
+        let answer: RecoveryDrillResponse = self
             .connection()
             .post(&path, Body::Cose(message))
             .await?

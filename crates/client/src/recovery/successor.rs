@@ -11,15 +11,15 @@ use super::{Recovered, Recoveries, Recovery, SignedRequest};
 use crate::{
     Ballot, ClientError, Connection, Network, NodePolicy, Result, Witness, Witnesses,
     concurrent::first_success,
-    endpoint::{Endpoint, Gate},
-    error::Failures,
+    endpoint::{AttestationGate, Endpoint},
+    error::NodeFailures,
     witnesses::key_id,
 };
 
-const NOT_KEPT: &str = "the service has a new key, and this client cannot verify a recovery because it has not stored \
+const NO_WITNESSES_MESSAGE: &str = "the service has a new key, and this client cannot verify a recovery because it has not stored \
      the members' certificates";
 
-const OPEN: &str = "transition_service_to_open";
+const OPEN_SERVICE_ACTION: &str = "transition_service_to_open";
 
 /// A recovered service whose new identity the previous service's members have vouched for with their signatures.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,26 +35,26 @@ pub struct Successor {
 
 /// A service whose identity has not been verified yet.
 #[derive(Debug)]
-pub(super) struct Candidate {
+pub(super) struct CandidateService {
     pub(super) url: String,
     pub(super) certificate: Certificate,
     network: Network,
 }
 
-impl Candidate {
+impl CandidateService {
     /// Fetches the certificate of the service at `url`. If `policy` is set, the node is attested first.
-    pub(super) async fn at(url: &str, policy: Option<&NodePolicy>) -> Result<Self> {
-        let mut endpoint = Endpoint::of_unknown_service(url, None)?;
+    pub(super) async fn fetch(url: &str, policy: Option<&NodePolicy>) -> Result<Self> {
+        let mut endpoint = Endpoint::for_unknown_service(url, None)?;
         if let Some(policy) = policy {
-            let gate = Gate::new(endpoint, policy.clone());
-            gate.prove().await?;
-            endpoint = Endpoint::of_unknown_service(url, Some(gate.proven()))?;
+            let gate = AttestationGate::new(endpoint, policy.clone());
+            gate.attest().await?;
+            endpoint = Endpoint::for_unknown_service(url, Some(gate.attested_keys()))?;
         }
         let path = "/node/network";
         let network: Network = endpoint.get_unattested(path).await?.0.success()?.json(path)?;
         let url = endpoint.url().to_owned();
         let certificate = Certificate::from_pem(&network.service_certificate).map_err(|why| {
-            changed(
+            service_changed_error(
                 &url,
                 &format!("the node did not report a valid service certificate: {why}"),
             )
@@ -71,26 +71,27 @@ impl Candidate {
     }
 
     /// Returns whether this service claims to have been recovered from the ledger of the service `earlier`.
-    pub(super) async fn replaces(&self, earlier: &Certificate, policy: Option<&NodePolicy>) -> Result<bool> {
+    pub(super) async fn claims_to_replace(&self, earlier: &Certificate, policy: Option<&NodePolicy>) -> Result<bool> {
         let key = key_id(earlier)?;
-        let recoveries = recoveries(&self.connection(policy)?).await?.recoveries;
+        let recoveries = fetch_recoveries(&self.connection(policy)?).await?.recoveries;
         Ok(recoveries
             .iter()
             .any(|recovery| has_key(&recovery.previous_service_identity, &key)))
     }
 
     /// Fetches and verifies the proof that this service is the successor to the service that `witnesses` belong to.
-    async fn prove(self, policy: Option<&NodePolicy>, witnesses: Option<&Witnesses>) -> Result<Successor> {
+    async fn verify_succession(self, policy: Option<&NodePolicy>, witnesses: Option<&Witnesses>) -> Result<Successor> {
         if self.network.is_recovering() {
             return Err(ClientError::Recovering {
                 url: self.url,
                 status: self.network.service_status,
             });
         }
-        let recoveries = recoveries(&self.connection(policy)?).await?;
-        let witnesses = witnesses.ok_or_else(|| changed(&self.url, NOT_KEPT))?;
-        let recoveries = follow(&recoveries, &self.certificate, witnesses).map_err(|why| changed(&self.url, &why))?;
-        let witnesses = witnesses.clone().moved_to(&self.certificate)?;
+        let recoveries = fetch_recoveries(&self.connection(policy)?).await?;
+        let witnesses = witnesses.ok_or_else(|| service_changed_error(&self.url, NO_WITNESSES_MESSAGE))?;
+        let recoveries = verify_recovery_chain(&recoveries, &self.certificate, witnesses)
+            .map_err(|why| service_changed_error(&self.url, &why))?;
+        let witnesses = witnesses.clone().for_successor(&self.certificate)?;
         Ok(Successor {
             certificate: self.certificate,
             recoveries,
@@ -117,18 +118,18 @@ pub async fn successor<T: AsRef<str> + Sync>(
     // Try all URLs concurrently. Lost nodes may never respond, and waiting for each in turn would exceed callers'
     // timeouts.
     let attempts = urls.iter().map(|url| async move {
-        let candidate = Candidate::at(url.as_ref(), policy).await?;
-        candidate.prove(policy, witnesses).await
+        let candidate = CandidateService::fetch(url.as_ref(), policy).await?;
+        candidate.verify_succession(policy, witnesses).await
     });
     first_success(attempts.collect()).await.map_err(|errors| {
-        let mut failures = Failures::default();
+        let mut failures = NodeFailures::default();
         errors.into_iter().for_each(|error| failures.add(error));
         failures.into_error()
     })
 }
 
 /// Returns the recoveries that a service has recorded. The list is empty if the service is too old to record them.
-pub(super) async fn recoveries(connection: &Connection) -> Result<Recoveries> {
+pub(super) async fn fetch_recoveries(connection: &Connection) -> Result<Recoveries> {
     let path = "/node/service/recoveries";
     match connection.get(path).await {
         Err(ClientError::Refused { status: 404, .. }) => Ok(Recoveries::default()),
@@ -140,7 +141,11 @@ pub(super) async fn recoveries(connection: &Connection) -> Result<Recoveries> {
 ///
 /// # Errors
 /// A description of the missing part of the proof.
-fn follow(recoveries: &Recoveries, current: &Certificate, witnesses: &Witnesses) -> Result<Vec<Recovered>, String> {
+fn verify_recovery_chain(
+    recoveries: &Recoveries,
+    current: &Certificate,
+    witnesses: &Witnesses,
+) -> Result<Vec<Recovered>, String> {
     let current = key_id(current).map_err(|why| why.to_string())?;
     let mut key = witnesses.service_key.clone();
     let mut followed = Vec::new();
@@ -148,7 +153,7 @@ fn follow(recoveries: &Recoveries, current: &Certificate, witnesses: &Witnesses)
     while key != current {
         let next = later.find(|next| has_key(&next.previous_service_identity, &key));
         let next = next.ok_or("the service has a new key, but no recovery links that key to the pinned key")?;
-        let openers = openers(next, witnesses).map_err(|why| format!("the service was recovered, but {why}"))?;
+        let openers = verify_openers(next, witnesses).map_err(|why| format!("the service was recovered, but {why}"))?;
         followed.push(Recovered::new(next, &openers));
         key = Certificate::from_pem(&next.service_identity)
             .map_err(ClientError::from)
@@ -164,10 +169,10 @@ fn follow(recoveries: &Recoveries, current: &Certificate, witnesses: &Witnesses)
 }
 
 fn has_key(certificate: &str, key: &str) -> bool {
-    key_of(certificate).as_deref() == Some(key)
+    pem_key_id(certificate).as_deref() == Some(key)
 }
 
-fn changed(url: &str, why: &str) -> ClientError {
+fn service_changed_error(url: &str, why: &str) -> ClientError {
     ClientError::ServiceChanged {
         url: url.to_owned(),
         why: why.to_owned(),
@@ -191,7 +196,7 @@ impl Recovered {
 ///
 /// # Errors
 /// A description of the missing part of the proof.
-fn openers<'a>(recovery: &Recovery, witnesses: &'a Witnesses) -> Result<Vec<&'a Witness>, String> {
+fn verify_openers<'a>(recovery: &Recovery, witnesses: &'a Witnesses) -> Result<Vec<&'a Witness>, String> {
     let mut why = "it did not provide a member's signed proposal to open it".to_owned();
     let of_kind = |kind: &'static str| recovery.requests.iter().filter(move |request| request.kind == kind);
     // Verify each signature only once, however many requests the service returns.
@@ -212,13 +217,13 @@ fn supporters<'a>(
     recovery: &Recovery,
     witnesses: &'a Witnesses,
 ) -> Result<Vec<&'a Witness>, String> {
-    let (proposer, message) = verified(proposal, witnesses)?;
+    let (proposer, message) = verify_member_signature(proposal, witnesses)?;
     check_identities(message.payload().unwrap_or_default(), recovery)?;
     if proposer.is_operator {
         return Ok(vec![proposer]);
     }
     let mut ids = BTreeSet::from([proposer.id.as_str()]);
-    if is_id_of(proposal, &message) {
+    if has_valid_proposal_id(proposal, &message) {
         let votes = votes.iter().filter(|(id, _)| **id == proposal.proposal_id);
         ids.extend(votes.map(|(_, witness)| witness.id.as_str()));
     }
@@ -244,17 +249,20 @@ fn supporters<'a>(
 /// Returns the ballot's signer if the ballot is a valid yes vote from a known member that is not an operator.
 fn supporter<'a>(ballot: &SignedRequest, witnesses: &'a Witnesses) -> Option<&'a Witness> {
     #[derive(Deserialize)]
-    struct Payload {
+    struct BallotPayload {
         ballot: String,
     }
-    let (witness, message) = verified(ballot, witnesses).ok()?;
+    let (witness, message) = verify_member_signature(ballot, witnesses).ok()?;
     let is_for_proposal = message.text_header("ccf.gov.msg.proposal_id") == Some(&ballot.proposal_id);
-    let payload: Payload = serde_json::from_slice(message.payload()?).ok()?;
-    (is_for_proposal && Ballot::Accept.is_script(&payload.ballot) && !witness.is_operator).then_some(witness)
+    let payload: BallotPayload = serde_json::from_slice(message.payload()?).ok()?;
+    (is_for_proposal && Ballot::Accept.matches_script(&payload.ballot) && !witness.is_operator).then_some(witness)
 }
 
 /// Verifies that a request was signed by a known member.
-fn verified<'a>(request: &SignedRequest, witnesses: &'a Witnesses) -> Result<(&'a Witness, Sign1), String> {
+fn verify_member_signature<'a>(
+    request: &SignedRequest,
+    witnesses: &'a Witnesses,
+) -> Result<(&'a Witness, Sign1), String> {
     let kind = &request.kind;
     let member = &request.member_id;
     let witness = witnesses.find(member).ok_or_else(|| {
@@ -279,7 +287,7 @@ fn check_identities(payload: &[u8], recovery: &Recovery) -> Result<(), String> {
     let proposal: Value =
         serde_json::from_slice(payload).map_err(|why| format!("the proposal is not valid JSON: {why}"))?;
     let actions = proposal.get("actions").and_then(Value::as_array).into_iter().flatten();
-    let mut opening = actions.filter(|action| action.get("name").and_then(Value::as_str) == Some(OPEN));
+    let mut opening = actions.filter(|action| action.get("name").and_then(Value::as_str) == Some(OPEN_SERVICE_ACTION));
     let args = opening.next().and_then(|action| action.get("args"));
     let args = args
         .filter(|_| opening.next().is_none())
@@ -288,8 +296,8 @@ fn check_identities(payload: &[u8], recovery: &Recovery) -> Result<(), String> {
         ("previous_service_identity", &recovery.previous_service_identity),
         ("next_service_identity", &recovery.service_identity),
     ] {
-        let named = args.get(argument).and_then(Value::as_str).and_then(key_of);
-        if named.is_none() || named != key_of(expected) {
+        let named = args.get(argument).and_then(Value::as_str).and_then(pem_key_id);
+        if named.is_none() || named != pem_key_id(expected) {
             return Err(format!(
                 "the signed proposal to open the service specifies a different {argument}"
             ));
@@ -298,13 +306,13 @@ fn check_identities(payload: &[u8], recovery: &Recovery) -> Result<(), String> {
     Ok(())
 }
 
-fn key_of(certificate: &str) -> Option<String> {
+fn pem_key_id(certificate: &str) -> Option<String> {
     key_id(&Certificate::from_pem(certificate).ok()?).ok()
 }
 
 /// Returns whether a proposal's claimed ID is genuine, which ties ballots with that ID to this proposal. CCF derives
 /// the ID from the Merkle root before the proposal and from the proposal's signature.
-fn is_id_of(proposal: &SignedRequest, message: &Sign1) -> bool {
+fn has_valid_proposal_id(proposal: &SignedRequest, message: &Sign1) -> bool {
     let root = proposal
         .root
         .as_deref()

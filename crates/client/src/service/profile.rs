@@ -23,20 +23,20 @@ impl Service {
     pub async fn open(profiles: &Profiles, name: &str, policy: PinPolicy) -> Result<Self> {
         let profile = profiles.load(name)?;
         let known = profiles.known_service(name, &profile)?;
-        let service = Self::of_profile(profiles, name, &profile, &known)?;
-        match service.apply(policy).await {
+        let service = Self::from_profile(profiles, name, &profile, &known)?;
+        match service.apply_pin_policy(policy).await {
             Err(ClientError::ServiceChanged { .. }) => {}
             Ok(()) => return service.with_renewed_certificate(profile).await,
             Err(why) => return Err(why),
         }
         let current = profiles.load(name)?;
         if current.service_certificate == profile.service_certificate {
-            return follow(profiles, name, &profile, known, policy).await;
+            return follow_recovery(profiles, name, &profile, known, policy).await;
         }
         // Another process has switched the profile to a new certificate in the meantime.
         let known = profiles.known_service(name, &current)?;
-        let service = Self::of_profile(profiles, name, &current, &known)?;
-        service.apply(policy).await.map(|()| service)
+        let service = Self::from_profile(profiles, name, &current, &known)?;
+        service.apply_pin_policy(policy).await.map(|()| service)
     }
 
     /// Updates the profile with a renewed service certificate once the known certificate is close to expiry. The key
@@ -59,7 +59,7 @@ impl Service {
             ..profile
         };
         stored.profiles.replace(&stored.name, &profile)?;
-        Self::of_profile(&stored.profiles, &stored.name, &profile, &stored.known)
+        Self::from_profile(&stored.profiles, &stored.name, &profile, &stored.known)
     }
 
     /// Opens a profile's service anonymously, for reading public data. The profile is not modified.
@@ -73,12 +73,17 @@ impl Service {
             ..profiles.load(name)?
         };
         let known = profiles.known_service(name, &profile)?;
-        let service = Self::of_profile(profiles, name, &profile, &known)?;
-        service.apply(policy).await.map(|()| service)
+        let service = Self::from_profile(profiles, name, &profile, &known)?;
+        service.apply_pin_policy(policy).await.map(|()| service)
     }
 
     /// Creates the service client for a profile without sending any request.
-    pub(crate) fn of_profile(profiles: &Profiles, name: &str, profile: &Profile, known: &KnownService) -> Result<Self> {
+    pub(crate) fn from_profile(
+        profiles: &Profiles,
+        name: &str,
+        profile: &Profile,
+        known: &KnownService,
+    ) -> Result<Self> {
         let stored = StoredProfile {
             profiles: profiles.clone(),
             name: name.to_owned(),
@@ -94,13 +99,13 @@ impl Service {
         })
     }
 
-    async fn apply(&self, policy: PinPolicy) -> Result<()> {
+    async fn apply_pin_policy(&self, policy: PinPolicy) -> Result<()> {
         let Some(stored) = &self.stored else { return Ok(()) };
         if policy == PinPolicy::Forget {
             // Discard the pinned receipt only after the service has responded, so that it still protects the next call
             // if the service is unreachable.
             self.network().await?;
-            stored.profiles.rollback_file(&stored.name)?.note(false)?;
+            stored.profiles.rollback_file(&stored.name)?.record(false)?;
             return stored.pin.forget();
         }
         match stored.pin.read()? {
@@ -117,14 +122,14 @@ impl Service {
     /// Any error from [`Self::check_pin`] or [`Self::check_seen`], or [`ClientError::File`].
     pub async fn keep_pin(&self) -> Result<()> {
         let Some(stored) = &self.stored else { return Ok(()) };
-        match self.advance(stored).await {
+        match self.advance_pin(stored).await {
             // The new receipt is not available yet, and the old pinned receipt remains valid.
             Err(ClientError::NotYet { .. }) => Ok(()),
             done => done,
         }
     }
 
-    async fn advance(&self, stored: &StoredProfile) -> Result<()> {
+    async fn advance_pin(&self, stored: &StoredProfile) -> Result<()> {
         if self.connection.is_doubtful() {
             // Check for a rollback first, because the new pinned receipt would overwrite the evidence of lost
             // transactions.
@@ -142,13 +147,13 @@ impl Service {
                     preferred: preferred.map(str::to_owned),
                     ..stored.known.clone()
                 };
-                stored.profiles.keep_known_service(&stored.name, &known)?;
+                stored.profiles.save_known_service(&stored.name, &known)?;
             }
             return Ok(());
         }
-        let known = self.refreshed(stored.known.clone());
+        let known = self.refresh_known_service(stored.known.clone());
         let known = if is_newer {
-            let (receipt, known) = tokio::join!(self.shown_receipt(tx_id), known);
+            let (receipt, known) = tokio::join!(self.known_receipt(tx_id), known);
             stored.pin.advance(&Pin::new(tx_id, receipt?))?;
             known
         } else {
@@ -157,13 +162,13 @@ impl Service {
         if known == stored.known || self.connection.is_doubtful() {
             return Ok(());
         }
-        stored.profiles.keep_known_service(&stored.name, &known)
+        stored.profiles.save_known_service(&stored.name, &known)
     }
 
     /// Refreshes the cached node URLs and members. The pinned receipt must already have been checked.
-    async fn refreshed(&self, known: KnownService) -> KnownService {
+    async fn refresh_known_service(&self, known: KnownService) -> KnownService {
         let (addresses, witnesses) = tokio::join!(self.addresses(), Witnesses::of(self));
-        known.refreshed(addresses, witnesses, self.connection.preferred())
+        known.with_refreshed(addresses, witnesses, self.connection.preferred())
     }
 }
 
@@ -172,7 +177,7 @@ impl Service {
 /// # Errors
 /// See [`successor()`]. Returns [`ClientError::ServiceLives`] if the original service still responds with a quorum, or
 /// [`ClientError::Forked`] if the recovered ledger does not contain the pinned transaction.
-async fn follow(
+async fn follow_recovery(
     profiles: &Profiles,
     name: &str,
     profile: &Profile,
@@ -183,7 +188,7 @@ async fn follow(
         .chain(&known.addresses)
         .map(String::as_str)
         .collect();
-    let predecessor = Predecessor::known_to(profiles, profile.service()?)?;
+    let predecessor = Predecessor::from_profiles(profiles, profile.service()?)?;
     let (ended, found) = tokio::join!(
         predecessor.check_ended(),
         successor(&urls, profile.nodes.as_ref(), known.witnesses.as_ref())
@@ -195,7 +200,7 @@ async fn follow(
     let found = match found {
         Err(recovering @ ClientError::Recovering { .. }) if policy == PinPolicy::Enforce => {
             // Report a rolled-back ledger now, before the members open the recovered service.
-            let checked = Recovering::connect_after(profiles, name, &predecessor)
+            let checked = Recovering::connect_with_predecessor(profiles, name, &predecessor)
                 .await?
                 .check_pin()
                 .await;
@@ -217,13 +222,13 @@ async fn follow(
         left: Vec::new(),
         preferred: None,
     };
-    let service = Service::of_profile(profiles, name, &moved, &known)?.after(found.recoveries);
+    let service = Service::from_profile(profiles, name, &moved, &known)?.with_recoveries(found.recoveries);
     if policy == PinPolicy::Enforce {
         service.check_stored_pin().await?;
     } else {
-        profiles.rollback_file(name)?.note(true)?;
+        profiles.rollback_file(name)?.record(true)?;
     }
-    profiles.move_to(name, &moved, &known)?;
+    profiles.switch_to_successor(name, &moved, &known)?;
     if policy == PinPolicy::Forget {
         profiles.pin_file(name)?.forget()?;
     }

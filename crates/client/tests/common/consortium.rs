@@ -10,7 +10,7 @@ use crypto::{
 };
 use serde_json::{Value, json};
 
-use super::{Answers, Keys, json, receipt_path, validity};
+use super::{CannedResponses, Keys, json, receipt_path, validity};
 
 const API: &str = "api-version=2024-07-01";
 
@@ -50,7 +50,7 @@ impl Consortium {
     }
 
     /// Returns the member list, signed by the node in `keys`.
-    pub(crate) fn signed_by(&self, keys: &Keys) -> SignedWitnesses {
+    pub(crate) fn signed_witnesses(&self, keys: &Keys) -> SignedWitnesses {
         let describe = |member: &Identity, is_operator: bool| json!({ "id": member.id(), "certificate": member.certificate().to_pem(), "isOperator": is_operator });
         let members = [
             describe(&self.ada, false),
@@ -73,11 +73,11 @@ impl Consortium {
     }
 
     /// Returns canned responses for an open service that serves the given pinned receipt.
-    pub(crate) fn answers(&self, service: &Certificate, pinned: &Receipt) -> Answers {
+    pub(crate) fn responses(&self, service: &Certificate, pinned: &Receipt) -> CannedResponses {
         let ok = |body: Value| ("200 OK", "", body.to_string());
         let network = json!({ "service_status": "Open", "service_certificate": service.to_pem() });
         let info = json!({ "certificate": "", "configuration": { "recoveryThreshold": 2 }, "status": "Open" });
-        Answers::from([
+        CannedResponses::from([
             (
                 "/node/network".into(),
                 ("200 OK", "x-ms-ccf-transaction-id: 2.5\r\n", network.to_string()),
@@ -91,13 +91,13 @@ impl Consortium {
 }
 
 /// A signed proposal to open a service, with its ballots.
-pub(crate) struct Opening {
+pub(crate) struct OpenServiceProposal {
     pub(crate) id: String,
     pub(crate) requests: Vec<Value>,
 }
 
-impl Opening {
-    pub(crate) fn proposed(by: &Identity, previous: &Keys, next: &Keys) -> Self {
+impl OpenServiceProposal {
+    pub(crate) fn new(by: &Identity, previous: &Keys, next: &Keys) -> Self {
         let args = json!({
             "previous_service_identity": previous.service.to_pem(), "next_service_identity": next.service.to_pem(),
         });
@@ -156,7 +156,7 @@ pub(crate) fn recoveries(all: &[Value]) -> (String, (&'static str, &'static str,
 }
 
 /// Adds the endorsements that link the previous service identities to the current one.
-pub(crate) fn endorsed(receipt: &Receipt, earlier: &[&Keys], current: &Keys) -> Receipt {
+pub(crate) fn with_endorsements(receipt: &Receipt, earlier: &[&Keys], current: &Keys) -> Receipt {
     let mut receipt = receipt.clone();
     for (position, keys) in earlier.iter().enumerate() {
         let by = earlier.get(position + 1).copied().unwrap_or(current);

@@ -44,16 +44,16 @@ impl Keys {
     pub(crate) fn generate() -> Self {
         let service_key = SigningKey::generate(Curve::P384).unwrap();
         let service = service_certificate(&service_key, "CCF Service", validity()).unwrap();
-        Self::of(service, service_key, SigningKey::generate(Curve::P384).unwrap())
+        Self::new(service, service_key, SigningKey::generate(Curve::P384).unwrap())
     }
 
     /// Returns keys for the same service with a different node key.
     pub(crate) fn with_node(&self, node_key: SigningKey) -> Self {
         let service_key = SigningKey::from_pkcs8_der(&self.service_key.to_pkcs8_der().unwrap()).unwrap();
-        Self::of(self.service.clone(), service_key, node_key)
+        Self::new(self.service.clone(), service_key, node_key)
     }
 
-    fn of(service: Certificate, service_key: SigningKey, node_key: SigningKey) -> Self {
+    fn new(service: Certificate, service_key: SigningKey, node_key: SigningKey) -> Self {
         let names = ["iPAddress:127.0.0.1".to_owned()];
         let node = node_certificate(
             node_key.public(),
@@ -110,30 +110,30 @@ pub(crate) fn profiles(directory: &Path, url: &str, service: &Certificate) -> Pr
 }
 
 /// Canned responses, mapping each path to a status line, headers and body.
-pub(crate) type Answers = HashMap<String, (&'static str, &'static str, String)>;
+pub(crate) type CannedResponses = HashMap<String, (&'static str, &'static str, String)>;
 
 /// A sentinel status line that makes the server leave the request unanswered.
-pub(crate) const SILENCE: &str = "";
+pub(crate) const NO_RESPONSE: &str = "";
 
 /// A mock server that records the paths requested from it.
-pub(crate) struct Server {
+pub(crate) struct MockServer {
     pub(crate) url: String,
     asked: Arc<Mutex<Vec<String>>>,
-    node: Arc<Mutex<(TlsAcceptor, Answers)>>,
+    node: Arc<Mutex<(TlsAcceptor, CannedResponses)>>,
     listening: Option<AbortHandle>,
 }
 
-impl Server {
-    pub(crate) async fn start(keys: &Keys, answers: Answers) -> Self {
-        Self::accepting(acceptor(keys, None), answers).await
+impl MockServer {
+    pub(crate) async fn start(keys: &Keys, answers: CannedResponses) -> Self {
+        Self::with_acceptor(acceptor(keys, None), answers).await
     }
 
     /// Starts a server that accepts only clients with the given member certificate.
-    pub(crate) async fn for_member(keys: &Keys, answers: Answers, member: &Certificate) -> Self {
-        Self::accepting(acceptor(keys, Some(member)), answers).await
+    pub(crate) async fn for_member(keys: &Keys, answers: CannedResponses, member: &Certificate) -> Self {
+        Self::with_acceptor(acceptor(keys, Some(member)), answers).await
     }
 
-    async fn accepting(acceptor: TlsAcceptor, answers: Answers) -> Self {
+    async fn with_acceptor(acceptor: TlsAcceptor, answers: CannedResponses) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("https://{}", listener.local_addr().unwrap());
         let mut server = Self {
@@ -148,7 +148,7 @@ impl Server {
             while let Ok((stream, _)) = listener.accept().await {
                 let (acceptor, answers) = node.lock().unwrap().clone();
                 let asked = asked.clone();
-                tokio::spawn(async move { answer(acceptor.accept(stream).await.ok()?, &answers, &asked).await });
+                tokio::spawn(async move { serve_request(acceptor.accept(stream).await.ok()?, &answers, &asked).await });
             }
         });
         server.listening = Some(listening.abort_handle());
@@ -165,12 +165,12 @@ impl Server {
     }
 
     /// Swaps the server's keys and responses, starting with the next connection.
-    pub(crate) fn become_node(&self, keys: &Keys, answers: Answers) {
+    pub(crate) fn replace_node(&self, keys: &Keys, answers: CannedResponses) {
         *self.node.lock().unwrap() = (acceptor(keys, None), answers);
     }
 
     /// Returns the paths that were requested since the last call.
-    pub(crate) fn asked(&self) -> Vec<String> {
+    pub(crate) fn take_requested_paths(&self) -> Vec<String> {
         std::mem::take(&mut self.asked.lock().unwrap())
     }
 }
@@ -204,9 +204,9 @@ fn acceptor(keys: &Keys, member: Option<&Certificate>) -> TlsAcceptor {
     TlsAcceptor::from(Arc::new(config))
 }
 
-async fn answer<S: AsyncReadExt + AsyncWriteExt + Unpin>(
+async fn serve_request<S: AsyncReadExt + AsyncWriteExt + Unpin>(
     mut stream: S,
-    answers: &Answers,
+    answers: &CannedResponses,
     asked: &Mutex<Vec<String>>,
 ) -> Option<()> {
     let mut request = Vec::new();
@@ -218,7 +218,7 @@ async fn answer<S: AsyncReadExt + AsyncWriteExt + Unpin>(
     asked.lock().unwrap().push(path.to_owned());
     let none = ("500 X", "", String::new());
     let (status, headers, body) = answers.get(path).unwrap_or(&none);
-    if *status == SILENCE {
+    if *status == NO_RESPONSE {
         return None;
     }
     let length = body.len();

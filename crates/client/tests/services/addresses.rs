@@ -13,22 +13,22 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::common::{Answers, Keys, SILENCE, Server, json, receipt, receipt_path, validity};
+use crate::common::{CannedResponses, Keys, MockServer, NO_RESPONSE, json, receipt, receipt_path, validity};
 
 const LIST: &str = "/app/contracts";
 const DRAFT: &str = "/app/contracts/c";
 const NODES: &str = "/node/network/nodes";
 
-fn answers() -> Answers {
+fn responses() -> CannedResponses {
     let list = json!({ "value": [{ "id": "c" }] }).to_string();
-    Answers::from([
+    CannedResponses::from([
         (LIST.into(), ("200 OK", "", list)),
         (DRAFT.into(), ("200 OK", "", "{}".into())),
     ])
 }
 
 /// Returns a URL at which connections are refused.
-fn closed() -> String {
+fn closed_url() -> String {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     // The socket never listens, and stays bound so that another test's server cannot get its port.
@@ -40,9 +40,9 @@ fn closed() -> String {
 async fn request_fails_over_when_node_does_not_respond() {
     let keys = Keys::generate();
     let other = Keys::generate();
-    let server = Server::start(&keys, answers()).await;
-    let intercepted = Server::start(&other, answers()).await;
-    let connection = Connection::new(&closed(), keys.service.clone(), None).unwrap();
+    let server = MockServer::start(&keys, responses()).await;
+    let intercepted = MockServer::start(&other, responses()).await;
+    let connection = Connection::new(&closed_url(), keys.service.clone(), None).unwrap();
     let connection = connection
         .also_at([&intercepted.url, &server.url, &server.url])
         .unwrap();
@@ -54,18 +54,18 @@ async fn request_fails_over_when_node_does_not_respond() {
     let service = Service::without_pin(connection);
     assert_eq!(service.contracts(None).await.unwrap(), ["c"]);
     assert_eq!(
-        (service.connection().url(), intercepted.asked().len()),
+        (service.connection().url(), intercepted.take_requested_paths().len()),
         (server.url.as_str(), 0)
     );
-    assert_eq!(server.asked(), [DRAFT, LIST]);
+    assert_eq!(server.take_requested_paths(), [DRAFT, LIST]);
 }
 
 #[tokio::test]
 async fn write_without_response_is_not_retried() {
     let keys = Keys::generate();
-    let server = Server::start(&keys, answers()).await;
-    let silence = |path: &str| (path.to_owned(), (SILENCE, "", String::new()));
-    let silent = Server::start(&keys, Answers::from([LIST, DRAFT].map(silence))).await;
+    let server = MockServer::start(&keys, responses()).await;
+    let silence = |path: &str| (path.to_owned(), (NO_RESPONSE, "", String::new()));
+    let silent = MockServer::start(&keys, CannedResponses::from([LIST, DRAFT].map(silence))).await;
     let connect = || {
         Connection::new(&silent.url, keys.service.clone(), None)
             .unwrap()
@@ -82,21 +82,21 @@ async fn write_without_response_is_not_retried() {
         text.contains("did not respond to PUT /app/contracts/c") && text.contains("`cgs contract show`"),
         "{text}"
     );
-    assert!(server.asked().is_empty());
+    assert!(server.take_requested_paths().is_empty());
     connect()
         .send_idempotent(Method::PUT, DRAFT, Body::Json(json!({})))
         .await
         .unwrap();
     connect().get(LIST).await.unwrap();
-    assert_eq!(server.asked(), [DRAFT, LIST]);
+    assert_eq!(server.take_requested_paths(), [DRAFT, LIST]);
 }
 
 #[tokio::test]
 async fn write_error_indicates_whether_node_may_have_received_it() {
     let keys = Keys::generate();
-    let silent = Answers::from([(DRAFT.into(), (SILENCE, "", String::new()))]);
-    let silent = Server::start(&keys, silent).await;
-    let refusing = closed();
+    let silent = CannedResponses::from([(DRAFT.into(), (NO_RESPONSE, "", String::new()))]);
+    let silent = MockServer::start(&keys, silent).await;
+    let refusing = closed_url();
     let change = async |urls: [&str; 2], body: Body| {
         let connection = Connection::new(urls[0], keys.service.clone(), None).unwrap();
         let connection = connection.also_at([urls[1]]).unwrap();
@@ -114,7 +114,7 @@ async fn write_error_indicates_whether_node_may_have_received_it() {
                 "{error}"
             );
         }
-        let error = change([&refusing, &closed()], body).await;
+        let error = change([&refusing, &closed_url()], body).await;
         assert!(matches!(error, ClientError::Unreachable { .. }), "{error}");
     }
 }
@@ -125,15 +125,15 @@ async fn write_error_indicates_whether_node_may_have_received_it() {
 async fn key_change_without_response_is_not_retried() {
     let keys = Keys::generate();
     let before = json!({ "memberId": "ab", "change": 0 }).to_string();
-    let silent = Answers::from([
+    let silent = CannedResponses::from([
         (format!("/gov/members/keys/ab?{API_VERSION}"), ("200 OK", "", before)),
         (
             format!("/gov/members/keys/ab:renew?{API_VERSION}"),
-            (SILENCE, "", String::new()),
+            (NO_RESPONSE, "", String::new()),
         ),
     ]);
-    let silent = Server::start(&keys, silent).await;
-    let server = Server::start(&keys, answers()).await;
+    let silent = MockServer::start(&keys, silent).await;
+    let server = MockServer::start(&keys, responses()).await;
     let connection = Connection::new(&silent.url, keys.service.clone(), None).unwrap();
     let service = Service::without_pin(connection.also_at([&server.url]).unwrap());
     let key = SigningKey::generate(Curve::P384).unwrap();
@@ -145,7 +145,7 @@ async fn key_change_without_response_is_not_retried() {
         .await
         .unwrap_err();
     assert!(matches!(error, ClientError::OutcomeUnknown { .. }), "{error}");
-    assert!(server.asked().is_empty());
+    assert!(server.take_requested_paths().is_empty());
 }
 
 #[tokio::test]
@@ -153,11 +153,11 @@ async fn lagging_node_causes_failover_not_fork_error() {
     let keys = Keys::generate();
     let receipt = receipt(&keys, 1);
     let unknown = json!({ "error": { "code": "TransactionPendingOrUnknown", "message": "Unknown" } }).to_string();
-    let behind = || Answers::from([(receipt_path("2.5"), ("404 NOT_FOUND", "", unknown.clone()))]);
-    let current = || Answers::from([(receipt_path("2.5"), ("200 OK", "", json(&receipt)))]);
+    let behind = || CannedResponses::from([(receipt_path("2.5"), ("404 NOT_FOUND", "", unknown.clone()))]);
+    let current = || CannedResponses::from([(receipt_path("2.5"), ("200 OK", "", json(&receipt)))]);
     let pin = Pin::new("2.5".parse().unwrap(), receipt.clone());
-    let lagging = Server::start(&keys, behind()).await;
-    let server = Server::start(&keys, current()).await;
+    let lagging = MockServer::start(&keys, behind()).await;
+    let server = MockServer::start(&keys, current()).await;
     let connect = |urls: &[&String]| {
         Service::without_pin(
             Connection::new(&lagging.url, keys.service.clone(), None)
@@ -169,21 +169,24 @@ async fn lagging_node_causes_failover_not_fork_error() {
     let service = connect(&[&server.url]);
     service.check_pin(&pin).await.unwrap();
     assert_eq!(
-        (lagging.asked().len(), service.connection().url()),
+        (lagging.take_requested_paths().len(), service.connection().url()),
         (2, server.url.as_str())
     );
 
     let service = connect(&[]);
     let catches_up = async {
         tokio::time::sleep(std::time::Duration::from_millis(300)).await;
-        lagging.become_node(&keys, current());
+        lagging.replace_node(&keys, current());
     };
     tokio::join!(service.check_pin(&pin), catches_up).0.unwrap();
 
-    lagging.become_node(&keys, behind());
+    lagging.replace_node(&keys, behind());
     let error = connect(&[]).check_pin(&pin).await.unwrap_err();
     assert!(matches!(error, ClientError::Forked { .. }), "{error}");
-    assert!(lagging.asked().len() > 5, "the node is asked again for some time");
+    assert!(
+        lagging.take_requested_paths().len() > 5,
+        "the node is asked again for some time"
+    );
 }
 
 #[tokio::test]
@@ -192,8 +195,8 @@ async fn node_behind_response_causes_failover() {
     let behind =
         json!({ "error": { "code": "NodeBehind", "message": "This node lacks transaction 2.5." } }).to_string();
     let refusal = |path: &str| (path.to_owned(), ("503 X", "retry-after: 1\r\n", behind.clone()));
-    let lagging = Server::start(&keys, Answers::from([LIST, DRAFT].map(refusal))).await;
-    let server = Server::start(&keys, answers()).await;
+    let lagging = MockServer::start(&keys, CannedResponses::from([LIST, DRAFT].map(refusal))).await;
+    let server = MockServer::start(&keys, responses()).await;
     let connect = || Connection::new(&lagging.url, keys.service.clone(), None).unwrap();
     let connection = connect().also_at([&server.url]).unwrap();
     connection
@@ -202,12 +205,15 @@ async fn node_behind_response_causes_failover() {
         .unwrap();
     connection.get(LIST).await.unwrap();
     assert_eq!(
-        (lagging.asked(), server.asked()),
+        (lagging.take_requested_paths(), server.take_requested_paths()),
         (vec![DRAFT.to_owned()], vec![DRAFT.to_owned(), LIST.to_owned()])
     );
     let error = connect().get(LIST).await.unwrap_err();
     assert_eq!(error.code(), Some("NodeBehind"), "{error}");
-    assert!(lagging.asked().len() > 2, "the only node is asked again for some time");
+    assert!(
+        lagging.take_requested_paths().len() > 2,
+        "the only node is asked again for some time"
+    );
 }
 
 #[tokio::test]
@@ -220,7 +226,7 @@ async fn node_that_accepts_but_never_responds_is_abandoned() {
         }
     });
     let keys = Keys::generate();
-    let server = Server::start(&keys, answers()).await;
+    let server = MockServer::start(&keys, responses()).await;
     let connection = Connection::new(&hangs, keys.service.clone(), None)
         .unwrap()
         .also_at([&server.url])
@@ -229,16 +235,16 @@ async fn node_that_accepts_but_never_responds_is_abandoned() {
         .send(Method::PUT, DRAFT, Body::Json(json!({})))
         .await
         .unwrap();
-    assert_eq!(server.asked(), [DRAFT]);
+    assert_eq!(server.take_requested_paths(), [DRAFT]);
 }
 
 /// A listener with a full accept queue, which simulates a host that drops packets.
-struct Silent {
+struct BlackholeListener {
     url: String,
     _queue: (TcpListener, Vec<TcpStream>),
 }
 
-impl Silent {
+impl BlackholeListener {
     async fn start() -> Self {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
@@ -258,9 +264,9 @@ impl Silent {
 #[tokio::test]
 async fn blackholed_node_is_skipped_quickly() {
     let keys = Keys::generate();
-    let server = Server::start(&keys, answers()).await;
-    let silent = Silent::start().await;
-    let another = Silent::start().await;
+    let server = MockServer::start(&keys, responses()).await;
+    let silent = BlackholeListener::start().await;
+    let another = BlackholeListener::start().await;
     let connection = Connection::new(&silent.url, keys.service.clone(), None).unwrap();
     let connection = connection.also_at([&another.url, &server.url]).unwrap();
     let started = Instant::now();
@@ -278,17 +284,17 @@ async fn blackholed_node_is_skipped_quickly() {
         started.elapsed() < first,
         "the next request begins with the node that answered"
     );
-    assert_eq!(server.asked(), [DRAFT, LIST]);
+    assert_eq!(server.take_requested_paths(), [DRAFT, LIST]);
 }
 
 /// A proxy that simulates a suspended node process, whose kernel still accepts connections and data.
-struct Stoppable {
+struct PausableProxy {
     url: String,
     is_stopped: watch::Sender<bool>,
 }
 
-impl Stoppable {
-    async fn before(node: &Server) -> Self {
+impl PausableProxy {
+    async fn for_node(node: &MockServer) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("https://{}", listener.local_addr().unwrap());
         let node = node.url.trim_start_matches("https://").to_owned();
@@ -307,9 +313,9 @@ impl Stoppable {
 #[tokio::test]
 async fn unresponsive_node_delays_only_first_request() {
     let keys = Keys::generate();
-    let node = Server::start(&keys, answers()).await;
-    let server = Server::start(&keys, answers()).await;
-    let stoppable = Stoppable::before(&node).await;
+    let node = MockServer::start(&keys, responses()).await;
+    let server = MockServer::start(&keys, responses()).await;
+    let stoppable = PausableProxy::for_node(&node).await;
     let connection = Connection::new(&stoppable.url, keys.service.clone(), None).unwrap();
     let connection = connection.also_at([&server.url]).unwrap();
     connection.get(LIST).await.unwrap();
@@ -327,7 +333,7 @@ async fn unresponsive_node_delays_only_first_request() {
         );
     }
     assert_eq!(
-        (node.asked(), server.asked()),
+        (node.take_requested_paths(), server.take_requested_paths()),
         (vec![LIST.to_owned()], vec![DRAFT.to_owned(); 2])
     );
 }
@@ -335,8 +341,8 @@ async fn unresponsive_node_delays_only_first_request() {
 #[tokio::test]
 async fn write_is_sent_once_when_first_node_is_slow() {
     let keys = Keys::generate();
-    let slow = Server::start(&keys, answers()).await;
-    let server = Server::start(&keys, answers()).await;
+    let slow = MockServer::start(&keys, responses()).await;
+    let server = MockServer::start(&keys, responses()).await;
     for (delay, expected) in [
         (Duration::from_millis(600), [0, 1]),
         (Duration::from_millis(100), [1, 0]),
@@ -360,7 +366,11 @@ async fn write_is_sent_once_when_first_node_is_slow() {
             .await
             .unwrap();
         sleep(Duration::from_millis(700)).await;
-        assert_eq!([slow.asked().len(), server.asked().len()], expected, "{delay:?}");
+        assert_eq!(
+            [slow.take_requested_paths().len(), server.take_requested_paths().len()],
+            expected,
+            "{delay:?}"
+        );
     }
 }
 
@@ -369,15 +379,15 @@ async fn profile_remembers_last_responding_node() {
     let keys = Keys::generate();
     let pinned = receipt(&keys, 1);
     let network = json!({ "service_status": "Open", "service_certificate": "" }).to_string();
-    let answers = Answers::from([
+    let answers = CannedResponses::from([
         (
             "/node/network".into(),
             ("200 OK", "x-ms-ccf-transaction-id: 2.5\r\n", network),
         ),
         (receipt_path("2.5"), ("200 OK", "", json(&pinned))),
     ]);
-    let lost = closed();
-    let server = Server::start(&keys, answers).await;
+    let lost = closed_url();
+    let server = MockServer::start(&keys, answers).await;
     let directory = tempfile::tempdir().unwrap();
     let profiles = crate::common::profiles(directory.path(), &lost, &keys.service);
     let id = keys.service.public_key().unwrap().id();
@@ -403,13 +413,13 @@ async fn profile_remembers_last_responding_node() {
 }
 
 /// Returns the responses of a node that publishes `urls` as the cluster's node URLs.
-fn node_among(urls: &[&String]) -> Answers {
+fn responses_with_nodes(urls: &[&String]) -> CannedResponses {
     let node = |url: &&String| {
         let address = url.trim_start_matches("https://");
         json!({ "status": "Trusted", "rpc_interfaces": { "clients": { "published_address": address } } })
     };
     let nodes = json!({ "nodes": urls.iter().map(node).collect::<Vec<_>>() }).to_string();
-    let mut answers = answers();
+    let mut answers = responses();
     answers.insert(NODES.into(), ("200 OK", "", nodes));
     answers
 }
@@ -419,29 +429,32 @@ async fn connection_survives_replacement_of_all_original_nodes() {
     let keys = Keys::generate();
     let other = Keys::generate();
     let [first, second, third, intercepted] =
-        [&keys, &keys, &keys, &other].map(async |keys| Server::start(keys, answers()).await);
+        [&keys, &keys, &keys, &other].map(async |keys| MockServer::start(keys, responses()).await);
     let (first, second, third, intercepted) = tokio::join!(first, second, third, intercepted);
     let service = Service::without_pin(Connection::new(&first.url, keys.service.clone(), None).unwrap());
     let anonymous = Service::without_pin(service.connection().without_identity().unwrap());
 
-    first.become_node(&keys, node_among(&[&first.url, &intercepted.url, &second.url]));
+    first.replace_node(
+        &keys,
+        responses_with_nodes(&[&first.url, &intercepted.url, &second.url]),
+    );
     assert_eq!(service.addresses().await.unwrap().len(), 3);
     // A different service has taken over the first node's address.
-    first.become_node(&other, answers());
-    second.become_node(&keys, node_among(&[&second.url, &third.url]));
+    first.replace_node(&other, responses());
+    second.replace_node(&keys, responses_with_nodes(&[&second.url, &third.url]));
     assert_eq!(
         service.addresses().await.unwrap(),
         [&second.url, &third.url].map(String::clone)
     );
-    second.become_node(&other, answers());
-    first.asked();
+    second.replace_node(&other, responses());
+    first.take_requested_paths();
     for service in [&service, &anonymous] {
         assert_eq!(service.contracts(None).await.unwrap(), ["c"]);
         assert_eq!(service.connection().url(), third.url);
     }
-    assert_eq!(third.asked(), [LIST, LIST]);
+    assert_eq!(third.take_requested_paths(), [LIST, LIST]);
     assert_eq!(
-        [first.asked(), intercepted.asked()],
+        [first.take_requested_paths(), intercepted.take_requested_paths()],
         [const { Vec::<String>::new() }; 2],
         "an address never says whom to trust"
     );

@@ -4,14 +4,14 @@ use client::{ClientError, Connection, NodePolicy, trust_on_first_use};
 use crypto::{Curve, SigningKey};
 use serde_json::{Value, json};
 
-use crate::common::{Answers, Keys, Server};
+use crate::common::{CannedResponses, Keys, MockServer};
 
 const QUOTE: &str = "/node/quotes/self";
 const HOST_DATA: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
 const JOIN_POLICY: &str = "/gov/service/join-policy?api-version=2024-07-01";
 
 /// Returns the recorded evidence, formatted as a node's response, and the key that it binds.
-fn canned() -> (String, SigningKey) {
+fn recorded_evidence() -> (String, SigningKey) {
     let file = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../../tests/data/attestation/caci/signing/attestation.json"
@@ -31,15 +31,15 @@ fn canned() -> (String, SigningKey) {
     )
 }
 
-fn answers(quote: &str) -> Answers {
+fn responses(quote: &str) -> CannedResponses {
     let network = r#"{"service_status":"Open","service_certificate":""}"#;
-    Answers::from([
+    CannedResponses::from([
         (QUOTE.into(), ("200 OK", "", quote.into())),
         ("/node/network".into(), ("200 OK", "", network.into())),
     ])
 }
 
-fn expecting(server: &Server, keys: &Keys, host_data: &str) -> Connection {
+fn connect_requiring_host_data(server: &MockServer, keys: &Keys, host_data: &str) -> Connection {
     let policy = NodePolicy::promised(None, Some(host_data)).unwrap();
     Connection::new(&server.url, keys.service.clone(), None)
         .unwrap()
@@ -47,7 +47,7 @@ fn expecting(server: &Server, keys: &Keys, host_data: &str) -> Connection {
         .unwrap()
 }
 
-async fn refusal(connection: &Connection) -> String {
+async fn attestation_failure(connection: &Connection) -> String {
     match connection.get("/node/network").await.unwrap_err() {
         ClientError::NotProven { why, .. } => why,
         other => panic!("{other}"),
@@ -56,18 +56,18 @@ async fn refusal(connection: &Connection) -> String {
 
 #[tokio::test]
 async fn node_is_attested_before_first_request() {
-    let (quote, key) = canned();
+    let (quote, key) = recorded_evidence();
     let keys = Keys::generate().with_node(key);
-    let server = Server::start(&keys, answers(&quote)).await;
-    let connection = expecting(&server, &keys, HOST_DATA);
+    let server = MockServer::start(&keys, responses(&quote)).await;
+    let connection = connect_requiring_host_data(&server, &keys, HOST_DATA);
     connection.get("/node/network").await.unwrap();
     connection.get("/node/network").await.unwrap();
-    assert_eq!(server.asked(), [QUOTE, "/node/network", "/node/network"]);
+    assert_eq!(server.take_requested_paths(), [QUOTE, "/node/network", "/node/network"]);
 }
 
 #[tokio::test]
 async fn no_request_is_sent_to_node_that_fails_attestation() {
-    let (quote, key) = canned();
+    let (quote, key) = recorded_evidence();
     let keys = Keys::generate();
     let own = keys.with_node(key);
     let unprotected = json!({"format": "Insecure_Virtual", "node_id": "", "raw": ""}).to_string();
@@ -94,37 +94,37 @@ async fn no_request_is_sent_to_node_that_fails_attestation() {
         ),
         (&own, &changed, HOST_DATA.into(), "did not sign"),
     ] {
-        let server = Server::start(node, answers(quote)).await;
-        let why = refusal(&expecting(&server, &keys, &host_data)).await;
+        let server = MockServer::start(node, responses(quote)).await;
+        let why = attestation_failure(&connect_requiring_host_data(&server, &keys, &host_data)).await;
         assert!(why.contains(expected), "{why}");
-        assert_eq!(server.asked(), [QUOTE], "{expected}");
+        assert_eq!(server.take_requested_paths(), [QUOTE], "{expected}");
     }
 }
 
 #[tokio::test]
 async fn replacement_node_is_attested_too() {
-    let (quote, key) = canned();
+    let (quote, key) = recorded_evidence();
     let other = Keys::generate();
     let keys = other.with_node(key);
-    let server = Server::start(&keys, answers(&quote)).await;
-    let connection = expecting(&server, &keys, HOST_DATA);
+    let server = MockServer::start(&keys, responses(&quote)).await;
+    let connection = connect_requiring_host_data(&server, &keys, HOST_DATA);
     connection.get("/node/network").await.unwrap();
-    server.asked();
+    server.take_requested_paths();
     // The replacement node has a valid service-issued certificate, but replays another node's evidence.
-    server.become_node(&other, answers(&quote));
+    server.replace_node(&other, responses(&quote));
     assert!(
-        refusal(&connection)
+        attestation_failure(&connection)
             .await
             .contains("does not bind the TLS connection's key")
     );
-    assert_eq!(server.asked(), [QUOTE]);
-    server.become_node(&keys, answers(&quote));
+    assert_eq!(server.take_requested_paths(), [QUOTE]);
+    server.replace_node(&keys, responses(&quote));
     connection.get("/node/network").await.unwrap();
 }
 
 #[tokio::test]
 async fn trust_on_first_use_returns_join_policy_that_node_meets() {
-    let (quote, key) = canned();
+    let (quote, key) = recorded_evidence();
     let keys = Keys::generate().with_node(key);
     let other = "ab".repeat(32);
     let voted = |listed: &str, signed: &str, svn: &str| {
@@ -134,14 +134,14 @@ async fn trust_on_first_use_returns_join_policy_that_node_meets() {
             "hostData": {listed: ""}, "signedHostData": [signed], "measurements": [], "tcbVersions": {},
             "uvmEndorsements": {did: feeds},
         });
-        let mut answers = answers(&quote);
+        let mut answers = responses(&quote);
         answers.insert(JOIN_POLICY.into(), ("200 OK", "", json!({ "snp": snp }).to_string()));
         answers
     };
-    let server = Server::start(&keys, voted(HOST_DATA, &other, "100")).await;
+    let server = MockServer::start(&keys, voted(HOST_DATA, &other, "100")).await;
     let policy = trust_on_first_use(&server.url, &keys.service).await.unwrap().unwrap();
     assert!(!policy.promised, "the policy comes from the service only");
-    server.become_node(&keys, voted(&other, HOST_DATA, "100"));
+    server.replace_node(&keys, voted(&other, HOST_DATA, "100"));
     let by_statement = trust_on_first_use(&server.url, &keys.service).await.unwrap();
     assert_eq!(
         by_statement,
@@ -149,7 +149,7 @@ async fn trust_on_first_use_returns_join_policy_that_node_meets() {
         "it does not matter how the host data were admitted"
     );
     for (host_data, svn, part) in [(HOST_DATA, "104", "uvm_endorsements-svn"), (&*other, "1", "hostdata")] {
-        server.become_node(&keys, voted(host_data, &other, svn));
+        server.replace_node(&keys, voted(host_data, &other, svn));
         let why = trust_on_first_use(&server.url, &keys.service)
             .await
             .unwrap_err()
@@ -158,7 +158,7 @@ async fn trust_on_first_use_returns_join_policy_that_node_meets() {
     }
     let unprotected = Keys::generate().with_node(SigningKey::generate(Curve::P384).unwrap());
     let quote = json!({"format": "Insecure_Virtual", "node_id": "", "raw": ""}).to_string();
-    let server = Server::start(&unprotected, answers(&quote)).await;
+    let server = MockServer::start(&unprotected, responses(&quote)).await;
     assert_eq!(
         trust_on_first_use(&server.url, &unprotected.service).await.unwrap(),
         None

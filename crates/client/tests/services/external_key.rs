@@ -10,7 +10,7 @@ use client::{ClientError, Connection, Identity};
 use crypto::{Certificate, Curve, PublicKey, SigningKey, cose::Sign1, issue::self_signed};
 use signer::{ExternalKey, SignerError};
 
-use crate::common::{Answers, Keys, Server, validity};
+use crate::common::{CannedResponses, Keys, MockServer, validity};
 
 const DELAY: Duration = Duration::from_millis(400);
 
@@ -45,12 +45,12 @@ fn member(curve: Curve, broken: bool) -> (Certificate, Identity) {
     (certificate, identity)
 }
 
-fn answers() -> Answers {
+fn responses() -> CannedResponses {
     [("/x".into(), ("200 OK", "", "{}".into()))].into()
 }
 
 /// Runs `work` and counts how often a timer on the same thread fires in the meantime.
-async fn ticks<T>(work: impl Future<Output = T>) -> (T, u32) {
+async fn count_ticks<T>(work: impl Future<Output = T>) -> (T, u32) {
     let mut count = 0;
     let mut work = std::pin::pin!(work);
     loop {
@@ -67,9 +67,9 @@ async fn slow_key_authenticates_tls_without_blocking_runtime() {
     for curve in [Curve::P256, Curve::P384, Curve::P521] {
         let (certificate, identity) = member(curve, false);
         // The server and client share one thread, so a handshake that blocked the thread would never complete.
-        let server = Server::for_member(&keys, answers(), &certificate).await;
+        let server = MockServer::for_member(&keys, responses(), &certificate).await;
         let connection = Connection::new(&server.url, keys.service.clone(), Some(identity)).unwrap();
-        let (answer, ticks) = ticks(connection.get("/x")).await;
+        let (answer, ticks) = count_ticks(connection.get("/x")).await;
         assert_eq!(answer.unwrap().status, 200, "{curve:?}");
         assert!(ticks >= 2, "the timer fired {ticks} times");
     }
@@ -78,7 +78,7 @@ async fn slow_key_authenticates_tls_without_blocking_runtime() {
 #[tokio::test(flavor = "current_thread")]
 async fn slow_key_signs_requests_without_blocking_runtime() {
     let (certificate, identity) = member(Curve::P384, false);
-    let (message, ticks) = ticks(identity.sign_request("ballot", Some("p"), b"{}")).await;
+    let (message, ticks) = count_ticks(identity.sign_request("ballot", Some("p"), b"{}")).await;
     let message = Sign1::from_bytes(&message.unwrap()).unwrap();
     message.verify(&certificate.public_key().unwrap()).unwrap();
     assert_eq!(message.text_header("ccf.gov.msg.proposal_id"), Some("p"));
@@ -89,14 +89,14 @@ async fn slow_key_signs_requests_without_blocking_runtime() {
 async fn signer_error_is_returned_from_request() {
     let keys = Keys::generate();
     let (certificate, identity) = member(Curve::P384, true);
-    let server = Server::for_member(&keys, answers(), &certificate).await;
+    let server = MockServer::for_member(&keys, responses(), &certificate).await;
     let connection = Connection::new(&server.url, keys.service.clone(), Some(identity)).unwrap();
     let started = Instant::now();
     let error = connection.get("/x").await.unwrap_err();
     assert!(matches!(error, ClientError::Signer(_)), "{error:?}");
     assert_eq!(error.to_string(), "the token did not respond: it was unplugged");
     assert!(started.elapsed() < 30 * DELAY);
-    assert!(server.asked().is_empty());
+    assert!(server.take_requested_paths().is_empty());
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use client::{ClientError, Connection, Event, Events, Follow, Service, Update};
 
-use crate::common::{Answers, Keys, Server};
+use crate::common::{CannedResponses, Keys, MockServer};
 
 const AT_7: &str = "/app/contracts/c/events?from_seqno=7&to_seqno=7";
 
@@ -13,9 +13,9 @@ fn event(seqno: u64, data: &str) -> String {
 
 /// Returns the responses of a service whose last commit is `committed`. Its stream from sequence number `from` delivers
 /// one event and then closes.
-fn answers(committed: &str, from: u64, told: &str) -> Answers {
+fn responses(committed: &str, from: u64, told: &str) -> CannedResponses {
     let stream = format!("id: {from}\ndata: {told}\n\n");
-    Answers::from([
+    CannedResponses::from([
         (
             "/node/commit".into(),
             ("200 OK", "", format!(r#"{{"transaction_id":"{committed}"}}"#)),
@@ -27,7 +27,7 @@ fn answers(committed: &str, from: u64, told: &str) -> Answers {
     ])
 }
 
-async fn told(events: &mut Follow<'_, Event>) -> u64 {
+async fn next_seqno(events: &mut Follow<'_, Event>) -> u64 {
     match events.next().await.unwrap() {
         Update::Entry(event) => event.seqno,
         Update::Lost(why) => panic!("{why}"),
@@ -35,13 +35,13 @@ async fn told(events: &mut Follow<'_, Event>) -> u64 {
 }
 
 /// Streams from a service that sends event 7, disconnects, and then serves the responses in `comes_back`.
-async fn after_coming_back(comes_back: Answers) -> Result<u64, ClientError> {
+async fn resume_after_disconnect(comes_back: CannedResponses) -> Result<u64, ClientError> {
     let keys = Keys::generate();
-    let server = Server::start(&keys, answers("2.6", 7, &event(7, "a"))).await;
+    let server = MockServer::start(&keys, responses("2.6", 7, &event(7, "a"))).await;
     let service = Service::without_pin(Connection::new(&server.url, keys.service.clone(), None).unwrap());
     let mut events = service.follow_events("c", Events::default(), None).await.unwrap();
-    assert_eq!(told(&mut events).await, 7);
-    server.become_node(&keys, comes_back);
+    assert_eq!(next_seqno(&mut events).await, 7);
+    server.replace_node(&keys, comes_back);
     assert!(matches!(events.next().await.unwrap(), Update::Lost(_)));
     match events.next().await? {
         Update::Entry(event) => Ok(event.seqno),
@@ -53,15 +53,15 @@ async fn after_coming_back(comes_back: Answers) -> Result<u64, ClientError> {
 async fn d31_stream_resumes_only_if_last_entry_still_exists() {
     let page = |event: &str| (AT_7.to_owned(), ("200 OK", "", format!(r#"{{"value":[{event}]}}"#)));
     let with = |committed: &str, there: &str| {
-        let mut answers = answers(committed, 8, &event(8, "b"));
+        let mut answers = responses(committed, 8, &event(8, "b"));
         answers.extend([page(there)]);
         answers
     };
-    assert_eq!(after_coming_back(with("2.9", &event(7, "a"))).await.unwrap(), 8);
+    assert_eq!(resume_after_disconnect(with("2.9", &event(7, "a"))).await.unwrap(), 8);
     // Three kinds of rollback: a shorter ledger, a long enough ledger without the entry, and a ledger with a different
     // entry in its place.
     for lost in [with("3.5", ""), with("3.9", ""), with("3.9", &event(7, "x"))] {
-        let error = after_coming_back(lost).await.unwrap_err();
+        let error = resume_after_disconnect(lost).await.unwrap_err();
         assert!(matches!(error, ClientError::Forked { .. }), "{error}");
         assert!(
             error.to_string().contains("the entry with sequence number 7"),

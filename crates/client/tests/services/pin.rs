@@ -4,22 +4,22 @@ use std::path::Path;
 
 use client::{ClientError, PinPolicy, Receipt, Service};
 
-use crate::common::{Answers, Keys, Server, json, profiles, receipt, receipt_path};
+use crate::common::{CannedResponses, Keys, MockServer, json, profiles, receipt, receipt_path};
 
 const NETWORK: &str = r#"{"service_status":"Open","service_certificate":""}"#;
 
 /// Creates a profile directory pinned to transaction 2.5, using a server that has only that transaction.
-async fn pinned(keys: &Keys) -> (tempfile::TempDir, Receipt) {
+async fn pinned_profile(keys: &Keys) -> (tempfile::TempDir, Receipt) {
     let receipt = receipt(keys, 1);
     let directory = tempfile::tempdir().unwrap();
-    let answers = Answers::from([
+    let answers = CannedResponses::from([
         (
             "/node/network".into(),
             ("200 OK", "x-ms-ccf-transaction-id: 2.5\r\n", NETWORK.into()),
         ),
         (receipt_path("2.5"), ("200 OK", "", json(&receipt))),
     ]);
-    let url = Server::start(keys, answers).await.url;
+    let url = MockServer::start(keys, answers).await.url;
     let service = Service::open(
         &profiles(directory.path(), &url, &keys.service),
         "me",
@@ -39,7 +39,7 @@ async fn reopen(
     directory: &Path,
     answer: (&'static str, &'static str, String),
 ) -> Result<(), ClientError> {
-    let url = Server::start(keys, Answers::from([(receipt_path("2.5"), answer)]))
+    let url = MockServer::start(keys, CannedResponses::from([(receipt_path("2.5"), answer)]))
         .await
         .url;
     Service::open(&profiles(directory, &url, &keys.service), "me", PinPolicy::Enforce)
@@ -50,7 +50,7 @@ async fn reopen(
 #[tokio::test]
 async fn d31_pinned_receipt_is_accepted() {
     let keys = Keys::generate();
-    let (directory, receipt) = pinned(&keys).await;
+    let (directory, receipt) = pinned_profile(&keys).await;
     reopen(&keys, directory.path(), ("200 OK", "", json(&receipt)))
         .await
         .unwrap();
@@ -59,7 +59,7 @@ async fn d31_pinned_receipt_is_accepted() {
 #[tokio::test]
 async fn d31_different_receipt_is_fork_even_if_validly_signed() {
     let keys = Keys::generate();
-    let (directory, _) = pinned(&keys).await;
+    let (directory, _) = pinned_profile(&keys).await;
     let error = reopen(&keys, directory.path(), ("200 OK", "", json(&receipt(&keys, 2))))
         .await
         .unwrap_err();
@@ -75,7 +75,7 @@ async fn d31_different_receipt_is_fork_even_if_validly_signed() {
 #[tokio::test]
 async fn d31_missing_receipt_is_rollback() {
     let keys = Keys::generate();
-    let (directory, _) = pinned(&keys).await;
+    let (directory, _) = pinned_profile(&keys).await;
     let body = r#"{"error":{"code":"TransactionPendingOrUnknown","message":"Unknown"}}"#;
     let error = reopen(&keys, directory.path(), ("404 NOT_FOUND", "", body.into()))
         .await
@@ -91,7 +91,7 @@ async fn d31_missing_receipt_is_rollback() {
 #[tokio::test]
 async fn d22_pending_index_or_server_error_is_not_rollback() {
     let keys = Keys::generate();
-    let (directory, _) = pinned(&keys).await;
+    let (directory, _) = pinned_profile(&keys).await;
     let not_yet = ("202 ACCEPTED", "retry-after: 0\r\n", "indexing".into());
     let error = reopen(&keys, directory.path(), not_yet).await.unwrap_err();
     assert!(matches!(error, ClientError::NotYet { .. }), "{error}");
@@ -104,9 +104,9 @@ async fn d22_pending_index_or_server_error_is_not_rollback() {
 #[tokio::test]
 async fn d31_forget_policy_discards_pin() {
     let keys = Keys::generate();
-    let (directory, _) = pinned(&keys).await;
+    let (directory, _) = pinned_profile(&keys).await;
     let pin = directory.path().join("me/pin.json");
-    let url = Server::start(&keys, Answers::new()).await.url;
+    let url = MockServer::start(&keys, CannedResponses::new()).await.url;
     Service::open(
         &profiles(directory.path(), &url, &keys.service),
         "me",
@@ -115,8 +115,8 @@ async fn d31_forget_policy_discards_pin() {
     .await
     .unwrap_err();
     assert!(pin.exists(), "a service that says nothing has not been put back");
-    let answers = Answers::from([("/node/network".into(), ("200 OK", "", NETWORK.into()))]);
-    let url = Server::start(&keys, answers).await.url;
+    let answers = CannedResponses::from([("/node/network".into(), ("200 OK", "", NETWORK.into()))]);
+    let url = MockServer::start(&keys, answers).await.url;
     Service::open(
         &profiles(directory.path(), &url, &keys.service),
         "me",
@@ -132,14 +132,14 @@ async fn d31_loss_of_transaction_seen_in_session_is_detected() {
     let keys = Keys::generate();
     let directory = tempfile::tempdir().unwrap();
     let body = r#"{"error":{"code":"TransactionInvalid","message":"Invalid"}}"#;
-    let answers = Answers::from([
+    let answers = CannedResponses::from([
         (
             "/node/network".into(),
             ("200 OK", "x-ms-ccf-transaction-id: 2.7\r\n", NETWORK.into()),
         ),
         (receipt_path("2.7"), ("404 NOT_FOUND", "", body.into())),
     ]);
-    let url = Server::start(&keys, answers).await.url;
+    let url = MockServer::start(&keys, answers).await.url;
     let service = Service::open(
         &profiles(directory.path(), &url, &keys.service),
         "me",
@@ -154,7 +154,7 @@ async fn d31_loss_of_transaction_seen_in_session_is_detected() {
 
 /// Returns the responses of a service that was seen at 2.9 and has since restarted. It is now at 3.4, and reports
 /// `status_of_2_9` for transaction 2.9.
-fn started_again(receipts: &[(&str, &Receipt)], status_of_2_9: &str) -> Answers {
+fn restarted_responses(receipts: &[(&str, &Receipt)], status_of_2_9: &str) -> CannedResponses {
     let status = |tx_id: &str, status: &str| {
         let body = format!(r#"{{"transaction_id":"{tx_id}","status":"{status}"}}"#);
         (format!("/node/tx?transaction_id={tx_id}"), ("200 OK", "", body))
@@ -176,21 +176,21 @@ fn started_again(receipts: &[(&str, &Receipt)], status_of_2_9: &str) -> Answers 
 #[tokio::test]
 async fn d31_loss_after_pin_is_detected_in_next_view() {
     let keys = Keys::generate();
-    let (directory, first) = pinned(&keys).await;
+    let (directory, first) = pinned_profile(&keys).await;
     let later = receipt(&keys, 3);
     for (status, is_lost) in [("Invalid", true), ("Unknown", true), ("Committed", false)] {
-        let answers = Answers::from([
+        let answers = CannedResponses::from([
             (
                 "/node/network".into(),
                 ("200 OK", "x-ms-ccf-transaction-id: 2.9\r\n", NETWORK.into()),
             ),
             (receipt_path("2.5"), ("200 OK", "", json(&first))),
         ]);
-        let server = Server::start(&keys, answers).await;
+        let server = MockServer::start(&keys, answers).await;
         let profiles = profiles(directory.path(), &server.url, &keys.service);
         let service = Service::open(&profiles, "me", PinPolicy::Enforce).await.unwrap();
         service.network().await.unwrap();
-        server.become_node(&keys, started_again(&[("2.5", &first), ("3.4", &later)], status));
+        server.replace_node(&keys, restarted_responses(&[("2.5", &first), ("3.4", &later)], status));
         service.network().await.unwrap();
         let kept = service.keep_pin().await;
         let pin = std::fs::read_to_string(directory.path().join("me/pin.json")).unwrap();
@@ -213,7 +213,7 @@ async fn d31_loss_after_pin_is_detected_in_next_view() {
 async fn receipt_from_another_service_is_rejected() {
     let keys = Keys::generate();
     let other = Keys::generate();
-    let (directory, mut receipt) = pinned(&keys).await;
+    let (directory, mut receipt) = pinned_profile(&keys).await;
     receipt.cert = other.node.to_pem();
     let error = reopen(&keys, directory.path(), ("200 OK", "", json(&receipt)))
         .await
@@ -226,7 +226,7 @@ async fn d31_only_pinned_certificate_is_trusted() {
     let keys = Keys::generate();
     let other = Keys::generate();
     let directory = tempfile::tempdir().unwrap();
-    let url = Server::start(&other, Answers::new()).await.url;
+    let url = MockServer::start(&other, CannedResponses::new()).await.url;
     let profiles = profiles(directory.path(), &url, &keys.service);
     let service = Service::open(&profiles, "me", PinPolicy::Enforce).await.unwrap();
     let error = service.network().await.unwrap_err();

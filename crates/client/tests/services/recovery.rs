@@ -6,28 +6,28 @@ use client::{API_VERSION, ClientError, NodePolicy, PinPolicy, Profiles, Receipt,
 use serde_json::{Value, json};
 
 use crate::common::{
-    Answers, Keys, Server,
-    consortium::{Consortium, NO, Opening, YES, endorsed, member, recoveries, recovery},
+    CannedResponses, Keys, MockServer,
+    consortium::{Consortium, NO, OpenServiceProposal, YES, member, recoveries, recovery, with_endorsements},
     profiles, receipt, receipt_path,
 };
 
 /// A profile pinned to transaction 2.5, together with its service before any recovery.
-struct Pinned {
+struct PinnedServiceFixture {
     directory: tempfile::TempDir,
     consortium: Consortium,
     keys: Keys,
     receipt: Receipt,
-    server: Server,
+    server: MockServer,
     profiles: Profiles,
 }
 
-impl Pinned {
+impl PinnedServiceFixture {
     async fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let consortium = Consortium::new();
         let keys = Keys::generate();
         let receipt = receipt(&keys, 1);
-        let server = Server::start(&keys, consortium.answers(&keys.service, &receipt)).await;
+        let server = MockServer::start(&keys, consortium.responses(&keys.service, &receipt)).await;
         let profiles = profiles(directory.path(), &server.url, &keys.service);
         let pinned = Self {
             directory,
@@ -53,13 +53,13 @@ impl Pinned {
 
     /// Replaces the service with a service that has the keys `next` and reports the given recoveries.
     fn recover(&self, next: &Keys, all: &[Value]) {
-        let receipt = endorsed(&self.receipt, &[&self.keys], next);
-        self.recover_with(next, all, self.consortium.answers(&next.service, &receipt));
+        let receipt = with_endorsements(&self.receipt, &[&self.keys], next);
+        self.recover_with(next, all, self.consortium.responses(&next.service, &receipt));
     }
 
-    fn recover_with(&self, next: &Keys, all: &[Value], mut answers: Answers) {
+    fn recover_with(&self, next: &Keys, all: &[Value], mut answers: CannedResponses) {
         answers.extend([recoveries(all)]);
-        self.server.become_node(next, answers);
+        self.server.replace_node(next, answers);
     }
 
     fn files(&self) -> [String; 3] {
@@ -67,7 +67,7 @@ impl Pinned {
     }
 
     /// Asserts that opening the service fails without changing the profile, and returns the error.
-    async fn refused(&self) -> ClientError {
+    async fn expect_open_error(&self) -> ClientError {
         let before = self.files();
         let error = self.open().await.unwrap_err();
         assert_eq!(self.files(), before, "{error}");
@@ -81,11 +81,11 @@ fn read(path: &Path) -> String {
 
 #[tokio::test]
 async fn profile_follows_service_recovered_by_its_members() {
-    let pinned = Pinned::new().await;
+    let pinned = PinnedServiceFixture::new().await;
     let Consortium { ada, grace, operator } = &pinned.consortium;
     let next = Keys::generate();
-    let by_members = Opening::proposed(ada, &pinned.keys, &next).with_ballot(grace, YES);
-    let by_operator = Opening::proposed(operator, &pinned.keys, &next);
+    let by_members = OpenServiceProposal::new(ada, &pinned.keys, &next).with_ballot(grace, YES);
+    let by_operator = OpenServiceProposal::new(operator, &pinned.keys, &next);
     let [profile, pin, known] = pinned.files();
     let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
     for (opening, openers) in [(by_members, names(&["Ada", "Grace"])), (by_operator, names(&["Olga"]))] {
@@ -114,15 +114,15 @@ async fn profile_follows_service_recovered_by_its_members() {
 
 #[tokio::test]
 async fn new_identity_without_known_member_signatures_is_rejected() {
-    let pinned = Pinned::new().await;
+    let pinned = PinnedServiceFixture::new().await;
     let Consortium { ada, grace, .. } = &pinned.consortium;
     let next = Keys::generate();
     let other = Keys::generate();
     let stranger = member("stranger");
-    let earlier = Opening::proposed(ada, &other, &pinned.keys).with_ballot(grace, YES);
-    let elsewhere = Opening::proposed(ada, &pinned.keys, &other).with_ballot(grace, YES);
-    let alone = || Opening::proposed(ada, &pinned.keys, &next);
-    let mut forged = Opening::proposed(&stranger, &pinned.keys, &next);
+    let earlier = OpenServiceProposal::new(ada, &other, &pinned.keys).with_ballot(grace, YES);
+    let elsewhere = OpenServiceProposal::new(ada, &pinned.keys, &other).with_ballot(grace, YES);
+    let alone = || OpenServiceProposal::new(ada, &pinned.keys, &next);
+    let mut forged = OpenServiceProposal::new(&stranger, &pinned.keys, &next);
     forged.requests[0]["memberId"] = ada.id().into();
     // Pass off a ballot on another proposal as a ballot on this one, either by relabelling the ballot or by giving this
     // proposal the other's ID.
@@ -135,7 +135,7 @@ async fn new_identity_without_known_member_signatures_is_rejected() {
         (Some(earlier), "specifies a different previous_service_identity"),
         (Some(elsewhere), "specifies a different next_service_identity"),
         (
-            Some(Opening::proposed(&stranger, &pinned.keys, &next)),
+            Some(OpenServiceProposal::new(&stranger, &pinned.keys, &next)),
             "who was not an active member when",
         ),
         (Some(forged), "the signature of Ada on a proposal is invalid"),
@@ -148,14 +148,14 @@ async fn new_identity_without_known_member_signatures_is_rejected() {
     ] {
         let requests = opening.map(|opening| opening.requests).unwrap_or_default();
         pinned.recover(&next, &[recovery(1, &pinned.keys, &next, &requests)]);
-        let error = pinned.refused().await;
+        let error = pinned.expect_open_error().await;
         assert!(matches!(error, ClientError::ServiceChanged { .. }), "{why}: {error}");
         assert!(error.to_string().contains(why), "{why}: {error}");
     }
     pinned.recover(&next, &[]);
     assert!(
         pinned
-            .refused()
+            .expect_open_error()
             .await
             .to_string()
             .contains("no recovery links that key to the pinned key")
@@ -165,19 +165,19 @@ async fn new_identity_without_known_member_signatures_is_rejected() {
 /// Grace holds a recovery share but cannot vote, so Ada's signature is enough even though the threshold is two.
 #[tokio::test]
 async fn signatures_of_all_voting_members_are_sufficient() {
-    let pinned = Pinned::new().await;
+    let pinned = PinnedServiceFixture::new().await;
     let Consortium { ada, grace, .. } = &pinned.consortium;
     let next = Keys::generate();
-    let mut answers = pinned.consortium.answers(&pinned.keys.service, &pinned.receipt);
+    let mut answers = pinned.consortium.responses(&pinned.keys.service, &pinned.receipt);
     let members = answers.get_mut(&format!("/gov/service/members?{API_VERSION}")).unwrap();
     members.2 = members
         .2
         .replace(r#"{"name":"Grace"}"#, r#"{"name":"Grace","isRecoveryOperator":true}"#);
     std::fs::remove_file(pinned.directory.path().join("me/service.json")).unwrap();
-    pinned.server.become_node(&pinned.keys, answers);
+    pinned.server.replace_node(&pinned.keys, answers);
     pinned.contact().await;
     for (member, is_enough) in [(grace, false), (ada, true)] {
-        let opening = Opening::proposed(member, &pinned.keys, &next);
+        let opening = OpenServiceProposal::new(member, &pinned.keys, &next);
         pinned.recover(&next, &[recovery(1, &pinned.keys, &next, &opening.requests)]);
         assert_eq!(pinned.open().await.is_ok(), is_enough);
     }
@@ -185,19 +185,19 @@ async fn signatures_of_all_voting_members_are_sufficient() {
 
 #[tokio::test]
 async fn recovered_ledger_without_pinned_transaction_is_rejected() {
-    let pinned = Pinned::new().await;
+    let pinned = PinnedServiceFixture::new().await;
     let Consortium { operator, .. } = &pinned.consortium;
     let next = Keys::generate();
-    let opening = Opening::proposed(operator, &pinned.keys, &next);
+    let opening = OpenServiceProposal::new(operator, &pinned.keys, &next);
     let all = [recovery(1, &pinned.keys, &next, &opening.requests)];
     let older = || {
-        let mut answers = pinned.consortium.answers(&next.service, &pinned.receipt);
+        let mut answers = pinned.consortium.responses(&next.service, &pinned.receipt);
         let invalid = json!({ "error": { "code": "TransactionInvalid", "message": "Invalid" } });
         answers.insert(receipt_path("2.5"), ("404 NOT_FOUND", "", invalid.to_string()));
         answers
     };
     pinned.recover_with(&next, &all, older());
-    let error = pinned.refused().await;
+    let error = pinned.expect_open_error().await;
     assert!(matches!(error, ClientError::Forked { .. }), "{error}");
     assert!(
         error
@@ -206,8 +206,8 @@ async fn recovered_ledger_without_pinned_transaction_is_rejected() {
         "{error}"
     );
 
-    pinned.recover_with(&next, &all, pinned.consortium.answers(&next.service, &pinned.receipt));
-    let error = pinned.refused().await;
+    pinned.recover_with(&next, &all, pinned.consortium.responses(&next.service, &pinned.receipt));
+    let error = pinned.expect_open_error().await;
     assert!(
         matches!(error, ClientError::Receipt { .. }),
         "the earlier identity is not endorsed: {error}"
@@ -225,40 +225,40 @@ async fn recovered_ledger_without_pinned_transaction_is_rejected() {
 
 #[tokio::test]
 async fn recovered_node_without_evidence_is_rejected() {
-    let pinned = Pinned::new().await;
+    let pinned = PinnedServiceFixture::new().await;
     let Consortium { operator, .. } = &pinned.consortium;
     let next = Keys::generate();
-    let opening = Opening::proposed(operator, &pinned.keys, &next);
-    let receipt = endorsed(&pinned.receipt, &[&pinned.keys], &next);
-    let mut answers = pinned.consortium.answers(&next.service, &receipt);
+    let opening = OpenServiceProposal::new(operator, &pinned.keys, &next);
+    let receipt = with_endorsements(&pinned.receipt, &[&pinned.keys], &next);
+    let mut answers = pinned.consortium.responses(&next.service, &receipt);
     let quote = json!({ "format": "Insecure_Virtual", "node_id": "", "raw": "" }).to_string();
     answers.insert("/node/quotes/self".into(), ("200 OK", "", quote));
     pinned.recover_with(&next, &[recovery(1, &pinned.keys, &next, &opening.requests)], answers);
     let mut profile = pinned.profiles.load("me").unwrap();
     profile.nodes = NodePolicy::promised(None, Some(&"ab".repeat(32)));
     pinned.profiles.save("me", &profile).unwrap();
-    pinned.server.asked();
-    let error = pinned.refused().await;
+    pinned.server.take_requested_paths();
+    let error = pinned.expect_open_error().await;
     assert!(matches!(error, ClientError::NotProven { .. }), "{error}");
-    assert_eq!(pinned.server.asked(), ["/node/quotes/self"]);
+    assert_eq!(pinned.server.take_requested_paths(), ["/node/quotes/self"]);
 }
 
 #[tokio::test]
 async fn profile_follows_multiple_recoveries_in_one_open() {
-    let pinned = Pinned::new().await;
+    let pinned = PinnedServiceFixture::new().await;
     let Consortium { ada, grace, operator } = &pinned.consortium;
     let second = Keys::generate();
     let third = Keys::generate();
-    let first = Opening::proposed(ada, &pinned.keys, &second).with_ballot(grace, YES);
-    let last = Opening::proposed(operator, &second, &third);
+    let first = OpenServiceProposal::new(ada, &pinned.keys, &second).with_ballot(grace, YES);
+    let last = OpenServiceProposal::new(operator, &second, &third);
     let first = recovery(1, &pinned.keys, &second, &first.requests);
     let last = recovery(2, &second, &third, &last.requests);
-    let receipt = endorsed(&pinned.receipt, &[&pinned.keys, &second], &third);
-    let answers = || pinned.consortium.answers(&third.service, &receipt);
+    let receipt = with_endorsements(&pinned.receipt, &[&pinned.keys, &second], &third);
+    let answers = || pinned.consortium.responses(&third.service, &receipt);
     pinned.recover_with(&third, std::slice::from_ref(&last), answers());
     assert!(
         pinned
-            .refused()
+            .expect_open_error()
             .await
             .to_string()
             .contains("no recovery links that key to the pinned key")
@@ -271,13 +271,13 @@ async fn profile_follows_multiple_recoveries_in_one_open() {
 
 #[tokio::test]
 async fn opening_recovering_service_returns_recovering_error() {
-    let pinned = Pinned::new().await;
+    let pinned = PinnedServiceFixture::new().await;
     let next = Keys::generate();
-    let mut answers = pinned.consortium.answers(&next.service, &pinned.receipt);
+    let mut answers = pinned.consortium.responses(&next.service, &pinned.receipt);
     let network = json!({ "service_status": "WaitingForRecoveryShares", "service_certificate": next.service.to_pem() });
     answers.insert("/node/network".into(), ("200 OK", "", network.to_string()));
     pinned.recover_with(&next, &[], answers.clone());
-    let error = pinned.refused().await;
+    let error = pinned.expect_open_error().await;
     assert!(matches!(error, ClientError::Recovering { .. }), "{error}");
     assert!(error.to_string().contains("`cgs member recover`"), "{error}");
 
@@ -288,7 +288,7 @@ async fn opening_recovering_service_returns_recovering_error() {
         ("404 NOT_FOUND", "", unknown),
     );
     pinned.recover_with(&next, &[], answers);
-    let error = pinned.refused().await;
+    let error = pinned.expect_open_error().await;
     assert!(
         matches!(error, ClientError::Forked { .. }) && error.to_string().contains("2.5"),
         "{error}"
@@ -298,23 +298,23 @@ async fn opening_recovering_service_returns_recovering_error() {
 /// Profiles created by older versions have a pinned receipt but no member certificates.
 #[tokio::test]
 async fn member_certificates_are_stored_on_next_trusted_contact() {
-    let pinned = Pinned::new().await;
+    let pinned = PinnedServiceFixture::new().await;
     let known = pinned.directory.path().join("me/service.json");
     let Consortium { operator, .. } = &pinned.consortium;
     let next = Keys::generate();
-    let opening = Opening::proposed(operator, &pinned.keys, &next);
+    let opening = OpenServiceProposal::new(operator, &pinned.keys, &next);
     let all = [recovery(1, &pinned.keys, &next, &opening.requests)];
     std::fs::remove_file(&known).unwrap();
     pinned.recover(&next, &all);
-    let error = pinned.refused().await;
+    let error = pinned.expect_open_error().await;
     assert!(
         error.to_string().contains("has not stored the members' certificates"),
         "{error}"
     );
 
-    pinned.server.become_node(
+    pinned.server.replace_node(
         &pinned.keys,
-        pinned.consortium.answers(&pinned.keys.service, &pinned.receipt),
+        pinned.consortium.responses(&pinned.keys.service, &pinned.receipt),
     );
     pinned.contact().await;
     assert!(read(&known).contains(operator.id()));
@@ -326,22 +326,22 @@ async fn member_certificates_are_stored_on_next_trusted_contact() {
 /// it.
 #[tokio::test]
 async fn profile_does_not_switch_while_original_has_quorum_at_old_url() {
-    let pinned = Pinned::new().await;
+    let pinned = PinnedServiceFixture::new().await;
     let next = Keys::generate();
-    let opening = Opening::proposed(&pinned.consortium.operator, &pinned.keys, &next);
-    let receipt = endorsed(&pinned.receipt, &[&pinned.keys], &next);
-    let mut answers = pinned.consortium.answers(&next.service, &receipt);
+    let opening = OpenServiceProposal::new(&pinned.consortium.operator, &pinned.keys, &next);
+    let receipt = with_endorsements(&pinned.receipt, &[&pinned.keys], &next);
+    let mut answers = pinned.consortium.responses(&next.service, &receipt);
     answers.extend([recoveries(&[recovery(1, &pinned.keys, &next, &opening.requests)])]);
-    let copy = Server::start(&next, answers).await;
+    let copy = MockServer::start(&next, answers).await;
     pinned.profiles.set_address("me", &copy.url).unwrap();
     let earlier = |status| {
-        let mut answers = pinned.consortium.answers(&pinned.keys.service, &pinned.receipt);
+        let mut answers = pinned.consortium.responses(&pinned.keys.service, &pinned.receipt);
         answers.insert("/node/commit".into(), (status, "", "{}".into()));
-        pinned.server.become_node(&pinned.keys, answers);
+        pinned.server.replace_node(&pinned.keys, answers);
     };
 
     earlier("200 OK");
-    let error = pinned.refused().await;
+    let error = pinned.expect_open_error().await;
     assert!(
         matches!(&error, ClientError::ServiceLives { url } if *url == pinned.server.url),
         "{error}"

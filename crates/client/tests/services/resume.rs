@@ -6,7 +6,7 @@ use client::{ClientError, Identity, PinPolicy, Profile, Receipt, Service, resume
 use crypto::{Curve, SigningKey, issue::self_signed};
 use serde_json::{Value, json};
 
-use crate::common::{Answers, Keys, Server, json, profiles, receipt, receipt_path, validity};
+use crate::common::{CannedResponses, Keys, MockServer, json, profiles, receipt, receipt_path, validity};
 
 const PATH: &str = "/node/service/resume";
 
@@ -21,9 +21,9 @@ fn status(nonce: &str, awaited: &[&str]) -> Value {
 
 /// Returns the responses of a service that restarted after 2.7, and serves these receipts together with its restart
 /// statement.
-fn restarted(me: &Identity, receipts: &[(&str, &Receipt, &str)]) -> Answers {
+fn restarted_responses(me: &Identity, receipts: &[(&str, &Receipt, &str)]) -> CannedResponses {
     let ok = |body: Value| ("200 OK", "", body.to_string());
-    let mut answers = Answers::from([(PATH.into(), ok(json!({ "resume": status("aa", &[me.id()]) })))]);
+    let mut answers = CannedResponses::from([(PATH.into(), ok(json!({ "resume": status("aa", &[me.id()]) })))]);
     for (tx_id, receipt, nonce) in receipts {
         let seen = json!({ "transactionId": tx_id, "receipt": receipt });
         answers.insert(receipt_path(tx_id), ("200 OK", "", json(receipt)));
@@ -35,12 +35,12 @@ fn restarted(me: &Identity, receipts: &[(&str, &Receipt, &str)]) -> Answers {
     answers
 }
 
-struct Member {
+struct MemberFixture {
     me: Identity,
     directory: tempfile::TempDir,
 }
 
-impl Member {
+impl MemberFixture {
     /// Creates a member whose profile has these pinned receipts, oldest first.
     fn with_pins(pins: &[(&str, &Receipt)]) -> Self {
         let directory = tempfile::tempdir().unwrap();
@@ -81,7 +81,11 @@ impl Member {
 }
 
 /// Checks the pinned receipts of a member that has yet to sign against a restarted service.
-async fn check(keys: &Keys, member: &Member, server: &Server) -> Result<(Service, Checked), ClientError> {
+async fn check_restart(
+    keys: &Keys,
+    member: &MemberFixture,
+    server: &MockServer,
+) -> Result<(Service, Checked), ClientError> {
     let service = member.open(keys, &server.url).await?;
     let checked = service.check_resume(PinPolicy::Enforce).await?.unwrap();
     Ok((service, checked))
@@ -92,17 +96,17 @@ async fn d31_restart_is_signed_after_all_pins_are_verified() {
     let keys = Keys::generate();
     let before = receipt(&keys, 1);
     let after = receipt(&keys, 2);
-    let member = Member::with_pins(&[("2.5", &before), ("4.9", &after)]);
-    let server = Server::start(
+    let member = MemberFixture::with_pins(&[("2.5", &before), ("4.9", &after)]);
+    let server = MockServer::start(
         &keys,
-        restarted(&member.me, &[("2.5", &before, "aa"), ("4.9", &after, "aa")]),
+        restarted_responses(&member.me, &[("2.5", &before, "aa"), ("4.9", &after, "aa")]),
     )
     .await;
-    let (service, checked) = check(&keys, &member, &server).await.unwrap();
+    let (service, checked) = check_restart(&keys, &member, &server).await.unwrap();
     assert_eq!(checked.last_seen.unwrap().to_string(), "2.5");
     let signatures = service.witness_resume(&checked).await.unwrap();
     assert_eq!(signatures.signed, [member.me.id()]);
-    assert!(server.asked().last().unwrap().contains(":witness"));
+    assert!(server.take_requested_paths().last().unwrap().contains(":witness"));
     let pin: Value = serde_json::from_slice(&std::fs::read(member.path().join("me/pin.json")).unwrap()).unwrap();
     assert_eq!(
         (&pin["transaction_id"], pin.get("earlier")),
@@ -116,22 +120,22 @@ async fn d31_host_with_two_copies_gets_no_signature() {
     let keys = Keys::generate();
     let before = receipt(&keys, 1);
     let after = receipt(&keys, 2);
-    let member = Member::with_pins(&[("2.5", &before), ("4.9", &after)]);
+    let member = MemberFixture::with_pins(&[("2.5", &before), ("4.9", &after)]);
     // The copy that serves the older receipt is not the copy whose restart would be signed.
-    let server = Server::start(
+    let server = MockServer::start(
         &keys,
-        restarted(&member.me, &[("2.5", &before, "bb"), ("4.9", &after, "aa")]),
+        restarted_responses(&member.me, &[("2.5", &before, "bb"), ("4.9", &after, "aa")]),
     )
     .await;
-    let refused = check(&keys, &member, &server).await.unwrap_err();
+    let refused = check_restart(&keys, &member, &server).await.unwrap_err();
     assert!(refused.to_string().contains("two copies"), "{refused}");
     let other = receipt(&keys, 3);
-    let server = Server::start(
+    let server = MockServer::start(
         &keys,
-        restarted(&member.me, &[("2.5", &other, "aa"), ("4.9", &after, "aa")]),
+        restarted_responses(&member.me, &[("2.5", &other, "aa"), ("4.9", &after, "aa")]),
     )
     .await;
-    let refused = check(&keys, &member, &server).await.unwrap_err();
+    let refused = check_restart(&keys, &member, &server).await.unwrap_err();
     assert!(refused.to_string().contains("receipt for transaction 2.5"), "{refused}");
 }
 
@@ -139,9 +143,9 @@ async fn d31_host_with_two_copies_gets_no_signature() {
 async fn d31_transaction_beyond_end_of_ledger_is_reported_missing() {
     let keys = Keys::generate();
     let lost = receipt(&keys, 1);
-    let member = Member::with_pins(&[("2.9", &lost)]);
-    let server = Server::start(&keys, restarted(&member.me, &[("2.9", &lost, "aa")])).await;
-    let refused = check(&keys, &member, &server).await.unwrap_err();
+    let member = MemberFixture::with_pins(&[("2.9", &lost)]);
+    let server = MockServer::start(&keys, restarted_responses(&member.me, &[("2.9", &lost, "aa")])).await;
+    let refused = check_restart(&keys, &member, &server).await.unwrap_err();
     assert!(matches!(refused, ClientError::Forked { .. }), "{refused}");
     assert!(refused.to_string().contains("transaction 2.9 was missing"), "{refused}");
 }
@@ -151,16 +155,16 @@ async fn d31_profile_without_pre_restart_history_does_not_sign() {
     let keys = Keys::generate();
     let after = receipt(&keys, 2);
     for pins in [&[("4.9", &after)][..], &[]] {
-        let member = Member::with_pins(pins);
-        let server = Server::start(&keys, restarted(&member.me, &[("4.9", &after, "aa")])).await;
-        let refused = check(&keys, &member, &server).await.unwrap_err();
+        let member = MemberFixture::with_pins(pins);
+        let server = MockServer::start(&keys, restarted_responses(&member.me, &[("4.9", &after, "aa")])).await;
+        let refused = check_restart(&keys, &member, &server).await.unwrap_err();
         assert!(
             matches!(&refused, ClientError::NothingSeen { transaction } if transaction == "4.8"),
             "{refused}"
         );
     }
-    let member = Member::with_pins(&[]);
-    let server = Server::start(&keys, restarted(&member.me, &[])).await;
+    let member = MemberFixture::with_pins(&[]);
+    let server = MockServer::start(&keys, restarted_responses(&member.me, &[])).await;
     let service = member.open(&keys, &server.url).await.unwrap();
     let checked = service.check_resume(PinPolicy::Forget).await.unwrap().unwrap();
     assert_eq!(checked.last_seen, None);
@@ -169,12 +173,12 @@ async fn d31_profile_without_pre_restart_history_does_not_sign() {
 #[tokio::test]
 async fn unwitnessed_restart_needs_no_signature() {
     let keys = Keys::generate();
-    let member = Member::with_pins(&[]);
+    let member = MemberFixture::with_pins(&[]);
     for answer in [
         ("200 OK", "", r#"{"resume":null}"#.to_owned()),
         ("404 NOT_FOUND", "", String::new()),
     ] {
-        let server = Server::start(&keys, Answers::from([(PATH.into(), answer)])).await;
+        let server = MockServer::start(&keys, CannedResponses::from([(PATH.into(), answer)])).await;
         let service = member.open(&keys, &server.url).await.unwrap();
         assert_eq!(service.check_resume(PinPolicy::Enforce).await.unwrap(), None);
     }

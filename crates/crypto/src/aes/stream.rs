@@ -15,11 +15,11 @@ use zeroize::Zeroizing;
 use super::AesKey;
 use crate::{CryptoError, Result};
 
-const BLOCK: usize = 16;
+const BLOCK_LEN: usize = 16;
 
 /// Maximum number of bytes passed to the crypto provider per call. The provider's output buffer must be one block
 /// larger.
-pub(super) const PIECE: usize = 1 << 14;
+pub(super) const CHUNK_LEN: usize = 1 << 14;
 
 /// Maximum number of bytes encrypted under one IV: 2^32 - 2 blocks (NIST SP 800-38D section 5.2.1.1). The CTR counter
 /// cannot wrap within this limit.
@@ -37,7 +37,7 @@ pub struct GcmStream {
     ctr: StreamingEncryptingKey,
     hash: Authenticator,
     /// The first keystream block, which masks the tag.
-    mask: Zeroizing<[u8; BLOCK]>,
+    mask: Zeroizing<[u8; BLOCK_LEN]>,
     scratch: Zeroizing<Vec<u8>>,
     aad: u64,
     data: u64,
@@ -56,17 +56,17 @@ impl fmt::Debug for GcmStream {
 
 impl GcmStream {
     pub(crate) fn new(key: &AesKey, iv: &[u8; 12]) -> Result<Self> {
-        let mut subkey = Zeroizing::new([0; BLOCK]);
-        let mut scratch = Zeroizing::new(vec![0; PIECE + BLOCK]);
-        encrypt(&mut ctr(key, [0; BLOCK])?, &mut scratch, subkey.as_mut_slice())?;
-        let mut first = [0; BLOCK];
+        let mut subkey = Zeroizing::new([0; BLOCK_LEN]);
+        let mut scratch = Zeroizing::new(vec![0; CHUNK_LEN + BLOCK_LEN]);
+        apply_keystream(&mut ctr(key, [0; BLOCK_LEN])?, &mut scratch, subkey.as_mut_slice())?;
+        let mut first = [0; BLOCK_LEN];
         first
             .iter_mut()
             .zip(iv.iter().chain(&[0, 0, 0, 1]))
             .for_each(|(to, from)| *to = *from);
         let mut ctr = ctr(key, first)?;
-        let mut mask = Zeroizing::new([0; BLOCK]);
-        encrypt(&mut ctr, &mut scratch, mask.as_mut_slice())?;
+        let mut mask = Zeroizing::new([0; BLOCK_LEN]);
+        apply_keystream(&mut ctr, &mut scratch, mask.as_mut_slice())?;
         Ok(Self {
             ctr,
             hash: Authenticator::new(&subkey),
@@ -83,7 +83,7 @@ impl GcmStream {
     /// # Errors
     /// Returns [`CryptoError::Encryption`] if called after the first chunk of data.
     pub fn aad(&mut self, piece: &[u8]) -> Result<()> {
-        self.aad = add(self.aad, piece, MAX_AAD)
+        self.aad = checked_total(self.aad, piece, MAX_AAD)
             .filter(|_| !self.in_data)
             .ok_or(CryptoError::Encryption)?;
         self.hash.update(piece);
@@ -96,7 +96,7 @@ impl GcmStream {
     /// Returns [`CryptoError::Encryption`] if the total exceeds GCM's limit for one IV (64 GiB).
     pub fn encrypt(&mut self, piece: &mut [u8]) -> Result<()> {
         self.begin(piece)?;
-        encrypt(&mut self.ctr, &mut self.scratch, piece)?;
+        apply_keystream(&mut self.ctr, &mut self.scratch, piece)?;
         self.hash.update(piece);
         Ok(())
     }
@@ -114,20 +114,20 @@ impl GcmStream {
 
     /// Finishes the stream and returns the authentication tag.
     #[must_use]
-    pub fn finish(mut self) -> [u8; BLOCK] {
+    pub fn finish(mut self) -> [u8; BLOCK_LEN] {
         self.tag()
     }
 
-    fn tag(&mut self) -> [u8; BLOCK] {
+    fn tag(&mut self) -> [u8; BLOCK_LEN] {
         self.hash.pad();
-        let mut lengths = [0; BLOCK];
+        let mut lengths = [0; BLOCK_LEN];
         let fields = (self.aad * 8)
             .to_be_bytes()
             .into_iter()
             .chain((self.data * 8).to_be_bytes());
         lengths.iter_mut().zip(fields).for_each(|(to, from)| *to = from);
         self.hash.update(&lengths);
-        let mut tag: [u8; BLOCK] = self.hash.hash.clone().finalize().into();
+        let mut tag: [u8; BLOCK_LEN] = self.hash.hash.clone().finalize().into();
         tag.iter_mut()
             .zip(self.mask.iter())
             .for_each(|(tag, mask)| *tag ^= mask);
@@ -139,7 +139,7 @@ impl GcmStream {
     ///
     /// # Errors
     /// Returns [`CryptoError::Decryption`] if the key, IV or additional data is wrong, or the ciphertext was modified.
-    pub fn open(mut self, tag: &[u8; BLOCK]) -> Result<GcmOpened> {
+    pub fn open(mut self, tag: &[u8; BLOCK_LEN]) -> Result<GcmOpened> {
         verify_slices_are_equal(&self.tag(), tag).map_err(|_| CryptoError::Decryption)?;
         Ok(GcmOpened {
             ctr: self.ctr,
@@ -150,7 +150,7 @@ impl GcmStream {
 
     /// Adds a chunk's length to the data total. The first data chunk also finalises the AAD.
     fn begin(&mut self, piece: &[u8]) -> Result<()> {
-        self.data = add(self.data, piece, MAX_DATA).ok_or(CryptoError::Encryption)?;
+        self.data = checked_total(self.data, piece, MAX_DATA).ok_or(CryptoError::Encryption)?;
         if !self.in_data {
             self.hash.pad();
             self.in_data = true;
@@ -195,23 +195,23 @@ impl GcmOpened {
             .left
             .checked_sub(piece.len() as u64)
             .ok_or(CryptoError::Decryption)?;
-        encrypt(&mut self.ctr, &mut self.scratch, piece)
+        apply_keystream(&mut self.ctr, &mut self.scratch, piece)
     }
 }
 
-fn add(sum: u64, piece: &[u8], max: u64) -> Option<u64> {
+fn checked_total(sum: u64, piece: &[u8], max: u64) -> Option<u64> {
     sum.checked_add(piece.len() as u64).filter(|sum| *sum <= max)
 }
 
-fn ctr(key: &AesKey, counter: [u8; BLOCK]) -> Result<StreamingEncryptingKey> {
+fn ctr(key: &AesKey, counter: [u8; BLOCK_LEN]) -> Result<StreamingEncryptingKey> {
     UnboundCipherKey::new(&AES_256, key.as_bytes())
         .and_then(|key| StreamingEncryptingKey::less_safe_ctr(key, EncryptionContext::Iv128(counter.into())))
         .map_err(|_| CryptoError::Encryption)
 }
 
 /// XORs the keystream into a chunk in place. In CTR mode, this both encrypts and decrypts.
-fn encrypt(ctr: &mut StreamingEncryptingKey, scratch: &mut [u8], piece: &mut [u8]) -> Result<()> {
-    for part in piece.chunks_mut(PIECE) {
+fn apply_keystream(ctr: &mut StreamingEncryptingKey, scratch: &mut [u8], piece: &mut [u8]) -> Result<()> {
+    for part in piece.chunks_mut(CHUNK_LEN) {
         let update = ctr.update(part, scratch).map_err(|_| CryptoError::Encryption)?;
         let written = update.written();
         if written.len() != part.len() {
@@ -225,19 +225,19 @@ fn encrypt(ctr: &mut StreamingEncryptingKey, scratch: &mut [u8], piece: &mut [u8
 /// Computes GHASH over input that is not block-aligned.
 struct Authenticator {
     hash: GHash,
-    rest: [u8; BLOCK],
+    rest: [u8; BLOCK_LEN],
     /// Number of bytes buffered in `rest` until a block is complete.
     waiting: usize,
 }
 
 impl Authenticator {
-    pub(super) fn new(subkey: &[u8; BLOCK]) -> Self {
+    pub(super) fn new(subkey: &[u8; BLOCK_LEN]) -> Self {
         let mut key = Block::from(*subkey);
         let hash = <GHash as KeyInit>::new(&key);
         zeroize::Zeroize::zeroize(key.as_mut_slice());
         Self {
             hash,
-            rest: [0; BLOCK],
+            rest: [0; BLOCK_LEN],
             waiting: 0,
         }
     }
@@ -248,7 +248,7 @@ impl Authenticator {
             let taken = room.zip(bytes).map(|(to, from)| *to = *from).count();
             self.waiting += taken;
             bytes = bytes.get(taken..).unwrap_or_default();
-            if self.waiting < BLOCK {
+            if self.waiting < BLOCK_LEN {
                 return;
             }
             self.pad();

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::aes::stream::PIECE;
+use crate::aes::stream::CHUNK_LEN;
 
 #[test]
 fn open_blob_rejects_tampering_and_wrong_aad() {
@@ -19,7 +19,7 @@ fn open_blob_rejects_tampering_and_wrong_aad() {
 }
 
 /// Splits `bytes` into chunks, cycling through the lengths in `cuts`.
-fn pieces<'a>(mut bytes: &'a [u8], cuts: &'a [usize]) -> impl Iterator<Item = &'a [u8]> {
+fn split_chunks<'a>(mut bytes: &'a [u8], cuts: &'a [usize]) -> impl Iterator<Item = &'a [u8]> {
     cuts.iter().cycle().map_while(move |cut| {
         let (piece, rest) = bytes.split_at((*cut).min(bytes.len()));
         let more = !bytes.is_empty();
@@ -30,7 +30,7 @@ fn pieces<'a>(mut bytes: &'a [u8], cuts: &'a [usize]) -> impl Iterator<Item = &'
 
 fn start(key: &AesKey, iv: &[u8; 12], aad: &[u8], cuts: &[usize]) -> GcmStream {
     let mut stream = key.gcm_stream(iv).unwrap();
-    pieces(aad, cuts).for_each(|piece| stream.aad(piece).unwrap());
+    split_chunks(aad, cuts).for_each(|piece| stream.aad(piece).unwrap());
     stream
 }
 
@@ -38,7 +38,7 @@ fn start(key: &AesKey, iv: &[u8; 12], aad: &[u8], cuts: &[usize]) -> GcmStream {
 fn seal(key: &AesKey, iv: &[u8; 12], aad: &[u8], plain: &[u8], cuts: &[usize]) -> (Vec<u8>, [u8; 16]) {
     let mut stream = start(key, iv, aad, cuts);
     let mut out = Vec::new();
-    for piece in pieces(plain, cuts) {
+    for piece in split_chunks(plain, cuts) {
         let mut piece = piece.to_vec();
         stream.encrypt(&mut piece).unwrap();
         out.extend(piece);
@@ -63,12 +63,12 @@ proptest! {
 
         let authenticated = |aad: &[u8], data: &[u8]| {
             let mut stream = start(&key, &iv, aad, &cuts);
-            pieces(data, &cuts).for_each(|piece| stream.authenticate(piece).unwrap());
+            split_chunks(data, &cuts).for_each(|piece| stream.authenticate(piece).unwrap());
             stream
         };
         let mut opened = authenticated(&aad, &whole).open(&tag).unwrap();
         let mut read = Vec::new();
-        for piece in pieces(&whole, &cuts) {
+        for piece in split_chunks(&whole, &cuts) {
             let mut piece = piece.to_vec();
             opened.decrypt(&mut piece).unwrap();
             read.extend(piece);
@@ -90,11 +90,11 @@ proptest! {
 #[test]
 fn stream_handles_chunks_larger_than_scratch_buffer() {
     let key = AesKey::from_bytes([3; 32]).unwrap();
-    for length in [PIECE - 1, PIECE, PIECE + 1, 3 * PIECE + 17] {
+    for length in [CHUNK_LEN - 1, CHUNK_LEN, CHUNK_LEN + 1, 3 * CHUNK_LEN + 17] {
         let plain: Vec<u8> = (0..length).map(|at| at as u8).collect();
         let mut whole = plain.clone();
         let tag = key.seal_in_place(&[1; 12], b"aad", &mut whole).unwrap();
-        for cut in [length, 5 * PIECE, PIECE + 3, 1000] {
+        for cut in [length, 5 * CHUNK_LEN, CHUNK_LEN + 3, 1000] {
             assert_eq!(
                 seal(&key, &[1; 12], b"aad", &plain, &[cut]),
                 (whole.clone(), tag),

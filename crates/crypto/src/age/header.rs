@@ -18,7 +18,7 @@ const X25519: &[u8] = b"X25519";
 const SCRYPT: &[u8] = b"scrypt";
 const WRAP_INFO: &[u8] = b"age-encryption.org/v1/X25519";
 /// The stanza type that carries a file's label. Other age implementations are required to skip unknown stanza types.
-const LABEL: &str = "cgs-label";
+const LABEL_STANZA: &str = "cgs-label";
 const LABEL_INFO: &[u8] = b"cgs-label";
 /// Maximum label length, in bytes.
 const MAX_LABEL: usize = 4 << 10;
@@ -27,10 +27,10 @@ const COLUMNS: usize = 64;
 /// Maximum header size in bytes, enough for several hundred recipients.
 const MAX_HEADER: usize = 64 << 10;
 /// Length of the file key, in bytes.
-const FILE_KEY: usize = 16;
-const TAG: usize = 16;
+const FILE_KEY_LEN: usize = 16;
+const TAG_LEN: usize = 16;
 
-pub(super) type FileKey = Zeroizing<[u8; FILE_KEY]>;
+pub(super) type FileKey = Zeroizing<[u8; FILE_KEY_LEN]>;
 
 /// A header entry, which normally holds the file key wrapped for one recipient.
 struct Stanza {
@@ -39,7 +39,7 @@ struct Stanza {
 }
 
 impl Stanza {
-    fn is(&self, kind: &[u8]) -> bool {
+    fn has_type(&self, kind: &[u8]) -> bool {
         self.arguments.first().is_some_and(|name| name == kind)
     }
 }
@@ -58,7 +58,7 @@ pub(super) fn write(key: &FileKey, recipients: &[Recipient], label: Option<&[u8]
         let ephemeral = Identity::generate()?;
         let share = ephemeral.recipient();
         let secret = ephemeral.agree(recipient).ok_or(CryptoError::Encryption)?;
-        let cipher = wrapping(&secret, &share, recipient)?;
+        let cipher = derive_wrapping_key(&secret, &share, recipient)?;
         let mut body = Zeroizing::new(key.to_vec());
         let tag = cipher.seal_in_place_separate_tag(Nonce::assume_unique_for_key([0; 12]), Aad::empty(), &mut body);
         let tag = tag.map_err(|_| CryptoError::Encryption)?;
@@ -68,7 +68,7 @@ pub(super) fn write(key: &FileKey, recipients: &[Recipient], label: Option<&[u8]
     }
     if let Some(label) = label {
         let sealed = seal_label(key, label)?;
-        header.push_str(&format!("-> {LABEL}\n{}", body_lines(&sealed)));
+        header.push_str(&format!("-> {LABEL_STANZA}\n{}", body_lines(&sealed)));
     }
     header.push_str("---");
     let mac = mac(key, header.as_bytes())?;
@@ -78,7 +78,7 @@ pub(super) fn write(key: &FileKey, recipients: &[Recipient], label: Option<&[u8]
 
 /// Reads and verifies a header, unwrapping the file key with one of `identities`.
 pub(super) fn read(input: &mut impl BufRead, identities: &[Identity]) -> Result<AgeHeader, AgeError> {
-    let mut lines = Lines {
+    let mut lines = HeaderReader {
         input,
         read: Vec::new(),
     };
@@ -113,13 +113,13 @@ pub(super) fn read(input: &mut impl BufRead, identities: &[Identity]) -> Result<
     let given = decode(&given)
         .filter(|mac| mac.len() == 32)
         .ok_or(AgeError::Header("the checksum is malformed"))?;
-    let key = unwrap(&stanzas, identities)?;
+    let key = unwrap_file_key(&stanzas, identities)?;
     // The MAC covers the whole header except its own 43 characters, the preceding space and the trailing newline.
     let end = lines.read.len().saturating_sub(45);
     let signed = lines.read.get(..end).unwrap_or_default();
     verify_slices_are_equal(&mac(&key, signed)?, &given)
         .map_err(|_| AgeError::Header("the checksum does not match"))?;
-    let label = stanzas.iter().find(|stanza| stanza.is(LABEL.as_bytes()));
+    let label = stanzas.iter().find(|stanza| stanza.has_type(LABEL_STANZA.as_bytes()));
     Ok(AgeHeader {
         length: lines.read.len() as u64,
         label: label.map(|stanza| open_label(&key, &stanza.body)).transpose()?,
@@ -168,14 +168,14 @@ fn body_lines(body: &[u8]) -> String {
 }
 
 /// Unwraps the file key from a stanza that matches one of `identities`.
-fn unwrap(stanzas: &[Stanza], identities: &[Identity]) -> Result<FileKey, AgeError> {
+fn unwrap_file_key(stanzas: &[Stanza], identities: &[Identity]) -> Result<FileKey, AgeError> {
     if stanzas.is_empty() {
         return Err(AgeError::Header("there are no recipients"));
     }
-    if stanzas.iter().any(|stanza| stanza.is(SCRYPT)) {
+    if stanzas.iter().any(|stanza| stanza.has_type(SCRYPT)) {
         return Err(AgeError::Passphrase);
     }
-    for stanza in stanzas.iter().filter(|stanza| stanza.is(X25519)) {
+    for stanza in stanzas.iter().filter(|stanza| stanza.has_type(X25519)) {
         let [_, share] = stanza.arguments.as_slice() else {
             return Err(AgeError::Header("a recipient has invalid arguments"));
         };
@@ -183,14 +183,14 @@ fn unwrap(stanzas: &[Stanza], identities: &[Identity]) -> Result<FileKey, AgeErr
             .and_then(|share| share.try_into().ok())
             .map(Recipient::from_bytes);
         let share = share.ok_or(AgeError::Header("a recipient's key share is invalid"))?;
-        if stanza.body.len() != FILE_KEY + TAG {
+        if stanza.body.len() != FILE_KEY_LEN + TAG_LEN {
             return Err(AgeError::Header("a wrapped key has the wrong length"));
         }
         for identity in identities {
             let secret = identity
                 .agree(&share)
                 .ok_or(AgeError::Header("a recipient's key share is invalid"))?;
-            let cipher = wrapping(&secret, &share, &identity.recipient())?;
+            let cipher = derive_wrapping_key(&secret, &share, &identity.recipient())?;
             let mut body = Zeroizing::new(stanza.body.clone());
             let nonce = Nonce::assume_unique_for_key([0; 12]);
             if let Ok(key) = cipher.open_in_place(nonce, Aad::empty(), &mut body) {
@@ -206,7 +206,7 @@ fn unwrap(stanzas: &[Stanza], identities: &[Identity]) -> Result<FileKey, AgeErr
 }
 
 /// Derives the single-use key that wraps the file key for one recipient.
-fn wrapping(secret: &[u8; 32], share: &Recipient, recipient: &Recipient) -> crate::Result<LessSafeKey> {
+fn derive_wrapping_key(secret: &[u8; 32], share: &Recipient, recipient: &Recipient) -> crate::Result<LessSafeKey> {
     let salt = [share.as_bytes().as_slice(), recipient.as_bytes()].concat();
     cipher(&Zeroizing::new(hkdf_sha256(secret, &salt, WRAP_INFO)?))
 }
@@ -230,12 +230,12 @@ fn decode(text: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Reads header lines and retains them for MAC verification.
-struct Lines<'a, R> {
+struct HeaderReader<'a, R> {
     input: &'a mut R,
     read: Vec<u8>,
 }
 
-impl<R: BufRead> Lines<'_, R> {
+impl<R: BufRead> HeaderReader<'_, R> {
     fn version(&mut self) -> Result<(), AgeError> {
         // Stop as soon as the input differs from the version line, because a file in another format could be one very
         // long line.

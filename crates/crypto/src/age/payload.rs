@@ -10,16 +10,16 @@ use super::{AgeError, Identity, Recipient, header};
 use crate::{CryptoError, hkdf_sha256, random_bytes};
 
 /// Plaintext length of a full chunk, in bytes.
-const CHUNK: usize = 64 << 10;
-const TAG: usize = 16;
-const NONCE: usize = 16;
+const CHUNK_LEN: usize = 64 << 10;
+const TAG_LEN: usize = 16;
+const NONCE_LEN: usize = 16;
 /// Length of a file ID, in bytes.
-const ID: usize = 16;
+const FILE_ID_LEN: usize = 16;
 
 /// A writer that encrypts its input as an age file. The file is incomplete until [`Self::finish`] is called.
 pub struct Encryptor<W> {
     output: W,
-    chunks: Chunks,
+    chunks: ChunkCipher,
     /// Plaintext of the current chunk, which may turn out to be the final chunk.
     buffer: Zeroizing<Vec<u8>>,
 }
@@ -45,13 +45,13 @@ impl<W: Write> Encryptor<W> {
 
     fn begin(recipients: &[Recipient], label: Option<&[u8]>, mut output: W) -> Result<Self, AgeError> {
         let key = Zeroizing::new(random_bytes()?);
-        let nonce: [u8; NONCE] = random_bytes()?;
+        let nonce: [u8; NONCE_LEN] = random_bytes()?;
         output.write_all(&header::write(&key, recipients, label)?)?;
         output.write_all(&nonce)?;
-        let buffer = Zeroizing::new(Vec::with_capacity(CHUNK));
+        let buffer = Zeroizing::new(Vec::with_capacity(CHUNK_LEN));
         Ok(Self {
             output,
-            chunks: Chunks::new(&key, &nonce)?,
+            chunks: ChunkCipher::new(&key, &nonce)?,
             buffer,
         })
     }
@@ -82,11 +82,11 @@ impl<W: Write> Encryptor<W> {
 
 impl<W: Write> Write for Encryptor<W> {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-        if self.buffer.len() == CHUNK && !data.is_empty() {
+        if self.buffer.len() == CHUNK_LEN && !data.is_empty() {
             self.seal(false)?;
         }
         let part = data
-            .get(..data.len().min(CHUNK - self.buffer.len()))
+            .get(..data.len().min(CHUNK_LEN - self.buffer.len()))
             .unwrap_or_default();
         self.buffer.extend_from_slice(part);
         Ok(part.len())
@@ -106,13 +106,13 @@ opaque!(Encryptor<W>);
 /// error, discard everything read so far.
 pub struct Decryptor<R> {
     input: BufReader<R>,
-    chunks: Chunks,
+    chunks: ChunkCipher,
     /// File offset of the first chunk.
     start: u64,
     /// Index of the final chunk, if the file length is known.
     last: Option<u64>,
     label: Option<Vec<u8>>,
-    id: [u8; ID],
+    id: [u8; FILE_ID_LEN],
     /// Plaintext of the current chunk.
     buffer: Zeroizing<Vec<u8>>,
     /// Number of bytes of the current chunk already returned to the caller.
@@ -128,28 +128,28 @@ impl<R: Read> Decryptor<R> {
     /// # Errors
     /// Returns an [`AgeError`] that describes what is wrong with the file.
     pub fn new(identities: &[Identity], input: R) -> Result<Self, AgeError> {
-        let mut input = BufReader::with_capacity(CHUNK, input);
+        let mut input = BufReader::with_capacity(CHUNK_LEN, input);
         let header = header::read(&mut input, identities)?;
-        let mut nonce = [0; NONCE];
+        let mut nonce = [0; NONCE_LEN];
         input.read_exact(&mut nonce).map_err(|why| match why.kind() {
             io::ErrorKind::UnexpectedEof => AgeError::Truncated,
             _ => AgeError::Io(why),
         })?;
         let mut this = Self {
             input,
-            chunks: Chunks::new(&header.key, &nonce)?,
-            start: header.length + NONCE as u64,
+            chunks: ChunkCipher::new(&header.key, &nonce)?,
+            start: header.length + NONCE_LEN as u64,
             last: None,
             id: *hkdf_sha256(&*header.key, &nonce, b"cgs-id")?
                 .first_chunk()
-                .unwrap_or(&[0; ID]),
+                .unwrap_or(&[0; FILE_ID_LEN]),
             label: header.label,
-            buffer: Zeroizing::new(Vec::with_capacity(CHUNK + TAG)),
+            buffer: Zeroizing::new(Vec::with_capacity(CHUNK_LEN + TAG_LEN)),
             passed: 0,
             before: 0,
             is_last: false,
         };
-        this.open()?;
+        this.decrypt_next_chunk()?;
         Ok(this)
     }
 
@@ -179,20 +179,20 @@ impl<R: Read> Decryptor<R> {
         })
     }
 
-    fn open(&mut self) -> Result<(), AgeError> {
+    fn decrypt_next_chunk(&mut self) -> Result<(), AgeError> {
         self.before += self.buffer.len() as u64;
         self.buffer.clear();
         self.passed = 0;
         self.input
             .by_ref()
-            .take((CHUNK + TAG) as u64)
+            .take((CHUNK_LEN + TAG_LEN) as u64)
             .read_to_end(&mut self.buffer)?;
         self.is_last = match self.last {
             Some(last) => self.chunks.next == last,
             None => self.input.fill_buf()?.is_empty(),
         };
         let is_first = self.before == 0;
-        if self.buffer.len() < TAG || (self.buffer.len() == TAG && !is_first) {
+        if self.buffer.len() < TAG_LEN || (self.buffer.len() == TAG_LEN && !is_first) {
             return Err(AgeError::Truncated);
         }
         let nonce = self.chunks.next(self.is_last)?;
@@ -209,7 +209,7 @@ impl<R: Read> Decryptor<R> {
 /// authenticated only after a range that includes the last byte has been read.
 #[derive(Clone)]
 pub struct Parts {
-    id: [u8; ID],
+    id: [u8; FILE_ID_LEN],
     key: Arc<LessSafeKey>,
     start: u64,
     file: u64,
@@ -225,15 +225,15 @@ impl Parts {
 
     /// Returns an ID that is unique to this file and reveals nothing about its content or key.
     #[must_use]
-    pub fn id(&self) -> [u8; ID] {
+    pub fn id(&self) -> [u8; FILE_ID_LEN] {
         self.id
     }
 
     /// Returns the offset up to which the encrypted file must be read to decrypt the plaintext before offset `end`.
     #[must_use]
     pub fn end_in_file(&self, end: u64) -> u64 {
-        let chunks = end.div_ceil(CHUNK as u64);
-        (self.start + chunks * (CHUNK + TAG) as u64).min(self.file)
+        let chunks = end.div_ceil(CHUNK_LEN as u64);
+        (self.start + chunks * (CHUNK_LEN + TAG_LEN) as u64).min(self.file)
     }
 
     /// Returns a reader that starts at plaintext `offset`, which may be the end of the content. The chunk that contains
@@ -243,13 +243,13 @@ impl Parts {
     /// Fails in the same cases as [`Decryptor::new`].
     pub fn read_from<R: Read + Seek>(&self, offset: u64, mut input: R) -> Result<Decryptor<R>, AgeError> {
         let offset = offset.min(self.content);
-        let last = self.content.saturating_sub(1) / CHUNK as u64;
-        let number = (offset / CHUNK as u64).min(last);
-        input.seek(SeekFrom::Start(self.start + number * (CHUNK + TAG) as u64))?;
-        let before = number * CHUNK as u64;
+        let last = self.content.saturating_sub(1) / CHUNK_LEN as u64;
+        let number = (offset / CHUNK_LEN as u64).min(last);
+        input.seek(SeekFrom::Start(self.start + number * (CHUNK_LEN + TAG_LEN) as u64))?;
+        let before = number * CHUNK_LEN as u64;
         let mut content = Decryptor {
-            input: BufReader::with_capacity(CHUNK, input),
-            chunks: Chunks {
+            input: BufReader::with_capacity(CHUNK_LEN, input),
+            chunks: ChunkCipher {
                 key: self.key.clone(),
                 next: number,
             },
@@ -257,12 +257,12 @@ impl Parts {
             last: Some(last),
             label: None,
             id: self.id,
-            buffer: Zeroizing::new(Vec::with_capacity(CHUNK + TAG)),
+            buffer: Zeroizing::new(Vec::with_capacity(CHUNK_LEN + TAG_LEN)),
             passed: 0,
             before,
             is_last: false,
         };
-        content.open()?;
+        content.decrypt_next_chunk()?;
         content.passed = usize::try_from(offset - before).unwrap_or(usize::MAX);
         Ok(content)
     }
@@ -273,14 +273,14 @@ opaque!(Parts);
 /// Computes the plaintext length from the first chunk's offset (`start`) and the encrypted file's length (`file`).
 fn content_length(start: u64, file: u64) -> Option<u64> {
     let payload = file.checked_sub(start)?;
-    let chunks = payload.div_ceil((CHUNK + TAG) as u64);
-    payload.checked_sub(chunks.max(1) * TAG as u64)
+    let chunks = payload.div_ceil((CHUNK_LEN + TAG_LEN) as u64);
+    payload.checked_sub(chunks.max(1) * TAG_LEN as u64)
 }
 
 impl<R: Read> Read for Decryptor<R> {
     fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
         if self.passed == self.buffer.len() && !self.is_last {
-            self.open()?;
+            self.decrypt_next_chunk()?;
         }
         let mut rest = self.buffer.get(self.passed..).unwrap_or_default();
         let read = rest.read(to)?;
@@ -292,13 +292,13 @@ impl<R: Read> Read for Decryptor<R> {
 opaque!(Decryptor<R>);
 
 /// The payload key and the counter from which chunk nonces are derived.
-struct Chunks {
+struct ChunkCipher {
     key: Arc<LessSafeKey>,
     next: u64,
 }
 
-impl Chunks {
-    fn new(key: &header::FileKey, nonce: &[u8; NONCE]) -> crate::Result<Self> {
+impl ChunkCipher {
+    fn new(key: &header::FileKey, nonce: &[u8; NONCE_LEN]) -> crate::Result<Self> {
         let key = Zeroizing::new(hkdf_sha256(&**key, nonce, b"payload")?);
         Ok(Self {
             key: Arc::new(header::cipher(&key)?),

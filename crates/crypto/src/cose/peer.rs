@@ -20,7 +20,7 @@ pub(super) const PREIMAGE_CONTENT_TYPE: i64 = 259;
 
 /// Headers that a signer can mark as critical, because this crate or its callers process them: algorithm, content type,
 /// key ID, CWT claims and certificates.
-const PROCESSED: [i64; 6] = [1, 3, 4, CWT_CLAIMS, X5CHAIN, X5T];
+const SUPPORTED_CRITICAL_HEADERS: [i64; 6] = [1, 3, 4, CWT_CLAIMS, X5CHAIN, X5T];
 
 impl Sign1 {
     /// Returns the DER certificate chain (RFC 9360), leaf first, or `None` if it is missing or malformed.
@@ -29,7 +29,7 @@ impl Sign1 {
     /// case, the chain can be in the unprotected header (RFC 9943).
     #[must_use]
     pub fn x5chain(&self) -> Option<Vec<&[u8]>> {
-        if let Some(chain) = self.labelled(X5CHAIN) {
+        if let Some(chain) = self.protected_header(X5CHAIN) {
             return certificates(chain);
         }
         let chain = certificates(self.unprotected(X5CHAIN)?)?;
@@ -37,7 +37,7 @@ impl Sign1 {
     }
 
     fn has_thumbprint_of(&self, certificate: &[u8]) -> bool {
-        let thumbprint = self.labelled(X5T).and_then(Value::as_array).map(Vec::as_slice);
+        let thumbprint = self.protected_header(X5T).and_then(Value::as_array).map(Vec::as_slice);
         let Some([Value::Integer(algorithm), Value::Bytes(digest)]) = thumbprint else {
             return false;
         };
@@ -62,19 +62,19 @@ impl Sign1 {
     /// Returns the hash algorithm of a COSE Hash Envelope, if the protected header specifies it.
     #[must_use]
     pub fn preimage_hash(&self) -> Option<i64> {
-        self.labelled(PREIMAGE_HASH)?.as_integer()?.try_into().ok()
+        self.protected_header(PREIMAGE_HASH)?.as_integer()?.try_into().ok()
     }
 
     /// Returns the content type of the data hashed in a COSE Hash Envelope, if the type is a string.
     #[must_use]
     pub fn preimage_content_type(&self) -> Option<&str> {
-        self.labelled(PREIMAGE_CONTENT_TYPE)?.as_text()
+        self.protected_header(PREIMAGE_CONTENT_TYPE)?.as_text()
     }
 
     /// Returns whether the protected header contains CWT claims (RFC 9597).
     #[must_use]
     pub fn has_cwt_claims(&self) -> bool {
-        self.labelled(CWT_CLAIMS).is_some()
+        self.protected_header(CWT_CLAIMS).is_some()
     }
 
     /// Returns the issuer in the CWT claims (RFC 8392, `iss`).
@@ -104,7 +104,7 @@ impl Sign1 {
     /// Returns whether the CWT claim `name` appears at least once.
     #[must_use]
     pub fn has_claim(&self, name: &str) -> bool {
-        let claims = self.labelled(CWT_CLAIMS).and_then(Value::as_map);
+        let claims = self.protected_header(CWT_CLAIMS).and_then(Value::as_map);
         claims
             .into_iter()
             .flatten()
@@ -114,7 +114,7 @@ impl Sign1 {
     /// Returns a CWT claim. A duplicated claim is ambiguous, so it is treated as missing.
     fn claim(&self, name: &Value) -> Option<&Value> {
         let mut found = self
-            .labelled(CWT_CLAIMS)?
+            .protected_header(CWT_CLAIMS)?
             .as_map()?
             .iter()
             .filter(|(one, _)| one == name);
@@ -125,7 +125,7 @@ impl Sign1 {
     }
 
     /// Returns the value of a protected header with an integer label.
-    pub(super) fn labelled(&self, label: i64) -> Option<&Value> {
+    pub(super) fn protected_header(&self, label: i64) -> Option<&Value> {
         let wanted = Label::Int(label);
         self.inner
             .protected
@@ -140,7 +140,7 @@ impl Sign1 {
     #[must_use]
     pub fn has_critical_headers(&self) -> bool {
         let is_processed = |label: &RegisteredLabelWithPrivate<iana::HeaderParameter>| match label {
-            RegisteredLabelWithPrivate::Assigned(one) => PROCESSED.contains(&one.to_i64()),
+            RegisteredLabelWithPrivate::Assigned(one) => SUPPORTED_CRITICAL_HEADERS.contains(&one.to_i64()),
             _ => false,
         };
         !self.inner.protected.header.crit.iter().all(is_processed)

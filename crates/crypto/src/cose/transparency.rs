@@ -77,7 +77,7 @@ impl Sign1 {
     /// Returns whether this receipt declares a CCF ledger as its verifiable data structure.
     #[must_use]
     pub fn is_of_ccf_ledger(&self) -> bool {
-        self.labelled(VDS.0) == Some(&Value::from(VDS.1))
+        self.protected_header(VDS.0) == Some(&Value::from(VDS.1))
     }
 
     /// Returns the inclusion proofs in a CCF receipt, or `None` if there are no proofs or any proof is malformed.

@@ -10,15 +10,15 @@ use serde_json::{Value, json};
 use crate::{Digest, Hasher, sha256};
 
 /// Minimum chunk size, in bytes.
-const MIN_PIECE: u64 = 1 << 20;
+const MIN_CHUNK_SIZE: u64 = 1 << 20;
 
 /// Maximum number of chunks, chosen so that their digests fit in a secret. Larger files use larger chunks.
-const MAX_PIECES: u64 = 4096;
+const MAX_CHUNKS: u64 = 4096;
 
 /// Domain separation prefix for the root digest.
-const ROOT: &[u8] = b"cgs data version 1";
+const ROOT_PREFIX: &[u8] = b"cgs data version 1";
 
-const DIGEST: usize = 32;
+const DIGEST_LEN: usize = 32;
 
 /// Identifies one encrypted file by the digests of its chunks, so that each chunk can be verified before a workload
 /// reads it.
@@ -58,7 +58,7 @@ impl DataVersion {
     /// # Errors
     /// Fails if reading fails or the file's actual length differs from `length`.
     pub fn of(mut file: impl Read, length: u64) -> io::Result<Self> {
-        let piece = piece_of(length);
+        let piece = chunk_size_for(length);
         let mut digests = Vec::new();
         let mut found = 0;
         let mut buffer = Vec::new();
@@ -83,7 +83,7 @@ impl DataVersion {
     #[must_use]
     pub fn root(&self) -> Digest {
         let mut hasher = Hasher::default();
-        hasher.update(ROOT);
+        hasher.update(ROOT_PREFIX);
         for number in [self.length, self.piece] {
             hasher.update(&number.to_be_bytes());
         }
@@ -99,9 +99,9 @@ impl DataVersion {
 
     pub(super) fn from_json(value: &Value) -> Option<Self> {
         let length = value.get("length")?.as_u64()?;
-        let piece = value.get("piece")?.as_u64().filter(|piece| *piece >= MIN_PIECE)?;
+        let piece = value.get("piece")?.as_u64().filter(|piece| *piece >= MIN_CHUNK_SIZE)?;
         let digests = BASE64_STANDARD.decode(value.get("digests")?.as_str()?).ok()?;
-        let (digests, rest) = digests.as_chunks::<DIGEST>();
+        let (digests, rest) = digests.as_chunks::<DIGEST_LEN>();
         let is_whole = rest.is_empty() && digests.len() as u64 == length.div_ceil(piece);
         is_whole.then(|| Self {
             length,
@@ -112,8 +112,8 @@ impl DataVersion {
 }
 
 /// Returns the chunk size for a file of `length` bytes.
-fn piece_of(length: u64) -> u64 {
-    length.div_ceil(MAX_PIECES).next_power_of_two().max(MIN_PIECE)
+fn chunk_size_for(length: u64) -> u64 {
+    length.div_ceil(MAX_CHUNKS).next_power_of_two().max(MIN_CHUNK_SIZE)
 }
 
 impl fmt::Debug for DataVersion {
@@ -205,24 +205,24 @@ mod tests {
 
     use super::*;
 
-    const PIECE: usize = MIN_PIECE as usize;
+    const CHUNK_SIZE: usize = MIN_CHUNK_SIZE as usize;
 
     fn data(length: usize) -> Vec<u8> {
         (0..251).cycle().take(length).collect()
     }
 
-    fn opened(file: &[u8], version: &DataVersion) -> io::Result<VersionedFile<Cursor<Vec<u8>>>> {
+    fn open_versioned(file: &[u8], version: &DataVersion) -> io::Result<VersionedFile<Cursor<Vec<u8>>>> {
         let length = file.len() as u64;
         VersionedFile::new(Cursor::new(file.to_vec()), length, Arc::new(version.clone()))
     }
 
     #[test]
     fn versioned_file_reads_from_any_offset() {
-        for length in [0, 1, PIECE, PIECE + 1, 3 * PIECE + 5] {
+        for length in [0, 1, CHUNK_SIZE, CHUNK_SIZE + 1, 3 * CHUNK_SIZE + 5] {
             let file = data(length);
             let version = DataVersion::of(&*file, length as u64).unwrap();
             assert_eq!(DataVersion::from_json(&version.to_json()), Some(version.clone()));
-            let mut reader = opened(&file, &version).unwrap();
+            let mut reader = open_versioned(&file, &version).unwrap();
             for from in [0, length / 2, length] {
                 reader.seek(SeekFrom::Start(from as u64)).unwrap();
                 let mut rest = Vec::new();
@@ -234,29 +234,29 @@ mod tests {
 
     #[test]
     fn modified_chunk_is_rejected_before_its_data_is_returned() {
-        let file = data(2 * PIECE + 5);
+        let file = data(2 * CHUNK_SIZE + 5);
         let version = DataVersion::of(&*file, file.len() as u64).unwrap();
         let mut changed = file.clone();
-        changed[PIECE + 7] ^= 1;
+        changed[CHUNK_SIZE + 7] ^= 1;
         assert_ne!(
             DataVersion::of(&*changed, file.len() as u64).unwrap().root(),
             version.root()
         );
-        let mut reader = opened(&changed, &version).unwrap();
-        let mut before = vec![0; PIECE];
+        let mut reader = open_versioned(&changed, &version).unwrap();
+        let mut before = vec![0; CHUNK_SIZE];
         reader.read_exact(&mut before).unwrap();
         let why = reader.read(&mut [0]).unwrap_err();
         assert!(why.to_string().contains("at byte 1048576"), "{why}");
-        let why = opened(&file[1..], &version).unwrap_err();
+        let why = open_versioned(&file[1..], &version).unwrap_err();
         assert!(why.get_ref().is_some_and(|why| why.is::<ExchangedData>()), "{why}");
     }
 
     #[test]
     fn chunk_count_is_bounded_for_large_files() {
-        assert_eq!(piece_of(5), MIN_PIECE);
-        assert_eq!(piece_of(MAX_PIECES * MIN_PIECE), MIN_PIECE);
-        for length in [MAX_PIECES * MIN_PIECE + 1, 1 << 40, 3 << 45] {
-            assert!(length.div_ceil(piece_of(length)) <= MAX_PIECES, "{length}");
+        assert_eq!(chunk_size_for(5), MIN_CHUNK_SIZE);
+        assert_eq!(chunk_size_for(MAX_CHUNKS * MIN_CHUNK_SIZE), MIN_CHUNK_SIZE);
+        for length in [MAX_CHUNKS * MIN_CHUNK_SIZE + 1, 1 << 40, 3 << 45] {
+            assert!(length.div_ceil(chunk_size_for(length)) <= MAX_CHUNKS, "{length}");
         }
     }
 }

@@ -10,11 +10,14 @@ use rcgen::{
 };
 use time::OffsetDateTime;
 
-use super::{Validity, failed, finish, key_pair, of_service, service_params, signed_by, subject, subject_alt_names};
+use super::{
+    Validity, certificate_error, finish, key_pair, self_sign_service, service_params, signed_by, subject,
+    subject_alt_names,
+};
 use crate::{Certificate, PeerPublicKey, PublicKey, Result, SigningKey, issue, random_bytes};
 
 /// Length of a serial number in bytes.
-const SERIAL: usize = 16;
+const SERIAL_LEN: usize = 16;
 
 /// A certificate's validity period, in seconds since the Unix epoch. Both ends are inclusive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,8 +37,8 @@ pub struct Leaf {
 
 /// Derives a positive, full-length serial number from random bytes.
 #[must_use]
-pub fn serial_from(random: &[u8; 32]) -> [u8; SERIAL] {
-    let mut serial = [0; SERIAL];
+pub fn serial_from(random: &[u8; 32]) -> [u8; SERIAL_LEN] {
+    let mut serial = [0; SERIAL_LEN];
     serial.iter_mut().zip(random).for_each(|(byte, from)| *byte = *from);
     if let Some(first) = serial.first_mut() {
         *first = *first & 0x7f | 0x40;
@@ -49,7 +52,12 @@ pub fn serial_from(random: &[u8; 32]) -> [u8; SERIAL] {
 ///
 /// # Errors
 /// Returns [`CryptoError::Certificate`](crate::CryptoError::Certificate) if a date cannot be represented in X.509.
-pub fn authority(key: &SigningKey, common_name: &str, period: Period, serial: &[u8; SERIAL]) -> Result<Certificate> {
+pub fn authority(
+    key: &SigningKey,
+    common_name: &str,
+    period: Period,
+    serial: &[u8; SERIAL_LEN],
+) -> Result<Certificate> {
     self_signed_authority(key, common_name, period, serial, 0)
 }
 
@@ -61,7 +69,7 @@ pub fn authority_of_services(
     key: &SigningKey,
     common_name: &str,
     period: Period,
-    serial: &[u8; SERIAL],
+    serial: &[u8; SERIAL_LEN],
 ) -> Result<Certificate> {
     self_signed_authority(key, common_name, period, serial, 1)
 }
@@ -71,11 +79,11 @@ fn self_signed_authority(
     key: &SigningKey,
     common_name: &str,
     period: Period,
-    serial: &[u8; SERIAL],
+    serial: &[u8; SERIAL_LEN],
     issuers: u8,
 ) -> Result<Certificate> {
     let mut params = params(period, serial)?;
-    params.distinguished_name = subject::of_common_name(common_name)?;
+    params.distinguished_name = subject::from_common_name(common_name)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(issuers));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     finish(params.self_signed(&key_pair(key)?))
@@ -94,7 +102,7 @@ pub fn signer(
     certificate: &Certificate,
 ) -> Result<Certificate> {
     let mut params = params(period, &serial_from(&random_bytes()?))?;
-    params.distinguished_name = subject::of_common_name(common_name)?;
+    params.distinguished_name = subject::from_common_name(common_name)?;
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::CodeSigning];
@@ -130,7 +138,7 @@ impl Leaf {
     pub fn endorse(
         mut self,
         period: Period,
-        serial: &[u8; SERIAL],
+        serial: &[u8; SERIAL_LEN],
         authority: &SigningKey,
         certificate: &Certificate,
     ) -> Result<Certificate> {
@@ -142,11 +150,11 @@ impl Leaf {
     }
 }
 
-fn params(period: Period, serial: &[u8; SERIAL]) -> Result<CertificateParams> {
+fn params(period: Period, serial: &[u8; SERIAL_LEN]) -> Result<CertificateParams> {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
-    params.not_before = OffsetDateTime::from_unix_timestamp(period.from).map_err(failed)?;
-    params.not_after = OffsetDateTime::from_unix_timestamp(period.until).map_err(failed)?;
+    params.not_before = OffsetDateTime::from_unix_timestamp(period.from).map_err(certificate_error)?;
+    params.not_after = OffsetDateTime::from_unix_timestamp(period.until).map_err(certificate_error)?;
     params.serial_number = Some(SerialNumber::from_slice(serial));
     params.use_authority_key_identifier_extension = true;
     Ok(params)
@@ -160,7 +168,7 @@ fn params(period: Period, serial: &[u8; SERIAL]) -> Result<CertificateParams> {
 /// # Errors
 /// Returns [`crate::CryptoError::Certificate`] if the subject or a date cannot be represented in X.509.
 pub fn successor_certificate(key: &SigningKey, earlier: &Certificate, validity: Validity) -> Result<Certificate> {
-    of_service(key, issue::subject_of(earlier)?, validity)
+    self_sign_service(key, issue::subject_of(earlier)?, validity)
 }
 
 /// Certifies a previous service key with the current service key, as in the `service_endorsements` of CCF receipts. The
@@ -200,7 +208,7 @@ pub fn certify_service(
             days: 1,
         },
     )?;
-    params.not_after = OffsetDateTime::from_unix_timestamp(period.until).map_err(failed)?;
+    params.not_after = OffsetDateTime::from_unix_timestamp(period.until).map_err(certificate_error)?;
     signed_by(issuer, certificate, &params, service.spki_der())
 }
 
@@ -217,7 +225,7 @@ mod tests {
         until: 1_700_086_399,
     };
 
-    fn made() -> (SigningKey, Certificate) {
+    fn test_authority() -> (SigningKey, Certificate) {
         let key = SigningKey::generate(Curve::P384).unwrap();
         let certificate = authority(&key, "Azure Clean Room CA", PERIOD, &serial_from(&[0xff; 32])).unwrap();
         (key, certificate)
@@ -237,7 +245,7 @@ mod tests {
 
     #[test]
     fn authority_certificates_have_ca_constraints_and_key_usage() {
-        let (key, certificate) = made();
+        let (key, certificate) = test_authority();
         certificate.verify_issued_by(&certificate).unwrap();
         assert_eq!(
             (certificate.subject(), &certificate.public_key().unwrap()),
@@ -268,7 +276,7 @@ mod tests {
 
     #[test]
     fn leaf_certificates_accept_rsa_and_ecdsa_and_are_not_cas() {
-        let (key, certificate) = made();
+        let (key, certificate) = test_authority();
         let names = ["dNSName:x.example.com".to_owned(), "iPAddress:1.2.3.4".to_owned()];
         let rsa = crate::RsaKey::generate().unwrap().public_pem().unwrap();
         let ec = SigningKey::generate(Curve::P256).unwrap().public().to_pem();

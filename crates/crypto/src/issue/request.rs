@@ -3,7 +3,7 @@
 use rcgen::{CertificateParams, CertificateSigningRequestParams, DistinguishedName, SanType};
 use x509_parser::{certification_request::X509CertificationRequest, prelude::FromDer};
 
-use super::{Validity, distinguished_name, endorse, failed, key_pair, subject_alt_names};
+use super::{Validity, certificate_error, distinguished_name, endorse, key_pair, subject_alt_names};
 use crate::{Certificate, CryptoError, PublicKey, Result, SigningKey, pem_file};
 
 const REQUEST_TAG: &str = "CERTIFICATE REQUEST";
@@ -43,8 +43,8 @@ pub fn signing_request(key: &SigningKey, common_name: &str, names: &[String]) ->
     params
         .serialize_request(&key_pair(key)?)
         .and_then(|request| request.pem())
-        .map_err(failed)
-        .map(lf)
+        .map_err(certificate_error)
+        .map(normalise_line_endings)
 }
 
 /// The supported fields of a certificate signing request (RFC 2986). The request's signature proves possession of the
@@ -58,16 +58,16 @@ struct SigningRequest {
 impl SigningRequest {
     /// Parses a request and verifies its signature.
     fn from_pem(text: &str) -> Result<Self> {
-        let block = pem_file::parse_first(text).map_err(refused)?;
+        let block = pem_file::parse_first(text).map_err(request_error)?;
         if block.tag() != REQUEST_TAG {
-            return Err(refused(format!(
+            return Err(request_error(format!(
                 "expected a {REQUEST_TAG:?} PEM block, but found {:?}",
                 block.tag()
             )));
         }
         let key = key_in_request(block.contents())?;
         // `from_der` also verifies the request's signature.
-        let asked = CertificateSigningRequestParams::from_der(&block.contents().into()).map_err(refused)?;
+        let asked = CertificateSigningRequestParams::from_der(&block.contents().into()).map_err(request_error)?;
         Ok(Self {
             key,
             name: asked.params.distinguished_name,
@@ -78,19 +78,19 @@ impl SigningRequest {
 
 /// Reads the public key directly from the request, so that its curve is not inferred from the signature algorithm.
 fn key_in_request(der: &[u8]) -> Result<PublicKey> {
-    let (rest, request) = X509CertificationRequest::from_der(der).map_err(refused)?;
+    let (rest, request) = X509CertificationRequest::from_der(der).map_err(request_error)?;
     if !rest.is_empty() {
-        return Err(refused("trailing bytes after the request"));
+        return Err(request_error("trailing bytes after the request"));
     }
     PublicKey::from_spki_der(request.certification_request_info.subject_pki.raw)
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "signature required by map_err")]
-fn refused(why: impl ToString) -> CryptoError {
+fn request_error(why: impl ToString) -> CryptoError {
     CryptoError::Certificate(format!("certificate signing request: {}", why.to_string()))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "signature required by map")]
-fn lf(text: String) -> String {
+fn normalise_line_endings(text: String) -> String {
     text.replace("\r\n", "\n")
 }

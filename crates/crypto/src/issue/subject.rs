@@ -4,18 +4,18 @@
 use rcgen::{DistinguishedName, DnType, DnValue};
 use time::{OffsetDateTime, PrimitiveDateTime, format_description::BorrowedFormatItem, macros::format_description};
 
-use super::failed;
+use super::certificate_error;
 use crate::{CryptoError, Result};
 
 /// Two-digit years represent 1950 to 2049 (RFC 5280 section 4.1.2.5.1).
-const CENTURY_BEGINS: u32 = 50;
+const TWO_DIGIT_YEAR_PIVOT: u32 = 50;
 
 const SPACED: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day] [hour]:[minute]:[second]");
 
 const COMPACT: &[BorrowedFormatItem<'_>] = format_description!("[year][month][day][hour][minute][second]Z");
 
 /// The encoding and length limit of a subject attribute.
-enum Form {
+enum AttributeFormat {
     /// A two-letter country code, encoded as `PrintableString`.
     Country,
     /// A `UTF8String` with at most the given number of characters.
@@ -26,11 +26,15 @@ enum Form {
 ///
 /// # Errors
 /// Returns [`CryptoError::Certificate`] if the name is empty or longer than 64 characters.
-pub(super) fn of_common_name(name: &str) -> Result<DistinguishedName> {
+pub(super) fn from_common_name(name: &str) -> Result<DistinguishedName> {
     let mut subject = DistinguishedName::new();
     subject.push(
         DnType::CommonName,
-        encode("CN", &Form::Text(64), name.strip_prefix("CN=").unwrap_or(name))?,
+        encode(
+            "CN",
+            &AttributeFormat::Text(64),
+            name.strip_prefix("CN=").unwrap_or(name),
+        )?,
     );
     Ok(subject)
 }
@@ -58,30 +62,33 @@ pub(super) fn parse(text: &str) -> Result<DistinguishedName> {
     Ok(subject)
 }
 
-fn attribute(name: &str) -> Option<(DnType, Form)> {
+fn attribute(name: &str) -> Option<(DnType, AttributeFormat)> {
     Some(match name {
-        "CN" => (DnType::CommonName, Form::Text(64)),
-        "O" => (DnType::OrganizationName, Form::Text(64)),
-        "OU" => (DnType::OrganizationalUnitName, Form::Text(64)),
-        "C" => (DnType::CountryName, Form::Country),
-        "L" => (DnType::LocalityName, Form::Text(128)),
-        "ST" => (DnType::StateOrProvinceName, Form::Text(128)),
+        "CN" => (DnType::CommonName, AttributeFormat::Text(64)),
+        "O" => (DnType::OrganizationName, AttributeFormat::Text(64)),
+        "OU" => (DnType::OrganizationalUnitName, AttributeFormat::Text(64)),
+        "C" => (DnType::CountryName, AttributeFormat::Country),
+        "L" => (DnType::LocalityName, AttributeFormat::Text(128)),
+        "ST" => (DnType::StateOrProvinceName, AttributeFormat::Text(128)),
         _ => return None,
     })
 }
 
-fn encode(name: &str, form: &Form, value: &str) -> Result<DnValue> {
+fn encode(name: &str, form: &AttributeFormat, value: &str) -> Result<DnValue> {
     match form {
-        Form::Country if value.len() == 2 && value.bytes().all(|byte| byte.is_ascii_alphabetic()) => {
-            value.try_into().map(DnValue::PrintableString).map_err(failed)
-        }
-        Form::Country => Err(failed(format!(
+        AttributeFormat::Country if value.len() == 2 && value.bytes().all(|byte| byte.is_ascii_alphabetic()) => value
+            .try_into()
+            .map(DnValue::PrintableString)
+            .map_err(certificate_error),
+        AttributeFormat::Country => Err(certificate_error(format!(
             "{name}={value} must be a two-letter country code, such as DE"
         ))),
-        Form::Text(most) if (1..=*most).contains(&value.chars().count()) => Ok(DnValue::Utf8String(value.to_owned())),
-        Form::Text(most) => {
+        AttributeFormat::Text(most) if (1..=*most).contains(&value.chars().count()) => {
+            Ok(DnValue::Utf8String(value.to_owned()))
+        }
+        AttributeFormat::Text(most) => {
             let count = value.chars().count();
-            Err(failed(format!(
+            Err(certificate_error(format!(
                 "the subject's {name} must be 1 to {most} characters long, but has {count}"
             )))
         }
@@ -134,7 +141,7 @@ fn with_century(text: &str) -> String {
         return text.to_owned();
     }
     let year = text.get(..2).and_then(|year| year.parse::<u32>().ok());
-    let century = if year.is_some_and(|year| year >= CENTURY_BEGINS) {
+    let century = if year.is_some_and(|year| year >= TWO_DIGIT_YEAR_PIVOT) {
         "19"
     } else {
         "20"
@@ -153,7 +160,7 @@ mod tests {
         issue::{Validity, finish, key_pair, params},
     };
 
-    fn refusal(subject: &str) -> String {
+    fn parse_error(subject: &str) -> String {
         parse(subject).unwrap_err().to_string()
     }
 
@@ -179,7 +186,7 @@ mod tests {
     fn subject_attributes_enforce_rfc_5280_lengths() {
         for (name, most) in [("CN", 64), ("O", 64), ("OU", 64), ("L", 128), ("ST", 128)] {
             assert!(parse(&format!("{name}={}", "é".repeat(most))).is_ok(), "{name}");
-            let refused = refusal(&format!("{name}={}", "é".repeat(most + 1)));
+            let refused = parse_error(&format!("{name}={}", "é".repeat(most + 1)));
             assert!(
                 refused.contains(&format!(
                     "the subject's {name} must be 1 to {most} characters long, but has {}",
@@ -189,9 +196,9 @@ mod tests {
             );
         }
         for country in ["Germany", "D", "D1", "Ä"] {
-            assert!(refusal(&format!("C={country}")).contains("two-letter"), "{country}");
+            assert!(parse_error(&format!("C={country}")).contains("two-letter"), "{country}");
         }
-        assert!(of_common_name("CN=").is_err() && of_common_name(&"x".repeat(65)).is_err());
+        assert!(from_common_name("CN=").is_err() && from_common_name(&"x".repeat(65)).is_err());
     }
 
     #[test]

@@ -107,7 +107,10 @@ fn es256_accepts_only_p256_keys() {
         let signature = signer.sign(b"m").unwrap();
         let key = PeerPublicKey::from_spki_der(signer.public().spki_der()).unwrap();
         assert_eq!(key.verify(Scheme::ES256, b"m", &signature).is_ok(), good);
-        assert_eq!(key.verify(Scheme::RS256, b"m", &signature), Err(misfit()));
+        assert_eq!(
+            key.verify(Scheme::RS256, b"m", &signature),
+            Err(scheme_mismatch_error())
+        );
     }
 }
 
@@ -128,7 +131,7 @@ fn verifies_ed25519_signatures() {
     }
     .to_pem()
     .unwrap();
-    assert_eq!(PeerPublicKey::from_pem(&agreement), Err(misfit()));
+    assert_eq!(PeerPublicKey::from_pem(&agreement), Err(scheme_mismatch_error()));
 }
 
 #[test]

@@ -157,7 +157,7 @@ impl Faults {
     }
 
     /// Fails if the disk has crashed.
-    pub(super) fn alive(&self, path: &Path) -> Result<()> {
+    pub(super) fn check_alive(&self, path: &Path) -> Result<()> {
         if self.dead {
             Err(DiskError::io("reach", path, io::Error::other("the disk has crashed")))
         } else {
@@ -167,10 +167,10 @@ impl Faults {
 
     /// Counts a read, and fails if an injected read error is due.
     pub(super) fn read(&mut self, path: &Path) -> Result<()> {
-        self.alive(path)?;
+        self.check_alive(path)?;
         if self.reads_left == Some(0) {
             self.reads_left = None;
-            return Err(self.failed("read", path));
+            return Err(self.record_failure("read", path));
         }
         self.reads_left = self.reads_left.map(|left| left.saturating_sub(1));
         Ok(())
@@ -180,7 +180,7 @@ impl Faults {
     pub(super) fn operation(&mut self, path: &Path, change: Change) -> Result<()> {
         match self.next(path, change)? {
             None => Ok(()),
-            Some(_) => Err(self.failed(change.action, path)),
+            Some(_) => Err(self.record_failure(change.action, path)),
         }
     }
 
@@ -193,7 +193,7 @@ impl Faults {
         match self.next(path, change)? {
             None => Ok(WriteOutcome::Work),
             Some(DiskFault::ShortWrite) => Ok(WriteOutcome::Half),
-            Some(_) => Err(self.failed(change.action, path)),
+            Some(_) => Err(self.record_failure(change.action, path)),
         }
     }
 
@@ -219,7 +219,7 @@ impl Faults {
         })
     }
 
-    pub(super) fn failed(&mut self, action: &'static str, path: &Path) -> DiskError {
+    pub(super) fn record_failure(&mut self, action: &'static str, path: &Path) -> DiskError {
         self.failures.push((action, path.to_owned()));
         DiskError::io(
             action,
@@ -233,7 +233,7 @@ impl Faults {
         if self.operations_left == Some(0) {
             self.dead = true;
         }
-        self.alive(path)?;
+        self.check_alive(path)?;
         self.operations += 1;
         self.operations_left = self.operations_left.map(|left| left.saturating_sub(1));
         self.trace.push((change.action, path.to_owned()));

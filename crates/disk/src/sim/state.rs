@@ -51,7 +51,7 @@ impl DiskState {
     }
 
     pub(super) fn after_power_loss(mut self, random: &mut Rng) -> Self {
-        self.catch_up();
+        self.apply_due_syncs();
         self.repair();
         self.faults.remount();
         self.files = self
@@ -75,7 +75,7 @@ impl DiskState {
     }
 
     /// Applies the delayed syncs that are due.
-    fn catch_up(&mut self) {
+    fn apply_due_syncs(&mut self) {
         let done = self.faults.operations();
         for (_, node) in self.late.extract_if(.., |(due, _)| *due < done) {
             match node {
@@ -87,7 +87,7 @@ impl DiskState {
 
     fn operation(&mut self, path: &Path, change: faults::Change) -> Result<()> {
         self.faults.operation(path, change)?;
-        self.catch_up();
+        self.apply_due_syncs();
         Ok(())
     }
 
@@ -149,7 +149,7 @@ impl DiskState {
     }
 
     pub(super) fn content(&mut self, id: FileId, path: &Path) -> Result<&mut Content> {
-        self.faults.alive(path)?;
+        self.faults.check_alive(path)?;
         self.files
             .get_mut(&id)
             .ok_or_else(|| DiskError::NotFound { path: path.to_owned() })
@@ -158,13 +158,13 @@ impl DiskState {
     pub(super) fn write(&mut self, id: FileId, path: &Path, offset: u64, bytes: &[u8]) -> Result<()> {
         let grows = offset.saturating_add(bytes.len() as u64) > self.content(id, path)?.now().len() as u64;
         let outcome = self.faults.write(path, grows)?;
-        self.catch_up();
+        self.apply_due_syncs();
         let content = self.content(id, path)?;
         match outcome {
             WriteOutcome::Work => content.write(offset, bytes),
             WriteOutcome::Half => {
                 content.write(offset, bytes.get(..bytes.len() / 2).unwrap_or_default());
-                return Err(self.faults.failed("write to", path));
+                return Err(self.faults.record_failure("write to", path));
             }
         }
         Ok(())
@@ -185,7 +185,7 @@ impl DiskState {
 
     pub(super) fn sync_file(&mut self, id: FileId, path: &Path, what: &'static str) -> Result<()> {
         let outcome = self.faults.sync(path, what)?;
-        self.catch_up();
+        self.apply_due_syncs();
         let content = self.content(id, path)?;
         match outcome {
             SyncOutcome::Work => content.sync(),
@@ -201,7 +201,7 @@ impl DiskState {
 
     pub(super) fn sync_dir(&mut self, path: &Path, what: &'static str) -> Result<()> {
         let outcome = self.faults.sync(path, what)?;
-        self.catch_up();
+        self.apply_due_syncs();
         let id = self.dir_id(path)?;
         let dir = self.dir(path)?;
         match outcome {
@@ -252,7 +252,7 @@ impl DiskState {
     }
 
     fn resolve(&self, path: &Path) -> Result<Option<Node>> {
-        self.faults.alive(path)?;
+        self.faults.check_alive(path)?;
         let mut node = Node::Dir(ROOT);
         for component in path.components() {
             let Component::Normal(name) = component else { continue };

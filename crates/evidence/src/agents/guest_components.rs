@@ -58,7 +58,7 @@ impl KataAgent {
         Self { intel, ..self }
     }
 
-    pub(super) async fn ask(&self, report_data: [u8; 64]) -> Result<Value> {
+    pub(super) async fn request_evidence(&self, report_data: [u8; 64]) -> Result<Value> {
         let data = BASE64_URL_SAFE_NO_PAD.encode(report_data);
         let answer = self
             .http
@@ -108,13 +108,13 @@ impl KataAgent {
 impl Source for KataAgent {
     fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
         let report_data = report_data_of(public_key_pem, nonce);
-        Box::pin(async move { self.document(&self.ask(report_data).await?) })
+        Box::pin(async move { self.document(&self.request_evidence(report_data).await?) })
     }
 
     fn any_evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> ObtainingAny<'a> {
         let report_data = report_data_of(public_key_pem, nonce);
         Box::pin(async move {
-            let answer = self.ask(report_data).await?;
+            let answer = self.request_evidence(report_data).await?;
             let odd = |why: attestation::Rejection| {
                 EvidenceError::malformed(&self.url, format!("invalid evidence from the guest: {}", why.found))
             };

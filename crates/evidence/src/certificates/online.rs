@@ -7,7 +7,7 @@ use crypto::Certificate;
 use serde::Deserialize;
 use strict_input::json::from_unique_json;
 
-use super::{Wanted, chain_url, chip_url, joined};
+use super::{ChainQuery, chain_url, chip_url, join_chain};
 use crate::{EvidenceError, Result, http::Http};
 
 /// An online service that provides certificate chains. Its responses are verified against the report.
@@ -34,7 +34,7 @@ pub struct Server {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Thim {
+struct ThimResponse {
     vcek_cert: String,
     certificate_chain: String,
 }
@@ -72,26 +72,26 @@ impl Server {
         url
     }
 
-    pub(super) async fn chain(&self, asking: &Asking<'_>) -> Result<String> {
+    pub(super) async fn chain(&self, asking: &ChainRequest<'_>) -> Result<String> {
         let base = self.url().trim_end_matches('/');
-        let mut retrying = Retrying {
+        let mut retrying = RetryingClient {
             http: asking.http,
             retries: self.retries,
             is_last: asking.is_last,
             refusals: 0,
         };
         match &self.online {
-            Online::Amd(_) => of_amd(base, &mut retrying, asking).await,
-            Online::Azure(_) => of_azure(base, &mut retrying, asking.wanted).await,
-            Online::Thim(_) => of_thim(base, &mut retrying, asking.wanted).await,
+            Online::Amd(_) => fetch_from_amd(base, &mut retrying, asking).await,
+            Online::Azure(_) => fetch_from_azure(base, &mut retrying, asking.wanted).await,
+            Online::Thim(_) => fetch_from_thim(base, &mut retrying, asking.wanted).await,
         }
     }
 }
 
 /// The parameters for fetching one certificate chain from a server.
-pub(super) struct Asking<'a> {
+pub(super) struct ChainRequest<'a> {
     pub(super) http: &'a Http,
-    pub(super) wanted: &'a Wanted,
+    pub(super) wanted: &'a ChainQuery,
     /// The certificate for the report's signing key, if known.
     pub(super) chip: Option<&'a Certificate>,
     /// Builds a chain from a chip's certificate without another request, if its CA certificates are already known.
@@ -101,7 +101,7 @@ pub(super) struct Asking<'a> {
 }
 
 /// An HTTP client that retries failed requests after a delay. All of its requests share one retry budget.
-struct Retrying<'a> {
+struct RetryingClient<'a> {
     http: &'a Http,
     retries: u32,
     is_last: bool,
@@ -109,7 +109,7 @@ struct Retrying<'a> {
     refusals: u32,
 }
 
-impl Retrying<'_> {
+impl RetryingClient<'_> {
     async fn get(&mut self, url: &str, headers: &[(&'static str, &'static str)]) -> Result<Vec<u8>> {
         loop {
             let why = match self.http.get(url, headers).await {
@@ -118,7 +118,7 @@ impl Retrying<'_> {
             };
             // Use exponential backoff only for the last server. For the others, it is quicker to move on to the next
             // server.
-            let pause: Duration = match why.pause(if self.is_last { self.refusals } else { 0 }) {
+            let pause: Duration = match why.retry_delay(if self.is_last { self.refusals } else { 0 }) {
                 Some(pause) if self.retries > 0 => pause,
                 _ => return Err(why),
             };
@@ -134,7 +134,7 @@ impl Retrying<'_> {
     }
 }
 
-async fn of_amd(base: &str, retrying: &mut Retrying<'_>, asking: &Asking<'_>) -> Result<String> {
+async fn fetch_from_amd(base: &str, retrying: &mut RetryingClient<'_>, asking: &ChainRequest<'_>) -> Result<String> {
     let wanted = asking.wanted;
     let chip = match (wanted.key, asking.chip) {
         (ChipKey::Vlek, Some(chip)) => chip.clone(),
@@ -153,28 +153,28 @@ async fn of_amd(base: &str, retrying: &mut Retrying<'_>, asking: &Asking<'_>) ->
         return Ok(chain);
     }
     let authorities = retrying.get(&chain_url(base, wanted.family, wanted.key), &[]).await?;
-    Ok(joined(&chip, &authorities))
+    Ok(join_chain(&chip, &authorities))
 }
 
 /// Fetches a chain from Azure's certificate cache, which responds with the chain as PEM.
-async fn of_azure(base: &str, retrying: &mut Retrying<'_>, wanted: &Wanted) -> Result<String> {
-    let (chip, tcb) = wanted.in_azure();
+async fn fetch_from_azure(base: &str, retrying: &mut RetryingClient<'_>, wanted: &ChainQuery) -> Result<String> {
+    let (chip, tcb) = wanted.azure_parameters();
     let url = format!("{base}/SevSnpVM/certificates/{chip}/{tcb}?api-version=2020-10-15-preview");
     let chain = retrying.get(&url, &[]).await?;
     String::from_utf8(chain).map_err(|why| EvidenceError::malformed(url, why))
 }
 
-async fn of_thim(base: &str, retrying: &mut Retrying<'_>, wanted: &Wanted) -> Result<String> {
-    let (chip, tcb) = wanted.in_azure();
+async fn fetch_from_thim(base: &str, retrying: &mut RetryingClient<'_>, wanted: &ChainQuery) -> Result<String> {
+    let (chip, tcb) = wanted.azure_parameters();
     let url = format!("{base}/metadata/THIM/amd/certification?platformId={chip}&tcbVersion={tcb}");
     let answer = retrying.get(&url, &[("metadata", "true")]).await?;
-    chain_in(&url, &answer)
+    parse_thim_chain(&url, &answer)
 }
 
 /// Extracts the chain from a response in the format of Azure's THIM service. `place` identifies the response's origin
 /// in error messages.
-pub(super) fn chain_in(place: &str, answer: &[u8]) -> Result<String> {
-    let thim = from_unique_json(answer).and_then(Thim::deserialize);
+pub(super) fn parse_thim_chain(place: &str, answer: &[u8]) -> Result<String> {
+    let thim = from_unique_json(answer).and_then(ThimResponse::deserialize);
     let thim = thim.map_err(|why| EvidenceError::malformed(place, why))?;
     Ok(format!("{}\n{}", thim.vcek_cert, thim.certificate_chain))
 }

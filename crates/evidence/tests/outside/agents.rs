@@ -28,22 +28,22 @@ fn machine() -> Value {
     canned["report"]["snpCvm"].take()
 }
 
-fn answering(body: &Value) -> Server {
+fn serve_json(body: &Value) -> Server {
     let body = body.to_string().into_bytes();
     Server::start(move |_| Reply::Ok(body.clone()))
 }
 
-fn bound(document: &Document, key: &str) {
+fn assert_binds_key(document: &Document, key: &str) {
     let proven = Verifier::new(0).verify(document, &mut Trail::new()).unwrap();
     assert_eq!(proven.bound.check_key(&genuine(key)), Ok(()));
 }
 
 #[tokio::test]
 async fn skr_agent_receives_public_key() {
-    let server = answering(&container());
+    let server = serve_json(&container());
     let agent = SkrAgent::at(&format!("{}/", server.url)).unwrap();
     let document = agent.evidence(b"a key", None).await.unwrap();
-    bound(&document, "caci/encryption/pub_key.pem");
+    assert_binds_key(&document, "caci/encryption/pub_key.pem");
     let Document::Caci(evidence) = &document else {
         panic!("{document:?}")
     };
@@ -62,13 +62,13 @@ async fn skr_agent_receives_public_key() {
 
 #[tokio::test]
 async fn cvm_agent_receives_key_digest() {
-    let server = answering(&machine());
+    let server = serve_json(&machine());
     let document = CvmAgent::at(&server.url)
         .unwrap()
         .evidence(b"a key", None)
         .await
         .unwrap();
-    bound(&document, "cvm/encryption/pub_key.pem");
+    assert_binds_key(&document, "cvm/encryption/pub_key.pem");
     let [request] = &server.requests()[..] else {
         panic!("one request")
     };
@@ -102,7 +102,7 @@ fn base64(value: &Value) -> Vec<u8> {
 
 #[tokio::test]
 async fn evidence_from_wrong_platform_is_rejected() {
-    let server = answering(&machine());
+    let server = serve_json(&machine());
     let error = SkrAgent::at(&server.url)
         .unwrap()
         .evidence(b"k", None)
@@ -112,7 +112,7 @@ async fn evidence_from_wrong_platform_is_rejected() {
         matches!(&error, EvidenceError::Malformed { place, .. } if place.ends_with("/attest/combined")),
         "{error}"
     );
-    let server = answering(&container());
+    let server = serve_json(&container());
     let error = CvmAgent::at(&server.url)
         .unwrap()
         .evidence(b"k", None)
@@ -178,7 +178,7 @@ async fn long_error_bodies_are_truncated() {
 
 #[tokio::test]
 async fn first_reachable_agent_is_used() {
-    let machine = answering(&machine());
+    let machine = serve_json(&machine());
     let silent = "http://127.0.0.1:9";
     let at = |url: &str| Box::new(CvmAgent::within(url, LIMIT).unwrap()) as Box<dyn Source>;
     let either = FirstOf::new(vec![at(silent), at(&machine.url)]);
@@ -218,7 +218,7 @@ async fn outdated_certificates_are_replaced() {
         } else {
             stale["platformCertificates"] = old.clone().into();
         }
-        let agent = answering(&stale);
+        let agent = serve_json(&stale);
         let cache = Server::start(move |_| Reply::Ok(right.clone().into_bytes()));
         let source = evidence::Server {
             online: Online::Azure(cache.url.clone()),
@@ -231,7 +231,7 @@ async fn outdated_certificates_are_replaced() {
         };
         for _ in 0..2 {
             let document = agent.evidence(b"k", None).await.unwrap();
-            bound(&document, &format!("{name}/encryption/pub_key.pem"));
+            assert_binds_key(&document, &format!("{name}/encryption/pub_key.pem"));
         }
         assert_eq!(cache.requests().len(), 1, "the second time it is remembered");
     }

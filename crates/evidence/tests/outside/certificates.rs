@@ -39,12 +39,12 @@ fn amd() -> Server {
     })
 }
 
-fn asking(online: Online) -> Certificates {
-    patient(&[(online, 0)])
+fn certificates_from(online: Online) -> Certificates {
+    certificates_with_retries(&[(online, 0)])
 }
 
 /// Creates a `Certificates` that queries `servers`, each given with its retry limit.
-fn patient(servers: &[(Online, u32)]) -> Certificates {
+fn certificates_with_retries(servers: &[(Online, u32)]) -> Certificates {
     let servers = servers.iter().map(|(online, retries)| Source {
         online: online.clone(),
         retries: *retries,
@@ -53,7 +53,7 @@ fn patient(servers: &[(Online, u32)]) -> Certificates {
 }
 
 /// Starts a server that sends `replies` in order and then repeats the last reply.
-fn in_turn(replies: Vec<Reply>) -> Server {
+fn serve_sequence(replies: Vec<Reply>) -> Server {
     let count = std::sync::atomic::AtomicUsize::new(0);
     Server::start(move |_| {
         let number = count.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
@@ -64,7 +64,7 @@ fn in_turn(replies: Vec<Reply>) -> Server {
 #[tokio::test]
 async fn chains_from_amd_are_cached() {
     let server = amd();
-    let certificates = asking(Online::Amd(server.url.clone()));
+    let certificates = certificates_from(Online::Amd(server.url.clone()));
     let (_, _, whole) = parts("genoa");
     for _ in 0..3 {
         assert_eq!(certificates.chain_of(&report("genoa"), None).await.unwrap(), whole);
@@ -75,7 +75,7 @@ async fn chains_from_amd_are_cached() {
 #[tokio::test]
 async fn vlek_certificate_must_come_from_host() {
     let server = amd();
-    let certificates = asking(Online::Amd(server.url.clone()));
+    let certificates = certificates_from(Online::Amd(server.url.clone()));
     let (chip, _, whole) = parts("vlek");
     let error = certificates.chain_of(&report("vlek"), None).await.unwrap_err();
     assert!(error.to_string().contains("only available from the host"), "{error}");
@@ -109,7 +109,7 @@ fn thim(chip: &crypto::Certificate, authorities: &str) -> Server {
 async fn chain_is_fetched_from_thim() {
     let (chip, authorities, whole) = parts("genoa");
     let server = thim(&chip, &authorities);
-    let certificates = asking(Online::Thim(server.url.clone()));
+    let certificates = certificates_from(Online::Thim(server.url.clone()));
     let chain = certificates.chain_of(&report("genoa"), None).await.unwrap();
     assert_eq!(chain.replace('\n', ""), whole.replace('\n', ""));
     let [request] = &server.requests()[..] else {
@@ -125,7 +125,7 @@ async fn chain_is_fetched_from_azure_cache() {
     let (_, _, whole) = parts("genoa");
     let answer = whole.clone();
     let server = Server::start(move |_| Reply::Ok(answer.clone().into_bytes()));
-    let certificates = asking(Online::Azure(server.url.clone()));
+    let certificates = certificates_from(Online::Azure(server.url.clone()));
     assert_eq!(certificates.chain_of(&report("genoa"), None).await.unwrap(), whole);
     let [request] = &server.requests()[..] else {
         panic!("one request")
@@ -148,10 +148,16 @@ async fn servers_are_tried_in_order_until_chain_is_found() {
         (Online::Amd(unasked.url.clone()), 0),
     ];
     let (_, _, whole) = parts("genoa");
-    assert_eq!(patient(&servers).chain_of(&report("genoa"), None).await.unwrap(), whole);
+    assert_eq!(
+        certificates_with_retries(&servers)
+            .chain_of(&report("genoa"), None)
+            .await
+            .unwrap(),
+        whole
+    );
     let counts = [&outdated, &missing, &known, &unasked].map(|server| server.requests().len());
     assert_eq!(counts, [1, 1, 2, 0], "what will not change is not asked again");
-    let error = patient(&servers[..2])
+    let error = certificates_with_retries(&servers[..2])
         .chain_of(&report("genoa"), None)
         .await
         .unwrap_err();
@@ -178,23 +184,29 @@ async fn retries_honour_retry_after_and_configured_limit() {
         ]
     };
     for (retries, is_enough) in [(1, false), (2, true)] {
-        let server = in_turn(busy());
-        let found = patient(&[(Online::Azure(server.url.clone()), retries)])
+        let server = serve_sequence(busy());
+        let found = certificates_with_retries(&[(Online::Azure(server.url.clone()), retries)])
             .chain_of(&report("genoa"), None)
             .await;
         assert_eq!(found.is_ok(), is_enough, "{found:?}");
         assert_eq!(server.requests().len(), retries as usize + 1);
     }
     // If a server asks for a one-hour delay, the next server is used instead.
-    let rationed = in_turn(vec![later("retry-after: 3600")]);
+    let rationed = serve_sequence(vec![later("retry-after: 3600")]);
     let known = amd();
     let servers = [
         (Online::Azure(rationed.url.clone()), 9),
         (Online::Amd(known.url.clone()), 0),
     ];
-    assert_eq!(patient(&servers).chain_of(&report("genoa"), None).await.unwrap(), whole);
+    assert_eq!(
+        certificates_with_retries(&servers)
+            .chain_of(&report("genoa"), None)
+            .await
+            .unwrap(),
+        whole
+    );
     assert_eq!(rationed.requests().len(), 1);
-    let error = patient(&servers[..1])
+    let error = certificates_with_retries(&servers[..1])
         .chain_of(&report("genoa"), None)
         .await
         .unwrap_err()
@@ -209,7 +221,7 @@ async fn retries_honour_retry_after_and_configured_limit() {
 async fn invalid_chains_are_neither_returned_nor_cached() {
     let (chip, authorities, _) = parts("vlek");
     let server = thim(&chip, &authorities);
-    let certificates = asking(Online::Thim(server.url.clone()));
+    let certificates = certificates_from(Online::Thim(server.url.clone()));
     for _ in 0..2 {
         let error = certificates.chain_of(&report("genoa"), None).await.unwrap_err();
         assert!(
@@ -222,7 +234,7 @@ async fn invalid_chains_are_neither_returned_nor_cached() {
 }
 
 /// Populates `directory` with certificates, using the path layout of AMD's Key Distribution Service.
-fn filled(directory: &Path) {
+fn populate_directory(directory: &Path) {
     let (chip, authorities, _) = parts("genoa");
     let place = directory.join("vcek/v1/Genoa");
     fs::create_dir_all(&place).unwrap();
@@ -241,7 +253,7 @@ async fn chain_is_read_from_directory_without_servers() {
             .contains(&format!("vcek/v1/Genoa/{GENOA_CHIP}-541700000000000a.der")),
         "{error}"
     );
-    filled(directory.path());
+    populate_directory(directory.path());
     let (_, _, whole) = parts("genoa");
     assert_eq!(certificates.chain_of(&report("genoa"), None).await.unwrap(), whole);
     let lent = directory.path().join("vlek/v1/Milan");
@@ -260,7 +272,7 @@ async fn chain_is_read_from_directory_without_servers() {
 #[tokio::test]
 async fn directory_is_tried_first_and_invalid_entries_are_refetched() {
     let directory = tempfile::tempdir().unwrap();
-    filled(directory.path());
+    populate_directory(directory.path());
     let server = amd();
     let both = || {
         let source = Source {
@@ -322,7 +334,7 @@ async fn known_ca_certificates_are_not_fetched_again() {
     let (other, _, _) = parts("milan-v2");
     let outdated = other.to_pem() + &authorities;
     let server = amd();
-    let certificates = asking(Online::Amd(server.url.clone()));
+    let certificates = certificates_from(Online::Amd(server.url.clone()));
     let chain = certificates
         .chain_for(&report("genoa"), Some(&outdated), None)
         .await
@@ -337,7 +349,7 @@ async fn known_ca_certificates_are_not_fetched_again() {
 #[tokio::test]
 async fn reports_without_chip_id_cause_no_request() {
     let server = amd();
-    let certificates = asking(Online::Amd(server.url.clone()));
+    let certificates = certificates_from(Online::Amd(server.url.clone()));
     let ask = async |report: Vec<u8>| certificates.chain_of(&report, None).await.unwrap_err().to_string();
     assert!(
         ask(report("milan-v2"))

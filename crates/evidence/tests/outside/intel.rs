@@ -10,7 +10,7 @@ use evidence::{IntelService, KataAgent, Source};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
-use crate::server::{Reply, Server, busy_at_first};
+use crate::server::{Reply, Server, rate_limit_first_request};
 
 const NOW: i64 = 1_800_000_000;
 
@@ -54,7 +54,7 @@ fn intel(collateral: &Value) -> Server {
     let list = headed("SGX-PCK-CRL-Issuer-Chain", "pck_crl_issuer_chain", list);
     let list_in_pem = headed("SGX-PCK-CRL-Issuer-Chain", "pck_crl_issuer_chain", pem.into_bytes());
     let root_list = Reply::Ok(text("root_ca_crl").into_bytes());
-    Server::start(busy_at_first(move |request| match request.line.as_str() {
+    Server::start(rate_limit_first_request(move |request| match request.line.as_str() {
         "GET /tdx/certification/v4/tcb?fmspc=510000000000" => info.clone(),
         "GET /tdx/certification/v4/qe/identity" => identity.clone(),
         "GET /sgx/certification/v4/pckcrl?ca=platform&encoding=der" => list.clone(),

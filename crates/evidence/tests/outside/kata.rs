@@ -36,7 +36,7 @@ fn fields(report: &[u8]) -> Value {
     })
 }
 
-fn answer(name: &str, kinds: [&str; 3]) -> Value {
+fn agent_response(name: &str, kinds: [&str; 3]) -> Value {
     let chain = String::from_utf8(genuine(&format!("{name}/chain.pem"))).unwrap();
     let chain = crypto::certificates_from_pem(&chain).unwrap();
     let entry = |(kind, one): (&str, &crypto::Certificate)| json!({"cert_type": kind, "data": one.der()});
@@ -64,7 +64,7 @@ async fn ask(answer: &Value) -> (Result<Document, EvidenceError>, Server) {
 #[tokio::test]
 async fn signed_report_is_rebuilt_from_json_fields() {
     for (name, kinds) in [("genoa", ["VCEK", "ASK", "ARK"]), ("vlek", ["VLEK", "ASK", "ARK"])] {
-        let (document, server) = ask(&answer(name, kinds)).await;
+        let (document, server) = ask(&agent_response(name, kinds)).await;
         let Document::Caci(evidence) = document.unwrap() else {
             panic!("a report")
         };
@@ -85,7 +85,7 @@ async fn signed_report_is_rebuilt_from_json_fields() {
 
 #[tokio::test]
 async fn evidence_without_certificates_is_accepted() {
-    let mut without = answer("genoa", ["VCEK", "ASK", "ARK"]);
+    let mut without = agent_response("genoa", ["VCEK", "ASK", "ARK"]);
     without["cert_chain"] = Value::Null;
     let (document, _server) = ask(&without).await;
     assert!(matches!(document.unwrap(), Document::Caci(evidence) if evidence.chain.is_empty()));
@@ -93,7 +93,7 @@ async fn evidence_without_certificates_is_accepted() {
 
 #[tokio::test]
 async fn malformed_responses_are_reported() {
-    let mut short = answer("genoa", ["VCEK", "ASK", "ARK"]);
+    let mut short = agent_response("genoa", ["VCEK", "ASK", "ARK"]);
     short["attestation_report"]["measurement"] = json!([1]);
     let quote = json!({"quote": "AA==", "cc_eventlog": null});
     for (answer, expected) in [

@@ -76,7 +76,7 @@ impl Server {
 
 /// Wraps a handler so that the first request receives a 429 response, as from a rate-limited service. Later requests go
 /// to `answer`.
-pub(crate) fn busy_at_first(
+pub(crate) fn rate_limit_first_request(
     answer: impl Fn(&Request) -> Reply + Send + Sync + 'static,
 ) -> impl Fn(&Request) -> Reply + Send + Sync + 'static {
     let is_first = AtomicBool::new(true);

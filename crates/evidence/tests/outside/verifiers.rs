@@ -16,7 +16,7 @@ use crypto::Curve;
 use evidence::{ConfidentialSpace, NvidiaReferences, NvidiaTool, Quotes, Source, TrustAuthority};
 use serde_json::{Value, json};
 
-use crate::server::{Reply, Server, busy_at_first};
+use crate::server::{Reply, Server, rate_limit_first_request};
 
 const NOW: i64 = 1_800_000_000;
 
@@ -72,15 +72,15 @@ async fn confidential_space_token_binds_key_and_nonce() {
 }
 
 /// Provides quotes from a simulated TDX machine.
-struct Simulated(TdxMachine);
+struct SimulatedQuotes(TdxMachine);
 
-impl std::fmt::Debug for Simulated {
+impl std::fmt::Debug for SimulatedQuotes {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Simulated")
     }
 }
 
-impl Quotes for Simulated {
+impl Quotes for SimulatedQuotes {
     fn quote(&self, report_data: [u8; 64]) -> Pin<Box<dyn Future<Output = evidence::Result<Vec<u8>>> + Send + '_>> {
         Box::pin(async move { Ok(self.0.evidence(&report_data).unwrap().quote) })
     }
@@ -95,7 +95,7 @@ async fn trust_authority_quote_binds_its_nonce_and_key() {
     // The mock expects the behaviour of Intel's client (`go-connector` in intel/trustauthority-client-for-go). Each
     // request carries the API key, `Accept` and the body's content type, the nonce is sent back unchanged, and
     // rate-limited requests are retried.
-    let api = Server::start(busy_at_first(move |request| match request.line.as_str() {
+    let api = Server::start(rate_limit_first_request(move |request| match request.line.as_str() {
         _ if request.header("x-api-key") != "the key" => Reply::Status(401),
         _ if request.header("accept") != "application/json" => Reply::Status(406),
         "GET /appraisal/v2/nonce" => Reply::Ok(answered.to_string().into_bytes()),
@@ -113,7 +113,7 @@ async fn trust_authority_quote_binds_its_nonce_and_key() {
         }
         _ => Reply::Status(404),
     }));
-    let machine = Simulated(TdxMachine::new(NOW).unwrap());
+    let machine = SimulatedQuotes(TdxMachine::new(NOW).unwrap());
     let source = TrustAuthority::at(Box::new(machine), &api.url, &portal.url, "the key").unwrap();
     let evidence = source.any_evidence(b"key", Some(&NONCE)).await.unwrap();
     let proven = evidence.verify(&mut Verifier::new(0), &mut Trail::new()).unwrap();
@@ -154,7 +154,7 @@ async fn gpu_evidence_includes_matching_reference_values() {
                 .into_bytes(),
         )
     });
-    let service = Server::start(busy_at_first(move |request| match request.line.as_str() {
+    let service = Server::start(rate_limit_first_request(move |request| match request.line.as_str() {
         "GET /v1/rim/NV_GPU_CC_DRIVER_SIM100_590.12" => driver.clone(),
         "GET /v1/rim/NV_GPU_VBIOS_SIM1_0200_885_9600A50001" => firmware.clone(),
         _ => Reply::Status(404),

@@ -165,7 +165,7 @@ impl PublicDomain {
         let mut digest = |present: bool, field| present.then(|| cursor.array(field)).transpose();
         let claims_digest = digest(entry_type.has_claims(), "claims digest")?;
         let commit_evidence_digest = digest(entry_type.has_commit_evidence(), "commit evidence digest")?;
-        let max_conflict_version = conflicts(entry_type, version, cursor.u64(CONFLICTS)?)?;
+        let max_conflict_version = check_max_conflict_version(entry_type, version, cursor.u64(CONFLICTS)?)?;
         read_maps(&mut cursor, true, visitor)?;
         Ok(Self {
             entry_type,
@@ -181,7 +181,7 @@ const CONFLICTS: &str = "max conflict version";
 
 /// Validates the max conflict version. CCF 1 recorded a preceding transaction's seqno in this field. Since CCF 2.0,
 /// which introduced commit evidence, it is always 0.
-fn conflicts(entry_type: EntryType, seqno: u64, conflicts: u64) -> Result<u64> {
+fn check_max_conflict_version(entry_type: EntryType, seqno: u64, conflicts: u64) -> Result<u64> {
     match conflicts {
         0 => Ok(0),
         _ if entry_type.has_commit_evidence() => Err(LedgerError::differs(CONFLICTS, 0, conflicts)),
@@ -247,8 +247,8 @@ fn read_maps<'a>(cursor: &mut Cursor<'a>, public: bool, visitor: Visitor<'_, 'a>
 }
 
 fn read_map<'a>(cursor: &mut Cursor<'a>, name: &'a str, visitor: Visitor<'_, 'a>) -> Result {
-    cursor.zero("map read version")?;
-    cursor.zero("map read count")?;
+    cursor.expect_zero("map read version")?;
+    cursor.expect_zero("map read count")?;
     let written = read_keys(cursor, |cursor, key| {
         let value = cursor.framed("value of a key")?;
         visitor(name, key, Some(value))

@@ -49,7 +49,7 @@ fn secrets() -> LedgerSecrets {
 }
 
 /// Builds an entry of type `kind` from serialised public maps.
-fn entry_of(kind: u8, digests: &[[u8; 32]], maps: &[u8]) -> Vec<u8> {
+fn build_entry(kind: u8, digests: &[[u8; 32]], maps: &[u8]) -> Vec<u8> {
     let mut domain = vec![kind];
     domain.extend_from_slice(&9u64.to_le_bytes());
     digests.iter().for_each(|digest| domain.extend_from_slice(digest));
@@ -98,7 +98,7 @@ fn legacy_types_have_fewer_digests() {
         (3, vec![evidence]),
         (4, vec![claims, evidence]),
     ] {
-        let bytes = entry_of(kind, &digests, &maps);
+        let bytes = build_entry(kind, &digests, &maps);
         let entry = decode(&bytes).unwrap();
         assert_eq!((entry.entry_type as u8, entry.tx_id), (kind, TxId::new(3, 9)));
         assert_eq!(entry.claims_digest, (kind == 2 || kind == 4).then_some(claims));
@@ -117,22 +117,22 @@ fn legacy_types_have_fewer_digests() {
         assert_eq!(entry.leaf(), expected);
     }
     assert!(
-        decode(&entry_of(1, &[], &maps))
+        decode(&build_entry(1, &[], &maps))
             .unwrap_err()
             .to_string()
             .contains("snapshot")
     );
-    assert!(decode(&entry_of(5, &[], &maps)).is_err());
+    assert!(decode(&build_entry(5, &[], &maps)).is_err());
 }
 
 #[test]
 fn maps_and_keys_must_ascend() {
     let refused = |maps: &[Vec<u8>], field: &str| {
-        let error = decode(&entry_of(0, &[], &maps.concat())).unwrap_err().to_string();
+        let error = decode(&build_entry(0, &[], &maps.concat())).unwrap_err().to_string();
         assert!(error.contains(field), "{error}");
     };
     let one = map("public:m", &["a", "b"], &["c"]);
-    assert!(decode(&entry_of(0, &[], &one)).is_ok());
+    assert!(decode(&build_entry(0, &[], &one)).is_ok());
     refused(&[one.clone(), one.clone()], "map name");
     refused(&[one.clone(), map("public:a", &["a"], &[])], "map name");
     refused(&[map("private", &["a"], &[])], "expected a public map");

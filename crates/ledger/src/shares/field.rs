@@ -2,7 +2,7 @@
 
 pub(super) const P: u32 = (1 << 31) - 1;
 
-pub(super) fn contains(a: u32) -> bool {
+pub(super) fn is_field_element(a: u32) -> bool {
     a < P
 }
 

@@ -6,9 +6,9 @@ use crypto::{AesKey, Digest, Hasher};
 use kv::{State, TxId};
 
 use super::{
-    layout::{MapRecord, PieceWriter},
+    layout::{BlockWriter, MapRecord},
     restored::frontier,
-    views::Views,
+    views::ViewHistory,
 };
 use crate::{
     LedgerError, Result,
@@ -21,7 +21,7 @@ const PREFIX_LEN: u64 = 16 + 12 + 8;
 
 /// Size in bytes of the public domain's fields before the view history: entry type, seqno, max conflict version, leaf
 /// length, leaf and view history length.
-const FACTS_LEN: u64 = 1 + 8 + 8 + 8 + 32 + 8;
+const FIXED_FIELDS_LEN: u64 = 1 + 8 + 8 + 8 + 32 + 8;
 
 /// The contents of a snapshot.
 #[derive(Clone, Copy)]
@@ -53,7 +53,7 @@ impl<'a> Contents<'a> {
     pub fn seal(self, secrets: &LedgerSecrets) -> Result<Sealed<'a>> {
         let tx_id = self.state.tx_id();
         frontier(self.state, self.leaf)?;
-        let views = Views::up_to(tx_id, self.view_history)?;
+        let views = ViewHistory::up_to(tx_id, self.view_history)?;
         check_views(self.state, &views)?;
         let maps: Vec<_> = self.state.maps().map(|(name, map)| MapRecord::new(name, map)).collect();
         let len = |public| {
@@ -62,7 +62,7 @@ impl<'a> Contents<'a> {
                 .map(MapRecord::len)
                 .sum::<u64>()
         };
-        let public_len = FACTS_LEN + 8 * views.starts().count() as u64 + len(true);
+        let public_len = FIXED_FIELDS_LEN + 8 * views.starts().count() as u64 + len(true);
         let size = PREFIX_LEN + public_len + len(false);
         Header { flags: 0, size }.to_bytes()?;
         let mut sealed = Sealed {
@@ -75,15 +75,15 @@ impl<'a> Contents<'a> {
             size,
             tag: [0; 16],
         };
-        sealed.tag = sealed.pass(&mut |_| Ok(()))?;
+        sealed.tag = sealed.stream_domains(&mut |_| Ok(()))?;
         Ok(sealed)
     }
 }
 
 /// Checks that every transaction ID in the state agrees with the view history. A snapshot stores only seqnos, so
 /// readers derive the views from that history.
-fn check_views(state: &State, views: &Views) -> Result {
-    let check = |tx_id: TxId| match views.of(tx_id.seqno)? {
+fn check_views(state: &State, views: &ViewHistory) -> Result {
+    let check = |tx_id: TxId| match views.tx_id_at(tx_id.seqno)? {
         expected if expected == tx_id => Ok(()),
         expected => Err(LedgerError::differs("transaction in the state", expected, tx_id)),
     };
@@ -97,7 +97,7 @@ fn check_views(state: &State, views: &Views) -> Result {
 pub struct Sealed<'a> {
     seqno: u64,
     leaf: Digest,
-    views: Views,
+    views: ViewHistory,
     maps: Vec<MapRecord<'a>>,
     key: AesKey,
     public_len: u64,
@@ -141,7 +141,7 @@ impl Sealed<'_> {
         .to_bytes()?;
         let length = self.public_len.to_le_bytes();
         put(&[&header[..], &self.tag, &snapshot_iv(self.seqno), &length].concat())?;
-        let tag = self.pass(&mut put)?;
+        let tag = self.stream_domains(&mut put)?;
         if tag != self.tag {
             return Err(LedgerError::differs(
                 "GCM tag of the second pass",
@@ -153,8 +153,8 @@ impl Sealed<'_> {
     }
 
     /// Streams the public domain and the encrypted private domain to `out`, and returns the GCM tag.
-    fn pass(&self, out: &mut dyn FnMut(&[u8]) -> Result) -> Result<[u8; 16]> {
-        let mut pieces = PieceWriter::new(self.key.gcm_stream(&snapshot_iv(self.seqno))?, out);
+    fn stream_domains(&self, out: &mut dyn FnMut(&[u8]) -> Result) -> Result<[u8; 16]> {
+        let mut pieces = BlockWriter::new(self.key.gcm_stream(&snapshot_iv(self.seqno))?, out);
         pieces.put(&[EntryType::Snapshot as u8])?;
         pieces.put_number(self.seqno)?;
         pieces.put_number(0)?;

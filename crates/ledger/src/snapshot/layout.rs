@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crypto::{Digest, GcmStream, Hasher, Zeroizing};
 use kv::{Map, RestoreError, State, StateBuilder};
 
-use super::{FieldReader, PIECE, malformed, padding, views::Views};
+use super::{BLOCK_LEN, FieldReader, malformed, padding, views::ViewHistory};
 use crate::{LedgerError, Result, tables};
 
 /// Maximum number of blocks queued for the hashing thread.
@@ -47,7 +47,7 @@ impl<'a> MapRecord<'a> {
         24 + self.name.len() as u64 + self.entries_len
     }
 
-    pub(super) fn put(&self, pieces: &mut PieceWriter<'_>) -> Result {
+    pub(super) fn put(&self, pieces: &mut BlockWriter<'_>) -> Result {
         pieces.put_number(self.name.len() as u64)?;
         pieces.put(self.name.as_bytes())?;
         pieces.put_number(self.map.changed().seqno)?;
@@ -64,17 +64,17 @@ impl<'a> MapRecord<'a> {
 }
 
 /// Buffers fields into blocks and writes them out. Public blocks are authenticated, and private blocks are encrypted.
-pub(super) struct PieceWriter<'o> {
+pub(super) struct BlockWriter<'o> {
     piece: Zeroizing<Vec<u8>>,
     gcm: GcmStream,
     is_private: bool,
     out: &'o mut dyn FnMut(&[u8]) -> Result,
 }
 
-impl<'o> PieceWriter<'o> {
+impl<'o> BlockWriter<'o> {
     pub(super) fn new(gcm: GcmStream, out: &'o mut dyn FnMut(&[u8]) -> Result) -> Self {
         Self {
-            piece: Zeroizing::new(Vec::with_capacity(PIECE)),
+            piece: Zeroizing::new(Vec::with_capacity(BLOCK_LEN)),
             gcm,
             is_private: false,
             out,
@@ -83,14 +83,14 @@ impl<'o> PieceWriter<'o> {
 
     /// Starts the private domain, which is encrypted.
     pub(super) fn begin_private(&mut self) -> Result {
-        self.pass_on()?;
+        self.flush_block()?;
         self.is_private = true;
         Ok(())
     }
 
     /// Flushes the last block and returns the GCM tag.
     pub(super) fn finish(mut self) -> Result<[u8; 16]> {
-        self.pass_on()?;
+        self.flush_block()?;
         Ok(self.gcm.finish())
     }
 
@@ -100,11 +100,11 @@ impl<'o> PieceWriter<'o> {
 
     pub(super) fn put(&mut self, mut bytes: &[u8]) -> Result {
         while !bytes.is_empty() {
-            let room = PIECE.saturating_sub(self.piece.len());
+            let room = BLOCK_LEN.saturating_sub(self.piece.len());
             let (now, rest) = bytes.split_at_checked(room).unwrap_or((bytes, &[]));
             self.piece.extend_from_slice(now);
-            if self.piece.len() >= PIECE {
-                self.pass_on()?;
+            if self.piece.len() >= BLOCK_LEN {
+                self.flush_block()?;
             }
             bytes = rest;
         }
@@ -117,7 +117,7 @@ impl<'o> PieceWriter<'o> {
         self.put([0; 8].get(..zeros).unwrap_or_default())
     }
 
-    fn pass_on(&mut self) -> Result {
+    fn flush_block(&mut self) -> Result {
         if self.is_private {
             self.gcm.encrypt(&mut self.piece)?;
         } else {
@@ -134,7 +134,7 @@ impl<'o> PieceWriter<'o> {
 /// Computes a SHA-256 digest on a background thread. On CPUs without SHA instructions, hashing takes longer than all
 /// other work on a snapshot.
 #[derive(Default)]
-pub(super) struct Hashing {
+pub(super) struct BackgroundHasher {
     piece: Vec<u8>,
     /// Hashes short input on the current thread.
     local: Hasher,
@@ -146,13 +146,13 @@ struct HashThread {
     digest: JoinHandle<Digest>,
 }
 
-impl Hashing {
+impl BackgroundHasher {
     pub(super) fn update(&mut self, bytes: &[u8]) {
         self.piece.extend_from_slice(bytes);
-        if self.piece.len() < PIECE {
+        if self.piece.len() < BLOCK_LEN {
             return;
         }
-        let piece = mem::replace(&mut self.piece, Vec::with_capacity(PIECE));
+        let piece = mem::replace(&mut self.piece, Vec::with_capacity(BLOCK_LEN));
         self.thread = self.thread.take().or_else(|| HashThread::start(self.local.clone()));
         match &self.thread {
             // A failed send means that the hashing thread has exited, which `finish` reports.
@@ -192,9 +192,9 @@ impl HashThread {
 // Reading.
 
 /// Reads the maps of a snapshot, either to rebuild the state or only to validate them.
-pub(super) struct Maps {
+pub(super) struct MapsReader {
     seqno: u64,
-    views: Views,
+    views: ViewHistory,
     builder: StateBuilder,
     /// Whether to retain all maps in memory. If not, only the map being read is held, to detect duplicate keys.
     keep: bool,
@@ -204,7 +204,7 @@ pub(super) struct Maps {
 
 /// The tables needed to verify a ledger that starts after a snapshot. They identify the permitted signers and hold the
 /// chains that later transactions extend.
-const VERIFIED: [&str; 10] = [
+const VERIFICATION_TABLES: [&str; 10] = [
     tables::NODES_INFO,
     tables::NODES_ENDORSED_CERTIFICATES,
     tables::SERVICE_INFO,
@@ -217,10 +217,10 @@ const VERIFIED: [&str; 10] = [
     tables::SNAPSHOT_EVIDENCE,
 ];
 
-impl Maps {
-    pub(super) fn new(seqno: u64, views: Views, keep: bool) -> Result<Self> {
+impl MapsReader {
+    pub(super) fn new(seqno: u64, views: ViewHistory, keep: bool) -> Result<Self> {
         views.check_last(seqno)?;
-        let at = views.of(seqno)?;
+        let at = views.tx_id_at(seqno)?;
         Ok(Self {
             seqno,
             views,
@@ -233,7 +233,7 @@ impl Maps {
     /// Reads all maps of a domain.
     pub(super) fn read(&mut self, fields: &mut FieldReader<impl Read>, public: bool) -> Result {
         let mut previous = String::new();
-        while fields.left() > 0 {
+        while fields.remaining() > 0 {
             let name = read_name(fields)?;
             if name <= previous {
                 let expected = format!("a name that sorts after {previous:?}");
@@ -243,34 +243,34 @@ impl Maps {
                 let expected = if public { "a public map" } else { "a private map" };
                 return Err(LedgerError::differs("map name", expected, format!("{name:?}")));
             }
-            self.map(fields, &name)?;
+            self.read_map(fields, &name)?;
             previous = name;
         }
         Ok(())
     }
 
-    fn map(&mut self, fields: &mut FieldReader<impl Read>, name: &str) -> Result {
+    fn read_map(&mut self, fields: &mut FieldReader<impl Read>, name: &str) -> Result {
         if !self.keep {
-            self.builder = StateBuilder::new(self.views.of(self.seqno)?);
+            self.builder = StateBuilder::new(self.views.tx_id_at(self.seqno)?);
         }
         let version = fields.u64("map version")?;
         // CCF 1 snapshots include maps that were never written to, with version 0.
-        let changed = self.views.of(if self.keep { version } else { version.max(1) })?;
-        self.builder.map(name, changed).map_err(refused)?;
-        let is_verified = !self.keep && VERIFIED.contains(&name);
+        let changed = self.views.tx_id_at(if self.keep { version } else { version.max(1) })?;
+        self.builder.map(name, changed).map_err(malformed_state)?;
+        let is_verified = !self.keep && VERIFICATION_TABLES.contains(&name);
         if is_verified {
-            self.verified.map(name, changed).map_err(refused)?;
+            self.verified.map(name, changed).map_err(malformed_state)?;
         }
         let len = fields.u64("map length")?;
         let end = fields
-            .left()
+            .remaining()
             .checked_sub(len)
             .ok_or(LedgerError::Truncated { field: "map entries" })?;
-        while fields.left() > end {
-            self.entry(fields, is_verified)?;
+        while fields.remaining() > end {
+            self.read_entry(fields, is_verified)?;
         }
         // Reject an entry that extends past the declared end of its map.
-        if fields.left() < end {
+        if fields.remaining() < end {
             return Err(malformed(format_args!(
                 "the entries of map {name:?} exceed its declared length"
             )));
@@ -278,9 +278,9 @@ impl Maps {
         Ok(())
     }
 
-    fn entry(&mut self, fields: &mut FieldReader<impl Read>, is_verified: bool) -> Result {
+    fn read_entry(&mut self, fields: &mut FieldReader<impl Read>, is_verified: bool) -> Result {
         let len = fields.u64("key length")?;
-        let key = fields.padded(len, "key")?;
+        let key = fields.read_padded(len, "key")?;
         // The declared value length includes the 8-byte version.
         let len = fields.u64("value length")?;
         let len = len
@@ -289,17 +289,17 @@ impl Maps {
         let version = fields.u64("value version")?;
         // CCF 1 and 2 store removed keys as tombstones, with no value and the negated version of the removal.
         if !self.keep && len == 0 && version > u64::MAX / 2 {
-            return self.views.of(version.wrapping_neg()).map(|_| ());
+            return self.views.tx_id_at(version.wrapping_neg()).map(|_| ());
         }
-        let written = self.views.of(version)?;
+        let written = self.views.tx_id_at(version)?;
         let key = Bytes::from(key);
-        let value = Bytes::from(fields.padded(len, "value")?);
+        let value = Bytes::from(fields.read_padded(len, "value")?);
         if is_verified {
             self.verified
                 .entry(key.clone(), value.clone(), written)
-                .map_err(refused)?;
+                .map_err(malformed_state)?;
         }
-        self.builder.entry(key, value, written).map_err(refused)
+        self.builder.entry(key, value, written).map_err(malformed_state)
     }
 
     /// Returns the maps read so far. They are complete only when `keep` is set.
@@ -313,7 +313,7 @@ impl Maps {
         self.verified.finish()
     }
 
-    pub(super) fn finish(self) -> (State, Views) {
+    pub(super) fn finish(self) -> (State, ViewHistory) {
         (self.builder.finish(), self.views)
     }
 }
@@ -324,7 +324,7 @@ fn read_name(fields: &mut FieldReader<impl Read>) -> Result<String> {
     String::from_utf8(name).map_err(|error| LedgerError::malformed("map name", error.utf8_error()))
 }
 
-fn refused(error: RestoreError) -> LedgerError {
+fn malformed_state(error: RestoreError) -> LedgerError {
     malformed(error)
 }
 
@@ -334,15 +334,15 @@ mod tests {
     use kv::{TxId, WriteSet};
     use proptest::prelude::*;
 
-    use super::{MapRecord, PieceWriter, *};
+    use super::{BlockWriter, MapRecord, *};
     use crate::snapshot::SnapshotName;
 
     #[test]
     fn background_digest_matches_direct_digest() {
-        for len in [0, 1, PIECE - 1, PIECE, PIECE + 1, 9 * PIECE + 7] {
+        for len in [0, 1, BLOCK_LEN - 1, BLOCK_LEN, BLOCK_LEN + 1, 9 * BLOCK_LEN + 7] {
             let bytes: Vec<u8> = (0..len).map(|at| (at % 251) as u8).collect();
-            for step in [999, 3 * PIECE] {
-                let mut hashing = Hashing::default();
+            for step in [999, 3 * BLOCK_LEN] {
+                let mut hashing = BackgroundHasher::default();
                 bytes.chunks(step).for_each(|part| hashing.update(part));
                 assert_eq!(hashing.finish().unwrap(), sha256(&bytes), "{len} bytes by {step}");
             }
@@ -354,9 +354,9 @@ mod tests {
     fn hashing_thread_panic_returns_error() {
         let (pieces, _incoming) = sync_channel(1);
         let digest = std::thread::spawn(|| panic!("as the test wants it"));
-        let hashing = Hashing {
+        let hashing = BackgroundHasher {
             thread: Some(HashThread { pieces, digest }),
-            ..Hashing::default()
+            ..BackgroundHasher::default()
         };
         assert!(hashing.finish().is_err());
     }
@@ -367,8 +367,8 @@ mod tests {
         committed: true,
     };
 
-    fn views() -> Views {
-        Views::up_to(TxId::new(3, 9), &[TxId::new(2, 1), TxId::new(3, 6)]).unwrap()
+    fn views() -> ViewHistory {
+        ViewHistory::up_to(TxId::new(3, 9), &[TxId::new(2, 1), TxId::new(3, 6)]).unwrap()
     }
 
     fn state() -> State {
@@ -378,12 +378,12 @@ mod tests {
             writes.put("public:a", seqno.to_string(), "x".repeat(seqno));
             writes.put("public:b", "k".repeat(seqno / 2), "");
             writes.remove("public:empty", "");
-            state.apply(views().of(seqno as u64).unwrap(), &writes);
+            state.apply(views().tx_id_at(seqno as u64).unwrap(), &writes);
         }
         state
     }
 
-    fn lay(state: &State) -> Vec<u8> {
+    fn serialise_maps(state: &State) -> Vec<u8> {
         let mut bytes = Vec::new();
         let mut take = |piece: &[u8]| {
             bytes.extend_from_slice(piece);
@@ -393,7 +393,7 @@ mod tests {
             .unwrap()
             .gcm_stream(&[0; 12])
             .unwrap();
-        let mut pieces = PieceWriter::new(gcm, &mut take);
+        let mut pieces = BlockWriter::new(gcm, &mut take);
         state
             .maps()
             .for_each(|(name, map)| MapRecord::new(name, map).put(&mut pieces).unwrap());
@@ -402,16 +402,16 @@ mod tests {
     }
 
     fn read(bytes: &[u8]) -> Result<State, LedgerError> {
-        let mut maps = Maps::new(NAME.seqno, views(), true)?;
+        let mut maps = MapsReader::new(NAME.seqno, views(), true)?;
         maps.read(&mut FieldReader::new(NAME, bytes, bytes.len() as u64), true)?;
         Ok(maps.finish().0)
     }
 
     /// Asserts that the encoding is canonical: if `bytes` parses, serialising it again gives the same bytes, apart from
     /// the order of entries.
-    fn check(bytes: &[u8]) {
+    fn assert_canonical(bytes: &[u8]) {
         if let Ok(state) = read(bytes) {
-            let mut expected = lay(&state);
+            let mut expected = serialise_maps(&state);
             let mut got = bytes.to_vec();
             expected.sort_unstable();
             got.sort_unstable();
@@ -421,30 +421,30 @@ mod tests {
 
     #[test]
     fn serialised_maps_round_trip() {
-        assert_eq!(read(&lay(&state())).unwrap(), state());
+        assert_eq!(read(&serialise_maps(&state())).unwrap(), state());
     }
 
     proptest! {
         #[test]
         fn encoding_is_canonical(changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4)) {
-            let mut bytes = lay(&state());
+            let mut bytes = serialise_maps(&state());
             for (at, byte) in changes {
                 let at = at.index(bytes.len());
                 bytes[at] = byte;
             }
-            check(&bytes);
+            assert_canonical(&bytes);
         }
 
         #[test]
         fn reading_never_panics(bytes in prop::collection::vec(prop_oneof![Just(0u8), Just(8), any::<u8>()], 0..200)) {
-            check(&bytes);
+            assert_canonical(&bytes);
         }
     }
 
     #[test]
     fn excessive_lengths_are_errors() {
         // Declare a length of 2^63 bytes for the map name, the entries, a key and a value in turn.
-        let bytes = lay(&state());
+        let bytes = serialise_maps(&state());
         for at in [0, 24, 32, 48] {
             let mut bytes = bytes.clone();
             bytes[at + 7] = 0x80;
@@ -454,7 +454,7 @@ mod tests {
         // Truncating a domain at a map boundary leaves a valid, shorter domain.
         for length in 0..bytes.len() {
             if let Ok(shorter) = read(&bytes[..length]) {
-                assert_eq!(lay(&shorter), &bytes[..length]);
+                assert_eq!(serialise_maps(&shorter), &bytes[..length]);
             }
         }
     }

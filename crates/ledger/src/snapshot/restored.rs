@@ -7,7 +7,7 @@ use std::{
 use crypto::{AesKey, Certificate, Digest, GcmOpened, GcmStream, Zeroizing};
 use kv::{State, TxId, UNIT_KEY};
 
-use super::{FieldReader, SnapshotName, malformed, scan::Scan};
+use super::{FieldReader, SnapshotName, malformed, scan::ScannedSnapshot};
 use crate::{
     LedgerError, Result,
     merkle::Tree,
@@ -106,7 +106,7 @@ fn restore_if(
     reader: impl Read,
     secrets: &LedgerSecrets,
     candidates: &[AesKey],
-    check: impl FnOnce(&mut Scan) -> Result<TxId>,
+    check: impl FnOnce(&mut ScannedSnapshot) -> Result<TxId>,
 ) -> Result<Restored> {
     let keys: Vec<_> = secrets
         .for_seqno(name.seqno)
@@ -114,16 +114,16 @@ fn restore_if(
         .into_iter()
         .chain(candidates)
         .collect();
-    let mut scan = Scan::read(name, reader, Some(&keys))?;
+    let mut scan = ScannedSnapshot::read(name, reader, Some(&keys))?;
     let evidence = check(&mut scan)?;
-    let secrets = follow(scan.maps.so_far(), secrets, candidates)?;
+    let secrets = apply_latest_secret_record(scan.maps.so_far(), secrets, candidates)?;
     let secret = secrets.require(name.seqno)?;
     let plain = decrypt(scan.streams, &keys, secret, &scan.tag, scan.private)?;
     let len = plain.len();
     scan.maps.read(&mut FieldReader::new(name, plain, len), false)?;
     let (state, views) = scan.maps.finish();
     let tree = frontier(&state, scan.leaf)?;
-    let Scan { digest, leaf, .. } = scan;
+    let ScannedSnapshot { digest, leaf, .. } = scan;
     Ok(Restored {
         state,
         leaf,
@@ -135,14 +135,14 @@ fn restore_if(
     })
 }
 
-fn check_receipt(scan: &Scan, service: &Certificate) -> Result<TxId> {
+fn check_receipt(scan: &ScannedSnapshot, service: &Certificate) -> Result<TxId> {
     let receipt = scan.receipt.as_ref();
     let receipt = receipt.ok_or_else(|| malformed("the snapshot has no receipt, so it cannot be verified"))?;
     receipt.verify(scan.name, &scan.digest, service)
 }
 
 /// Returns `secrets` extended with the secret introduced by the latest secret chain record in the public state.
-fn follow(state: &State, secrets: &LedgerSecrets, candidates: &[AesKey]) -> Result<LedgerSecrets> {
+fn apply_latest_secret_record(state: &State, secrets: &LedgerSecrets, candidates: &[AesKey]) -> Result<LedgerSecrets> {
     let mut secrets = secrets.clone();
     if let Some(stored) = state.get(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, &UNIT_KEY) {
         let record = HistoricalSecret::from_json(&stored.value)?;

@@ -4,10 +4,10 @@ use crypto::{AesKey, Digest, GcmStream};
 use kv::TxId;
 
 use super::{
-    FieldReader, MAX_RECEIPT, PIECE, Proof, SnapshotName,
-    layout::{Hashing, Maps},
+    BLOCK_LEN, FieldReader, MAX_RECEIPT_LEN, SnapshotName, SnapshotReceipt,
+    layout::{BackgroundHasher, MapsReader},
     malformed,
-    views::Views,
+    views::ViewHistory,
 };
 use crate::{
     LedgerError, Result,
@@ -18,41 +18,41 @@ use crate::{
 const FRONT_LEN: usize = HEADER_LEN + 16 + 12 + 8;
 
 /// A snapshot that has been fully read and hashed. It is internally consistent, but not yet authenticated.
-pub(super) struct Scan {
+pub(super) struct ScannedSnapshot {
     pub(super) name: SnapshotName,
     /// SHA-256 digest of the snapshot entry.
     pub(super) digest: Digest,
     /// Merkle leaf of the snapshot's last transaction.
     pub(super) leaf: Digest,
     /// The public maps. They are retained only if the snapshot was read with keys.
-    pub(super) maps: Maps,
+    pub(super) maps: MapsReader,
     /// For each candidate key, the GCM state after processing the public domain.
     pub(super) streams: Vec<GcmStream>,
     pub(super) tag: [u8; 16],
     /// The private domain, still encrypted and unauthenticated. It is retained only if the snapshot was read with keys.
     pub(super) private: Vec<Vec<u8>>,
-    pub(super) receipt: Option<Proof>,
+    pub(super) receipt: Option<SnapshotReceipt>,
 }
 
-impl Scan {
+impl ScannedSnapshot {
     /// Reads a snapshot file.
     ///
     /// `keys` lists all candidate ledger secrets, because the file itself may determine which one applies. If `keys` is
     /// `None`, the contents are not retained and only one map is in memory at a time.
     pub(super) fn read(name: SnapshotName, reader: impl Read, keys: Option<&[&AesKey]>) -> Result<Self> {
-        let mut source = Source {
+        let mut source = HashingReader {
             reader,
-            hasher: Hashing::default(),
+            hasher: BackgroundHasher::default(),
             streams: Vec::new(),
         };
-        let front = Front::read(&mut FieldReader::new(name, &mut source, FRONT_LEN as u64))?;
+        let front = SnapshotPreamble::read(&mut FieldReader::new(name, &mut source, FRONT_LEN as u64))?;
         for key in keys.unwrap_or_default() {
             source.streams.push(key.gcm_stream(&snapshot_iv(name.seqno))?);
         }
         let keep = keys.is_some();
         let (leaf, maps) = read_public(name, &mut source, front.public_len, keep)?;
-        let private = source.private(name, front.private_len, keep)?;
-        let Source {
+        let private = source.read_private(name, front.private_len, keep)?;
+        let HashingReader {
             mut reader,
             hasher,
             streams,
@@ -73,13 +73,13 @@ impl Scan {
 }
 
 /// The snapshot fields that precede the public domain.
-struct Front {
+struct SnapshotPreamble {
     tag: [u8; 16],
     public_len: u64,
     private_len: u64,
 }
 
-impl Front {
+impl SnapshotPreamble {
     fn read(fields: &mut FieldReader<impl Read>) -> Result<Self> {
         let header = Header::from_bytes(fields.array("snapshot header")?)?;
         if header.flags != 0 {
@@ -110,8 +110,13 @@ impl Front {
 }
 
 /// Reads the public domain. Returns the last transaction's Merkle leaf and the public maps.
-fn read_public(name: SnapshotName, source: &mut Source<impl Read>, len: u64, keep: bool) -> Result<(Digest, Maps)> {
-    let reader = BufReader::with_capacity(PIECE, source.take(len));
+fn read_public(
+    name: SnapshotName,
+    source: &mut HashingReader<impl Read>,
+    len: u64,
+    keep: bool,
+) -> Result<(Digest, MapsReader)> {
+    let reader = BufReader::with_capacity(BLOCK_LEN, source.take(len));
     let mut fields = FieldReader::new(name, reader, len);
     let [kind] = fields.array("entry type")?;
     if kind != EntryType::Snapshot as u8 {
@@ -126,17 +131,17 @@ fn read_public(name: SnapshotName, source: &mut Source<impl Read>, len: u64, kee
     }
     fields.expect("leaf length", 32)?;
     let leaf = fields.array("leaf")?;
-    let mut maps = Maps::new(name.seqno, read_views(&mut fields)?, keep)?;
+    let mut maps = MapsReader::new(name.seqno, read_views(&mut fields)?, keep)?;
     maps.read(&mut fields, true)?;
     Ok((leaf, maps))
 }
 
-fn read_views(fields: &mut FieldReader<impl Read>) -> Result<Views> {
+fn read_views(fields: &mut FieldReader<impl Read>) -> Result<ViewHistory> {
     let len = fields.u64("view history length")?;
     if !len.is_multiple_of(8) {
         return Err(LedgerError::differs("view history length", "a multiple of 8", len));
     }
-    let mut views = Views::default();
+    let mut views = ViewHistory::default();
     for view in 1..=len / 8 {
         views.push(TxId::new(view, fields.u64("view history")?))?;
     }
@@ -144,10 +149,10 @@ fn read_views(fields: &mut FieldReader<impl Read>) -> Result<Views> {
 }
 
 /// Reads the receipt of a committed snapshot.
-fn read_receipt(name: SnapshotName, reader: &mut impl Read, digest: &Digest) -> Result<Option<Proof>> {
+fn read_receipt(name: SnapshotName, reader: &mut impl Read, digest: &Digest) -> Result<Option<SnapshotReceipt>> {
     let mut bytes = Vec::new();
     reader
-        .take(MAX_RECEIPT + 1)
+        .take(MAX_RECEIPT_LEN + 1)
         .read_to_end(&mut bytes)
         .map_err(|error| LedgerError::io(name, error))?;
     match (name.committed, bytes.len() as u64) {
@@ -155,23 +160,23 @@ fn read_receipt(name: SnapshotName, reader: &mut impl Read, digest: &Digest) -> 
         (false, _) => Err(malformed(
             "the snapshot has a receipt, but its name does not end in .committed",
         )),
-        (true, 0..=MAX_RECEIPT) => Proof::read(name, bytes, digest).map(Some),
+        (true, 0..=MAX_RECEIPT_LEN) => SnapshotReceipt::read(name, bytes, digest).map(Some),
         (true, value) => Err(LedgerError::TooLarge {
             field: "receipt",
             value,
-            max: MAX_RECEIPT,
+            max: MAX_RECEIPT_LEN,
         }),
     }
 }
 
 /// A reader that hashes the bytes before the private domain and feeds them to GCM as additional authenticated data.
-struct Source<R> {
+struct HashingReader<R> {
     reader: R,
-    hasher: Hashing,
+    hasher: BackgroundHasher,
     streams: Vec<GcmStream>,
 }
 
-impl<R: Read> Read for Source<R> {
+impl<R: Read> Read for HashingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let len = self.reader.read(buffer)?;
         let read = buffer.get(..len).unwrap_or_default();
@@ -184,12 +189,12 @@ impl<R: Read> Read for Source<R> {
     }
 }
 
-impl<R: Read> Source<R> {
-    fn private(&mut self, name: SnapshotName, len: u64, keep: bool) -> Result<Vec<Vec<u8>>> {
+impl<R: Read> HashingReader<R> {
+    fn read_private(&mut self, name: SnapshotName, len: u64, keep: bool) -> Result<Vec<Vec<u8>>> {
         let mut pieces = Vec::new();
         let mut fields = FieldReader::new(name, &mut self.reader, len);
-        while fields.left() > 0 {
-            let piece = fields.bytes(fields.left().min(PIECE as u64), "snapshot private domain")?;
+        while fields.remaining() > 0 {
+            let piece = fields.bytes(fields.remaining().min(BLOCK_LEN as u64), "snapshot private domain")?;
             self.hasher.update(&piece);
             pieces.extend(Some(piece).filter(|_| keep));
         }

@@ -11,11 +11,11 @@ const MAX_VIEW: u64 = (1 << 31) - 1;
 
 /// Maps seqnos to views by storing the first transaction of each non-empty view, oldest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Views {
+pub(super) struct ViewHistory {
     firsts: Vec<TxId>,
 }
 
-impl Views {
+impl ViewHistory {
     /// Builds the view history from the first transaction of each view, ignoring views that start after `last`.
     ///
     /// `firsts` may include empty views, each listed with the first seqno of the next non-empty view.
@@ -61,7 +61,7 @@ impl Views {
     }
 
     /// Returns the full transaction ID for `seqno`.
-    pub(super) fn of(&self, seqno: u64) -> Result<TxId> {
+    pub(super) fn tx_id_at(&self, seqno: u64) -> Result<TxId> {
         let behind = self.firsts.partition_point(|first| first.seqno <= seqno);
         let first = behind.checked_sub(1).and_then(|at| self.firsts.get(at));
         let first = first.ok_or_else(|| LedgerError::differs(FIELD, "a view for every seqno", seqno))?;
@@ -91,8 +91,8 @@ mod tests {
         texts.iter().map(|text| text.parse().unwrap()).collect()
     }
 
-    fn views(firsts: &[&str], last: &str) -> Result<Views, LedgerError> {
-        Views::up_to(last.parse().unwrap(), &ids(firsts))
+    fn views(firsts: &[&str], last: &str) -> Result<ViewHistory, LedgerError> {
+        ViewHistory::up_to(last.parse().unwrap(), &ids(firsts))
     }
 
     #[test]
@@ -103,9 +103,9 @@ mod tests {
             views(&["1.1", "2.1", "3.29", "4.29", "5.29", "6.62"], "5.61").unwrap()
         );
         assert_eq!(short.starts().collect::<Vec<_>>(), [1, 1, 29, 29, 29]);
-        let of = |seqno| short.of(seqno).unwrap().view;
+        let of = |seqno| short.tx_id_at(seqno).unwrap().view;
         assert_eq!([1, 28, 29, 61].map(of), [2, 2, 5, 5]);
-        assert!(short.of(0).is_err());
+        assert!(short.tx_id_at(0).is_err());
         assert_eq!(short.into_firsts(), ids(&["2.1", "5.29"]));
     }
 

@@ -21,13 +21,13 @@ use crate::{
 /// Maximum number of worker threads. With more, the thread that reads the ledger becomes the bottleneck.
 const MAX_THREADS: usize = 16;
 /// Queue length at which it is worth spawning another worker thread.
-const MIN_WAITING: usize = 4;
+const SPAWN_THRESHOLD: usize = 4;
 /// Queue length above which the thread that reads the ledger also runs checks. Each queued check takes about 2 KiB.
 const MAX_WAITING: usize = 4096;
 
 /// A deferred signature check, with all the inputs that it needs.
 #[derive(Debug, Clone)]
-pub(super) enum Check {
+pub(super) enum SignatureCheck {
     /// A node's signature over the Merkle root in its signature record.
     Node {
         signature: Box<NodeSignature>,
@@ -49,7 +49,7 @@ pub(super) enum Check {
     },
 }
 
-impl Check {
+impl SignatureCheck {
     /// Verifies the signature.
     ///
     /// # Errors
@@ -64,8 +64,8 @@ impl Check {
 }
 
 /// A thread pool that verifies a ledger's signatures while the ledger is being read.
-pub(super) struct Checks {
-    queue: Arc<Queue>,
+pub(super) struct SignatureCheckPool {
+    queue: Arc<SharedCheckQueue>,
     threads: Vec<JoinHandle<()>>,
     max_threads: usize,
     /// Whether the workers run at low priority, yielding to other work in this process.
@@ -73,15 +73,15 @@ pub(super) struct Checks {
 }
 
 /// A signature check, with the file and seqno of the signature for error reporting.
-struct PlacedCheck {
+struct LocatedCheck {
     file: ChunkName,
     seqno: u64,
-    check: Check,
+    check: SignatureCheck,
 }
 
 /// State shared with the worker threads.
 #[derive(Default)]
-struct Queue {
+struct SharedCheckQueue {
     state: Mutex<CheckQueue>,
     changed: Condvar,
 }
@@ -89,7 +89,7 @@ struct Queue {
 #[derive(Default)]
 struct CheckQueue {
     /// Pending checks, in ledger order.
-    waiting: VecDeque<PlacedCheck>,
+    waiting: VecDeque<LocatedCheck>,
     /// Number of checks dequeued so far.
     taken: u64,
     /// The earliest invalid signature found so far, with its check's position in the queue order.
@@ -98,18 +98,18 @@ struct CheckQueue {
     is_complete: bool,
 }
 
-impl Checks {
+impl SignatureCheckPool {
     /// Creates a pool that uses all CPUs.
     pub(super) fn new() -> Self {
-        Self::with(false)
+        Self::with_priority(false)
     }
 
     /// Creates a pool that uses only the CPU time left over by other work in this process.
-    pub(super) fn beside_other_work() -> Self {
-        Self::with(true)
+    pub(super) fn low_priority() -> Self {
+        Self::with_priority(true)
     }
 
-    fn with(gives_way: bool) -> Self {
+    fn with_priority(gives_way: bool) -> Self {
         Self {
             queue: Arc::default(),
             threads: Vec::new(),
@@ -119,19 +119,19 @@ impl Checks {
     }
 
     /// Queues a check for the signature at `seqno` in `file`.
-    pub(super) fn add(&mut self, file: ChunkName, seqno: u64, check: Check) {
-        let waiting = self.queue.add(PlacedCheck { file, seqno, check });
-        if waiting >= MIN_WAITING && self.threads.len() < self.max_threads {
+    pub(super) fn add(&mut self, file: ChunkName, seqno: u64, check: SignatureCheck) {
+        let waiting = self.queue.add(LocatedCheck { file, seqno, check });
+        if waiting >= SPAWN_THRESHOLD && self.threads.len() < self.max_threads {
             self.start_thread();
         }
         if waiting > MAX_WAITING {
-            self.queue.help();
+            self.queue.run_one();
         }
     }
 
     /// Returns `Ok` without waiting if no check has failed yet. Otherwise, returns the first invalid signature in
     /// ledger order.
-    pub(super) fn so_far(&mut self) -> Result<(), VerifyError> {
+    pub(super) fn fail_fast(&mut self) -> Result<(), VerifyError> {
         let is_valid = self.queue.lock().fault.is_none();
         if is_valid { Ok(()) } else { self.finish() }
     }
@@ -169,7 +169,7 @@ impl Checks {
     }
 }
 
-impl Drop for Checks {
+impl Drop for SignatureCheckPool {
     /// Stops the worker threads if verification is abandoned.
     fn drop(&mut self) {
         self.queue.lock().waiting.clear();
@@ -177,9 +177,9 @@ impl Drop for Checks {
     }
 }
 
-impl Queue {
+impl SharedCheckQueue {
     /// Queues a check and returns the new queue length.
-    fn add(&self, check: PlacedCheck) -> usize {
+    fn add(&self, check: LocatedCheck) -> usize {
         let mut state = self.lock();
         state.waiting.push_back(check);
         let waiting = state.waiting.len();
@@ -210,17 +210,17 @@ impl Queue {
     }
 
     /// Runs one queued check on the calling thread, if there is one.
-    fn help(&self) {
+    fn run_one(&self) {
         let next = self.lock().take_next();
         if let Some((number, next)) = next {
             self.run(number, &next);
         }
     }
 
-    fn run(&self, number: u64, placed: &PlacedCheck) {
+    fn run(&self, number: u64, placed: &LocatedCheck) {
         if let Err(source) = placed.check.run() {
             let fault = VerifyError::new(placed.file, Some(placed.seqno), source);
-            self.lock().note_fault(number, fault);
+            self.lock().record_failure(number, fault);
         }
     }
 
@@ -231,7 +231,7 @@ impl Queue {
 
 impl CheckQueue {
     /// Dequeues the next check, together with its position in the queue order.
-    fn take_next(&mut self) -> Option<(u64, PlacedCheck)> {
+    fn take_next(&mut self) -> Option<(u64, LocatedCheck)> {
         let next = self.waiting.pop_front()?;
         self.taken += 1;
         Some((self.taken, next))
@@ -239,7 +239,7 @@ impl CheckQueue {
 
     /// Records a failure unless an earlier check has already failed. Discards the pending checks, which are all for
     /// later signatures.
-    fn note_fault(&mut self, number: u64, fault: VerifyError) {
+    fn record_failure(&mut self, number: u64, fault: VerifyError) {
         self.waiting.clear();
         if self.fault.as_ref().is_none_or(|(first, _)| number < *first) {
             self.fault = Some((number, fault));
@@ -254,12 +254,12 @@ mod tests {
     use super::*;
 
     /// Runs `count` signature checks, of which the seqnos in `invalid` fail. Returns the seqno of the reported failure.
-    fn run(mut checks: Checks, count: u64, invalid: &[u64]) -> Result<(), u64> {
+    fn run(mut checks: SignatureCheckPool, count: u64, invalid: &[u64]) -> Result<(), u64> {
         let [key, other] = [(); 2].map(|()| SigningKey::generate(Curve::P256).unwrap());
         let signature = Box::new(NodeSignature::sign(TxId::new(2, 1), &[7; 32], &key, "").unwrap());
         for seqno in 1..=count {
             let key = if invalid.contains(&seqno) { &other } else { &key };
-            let check = Check::Node {
+            let check = SignatureCheck::Node {
                 signature: signature.clone(),
                 key: Arc::new(key.public().clone()),
             };
@@ -270,7 +270,7 @@ mod tests {
 
     #[test]
     fn first_invalid_signature_in_ledger_order_is_reported() {
-        for checks in [Checks::new, Checks::beside_other_work] {
+        for checks in [SignatureCheckPool::new, SignatureCheckPool::low_priority] {
             assert_eq!(run(checks(), 0, &[]), Ok(()));
             assert_eq!(run(checks(), 3, &[2, 3]), Err(2));
             assert_eq!(run(checks(), 200, &[]), Ok(()));
@@ -281,16 +281,16 @@ mod tests {
 
     #[test]
     fn known_failure_is_reported_early_and_once() {
-        let mut checks = Checks::new();
-        assert!(checks.so_far().is_ok());
+        let mut checks = SignatureCheckPool::new();
+        assert!(checks.fail_fast().is_ok());
         let key = SigningKey::generate(Curve::P256).unwrap();
-        let check = Check::Node {
+        let check = SignatureCheck::Node {
             signature: Box::new(NodeSignature::sign(TxId::new(2, 1), &[7; 32], &key, "").unwrap()),
             key: Arc::new(SigningKey::generate(Curve::P256).unwrap().public().clone()),
         };
         checks.add(ChunkName::open(1), 5, check);
-        checks.queue.help();
-        assert_eq!(checks.so_far().unwrap_err().seqno, Some(5));
+        checks.queue.run_one();
+        assert_eq!(checks.fail_fast().unwrap_err().seqno, Some(5));
         assert!(checks.finish().is_ok(), "it is returned once");
     }
 }

@@ -19,15 +19,15 @@ use crypto::{Certificate, Digest, MlDsaKey, PublicKey, cose::Sign1};
 use kv::{State, TxId, UNIT_KEY, WriteSet};
 use serde::Deserialize;
 
-use super::network::Network;
-use crate::{LedgerError, Result, error::parse_record, signature::digest, tables};
+use super::network::LedgerSigners;
+use crate::{LedgerError, Result, error::parse_record, signature::parse_digest, tables};
 
 const TABLE: &str = tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT;
 
 /// Tracks the endorsements of previous service identities as the ledger is read.
 #[derive(Debug, Clone, Default)]
 pub(super) struct IdentityChain {
-    last: Option<Last>,
+    last: Option<LastEndorsement>,
     /// The last signed Merkle root before the most recent recovery, as recorded by that recovery.
     previous_root: Option<Digest>,
     links: u64,
@@ -35,7 +35,7 @@ pub(super) struct IdentityChain {
 
 /// The most recent endorsement in the identity chain.
 #[derive(Debug, Clone)]
-struct Last {
+struct LastEndorsement {
     /// Seqno of the transaction that wrote the endorsement.
     version: u64,
     /// The endorsing key.
@@ -46,7 +46,7 @@ struct Last {
 
 /// An endorsement of a previous service identity, as stored in the ledger.
 #[derive(Deserialize)]
-pub(super) struct Link {
+pub(super) struct EndorsementRecord {
     endorsement: String,
     endorsement_epoch_begin: String,
     endorsement_epoch_end: Option<String>,
@@ -55,9 +55,9 @@ pub(super) struct Link {
 }
 
 /// An endorsement that has been verified to extend the identity chain.
-pub(super) struct VerifiedLink {
-    pub(super) link: Link,
-    pub(super) epoch: Epoch,
+pub(super) struct VerifiedEndorsement {
+    pub(super) link: EndorsementRecord,
+    pub(super) epoch: IdentityEpoch,
 }
 
 impl IdentityChain {
@@ -72,9 +72,9 @@ impl IdentityChain {
         &mut self,
         tx_id: TxId,
         writes: &WriteSet,
-        network: &Network,
+        network: &LedgerSigners,
         signed: Option<Digest>,
-    ) -> Result<Option<VerifiedLink>> {
+    ) -> Result<Option<VerifiedEndorsement>> {
         if let Some(json) = writes
             .get(tables::PREVIOUS_SERVICE_LAST_SIGNED_ROOT, &UNIT_KEY)
             .flatten()
@@ -85,21 +85,21 @@ impl IdentityChain {
         let Some(json) = writes.get(TABLE, &UNIT_KEY).flatten() else {
             return Ok(None);
         };
-        let link = Link::from_json(json)?;
+        let link = EndorsementRecord::from_json(json)?;
         let epoch = self.check(&link, network)?;
         self.last = Some(link.last(tx_id)?);
         self.links += 1;
-        Ok(Some(VerifiedLink { link, epoch }))
+        Ok(Some(VerifiedEndorsement { link, epoch }))
     }
 
     /// Restores the identity chain from a snapshot, whose contents were verified when it was written.
     pub(super) fn resume(&mut self, written: TxId, link: &[u8], root: Option<&[u8]>) -> Result {
-        self.last = Some(Link::from_json(link)?.last(written)?);
+        self.last = Some(EndorsementRecord::from_json(link)?.last(written)?);
         self.previous_root = root.map(|json| last_signed_root(json, None)).transpose()?;
         Ok(())
     }
 
-    fn check(&self, link: &Link, network: &Network) -> Result<Epoch> {
+    fn check(&self, link: &EndorsementRecord, network: &LedgerSigners) -> Result<IdentityEpoch> {
         let service = network
             .service()
             .ok_or_else(|| malformed("no service identity has been recorded yet"))?
@@ -114,7 +114,9 @@ impl IdentityChain {
         let begin = network.begin_of(key.spki_der()).unwrap_or_default();
         let (epoch, whom) = match &self.last {
             // A self-endorsement: either the first link, or a service that does not extend a previous chain.
-            _ if endorsed == key && link.previous_version.is_none() => (Epoch::of_itself(begin), &key),
+            _ if endorsed == key && link.previous_version.is_none() => {
+                (IdentityEpoch::for_self_endorsement(begin), &key)
+            }
             Some(last) if link.previous_version == Some(last.version) => {
                 (last.epoch_before(begin, self.previous_root), &last.key)
             }
@@ -126,7 +128,7 @@ impl IdentityChain {
             }
             None => return Err(malformed("the endorsed key is unknown")),
         };
-        let signed = Epoch::of(link, &message)?;
+        let signed = IdentityEpoch::from_endorsement(link, &message)?;
         epoch.check(&signed)?;
         if endorsed == *whom {
             Ok(signed)
@@ -136,7 +138,7 @@ impl IdentityChain {
     }
 }
 
-impl Link {
+impl EndorsementRecord {
     pub(super) fn from_json(json: &[u8]) -> Result<Self> {
         serde_json::from_slice(json).map_err(malformed)
     }
@@ -152,9 +154,9 @@ impl Link {
         )?)
     }
 
-    fn last(&self, written: TxId) -> Result<Last> {
+    fn last(&self, written: TxId) -> Result<LastEndorsement> {
         let end = self.endorsement_epoch_end.as_deref().map(tx_id).transpose()?;
-        Ok(Last {
+        Ok(LastEndorsement {
             version: written.seqno,
             key: self.key()?,
             begin: tx_id(&self.endorsement_epoch_begin)?,
@@ -163,15 +165,15 @@ impl Link {
     }
 }
 
-impl Last {
+impl LastEndorsement {
     /// Returns the epoch that the next endorsement must cover, if the endorsing service starts at `begin`.
-    fn epoch_before(&self, begin: TxId, root: Option<Digest>) -> Epoch {
+    fn epoch_before(&self, begin: TxId, root: Option<Digest>) -> IdentityEpoch {
         // Ignore the view of the previous epoch's end. It is only an estimate of the last view that the previous
         // service could have reached.
         let own = self
             .end
             .map_or(self.begin, |end| TxId::new(0, end.seqno.saturating_add(1)));
-        Epoch {
+        IdentityEpoch {
             begin: own,
             end: Some(TxId::new(0, begin.seqno.saturating_sub(1))),
             root,
@@ -181,15 +183,15 @@ impl Last {
 
 /// The range of transactions that belong to one service identity.
 #[derive(Debug)]
-pub(super) struct Epoch {
+pub(super) struct IdentityEpoch {
     /// The first transaction of the epoch. View 0 matches any view.
     begin: TxId,
     end: Option<TxId>,
     root: Option<Digest>,
 }
 
-impl Epoch {
-    pub(super) fn of_itself(begin: TxId) -> Self {
+impl IdentityEpoch {
+    pub(super) fn for_self_endorsement(begin: TxId) -> Self {
         Self {
             begin,
             end: None,
@@ -198,7 +200,7 @@ impl Epoch {
     }
 
     /// Reads the epoch from an endorsement's signed message, and checks that it matches the unsigned fields in `link`.
-    pub(super) fn of(link: &Link, message: &Sign1) -> Result<Self> {
+    pub(super) fn from_endorsement(link: &EndorsementRecord, message: &Sign1) -> Result<Self> {
         let fields = message.header("ccf.v1").and_then(|value| value.as_map());
         let fields = fields.ok_or_else(|| malformed("the endorsement is missing the ccf.v1 header"))?;
         let field = |wanted: &str| {
@@ -262,7 +264,7 @@ fn tx_id(text: &str) -> Result<TxId> {
 fn last_signed_root(json: &[u8], signed: Option<Digest>) -> Result<Digest> {
     const ROOT: &str = tables::PREVIOUS_SERVICE_LAST_SIGNED_ROOT;
     let text: String = parse_record(ROOT, json)?;
-    let root = digest(ROOT, &text)?;
+    let root = parse_digest(ROOT, &text)?;
     match signed {
         Some(signed) if signed != root => Err(LedgerError::differs(ROOT, hex::encode(signed), text)),
         _ => Ok(root),
@@ -284,7 +286,7 @@ pub(super) const POST_QUANTUM: [u8; 8] = 1_u64.to_le_bytes();
 
 /// Tracks the service's ML-DSA keys as the ledger is read.
 #[derive(Debug, Clone, Default)]
-pub(super) struct PostQuantum {
+pub(super) struct PostQuantumKeys {
     /// The key in the current service's ML-DSA certificate.
     certified: Option<MlDsaKey>,
     /// The key in the signing identities table. The entry remains even if a later service has no ML-DSA key.
@@ -299,12 +301,12 @@ struct ServiceInfo {
 }
 
 #[derive(Deserialize)]
-struct Published {
+struct PublishedIdentity {
     kind: String,
     value: String,
 }
 
-impl PostQuantum {
+impl PostQuantumKeys {
     /// Restores the ML-DSA keys from a snapshot, whose contents were verified when it was written.
     pub(super) fn resume(state: &State) -> Result<Self> {
         let mut writes = WriteSet::default();
@@ -317,7 +319,7 @@ impl PostQuantum {
         restored.update(&writes)?;
         let link = state.get(tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT, &POST_QUANTUM);
         restored.endorser = link
-            .map(|link| endorsing_key(&Link::from_json(&link.value)?))
+            .map(|link| endorsing_key(&EndorsementRecord::from_json(&link.value)?))
             .transpose()?;
         Ok(restored)
     }
@@ -355,13 +357,18 @@ impl PostQuantum {
     ///
     /// `beside` is the elliptic curve endorsement in the same transaction. Both must cover the same epoch, unless the
     /// previous service had no ML-DSA key, in which case the service endorses itself.
-    pub(super) fn endorse(&mut self, writes: &WriteSet, beside: Option<&VerifiedLink>, begin: TxId) -> Result {
+    pub(super) fn check_endorsement(
+        &mut self,
+        writes: &WriteSet,
+        beside: Option<&VerifiedEndorsement>,
+        begin: TxId,
+    ) -> Result {
         let json = writes
             .get(tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT, &POST_QUANTUM)
             .flatten();
         let Some(json) = json else { return Ok(()) };
         let beside = beside.ok_or_else(|| malformed("an ML-DSA key is endorsed without an elliptic curve key"))?;
-        let link = Link::from_json(json)?;
+        let link = EndorsementRecord::from_json(json)?;
         let key = self.key()?.ok_or_else(|| malformed("the service has no ML-DSA key"))?;
         let endorser = endorsing_key(&link)?;
         if endorser != *key {
@@ -370,9 +377,9 @@ impl PostQuantum {
         let message = Sign1::from_bytes(&link.message()?)?;
         message.verify(key)?;
         let endorsed = MlDsaKey::from_spki_der(message.payload().unwrap_or_default())?;
-        let epoch = Epoch::of(&link, &message)?;
+        let epoch = IdentityEpoch::from_endorsement(&link, &message)?;
         if link.previous_version.is_none() && endorsed == *key {
-            Epoch::of_itself(begin).check(&epoch)?;
+            IdentityEpoch::for_self_endorsement(begin).check(&epoch)?;
         } else if link.previous_version != beside.link.previous_version || Some(&endorsed) != self.endorser.as_ref() {
             return Err(malformed(
                 "the endorsement does not follow on from the previous ML-DSA endorsement",
@@ -385,7 +392,7 @@ impl PostQuantum {
     }
 }
 
-fn endorsing_key(link: &Link) -> Result<MlDsaKey> {
+fn endorsing_key(link: &EndorsementRecord) -> Result<MlDsaKey> {
     Ok(MlDsaKey::from_spki_der(
         &BASE64_STANDARD.decode(&link.endorsing_key).map_err(malformed)?,
     )?)
@@ -394,7 +401,7 @@ fn endorsing_key(link: &Link) -> Result<MlDsaKey> {
 /// Parses the ML-DSA key from an entry of the signing identities table.
 fn published_key(json: &[u8]) -> Result<MlDsaKey> {
     let malformed = |why: String| LedgerError::malformed(IDENTITIES, why);
-    let found: Published = parse_record(IDENTITIES, json)?;
+    let found: PublishedIdentity = parse_record(IDENTITIES, json)?;
     let value = BASE64_STANDARD
         .decode(&found.value)
         .map_err(|why| malformed(why.to_string()))?;

@@ -4,7 +4,7 @@ use crypto::{Certificate, PublicKey};
 use kv::{MapWrites, TxId, UNIT_KEY, WriteSet};
 use serde::Deserialize;
 
-use super::{checks::Check, issued_by_any};
+use super::{checks::SignatureCheck, issued_by_any};
 use crate::{LedgerError, Result, error::parse_record, signature::NodeSignature, tables};
 
 /// A service certificate and status recorded in the ledger.
@@ -67,9 +67,9 @@ pub(super) fn check_service(services: &[ServiceSeen], expected: &Certificate) ->
 
 /// Tracks the nodes and service identities that may sign, as the ledger is read.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Network {
+pub(super) struct LedgerSigners {
     statuses: BTreeMap<String, String>,
-    certificates: BTreeMap<String, Endorsed>,
+    certificates: BTreeMap<String, NodeCertificates>,
     services: Vec<ServiceSeen>,
     /// The current service's public key, parsed on first use.
     service_key: Option<Arc<PublicKey>>,
@@ -79,7 +79,7 @@ pub(super) struct Network {
 
 /// A node's certificates, all of which are for the same key.
 #[derive(Debug, Clone)]
-struct Endorsed {
+struct NodeCertificates {
     /// The certificates recorded in the ledger, oldest first.
     certificates: Vec<Certificate>,
     /// The newest certificate's public key, parsed on first use.
@@ -105,7 +105,7 @@ struct ServiceInfo {
     current_service_create_txid: Option<String>,
 }
 
-impl Network {
+impl LedgerSigners {
     /// Applies a transaction's writes to the node tables. Must be called before checking a signature in the same
     /// transaction.
     ///
@@ -115,14 +115,14 @@ impl Network {
         let endorsed = writes.map(tables::NODES_ENDORSED_CERTIFICATES);
         for (node, info) in infos.into_iter().flatten() {
             match info {
-                Some(info) => self.update_info(id(node), info, endorsed)?,
-                None => drop(self.statuses.remove(&id(node))),
+                Some(info) => self.update_info(parse_node_id(node), info, endorsed)?,
+                None => drop(self.statuses.remove(&parse_node_id(node))),
             }
         }
         for (node, pem) in endorsed.into_iter().flatten() {
             match pem {
-                Some(pem) => self.set_certificate(id(node), pem)?,
-                None => drop(self.certificates.remove(&id(node))),
+                Some(pem) => self.set_certificate(parse_node_id(node), pem)?,
+                None => drop(self.certificates.remove(&parse_node_id(node))),
             }
         }
         Ok(())
@@ -147,7 +147,7 @@ impl Network {
 
     fn set_certificate(&mut self, node: String, pem: &[u8]) -> Result {
         let certificate = parse_certificate(tables::NODES_ENDORSED_CERTIFICATES, pem)?;
-        let known = self.certificates.entry(node).or_insert_with(Endorsed::none);
+        let known = self.certificates.entry(node).or_insert_with(NodeCertificates::none);
         known.certificates.push(certificate);
         known.key = None;
         known.own = None;
@@ -168,7 +168,7 @@ impl Network {
             .services
             .last()
             .filter(|seen| seen.certificate.spki_der() == certificate.spki_der());
-        if let Some(before) = before.filter(|before| goes_back(&before.status, &info.status)) {
+        if let Some(before) = before.filter(|before| is_status_regression(&before.status, &info.status)) {
             let expected = format!("a status that can follow {}", before.status);
             return Err(LedgerError::differs("service status", expected, info.status));
         }
@@ -239,7 +239,7 @@ impl Network {
     }
 
     /// Checks that the node is allowed to sign, and appends its signature to `checks` for later verification.
-    pub(super) fn signs(&mut self, signature: &NodeSignature, checks: &mut Vec<Check>) -> Result {
+    pub(super) fn check_signer(&mut self, signature: &NodeSignature, checks: &mut Vec<SignatureCheck>) -> Result {
         let node = &signature.node;
         let known = self.certificates.get_mut(node).zip(self.statuses.get(node));
         let (endorsed, status) = known.ok_or_else(|| {
@@ -266,7 +266,7 @@ impl Network {
             }
             endorsed.own = Some(own.clone());
         }
-        checks.push(Check::Node {
+        checks.push(SignatureCheck::Node {
             signature: Box::new(signature.clone()),
             key,
         });
@@ -298,7 +298,7 @@ impl Network {
     }
 }
 
-impl Endorsed {
+impl NodeCertificates {
     fn none() -> Self {
         Self {
             certificates: Vec::new(),
@@ -341,7 +341,7 @@ pub(super) fn certificates(services: &[ServiceSeen]) -> Vec<Certificate> {
 }
 
 /// Converts a table key to a node ID. IDs are hex, so any invalid UTF-8 is simply replaced.
-fn id(key: &[u8]) -> String {
+fn parse_node_id(key: &[u8]) -> String {
     String::from_utf8_lossy(key).into_owned()
 }
 
@@ -354,7 +354,7 @@ fn parse_certificate(table: &'static str, pem: &[u8]) -> Result<Certificate> {
 ///
 /// A recovery can happen at any time, but it creates a new service. That service starts as `Opening` in CCF 1 and as
 /// `Recovering` in later versions.
-fn goes_back(before: &str, status: &str) -> bool {
+fn is_status_regression(before: &str, status: &str) -> bool {
     let order = ["Recovering", "WaitingForRecoveryShares", "Open"];
     let at = |status| order.iter().position(|known| *known == status);
     at(before).zip(at(status)).is_some_and(|(before, now)| now < before)

@@ -11,7 +11,7 @@ use crate::{
     error::parse_record,
     receipt::Receipt,
     signature::{NodeSignature, cose_bytes},
-    snapshot::{Evidence, Proof, Snapshot, SnapshotName},
+    snapshot::{Evidence, Snapshot, SnapshotName, SnapshotReceipt},
     tables,
 };
 
@@ -90,7 +90,7 @@ impl SnapshotCheck {
             self.evidence_seen = true;
         }
         if entry.tx_id.seqno > name.evidence && !self.signature_seen {
-            self.signature_seen = self.is_signature(entry)?;
+            self.signature_seen = self.has_receipt_signature(entry)?;
         }
         Ok(())
     }
@@ -111,7 +111,7 @@ impl SnapshotCheck {
                 got,
             ));
         }
-        let Some(Proof::Node(receipt)) = &self.snapshot.receipt else {
+        let Some(SnapshotReceipt::Node(receipt)) = &self.snapshot.receipt else {
             return Ok(());
         };
         let Some(parts) = &receipt.leaf_components else {
@@ -138,13 +138,15 @@ impl SnapshotCheck {
     }
 
     /// Returns whether `entry` contains the signature that appears in the snapshot's receipt.
-    fn is_signature(&self, entry: &Entry<'_>) -> Result<bool> {
+    fn has_receipt_signature(&self, entry: &Entry<'_>) -> Result<bool> {
         let value = |table| entry.public.get(table, &UNIT_KEY).flatten();
         match &self.snapshot.receipt {
-            Some(Proof::Node(receipt)) => value(tables::SIGNATURES).map_or(Ok(false), |json| is_of_node(receipt, json)),
+            Some(SnapshotReceipt::Node(receipt)) => {
+                value(tables::SIGNATURES).map_or(Ok(false), |json| matches_node_signature(receipt, json))
+            }
             // Only compare the signature bytes here. `finish` uses the service key to verify that they cover the
             // computed root.
-            Some(Proof::Service(receipt)) => {
+            Some(SnapshotReceipt::Service(receipt)) => {
                 let Some(json) = value(tables::COSE_SIGNATURES) else {
                     return Ok(false);
                 };
@@ -164,14 +166,14 @@ impl SnapshotCheck {
         let evidence_signed = self.evidence_seen && name.evidence < verified;
         let is_seen = self.evidence_seen && self.signature_seen;
         let voucher = match &self.snapshot.receipt {
-            Some(Proof::Node(_)) if is_seen => Voucher::Ledger,
+            Some(SnapshotReceipt::Node(_)) if is_seen => Voucher::Ledger,
             Some(_) if evidence_signed && !is_seen => {
                 return Err(malformed(
                     "the ledger does not contain the signature from the snapshot's receipt",
                 ));
             }
             Some(proof) => {
-                verify_alone(&self.snapshot, proof, services)?;
+                verify_snapshot_receipt(&self.snapshot, proof, services)?;
                 if is_seen { Voucher::Ledger } else { Voucher::Receipt }
             }
             None if evidence_signed => Voucher::Ledger,
@@ -183,7 +185,7 @@ impl SnapshotCheck {
 
 /// Returns whether the node signature in `json` is the signature in `receipt`. Fails if it is, but the rest of the
 /// receipt does not match.
-fn is_of_node(receipt: &Receipt, json: &[u8]) -> Result<bool> {
+fn matches_node_signature(receipt: &Receipt, json: &[u8]) -> Result<bool> {
     let signature = NodeSignature::from_json(json)?;
     if signature.sig != receipt.signature {
         return Ok(false);
@@ -199,7 +201,11 @@ fn is_of_node(receipt: &Receipt, json: &[u8]) -> Result<bool> {
 }
 
 /// Verifies a snapshot's receipt against the ledger's service certificates, trying the newest first.
-pub(super) fn verify_alone(snapshot: &Snapshot, proof: &Proof, services: &[Certificate]) -> Result {
+pub(super) fn verify_snapshot_receipt(
+    snapshot: &Snapshot,
+    proof: &SnapshotReceipt,
+    services: &[Certificate],
+) -> Result {
     let mut last = malformed("the ledger has no service identity to verify the receipt with");
     for service in services.iter().rev() {
         match proof.verify(snapshot.name, &snapshot.digest, service) {

@@ -7,9 +7,9 @@ use kv::{TxId, UNIT_KEY, WriteSet};
 
 use super::{
     Options, Report, WrongService,
-    checks::Check,
-    identity_chain::{IdentityChain, PostQuantum},
-    network::Network,
+    checks::SignatureCheck,
+    identity_chain::{IdentityChain, PostQuantumKeys},
+    network::LedgerSigners,
 };
 use crate::{
     LedgerError, Result,
@@ -24,16 +24,16 @@ use signed::SignatureTx;
 
 /// Number of signatures after which some transaction must have been committed. From then on, a CCF 1 or 2 signature
 /// would report a committed transaction.
-const FIRST_SIGNATURES: u64 = 4;
+const MAX_SIGNATURES_WITHOUT_COMMIT: u64 = 4;
 
 /// Verifies a ledger's transactions one at a time, in order.
 #[derive(Debug, Clone)]
 pub struct Validator<'a> {
     options: Options<'a>,
     tree: Tree,
-    network: Network,
+    network: LedgerSigners,
     identities: IdentityChain,
-    post_quantum: PostQuantum,
+    post_quantum: PostQuantumKeys,
     /// The last signed Merkle root.
     signed: Option<Digest>,
     /// The last signature transaction, which no other signature covers.
@@ -57,9 +57,9 @@ impl<'a> Validator<'a> {
         Self {
             options,
             tree: Tree::new(),
-            network: Network::default(),
+            network: LedgerSigners::default(),
             identities: IdentityChain::default(),
-            post_quantum: PostQuantum::default(),
+            post_quantum: PostQuantumKeys::default(),
             signed: None,
             last: None,
             earlier: Vec::new(),
@@ -74,7 +74,7 @@ impl<'a> Validator<'a> {
     ///
     /// The snapshot's contents are trusted to the extent that later signatures cover them: those signatures are over a
     /// Merkle tree that includes the snapshot's last transaction.
-    pub(super) fn after(snapshot: &Snapshot, options: Options<'a>) -> Result<Self> {
+    pub(super) fn from_snapshot(snapshot: &Snapshot, options: Options<'a>) -> Result<Self> {
         let mut validator = Self::new(options);
         let state = &snapshot.tables;
         validator.tree = snapshot.tree()?;
@@ -95,7 +95,7 @@ impl<'a> Validator<'a> {
             let root = only(tables::PREVIOUS_SERVICE_LAST_SIGNED_ROOT).map(|root| root.value.as_ref());
             validator.identities.resume(link.written, &link.value, root)?;
         }
-        validator.post_quantum = PostQuantum::resume(state)?;
+        validator.post_quantum = PostQuantumKeys::resume(state)?;
         if let Some(stored) = only(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET) {
             validator.secret = Some((stored.written.seqno, HistoricalSecret::from_json(&stored.value)?));
         }
@@ -124,13 +124,13 @@ impl<'a> Validator<'a> {
     pub fn add(&mut self, entry: &Entry<'_>) -> Result {
         check_private(entry, self.options.secrets)?;
         let mut checks = Vec::new();
-        self.take(entry, entry.leaf(), &mut checks)?;
-        checks.iter().try_for_each(Check::run)
+        self.add_deferred(entry, entry.leaf(), &mut checks)?;
+        checks.iter().try_for_each(SignatureCheck::run)
     }
 
     /// Verifies the next transaction, except for its private domain. Signature checks are appended to `checks` instead
     /// of being run.
-    pub(super) fn take(&mut self, entry: &Entry<'_>, leaf: Digest, checks: &mut Vec<Check>) -> Result {
+    pub(super) fn add_deferred(&mut self, entry: &Entry<'_>, leaf: Digest, checks: &mut Vec<SignatureCheck>) -> Result {
         self.check_order(entry.tx_id)?;
         self.network.update_nodes(&entry.public)?;
         self.network.update_service(entry.tx_id, &entry.public)?;
@@ -139,7 +139,7 @@ impl<'a> Validator<'a> {
             .identities
             .update(entry.tx_id, &entry.public, &self.network, self.signed)?;
         self.post_quantum
-            .endorse(&entry.public, link.as_ref(), self.network.current_begin())?;
+            .check_endorsement(&entry.public, link.as_ref(), self.network.current_begin())?;
         self.check_secret_chain(entry)?;
         if let Some(signature) = SignatureTx::read(entry)? {
             self.check_signature(signature, checks)?;
@@ -155,7 +155,7 @@ impl<'a> Validator<'a> {
     }
 
     /// Drops the Merkle leaves that no later signature will include, so that memory use does not grow with the ledger.
-    pub(super) fn forget(&mut self) {
+    pub(super) fn prune_tree(&mut self) {
         self.tree.forget(self.tree_starts.0.min(self.tree_starts.1));
     }
 
@@ -165,14 +165,14 @@ impl<'a> Validator<'a> {
     /// Fails if the last signature is not endorsed by the expected service, or if that signature transaction, which no
     /// other signature covers, does not use CCF's exact encoding.
     pub fn finish(&self) -> Result<Report> {
-        self.judge().map_err(|(_, source)| source)
+        self.finish_with_seqno().map_err(|(_, source)| source)
     }
 
     /// Like [`Validator::finish`], but an error also carries the seqno of the affected transaction, if any.
-    pub(super) fn judge(&self) -> Result<Report, (Option<u64>, LedgerError)> {
+    pub(super) fn finish_with_seqno(&self) -> Result<Report, (Option<u64>, LedgerError)> {
         if let Some(last) = &self.last {
-            let may_name_one = self.report.cose_signatures == 0 && self.without_commit < FIRST_SIGNATURES;
-            let form = last.check_form(&self.network, may_name_one.then_some(&self.earlier));
+            let may_name_one = self.report.cose_signatures == 0 && self.without_commit < MAX_SIGNATURES_WITHOUT_COMMIT;
+            let form = last.check_encoding(&self.network, may_name_one.then_some(&self.earlier));
             form.map_err(|source| (Some(last.tx_id.seqno), source))?;
         }
         let services = self
@@ -187,7 +187,7 @@ impl<'a> Validator<'a> {
             report.check_signers().map_err(|fault| (fault.seqno, fault.source))?;
             report
                 .check_service(expected)
-                .map_err(|wrong| (None, not_expected(expected, &wrong)))?;
+                .map_err(|wrong| (None, wrong_service_error(expected, &wrong)))?;
         }
         Ok(report)
     }
@@ -233,15 +233,15 @@ impl<'a> Validator<'a> {
         Ok(())
     }
 
-    fn check_signature(&mut self, signature: SignatureTx, checks: &mut Vec<Check>) -> Result {
+    fn check_signature(&mut self, signature: SignatureTx, checks: &mut Vec<SignatureCheck>) -> Result {
         // Check the Merkle root first. A mismatch identifies the modified transaction, which may be the transaction
         // that recorded the node's key.
         let root = self.check_root(&signature)?;
         if let Some(node) = signature.node() {
-            self.network.signs(node, checks)?;
+            self.network.check_signer(node, checks)?;
         }
         if let Some(cose) = &signature.cose {
-            checks.push(Check::Service {
+            checks.push(SignatureCheck::Service {
                 cose: cose.clone(),
                 key: self.network.service_key()?,
                 root,
@@ -250,12 +250,12 @@ impl<'a> Validator<'a> {
             self.report.cose_signatures += 1;
         }
         self.check_post_quantum(&signature, root, checks)?;
-        self.note_voucher(&signature);
+        self.record_endorsement(&signature);
         self.report.signatures += 1;
         self.report.verified = Some(signature.tx_id);
         self.signed = Some(root);
         if let Some(before) = self.last.replace(signature) {
-            self.without_commit = if before.names_commit() {
+            self.without_commit = if before.reports_commit() {
                 0
             } else {
                 self.without_commit.saturating_add(1)
@@ -270,14 +270,14 @@ impl<'a> Validator<'a> {
 
     /// Checks that an ML-DSA signature is present exactly when the service has an ML-DSA key, and appends it to
     /// `checks` for later verification.
-    fn check_post_quantum(&self, signature: &SignatureTx, root: Digest, checks: &mut Vec<Check>) -> Result {
+    fn check_post_quantum(&self, signature: &SignatureTx, root: Digest, checks: &mut Vec<SignatureCheck>) -> Result {
         let malformed = |why: &str| Err(LedgerError::malformed(tables::COSE_SIGNATURES, why));
         match (self.post_quantum.key()?, &signature.post_quantum) {
             (None, None) => Ok(()),
             (Some(_), None) => malformed("the signature by the service's ML-DSA key is missing"),
             (None, Some(_)) => malformed("an ML-DSA signature is present, but the service has no ML-DSA key"),
             (Some(key), Some(cose)) => {
-                checks.push(Check::PostQuantum {
+                checks.push(SignatureCheck::PostQuantum {
                     cose: cose.clone(),
                     key: key.clone(),
                     root,
@@ -289,7 +289,7 @@ impl<'a> Validator<'a> {
     }
 
     /// Records whether the service endorses this signature, and therefore all preceding transactions.
-    fn note_voucher(&mut self, signature: &SignatureTx) {
+    fn record_endorsement(&mut self, signature: &SignatureTx) {
         let is_issued = signature.node().is_some_and(|node| self.network.is_issued(&node.node));
         if signature.cose.is_some() || is_issued {
             self.report.nodes_alone = None;
@@ -324,7 +324,7 @@ impl<'a> Validator<'a> {
         };
         let signed = named.unwrap_or_else(|| if by_service() { root } else { theirs.root() });
         if root != signed {
-            return Err(self.changed(&theirs, signed));
+            return Err(self.root_mismatch_error(&theirs, signed));
         }
         // The serialised tree may start at a leaf that has been pruned here. Comparing size and root is enough, since
         // they determine the leaves.
@@ -338,7 +338,7 @@ impl<'a> Validator<'a> {
 
     /// Builds the error for a root mismatch. If the signature's serialised tree matches the signed root, the error
     /// identifies the modified transaction.
-    fn changed(&self, theirs: &Tree, signed: Digest) -> LedgerError {
+    fn root_mismatch_error(&self, theirs: &Tree, signed: Digest) -> LedgerError {
         let first = theirs.first().max(self.tree.first());
         let leaves = (first..theirs.size().min(self.tree.size())).filter(|_| theirs.root() == signed);
         let differing = leaves
@@ -359,7 +359,7 @@ impl<'a> Validator<'a> {
     }
 }
 
-fn not_expected(expected: &Certificate, wrong: &WrongService) -> LedgerError {
+fn wrong_service_error(expected: &Certificate, wrong: &WrongService) -> LedgerError {
     let (WrongService::Earlier { present, .. } | WrongService::Unknown { present }) = wrong;
     LedgerError::differs("service identity at the last signature", expected.id(), present)
 }

@@ -2,7 +2,7 @@ use std::io::{Read, Seek};
 
 use super::{
     EntrySeen, Options, Progress, Report, VerifyError,
-    checks::{Check, Checks},
+    checks::{SignatureCheck, SignatureCheckPool},
     network::certificates,
     snapshot::SnapshotCheck,
     validator::{Validator, check_private, is_signature},
@@ -20,25 +20,25 @@ use crate::{
 const BATCH_BYTES: usize = 8 << 20;
 const BATCH_ENTRIES: usize = 8192;
 /// Minimum number of entries to assign to each thread.
-const MIN_SHARE: usize = 4;
+const MIN_ENTRIES_PER_THREAD: usize = 4;
 
 /// A callback that receives batches of ledger entries.
-type Taker<'t> = dyn FnMut(&[EntrySeen<'_>]) + 't;
+type BatchConsumer<'t> = dyn FnMut(&[EntrySeen<'_>]) + 't;
 
 /// Reads and verifies a ledger in batches.
 ///
 /// Hashing, decryption and signature checks run on all CPUs, and order-dependent checks run on one thread. Memory use
 /// is limited to one batch plus the pending signatures of previous batches.
-pub(super) struct Walk<'a, 'b> {
+pub(super) struct LedgerWalk<'a, 'b> {
     validator: Validator<'a>,
     names: &'b [ChunkName],
     options: Options<'a>,
     snapshots: Vec<SnapshotCheck>,
     progress: &'b mut dyn FnMut(Progress),
     bytes: u64,
-    checks: Checks,
+    checks: SignatureCheckPool,
     /// Receives each batch while its signatures are still being verified.
-    take: Option<&'b mut Taker<'b>>,
+    take: Option<&'b mut BatchConsumer<'b>>,
 }
 
 /// The reason why reading a batch of entries stopped.
@@ -48,7 +48,7 @@ enum BatchEnd {
     Fault(LedgerError),
 }
 
-impl<'a, 'b> Walk<'a, 'b> {
+impl<'a, 'b> LedgerWalk<'a, 'b> {
     pub(super) fn new(
         names: &'b [ChunkName],
         snapshots: Vec<Snapshot>,
@@ -62,16 +62,16 @@ impl<'a, 'b> Walk<'a, 'b> {
             snapshots: snapshots.into_iter().map(SnapshotCheck::new).collect(),
             progress,
             bytes: 0,
-            checks: Checks::new(),
+            checks: SignatureCheckPool::new(),
             take: None,
         }
     }
 
     /// Passes every batch of transactions to `take`, and runs signature checks at low priority.
-    pub(super) fn passing_to(self, take: &'b mut dyn FnMut(&[EntrySeen<'_>])) -> Self {
+    pub(super) fn with_consumer(self, take: &'b mut dyn FnMut(&[EntrySeen<'_>])) -> Self {
         Self {
             take: Some(take),
-            checks: Checks::beside_other_work(),
+            checks: SignatureCheckPool::low_priority(),
             ..self
         }
     }
@@ -109,12 +109,12 @@ impl<'a, 'b> Walk<'a, 'b> {
             );
             VerifyError::new(first, None, LedgerError::differs("first chunk", expected, first))
         })?;
-        let after = Validator::after(before, self.options);
+        let after = Validator::from_snapshot(before, self.options);
         self.validator = after.map_err(|source| VerifyError::new(before.name, Some(before.name.seqno), source))?;
         Ok(())
     }
 
-    pub(super) fn chunk<R: Read + Seek>(&mut self, mut reader: ChunkReader<R>) -> Result<(), VerifyError> {
+    pub(super) fn verify_chunk<R: Read + Seek>(&mut self, mut reader: ChunkReader<R>) -> Result<(), VerifyError> {
         let name = reader.name();
         let mut next = name.start;
         let mut ends_signed = false;
@@ -129,7 +129,7 @@ impl<'a, 'b> Walk<'a, 'b> {
         }
         loop {
             let (batch, stop) = read_batch(&mut reader);
-            ends_signed = self.batch(name, &batch)?.unwrap_or(ends_signed);
+            ends_signed = self.verify_batch(name, &batch)?.unwrap_or(ends_signed);
             next += batch.len() as u64;
             (self.progress)(Progress {
                 file: name,
@@ -160,15 +160,15 @@ impl<'a, 'b> Walk<'a, 'b> {
 
     /// Verifies a batch of entries, failing at the first error in ledger order. Returns whether the last entry is a
     /// signature, or `None` if the batch is empty.
-    fn batch(&mut self, name: ChunkName, batch: &[Positioned]) -> Result<Option<bool>, VerifyError> {
+    fn verify_batch(&mut self, name: ChunkName, batch: &[Positioned]) -> Result<Option<bool>, VerifyError> {
         let secrets = self.options.secrets;
-        let prepared = in_parallel(batch, MIN_SHARE, |positioned| prepare(positioned, secrets));
+        let prepared = in_parallel(batch, MIN_ENTRIES_PER_THREAD, |positioned| prepare(positioned, secrets));
         let mut found = Vec::new();
         let mut ends_signed = None;
         let mut seen = Vec::new();
         for (positioned, prepared) in batch.iter().zip(prepared) {
             let taken = prepared.and_then(|prepared| {
-                ends_signed = Some(self.entry(positioned, &prepared, &mut found)?);
+                ends_signed = Some(self.verify_entry(positioned, &prepared, &mut found)?);
                 Ok(prepared)
             });
             match taken {
@@ -181,7 +181,7 @@ impl<'a, 'b> Walk<'a, 'b> {
                 self.checks.add(name, positioned.seqno, check);
             }
         }
-        self.checks.so_far()?;
+        self.checks.fail_fast()?;
         if let Some(take) = self.take.as_deref_mut() {
             take(&seen);
         }
@@ -189,16 +189,21 @@ impl<'a, 'b> Walk<'a, 'b> {
             .iter()
             .map(|positioned| positioned.bytes.len() as u64)
             .sum::<u64>();
-        self.validator.forget();
+        self.validator.prune_tree();
         Ok(ends_signed)
     }
 
-    fn entry(&mut self, positioned: &Positioned, prepared: &EntrySeen<'_>, checks: &mut Vec<Check>) -> Result<bool> {
+    fn verify_entry(
+        &mut self,
+        positioned: &Positioned,
+        prepared: &EntrySeen<'_>,
+        checks: &mut Vec<SignatureCheck>,
+    ) -> Result<bool> {
         let EntrySeen { entry, leaf } = prepared;
         if entry.tx_id.seqno != positioned.seqno {
             return Err(LedgerError::differs("entry seqno", positioned.seqno, entry.tx_id.seqno));
         }
-        self.validator.take(entry, *leaf, checks)?;
+        self.validator.add_deferred(entry, *leaf, checks)?;
         self.snapshots
             .iter_mut()
             .for_each(|snapshot| snapshot.compare(entry, leaf));
@@ -245,10 +250,13 @@ impl<'a, 'b> Walk<'a, 'b> {
     pub(super) fn finish(mut self) -> Result<Report, VerifyError> {
         self.checks.finish()?;
         let last = self.names.last().map_or_else(|| ChunkName::open(1), |name| *name);
-        let report = self.validator.judge().map_err(|(seqno, source)| match seqno {
-            Some(seqno) => self.fault_at(last, seqno, source),
-            None => VerifyError::new(last, None, source),
-        })?;
+        let report = self
+            .validator
+            .finish_with_seqno()
+            .map_err(|(seqno, source)| match seqno {
+                Some(seqno) => self.fault_at(last, seqno, source),
+                None => VerifyError::new(last, None, source),
+            })?;
         if report.last.is_none() {
             let bytes = report.incomplete_tail;
             return Err(VerifyError::new(last, None, LedgerError::NoTransaction { bytes }));

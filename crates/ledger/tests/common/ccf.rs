@@ -22,10 +22,10 @@ use serde_json::json;
 mod second;
 
 use second::Epoch;
-pub use second::Second;
+pub use second::MlDsaIdentity;
 
 /// The table key for records of the ML-DSA identity.
-const SECOND: [u8; 8] = 1_u64.to_le_bytes();
+const ML_DSA_TABLE_KEY: [u8; 8] = 1_u64.to_le_bytes();
 const VALIDITY: Validity = Validity {
     from: 1_700_000_000,
     days: 365,
@@ -33,7 +33,7 @@ const VALIDITY: Validity = Validity {
 
 /// The CCF versions that changed the ledger format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Release {
+pub enum CcfVersion {
     /// CCF 1.0: type 0 entries with conflict versions, and self-signed node certificates.
     One,
     /// CCF 2.0: adds commit evidence, claims and service-endorsed node certificates.
@@ -56,14 +56,14 @@ struct Endorsement {
 }
 
 /// A synthetic CCF ledger, with the state of the service that is writing it.
-pub struct Ccf {
+pub struct CcfLedger {
     pub entries: Vec<Vec<u8>>,
     pub certificate: Certificate,
     /// The service's ML-DSA identity.
-    pub second: Option<Second>,
+    pub second: Option<MlDsaIdentity>,
     /// DER-encoded ML-DSA key of the last service that wrote an ML-DSA endorsement.
     second_endorsed: Option<Vec<u8>>,
-    release: Release,
+    release: CcfVersion,
     curve: Curve,
     tree: Tree,
     view: u64,
@@ -80,9 +80,9 @@ pub struct Ccf {
     recorded: Option<u64>,
 }
 
-impl Ccf {
+impl CcfLedger {
     /// Creates a service with status `Opening` and signs its first transaction.
-    pub fn create(release: Release, curve: Curve) -> Self {
+    pub fn create(release: CcfVersion, curve: Curve) -> Self {
         let key = SigningKey::generate(curve).unwrap();
         let certificate = service_certificate(&key, "CCF Network", VALIDITY).unwrap();
         let mut ledger = Self {
@@ -112,7 +112,7 @@ impl Ccf {
     ///
     /// If `forgets` is set, the previous ledger secret is lost, as happens when the previous service was never opened
     /// and had no recovery shares.
-    pub fn recover(&mut self, release: Release, curve: Curve, forgets: bool) {
+    pub fn recover(&mut self, release: CcfVersion, curve: Curve, forgets: bool) {
         (self.release, self.curve) = (release, curve);
         self.view += 2;
         self.key = SigningKey::generate(curve).unwrap();
@@ -126,7 +126,7 @@ impl Ccf {
         self.secrets.push((self.created.seqno, fresh));
         let retired = self.node.public().id();
         self.node = SigningKey::generate(curve).unwrap();
-        self.begin(if release == Release::One {
+        self.begin(if release == CcfVersion::One {
             "Opening"
         } else {
             "Recovering"
@@ -145,16 +145,16 @@ impl Ccf {
     fn begin(&mut self, status: &str) {
         let id = self.node.public().id();
         let names = ["iPAddress:127.0.0.1".to_owned()];
-        self.second = (self.release >= Release::Eight).then(Second::generate);
+        self.second = (self.release >= CcfVersion::Eight).then(MlDsaIdentity::generate);
         let mut writes = self.status(status);
         if let Some(second) = &self.second {
             writes.put(
                 tables::SERVICE_SIGNING_IDENTITIES,
-                SECOND.as_slice(),
-                second.published(),
+                ML_DSA_TABLE_KEY.as_slice(),
+                second.identity_record(),
             );
         }
-        if self.release == Release::One {
+        if self.release == CcfVersion::One {
             self.node_pem = self_signed(&self.node, "CCF Node", &names, VALIDITY).unwrap().to_pem();
             writes.put(
                 tables::NODES_INFO,
@@ -174,7 +174,7 @@ impl Ccf {
             writes.put(tables::NODES_INFO, id.clone(), r#"{"status":"Trusted"}"#);
             writes.put(tables::NODES_ENDORSED_CERTIFICATES, id, self.node_pem.clone());
         }
-        if self.release >= Release::Six && self.created.seqno > 1 {
+        if self.release >= CcfVersion::Six && self.created.seqno > 1 {
             let root = format!("\"{}\"", hex::encode(self.last_root));
             writes.put(tables::PREVIOUS_SERVICE_LAST_SIGNED_ROOT, UNIT_KEY.as_slice(), root);
         }
@@ -184,7 +184,7 @@ impl Ccf {
 
     fn status(&self, status: &str) -> WriteSet {
         let mut info = json!({"cert": self.certificate.to_pem(), "status": status});
-        if self.release > Release::One {
+        if self.release > CcfVersion::One {
             info["current_service_create_txid"] = self.created.to_string().into();
         }
         if let Some(second) = &self.second {
@@ -211,7 +211,7 @@ impl Ccf {
             UNIT_KEY.as_slice(),
             record.to_json().unwrap(),
         );
-        if self.release >= Release::Six {
+        if self.release >= CcfVersion::Six {
             self.endorse(&mut writes);
         }
         self.recorded = Some(self.next().seqno);
@@ -253,7 +253,7 @@ impl Ccf {
             end: end.map(|end| (end.to_string(), self.last_root)),
             previous,
         };
-        self.endorse_second(&epoch, writes);
+        self.endorse_ml_dsa_key(&epoch, writes);
         self.endorsement = Some(Endorsement {
             version: self.next().seqno,
             key: own,
@@ -264,7 +264,7 @@ impl Ccf {
 
     /// Endorses the previous service's ML-DSA key for `epoch`, or the current service's own key if the previous service
     /// had none.
-    fn endorse_second(&mut self, epoch: &Epoch, writes: &mut WriteSet) {
+    fn endorse_ml_dsa_key(&mut self, epoch: &Epoch, writes: &mut WriteSet) {
         let Some(second) = &self.second else {
             self.second_endorsed = None;
             return;
@@ -278,7 +278,11 @@ impl Ccf {
             Some(earlier) => second.endorse(earlier, epoch),
             None => second.endorse(&second.spki(), &own),
         };
-        writes.put(tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT, SECOND.as_slice(), link);
+        writes.put(
+            tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT,
+            ML_DSA_TABLE_KEY.as_slice(),
+            link,
+        );
         self.second_endorsed = Some(second.spki());
     }
 
@@ -300,17 +304,17 @@ impl Ccf {
         let tx_id = self.next();
         let root = self.tree.root();
         let mut writes = WriteSet::default();
-        if self.release < Release::Seven {
+        if self.release < CcfVersion::Seven {
             let mut signature = NodeSignature::sign(tx_id, &root, &self.node, &self.node_pem).unwrap();
-            if self.release == Release::One {
+            if self.release == CcfVersion::One {
                 signature.cert = None;
             }
-            if self.release < Release::Three && self.signed.0 > 0 {
+            if self.release < CcfVersion::Three && self.signed.0 > 0 {
                 (signature.commit_seqno, signature.commit_view) = (self.signed.0, self.view);
             }
             writes.put(tables::SIGNATURES, UNIT_KEY.as_slice(), signature.to_json().unwrap());
         }
-        if self.release >= Release::Six {
+        if self.release >= CcfVersion::Six {
             let cose = sign_ledger_root(
                 &self.key,
                 &root,
@@ -325,7 +329,7 @@ impl Ccf {
         if let Some(second) = &self.second {
             writes.put(
                 tables::COSE_SIGNATURES,
-                SECOND.as_slice(),
+                ML_DSA_TABLE_KEY.as_slice(),
                 second.sign(&root, &tx_id.to_string()),
             );
         }
@@ -343,7 +347,7 @@ impl Ccf {
         let tx_id = self.next();
         let (version, key) = self.secrets.last().unwrap();
         let mut domain = Vec::new();
-        if self.release == Release::One {
+        if self.release == CcfVersion::One {
             domain.push(0);
             domain.extend(tx_id.seqno.to_le_bytes());
             domain.extend((tx_id.seqno - 1).to_le_bytes());

@@ -125,12 +125,12 @@ pub fn cases(usual: u32) -> ProptestConfig {
 
 /// An in-memory copy of a ledger's files that tests can modify.
 #[derive(Clone)]
-pub struct Copy {
+pub struct LedgerCopy {
     pub files: BTreeMap<String, Vec<u8>>,
 }
 
-impl Copy {
-    pub fn of(name: &str) -> Self {
+impl LedgerCopy {
+    pub fn from_fixture(name: &str) -> Self {
         Self::read(&ledger(name))
     }
 

@@ -27,7 +27,7 @@ pub const VALIDITY: Validity = Validity {
 };
 
 /// A single-node test service that can also write invalid transactions.
-pub struct Service {
+pub struct TestService {
     pub key: SigningKey,
     pub certificate: Certificate,
     pub node: SigningKey,
@@ -39,7 +39,7 @@ pub struct Service {
     pub entries: Vec<Vec<u8>>,
 }
 
-impl Service {
+impl TestService {
     pub fn new() -> Self {
         let key = SigningKey::generate(Curve::P384).unwrap();
         let certificate = service_certificate(&key, "CCF Service", VALIDITY).unwrap();
@@ -143,8 +143,8 @@ pub fn single(map: &str, value: impl Into<String>) -> WriteSet {
 
 /// Writes a sample ledger of three chunks, the last still open. It contains public and private writes, removals, a
 /// rekey and a view change.
-pub fn build(directory: &Path) -> Service {
-    let mut service = Service::new();
+pub fn build(directory: &Path) -> TestService {
+    let mut service = TestService::new();
     let genesis = service.genesis();
     service.commit(&genesis, 0);
     service.sign(0);
@@ -167,7 +167,7 @@ pub fn build(directory: &Path) -> Service {
     service
 }
 
-pub fn write_chunks(service: &Service, directory: &Path) {
+pub fn write_chunks(service: &TestService, directory: &Path) {
     let mut writer = ChunkWriter::create(&RealDisk, directory, 1).unwrap();
     for bytes in &service.entries {
         writer.append(bytes).unwrap();

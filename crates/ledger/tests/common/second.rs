@@ -9,7 +9,7 @@ use serde_json::json;
 
 const IAT: i64 = 1_700_000_000;
 
-pub struct Second {
+pub struct MlDsaIdentity {
     key: KeyPair,
     pub pem: String,
 }
@@ -23,7 +23,7 @@ pub struct Epoch {
     pub previous: Option<u64>,
 }
 
-impl Second {
+impl MlDsaIdentity {
     pub fn generate() -> Self {
         let key = KeyPair::generate_for(&PKCS_ML_DSA_65).unwrap();
         let pem = CertificateParams::default().self_signed(&key).unwrap().pem();
@@ -35,7 +35,7 @@ impl Second {
     }
 
     /// Returns this key's entry in the signing identities table.
-    pub fn published(&self) -> String {
+    pub fn identity_record(&self) -> String {
         let fields = [
             (1, 7.into()),
             (3, Value::from(-49)),

@@ -17,13 +17,13 @@ use ledger::{
 };
 
 use crate::{
-    ccf::{Ccf, Release, Second},
-    common::{Copy, EOL, EXPIRED, FLIPFLOP, ledger, service, stride},
+    ccf::{CcfLedger, CcfVersion, MlDsaIdentity},
+    common::{EOL, EXPIRED, FLIPFLOP, LedgerCopy, ledger, service, stride},
 };
 
 /// Verifies a ledger and each of its prefixes that ends with a signature, since every such prefix was once the complete
 /// ledger.
-fn at_each_signature(entries: &[Vec<u8>]) -> Report {
+fn verify_at_each_signature(entries: &[Vec<u8>]) -> Report {
     let mut validator = Validator::new(Options::default());
     let mut seen = 0;
     for bytes in entries {
@@ -55,7 +55,7 @@ fn entries_in(directory: &Path) -> Vec<Vec<u8>> {
 fn samples_verify_at_each_signature() {
     for (name, signatures) in [(EOL, 25), (EXPIRED, 26), (FLIPFLOP, 23)] {
         assert_eq!(
-            at_each_signature(&entries_in(&ledger(name))).signatures,
+            verify_at_each_signature(&entries_in(&ledger(name))).signatures,
             signatures,
             "{name}"
         );
@@ -90,13 +90,13 @@ fn ccf_1_ledger_with_four_recoveries_verifies() {
         (report.nodes_alone, report.snapshots[0].voucher),
         (None, Voucher::Ledger)
     );
-    at_each_signature(&entries_in(&sample.join("ledger")));
+    verify_at_each_signature(&entries_in(&sample.join("ledger")));
 }
 
 /// Asserts that the ledger verifies against its current service certificate, and that the identity chain has `links`
 /// endorsements.
-fn verifies(ledger: &Ccf, links: u64) -> Report {
-    let report = at_each_signature(&ledger.entries);
+fn assert_verifies(ledger: &CcfLedger, links: u64) -> Report {
+    let report = verify_at_each_signature(&ledger.entries);
     assert_eq!(report.endorsements, links);
     assert_eq!(report.services.last().unwrap().certificate, ledger.certificate);
     let mut validator = Validator::new(Options {
@@ -118,7 +118,7 @@ fn ledger_verifies_across_all_ccf_versions_and_curves() {
         [Curve::P256, Curve::P521],
         [Curve::P521, Curve::P384],
     ] {
-        let mut ledger = Ccf::create(Release::One, curves[0]);
+        let mut ledger = CcfLedger::create(CcfVersion::One, curves[0]);
         ledger.write("public:app", "a");
         ledger.write("private", "b");
         ledger.sign();
@@ -126,16 +126,16 @@ fn ledger_verifies_across_all_ccf_versions_and_curves() {
         ledger.write("private", "c");
         ledger.sign();
         assert!(
-            at_each_signature(&ledger.entries).nodes_alone.is_some(),
+            verify_at_each_signature(&ledger.entries).nodes_alone.is_some(),
             "nothing ties nodes of release 1 to a service"
         );
         for (index, release) in [
-            Release::One,
-            Release::Two,
-            Release::Three,
-            Release::Six,
-            Release::Seven,
-            Release::Eight,
+            CcfVersion::One,
+            CcfVersion::Two,
+            CcfVersion::Three,
+            CcfVersion::Six,
+            CcfVersion::Seven,
+            CcfVersion::Eight,
         ]
         .iter()
         .enumerate()
@@ -146,24 +146,24 @@ fn ledger_verifies_across_all_ccf_versions_and_curves() {
             ledger.write("public:app", "e");
             ledger.sign();
         }
-        let report = verifies(&ledger, 3);
+        let report = assert_verifies(&ledger, 3);
         assert!(report.cose_signatures < report.signatures && report.cose_signatures > 5);
     }
 }
 
 #[test]
 fn ledger_signed_only_by_service_verifies() {
-    let mut ledger = Ccf::create(Release::Seven, Curve::P384);
+    let mut ledger = CcfLedger::create(CcfVersion::Seven, Curve::P384);
     ledger.open();
     (0..20).for_each(|round| ledger.write("private", &round.to_string()));
     ledger.sign();
-    let report = verifies(&ledger, 1);
+    let report = assert_verifies(&ledger, 1);
     assert_eq!(
         (report.signatures, report.cose_signatures, report.nodes_alone),
         (3, 3, None)
     );
 
-    let mut stranger = Ccf::create(Release::Seven, Curve::P384);
+    let mut stranger = CcfLedger::create(CcfVersion::Seven, Curve::P384);
     stranger.open();
     let options = Options {
         service: Some(&ledger.certificate),
@@ -180,21 +180,26 @@ fn ledger_signed_only_by_service_verifies() {
 /// Also covers recovery under a CCF version without ML-DSA support, which drops the service's ML-DSA key.
 #[test]
 fn ml_dsa_signatures_verify_across_recoveries() {
-    let mut ledger = Ccf::create(Release::Eight, Curve::P384);
+    let mut ledger = CcfLedger::create(CcfVersion::Eight, Curve::P384);
     ledger.open();
-    for release in [Release::Eight, Release::Seven, Release::Eight, Release::Eight] {
+    for release in [
+        CcfVersion::Eight,
+        CcfVersion::Seven,
+        CcfVersion::Eight,
+        CcfVersion::Eight,
+    ] {
         ledger.recover(release, Curve::P384, false);
         ledger.write("private", "a");
         ledger.open();
         ledger.sign();
     }
     ledger.open();
-    verifies(&ledger, 6);
+    assert_verifies(&ledger, 6);
 }
 
 #[test]
 fn ml_dsa_receipts_verify() {
-    let ledger = Ccf::create(Release::Eight, Curve::P384);
+    let ledger = CcfLedger::create(CcfVersion::Eight, Curve::P384);
     let entries: Vec<_> = ledger.entries.iter().map(|bytes| decode(bytes).unwrap()).collect();
     let first = &entries[0];
     let signed = &entries[1];
@@ -214,7 +219,7 @@ fn ml_dsa_receipts_verify() {
     let second = Certificate::from_pem(&ledger.second.as_ref().unwrap().pem).unwrap();
     let verified = verify_cose_receipt(&receipt, &second).unwrap();
     assert_eq!((verified.tx_id, verified.root), (first.tx_id, tree.root()));
-    let other = Certificate::from_pem(&Second::generate().pem).unwrap();
+    let other = Certificate::from_pem(&MlDsaIdentity::generate().pem).unwrap();
     for wrong in [&other, &ledger.certificate] {
         assert!(
             verify_cose_receipt(&receipt, wrong)
@@ -227,7 +232,7 @@ fn ml_dsa_receipts_verify() {
 
 #[test]
 fn wrong_or_missing_ml_dsa_signatures_are_rejected() {
-    let why = |ledger: &Ccf| {
+    let why = |ledger: &CcfLedger| {
         let mut validator = Validator::new(Options::default());
         let added = ledger
             .entries
@@ -238,14 +243,14 @@ fn wrong_or_missing_ml_dsa_signatures_are_rejected() {
             .unwrap_err()
             .to_string()
     };
-    let mut ledger = Ccf::create(Release::Eight, Curve::P384);
-    let own = ledger.second.replace(Second::generate());
+    let mut ledger = CcfLedger::create(CcfVersion::Eight, Curve::P384);
+    let own = ledger.second.replace(MlDsaIdentity::generate());
     ledger.sign();
     assert!(why(&ledger).contains("kid of the COSE signature"), "{}", why(&ledger));
     ledger.entries.pop();
 
     // Modify the last signature, which no later signature covers.
-    let mut ledger = Ccf::create(Release::Eight, Curve::P384);
+    let mut ledger = CcfLedger::create(CcfVersion::Eight, Curve::P384);
     let last = ledger.entries.pop().unwrap();
     let entry = decode(&last).unwrap();
     let signature = entry
@@ -273,7 +278,7 @@ fn wrong_or_missing_ml_dsa_signatures_are_rejected() {
         "{}",
         why(&ledger)
     );
-    let mut older = Ccf::create(Release::Seven, Curve::P384);
+    let mut older = CcfLedger::create(CcfVersion::Seven, Curve::P384);
     older.second = second.or(own);
     older.sign();
     assert!(
@@ -287,23 +292,23 @@ fn wrong_or_missing_ml_dsa_signatures_are_rejected() {
 #[test]
 fn identity_chain_allows_unopened_and_reopened_services() {
     for forgets in [false, true] {
-        let mut ledger = Ccf::create(Release::Six, Curve::P384);
+        let mut ledger = CcfLedger::create(CcfVersion::Six, Curve::P384);
         ledger.open();
-        ledger.recover(Release::Six, Curve::P384, false);
-        ledger.recover(Release::Six, Curve::P384, forgets);
+        ledger.recover(CcfVersion::Six, Curve::P384, false);
+        ledger.recover(CcfVersion::Six, Curve::P384, forgets);
         ledger.open();
-        verifies(&ledger, 2);
+        assert_verifies(&ledger, 2);
         ledger.open();
         ledger.open();
-        ledger.recover(Release::Seven, Curve::P384, false);
+        ledger.recover(CcfVersion::Seven, Curve::P384, false);
         ledger.open();
-        verifies(&ledger, 5);
+        assert_verifies(&ledger, 5);
     }
-    let mut never = Ccf::create(Release::Six, Curve::P384);
-    never.recover(Release::Six, Curve::P384, false);
-    verifies(&never, 0);
+    let mut never = CcfLedger::create(CcfVersion::Six, Curve::P384);
+    never.recover(CcfVersion::Six, Curve::P384, false);
+    assert_verifies(&never, 0);
     never.open();
-    verifies(&never, 1);
+    assert_verifies(&never, 1);
 }
 
 fn directory(files: &[(&str, &[u8])]) -> tempfile::TempDir {
@@ -317,7 +322,7 @@ fn directory(files: &[(&str, &[u8])]) -> tempfile::TempDir {
 /// A node that joined from a snapshot has a ledger that starts after that snapshot.
 #[test]
 fn ledger_can_start_after_snapshot() {
-    let files = Copy::of(EXPIRED).files;
+    let files = LedgerCopy::from_fixture(EXPIRED).files;
     let later = directory(&[("ledger_62", &files["ledger_62"])]);
     let snapshots: PathBuf = service(EXPIRED).join("snapshots");
     let certificate = crate::common::certificate(EXPIRED);
@@ -366,7 +371,7 @@ fn ledger_can_start_after_snapshot() {
 /// several chunks with no end seqno.
 #[test]
 fn consecutive_uncommitted_chunks_verify() {
-    let mut copy = Copy::of(EXPIRED);
+    let mut copy = LedgerCopy::from_fixture(EXPIRED);
     for (committed, start) in [
         ("ledger_47-48.committed", "ledger_47"),
         ("ledger_49-61.committed", "ledger_49"),
@@ -374,7 +379,7 @@ fn consecutive_uncommitted_chunks_verify() {
         let bytes = copy.files.remove(committed).unwrap();
         copy.files.insert(start.into(), bytes);
     }
-    let last = |copy: &Copy| copy.verify(Options::default()).map(|report| report.verified);
+    let last = |copy: &LedgerCopy| copy.verify(Options::default()).map(|report| report.verified);
     assert_eq!(last(&copy).unwrap(), Some(TxId::new(4, 74)));
     // The next chunk has no entries yet.
     for begun in [&[0; 8][..], &[]] {

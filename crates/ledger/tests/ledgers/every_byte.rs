@@ -17,13 +17,18 @@ use ledger::{
 };
 
 use crate::{
-    ccf::{Ccf, Release},
-    common::{Copy, EOL, EXPIRED, FLIPFLOP, decoded, entries, ledger, secrets, service, stride},
+    ccf::{CcfLedger, CcfVersion},
+    common::{EOL, EXPIRED, FLIPFLOP, LedgerCopy, decoded, entries, ledger, secrets, service, stride},
 };
 
 /// Feeds a modified transaction and the transactions after it to `validator`. Returns the reported seqno and error, or
 /// `None` if the change goes undetected.
-fn found(mut validator: Validator<'_>, changed: &[u8], behind: &[Vec<u8>], seqno: u64) -> Option<(u64, LedgerError)> {
+fn detect_change(
+    mut validator: Validator<'_>,
+    changed: &[u8],
+    behind: &[Vec<u8>],
+    seqno: u64,
+) -> Option<(u64, LedgerError)> {
     let entries = [changed].into_iter().chain(behind.iter().map(Vec::as_slice));
     for (at, bytes) in (seqno..).zip(entries) {
         match decode(bytes).and_then(|entry| validator.add(&entry)) {
@@ -65,7 +70,7 @@ fn flip_all(name: &str, entries: &[Vec<u8>], secrets: Option<&LedgerSecrets>, st
             let mut changed = bytes.clone();
             changed[offset] ^= 1 << (offset % 8);
             let what = format!("{name} seqno {seqno} offset {offset} of {}", bytes.len());
-            match found(validator.clone(), &changed, &entries[seqno as usize..], seqno) {
+            match detect_change(validator.clone(), &changed, &entries[seqno as usize..], seqno) {
                 // Two changes are detected one transaction late. An increased view is detected when the view drops
                 // again. An unrecognisable final signature is detected by the recovery that follows it (or, when
                 // reading files, at the end of its chunk).
@@ -80,7 +85,7 @@ fn flip_all(name: &str, entries: &[Vec<u8>], secrets: Option<&LedgerSecrets>, st
                     unfound.insert(offset);
                 }
             }
-            // Test the start of the last entry exhaustively, since all undetectable bytes are there (see `uncovered`).
+            // Test the start of the last entry exhaustively, since all undetectable bytes are there (see `uncovered_offsets`).
             offset += if !is_last {
                 step
             } else if offset < 128 {
@@ -97,7 +102,7 @@ fn flip_all(name: &str, entries: &[Vec<u8>], secrets: Option<&LedgerSecrets>, st
 
 /// Returns the offsets in the final signature transaction that no signature covers: the end-of-chunk flag, and the GCM
 /// tag and commit evidence digest, which can only be verified with the ledger secret.
-fn uncovered(entry: &Entry<'_>, with_secrets: bool) -> BTreeSet<usize> {
+fn uncovered_offsets(entry: &Entry<'_>, with_secrets: bool) -> BTreeSet<usize> {
     assert!(entry.public.map(tables::TREE).is_some());
     let flags = [1]
         .into_iter()
@@ -123,7 +128,7 @@ fn modified_bytes_are_detected_in_ccf_ledgers() {
         let secrets = secrets(name, &entries);
         for (secrets, step) in [(None, stride(499)), (Some(&secrets), stride(1499))] {
             let unfound = flip_all(name, &bytes, secrets, step);
-            let allowed = uncovered(entries.last().unwrap(), secrets.is_some());
+            let allowed = uncovered_offsets(entries.last().unwrap(), secrets.is_some());
             assert!(
                 unfound.is_subset(&allowed),
                 "{name}: {:?}",
@@ -138,14 +143,20 @@ fn modified_bytes_are_detected_in_ccf_ledgers() {
 fn modified_bytes_are_detected_in_ccf_1_ledger() {
     let bytes = entries(EOL);
     let unfound = flip_all(EOL, &bytes, None, stride(997));
-    let allowed = uncovered(&decode(bytes.last().unwrap()).unwrap(), false);
+    let allowed = uncovered_offsets(&decode(bytes.last().unwrap()).unwrap(), false);
     assert!(unfound.is_subset(&allowed), "{:?}", unfound.difference(&allowed));
 }
 
 #[test]
 fn modified_bytes_are_detected_in_each_ccf_format() {
-    for release in [Release::One, Release::Two, Release::Three, Release::Six, Release::Seven] {
-        let mut ledger = Ccf::create(release, Curve::P384);
+    for release in [
+        CcfVersion::One,
+        CcfVersion::Two,
+        CcfVersion::Three,
+        CcfVersion::Six,
+        CcfVersion::Seven,
+    ] {
+        let mut ledger = CcfLedger::create(release, Curve::P384);
         ledger.open();
         ledger.write("private", "a");
         ledger.write("public:app", "b");
@@ -155,7 +166,7 @@ fn modified_bytes_are_detected_in_each_ccf_format() {
         for (secrets, step) in [(None, stride(293)), (Some(&ledger.secrets()), stride(997))] {
             let unfound = flip_all(&format!("{release:?}"), &ledger.entries, secrets, step);
             let entry = decode(ledger.entries.last().unwrap()).unwrap();
-            let allowed = uncovered(&entry, secrets.is_some());
+            let allowed = uncovered_offsets(&entry, secrets.is_some());
             assert!(
                 unfound.is_subset(&allowed),
                 "{release:?}: {:?}",
@@ -172,12 +183,12 @@ fn modified_bytes_are_detected_in_cgs_ledger() {
     for (secrets, step) in [(None, stride(293)), (Some(&service.secrets), stride(499))] {
         let unfound = flip_all("our own", &service.entries, secrets, step);
         let last = service.entries.last().unwrap();
-        assert_eq!(unfound, uncovered(&decode(last).unwrap(), secrets.is_some()));
+        assert_eq!(unfound, uncovered_offsets(&decode(last).unwrap(), secrets.is_some()));
     }
 }
 
 /// Returns the offsets of a chunk file's structural bytes: the file header, the entry headers and the position table.
-fn structure(name: &str, bytes: &[u8]) -> Vec<usize> {
+fn structural_offsets(name: &str, bytes: &[u8]) -> Vec<usize> {
     let name: ChunkName = name.parse().unwrap();
     let mut reader = ChunkReader::open(name, Cursor::new(bytes)).unwrap();
     let mut offsets: Vec<usize> = (0..8).collect();
@@ -189,14 +200,14 @@ fn structure(name: &str, bytes: &[u8]) -> Vec<usize> {
 }
 
 /// Checks that changes to file headers, position tables and entry headers are detected.
-fn flip_structure(original: &Copy, step: usize) {
+fn flip_structure(original: &LedgerCopy, step: usize) {
     let last_file = original
         .files
         .keys()
         .max_by_key(|name| name.parse::<ChunkName>().unwrap().start)
         .unwrap();
     for (file, bytes) in &original.files {
-        let offsets = structure(file, bytes);
+        let offsets = structural_offsets(file, bytes);
         for (index, offset) in offsets
             .iter()
             .enumerate()
@@ -207,7 +218,7 @@ fn flip_structure(original: &Copy, step: usize) {
             let what = format!("{file} offset {offset}");
             match copy.verify(Options::default()) {
                 Err(error) => assert_eq!(error.file, *file, "{what}: {error}"),
-                // Only the last transaction's flags may change undetected (see `uncovered`).
+                // Only the last transaction's flags may change undetected (see `uncovered_offsets`).
                 Ok(_) => {
                     let last = bytes.len() - 4 * table_len(bytes) - last_entry(file, bytes);
                     assert_eq!((file, *offset), (last_file, last + 1), "{what}: not found");
@@ -233,17 +244,17 @@ fn last_entry(file: &str, bytes: &[u8]) -> usize {
 
 #[test]
 fn modified_chunk_structure_is_detected() {
-    flip_structure(&Copy::of(EXPIRED), stride(127));
-    flip_structure(&Copy::of(FLIPFLOP), stride(89));
-    flip_structure(&Copy::of(EOL), stride(613));
+    flip_structure(&LedgerCopy::from_fixture(EXPIRED), stride(127));
+    flip_structure(&LedgerCopy::from_fixture(FLIPFLOP), stride(89));
+    flip_structure(&LedgerCopy::from_fixture(EOL), stride(613));
     let directory = tempfile::tempdir().unwrap();
     crate::own::build(directory.path());
-    flip_structure(&Copy::read(directory.path()), stride(199));
+    flip_structure(&LedgerCopy::read(directory.path()), stride(199));
 }
 
 /// Truncates each ledger file at every length, and checks that the file is rejected or, if it is an open chunk,
 /// reported as incomplete.
-fn truncate(original: &Copy, step: usize) {
+fn truncate(original: &LedgerCopy, step: usize) {
     let last = original.verify(Options::default()).unwrap().last;
     for (file, bytes) in &original.files {
         let name: ChunkName = file.parse().unwrap();
@@ -271,17 +282,17 @@ fn truncate(original: &Copy, step: usize) {
 
 #[test]
 fn truncated_files_are_detected() {
-    truncate(&Copy::of(EXPIRED), stride(3001));
-    truncate(&Copy::of(FLIPFLOP), stride(4001));
-    truncate(&Copy::of(EOL), stride(40009));
+    truncate(&LedgerCopy::from_fixture(EXPIRED), stride(3001));
+    truncate(&LedgerCopy::from_fixture(FLIPFLOP), stride(4001));
+    truncate(&LedgerCopy::from_fixture(EOL), stride(40009));
     let directory = tempfile::tempdir().unwrap();
     crate::own::build(directory.path());
-    truncate(&Copy::read(directory.path()), stride(1801));
+    truncate(&LedgerCopy::read(directory.path()), stride(1801));
 }
 
 #[test]
 fn duplicated_or_renamed_files_are_rejected() {
-    let original = Copy::of(EXPIRED);
+    let original = LedgerCopy::from_fixture(EXPIRED);
     for file in original.files.keys() {
         let name: ChunkName = file.parse().unwrap();
         let fails = |other: String, keep: bool| {
@@ -322,7 +333,7 @@ fn duplicated_or_renamed_files_are_rejected() {
 const SNAPSHOT: &str = "snapshot_61_62.committed";
 
 /// Writes a snapshot to a temporary directory and verifies it against `ledger`.
-fn with_snapshot(ledger: &Path, snapshot: &[u8], name: &str) -> Result<Voucher, (String, String)> {
+fn verify_with_snapshot(ledger: &Path, snapshot: &[u8], name: &str) -> Result<Voucher, (String, String)> {
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join(name), snapshot).unwrap();
     let report = verify_directories(ledger, &[directory.path()], Options::default(), &mut |_| {});
@@ -334,14 +345,24 @@ fn with_snapshot(ledger: &Path, snapshot: &[u8], name: &str) -> Result<Voucher, 
 #[test]
 fn ccf_snapshot_verifies_with_and_without_later_transactions() {
     let bytes = std::fs::read(service(EXPIRED).join("snapshots").join(SNAPSHOT)).unwrap();
-    assert_eq!(with_snapshot(&ledger(EXPIRED), &bytes, SNAPSHOT), Ok(Voucher::Ledger));
+    assert_eq!(
+        verify_with_snapshot(&ledger(EXPIRED), &bytes, SNAPSHOT),
+        Ok(Voucher::Ledger)
+    );
     let shorter = tempfile::tempdir().unwrap();
-    for (file, bytes) in Copy::of(EXPIRED).files.iter().filter(|(file, _)| *file != "ledger_62") {
+    for (file, bytes) in LedgerCopy::from_fixture(EXPIRED)
+        .files
+        .iter()
+        .filter(|(file, _)| *file != "ledger_62")
+    {
         std::fs::write(shorter.path().join(file), bytes).unwrap();
     }
-    assert_eq!(with_snapshot(shorter.path(), &bytes, SNAPSHOT), Ok(Voucher::Receipt));
+    assert_eq!(
+        verify_with_snapshot(shorter.path(), &bytes, SNAPSHOT),
+        Ok(Voucher::Receipt)
+    );
 
-    let (file, error) = with_snapshot(&ledger(FLIPFLOP), &bytes, SNAPSHOT).unwrap_err();
+    let (file, error) = verify_with_snapshot(&ledger(FLIPFLOP), &bytes, SNAPSHOT).unwrap_err();
     assert!(
         file == SNAPSHOT && error.contains("was not issued by the service"),
         "another's: {error}"
@@ -350,11 +371,11 @@ fn ccf_snapshot_verifies_with_and_without_later_transactions() {
         HEADER_LEN + u64::from_le_bytes([bytes[2], bytes[3], bytes[4], bytes[5], bytes[6], bytes[7], 0, 0]) as usize;
     let body = &bytes[..entry];
     assert_eq!(
-        with_snapshot(&ledger(EXPIRED), body, "snapshot_61_62"),
+        verify_with_snapshot(&ledger(EXPIRED), body, "snapshot_61_62"),
         Ok(Voucher::Ledger)
     );
     assert_eq!(
-        with_snapshot(shorter.path(), body, "snapshot_61_62"),
+        verify_with_snapshot(shorter.path(), body, "snapshot_61_62"),
         Ok(Voucher::Nothing)
     );
     for (bytes, name) in [
@@ -364,11 +385,11 @@ fn ccf_snapshot_verifies_with_and_without_later_transactions() {
         (&bytes, "snapshot_60_62.committed"),
         (body, "snapshot_61_63"),
     ] {
-        assert!(with_snapshot(&ledger(EXPIRED), bytes, name).is_err(), "{name}");
+        assert!(verify_with_snapshot(&ledger(EXPIRED), bytes, name).is_err(), "{name}");
     }
     // A wrong evidence seqno in the file name is detected through the receipt, even if the ledger lacks the evidence
     // transaction.
-    assert!(with_snapshot(shorter.path(), &bytes, "snapshot_61_63.committed").is_err());
+    assert!(verify_with_snapshot(shorter.path(), &bytes, "snapshot_61_63.committed").is_err());
 }
 
 #[test]
@@ -379,7 +400,11 @@ fn modified_snapshot_bytes_are_detected() {
     let body_end = bytes.windows(9).rposition(|part| part == b"{\"cert\":\"").unwrap();
     assert!(receipt <= body_end);
     let shorter = tempfile::tempdir().unwrap();
-    for (file, bytes) in Copy::of(EXPIRED).files.iter().filter(|(file, _)| *file != "ledger_62") {
+    for (file, bytes) in LedgerCopy::from_fixture(EXPIRED)
+        .files
+        .iter()
+        .filter(|(file, _)| *file != "ledger_62")
+    {
         std::fs::write(shorter.path().join(file), bytes).unwrap();
     }
     let front = (0..200).step_by(stride(3));
@@ -401,7 +426,7 @@ fn modified_snapshot_bytes_are_detected() {
         let mut changed = bytes.clone();
         changed[offset] ^= 1 << (index % 8);
         for ledger in [&ledger(EXPIRED), &shorter.path().to_owned()] {
-            let found = with_snapshot(ledger, &changed, SNAPSHOT);
+            let found = verify_with_snapshot(ledger, &changed, SNAPSHOT);
             assert!(
                 found.as_ref().is_err_and(|(file, _)| file == SNAPSHOT),
                 "offset {offset} of the receipt: {found:?}"
@@ -413,7 +438,7 @@ fn modified_snapshot_bytes_are_detected() {
 /// An unfinished recovery leaves its chunks with a `.recovery` suffix.
 #[test]
 fn recovery_chunks_are_read_only_when_selected() {
-    let mut copy = Copy::of(EXPIRED);
+    let mut copy = LedgerCopy::from_fixture(EXPIRED);
     for (from, to) in [
         ("ledger_29-46.committed", "ledger_29-46.committed.recovery"),
         ("ledger_47-48.committed", "ledger_47-48.committed.recovery"),

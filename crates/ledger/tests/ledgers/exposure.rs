@@ -2,7 +2,7 @@
 
 use ledger::{chunk::Selection, entry::FLAG_CHUNK_AFTER, exposure::private_keys, tables};
 
-use crate::own::{Service, build, write, write_chunks};
+use crate::own::{TestService, build, write, write_chunks};
 
 #[test]
 fn private_key_scan_covers_all_chunks_but_only_public_tables() {
@@ -11,7 +11,7 @@ fn private_key_scan_covers_all_chunks_but_only_public_tables() {
     assert_eq!(private_keys(directory.path(), Selection::default()).unwrap(), []);
 
     let directory = tempfile::tempdir().unwrap();
-    let mut service = Service::new();
+    let mut service = TestService::new();
     let genesis = service.genesis();
     service.commit(&genesis, 0);
     let key = service.node.to_pem().unwrap();

@@ -14,10 +14,10 @@ use ledger::{
 };
 use serde_json::{Value, json};
 
-use crate::own::{Service, VALIDITY};
+use crate::own::{TestService, VALIDITY};
 
 /// The fields of a recovered service's endorsement of the previous identity.
-struct Claims {
+struct EndorsementFields {
     endorsed: PublicKey,
     signer: SigningKey,
     begin: String,
@@ -31,7 +31,7 @@ fn another_key() -> SigningKey {
     SigningKey::generate(Curve::P384).unwrap()
 }
 
-fn link(claims: &Claims) -> Value {
+fn link(claims: &EndorsementFields) -> Value {
     let end = claims.end.as_deref().map(|end| (end, &claims.root));
     let message = endorse_identity(&claims.signer, &claims.endorsed, 1_700_000_000, &claims.begin, end).unwrap();
     let mut record = json!({
@@ -52,7 +52,7 @@ fn put(writes: &mut WriteSet, table: &str, value: impl Into<String>) {
     writes.put(table, UNIT_KEY.as_slice(), value.into());
 }
 
-fn commit_signed(service: &mut Service, writes: &WriteSet) {
+fn commit_signed(service: &mut TestService, writes: &WriteSet) {
     service.commit(writes, 0);
     service.sign(0);
 }
@@ -63,11 +63,14 @@ fn clone(key: &SigningKey) -> SigningKey {
 
 /// Builds and verifies a ledger whose service opens at seqno 3, is recovered with a new key at 5 and reopens at 9.
 /// `change` and `edit` can tamper with the endorsement.
-fn recovered(change: &dyn Fn(&mut Claims), edit: &dyn Fn(&mut Value)) -> Result<Report, String> {
-    let mut service = Service::new();
+fn verify_recovered_ledger(
+    change: &dyn Fn(&mut EndorsementFields),
+    edit: &dyn Fn(&mut Value),
+) -> Result<Report, String> {
+    let mut service = TestService::new();
     let genesis = service.genesis();
     commit_signed(&mut service, &genesis);
-    let of_itself = Claims {
+    let of_itself = EndorsementFields {
         endorsed: service.key.public().clone(),
         signer: clone(&service.key),
         begin: "2.1".into(),
@@ -88,7 +91,7 @@ fn recovered(change: &dyn Fn(&mut Claims), edit: &dyn Fn(&mut Value)) -> Result<
     service.sign(0);
 
     let next = another_key();
-    let mut claims = Claims {
+    let mut claims = EndorsementFields {
         endorsed: service.key.public().clone(),
         signer: clone(&next),
         begin: "2.1".into(),
@@ -109,10 +112,10 @@ fn recovered(change: &dyn Fn(&mut Claims), edit: &dyn Fn(&mut Value)) -> Result<
         record.to_string(),
     );
     commit_signed(&mut service, &writes);
-    judge(&service)
+    verify_ledger(&service)
 }
 
-fn recover(service: &mut Service, key: SigningKey, last_root: Digest) {
+fn recover(service: &mut TestService, key: SigningKey, last_root: Digest) {
     service.view = 4;
     service.key = key;
     service.certificate = service_certificate(&service.key, "CCF Service", VALIDITY).unwrap();
@@ -138,7 +141,7 @@ fn recover(service: &mut Service, key: SigningKey, last_root: Digest) {
     commit_signed(service, &writes);
 }
 
-fn judge(service: &Service) -> Result<Report, String> {
+fn verify_ledger(service: &TestService) -> Result<Report, String> {
     let mut validator = Validator::new(Options {
         service: Some(&service.certificate),
         ..Options::default()
@@ -154,7 +157,7 @@ fn judge(service: &Service) -> Result<Report, String> {
 
 #[test]
 fn recovered_service_endorses_previous_identity() {
-    let report = recovered(&|_| {}, &|_| {}).unwrap();
+    let report = verify_recovered_ledger(&|_| {}, &|_| {}).unwrap();
     assert_eq!((report.endorsements, report.signatures), (2, 5));
     let keys: Vec<_> = report
         .services
@@ -166,8 +169,8 @@ fn recovered_service_endorses_previous_identity() {
 
 #[test]
 fn endorsement_that_breaks_chain_is_rejected() {
-    let fails = |expected: &str, change: &dyn Fn(&mut Claims), edit: &dyn Fn(&mut Value)| {
-        let error = recovered(change, edit).unwrap_err();
+    let fails = |expected: &str, change: &dyn Fn(&mut EndorsementFields), edit: &dyn Fn(&mut Value)| {
+        let error = verify_recovered_ledger(change, edit).unwrap_err();
         assert!(error.contains(expected), "expected {expected}, got {error}");
     };
     let as_it_is = |_: &mut Value| {};
@@ -204,7 +207,7 @@ fn endorsement_that_breaks_chain_is_rejected() {
         &|claims| claims.last_root = [1; 32],
         &as_it_is,
     );
-    let same = |_: &mut Claims| {};
+    let same = |_: &mut EndorsementFields| {};
     fails("9: epoch in the endorsement", &same, &|record| {
         record["endorsement_epoch_end"] = "2.5".into()
     });
@@ -215,7 +218,7 @@ fn endorsement_that_breaks_chain_is_rejected() {
     fails("9: endorsing_key", &same, &|record| {
         record["endorsing_key"] = stranger.as_str().into()
     });
-    let other = link(&Claims {
+    let other = link(&EndorsementFields {
         endorsed: another_key().public().clone(),
         signer: another_key(),
         begin: "2.1".into(),

@@ -11,12 +11,12 @@ use ledger::{
 };
 use proptest::prelude::*;
 
-use crate::common::{Copy, EXPIRED, FLIPFLOP, cases, certificate, decoded, entries, secrets, stride};
+use crate::common::{EXPIRED, FLIPFLOP, LedgerCopy, cases, certificate, decoded, entries, secrets, stride};
 
 const OPEN: &str = "ledger_62";
 
 /// Returns the entries of a chunk with their positions.
-fn positioned(copy: &Copy, name: &str) -> Vec<Positioned> {
+fn positioned(copy: &LedgerCopy, name: &str) -> Vec<Positioned> {
     let name: ChunkName = name.parse().unwrap();
     let mut reader = ChunkReader::open(name, Cursor::new(&copy.files[&name.to_string()])).unwrap();
     std::iter::from_fn(|| reader.next_entry().unwrap()).collect()
@@ -40,7 +40,7 @@ fn chunk(entries: &[Vec<u8>], complete: bool) -> Vec<u8> {
 
 /// Returns the seqno of the transaction at a file offset, or `None` if the offset is in the file header or position
 /// table.
-fn seqno_at(copy: &Copy, name: &str, offset: usize) -> Option<u64> {
+fn seqno_at(copy: &LedgerCopy, name: &str, offset: usize) -> Option<u64> {
     let within =
         |entry: &Positioned| (entry.offset..entry.offset + entry.bytes.len() as u64).contains(&(offset as u64));
     positioned(copy, name)
@@ -57,7 +57,7 @@ fn last_seqno(name: &str) -> u64 {
 ///
 /// No signature covers the last entry, so changes there are all detected only with the ledger secret.
 fn flip(name: &str, at: usize, with: u8, options: Options<'_>) {
-    let original = Copy::of(name);
+    let original = LedgerCopy::from_fixture(name);
     let mut copy = original.clone();
     let mut offset = at % copy.files.values().map(Vec::len).sum::<usize>();
     let (file, bytes) = copy
@@ -74,7 +74,7 @@ fn flip(name: &str, at: usize, with: u8, options: Options<'_>) {
     let seqno = seqno_at(&original, &file, offset);
     let what = format!("{name} {file} offset {offset} (seqno {seqno:?}) ^ {with}");
     match copy.verify(options) {
-        Err(error) => assert_names(&error, &file, seqno, &what),
+        Err(error) => assert_error_location(&error, &file, seqno, &what),
         Ok(report) => {
             assert_eq!(seqno, Some(last_seqno(name)), "{what}: not found");
             assert!(report.verified.unwrap().seqno <= last_seqno(name));
@@ -89,7 +89,7 @@ fn flip(name: &str, at: usize, with: u8, options: Options<'_>) {
 
 /// Asserts that the error reports the expected file and seqno. A corrupted entry size may be detected only at the next
 /// entry.
-fn assert_names(error: &VerifyError, file: &str, seqno: Option<u64>, what: &str) {
+fn assert_error_location(error: &VerifyError, file: &str, seqno: Option<u64>, what: &str) {
     assert_eq!(error.file, file, "{what}: {error}");
     if let Some(seqno) = seqno {
         let found = error.seqno.unwrap_or_else(|| panic!("{what}: {error}"));
@@ -120,7 +120,7 @@ fn every_modified_byte_is_located() {
 #[test]
 fn bit_flips_at_end_of_ledger_are_detected() {
     for (name, file) in [(EXPIRED, OPEN), (FLIPFLOP, "ledger_15-46.committed")] {
-        let copy = Copy::of(name);
+        let copy = LedgerCopy::from_fixture(name);
         let before: usize = copy
             .files
             .iter()
@@ -142,12 +142,12 @@ fn bit_flips_at_end_of_ledger_are_detected() {
 
 #[test]
 fn ledger_prefix_verifies_up_to_its_end() {
-    let mut copy = Copy::of(EXPIRED);
+    let mut copy = LedgerCopy::from_fixture(EXPIRED);
     copy.files.remove(OPEN);
     let report = copy.verify(Options::default()).unwrap();
     assert_eq!(report.verified.unwrap().seqno, 61);
 
-    let entries: Vec<Vec<u8>> = positioned(&Copy::of(EXPIRED), OPEN)
+    let entries: Vec<Vec<u8>> = positioned(&LedgerCopy::from_fixture(EXPIRED), OPEN)
         .into_iter()
         .map(|entry| entry.bytes)
         .collect();
@@ -166,7 +166,7 @@ fn ledger_prefix_verifies_up_to_its_end() {
 
 #[test]
 fn incomplete_tail_is_accepted_only_when_allowed() {
-    let mut copy = Copy::of(EXPIRED);
+    let mut copy = LedgerCopy::from_fixture(EXPIRED);
     let bytes = copy.files.get_mut(OPEN).unwrap();
     bytes.truncate(bytes.len() - 100);
     let error = copy.verify(Options::default()).unwrap_err();
@@ -199,7 +199,7 @@ fn ledger_without_transactions_is_rejected() {
     };
     // The second input parses as the start of a long, incomplete transaction.
     for rubbish in [vec![0; 8], [vec![0; 8], vec![1, 0], vec![b'x'; 1014]].concat()] {
-        let mut copy = Copy::of(EXPIRED);
+        let mut copy = LedgerCopy::from_fixture(EXPIRED);
         copy.files = [("ledger_1".to_owned(), rubbish)].into();
         let error = copy.verify(options).unwrap_err();
         assert_eq!(error.file, "ledger_1");
@@ -210,7 +210,7 @@ fn ledger_without_transactions_is_rejected() {
 #[test]
 fn removed_added_or_reordered_transactions_are_rejected() {
     let name = "ledger_15-46.committed";
-    let original = Copy::of(FLIPFLOP);
+    let original = LedgerCopy::from_fixture(FLIPFLOP);
     let entries: Vec<Vec<u8>> = positioned(&original, name)
         .into_iter()
         .map(|entry| entry.bytes)
@@ -243,13 +243,13 @@ fn removed_added_or_reordered_transactions_are_rejected() {
 
 #[test]
 fn missing_or_misnamed_files_are_rejected() {
-    let fails = |change: &dyn Fn(&mut Copy), expected: &str| {
-        let mut copy = Copy::of(EXPIRED);
+    let fails = |change: &dyn Fn(&mut LedgerCopy), expected: &str| {
+        let mut copy = LedgerCopy::from_fixture(EXPIRED);
         change(&mut copy);
         let error = copy.verify(Options::default()).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     };
-    let rename = |copy: &mut Copy, from: &str, to: &str| {
+    let rename = |copy: &mut LedgerCopy, from: &str, to: &str| {
         let bytes = copy.files.remove(from).unwrap();
         copy.files.insert(to.into(), bytes);
     };

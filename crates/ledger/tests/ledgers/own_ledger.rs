@@ -19,7 +19,7 @@ use ledger::{
     verify::{Options, verify_and_read, verify_directory},
 };
 
-use crate::own::{Service, VALIDITY, build, single, write};
+use crate::own::{TestService, VALIDITY, build, single, write};
 
 #[test]
 fn written_ledger_verifies() {
@@ -165,7 +165,7 @@ fn cose_receipt_carries_attachments() {
 /// Uses a receipt signed under a previous service identity, which the current identity has endorsed.
 #[test]
 fn receipt_verifies_through_endorsements_to_current_service() {
-    let service = Service::new();
+    let service = TestService::new();
     let signature =
         NodeSignature::sign(TxId::new(2, 2), &service.tree.root(), &service.node, &service.node_pem).unwrap();
     let current = SigningKey::generate(Curve::P384).unwrap();
@@ -190,8 +190,8 @@ fn receipt_verifies_through_endorsements_to_current_service() {
 }
 
 /// Asserts that a correctly signed ledger is rejected with the `expected` error after `act` has violated a rule.
-fn fails(expected: &str, act: &dyn Fn(&mut Service)) {
-    let mut service = Service::new();
+fn assert_rejected(expected: &str, act: &dyn Fn(&mut TestService)) {
+    let mut service = TestService::new();
     let genesis = service.genesis();
     service.commit(&genesis, 0);
     service.sign(0);
@@ -203,23 +203,23 @@ fn fails(expected: &str, act: &dyn Fn(&mut Service)) {
 
 #[test]
 fn only_endorsed_and_trusted_nodes_can_sign() {
-    fails("signing node", &|s| {
+    assert_rejected("signing node", &|s| {
         s.node = SigningKey::generate(Curve::P384).unwrap();
         s.sign(0);
     });
-    fails("status of the signing node is Pending", &|s| {
+    assert_rejected("status of the signing node is Pending", &|s| {
         s.commit(
             &write(tables::NODES_INFO, &s.node.public().id(), r#"{"status":"Pending"}"#),
             0,
         );
         s.sign(0);
     });
-    fails("key in the signature certificate", &|s| {
+    assert_rejected("key in the signature certificate", &|s| {
         let other = SigningKey::generate(Curve::P384).unwrap();
         s.node_pem = self_signed(&other, "CCF Node", &[], VALIDITY).unwrap().to_pem();
         s.sign(0);
     });
-    fails("node certificate", &|s| {
+    assert_rejected("node certificate", &|s| {
         let id = s.node.public().id();
         let legacy = serde_json::json!({"status": "Trusted", "cert": s.node_pem}).to_string();
         let mut writes = write(tables::NODES_INFO, &id, &legacy);
@@ -227,7 +227,7 @@ fn only_endorsed_and_trusted_nodes_can_sign() {
         s.commit(&writes, 0);
     });
     // A node that is removed before being trusted has no certificate, but CCF still removes its certificate record.
-    let mut service = Service::new();
+    let mut service = TestService::new();
     let genesis = service.genesis();
     service.commit(&genesis, 0);
     let mut writes = WriteSet::default();
@@ -239,17 +239,17 @@ fn only_endorsed_and_trusted_nodes_can_sign() {
 
 #[test]
 fn invalid_service_status_changes_are_rejected() {
-    fails("kid of the COSE signature", &|s| {
+    assert_rejected("kid of the COSE signature", &|s| {
         s.key = SigningKey::generate(Curve::P384).unwrap();
         s.sign(0);
     });
-    fails("service status", &|s| {
+    assert_rejected("service status", &|s| {
         for status in ["WaitingForRecoveryShares", "Recovering"] {
             let info = s.info(status);
             s.commit(&single(tables::SERVICE_INFO, info), 0);
         }
     });
-    fails("version of the previous ledger secret is 2, expected 1", &|s| {
+    assert_rejected("version of the previous ledger secret is 2, expected 1", &|s| {
         let table = tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET;
         s.commit(&single(table, r#"{"next_version":1}"#), 0);
         s.commit(
@@ -257,11 +257,11 @@ fn invalid_service_status_changes_are_rejected() {
             0,
         );
     });
-    fails("entry view", &|s| {
+    assert_rejected("entry view", &|s| {
         s.view = 1;
         s.commit(&write("public:app", "key", "value"), 0);
     });
-    fails("cannot be decrypted", &|s| {
+    assert_rejected("cannot be decrypted", &|s| {
         s.secrets = LedgerSecrets::from_keys([(1, AesKey::from_bytes([9; 32]).unwrap())]).unwrap();
     });
 }
@@ -269,13 +269,13 @@ fn invalid_service_status_changes_are_rejected() {
 #[test]
 fn signature_transaction_must_write_only_its_three_tables() {
     for map in ["public:app", "private"] {
-        fails("tables in a signature transaction", &|s| {
+        assert_rejected("tables in a signature transaction", &|s| {
             let mut writes = s.signature();
             writes.put(map, "key", "value");
             s.commit(&writes, 0);
         });
     }
-    let without = |s: &Service, left_out: &str| {
+    let without = |s: &TestService, left_out: &str| {
         let mut writes = WriteSet::default();
         for (table, values) in s.signature().maps().filter(|(table, _)| *table != left_out) {
             values
@@ -285,15 +285,15 @@ fn signature_transaction_must_write_only_its_three_tables() {
         writes
     };
     // Some CCF 7 ledgers are signed only by the service. Such a signature must still have no claims.
-    fails("claims digest of a signature", &|s| {
+    assert_rejected("claims digest of a signature", &|s| {
         let writes = without(s, tables::SIGNATURES);
         s.commit(&writes, 0);
     });
-    fails("the tree is missing from a signature transaction", &|s| {
+    assert_rejected("the tree is missing from a signature transaction", &|s| {
         let writes = without(s, tables::TREE);
         s.commit(&writes, 0);
     });
-    fails("tree stored with the signature", &|s| {
+    assert_rejected("tree stored with the signature", &|s| {
         let mut writes = s.signature();
         let mut other = Tree::new();
         other.append([1; 32]);
@@ -301,7 +301,7 @@ fn signature_transaction_must_write_only_its_three_tables() {
         writes.put(tables::TREE, UNIT_KEY.as_slice(), other.serialise(0, 3).unwrap());
         s.commit(&writes, 0);
     });
-    fails("transaction ID in the signature is 2.3, expected 2.4", &|s| {
+    assert_rejected("transaction ID in the signature is 2.3, expected 2.4", &|s| {
         let signature = s.signature();
         s.commit(&write("public:app", "key", "value"), 0);
         s.commit(&signature, 0);
@@ -311,7 +311,7 @@ fn signature_transaction_must_write_only_its_three_tables() {
 /// If a replaced transaction is revealed only by the signed root, the error must still identify that transaction.
 #[test]
 fn error_identifies_replaced_transaction() {
-    let mut service = Service::new();
+    let mut service = TestService::new();
     let genesis = service.genesis();
     service.commit(&genesis, 0);
     service.sign(0);

@@ -20,18 +20,18 @@ use proptest::prelude::*;
 
 use crate::{
     common::{EXPIRED, cases, certificate, decoded, entries, secrets, service, stride},
-    own::{Service, single, write},
+    own::{TestService, single, write},
 };
 
 /// A test service together with its key-value state and view history.
-struct World {
-    service: Service,
+struct SnapshotFixture {
+    service: TestService,
     state: State,
     views: Vec<TxId>,
 }
 
 #[derive(Clone)]
-struct Taken {
+struct SnapshotFile {
     name: SnapshotName,
     bytes: Vec<u8>,
     /// Length of the snapshot entry, which is also the offset of the receipt.
@@ -39,10 +39,10 @@ struct Taken {
     digest: Digest,
 }
 
-impl World {
+impl SnapshotFixture {
     fn new() -> Self {
         let mut world = Self {
-            service: Service::new(),
+            service: TestService::new(),
             state: State::default(),
             views: vec![TxId::new(2, 1)],
         };
@@ -86,12 +86,12 @@ impl World {
 
     /// Snapshots the state, which must end with a signature, then appends the evidence transaction and another
     /// signature.
-    fn take(&mut self) -> Taken {
+    fn take(&mut self) -> SnapshotFile {
         self.take_with(false)
     }
 
     /// Takes a snapshot with a node's receipt or, if `cose` is set, with a service COSE receipt as in CCF 7.
-    fn take_with(&mut self, cose: bool) -> Taken {
+    fn take_with(&mut self, cose: bool) -> SnapshotFile {
         let (mut bytes, digest) = self.entry();
         let entry_len = bytes.len();
         let seqno = self.state.tx_id().seqno;
@@ -113,7 +113,7 @@ impl World {
             bytes.extend(receipt_bytes(&receipt).unwrap());
         }
         self.service.signed = self.service.commit(&signature, 0).seqno;
-        Taken {
+        SnapshotFile {
             name: SnapshotName {
                 seqno,
                 evidence: at.seqno,
@@ -130,8 +130,8 @@ impl World {
     }
 }
 
-fn small() -> World {
-    let mut world = World::new();
+fn small() -> SnapshotFixture {
+    let mut world = SnapshotFixture::new();
     world.sign();
     world.skip_views(3);
     world.commit(&write("private", "key", "a secret"));
@@ -164,7 +164,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn play(world: &mut World, steps: &[Step]) {
+fn play(world: &mut SnapshotFixture, steps: &[Step]) {
     for step in steps {
         match step {
             Step::Write(changes) => {
@@ -202,7 +202,7 @@ proptest! {
     #![proptest_config(cases(24))]
     #[test]
     fn snapshots_round_trip(steps in prop::collection::vec(step(), 0..30)) {
-        let mut world = World::new();
+        let mut world = SnapshotFixture::new();
         play(&mut world, &steps);
         let state = world.state.clone();
         let leaf = world.leaf();
@@ -216,14 +216,14 @@ proptest! {
         prop_assert_eq!((restored.tree.size(), restored.tree.root()), (tree.size(), tree.root()));
         prop_assert_eq!(Snapshot::read(taken.name, taken.bytes.as_slice()).unwrap().name(), taken.name);
         // Snapshotting the restored state reproduces the same bytes.
-        let again = World { state: restored.state, views: restored.view_history, ..world };
+        let again = SnapshotFixture { state: restored.state, views: restored.view_history, ..world };
         prop_assert_eq!(again.entry().0, &taken.bytes[..taken.entry_len]);
     }
 }
 
 #[test]
 fn values_larger_than_one_block_round_trip() {
-    let mut world = World::new();
+    let mut world = SnapshotFixture::new();
     for (map, len) in [
         ("public:a", 65_536),
         ("public:b", 300_001),
@@ -236,7 +236,7 @@ fn values_larger_than_one_block_round_trip() {
     let taken = world.take();
     assert_eq!(world.restore(taken.name, &taken.bytes).unwrap().state, world.state);
     // Restore again through a reader that returns only a few bytes at a time.
-    let drip = Drip(&taken.bytes, 1);
+    let drip = ShortReader(&taken.bytes, 1);
     let read = restore(
         taken.name,
         drip,
@@ -248,9 +248,9 @@ fn values_larger_than_one_block_round_trip() {
     assert_eq!(read.state, world.state);
 }
 
-struct Drip<'a>(&'a [u8], usize);
+struct ShortReader<'a>(&'a [u8], usize);
 
-impl std::io::Read for Drip<'_> {
+impl std::io::Read for ShortReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
         self.1 = self.1 % 4099 + 1;
         let most = self.1.min(buffer.len());
@@ -365,7 +365,7 @@ fn restore_rejects_wrong_name_secret_or_service() {
         taken.bytes.as_slice(),
         &world.service.secrets,
         &[],
-        &Service::new().certificate,
+        &TestService::new().certificate,
     );
     assert!(error.unwrap_err().to_string().contains("was not issued by the service"));
 }
@@ -426,7 +426,7 @@ fn restore_applies_rekey_from_snapshot() {
 #[test]
 fn seal_rejects_state_without_final_signature() {
     let mut world = small();
-    let seal = |world: &World, state: &State, views: &[TxId]| {
+    let seal = |world: &SnapshotFixture, state: &State, views: &[TxId]| {
         let contents = Contents {
             state,
             leaf: world.leaf(),

@@ -11,11 +11,11 @@ use ledger::{
 };
 use serde_json::json;
 
-use crate::own::{Service, VALIDITY, single, write, write_chunks};
+use crate::own::{TestService, VALIDITY, single, write, write_chunks};
 
 /// Creates a service whose first transaction is covered by a signature at seqno 2.
-fn founded() -> Service {
-    let mut service = Service::new();
+fn signed_service() -> TestService {
+    let mut service = TestService::new();
     let genesis = service.genesis();
     service.commit(&genesis, 0);
     service.sign(0);
@@ -23,7 +23,7 @@ fn founded() -> Service {
 }
 
 /// Appends a signature from the node `id`, without the service's COSE signature.
-fn sign_as(service: &mut Service, id: &str) {
+fn sign_as(service: &mut TestService, id: &str) {
     let mut writes = WriteSet::default();
     for (table, values) in service
         .signature()
@@ -43,13 +43,13 @@ fn sign_as(service: &mut Service, id: &str) {
     service.signed = service.commit(&writes, 0).seqno;
 }
 
-fn sign_as_node(service: &mut Service) {
+fn sign_as_node(service: &mut TestService) {
     let id = service.node.public().id();
     sign_as(service, &id);
 }
 
 /// Switches to a new node with a self-signed certificate, recorded in the ledger by `names`.
-fn take_over(service: &mut Service, names: &dyn Fn(&str, &str) -> WriteSet) {
+fn take_over(service: &mut TestService, names: &dyn Fn(&str, &str) -> WriteSet) {
     service.node = SigningKey::generate(Curve::P384).unwrap();
     service.node_pem = self_signed(&service.node, "CCF Node", &[], VALIDITY).unwrap().to_pem();
     let writes = names(&service.node.public().id(), &service.node_pem);
@@ -57,14 +57,14 @@ fn take_over(service: &mut Service, names: &dyn Fn(&str, &str) -> WriteSet) {
 }
 
 /// Returns the writes that register a node in CCF 2 and later.
-fn endorsed(id: &str, pem: &str) -> WriteSet {
+fn ccf2_node_record(id: &str, pem: &str) -> WriteSet {
     let mut writes = write(tables::NODES_INFO, id, r#"{"status":"Trusted"}"#);
     writes.put(tables::NODES_ENDORSED_CERTIFICATES, id.to_owned(), pem.to_owned());
     writes
 }
 
 /// Returns the writes that register a node in CCF 1.
-fn with_own_certificate(id: &str, pem: &str) -> WriteSet {
+fn ccf1_node_record(id: &str, pem: &str) -> WriteSet {
     write(
         tables::NODES_INFO,
         id,
@@ -72,7 +72,7 @@ fn with_own_certificate(id: &str, pem: &str) -> WriteSet {
     )
 }
 
-fn report(service: &Service, expected: Option<&Certificate>) -> Result<Report, String> {
+fn report(service: &TestService, expected: Option<&Certificate>) -> Result<Report, String> {
     let mut validator = Validator::new(Options {
         service: expected,
         ..Options::default()
@@ -84,7 +84,7 @@ fn report(service: &Service, expected: Option<&Certificate>) -> Result<Report, S
     validator.finish().map_err(|error| error.to_string())
 }
 
-fn verified(service: &Service, expected: Option<&Certificate>) -> Result<Report, VerifyError> {
+fn verify_from_disk(service: &TestService, expected: Option<&Certificate>) -> Result<Report, VerifyError> {
     let directory = tempfile::tempdir().unwrap();
     write_chunks(service, directory.path());
     verify_directory(
@@ -98,14 +98,14 @@ fn verified(service: &Service, expected: Option<&Certificate>) -> Result<Report,
 
 #[test]
 fn ledger_extended_by_unendorsed_node_is_rejected() {
-    for names in [endorsed, with_own_certificate] {
-        let mut service = founded();
+    for names in [ccf2_node_record, ccf1_node_record] {
+        let mut service = signed_service();
         take_over(&mut service, &names);
         service.commit(&write("public:app", "forged", "true"), 0);
         sign_as_node(&mut service);
         service.commit(&write("public:app", "forged", "again"), 0);
         sign_as_node(&mut service);
-        let error = verified(&service, Some(&service.certificate)).unwrap_err();
+        let error = verify_from_disk(&service, Some(&service.certificate)).unwrap_err();
         assert_eq!((error.file.as_str(), error.seqno), ("ledger_1", Some(5)), "{error}");
         assert!(
             error
@@ -114,18 +114,21 @@ fn ledger_extended_by_unendorsed_node_is_rejected() {
             "{error}"
         );
         // If no service certificate is expected, verification succeeds and the report flags the unendorsed signature.
-        assert_eq!(verified(&service, None).unwrap().nodes_alone, Some(TxId::new(2, 5)));
+        assert_eq!(
+            verify_from_disk(&service, None).unwrap().nodes_alone,
+            Some(TxId::new(2, 5))
+        );
     }
 }
 
 /// A service-issued certificate for a node ID must not carry over to a replacement key under that ID.
 #[test]
 fn replaced_node_key_loses_service_endorsement() {
-    let mut service = founded();
+    let mut service = signed_service();
     let id = service.node.public().id();
     sign_as_node(&mut service);
     assert_eq!(report(&service, Some(&service.certificate)).unwrap().nodes_alone, None);
-    take_over(&mut service, &|_, pem| endorsed(&id, pem));
+    take_over(&mut service, &|_, pem| ccf2_node_record(&id, pem));
     sign_as(&mut service, &id);
     assert!(
         report(&service, Some(&service.certificate))
@@ -137,7 +140,7 @@ fn replaced_node_key_loses_service_endorsement() {
 /// Old ledgers have no service COSE signatures, and CCF 1 ledgers also have no service-issued node certificates.
 #[test]
 fn old_ledger_verifies_with_reported_limitation() {
-    let mut service = founded();
+    let mut service = signed_service();
     service.commit(&write("public:app", "key", "value"), 0);
     sign_as_node(&mut service);
     let by_nodes = report(&service, Some(&service.certificate)).unwrap();
@@ -146,7 +149,7 @@ fn old_ledger_verifies_with_reported_limitation() {
         (2, 1, None)
     );
 
-    take_over(&mut service, &with_own_certificate);
+    take_over(&mut service, &ccf1_node_record);
     sign_as_node(&mut service);
     assert_eq!(report(&service, None).unwrap().nodes_alone, Some(TxId::new(2, 6)));
     // A later signature of the service covers all earlier transactions.
@@ -156,8 +159,8 @@ fn old_ledger_verifies_with_reported_limitation() {
 
 #[test]
 fn unsigned_service_records_are_not_reported() {
-    let mut service = founded();
-    let expected = Service::new();
+    let mut service = signed_service();
+    let expected = TestService::new();
     let named = single(tables::SERVICE_INFO, expected.info("Opening"));
     service.commit(&named, 0);
     let error = report(&service, Some(&expected.certificate)).unwrap_err();
@@ -168,7 +171,7 @@ fn unsigned_service_records_are_not_reported() {
 
 #[test]
 fn unsigned_ledger_has_no_service_identity() {
-    let mut service = Service::new();
+    let mut service = TestService::new();
     let genesis = service.genesis();
     service.commit(&genesis, 0);
     assert!(
@@ -181,7 +184,7 @@ fn unsigned_ledger_has_no_service_identity() {
 
 #[test]
 fn reported_root_ends_at_last_signature() {
-    let mut service = founded();
+    let mut service = signed_service();
     let root = service.tree.root();
     assert_eq!(report(&service, None).unwrap().root, Some(root));
     service.commit(&single("public:app", "unsigned"), 0);

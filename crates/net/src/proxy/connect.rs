@@ -65,7 +65,7 @@ impl Proxy {
             .map_err(unreachable)?;
         let _ = tcp.set_nodelay(true);
         let mut stream: Box<dyn Stream> = match self.is_tls {
-            true => Box::new(self.encrypt(tcp).await?),
+            true => Box::new(self.start_tls(tcp).await?),
             false => Box::new(tcp),
         };
         let mut request = Zeroizing::new(format!("CONNECT {server} HTTP/1.1\r\nHost: {server}\r\n"));
@@ -88,7 +88,7 @@ impl Proxy {
         }
     }
 
-    async fn encrypt(&self, tcp: TcpStream) -> Result<impl Stream + use<>, String> {
+    async fn start_tls(&self, tcp: TcpStream) -> Result<impl Stream + use<>, String> {
         let failed = |why: String| format!("failed to verify the proxy {self}: {why}");
         let tls = tls_for_public_servers().map_err(|why| failed(why.to_string()))?;
         let name = ServerName::try_from(self.host.clone()).map_err(|why| failed(why.to_string()))?;
@@ -143,7 +143,7 @@ mod tests {
 
     /// Connects to `a.example:443` through a mock proxy that responds with `answer`. Returns the request that the proxy
     /// received and the first bytes read from the tunnel.
-    async fn ask(answer: Vec<u8>, credentials: Option<&str>) -> (String, Result<String, String>) {
+    async fn connect_via_mock_proxy(answer: Vec<u8>, credentials: Option<&str>) -> (String, Result<String, String>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let served = tokio::spawn(async move {
@@ -176,7 +176,7 @@ mod tests {
     #[tokio::test]
     async fn tunnel_starts_after_proxy_response() {
         let answer = b"HTTP/1.1 200 Connection established\r\nVia: x\r\n\r\nhello".to_vec();
-        let (request, first) = ask(answer, Some("ada:secret")).await;
+        let (request, first) = connect_via_mock_proxy(answer, Some("ada:secret")).await;
         assert_eq!(first.unwrap(), "hello");
         assert!(
             request.starts_with("CONNECT a.example:443 HTTP/1.1\r\nHost: a.example:443\r\n"),
@@ -206,7 +206,7 @@ mod tests {
             (b"HTTP/1.1 200 OK".to_vec(), None, "without responding"),
             (vec![b'x'; MAX_HEAD_BYTES + 1], None, "exceed 8192 bytes"),
         ] {
-            let error = ask(answer, credentials).await.1.unwrap_err();
+            let error = connect_via_mock_proxy(answer, credentials).await.1.unwrap_err();
             assert!(
                 error.contains(expected) && error.contains("http://127.0.0.1:"),
                 "{error}"

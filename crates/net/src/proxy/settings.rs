@@ -18,16 +18,16 @@ use crate::proxy::{Proxy, ProxyError};
 
 /// Default port for an `http://` proxy, as in curl.
 const DEFAULT_PORT: u16 = 1080;
-const FORM: &str = "is not a valid proxy URL. Use http://HOST:PORT or https://HOST:PORT, with NAME:PASSWORD@ before \
+const INVALID_URL_MESSAGE: &str = "is not a valid proxy URL. Use http://HOST:PORT or https://HOST:PORT, with NAME:PASSWORD@ before \
      the host if the proxy requires authentication";
 
 /// Whether this process bypasses the proxy for loopback addresses, regardless of the environment variables.
-static IS_DIRECT_HERE: AtomicBool = AtomicBool::new(false);
+static BYPASS_FOR_LOOPBACK: AtomicBool = AtomicBool::new(false);
 
 /// Makes this process bypass the proxy for loopback addresses from now on. Intended for programs that use services on
 /// the same machine, such as a clean room's sidecar.
-pub fn direct_on_this_machine() {
-    IS_DIRECT_HERE.store(true, Relaxed);
+pub fn bypass_proxy_for_loopback() {
+    BYPASS_FOR_LOOPBACK.store(true, Relaxed);
 }
 
 /// Scheme, host and port of a URL.
@@ -75,7 +75,7 @@ impl Target {
 
 /// Returns the proxy to use for `target`, or `None` to connect directly.
 pub(crate) fn proxy_for(target: &Target, is_direct_here: bool) -> Result<Option<Proxy>, ProxyError> {
-    let is_direct_here = is_direct_here || IS_DIRECT_HERE.load(Relaxed);
+    let is_direct_here = is_direct_here || BYPASS_FOR_LOOPBACK.load(Relaxed);
     if target.is_link_local() || (is_direct_here && target.is_loopback()) {
         return Ok(None);
     }
@@ -143,7 +143,7 @@ fn parse(variable: &'static str, value: &str) -> Result<Proxy, ProxyError> {
                  service to NO_PROXY to connect directly",
             ));
         }
-        _ => return Err(refuse(FORM)),
+        _ => return Err(refuse(INVALID_URL_MESSAGE)),
     };
     // Split at the last `@`, since the password may contain any character.
     let (credentials, rest) = rest
@@ -152,14 +152,14 @@ fn parse(variable: &'static str, value: &str) -> Result<Proxy, ProxyError> {
     let place = rest.split(['/', '?', '#']).next().unwrap_or_default();
     let (host, port) = match place.rsplit_once(':') {
         Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
-            (host, port.parse().map_err(|_| refuse(FORM))?)
+            (host, port.parse().map_err(|_| refuse(INVALID_URL_MESSAGE))?)
         }
         _ => (place, if is_tls { 443 } else { DEFAULT_PORT }),
     };
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let is_host = |c: char| c.is_ascii_alphanumeric() || "-._:".contains(c);
     if host.is_empty() || !host.chars().all(is_host) {
-        return Err(refuse(FORM));
+        return Err(refuse(INVALID_URL_MESSAGE));
     }
     let credentials = credentials.map(|text| {
         let (name, password) = text.split_once(':').unwrap_or((text, ""));
@@ -179,14 +179,14 @@ fn parse(variable: &'static str, value: &str) -> Result<Proxy, ProxyError> {
 mod tests {
     use super::*;
 
-    fn chosen(url: &str, variables: &[(&str, &str)]) -> Result<Option<String>, ProxyError> {
+    fn proxy_with_variables(url: &str, variables: &[(&str, &str)]) -> Result<Option<String>, ProxyError> {
         let read = |name: &str| Some(variables.iter().find(|(known, _)| *known == name)?.1.to_owned());
         Ok(choose(&Target::parse(url).unwrap(), read)?.map(|proxy| proxy.to_string()))
     }
 
     #[test]
     fn proxy_variables_follow_curl_rules() {
-        let of = |url, variables: &[(&str, &str)]| chosen(url, variables).unwrap().unwrap_or_default();
+        let of = |url, variables: &[(&str, &str)]| proxy_with_variables(url, variables).unwrap().unwrap_or_default();
         let plain = "http://a.example/";
         let secure = "https://a.example/";
         assert_eq!(of(secure, &[]), "");
@@ -222,7 +222,7 @@ mod tests {
     #[test]
     fn no_proxy_matches_domains_addresses_networks_and_ports() {
         let is_direct = |url: &str, exceptions| {
-            chosen(url, &[("https_proxy", "http://p:1"), ("NO_PROXY", exceptions)])
+            proxy_with_variables(url, &[("https_proxy", "http://p:1"), ("NO_PROXY", exceptions)])
                 .unwrap()
                 .is_none()
         };

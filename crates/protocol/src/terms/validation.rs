@@ -68,7 +68,7 @@ impl Terms {
         }
         let mut counted = BTreeSet::new();
         for (at, limit) in self.limits.iter().enumerate() {
-            let fault = self.fault_of_limit(limit);
+            let fault = self.limit_error(limit);
             let fault = fault.or_else(|| (!counted.insert(limit.identity())).then_some("repeats another limit"));
             if let Some(fault) = fault {
                 return Err(format!("terms.limits[{at}] {fault}."));
@@ -91,7 +91,7 @@ impl Terms {
     }
 
     fn check_budget(&self, budget: &Budget, place: &str) -> Result<(), String> {
-        let is_visible = !budget.name.contains(is_hidden) && budget.name.trim() == budget.name;
+        let is_visible = !budget.name.contains(is_invisible) && budget.name.trim() == budget.name;
         if !is_visible || !(1..=MAX_NAME_CHARS).contains(&budget.name.chars().count()) {
             return Err(format!(
                 "{place}.name must be 1 to {MAX_NAME_CHARS} printable characters, without leading or trailing spaces."
@@ -126,7 +126,7 @@ impl Terms {
         }
     }
 
-    fn fault_of_limit(&self, limit: &Limit) -> Option<&'static str> {
+    fn limit_error(&self, limit: &Limit) -> Option<&'static str> {
         let is_number = |number: u64| (1..=MAX_NUMBER).contains(&number);
         if !is_number(limit.most) {
             Some("must set most to a number from 1 to 1000000000")
@@ -199,7 +199,7 @@ fn list<T: DeserializeOwned>(fields: &Map<String, Value>, name: &str) -> Result<
 
 /// Returns whether a character is invisible. Such characters are banned from budget names, because two names that look
 /// identical would be separate budgets. The constitution uses the same list.
-fn is_hidden(c: char) -> bool {
+fn is_invisible(c: char) -> bool {
     matches!(c, '\u{ad}' | '\u{feff}' | '\u{0}'..='\u{1f}' | '\u{7f}'..='\u{a0}' | '\u{200b}'..='\u{200f}'
         | '\u{2028}'..='\u{202f}' | '\u{2060}'..='\u{206f}')
 }

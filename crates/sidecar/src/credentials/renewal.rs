@@ -21,13 +21,13 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// Evidence that is shared by many requests and renewed periodically.
 pub(super) struct CachedEvidence {
     source: Box<dyn Source>,
-    cached: Mutex<Option<Cached>>,
+    cached: Mutex<Option<EvidenceCacheEntry>>,
     /// Held by the task that is renewing the evidence, so that only one renewal runs at a time.
     renewing: tokio::sync::Mutex<()>,
 }
 
 #[derive(Clone)]
-struct Cached {
+struct EvidenceCacheEntry {
     members: BodyFields,
     /// Time of the next scheduled renewal.
     renew_at: Instant,
@@ -105,7 +105,7 @@ impl CachedEvidence {
         } else {
             RETRY_INTERVAL
         };
-        let cached = Cached {
+        let cached = EvidenceCacheEntry {
             members: members.clone(),
             renew_at: now + lasts,
             replaceable_at: now + RETRY_INTERVAL,
@@ -114,12 +114,12 @@ impl CachedEvidence {
         Ok(members)
     }
 
-    fn cached(&self) -> Option<Cached> {
+    fn cached(&self) -> Option<EvidenceCacheEntry> {
         self.lock().clone()
     }
 
     /// Locks the cache. The guard is never held across an await point.
-    fn lock(&self) -> MutexGuard<'_, Option<Cached>> {
+    fn lock(&self) -> MutexGuard<'_, Option<EvidenceCacheEntry>> {
         self.cached.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -174,7 +174,7 @@ mod tests {
 
     /// A mock evidence source whose firmware version can change or be broken.
     #[derive(Clone, Default)]
-    struct Machine {
+    struct MockMachine {
         firmware: Arc<AtomicU8>,
         asked: Arc<AtomicUsize>,
     }
@@ -182,7 +182,7 @@ mod tests {
     /// A firmware version for which the mock fails to produce evidence.
     const BROKEN: u8 = 0xff;
 
-    impl Source for Machine {
+    impl Source for MockMachine {
         fn evidence<'a>(&'a self, _: &'a [u8], _: Option<&'a [u8; 32]>) -> Obtaining<'a> {
             self.asked.fetch_add(1, Ordering::Relaxed);
             let firmware = self.firmware.load(Ordering::Relaxed);
@@ -213,7 +213,7 @@ mod tests {
 
     #[tokio::test]
     async fn evidence_is_renewed_without_restart() {
-        let machine = Machine::default();
+        let machine = MockMachine::default();
         let evidence = CachedEvidence::new(machine.clone());
         for _ in 0..3 {
             assert_eq!(firmware(&evidence.current("key").await.unwrap()), "0");
@@ -240,7 +240,7 @@ mod tests {
 
     #[tokio::test]
     async fn rejected_evidence_renewal_is_rate_limited() {
-        let machine = Machine::default();
+        let machine = MockMachine::default();
         let evidence = CachedEvidence::new(machine.clone());
         evidence.current("key").await.unwrap();
         machine.firmware.store(1, Ordering::Relaxed);
@@ -253,7 +253,7 @@ mod tests {
 
     #[tokio::test]
     async fn source_is_queried_each_time_until_evidence_is_cached() {
-        let machine = Machine::default();
+        let machine = MockMachine::default();
         machine.firmware.store(BROKEN, Ordering::Relaxed);
         let evidence = CachedEvidence::new(machine.clone());
         assert!(evidence.current("key").await.is_err() && evidence.current("key").await.is_err());

@@ -100,14 +100,14 @@ impl fmt::Display for EncryptedFile {
 
 /// The candidate files for a data name. The data key determines which one is used.
 #[derive(Debug)]
-pub(crate) struct FoundFiles {
+pub(crate) struct CandidateFiles {
     pub(super) files: Vec<EncryptedFile>,
     /// Whether the first file's name matches the data name exactly. If so, and the key decrypts it, the other
     /// candidates are ignored.
     pub(super) has_exact: bool,
 }
 
-impl From<EncryptedFile> for FoundFiles {
+impl From<EncryptedFile> for CandidateFiles {
     fn from(file: EncryptedFile) -> Self {
         Self {
             files: vec![file],
@@ -136,7 +136,7 @@ impl DataPlaces {
     }
 
     /// Finds the candidate files for the data called `name`.
-    pub(crate) fn find(&self, name: &str) -> Result<FoundFiles> {
+    pub(crate) fn find(&self, name: &str) -> Result<CandidateFiles> {
         // The name is empty if the workload gave neither OWNER/NAME nor a secret ID.
         if name.is_empty() {
             let message = "A data name must have the form OWNER/NAME, such as ada/patients, or be a secret ID.";
@@ -159,7 +159,7 @@ impl DataPlaces {
 
     /// Returns the file at a relative path within one of the data locations.
     pub(crate) fn file(&self, path: &str) -> Result<EncryptedFile> {
-        if !is_below(path) {
+        if !is_safe_relative_path(path) {
             let message = format!("{path:?} is not a valid file path within the data directory.");
             return Err(SidecarError::input(NOT_FOUND, message));
         }
@@ -190,7 +190,7 @@ impl DataPlaces {
 }
 
 /// Finds the encrypted files for `name` in a directory, allowing any extensions before `.age`.
-fn find_in(folder: &Path, name: &str) -> io::Result<FoundFiles> {
+fn find_in(folder: &Path, name: &str) -> io::Result<CandidateFiles> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder)? {
         let file = entry?.file_name();
@@ -201,14 +201,14 @@ fn find_in(folder: &Path, name: &str) -> io::Result<FoundFiles> {
         }
     }
     files.sort();
-    Ok(FoundFiles {
+    Ok(CandidateFiles {
         has_exact: files.first().is_some_and(|(has_ends, _)| !has_ends),
         files: files.into_iter().map(|(_, file)| EncryptedFile::Local(file)).collect(),
     })
 }
 
 /// Returns whether `path` is a plain relative path that cannot escape its base directory.
-fn is_below(path: &str) -> bool {
+fn is_safe_relative_path(path: &str) -> bool {
     let is_plain = |component: Component<'_>| matches!(component, Component::Normal(_));
     !path.is_empty() && Path::new(path).components().all(is_plain)
 }

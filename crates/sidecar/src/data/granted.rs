@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     /// Returns whether a grant for `adults` from version 10 onwards accepts a file with the given name and label.
-    fn takes(is_asked: bool, file: &str, found: Option<DataLabel>) -> bool {
+    fn is_accepted(is_asked: bool, file: &str, found: Option<DataLabel>) -> bool {
         let first = DataLabel::new("adults", 10);
         let bytes = found.map(|label| label.to_bytes());
         let file = EncryptedFile::Local(file.into());
@@ -100,27 +100,27 @@ mod tests {
     #[test]
     fn only_same_data_at_granted_version_or_later_is_accepted() {
         for is_asked in [false, true] {
-            assert!(takes(
+            assert!(is_accepted(
                 is_asked,
                 "adults.csv.age",
                 Some(DataLabel::new("adults.csv", 10))
             ));
-            assert!(takes(
+            assert!(is_accepted(
                 is_asked,
                 "adults.age",
                 Some(DataLabel::new("adults.parquet", 99))
             ));
             assert!(
-                !takes(is_asked, "adults.age", Some(DataLabel::new("adults", 9))),
+                !is_accepted(is_asked, "adults.age", Some(DataLabel::new("adults", 9))),
                 "last year's"
             );
             assert!(
-                !takes(is_asked, "adults.age", Some(DataLabel::new("children", 99))),
+                !is_accepted(is_asked, "adults.age", Some(DataLabel::new("children", 99))),
                 "exchanged"
             );
-            assert!(!takes(is_asked, "adults.age", None), "of another program");
+            assert!(!is_accepted(is_asked, "adults.age", None), "of another program");
             assert!(
-                !takes(is_asked, "children.age", Some(DataLabel::new("adults.csv", 9))),
+                !is_accepted(is_asked, "children.age", Some(DataLabel::new("adults.csv", 9))),
                 "exchanged"
             );
         }
@@ -132,15 +132,19 @@ mod tests {
             contract: Some("other".into()),
             ..DataLabel::new("adults", 99)
         };
-        assert!(!takes(false, "adults.age", Some(label)));
+        assert!(!is_accepted(false, "adults.age", Some(label)));
     }
 
     #[test]
     fn unrestricted_key_opens_other_files_requested_by_name() {
-        assert!(takes(false, "store/children.age", Some(DataLabel::new("children", 1))));
-        assert!(takes(false, "children.age", None), "of an earlier release");
+        assert!(is_accepted(
+            false,
+            "store/children.age",
+            Some(DataLabel::new("children", 1))
+        ));
+        assert!(is_accepted(false, "children.age", None), "of an earlier release");
         assert!(
-            !takes(true, "children.age", Some(DataLabel::new("children", 99))),
+            !is_accepted(true, "children.age", Some(DataLabel::new("children", 99))),
             "the owner has asked for one name"
         );
     }

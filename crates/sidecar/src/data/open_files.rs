@@ -12,23 +12,23 @@ use super::OpenedFile;
 use crate::Result;
 
 /// How long a file stays open after its last use.
-const IDLE: Duration = Duration::from_secs(600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Maximum number of open files. At the limit, the least recently used file is evicted.
 const MAX_FILES: usize = 256;
 
 /// The open files, keyed by the name under which the workload requested them.
 #[derive(Debug, Default)]
-pub(crate) struct KeptFiles(Mutex<HashMap<String, KeptFile>>);
+pub(crate) struct OpenFileCache(Mutex<HashMap<String, OpenFileEntry>>);
 
 #[derive(Debug)]
-struct KeptFile {
+struct OpenFileEntry {
     /// The file, once opened. The inner value is `None` if the file is not seekable.
     opened: Arc<OnceCell<Option<OpenedFile>>>,
     used: Instant,
 }
 
-impl KeptFiles {
+impl OpenFileCache {
     /// Returns the cached file, or opens it once on behalf of all concurrent callers. Returns `None` if the file is not
     /// seekable.
     pub(crate) async fn get(
@@ -36,7 +36,7 @@ impl KeptFiles {
         id: &str,
         open: impl AsyncFnOnce() -> Result<Option<OpenedFile>>,
     ) -> Result<Option<OpenedFile>> {
-        let opened = self.place_of(id);
+        let opened = self.slot_for(id);
         opened.get_or_try_init(|| open()).await.cloned()
     }
 
@@ -45,15 +45,15 @@ impl KeptFiles {
         self.lock().remove(id);
     }
 
-    fn place_of(&self, id: &str) -> Arc<OnceCell<Option<OpenedFile>>> {
+    fn slot_for(&self, id: &str) -> Arc<OnceCell<Option<OpenedFile>>> {
         let now = Instant::now();
         let mut files = self.lock();
-        files.retain(|_, file| now.duration_since(file.used) < IDLE);
+        files.retain(|_, file| now.duration_since(file.used) < IDLE_TIMEOUT);
         if files.len() >= MAX_FILES && !files.contains_key(id) {
             let oldest = files.iter().min_by_key(|(_, file)| file.used).map(|(id, _)| id.clone());
             oldest.and_then(|oldest| files.remove(&oldest));
         }
-        let file = files.entry(id.to_owned()).or_insert_with(|| KeptFile {
+        let file = files.entry(id.to_owned()).or_insert_with(|| OpenFileEntry {
             opened: Arc::default(),
             used: now,
         });
@@ -61,7 +61,7 @@ impl KeptFiles {
         file.opened.clone()
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, KeptFile>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, OpenFileEntry>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -72,16 +72,16 @@ mod tests {
 
     #[test]
     fn least_recently_used_file_is_evicted() {
-        let files = KeptFiles::default();
-        let first = files.place_of("0");
+        let files = OpenFileCache::default();
+        let first = files.slot_for("0");
         for number in 1..MAX_FILES {
-            files.place_of(&number.to_string());
+            files.slot_for(&number.to_string());
         }
-        assert!(Arc::ptr_eq(&first, &files.place_of("0")));
-        files.place_of("another");
+        assert!(Arc::ptr_eq(&first, &files.slot_for("0")));
+        files.slot_for("another");
         assert_eq!(files.lock().len(), MAX_FILES);
-        assert!(Arc::ptr_eq(&first, &files.place_of("0")) && !files.lock().contains_key("1"));
+        assert!(Arc::ptr_eq(&first, &files.slot_for("0")) && !files.lock().contains_key("1"));
         files.close("0");
-        assert!(!Arc::ptr_eq(&first, &files.place_of("0")));
+        assert!(!Arc::ptr_eq(&first, &files.slot_for("0")));
     }
 }

@@ -24,12 +24,12 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_REDIRECTS: usize = 5;
 /// Maximum number of consecutive attempts to resume after a lost connection without receiving any data.
 const MAX_RETRIES: u32 = 4;
-const FIRST_PAUSE: Duration = Duration::from_millis(200);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
 /// The placeholder for the file name in a data URL.
-const PLACE: &str = "{file}";
+const FILE_PLACEHOLDER: &str = "{file}";
 /// The extensions to try before `.age`, since HTTP storage cannot be listed. They cover the output of
 /// `cgs data encrypt` and common table formats.
-const ENDS: [&str; 6] = ["", ".tar", ".csv", ".parquet", ".json", ".csv.gz"];
+const EXTENSIONS: [&str; 6] = ["", ".tar", ".csv", ".parquet", ".json", ".csv.gz"];
 /// The characters to percent-encode in a file path: all except unreserved characters and `/`.
 const IN_PATH: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
@@ -61,7 +61,7 @@ impl RemoteFolder {
             return Ok(None);
         }
         let mut refused = None;
-        for end in ENDS {
+        for end in EXTENSIONS {
             match self.file(&format!("{name}{end}.age")) {
                 Ok(None) => {}
                 Ok(Some(file)) => return Ok(Some(file)),
@@ -78,20 +78,20 @@ impl RemoteFolder {
         let file = RemoteFile {
             target: Arc::new(Target {
                 client: self.client.clone(),
-                url: address(&self.url, path),
+                url: file_url(&self.url, path),
                 name: path.to_owned(),
             }),
             length: None,
             has_ranges: false,
             tag: None,
         };
-        Handle::current().block_on(file.found())
+        Handle::current().block_on(file.probe())
     }
 }
 
 /// Parses and validates a data URL.
 pub(super) fn parse(url: &str) -> Result<Url> {
-    let parsed = Url::parse(&url.replace(PLACE, "file")).map_err(|why| invalid(url, &why.to_string()))?;
+    let parsed = Url::parse(&url.replace(FILE_PLACEHOLDER, "file")).map_err(|why| invalid(url, &why.to_string()))?;
     if matches!(parsed.scheme(), "https" | "http") {
         return Ok(parsed);
     }
@@ -106,10 +106,10 @@ fn invalid(url: &str, why: &str) -> SidecarError {
 }
 
 /// Builds the URL of the file at `path`.
-fn address(url: &str, path: &str) -> String {
+fn file_url(url: &str, path: &str) -> String {
     let path = utf8_percent_encode(path, IN_PATH).to_string();
-    if url.contains(PLACE) {
-        return url.replace(PLACE, &path);
+    if url.contains(FILE_PLACEHOLDER) {
+        return url.replace(FILE_PLACEHOLDER, &path);
     }
     let (folder, query) = url
         .split_once('?')
@@ -187,7 +187,7 @@ impl RemoteFile {
 
     /// Requests the first byte, to learn whether the file exists, its length and whether the server supports range
     /// requests.
-    async fn found(mut self) -> Result<Option<Self>> {
+    async fn probe(mut self) -> Result<Option<Self>> {
         let response = self.get(0, Some(1)).await.map_err(|why| self.unreachable(&why))?;
         let status = response.status();
         let headers = response.headers();
@@ -237,10 +237,10 @@ impl RemoteFile {
 /// A transient failure to fetch a file, carried as the source of an [`io::Error`].
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(super) struct Unreachable(String);
+pub(super) struct StorageUnreachable(String);
 
 fn unreachable(why: impl Into<String>) -> io::Error {
-    io::Error::other(Unreachable(why.into()))
+    io::Error::other(StorageUnreachable(why.into()))
 }
 
 /// Parses a file's total length from a `Content-Range` header.
@@ -324,7 +324,7 @@ impl Read for RemoteReader {
                 return Err(why);
             }
             if retries > 0 {
-                std::thread::sleep(FIRST_PAUSE * (1 << retries));
+                std::thread::sleep(INITIAL_BACKOFF * (1 << retries));
             }
             retries += 1;
         }
@@ -405,7 +405,7 @@ mod tests {
                 "https://s.example/get?key=a%20b/c.age&t=1",
             ),
         ] {
-            assert_eq!(address(url, "a b/c.age"), expected);
+            assert_eq!(file_url(url, "a b/c.age"), expected);
         }
     }
 

@@ -74,7 +74,7 @@ impl Store {
 }
 
 async fn read(secret: &str, files: &[&Path]) -> Result<Vec<u8>> {
-    let found = FoundFiles {
+    let found = CandidateFiles {
         files: files
             .iter()
             .map(|file| EncryptedFile::Local(file.to_path_buf()))
@@ -83,7 +83,8 @@ async fn read(secret: &str, files: &[&Path]) -> Result<Vec<u8>> {
     };
     let mut data = open(secret, found).await?;
     let mut whole = Vec::new();
-    data.read_to_end(&mut whole).map_err(|why| fault("the file", &why))?;
+    data.read_to_end(&mut whole)
+        .map_err(|why| read_error("the file", &why))?;
     Ok(whole)
 }
 
@@ -163,14 +164,14 @@ async fn key_selects_between_same_named_files_of_two_parties() {
 ///
 /// It can be configured to cut each transfer short, or to ignore ranges, which servers are allowed to do.
 #[derive(Default)]
-struct Shop {
+struct MockStorage {
     folder: PathBuf,
     ends_early: AtomicBool,
     has_no_parts: AtomicBool,
     requests: AtomicUsize,
 }
 
-async fn serve(State(shop): State<Arc<Shop>>, request: Request) -> Response {
+async fn serve(State(shop): State<Arc<MockStorage>>, request: Request) -> Response {
     shop.requests.fetch_add(1, Relaxed);
     if request.uri().query() != Some("sig=hunter2") {
         return StatusCode::FORBIDDEN.into_response();
@@ -212,10 +213,10 @@ async fn serve(State(shop): State<Arc<Shop>>, request: Request) -> Response {
     (StatusCode::PARTIAL_CONTENT, answer, body).into_response()
 }
 
-async fn open_shop(folder: &Path) -> (Arc<Shop>, DataPlaces) {
-    let shop = Arc::new(Shop {
+async fn start_mock_storage(folder: &Path) -> (Arc<MockStorage>, DataPlaces) {
+    let shop = Arc::new(MockStorage {
         folder: folder.to_owned(),
-        ..Shop::default()
+        ..MockStorage::default()
     });
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/claims?sig=hunter2", listener.local_addr().unwrap());
@@ -230,7 +231,7 @@ async fn remote_data_is_read_in_ranges() {
     let data: Vec<u8> = (0..251).cycle().take(1_000_000).collect();
     store.put("claims.tar", 1, &data);
     let secret = store.grant(&GrantedFiles::Any);
-    let (shop, places) = open_shop(store.folder.path()).await;
+    let (shop, places) = start_mock_storage(store.folder.path()).await;
     let places = Arc::new(places);
     let find = |name: &'static str| {
         let places = places.clone();
@@ -247,7 +248,7 @@ async fn remote_data_is_read_in_ranges() {
             opened.read_to_end(&mut whole).unwrap();
             assert!(whole == expected, "{}", whole.len());
             let mut part = opened.opened().unwrap().read_from(700_000, Some(700_010)).unwrap();
-            part.piece(10).unwrap()
+            part.read_chunk(10).unwrap()
         });
         assert_eq!(parts.await.unwrap(), data[700_000..700_010]);
     }
@@ -271,7 +272,7 @@ async fn remote_data_is_read_in_ranges() {
 async fn server_without_range_support_serves_whole_file() {
     let store = Store::new();
     store.put("claims", 1, &vec![5; 200_000]);
-    let (shop, places) = open_shop(store.folder.path()).await;
+    let (shop, places) = start_mock_storage(store.folder.path()).await;
     shop.has_no_parts.store(true, Relaxed);
     let files = spawn_blocking(move || places.find("claims")).await.unwrap().unwrap();
     let mut opened = open(&store.grant(&GrantedFiles::Any), files).await.unwrap();

@@ -12,7 +12,7 @@ use crate::Result;
 
 /// The clean room's current knowledge of the service's identity.
 #[derive(Debug, Default)]
-pub(super) struct Identity {
+pub(super) struct KnownIdentity {
     /// The certificate used for the last successful connection. After a recovery, it differs from the configured
     /// certificate.
     certificate: Option<Certificate>,
@@ -26,15 +26,15 @@ pub(super) struct Identity {
 
 /// The service certificate to trust for the next connection.
 #[derive(Debug, Clone)]
-pub(super) struct Anchor {
+pub(super) struct TrustAnchor {
     pub(super) certificate: Certificate,
     /// The service's members, if known.
     witnesses: Option<Witnesses>,
 }
 
-impl Identity {
+impl KnownIdentity {
     /// Adopts `anchor` as the service identity, once its history has been checked against the pinned receipt.
-    pub(super) fn confirm(&mut self, anchor: Anchor) {
+    pub(super) fn confirm(&mut self, anchor: TrustAnchor) {
         self.certificate = Some(anchor.certificate);
         self.witnesses = anchor.witnesses;
         self.is_outdated = false;
@@ -77,10 +77,10 @@ impl Link {
 impl PinnedSource {
     /// Returns the service certificate to trust: the configured or discovered certificate or, after a recovery, the
     /// successor's certificate.
-    pub(super) async fn anchor(&self) -> Result<Anchor> {
+    pub(super) async fn anchor(&self) -> Result<TrustAnchor> {
         let (known, witnesses, is_outdated) = {
             let state = self.state();
-            let Identity {
+            let KnownIdentity {
                 certificate,
                 witnesses,
                 is_outdated,
@@ -91,7 +91,7 @@ impl PinnedSource {
         match &self.trust {
             Trust::Certificate(given) => {
                 let certificate = known.unwrap_or_else(|| given.clone());
-                let known = Anchor { certificate, witnesses };
+                let known = TrustAnchor { certificate, witnesses };
                 if is_outdated {
                     self.successor(known).await
                 } else {
@@ -102,10 +102,10 @@ impl PinnedSource {
                 let certificate = discovery.certificate().await?;
                 let is_other = |known: &Certificate| known.spki_der() != certificate.spki_der();
                 let Some(known) = known.filter(|known| witnesses.is_some() && is_other(known)) else {
-                    return Ok(Anchor { certificate, witnesses });
+                    return Ok(TrustAnchor { certificate, witnesses });
                 };
                 let anchor = self
-                    .successor(Anchor {
+                    .successor(TrustAnchor {
                         certificate: known.clone(),
                         witnesses,
                     })
@@ -127,7 +127,7 @@ impl PinnedSource {
     ///
     /// Returns `known` instead if that service still responds at any URL, because the recovered copy would then be a
     /// second, competing service.
-    async fn successor(&self, known: Anchor) -> Result<Anchor> {
+    async fn successor(&self, known: TrustAnchor) -> Result<TrustAnchor> {
         let configured = std::iter::once(&self.url).chain(&self.others);
         let urls: Vec<String> = configured.chain(&self.state().addresses).cloned().collect();
         let (ended, found) = tokio::join!(
@@ -150,7 +150,7 @@ impl PinnedSource {
                 "the service was recovered and has a new certificate"
             );
         }
-        Ok(Anchor {
+        Ok(TrustAnchor {
             certificate: found.certificate,
             witnesses: Some(found.witnesses),
         })

@@ -9,7 +9,7 @@ use client::{Answer, BudgetStatus};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{parse, since_1970};
+use super::{parse, unix_time};
 use crate::{CleanRoom, Committed, Result, path::segment};
 
 /// The response to a budget charge. Amounts are in thousandths, keyed by budget name.
@@ -72,7 +72,7 @@ pub struct AnalysisText {
 }
 
 #[derive(Deserialize)]
-struct Budgets {
+struct BudgetsResponse {
     budgets: Vec<BudgetStatus>,
 }
 
@@ -82,7 +82,10 @@ impl CleanRoom {
     /// # Errors
     /// See [`Self::secret`].
     pub async fn budgets(&self) -> Result<Committed<Vec<BudgetStatus>>> {
-        Ok(self.fetch::<Budgets>("budgets").await?.map(|answer| answer.budgets))
+        Ok(self
+            .fetch::<BudgetsResponse>("budgets")
+            .await?
+            .map(|answer| answer.budgets))
     }
 
     /// Charges `amounts`, in thousandths, to the named budgets. Either all budgets are charged or none is.
@@ -133,7 +136,7 @@ impl CleanRoom {
 
     async fn send_charge(&self, rest: &str, data: &Value, request: Option<&str>) -> Result<Answer> {
         let path = self.path(rest)?;
-        let body = self.credentials.signed_body(data, since_1970().as_millis()).await?;
+        let body = self.credentials.signed_body(data, unix_time().as_millis()).await?;
         self.send_once(&format!("{path} {data}"), path.clone(), body, request)
             .await
     }

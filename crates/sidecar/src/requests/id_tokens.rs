@@ -5,7 +5,7 @@ use std::time::Duration;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::Deserialize;
 
-use super::{TokenRequest, since_1970};
+use super::{TokenRequest, unix_time};
 use crate::{CleanRoom, Committed, Result, Secret, SidecarError, path::query};
 
 const DEFAULT_TOKEN_LIFETIME: Duration = Duration::from_secs(5 * 60);
@@ -82,7 +82,7 @@ impl CleanRoom {
     /// See [`Self::secret`]. Returns [`SidecarError::Answer`] if the service's software version does not support the
     /// requested algorithm.
     pub async fn token_with(&self, wanted: &TokenRequest, options: &TokenOptions) -> Result<Committed<Secret>> {
-        let now = since_1970().as_secs();
+        let now = unix_time().as_secs();
         let lifetime = options.lifetime.unwrap_or(DEFAULT_TOKEN_LIFETIME);
         let until = now.saturating_add(lifetime.as_secs());
         let now = now.to_string();
@@ -121,13 +121,13 @@ fn check_algorithm(wanted: TokenAlgorithm, token: &str) -> Result<()> {
         .next()
         .and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
     let header = header.and_then(|header| serde_json::from_slice::<TokenHeader>(&header).ok());
-    let header = header.ok_or_else(|| SidecarError::answer("the decrypted value is not a token"))?;
+    let header = header.ok_or_else(|| SidecarError::invalid_response("the decrypted value is not a token"))?;
     if header.alg == wanted.name() {
         return Ok(());
     }
     let found = header.alg;
     let wanted = wanted.name();
-    Err(SidecarError::answer(format!(
+    Err(SidecarError::invalid_response(format!(
         "the token is signed with {found}, because the service's cgs version does not support {wanted}"
     )))
 }

@@ -25,7 +25,7 @@ impl CleanRoom {
     /// See [`Self::secret`].
     pub async fn questions(&self) -> Result<Committed<Vec<Question>>> {
         #[derive(Deserialize)]
-        struct Questions {
+        struct QuestionsResponse {
             value: Vec<Question>,
         }
         let path = self.path("questions")?;
@@ -37,10 +37,10 @@ impl CleanRoom {
         let answer = self
             .send_with(Method::POST, &path, &mut sent, Retry::Idempotent)
             .await?;
-        let questions = parse::<Questions>(&answer)?.map(|questions| questions.value);
+        let questions = parse::<QuestionsResponse>(&answer)?.map(|questions| questions.value);
         // The cached evidence was not sufficient, so cache the list to avoid attesting on every poll.
         if sent != proof {
-            self.kept_questions.keep(path, questions.clone());
+            self.kept_questions.insert(path, questions.clone());
         }
         Ok(questions)
     }
@@ -78,7 +78,7 @@ impl CleanRoom {
     /// See [`Self::begin_question`]. Returns 409 `QuestionAnswered` if the question already has a different answer, or
     /// `AnswerTooLong` if the answer exceeds the limit.
     pub async fn answer_question(&self, id: &str, answer: &Value) -> Result<Committed<()>> {
-        let content = BASE64_STANDARD.encode(filled_up(answer)?);
+        let content = BASE64_STANDARD.encode(pad_answer(answer)?);
         let answer = self
             .change_question(id, "answer", &json!({ "content": content }))
             .await?;
@@ -95,7 +95,7 @@ impl CleanRoom {
 }
 
 /// Serialises an answer and pads it with spaces to the next permitted size.
-fn filled_up(answer: &Value) -> Result<Vec<u8>> {
+fn pad_answer(answer: &Value) -> Result<Vec<u8>> {
     let mut text = answer.to_string().into_bytes();
     let size = ANSWER_BYTES.into_iter().find(|size| text.len() <= *size);
     let size = size.ok_or_else(|| {
@@ -119,11 +119,11 @@ mod tests {
         // JSON encoding adds two quotation marks to the string's length.
         for (length, size) in [(0, 1024), (1022, 1024), (1023, 4096), (65_534, 65_536)] {
             let answer = Value::from("x".repeat(length));
-            let content = filled_up(&answer).unwrap();
+            let content = pad_answer(&answer).unwrap();
             assert_eq!(content.len(), size, "{length}");
             assert_eq!(serde_json::from_slice::<Value>(&content).unwrap(), answer);
         }
-        let refused = filled_up(&Value::from("x".repeat(65_535))).unwrap_err().to_string();
+        let refused = pad_answer(&Value::from("x".repeat(65_535))).unwrap_err().to_string();
         assert!(
             refused.contains("65537 bytes") && refused.contains("65536"),
             "{refused}"

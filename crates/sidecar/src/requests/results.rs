@@ -7,7 +7,9 @@ use crypto::{Zeroizing, streaming_aead::Plaintext};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::{CleanRoom, Committed, Result, SidecarError, link::Retry, path::segment, pending_retries::REPEATABLE};
+use crate::{
+    CleanRoom, Committed, Result, SidecarError, link::Retry, path::segment, pending_retries::DEDUPLICATION_WINDOW,
+};
 
 /// Length of a result's encryption key, in bytes.
 const KEY_BYTES: usize = 32;
@@ -91,7 +93,7 @@ impl CleanRoom {
             .await?;
         let released = self.unwrap(&answer)?;
         let parts = released.value.as_bytes().split_first_chunk::<KEY_BYTES>();
-        let (key, commitment) = parts.ok_or_else(|| SidecarError::answer("the result key is too short"))?;
+        let (key, commitment) = parts.ok_or_else(|| SidecarError::invalid_response("the result key is too short"))?;
         let id = result.id.clone();
         let commitment = hex::encode(commitment);
         Ok(Announced {
@@ -107,7 +109,7 @@ impl CleanRoom {
     pub(crate) async fn announce_new_result(&self, data: Value) -> Result<Announced> {
         let path = self.path("results")?;
         let item = format!("{path} {data}");
-        let pending = self.unanswered.next(&item, path, REPEATABLE)?;
+        let pending = self.unanswered.next(&item, path, DEDUPLICATION_WINDOW)?;
         let id = pending.request.id.get(..ID_DIGITS).unwrap_or_default();
         let result = NewResult::from_data(data)?.with_id(id);
         pending.settle(self.announce_result(&result).await)

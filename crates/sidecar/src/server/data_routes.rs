@@ -14,38 +14,38 @@ use limiter::{Limit, Limiter, Permit};
 use serde::Deserialize;
 use tokio::{sync::mpsc, task::spawn_blocking};
 
-use super::{Params, Reply, RoomOfRequest, refuse};
+use super::{Params, Reply, RequestCleanRoom, refuse};
 use crate::{
     CleanRoom, OpenData, SidecarError,
-    data::{self, DataPlaces, FoundFiles, KeptFiles},
+    data::{self, CandidateFiles, DataPlaces, OpenFileCache},
 };
 
 /// Limit on concurrent data streams. Each stream uses a thread and up to three chunks of memory.
 const STREAMS: Limit = Limit::slots("data", 64);
 
 /// Maximum number of decrypted chunks buffered until the workload reads them.
-const MAX_WAITING_PIECES: usize = 2;
+const MAX_BUFFERED_CHUNKS: usize = 2;
 
 /// Maximum length of the `open` parameter, the workload's handle for an open file.
-const MAX_OPEN: usize = 64;
+const MAX_HANDLE_LEN: usize = 64;
 
 pub(super) fn router(places: DataPlaces) -> Router<CleanRoom> {
-    let data = Data {
+    let data = DataRoutesState {
         places,
         streams: Limiter::new(STREAMS),
-        kept: KeptFiles::default(),
+        kept: OpenFileCache::default(),
     };
     Router::new()
-        .route("/data/{id}", get(of_secret).delete(close_secret))
-        .route("/data/{owner}/{name}", get(of_member).delete(close_member))
+        .route("/data/{id}", get(get_secret_data).delete(close_secret))
+        .route("/data/{owner}/{name}", get(get_member_data).delete(close_member))
         .layer(Extension(Arc::new(data)))
 }
 
 /// Shared state of the data routes: the storage locations and the files that workloads have opened.
-struct Data {
+struct DataRoutesState {
     places: DataPlaces,
     streams: Limiter,
-    kept: KeptFiles,
+    kept: OpenFileCache,
 }
 
 #[derive(Deserialize)]
@@ -57,50 +57,51 @@ struct DataQuery {
 }
 
 /// Identifies the secret that holds a data key.
-enum KeyOf {
+enum DataKeyRef {
     Member { owner: String, name: String },
     Secret(String),
 }
 
-async fn of_member(
-    RoomOfRequest(room): RoomOfRequest,
+async fn get_member_data(
+    RequestCleanRoom(room): RequestCleanRoom,
     Path((owner, name)): Path<(String, String)>,
     Params(query): Params<DataQuery>,
-    Extension(data): Extension<Arc<Data>>,
+    Extension(data): Extension<Arc<DataRoutesState>>,
     headers: HeaderMap,
 ) -> Reply {
-    data.answer(&room, KeyOf::Member { owner, name }, query, &headers).await
+    data.respond(&room, DataKeyRef::Member { owner, name }, query, &headers)
+        .await
 }
 
-async fn of_secret(
-    RoomOfRequest(room): RoomOfRequest,
+async fn get_secret_data(
+    RequestCleanRoom(room): RequestCleanRoom,
     Path(id): Path<String>,
     Params(query): Params<DataQuery>,
-    Extension(data): Extension<Arc<Data>>,
+    Extension(data): Extension<Arc<DataRoutesState>>,
     headers: HeaderMap,
 ) -> Reply {
-    data.answer(&room, KeyOf::Secret(id), query, &headers).await
+    data.respond(&room, DataKeyRef::Secret(id), query, &headers).await
 }
 
 async fn close_member(
-    RoomOfRequest(room): RoomOfRequest,
+    RequestCleanRoom(room): RequestCleanRoom,
     Path((owner, name)): Path<(String, String)>,
     Params(query): Params<DataQuery>,
-    Extension(data): Extension<Arc<Data>>,
+    Extension(data): Extension<Arc<DataRoutesState>>,
 ) -> Reply {
-    data.close(&room, &KeyOf::Member { owner, name }, &query)
+    data.close(&room, &DataKeyRef::Member { owner, name }, &query)
 }
 
 async fn close_secret(
-    RoomOfRequest(room): RoomOfRequest,
+    RequestCleanRoom(room): RequestCleanRoom,
     Path(id): Path<String>,
     Params(query): Params<DataQuery>,
-    Extension(data): Extension<Arc<Data>>,
+    Extension(data): Extension<Arc<DataRoutesState>>,
 ) -> Reply {
-    data.close(&room, &KeyOf::Secret(id), &query)
+    data.close(&room, &DataKeyRef::Secret(id), &query)
 }
 
-impl KeyOf {
+impl DataKeyRef {
     /// Returns the data name, which is used to find the encrypted file.
     fn name(&self) -> &str {
         match self {
@@ -110,7 +111,7 @@ impl KeyOf {
         }
     }
 
-    async fn open(&self, room: &CleanRoom, files: FoundFiles) -> Result<OpenData, SidecarError> {
+    async fn open(&self, room: &CleanRoom, files: CandidateFiles) -> Result<OpenData, SidecarError> {
         let key = match self {
             Self::Member { owner, name } => room.secret_of(owner, name).await?,
             Self::Secret(id) => room.secret(id).await?,
@@ -122,25 +123,32 @@ impl KeyOf {
 impl DataQuery {
     /// Returns a cache key for the open file that is unique across handles, contracts and files. Returns `None` if the
     /// request has no `open` parameter.
-    fn open_id(&self, room: &CleanRoom, key: &KeyOf) -> Result<Option<String>, SidecarError> {
+    fn open_id(&self, room: &CleanRoom, key: &DataKeyRef) -> Result<Option<String>, SidecarError> {
         let Some(open) = &self.open else { return Ok(None) };
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-        if open.is_empty() || open.len() > MAX_OPEN || !open.bytes().all(is_allowed) {
-            let message =
-                format!("The open parameter must consist of 1 to {MAX_OPEN} letters, digits, hyphens or underscores.");
+        if open.is_empty() || open.len() > MAX_HANDLE_LEN || !open.bytes().all(is_allowed) {
+            let message = format!(
+                "The open parameter must consist of 1 to {MAX_HANDLE_LEN} letters, digits, hyphens or underscores."
+            );
             return Err(SidecarError::input("InvalidInput", message));
         }
         let data = match key {
-            KeyOf::Member { owner, name } => format!("data/{owner}/{name}"),
-            KeyOf::Secret(id) => format!("data/{id}"),
+            DataKeyRef::Member { owner, name } => format!("data/{owner}/{name}"),
+            DataKeyRef::Secret(id) => format!("data/{id}"),
         };
         let file = self.file.as_deref().unwrap_or_default();
         Ok(Some(format!("{open} {} {file}", room.path(&data)?)))
     }
 }
 
-impl Data {
-    async fn answer(self: Arc<Self>, room: &CleanRoom, key: KeyOf, query: DataQuery, headers: &HeaderMap) -> Reply {
+impl DataRoutesState {
+    async fn respond(
+        self: Arc<Self>,
+        room: &CleanRoom,
+        key: DataKeyRef,
+        query: DataQuery,
+        headers: &HeaderMap,
+    ) -> Reply {
         let permit = match self.streams.admit() {
             Ok(permit) => permit,
             Err(why) => {
@@ -150,7 +158,7 @@ impl Data {
         };
         let asked = headers
             .get(header::RANGE)
-            .and_then(|range| AskedRange::parse(range.to_str().ok()?));
+            .and_then(|range| RequestedRange::parse(range.to_str().ok()?));
         let mut whole = None;
         let opened = match query.open_id(room, &key)? {
             Some(id) => {
@@ -176,7 +184,7 @@ impl Data {
     async fn open(
         self: &Arc<Self>,
         room: &CleanRoom,
-        key: &KeyOf,
+        key: &DataKeyRef,
         query: &DataQuery,
     ) -> Result<OpenData, SidecarError> {
         let data = self.clone();
@@ -186,11 +194,13 @@ impl Data {
             Some(file) => data.places.file(&file).map(Into::into),
             None => data.places.find(&name),
         });
-        let files = found.await.unwrap_or_else(|why| Err(SidecarError::answer(why)))?;
+        let files = found
+            .await
+            .unwrap_or_else(|why| Err(SidecarError::invalid_response(why)))?;
         key.open(room, files).await
     }
 
-    fn close(&self, room: &CleanRoom, key: &KeyOf, query: &DataQuery) -> Reply {
+    fn close(&self, room: &CleanRoom, key: &DataKeyRef, query: &DataQuery) -> Reply {
         if let Some(id) = query.open_id(room, key)? {
             self.kept.close(&id);
         }
@@ -200,14 +210,14 @@ impl Data {
 
 /// A single requested byte range (RFC 9110, section 14.1.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum AskedRange {
+enum RequestedRange {
     /// The first byte offset, and optionally the last (inclusive).
     From(u64, Option<u64>),
     /// A suffix of the data, with this length in bytes.
     Last(u64),
 }
 
-impl AskedRange {
+impl RequestedRange {
     /// Parses a `Range` header that contains a single range. Any other form is ignored, as the RFC allows, and the
     /// whole data is returned.
     fn parse(text: &str) -> Option<Self> {
@@ -240,7 +250,7 @@ impl AskedRange {
 }
 
 /// Responds with the requested range of an open file, or with the whole file.
-async fn part_response(opened: data::OpenedFile, asked: Option<AskedRange>, permit: Permit) -> Reply {
+async fn part_response(opened: data::OpenedFile, asked: Option<RequestedRange>, permit: Permit) -> Reply {
     let length = opened.length();
     let part = match asked.map(|asked| asked.within(length)) {
         None => None,
@@ -248,13 +258,18 @@ async fn part_response(opened: data::OpenedFile, asked: Option<AskedRange>, perm
         Some(None) => {
             let message = format!("The requested range is outside the data, which is {length} bytes long.");
             let mut response = refuse(StatusCode::RANGE_NOT_SATISFIABLE, "RangeInvalid", &message);
-            insert(&mut response, header::CONTENT_RANGE, &format!("bytes */{length}"));
+            insert_header(&mut response, header::CONTENT_RANGE, &format!("bytes */{length}"));
             return Ok(response);
         }
     };
     let (start, end) = part.unwrap_or((0, length));
     let data = spawn_blocking(move || opened.read_from(start, Some(end))).await;
-    stream_response(data.unwrap_or_else(|why| Err(SidecarError::answer(why)))?, part, permit).await
+    stream_response(
+        data.unwrap_or_else(|why| Err(SidecarError::invalid_response(why)))?,
+        part,
+        permit,
+    )
+    .await
 }
 
 /// Streams data to the client while a blocking thread decrypts it.
@@ -266,11 +281,11 @@ async fn stream_response(mut data: OpenData, part: Option<(u64, u64)>, permit: P
     let tag = data.opened().map(data::OpenedFile::tag);
     let name = data.name().to_owned();
     let mut left = part.map_or(u64::MAX, |(start, end)| end - start);
-    let (sender, mut receiver) = mpsc::channel::<io::Result<Bytes>>(MAX_WAITING_PIECES);
+    let (sender, mut receiver) = mpsc::channel::<io::Result<Bytes>>(MAX_BUFFERED_CHUNKS);
     spawn_blocking(move || {
         let _permit = permit;
         loop {
-            let piece = data.piece(left);
+            let piece = data.read_chunk(left);
             if let Err(why) = &piece {
                 tracing::warn!(%why, "failed to read the encrypted data to the end");
             }
@@ -283,7 +298,7 @@ async fn stream_response(mut data: OpenData, part: Option<(u64, u64)>, permit: P
         }
     });
     let first = receiver.recv().await.unwrap_or_else(|| Ok(Bytes::new()));
-    let first = first.map_err(|why| data::fault(&name, &why))?;
+    let first = first.map_err(|why| data::read_error(&name, &why))?;
     let pieces = futures_util::stream::unfold((Some(first), receiver), async |(first, mut receiver)| {
         let piece = match first {
             Some(first) => Ok(first),
@@ -298,24 +313,24 @@ async fn stream_response(mut data: OpenData, part: Option<(u64, u64)>, permit: P
     )
         .into_response();
     if let Some(tag) = tag {
-        insert(&mut response, header::ACCEPT_RANGES, "bytes");
-        insert(&mut response, header::ETAG, &format!("\"{tag}\""));
+        insert_header(&mut response, header::ACCEPT_RANGES, "bytes");
+        insert_header(&mut response, header::ETAG, &format!("\"{tag}\""));
     }
     if let Some(((start, end), length)) = part.zip(length) {
         *response.status_mut() = StatusCode::PARTIAL_CONTENT;
-        insert(
+        insert_header(
             &mut response,
             header::CONTENT_RANGE,
             &format!("bytes {start}-{}/{length}", end - 1),
         );
     }
     if let Some(count) = part.map(|(start, end)| end - start).or(length) {
-        insert(&mut response, header::CONTENT_LENGTH, &count.to_string());
+        insert_header(&mut response, header::CONTENT_LENGTH, &count.to_string());
     }
     Ok(response)
 }
 
-fn insert(response: &mut Response, name: header::HeaderName, value: &str) {
+fn insert_header(response: &mut Response, name: header::HeaderName, value: &str) {
     if let Ok(value) = HeaderValue::from_str(value) {
         response.headers_mut().insert(name, value);
     }
@@ -327,7 +342,7 @@ mod tests {
 
     #[test]
     fn single_range_is_resolved_and_other_forms_are_ignored() {
-        let within = |text: &str| AskedRange::parse(text).map(|range| range.within(100));
+        let within = |text: &str| RequestedRange::parse(text).map(|range| range.within(100));
         assert_eq!(within("bytes=0-9"), Some(Some((0, 10))));
         assert_eq!(within("bytes=90-"), Some(Some((90, 100))));
         assert_eq!(within("bytes=90-500"), Some(Some((90, 100))));

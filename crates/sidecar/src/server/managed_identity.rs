@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::json;
 use signer::{AccessToken, FederatedApplication, SignerError};
 
-use super::{Params, Refusal, RoomOfRequest, json_text};
+use super::{Params, RequestCleanRoom, SidecarErrorResponse, json_text};
 use crate::{CleanRoom, SidecarError, TokenAlgorithm, TokenOptions, server};
 
 /// The audience that Microsoft Entra requires in ID tokens for token exchange.
@@ -25,21 +25,25 @@ const HEADER: &str = "x-identity-header";
 
 /// The query parameters that Azure SDKs send to request an access token.
 #[derive(Deserialize)]
-pub(super) struct Wanted {
+pub(super) struct AccessTokenQuery {
     resource: String,
     client_id: Option<String>,
 }
 
 /// Handles `GET /msi/token?resource=&client_id=`.
 pub(super) async fn token(
-    RoomOfRequest(room): RoomOfRequest,
+    RequestCleanRoom(room): RequestCleanRoom,
     headers: HeaderMap,
-    Params(wanted): Params<Wanted>,
+    Params(wanted): Params<AccessTokenQuery>,
 ) -> Response {
     if !headers.contains_key(HEADER) {
         let message = "Requests without the identity header are rejected. Set IDENTITY_HEADER to any value, in \
              addition to IDENTITY_ENDPOINT.";
-        return explain(&Refusal::new(StatusCode::BAD_REQUEST, "IdentityHeaderMissing", message));
+        return sdk_error_response(&SidecarErrorResponse::new(
+            StatusCode::BAD_REQUEST,
+            "IdentityHeaderMissing",
+            message,
+        ));
     }
     match access_token(&room, &wanted).await {
         Ok((token, client)) => server::json(&json!({
@@ -49,19 +53,25 @@ pub(super) async fn token(
             "resource": wanted.resource,
             "token_type": "Bearer",
         })),
-        Err(why) => explain(&why),
+        Err(why) => sdk_error_response(&why),
     }
 }
 
-async fn access_token(room: &CleanRoom, wanted: &Wanted) -> Result<(AccessToken, String), Refusal> {
+async fn access_token(
+    room: &CleanRoom,
+    wanted: &AccessTokenQuery,
+) -> Result<(AccessToken, String), SidecarErrorResponse> {
     let client = wanted.client_id.clone().filter(|id| !id.is_empty());
-    let application = FederatedApplication::from_environment(client).map_err(of_entra)?;
+    let application = FederatedApplication::from_environment(client).map_err(entra_error_response)?;
     let id_token = id_token(room).await?;
     // Keep any trailing slash in the resource, even though the scope then contains `//`. The resource compares the
     // token's audience with its own URL (Microsoft identity platform, "Trailing slash and .default").
     let scope = format!("{}/.default", wanted.resource);
     let client = application.client().to_owned();
-    let token = application.access_token(id_token, &scope).await.map_err(of_entra)?;
+    let token = application
+        .access_token(id_token, &scope)
+        .await
+        .map_err(entra_error_response)?;
     Ok((token, client))
 }
 
@@ -72,18 +82,18 @@ async fn id_token(room: &CleanRoom) -> Result<Zeroizing<String>, SidecarError> {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "the shape that map_err wants")]
-fn of_entra(why: SignerError) -> Refusal {
+fn entra_error_response(why: SignerError) -> SidecarErrorResponse {
     let (status, code) = match why {
         SignerError::NotFound(_) => (StatusCode::BAD_REQUEST, "ManagedIdentityNotConfigured"),
         SignerError::Refused { .. } => (StatusCode::FORBIDDEN, "AccessTokenRefused"),
         _ => (StatusCode::BAD_GATEWAY, "AccessTokenMissing"),
     };
-    Refusal::new(status, code, format!("{why}."))
+    SidecarErrorResponse::new(status, code, format!("{why}."))
 }
 
 /// Builds an error response with the `statusCode` and `message` fields that Azure SDKs display, in addition to the
 /// `error` object that all other routes return.
-fn explain(why: &Refusal) -> Response {
+fn sdk_error_response(why: &SidecarErrorResponse) -> Response {
     let error = json!({ "code": why.code, "message": why.message });
     let body = json!({ "error": error, "message": why.message, "statusCode": why.status.as_u16() });
     json_text(why.status, body.to_string())

@@ -16,7 +16,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::{
-    Document, Guard, Params, Reply, RoomOfRequest, bearer, data_routes, empty, guard, managed_identity, refuse, reply,
+    JsonBody, Params, Reply, RequestCleanRoom, RequestGuard, bearer, data_routes, empty, guard, managed_identity,
+    refuse, reply,
 };
 use crate::{
     Announced, CleanRoom, Committed, Secret, SidecarError, TokenAlgorithm, TokenOptions, TokenRequest, Trust,
@@ -29,7 +30,7 @@ const MAX_BODY_BYTES: usize = 1 << 20;
 /// Timeout for the readiness check, which sends a request to the service.
 const READY_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) fn router(room: CleanRoom, places: DataPlaces, watched: Arc<Guard>) -> Router {
+pub(super) fn router(room: CleanRoom, places: DataPlaces, watched: Arc<RequestGuard>) -> Router {
     let page = watched.clone();
     Router::new()
         .route("/show", get(show))
@@ -54,16 +55,21 @@ pub(super) fn router(room: CleanRoom, places: DataPlaces, watched: Arc<Guard>) -
         .route("/users/isactive", post(user_status))
         .route(
             "/metrics",
-            get(move || async move { ([(header::CONTENT_TYPE, server::METRICS_TYPE)], page.metrics.page()) }),
+            get(move || async move {
+                (
+                    [(header::CONTENT_TYPE, server::METRICS_TYPE)],
+                    page.metrics.render_page(),
+                )
+            }),
         )
-        .fallback(unknown)
+        .fallback(not_found)
         .method_not_allowed_fallback(method_not_allowed)
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
         .layer(from_fn_with_state(watched, guard))
         .with_state(room)
 }
 
-async fn unknown(uri: Uri) -> Response {
+async fn not_found(uri: Uri) -> Response {
     let message = format!(
         "The path {} does not exist. Valid paths include /secrets/ID, /events and /oauth/token.",
         uri.path()
@@ -100,43 +106,50 @@ async fn ready(State(room): State<CleanRoom>) -> Reply {
 }
 
 /// Responds with a secret as the JSON object `{value}`.
-fn value(told: Committed<Secret>) -> Reply {
+fn secret_response(told: Committed<Secret>) -> Reply {
     let text = told.value.as_text()?.to_owned();
     reply(told.map(|_| json!({ "value": text })))
 }
 
-async fn secret(RoomOfRequest(room): RoomOfRequest, Path(id): Path<String>) -> Reply {
-    value(room.secret(&id).await?)
+async fn secret(RequestCleanRoom(room): RequestCleanRoom, Path(id): Path<String>) -> Reply {
+    secret_response(room.secret(&id).await?)
 }
 
-async fn secret_of(RoomOfRequest(room): RoomOfRequest, Path((owner, name)): Path<(String, String)>) -> Reply {
-    value(room.secret_of(&owner, &name).await?)
+async fn secret_of(RequestCleanRoom(room): RequestCleanRoom, Path((owner, name)): Path<(String, String)>) -> Reply {
+    secret_response(room.secret_of(&owner, &name).await?)
 }
 
-async fn store_secret(RoomOfRequest(room): RoomOfRequest, Path(name): Path<String>, Document(body): Document) -> Reply {
+async fn store_secret(
+    RequestCleanRoom(room): RequestCleanRoom,
+    Path(name): Path<String>,
+    JsonBody(body): JsonBody,
+) -> Reply {
     let value = body.get("value").and_then(Value::as_str);
     let value = value.ok_or_else(|| SidecarError::input("ValueMissing", "value must be a string."))?;
     let stored = room.store_secret(&name, value).await?;
     reply(stored.map(|id| json!({ "secretId": id })))
 }
 
-async fn delegate_secret(room: RoomOfRequest, Path(id): Path<String>, change: Document) -> Reply {
+async fn delegate_secret(room: RequestCleanRoom, Path(id): Path<String>, change: JsonBody) -> Reply {
     delegate(room, Path(("secrets".into(), id)), change).await
 }
 
 async fn delegate(
-    RoomOfRequest(room): RoomOfRequest,
+    RequestCleanRoom(room): RequestCleanRoom,
     Path((kind, id)): Path<(String, String)>,
-    Document(change): Document,
+    JsonBody(change): JsonBody,
 ) -> Reply {
     Ok(empty(&room.delegate(&kind, &id, &change).await?))
 }
 
-async fn consent(RoomOfRequest(room): RoomOfRequest, Path(option): Path<String>) -> Reply {
+async fn consent(RequestCleanRoom(room): RequestCleanRoom, Path(option): Path<String>) -> Reply {
     reply(room.consent(&option).await?)
 }
 
-async fn document_consent(RoomOfRequest(room): RoomOfRequest, Path((id, option)): Path<(String, String)>) -> Reply {
+async fn document_consent(
+    RequestCleanRoom(room): RequestCleanRoom,
+    Path((id, option)): Path<(String, String)>,
+) -> Reply {
     reply(room.document_consent(&id, &option).await?)
 }
 
@@ -149,9 +162,9 @@ struct EventQuery {
 }
 
 async fn event(
-    RoomOfRequest(room): RoomOfRequest,
+    RequestCleanRoom(room): RequestCleanRoom,
     Params(about): Params<EventQuery>,
-    Document(data): Document,
+    JsonBody(data): JsonBody,
 ) -> Reply {
     let given = |text: Option<String>| text.filter(|text| !text.is_empty());
     let id = given(about.id);
@@ -188,17 +201,17 @@ impl SignatureParams {
 }
 
 async fn token(
-    RoomOfRequest(room): RoomOfRequest,
+    RequestCleanRoom(room): RequestCleanRoom,
     Params(wanted): Params<TokenRequest>,
     Params(signed): Params<SignatureParams>,
 ) -> Reply {
-    value(room.token_with(&wanted, &signed.options()?).await?)
+    secret_response(room.token_with(&wanted, &signed.options()?).await?)
 }
 
 /// The query parameters for a token that a cloud SDK fetches directly.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct ForCloud {
+struct CloudTokenQuery {
     aud: String,
     sub: Option<String>,
     tenant_id: Option<String>,
@@ -208,8 +221,8 @@ struct ForCloud {
 /// Issues a token for SDKs that fetch it from a URL, such as Google's `external_account` credentials with a `url` in
 /// `credential_source`. These SDKs accept only RS256.
 async fn token_for_cloud(
-    RoomOfRequest(room): RoomOfRequest,
-    Params(params): Params<ForCloud>,
+    RequestCleanRoom(room): RequestCleanRoom,
+    Params(params): Params<CloudTokenQuery>,
     Params(signed): Params<SignatureParams>,
 ) -> Reply {
     let usual = room.token_for(&params.aud)?;
@@ -223,28 +236,28 @@ async fn token_for_cloud(
         options if options == TokenOptions::default() => options.signed_with(TokenAlgorithm::Rs256),
         options => options,
     };
-    value(room.token_with(&wanted, &options).await?)
+    secret_response(room.token_with(&wanted, &options).await?)
 }
 
-async fn certificate(RoomOfRequest(room): RoomOfRequest, Document(wanted): Document) -> Reply {
+async fn certificate(RequestCleanRoom(room): RequestCleanRoom, JsonBody(wanted): JsonBody) -> Reply {
     reply(room.certificate(&wanted).await?)
 }
 
-async fn sign(RoomOfRequest(room): RoomOfRequest, Document(body): Document) -> Reply {
+async fn sign(RequestCleanRoom(room): RequestCleanRoom, JsonBody(body): JsonBody) -> Reply {
     let payload = body
         .get("payload")
         .and_then(Value::as_str)
         .filter(|text| !text.is_empty());
     let payload = payload.ok_or_else(|| SidecarError::input("PayloadMissing", "Payload to sign must be supplied."))?;
     let invalid = |_| SidecarError::input("PayloadInvalid", "Payload must be a valid base64 encoded string.");
-    value(room.sign(&BASE64_STANDARD.decode(payload).map_err(invalid)?).await?)
+    secret_response(room.sign(&BASE64_STANDARD.decode(payload).map_err(invalid)?).await?)
 }
 
-async fn member_document(RoomOfRequest(room): RoomOfRequest, Path(id): Path<String>) -> Reply {
+async fn member_document(RequestCleanRoom(room): RequestCleanRoom, Path(id): Path<String>) -> Reply {
     reply(room.member_document(&id).await?)
 }
 
-async fn user_document(RoomOfRequest(room): RoomOfRequest, Path(id): Path<String>) -> Reply {
+async fn user_document(RequestCleanRoom(room): RequestCleanRoom, Path(id): Path<String>) -> Reply {
     reply(room.user_document(&id).await?)
 }
 
@@ -273,17 +286,21 @@ fn terms_routes() -> Router<CleanRoom> {
 }
 
 /// Announces a result under a generated ID.
-async fn announce(RoomOfRequest(room): RoomOfRequest, Document(data): Document) -> Reply {
-    announced(room.announce_new_result(data).await?)
+async fn announce(RequestCleanRoom(room): RequestCleanRoom, JsonBody(data): JsonBody) -> Reply {
+    announcement_response(room.announce_new_result(data).await?)
 }
 
 /// Announces a result under the caller's ID, so that the request can be retried if the response is lost.
-async fn announce_as(RoomOfRequest(room): RoomOfRequest, Path(id): Path<String>, Document(data): Document) -> Reply {
+async fn announce_as(
+    RequestCleanRoom(room): RequestCleanRoom,
+    Path(id): Path<String>,
+    JsonBody(data): JsonBody,
+) -> Reply {
     let result = NewResult::from_data(data)?.with_id(&id);
-    announced(room.announce_result(&result).await?)
+    announcement_response(room.announce_result(&result).await?)
 }
 
-fn announced(announced: Announced) -> Reply {
+fn announcement_response(announced: Announced) -> Reply {
     let key = announced.key_in_base64();
     let committed = Committed {
         value: json!({ "resultId": announced.id, "key": *key, "commitment": announced.commitment }),
@@ -292,17 +309,21 @@ fn announced(announced: Announced) -> Reply {
     reply(committed)
 }
 
-async fn budgets(RoomOfRequest(room): RoomOfRequest) -> Reply {
+async fn budgets(RequestCleanRoom(room): RequestCleanRoom) -> Reply {
     let budgets = room.budgets().await?;
     reply(budgets.map(|budgets| json!({ "budgets": budgets })))
 }
 
-async fn charge(RoomOfRequest(room): RoomOfRequest, Document(body): Document) -> Reply {
+async fn charge(RequestCleanRoom(room): RequestCleanRoom, JsonBody(body): JsonBody) -> Reply {
     let (data, request) = without_request_id(body)?;
     reply(room.charge_data(&data, request.as_deref()).await?)
 }
 
-async fn run_analysis(RoomOfRequest(room): RoomOfRequest, Path(id): Path<String>, Document(body): Document) -> Reply {
+async fn run_analysis(
+    RequestCleanRoom(room): RequestCleanRoom,
+    Path(id): Path<String>,
+    JsonBody(body): JsonBody,
+) -> Reply {
     let (mut data, request) = without_request_id(body)?;
     let parameters = match data.get_mut("parameters").map(Value::take) {
         None | Some(Value::Null) => Map::new(),
@@ -325,11 +346,11 @@ fn without_request_id(mut body: Value) -> Result<(Value, Option<String>), Sideca
     }
 }
 
-async fn contract_text(RoomOfRequest(room): RoomOfRequest) -> Reply {
+async fn contract_text(RequestCleanRoom(room): RequestCleanRoom) -> Reply {
     reply(room.contract_text().await?)
 }
 
-async fn result(RoomOfRequest(room): RoomOfRequest, Path(id): Path<String>) -> Reply {
+async fn result(RequestCleanRoom(room): RequestCleanRoom, Path(id): Path<String>) -> Reply {
     reply(room.result(&id).await?)
 }
 
@@ -342,7 +363,7 @@ struct OpenQuestion {
     question: Question,
 }
 
-async fn questions(RoomOfRequest(room): RoomOfRequest) -> Reply {
+async fn questions(RequestCleanRoom(room): RequestCleanRoom) -> Reply {
     let contract = room.contract_id()?;
     let open = |question| OpenQuestion {
         contract_id: contract.clone(),
@@ -353,11 +374,15 @@ async fn questions(RoomOfRequest(room): RoomOfRequest) -> Reply {
     reply(shown)
 }
 
-async fn begin_question(RoomOfRequest(room): RoomOfRequest, Path(id): Path<String>) -> Reply {
+async fn begin_question(RequestCleanRoom(room): RequestCleanRoom, Path(id): Path<String>) -> Reply {
     reply(room.begin_question(&id).await?)
 }
 
-async fn fail_question(RoomOfRequest(room): RoomOfRequest, Path(id): Path<String>, Document(body): Document) -> Reply {
+async fn fail_question(
+    RequestCleanRoom(room): RequestCleanRoom,
+    Path(id): Path<String>,
+    JsonBody(body): JsonBody,
+) -> Reply {
     let code = body.get("code").and_then(Value::as_str);
     let code =
         code.ok_or_else(|| SidecarError::input("InvalidInput", "code must be a string, such as DataMissing."))?;
@@ -365,9 +390,9 @@ async fn fail_question(RoomOfRequest(room): RoomOfRequest, Path(id): Path<String
 }
 
 async fn answer_question(
-    RoomOfRequest(room): RoomOfRequest,
+    RequestCleanRoom(room): RequestCleanRoom,
     Path(id): Path<String>,
-    Document(body): Document,
+    JsonBody(body): JsonBody,
 ) -> Reply {
     let answer = body.get("answer");
     let answer = answer.ok_or_else(|| {

@@ -4,7 +4,7 @@ use base64::prelude::*;
 use crypto::{Certificate, RsaKey, Zeroizing, random_bytes, sha256};
 use serde_json::{Map, json};
 
-use super::{AccessToken, FederatedApplication, SIGN_IN, encode, now, proof_by_assertion, refused, sign_in_server};
+use super::{AccessToken, FederatedApplication, SIGN_IN, assertion_parameters, encode, now, refused, sign_in_server};
 use crate::{Result, assertion, http};
 
 /// A Microsoft Entra application that has its own credential.
@@ -42,12 +42,13 @@ impl Application {
     /// See [`FederatedApplication::access_token`].
     pub async fn access_token(self, scope: &str) -> Result<AccessToken> {
         let scope = scope.to_owned();
-        let token = http::run(async move { self.registered.request(&self.proof()?, &scope).await }).await?;
+        let token =
+            http::run(async move { self.registered.request(&self.credential_parameters()?, &scope).await }).await?;
         Ok(token.into())
     }
 
     /// Returns the form parameters that authenticate the application.
-    fn proof(&self) -> Result<Zeroizing<String>> {
+    fn credential_parameters(&self) -> Result<Zeroizing<String>> {
         let (certificate, key) = match &self.credential {
             ApplicationCredential::Secret(secret) => {
                 return Ok(Zeroizing::new(format!("client_secret={}", encode(secret))));
@@ -71,7 +72,7 @@ impl Application {
         claims.insert("jti".into(), hex::encode(id).into());
         claims.insert("nbf".into(), now().into());
         let assertion = assertion::sign(SIGN_IN, &header, claims, |text| key.sign_pss(text))?;
-        Ok(proof_by_assertion(&assertion))
+        Ok(assertion_parameters(&assertion))
     }
 }
 

@@ -9,16 +9,16 @@ use crate::{
 
 const SCOPE: &str = "https://vault.azure.net/.default";
 
-fn source(variables: &[(&str, &str)]) -> Result<Source> {
-    Source::from(|name| Some(variables.iter().find(|(known, _)| *known == name)?.1.to_owned()))
+fn source(variables: &[(&str, &str)]) -> Result<TokenSource> {
+    TokenSource::from(|name| Some(variables.iter().find(|(known, _)| *known == name)?.1.to_owned()))
 }
 
-fn token_of(source: Source) -> Result<String> {
+fn token_of(source: TokenSource) -> Result<String> {
     http::wait(async move { Ok(source.token(SCOPE, None).await?.text.to_string()) })
 }
 
 /// Requests a token for `scope` from `source` and returns the token's audience.
-fn audience(source: Source, scope: &'static str) -> String {
+fn audience(source: TokenSource, scope: &'static str) -> String {
     let token = http::wait(async move { source.token(scope, None).await }).unwrap();
     assert!(token.expires > now() + 3000 && token.expires <= now() + 3600);
     claims(&token.text).unwrap()["aud"].as_str().unwrap().to_owned()
@@ -60,13 +60,13 @@ fn unsupported_platforms_use_azure_cli() {
         let found = source(variables).unwrap();
         assert_eq!(
             found,
-            Source::CommandLine {
+            TokenSource::CommandLine {
                 program: "az".into(),
                 unused: platform
             }
         );
     }
-    let nothing = Source::CommandLine {
+    let nothing = TokenSource::CommandLine {
         program: "/nothing/az".into(),
         unused: Some("Azure Arc"),
     };
@@ -88,14 +88,14 @@ fn only_tenant_is_parsed_from_challenge() {
             "Bearer authorization_uri=https://login.microsoftonline.com/{tenant}, resource=https://vault.azure.net"
         ),
     ] {
-        assert_eq!(tenant_in(&challenge), Some(tenant), "{challenge}");
+        assert_eq!(tenant_from_challenge(&challenge), Some(tenant), "{challenge}");
     }
     for challenge in [
         "Bearer",
         "Bearer authorization=\"https://login.example\"",
         "Bearer authorization=\"https://a.example/--x\"",
     ] {
-        assert_eq!(tenant_in(challenge), None, "{challenge}");
+        assert_eq!(tenant_from_challenge(challenge), None, "{challenge}");
     }
 }
 
@@ -148,7 +148,7 @@ fn azure_cli_login_provides_token() {
         file
     };
     let run = |program: &Path| {
-        token_of(Source::CommandLine {
+        token_of(TokenSource::CommandLine {
             program: program.into(),
             unused: None,
         })

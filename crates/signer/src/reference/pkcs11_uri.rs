@@ -11,7 +11,7 @@ use crate::Result;
 /// registered on the machine.
 const DEFAULT_MODULE: &str = "libp11-kit.so.0";
 
-const NO_PIN: &str = "a reference must not contain a PIN, because references are stored and displayed. Save the PIN in \
+const INLINE_PIN_MESSAGE: &str = "a reference must not contain a PIN, because references are stored and displayed. Save the PIN in \
      a file that only you can read, and add pin-source=file:/PATH after a question mark instead";
 
 /// A reference to a private key in a PKCS#11 token. An omitted attribute matches any value.
@@ -53,7 +53,7 @@ impl TokenReference {
 
     /// Returns one reference that matches by label only and one that matches by ID only, each paired with the name of
     /// that attribute.
-    pub(crate) fn parts(&self) -> impl Iterator<Item = (Self, &'static str)> {
+    pub(crate) fn split_by_attribute(&self) -> impl Iterator<Item = (Self, &'static str)> {
         let by_label = self.object.is_some().then(|| {
             (
                 Self {
@@ -111,11 +111,11 @@ impl TokenReference {
                     )
                 }
                 "object" => found.object = Some(string()?),
-                "id" => found.ids = ids(value, bytes),
+                "id" => found.ids = candidate_ids(value, bytes),
                 // Ignore the object type, so that one reference finds both the key and its certificate.
                 "type" if ["private", "public", "cert"].contains(&value) => {}
                 "type" => return Err(refuse("type must be private, public or cert".into())),
-                "pin-value" => return Err(refuse(NO_PIN.into())),
+                "pin-value" => return Err(refuse(INLINE_PIN_MESSAGE.into())),
                 "module-path" | "pin-source" => {
                     return Err(refuse(format!(
                         "{name} must come after a question mark, as in …?{name}=VALUE"
@@ -136,7 +136,7 @@ impl TokenReference {
             match name {
                 "module-path" if !value.is_empty() => found.module = value.as_ref().into(),
                 "pin-source" => found.pin_file = Some(pin_file(&value).map_err(refuse)?),
-                "pin-value" => return Err(refuse(NO_PIN.into())),
+                "pin-value" => return Err(refuse(INLINE_PIN_MESSAGE.into())),
                 "token" | "manufacturer" | "model" | "serial" | "slot-id" | "object" | "id" | "type" => {
                     return Err(refuse(format!(
                         "{name} must come before the question mark, separated by a semicolon"
@@ -159,7 +159,7 @@ impl TokenReference {
 /// Returns the possible interpretations of an `id` attribute. RFC 7512 percent-encodes each byte unless it is a letter
 /// or digit. However, users often copy the ID from tools such as `pkcs11-tool`, which print it as hex with or without
 /// colons.
-fn ids(text: &str, decoded: Vec<u8>) -> Vec<Vec<u8>> {
+fn candidate_ids(text: &str, decoded: Vec<u8>) -> Vec<Vec<u8>> {
     let digits = text.strip_prefix("0x").unwrap_or(text).replace(':', "");
     let copied = hex::decode(digits)
         .ok()

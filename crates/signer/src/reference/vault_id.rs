@@ -6,7 +6,7 @@ use super::malformed;
 use crate::Result;
 
 /// Substring that identifies a Managed HSM host name.
-const HSM: &str = ".managedhsm.";
+const MANAGED_HSM_MARKER: &str = ".managedhsm.";
 
 const CERTIFICATES: &str = "/certificates/";
 
@@ -64,22 +64,22 @@ impl VaultReference {
 
     /// Returns whether the vault is a Managed HSM, which stores no certificates and has its own set of roles.
     pub(crate) fn is_hsm(&self) -> bool {
-        self.base.contains(HSM)
+        self.base.contains(MANAGED_HSM_MARKER)
     }
 
     /// Returns a reference to the key with the identifier `kid` in this vault.
     pub(crate) fn key(&self, kid: &str) -> Option<Self> {
-        self.identified(kid, "/keys/")
+        self.with_identifier(kid, "/keys/")
     }
 
     /// Returns a reference to the certificate with the identifier `id` in this vault.
     pub(crate) fn certificate(&self, id: &str) -> Option<Self> {
-        self.identified(id, CERTIFICATES)
+        self.with_identifier(id, CERTIFICATES)
     }
 
     /// Builds a reference from the name and version in a vault identifier. The identifier's host is ignored, because
     /// access tokens are sent to the reference's base URL.
-    fn identified(&self, id: &str, kind: &str) -> Option<Self> {
+    fn with_identifier(&self, id: &str, kind: &str) -> Option<Self> {
         let (_, path) = id.split_once(kind)?;
         let (name, version) = path.split_once('/')?;
         let is_certificate = kind == CERTIFICATES;
@@ -101,7 +101,7 @@ impl VaultReference {
         let host = host.to_ascii_lowercase();
         let (base, scope) = match (scheme.to_ascii_lowercase().as_str(), scope(&host)) {
             ("https", Some(scope)) => (format!("https://{host}"), Some(scope)),
-            ("http", None) if is_this_machine(&host) => (format!("http://{host}"), None),
+            ("http", None) if is_loopback_host(&host) => (format!("http://{host}"), None),
             _ => {
                 return Err(refuse(
                     "expected an Azure Key Vault URL such as https://NAME.vault.azure.net",
@@ -111,7 +111,7 @@ impl VaultReference {
         let mut parts = path.trim_matches('/').split('/');
         let is_certificate = match parts.next() {
             Some("keys") => false,
-            Some("certificates") if host.contains(HSM) => {
+            Some("certificates") if host.contains(MANAGED_HSM_MARKER) => {
                 return Err(refuse(
                     "a Managed HSM does not store certificates. Use /keys/ and provide the certificate as a file",
                 ));
@@ -151,7 +151,7 @@ fn scope(host: &str) -> Option<&'static str> {
     Some(scope)
 }
 
-fn is_this_machine(host: &str) -> bool {
+fn is_loopback_host(host: &str) -> bool {
     let (name, port) = host.rsplit_once(':').unwrap_or((host, "80"));
     ["127.0.0.1", "localhost", "[::1]"].contains(&name) && port.parse::<u16>().is_ok()
 }

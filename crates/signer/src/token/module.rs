@@ -26,9 +26,9 @@ const MAX_SHOWN: usize = 8;
 static MODULES: Mutex<BTreeMap<PathBuf, Pkcs11>> = Mutex::new(BTreeMap::new());
 /// The PINs tried so far, each with the token's serial number and whether it was accepted. A rejected PIN is never
 /// retried, because every failure brings the token closer to a lockout.
-static TRIED: Mutex<TriedPins> = Mutex::new(TriedPins(Vec::new()));
+static TRIED_PINS: Mutex<TriedPins> = Mutex::new(TriedPins(Vec::new()));
 
-/// A list of PIN attempts: token serial number, PIN and whether it was accepted. See [`TRIED`].
+/// A list of PIN attempts: token serial number, PIN and whether it was accepted. See [`TRIED_PINS`].
 struct TriedPins(Vec<(String, Pin, bool)>);
 
 impl TriedPins {
@@ -126,7 +126,7 @@ fn matches(reference: &TokenReference, slot: Slot, info: &TokenInfo) -> bool {
 }
 
 /// Reads the PIN from the reference's PIN file if it has one, and otherwise calls `ask`.
-pub(super) fn pin_of(reference: &TokenReference, ask: AskPin<'_>) -> Result<Pin> {
+pub(super) fn obtain_pin(reference: &TokenReference, ask: AskPin<'_>) -> Result<Pin> {
     let token = reference.token.as_deref().unwrap_or_default();
     let pin = match &reference.pin_file {
         Some(file) => {
@@ -176,10 +176,10 @@ pub(super) fn log_in(
     }
     check_tries(&info)?;
     let pin = pin()?;
-    let mut tried = TRIED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut tried = TRIED_PINS.lock().unwrap_or_else(PoisonError::into_inner);
     match tried.find(&info, &pin) {
         Some(true) if is_open => return Ok((session, Some(pin))),
-        Some(false) => return Err(refused_before(&info)),
+        Some(false) => return Err(already_rejected_error(&info)),
         _ => {}
     }
     if is_open {
@@ -206,38 +206,47 @@ pub(super) fn check_pin(module: &Pkcs11, reference: &TokenReference, pin: Option
     let Some(pin) = pin else { return Ok(()) };
     let (_, info) = find(module, reference)?;
     check_tries(&info)?;
-    match TRIED.lock().unwrap_or_else(PoisonError::into_inner).find(&info, pin) {
-        Some(false) => Err(refused_before(&info)),
+    match TRIED_PINS
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .find(&info, pin)
+    {
+        Some(false) => Err(already_rejected_error(&info)),
         _ => Ok(()),
     }
 }
 
 /// Builds the error for a PIN that the token rejected during signing. An incorrect PIN is recorded so that it is not
 /// tried again.
-pub(super) fn refused(module: &Pkcs11, reference: &TokenReference, pin: Option<&Pin>, why: &Error) -> SignerError {
+pub(super) fn handle_pin_rejection(
+    module: &Pkcs11,
+    reference: &TokenReference,
+    pin: Option<&Pin>,
+    why: &Error,
+) -> SignerError {
     let info = match find(module, reference) {
         Ok((_, info)) => info,
         Err(why) => return why,
     };
     if let (Some(pin), Error::Pkcs11(RvError::PinIncorrect, _)) = (pin, why) {
-        let mut tried = TRIED.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tried = TRIED_PINS.lock().unwrap_or_else(PoisonError::into_inner);
         tried.set(&info, pin, false);
     }
     explain_login(&info, why)
 }
 
-fn refused_before(info: &TokenInfo) -> SignerError {
+fn already_rejected_error(info: &TokenInfo) -> SignerError {
     let why = "was already rejected, and was not retried because that could lock the token";
     pin_error(info.label(), why)
 }
 
 fn check_tries(info: &TokenInfo) -> Result<()> {
-    let why = tries(info.user_pin_locked(), info.user_pin_final_try());
+    let why = lockout_reason(info.user_pin_locked(), info.user_pin_final_try());
     why.map_or(Ok(()), |why| Err(pin_error(info.label(), why)))
 }
 
 /// Returns the reason why no PIN attempt should be made, if the token is locked or has only one attempt left.
-fn tries(is_locked: bool, is_final: bool) -> Option<&'static str> {
+fn lockout_reason(is_locked: bool, is_final: bool) -> Option<&'static str> {
     match (is_locked, is_final) {
         (true, _) => Some("is locked. Unlock it with the token's management tools"),
         (_, true) => Some(
@@ -249,7 +258,7 @@ fn tries(is_locked: bool, is_final: bool) -> Option<&'static str> {
 }
 
 fn explain_login(info: &TokenInfo, why: &Error) -> SignerError {
-    let left = match tries(info.user_pin_locked(), info.user_pin_final_try()) {
+    let left = match lockout_reason(info.user_pin_locked(), info.user_pin_final_try()) {
         Some(_) if info.user_pin_locked() => ", and is now locked",
         Some(_) => ", and only one attempt is left",
         None if info.user_pin_count_low() => ", and repeated failures will lock the token",
@@ -279,9 +288,9 @@ mod tests {
 
     #[test]
     fn final_pin_attempt_is_never_used() {
-        assert_eq!(tries(false, false), None);
-        assert!(tries(false, true).unwrap().contains("one attempt left"));
-        assert!(tries(true, true).unwrap().contains("locked"));
+        assert_eq!(lockout_reason(false, false), None);
+        assert!(lockout_reason(false, true).unwrap().contains("one attempt left"));
+        assert!(lockout_reason(true, true).unwrap().contains("locked"));
     }
 
     #[test]

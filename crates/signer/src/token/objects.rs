@@ -9,7 +9,7 @@ use cryptoki::{
 
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 
-use super::Called;
+use super::Pkcs11Result;
 use crate::TokenReference;
 
 /// Maximum number of keys listed in an error message.
@@ -24,7 +24,7 @@ const P384: &[u8] = &[0x06, 5, 0x2b, 0x81, 4, 0, 0x22];
 
 /// Finds the objects of `class` that match a reference. Tries each interpretation of the reference's ID in turn, and
 /// returns the first non-empty result.
-fn matching(session: &Session, class: ObjectClass, reference: &TokenReference) -> Called<Vec<ObjectHandle>> {
+fn find_matching(session: &Session, class: ObjectClass, reference: &TokenReference) -> Pkcs11Result<Vec<ObjectHandle>> {
     let label = reference
         .object
         .as_ref()
@@ -43,18 +43,18 @@ fn matching(session: &Session, class: ObjectClass, reference: &TokenReference) -
 }
 
 /// Returns the private keys that match a reference.
-pub(super) fn private_keys(session: &Session, reference: &TokenReference) -> Called<Vec<ObjectHandle>> {
-    matching(session, ObjectClass::PRIVATE_KEY, reference)
+pub(super) fn private_keys(session: &Session, reference: &TokenReference) -> Pkcs11Result<Vec<ObjectHandle>> {
+    find_matching(session, ObjectClass::PRIVATE_KEY, reference)
 }
 
 /// Returns the certificates that match a reference.
-pub(super) fn certificates(session: &Session, reference: &TokenReference) -> Called<Vec<Certificate>> {
-    parse_certificates(session, matching(session, ObjectClass::CERTIFICATE, reference)?)
+pub(super) fn certificates(session: &Session, reference: &TokenReference) -> Pkcs11Result<Vec<Certificate>> {
+    parse_certificates(session, find_matching(session, ObjectClass::CERTIFICATE, reference)?)
 }
 
 /// Parses the certificates that are stored persistently in the token, and skips session objects. For example, a YubiKey
 /// exposes a key attestation as a session object with the same ID and public key as the owner's certificate.
-fn parse_certificates(session: &Session, objects: Vec<ObjectHandle>) -> Called<Vec<Certificate>> {
+fn parse_certificates(session: &Session, objects: Vec<ObjectHandle>) -> Pkcs11Result<Vec<Certificate>> {
     let mut found = Vec::new();
     for object in objects {
         let attributes = session.get_attributes(object, &[AttributeType::Token, AttributeType::Value])?;
@@ -72,7 +72,7 @@ fn parse_certificates(session: &Session, objects: Vec<ObjectHandle>) -> Called<V
 }
 
 /// Formats private keys for an error message, using the URI attributes that distinguish them.
-pub(super) fn describe(session: &Session, keys: &[ObjectHandle]) -> Called<String> {
+pub(super) fn describe(session: &Session, keys: &[ObjectHandle]) -> Pkcs11Result<String> {
     let mut described = Vec::new();
     for key in keys.iter().take(MAX_SHOWN) {
         let parts = session.get_attributes(*key, &[AttributeType::Label, AttributeType::Id])?;
@@ -90,7 +90,7 @@ pub(super) fn describe(session: &Session, keys: &[ObjectHandle]) -> Called<Strin
 }
 
 /// Lists the labels of all private keys, for an error message.
-pub(super) fn labels(session: &Session) -> Called<String> {
+pub(super) fn labels(session: &Session) -> Pkcs11Result<String> {
     let mut labels = Vec::new();
     for key in session
         .find_objects(&[Attribute::Class(ObjectClass::PRIVATE_KEY)])?
@@ -111,7 +111,7 @@ pub(super) fn labels(session: &Session) -> Called<String> {
 }
 
 /// Returns whether the token requires the PIN for every signature with `key`.
-pub(super) fn asks_always(session: &Session, key: ObjectHandle) -> Called<bool> {
+pub(super) fn requires_pin_per_signature(session: &Session, key: ObjectHandle) -> Pkcs11Result<bool> {
     let attributes = session.get_attributes(key, &[AttributeType::AlwaysAuthenticate])?;
     Ok(attributes
         .iter()
@@ -127,16 +127,16 @@ fn is_given(attribute: &Attribute) -> bool {
 
 /// The public key or certificate objects that may belong to a private key.
 #[derive(Debug)]
-struct Companions {
+struct RelatedObjects {
     objects: Vec<ObjectHandle>,
     /// Whether the objects cannot belong to any other private key.
     is_certain: bool,
 }
 
-impl Companions {
+impl RelatedObjects {
     /// Finds the objects of `class` that have the same ID and label as `key`. Falls back to matching only the ID, and
     /// then only the label.
-    fn of(session: &Session, key: ObjectHandle, class: ObjectClass) -> Called<Self> {
+    fn for_key(session: &Session, key: ObjectHandle, class: ObjectClass) -> Pkcs11Result<Self> {
         let same = session.get_attributes(key, &[AttributeType::Id, AttributeType::Label])?;
         let same: Vec<Attribute> = same.into_iter().filter(is_given).collect();
         let with =
@@ -159,8 +159,15 @@ impl Companions {
 }
 
 /// Returns the certificate for a private key, if exactly one certificate matches its public key.
-pub(super) fn certificate_of(session: &Session, key: ObjectHandle, public: &PublicKey) -> Called<Option<Certificate>> {
-    let mut found = parse_certificates(session, Companions::of(session, key, ObjectClass::CERTIFICATE)?.objects)?;
+pub(super) fn certificate_of(
+    session: &Session,
+    key: ObjectHandle,
+    public: &PublicKey,
+) -> Pkcs11Result<Option<Certificate>> {
+    let mut found = parse_certificates(
+        session,
+        RelatedObjects::for_key(session, key, ObjectClass::CERTIFICATE)?.objects,
+    )?;
     found.retain(|certificate| certificate.public_key().is_ok_and(|key| key == *public));
     let one = found.pop();
     Ok(one.filter(|_| found.is_empty()))
@@ -177,7 +184,7 @@ pub(super) struct PublicKeys {
 }
 
 /// Returns the candidate public keys for a private key.
-pub(super) fn public_keys(session: &Session, key: ObjectHandle) -> Called<PublicKeys> {
+pub(super) fn public_keys(session: &Session, key: ObjectHandle) -> Pkcs11Result<PublicKeys> {
     let attributes = session.get_attributes(key, &[AttributeType::PublicKeyInfo])?;
     let stored = attributes.into_iter().find_map(|attribute| match attribute {
         Attribute::PublicKeyInfo(spki) => PublicKey::from_spki_der(&spki).ok(),
@@ -189,16 +196,16 @@ pub(super) fn public_keys(session: &Session, key: ObjectHandle) -> Called<Public
             is_certain: true,
         });
     }
-    let Companions {
+    let RelatedObjects {
         objects,
         mut is_certain,
-    } = Companions::of(session, key, ObjectClass::PUBLIC_KEY)?;
+    } = RelatedObjects::for_key(session, key, ObjectClass::PUBLIC_KEY)?;
     let mut found = Vec::new();
     for object in objects {
         found.extend(read_public_key(session, object)?);
     }
     if found.is_empty() {
-        let certificates = Companions::of(session, key, ObjectClass::CERTIFICATE)?;
+        let certificates = RelatedObjects::for_key(session, key, ObjectClass::CERTIFICATE)?;
         is_certain = certificates.is_certain;
         let certificates = parse_certificates(session, certificates.objects)?;
         found.extend(
@@ -214,7 +221,7 @@ pub(super) fn public_keys(session: &Session, key: ObjectHandle) -> Called<Public
     })
 }
 
-fn read_public_key(session: &Session, object: ObjectHandle) -> Called<Option<PublicKey>> {
+fn read_public_key(session: &Session, object: ObjectHandle) -> Pkcs11Result<Option<PublicKey>> {
     let mut curve = None;
     let mut point = None;
     for attribute in session.get_attributes(object, &[AttributeType::EcParams, AttributeType::EcPoint])? {
@@ -241,7 +248,7 @@ fn parse_point(curve: Curve, bytes: &[u8]) -> Option<PublicKey> {
 }
 
 /// Generates a P-384 key that cannot be exported from the token.
-pub(super) fn generate(session: &Session, label: &str, id: &[u8]) -> Called<()> {
+pub(super) fn generate(session: &Session, label: &str, id: &[u8]) -> Pkcs11Result<()> {
     let common = || {
         [
             Attribute::Token(true),

@@ -20,7 +20,7 @@ const IS_ALONE: &str = "CGS_TEST_IS_ALONE";
 
 /// Re-runs `test` in a child process with a mock `az` script and the tokens that the script prints. Returns `true` in
 /// the child process and `false` in the parent.
-fn is_alone(test: &str, az: &str, tokens: &[(&str, String)]) -> bool {
+fn run_in_child_process(test: &str, az: &str, tokens: &[(&str, String)]) -> bool {
     if env::var_os(IS_ALONE).is_some() {
         return true;
     }
@@ -61,7 +61,7 @@ fn parse(url: &str) -> VaultReference {
 }
 
 /// Returns a reference to the local mock vault that, unlike an emulator reference, uses Azure access tokens.
-fn protected(vault: &Vault, path: &str) -> VaultReference {
+fn authenticated_reference(vault: &Vault, path: &str) -> VaultReference {
     let emulator = parse(&vault.url(path));
     VaultReference {
         scope: Some("https://vault.azure.net/.default"),
@@ -79,14 +79,14 @@ fn access_token_uses_tenant_from_vault_challenge() {
 esac
 "#;
     let tokens = ["mine.example", "theirs.example"].map(issued_by);
-    if !is_alone("access_token_uses_tenant_from_vault_challenge", az, &tokens) {
+    if !run_in_child_process("access_token_uses_tenant_from_vault_challenge", az, &tokens) {
         // Not a skip: the test has passed in a child process.
         return;
     }
     let vault = Vault::start();
     vault.add_key("ada", Curve::P384);
     vault.require_sign_in("theirs.example");
-    let key = open(&protected(&vault, "keys/ada")).unwrap().key;
+    let key = open(&authenticated_reference(&vault, "keys/ada")).unwrap().key;
     key.sign(b"message").unwrap();
     // The first request discovers the vault's tenant, and later requests reuse it.
     let tenants = vault.requests().into_iter().map(|request| {
@@ -100,7 +100,9 @@ esac
 
     let foreign = Vault::start();
     foreign.require_sign_in("others.example");
-    let error = open(&protected(&foreign, "keys/ada")).unwrap_err().to_string();
+    let error = open(&authenticated_reference(&foreign, "keys/ada"))
+        .unwrap_err()
+        .to_string();
     assert!(
         error.ends_with("Sign in to the vault's tenant with `az login --tenant others.example`"),
         "{error}"
@@ -113,14 +115,14 @@ fn token_rejected_as_expired_is_replaced() {
     let az = "cat expired 2>/dev/null && rm expired || cat mine.example\n";
     let expired = access_token("mine.example", "https://vault.azure.net", -1);
     let tokens = [("expired", expired), issued_by("mine.example")];
-    if !is_alone("token_rejected_as_expired_is_replaced", az, &tokens) {
+    if !run_in_child_process("token_rejected_as_expired_is_replaced", az, &tokens) {
         // Not a skip: the test has passed in a child process.
         return;
     }
     let vault = Vault::start();
     vault.add_key("ada", Curve::P384);
     vault.require_sign_in("mine.example");
-    open(&protected(&vault, "keys/ada")).unwrap();
+    open(&authenticated_reference(&vault, "keys/ada")).unwrap();
     assert_eq!(vault.requests().len(), 2);
 }
 

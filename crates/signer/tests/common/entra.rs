@@ -62,24 +62,24 @@ fn exchange(request: &Request) -> Reply {
     };
     if let Some(missing) = REQUIRED.iter().find(|name| !form.contains_key(**name)) {
         let message = format!("The request body must contain the following parameter: '{missing}'.");
-        return refused(400, "invalid_request", 900_144, &message);
+        return error_response(400, "invalid_request", 900_144, &message);
     }
     let is_assertion = form["client_assertion_type"] == "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
     if form["grant_type"] != "client_credentials" || !is_assertion || claims(&form["client_assertion"]).is_none() {
-        return refused(400, "invalid_request", 90_013, "The input from the user isn't valid.");
+        return error_response(400, "invalid_request", 90_013, "The input from the user isn't valid.");
     }
     if form["client_id"] != CLIENT {
         // Entra also returns this error for a few minutes after an issuer is registered
         // (`docs/workload-id/workload-identity-federation-considerations.md`).
         let message = "No matching federated identity record found for presented assertion.";
-        return refused(401, "invalid_client", 70_021, message);
+        return error_response(401, "invalid_client", 70_021, message);
     }
     // "Including scopes for multiple resources will result in an error", and the `/.default` suffix is required (see
     // "client credentials").
     let resource = form["scope"].strip_suffix("/.default");
     let Some(resource) = resource.filter(|resource| !resource.contains(' ')) else {
         let message = format!("The scope {} is not valid.", form["scope"]);
-        return refused(400, "invalid_scope", 70_011, &message);
+        return error_response(400, "invalid_scope", 70_011, &message);
     };
     // "A trailing slash on the resource URI means the slash must be present when the token is requested" (see
     // "scopes"). The response reports expiry only as a relative lifetime (see "client credentials", successful
@@ -90,7 +90,7 @@ fn exchange(request: &Request) -> Reply {
 }
 
 /// Builds an Entra error response with a multi-line description (see "client credentials", error response).
-fn refused(status: u16, error: &str, code: u32, message: &str) -> Reply {
+fn error_response(status: u16, error: &str, code: u32, message: &str) -> Reply {
     let description = format!("AADSTS{code}: {message}\r\nTrace ID: 255d1aef\r\nTimestamp: 2026-01-09 02:02:12Z");
     let answer = json!({ "error": error, "error_description": description, "error_codes": [code] });
     (status, answer).into()

@@ -32,7 +32,7 @@ const HOST: &str = "https://ada.vault.azure.net";
 const RESOURCE: &str = "https://vault.azure.net";
 /// Creation time of a key's first version, in seconds since the Unix epoch. Each later version is created one day after
 /// the previous one.
-const FIRST: i64 = 1_700_000_000;
+const FIRST_VERSION_TIME: i64 = 1_700_000_000;
 /// Number of versions per page. "If not specified the service will return up to 25 results" (REST API, Get Key
 /// Versions).
 const PAGE: usize = 25;
@@ -40,11 +40,11 @@ const PAGE: usize = 25;
 /// A mock vault that listens on a loopback port.
 pub(crate) struct Vault {
     server: Server,
-    content: Arc<Mutex<Content>>,
+    content: Arc<Mutex<VaultState>>,
 }
 
 #[derive(Default)]
-struct Content {
+struct VaultState {
     /// The versions of each key, oldest first.
     keys: BTreeMap<String, Vec<Version>>,
     /// The names of deleted keys.
@@ -66,7 +66,7 @@ struct Version {
 
 impl Vault {
     pub(crate) fn start() -> Self {
-        let content: Arc<Mutex<Content>> = Arc::default();
+        let content: Arc<Mutex<VaultState>> = Arc::default();
         let served = content.clone();
         Self {
             server: Server::start(move |request| served.lock().unwrap().answer(request)),
@@ -84,7 +84,7 @@ impl Vault {
         self.server.requests()
     }
 
-    fn content(&self) -> MutexGuard<'_, Content> {
+    fn content(&self) -> MutexGuard<'_, VaultState> {
         self.content.lock().unwrap()
     }
 
@@ -103,7 +103,7 @@ impl Vault {
             name,
             &[],
             Validity {
-                from: FIRST,
+                from: FIRST_VERSION_TIME,
                 days: 3650,
             },
         )
@@ -178,13 +178,13 @@ pub(crate) fn throttled() -> Reply {
     )
 }
 
-impl Content {
+impl VaultState {
     fn add(&mut self, name: &str, key: SigningKey, certificate: Option<Certificate>) -> String {
         let versions = self.keys.entry(name.to_owned()).or_default();
         let number = versions.len();
         // Hash the version number, so that sorting versions by ID does not order them by time.
         let id = hex::encode(&crypto::sha256(&number.to_be_bytes())[..16]);
-        let created = FIRST + i64::try_from(number).unwrap() * 86_400;
+        let created = FIRST_VERSION_TIME + i64::try_from(number).unwrap() * 86_400;
         versions.push(Version {
             id: id.clone(),
             created,
@@ -226,10 +226,10 @@ impl Content {
                 self.list(kind, name, start)
             }
             ("GET", ["keys", name, version @ ..]) => {
-                self.with(name, version, |found| (200, found.key_bundle(name)).into())
+                self.with_version(name, version, |found| (200, found.key_bundle(name)).into())
             }
             ("GET", ["certificates", name, version @ ..]) => {
-                self.with(name, version, |found| match &found.certificate {
+                self.with_version(name, version, |found| match &found.certificate {
                     Some(certificate) => (200, found.certificate_bundle(name, certificate)).into(),
                     None => missing("certificate", name),
                 })
@@ -248,11 +248,11 @@ impl Content {
                     r#"{"kty":"EC","crv":"P-384","key_ops":["sign","verify"]}"#
                 );
                 self.add(name, SigningKey::generate(Curve::P384).unwrap(), None);
-                self.with(name, &[], |found| (200, found.key_bundle(name)).into())
+                self.with_version(name, &[], |found| (200, found.key_bundle(name)).into())
             }
             ("POST", ["keys", name, version, "sign"]) => {
                 let body: Value = serde_json::from_str(&request.body).unwrap();
-                self.with(name, &[*version], |found| found.sign(&body, name))
+                self.with_version(name, &[*version], |found| found.sign(&body, name))
             }
             _ => error(404, "NotFound", "Resource not found.", None),
         }
@@ -260,7 +260,7 @@ impl Content {
 
     /// Responds using the requested key version, or the latest if none is given: "If this parameter is not specified,
     /// the latest version of the key is returned" (REST API, Get Key).
-    fn with(&self, name: &str, version: &[&str], answer: impl Fn(&Version) -> Reply) -> Reply {
+    fn with_version(&self, name: &str, version: &[&str], answer: impl Fn(&Version) -> Reply) -> Reply {
         let versions = self.keys.get(name).into_iter().flatten();
         let found = versions
             .rev()

@@ -78,16 +78,16 @@ pub fn changed_number(json: &[u8]) -> Option<ChangedNumber> {
                 rest = after;
                 continue;
             }
-            b'{' => place.push(Step::Member(b"")),
-            b'[' => place.push(Step::Item(0)),
+            b'{' => place.push(PathSegment::Member(b"")),
+            b'[' => place.push(PathSegment::Item(0)),
             b'}' | b']' => drop(place.pop()),
             b':' => {
-                if let Some(Step::Member(last)) = place.last_mut() {
+                if let Some(PathSegment::Member(last)) = place.last_mut() {
                     *last = name;
                 }
             }
             b',' => {
-                if let Some(Step::Item(position)) = place.last_mut() {
+                if let Some(PathSegment::Item(position)) = place.last_mut() {
                     *position += 1;
                 }
             }
@@ -102,7 +102,7 @@ pub fn changed_number(json: &[u8]) -> Option<ChangedNumber> {
 }
 
 /// One segment of a path into a JSON value.
-enum Step<'a> {
+enum PathSegment<'a> {
     /// An object key, with its escape sequences not yet decoded.
     Member(&'a [u8]),
     Item(usize),
@@ -141,12 +141,12 @@ fn round_trip_change(number: &[u8]) -> Option<(String, Option<String>)> {
     if !value.is_finite() {
         return Some((written.to_owned(), None));
     }
-    let same = decimal(written) == decimal(&format!("{value:e}"));
+    let same = normalise_decimal(written) == normalise_decimal(&format!("{value:e}"));
     (!same).then(|| (written.to_owned(), Some(format_number(value))))
 }
 
 /// Normalises a number to its sign, significant digits and decimal point position, so that equal numbers compare equal.
-fn decimal(written: &str) -> (bool, String, i64) {
+fn normalise_decimal(written: &str) -> (bool, String, i64) {
     let (mantissa, exponent) = written.split_once(['e', 'E']).unwrap_or((written, "0"));
     let (is_negative, mantissa) = mantissa
         .strip_prefix('-')
@@ -175,12 +175,12 @@ fn format_number(value: f64) -> String {
     }
 }
 
-fn path(place: &[Step<'_>]) -> String {
+fn path(place: &[PathSegment<'_>]) -> String {
     let mut path = String::new();
     for step in place {
         match step {
-            Step::Item(position) => path += &format!("[{position}]"),
-            Step::Member(name) => {
+            PathSegment::Item(position) => path += &format!("[{position}]"),
+            PathSegment::Member(name) => {
                 let quoted = format!("\"{}\"", String::from_utf8_lossy(name));
                 let name = truncate(&serde_json::from_str::<String>(&quoted).unwrap_or(quoted));
                 let is_plain = name.starts_with(|first: char| first.is_alphabetic() || first == '_')

@@ -17,7 +17,7 @@ use std::{
 
 /// Maximum number of temporary file names to try. A name can already be taken by a file that a killed process left
 /// behind.
-const MAX_NAMES: usize = 100;
+const MAX_NAME_ATTEMPTS: usize = 100;
 
 /// Age after which a temporary file is assumed to have been left by a killed process. Writing a file takes only
 /// seconds.
@@ -51,8 +51,8 @@ pub fn replace(path: &Path, content: &[u8], access: Access) -> io::Result<()> {
     };
     let directory = target.parent().filter(|parent| !parent.as_os_str().is_empty());
     let directory = directory.unwrap_or(Path::new("."));
-    remove_left_behind(directory);
-    let (mut file, new) = create(directory, access)?;
+    remove_stale_temp_files(directory);
+    let (mut file, new) = create_temp_file(directory, access)?;
     let write = || {
         if let Some(present) = present {
             let mode = present.permissions().mode() & 0o7777;
@@ -75,9 +75,9 @@ pub fn replace(path: &Path, content: &[u8], access: Access) -> io::Result<()> {
 }
 
 /// Removes temporary files left by killed processes. Failures are ignored, so that they do not block the replacement.
-fn remove_left_behind(directory: &Path) {
+fn remove_stale_temp_files(directory: &Path) {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    for entry in entries.filter(|entry| is_new_file(&entry.file_name())) {
+    for entry in entries.filter(|entry| is_temp_file_name(&entry.file_name())) {
         let changed = entry.metadata().and_then(|metadata| metadata.modified());
         let age = changed.ok().and_then(|changed| changed.elapsed().ok());
         if age.is_some_and(|age| age > MAX_AGE) {
@@ -86,8 +86,8 @@ fn remove_left_behind(directory: &Path) {
     }
 }
 
-/// Returns whether `name` matches the pattern of the temporary files made by [`create`].
-fn is_new_file(name: &OsStr) -> bool {
+/// Returns whether `name` matches the pattern of the temporary files made by [`create_temp_file`].
+fn is_temp_file_name(name: &OsStr) -> bool {
     let is_number = |part: &str| !part.is_empty() && part.bytes().all(|digit| digit.is_ascii_digit());
     let numbers = name
         .to_str()
@@ -97,14 +97,14 @@ fn is_new_file(name: &OsStr) -> bool {
 }
 
 /// Creates a temporary file in the same directory as the file that it will replace.
-fn create(directory: &Path, access: Access) -> io::Result<(File, PathBuf)> {
+fn create_temp_file(directory: &Path, access: Access) -> io::Result<(File, PathBuf)> {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let mode = match access {
         Access::Kept => 0o666,
         Access::Owner => 0o600,
     };
     let mut taken = io::Error::from(ErrorKind::AlreadyExists);
-    for _ in 0..MAX_NAMES {
+    for _ in 0..MAX_NAME_ATTEMPTS {
         let new = directory.join(format!(".{}-{}.new", process::id(), NUMBER.fetch_add(1, Relaxed)));
         match OpenOptions::new().write(true).create_new(true).mode(mode).open(&new) {
             Err(why) if why.kind() == ErrorKind::AlreadyExists => taken = why,

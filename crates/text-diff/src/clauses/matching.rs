@@ -13,31 +13,31 @@ use crate::diff::common_ends;
 
 /// Maximum number of clauses between two anchors for which a minimal diff is computed. The cost is quadratic in this
 /// number.
-const MAX_SEARCHED: usize = 200;
+const MAX_DIFFED_CLAUSES: usize = 200;
 
 /// Maximum number of clause pairs in one changed region that are compared word by word.
 const MAX_PAIRS: usize = 400;
 
 /// The clauses of a changed document, indexed by their position in the base document.
 #[derive(Debug, Default)]
-pub(crate) struct Aligned<'a> {
+pub(crate) struct ClauseAlignment<'a> {
     /// The current version of each base clause, or `None` if it was removed or moved.
     kept: Vec<Option<Clause<'a>>>,
     /// The current version of each base clause that was moved to another position.
     moved: Vec<Option<Clause<'a>>>,
     /// The clauses inserted before each base clause. The final entry holds those added at the end.
-    added: Vec<Vec<Added<'a>>>,
+    added: Vec<Vec<InsertedClause<'a>>>,
 }
 
 /// A clause at a position where the base document has none.
 #[derive(Debug)]
-pub(crate) struct Added<'a> {
+pub(crate) struct InsertedClause<'a> {
     pub(crate) clause: Clause<'a>,
     /// The clause's position in the base document, if it was moved here rather than newly written.
     pub(crate) source: Option<usize>,
 }
 
-impl<'a> Aligned<'a> {
+impl<'a> ClauseAlignment<'a> {
     pub(crate) fn new(base: &[Clause<'_>], changed: &[Clause<'a>]) -> Self {
         let mut aligned = Self {
             kept: vec![None; base.len()],
@@ -46,11 +46,11 @@ impl<'a> Aligned<'a> {
         };
         aligned.added.resize_with(base.len() + 1, Vec::new);
         let [old, new] = [base, changed].map(|clauses| clauses.iter().map(|clause| clause.text).collect::<Vec<_>>());
-        let [old_counts, new_counts] = [&old, &new].map(|texts| counts(texts));
+        let [old_counts, new_counts] = [&old, &new].map(|texts| count_occurrences(texts));
         let is_elsewhere = |text: &str, here: &HashMap<&str, usize>, there: &HashMap<&str, usize>| {
             there.get(text).is_some_and(|count| Some(count) >= here.get(text))
         };
-        for Run { old, new, are_equal } in runs(&old, &new) {
+        for DiffRun { old, new, are_equal } in diff_clauses(&old, &new) {
             let base = base.get(old.clone()).unwrap_or_default();
             let changed = changed.get(new).unwrap_or_default();
             // A clause that was moved into or out of this region must not be paired with a neighbour as its
@@ -66,11 +66,11 @@ impl<'a> Aligned<'a> {
                     *kept = Some(clause.clone());
                 }
             } else {
-                aligned.place(old, base, changed);
+                aligned.align_range(old, base, changed);
             }
         }
         aligned.find_moved(base);
-        aligned.pair_single();
+        aligned.pair_single_replacements();
         aligned
     }
 
@@ -85,12 +85,12 @@ impl<'a> Aligned<'a> {
     }
 
     /// Returns the clauses inserted before the base clause at index `at`.
-    pub(crate) fn added(&self, at: usize) -> &[Added<'a>] {
+    pub(crate) fn added(&self, at: usize) -> &[InsertedClause<'a>] {
         self.added.get(at).map(Vec::as_slice).unwrap_or_default()
     }
 
     /// If a range of base clauses starting at `at` was replaced by new clauses, returns the end of that range.
-    pub(crate) fn replaced(&self, at: usize) -> Option<usize> {
+    pub(crate) fn replaced_range_end(&self, at: usize) -> Option<usize> {
         let is_removed = |at: usize| at < self.kept.len() && self.kept(at).is_none() && self.moved(at).is_none();
         let has_new = self.added(at).iter().any(|added| added.source.is_none());
         if !has_new || !is_removed(at) {
@@ -101,7 +101,7 @@ impl<'a> Aligned<'a> {
     }
 
     /// Aligns the `new` clauses with the base clauses in `range` that they replace.
-    fn place(&mut self, range: Range<usize>, old: &[Clause<'_>], new: &[Clause<'a>]) {
+    fn align_range(&mut self, range: Range<usize>, old: &[Clause<'_>], new: &[Clause<'a>]) {
         let is_short = old.len() * new.len() <= MAX_PAIRS;
         let compared = if is_short { old } else { &[] };
         let old_words: Vec<_> = compared.iter().map(|clause| sorted_words(clause.text)).collect();
@@ -121,7 +121,7 @@ impl<'a> Aligned<'a> {
                     }
                 }
                 None => {
-                    let added = Added {
+                    let added = InsertedClause {
                         clause: clause.clone(),
                         source: None,
                     };
@@ -135,9 +135,9 @@ impl<'a> Aligned<'a> {
 
     /// Where exactly one clause replaces exactly one base clause, treats it as an edit of that clause, however
     /// different the wording is.
-    fn pair_single(&mut self) {
+    fn pair_single_replacements(&mut self) {
         for at in 0..self.kept.len() {
-            if self.replaced(at) != Some(at + 1) || self.added(at).len() != 1 {
+            if self.replaced_range_end(at) != Some(at + 1) || self.added(at).len() != 1 {
                 continue;
             }
             let only = self.added.get_mut(at).and_then(Vec::pop);
@@ -186,7 +186,7 @@ impl<'a> Aligned<'a> {
 }
 
 /// Counts the occurrences of each distinct clause.
-fn counts<'a>(clauses: &[&'a str]) -> HashMap<&'a str, usize> {
+fn count_occurrences<'a>(clauses: &[&'a str]) -> HashMap<&'a str, usize> {
     let mut counts = HashMap::with_capacity(clauses.len());
     for text in clauses {
         *counts.entry(*text).or_default() += 1;
@@ -206,7 +206,7 @@ fn are_versions(old: &[Clause<'_>], new: &[Clause<'_>]) -> bool {
 
 /// A range of consecutive base clauses and the corresponding range in the changed document.
 #[derive(Debug, PartialEq, Eq)]
-struct Run {
+struct DiffRun {
     old: Range<usize>,
     new: Range<usize>,
     are_equal: bool,
@@ -214,18 +214,18 @@ struct Run {
 
 /// Diffs two lists of clauses in near-linear time. Clauses that occur exactly once in both lists serve as anchors, and
 /// only short stretches between anchors get a full diff.
-fn runs(old: &[&str], new: &[&str]) -> Vec<Run> {
+fn diff_clauses(old: &[&str], new: &[&str]) -> Vec<DiffRun> {
     let mut runs = Vec::new();
     let mut start = (0, 0);
     for end in anchors(old, new).into_iter().chain([(old.len(), new.len())]) {
         let old_part = old.get(start.0..end.0).unwrap_or_default();
         let new_part = new.get(start.1..end.1).unwrap_or_default();
-        let part_runs = if old_part.len() + new_part.len() <= MAX_SEARCHED {
-            searched_runs(old_part, new_part)
+        let part_runs = if old_part.len() + new_part.len() <= MAX_DIFFED_CLAUSES {
+            minimal_diff(old_part, new_part)
         } else {
-            trimmed_runs(old_part, new_part)
+            coarse_diff(old_part, new_part)
         };
-        runs.extend(part_runs.into_iter().map(|run| Run {
+        runs.extend(part_runs.into_iter().map(|run| DiffRun {
             old: start.0 + run.old.start..start.0 + run.old.end,
             new: start.1 + run.new.start..start.1 + run.new.end,
             are_equal: run.are_equal,
@@ -236,10 +236,10 @@ fn runs(old: &[&str], new: &[&str]) -> Vec<Run> {
 }
 
 /// Returns the runs of a minimal (Myers) diff.
-fn searched_runs(old: &[&str], new: &[&str]) -> Vec<Run> {
+fn minimal_diff(old: &[&str], new: &[&str]) -> Vec<DiffRun> {
     let run = |operation: DiffOp| {
         let (tag, old, new) = operation.as_tag_tuple();
-        Run {
+        DiffRun {
             old,
             new,
             are_equal: tag == DiffTag::Equal,
@@ -250,7 +250,7 @@ fn searched_runs(old: &[&str], new: &[&str]) -> Vec<Run> {
 }
 
 /// Returns a coarse diff: the common prefix, one run for everything in between, and the common suffix.
-fn trimmed_runs(old: &[&str], new: &[&str]) -> Vec<Run> {
+fn coarse_diff(old: &[&str], new: &[&str]) -> Vec<DiffRun> {
     let (begin, end) = common_ends(old, new);
     let [old_end, new_end] = [old, new].map(|clauses| clauses.len() - end);
     [
@@ -258,14 +258,14 @@ fn trimmed_runs(old: &[&str], new: &[&str]) -> Vec<Run> {
         (begin..old_end, begin..new_end, false),
         (old_end..old.len(), new_end..new.len(), true),
     ]
-    .map(|(old, new, are_equal)| Run { old, new, are_equal })
+    .map(|(old, new, are_equal)| DiffRun { old, new, are_equal })
     .into()
 }
 
 /// Returns the old and new positions of the anchor clauses. The anchors are the longest sequence of clauses that occur
 /// exactly once in each document and in the same order in both.
 fn anchors(old: &[&str], new: &[&str]) -> Vec<(usize, usize)> {
-    let [old_places, new_places] = [old, new].map(unique_places);
+    let [old_places, new_places] = [old, new].map(unique_positions);
     let common = old.iter().filter_map(|text| {
         let old_place = old_places.get(text).copied().flatten()?;
         Some((old_place, new_places.get(text).copied().flatten()?))
@@ -295,7 +295,7 @@ fn anchors(old: &[&str], new: &[&str]) -> Vec<(usize, usize)> {
 }
 
 /// Maps each clause to its position, or to `None` if it occurs more than once.
-fn unique_places<'a>(clauses: &[&'a str]) -> HashMap<&'a str, Option<usize>> {
+fn unique_positions<'a>(clauses: &[&'a str]) -> HashMap<&'a str, Option<usize>> {
     let mut places = HashMap::with_capacity(clauses.len());
     for (place, text) in clauses.iter().enumerate() {
         places
@@ -333,11 +333,11 @@ fn are_alike(one: &[&str], other: &[&str]) -> bool {
 mod tests {
     use super::*;
 
-    /// Returns the number of clauses that [`runs`] reports as unchanged.
+    /// Returns the number of clauses that [`diff_clauses`] reports as unchanged.
     fn equal_clauses(old: &[&str], new: &[&str]) -> usize {
         let mut next = (0, 0);
         let mut equal = 0;
-        for run in runs(old, new) {
+        for run in diff_clauses(old, new) {
             assert_eq!((run.old.start, run.new.start), next);
             next = (run.old.end, run.new.end);
             if run.are_equal {

@@ -3,7 +3,7 @@ use serde_json::json;
 use super::*;
 
 /// Merges three versions, resolving every conflict in favour of `theirs`. Returns the result and the conflicts.
-fn combined(base: &Value, mine: &Value, theirs: &Value) -> (Value, Vec<Conflict>) {
+fn combine_preferring_theirs(base: &Value, mine: &Value, theirs: &Value) -> (Value, Vec<Conflict>) {
     let mut conflicts = Vec::new();
     let mut decide = |conflict: &Conflict| {
         conflicts.push(conflict.clone());
@@ -40,7 +40,7 @@ fn only_clauses_changed_by_both_sides_conflict() {
         "All data are gone after 14 days.",
         "Supervision.",
     ]);
-    let (merged, conflicts) = combined(&base, &mine, &theirs);
+    let (merged, conflicts) = combine_preferring_theirs(&base, &mine, &theirs);
     let expected = text(&[
         "Purpose.",
         "Data.",
@@ -62,7 +62,7 @@ fn only_clauses_changed_by_both_sides_conflict() {
 
 #[test]
 fn clauses_inserted_at_same_position_conflict() {
-    let (merged, conflicts) = combined(
+    let (merged, conflicts) = combine_preferring_theirs(
         &json!("a\n\nb\n"),
         &json!("a\n\nb\n\nmine\n"),
         &json!("a\n\nb\n\ntheirs\n"),
@@ -82,12 +82,13 @@ fn clauses_inserted_at_same_position_conflict() {
 fn removed_clause_conflicts_with_edited_clause() {
     let base = text(&["a", "the second clause", "c"]);
     let mine = text(&["a", "c"]);
-    let (merged, conflicts) = combined(&base, &mine, &text(&["a", "the second clause is longer", "c"]));
+    let (merged, conflicts) =
+        combine_preferring_theirs(&base, &mine, &text(&["a", "the second clause is longer", "c"]));
     assert_eq!(
         (merged, conflicts[0].mine.as_deref()),
         (text(&["a", "the second clause is longer", "c"]), None)
     );
-    let (merged, conflicts) = combined(&base, &mine, &text(&["A", "the second clause", "c"]));
+    let (merged, conflicts) = combine_preferring_theirs(&base, &mine, &text(&["A", "the second clause", "c"]));
     assert_eq!((merged, conflicts.len()), (text(&["A", "c"]), 0));
 }
 
@@ -96,7 +97,7 @@ fn rewritten_clause_is_resolved_as_whole() {
     let base = text(&["Purpose.", "Ada pays ten euros.", "Supervision."]);
     let mine = text(&["Purpose.", "Ada pays twenty euros.", "Supervision."]);
     let theirs = text(&["Purpose.", "Nobody owes money.", "Birch gets coffee.", "Supervision."]);
-    let (merged, conflicts) = combined(&base, &mine, &theirs);
+    let (merged, conflicts) = combine_preferring_theirs(&base, &mine, &theirs);
     assert_eq!(merged, theirs);
     let conflict = &conflicts[0];
     assert_eq!(
@@ -116,16 +117,19 @@ fn moved_clause_keeps_edit_from_other_side() {
     let mine = text(&["Purpose.", "Data.", "Supervision.", "Ada pays ten euros."]);
     let theirs = text(&["Purpose.", "Ada pays twenty euros.", "Data.", "Supervision."]);
     let expected = text(&["Purpose.", "Data.", "Supervision.", "Ada pays twenty euros."]);
-    assert_eq!(combined(&base, &mine, &theirs), (expected.clone(), vec![]));
-    assert_eq!(combined(&base, &theirs, &mine), (expected, vec![]));
+    assert_eq!(
+        combine_preferring_theirs(&base, &mine, &theirs),
+        (expected.clone(), vec![])
+    );
+    assert_eq!(combine_preferring_theirs(&base, &theirs, &mine), (expected, vec![]));
     let elsewhere = text(&["Ada pays ten euros.", "Purpose.", "Data.", "Supervision."]);
     // If both sides move a clause, the position in `mine` wins.
-    assert_eq!(combined(&base, &mine, &elsewhere), (mine, vec![]));
+    assert_eq!(combine_preferring_theirs(&base, &mine, &elsewhere), (mine, vec![]));
 }
 
 /// Returns a randomly edited copy of `base`. Each clause contains a number, which shows the base clause that it derives
 /// from.
-fn at_random(base: &[String], author: &str, random: &mut impl FnMut(usize) -> usize) -> Vec<String> {
+fn random_edit(base: &[String], author: &str, random: &mut impl FnMut(usize) -> usize) -> Vec<String> {
     let mut changed = Vec::new();
     for (at, clause) in base.iter().enumerate() {
         match random(12) {
@@ -164,7 +168,7 @@ fn merge_never_loses_or_duplicates_clauses() {
         let base: Vec<String> = (0..length)
             .map(|at| format!("#{at} one-{at} two-{at} three-{at} four-{at}"))
             .collect();
-        let [mine, theirs] = ["me", "you"].map(|author| at_random(&base, author, &mut random));
+        let [mine, theirs] = ["me", "you"].map(|author| random_edit(&base, author, &mut random));
         let document = |clauses: &[String]| Value::from(clauses.join("\n\n"));
         let versions = [&base, &mine, &theirs].map(|clauses| document(clauses));
         let [before, my_text, their_text] = &versions;
@@ -188,7 +192,7 @@ fn merge_never_loses_or_duplicates_clauses() {
 fn renumbering_causes_no_conflict() {
     let base = "1. Purpose\n2. Data stay\n";
     let mine = "1. Purpose\n2. A new clause\n3. Data stay\n";
-    let (merged, conflicts) = combined(&base.into(), &mine.into(), &"1. Purpose\n2. Data go\n".into());
+    let (merged, conflicts) = combine_preferring_theirs(&base.into(), &mine.into(), &"1. Purpose\n2. Data go\n".into());
     assert_eq!(
         (merged, conflicts.len()),
         ("1. Purpose\n2. A new clause\n3. Data go\n".into(), 0)
@@ -201,7 +205,7 @@ fn json_is_merged_field_by_field() {
     let base = of(90, 1.0);
     let mut theirs = of(30, 2.0);
     theirs["list"][1]["a"] = 2.into();
-    let (merged, conflicts) = combined(&base, &of(60, 1.0), &theirs);
+    let (merged, conflicts) = combine_preferring_theirs(&base, &of(60, 1.0), &theirs);
     assert_eq!(merged, theirs);
     let conflict = &conflicts[0];
     assert_eq!(
@@ -241,7 +245,7 @@ fn long_unrelated_texts_are_merged_in_bounded_time() {
         )
     };
     let started = std::time::Instant::now();
-    let (merged, _) = combined(&text(7), &text(11), &text(4861));
+    let (merged, _) = combine_preferring_theirs(&text(7), &text(11), &text(4861));
     assert!(
         merged.is_string() && started.elapsed().as_secs() < 30,
         "{:?}",
@@ -264,10 +268,10 @@ fn long_clauses_rewritten_by_both_sides_merge_quickly() {
     let mine = long_clauses(20, 4000, 11);
     let theirs = long_clauses(18, 4000, 4861);
     let started = std::time::Instant::now();
-    let (merged, conflicts) = combined(&base, &mine, &theirs);
+    let (merged, conflicts) = combine_preferring_theirs(&base, &mine, &theirs);
     assert!(started.elapsed().as_secs() < 5, "{:?}", started.elapsed());
     assert!(merged.is_string() && !conflicts.is_empty());
-    assert_eq!(combined(&base, &mine, &theirs), (merged, conflicts));
+    assert_eq!(combine_preferring_theirs(&base, &mine, &theirs), (merged, conflicts));
 }
 
 #[test]
@@ -275,12 +279,12 @@ fn strings_in_document_share_one_work_budget() {
     // 20 removed and 20 added lines.
     let [base, mine, theirs] = ["", "mine", "theirs"].map(|author| format!("{author}\n").repeat(20));
     let mut effort = 3 * 40 * 40 - 1;
-    let mut merge = |texts| lines(texts, &mut effort).is_some();
+    let mut merge = |texts| merge_lines(texts, &mut effort).is_some();
     assert_eq!([(); 3].map(|()| merge([&base, &mine, &theirs])), [true, true, false]);
     assert!(merge(["a\nb\n", "A\nb\n", "a\nb\n"]));
 }
 
-fn merged(base: &Value, mine: &Value, theirs: &Value) -> Merged {
+fn merged(base: &Value, mine: &Value, theirs: &Value) -> MergeOutcome {
     merge(base, mine, theirs, "version 2.9")
 }
 
@@ -290,13 +294,13 @@ fn changes_to_different_fields_are_merged() {
     let mine = json!({"a": 2, "b": {"c": 1, "d": [1]}, "gone": 0, "text": "X\ny\nz\n", "mine": 1});
     let theirs = json!({"a": 1, "b": {"c": 1, "d": [1, 2]}, "text": "x\ny\nZ\n", "theirs": 1});
     let both = json!({"a": 2, "b": {"c": 1, "d": [1, 2]}, "text": "X\ny\nZ\n", "mine": 1, "theirs": 1});
-    assert_eq!(merged(&base, &mine, &theirs), Merged::Clean(both));
+    assert_eq!(merged(&base, &mine, &theirs), MergeOutcome::Clean(both));
 }
 
 #[test]
 fn changes_to_same_field_conflict() {
     let [base, mine, theirs] = [1, 2, 3].map(|price| json!({"name": "a", "price": price}));
-    let Merged::Conflict(text, length) = merged(&base, &mine, &theirs) else {
+    let MergeOutcome::Conflict(text, length) = merged(&base, &mine, &theirs) else {
         panic!("no conflict")
     };
     let expected =
@@ -309,8 +313,8 @@ fn changes_to_same_field_conflict() {
 fn texts_are_merged_by_line() {
     let text = |first: &str, last: &str| json!(format!("{first}\nsame\nsame too\n{last}"));
     let both = merged(&text("a", "z"), &text("b", "z"), &text("a", "y"));
-    assert_eq!(both, Merged::Clean(text("b", "y")));
-    let Merged::Conflict(shown, _) = merged(&text("a", "z"), &text("a", "y"), &text("a", "x")) else {
+    assert_eq!(both, MergeOutcome::Clean(text("b", "y")));
+    let MergeOutcome::Conflict(shown, _) = merged(&text("a", "z"), &text("a", "y"), &text("a", "x")) else {
         panic!("no conflict")
     };
     assert!(
@@ -322,7 +326,7 @@ fn texts_are_merged_by_line() {
 #[test]
 fn conflict_markers_are_longer_than_markers_in_text() {
     let text = |line: &str| json!(format!("<<<<<<< an example\n{line}\n"));
-    let Merged::Conflict(shown, length) = merged(&text("a"), &text("b"), &text("c")) else {
+    let MergeOutcome::Conflict(shown, length) = merged(&text("a"), &text("b"), &text("c")) else {
         panic!("no conflict")
     };
     assert_eq!(length, 14);
@@ -333,12 +337,12 @@ fn conflict_markers_are_longer_than_markers_in_text() {
 fn json_and_text_are_not_mixed() {
     assert!(matches!(
         merged(&json!({"a": 1}), &json!("a"), &json!({"a": 2})),
-        Merged::Conflict(..)
+        MergeOutcome::Conflict(..)
     ));
 }
 
 #[test]
 fn unrelated_texts_are_not_merged() {
     let text = |step: usize| Value::from((0..9000).map(|n| format!("{}\n", n * step % 9001)).collect::<String>());
-    assert_eq!(merged(&text(7), &text(11), &text(4861)), Merged::TooDifferent);
+    assert_eq!(merged(&text(7), &text(11), &text(4861)), MergeOutcome::TooDifferent);
 }

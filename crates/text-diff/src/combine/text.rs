@@ -2,29 +2,29 @@
 
 use std::ops::Range;
 
-use super::{Merge, either};
+use super::{Merge, pick_changed};
 use crate::{
     Clause, clauses,
-    clauses::{Added, Aligned},
+    clauses::{ClauseAlignment, InsertedClause},
 };
 
 /// The clauses of the base version, and both changed versions aligned to them.
-struct Versions<'a> {
+struct AlignedVersions<'a> {
     base: Vec<Clause<'a>>,
-    mine: Aligned<'a>,
-    theirs: Aligned<'a>,
+    mine: ClauseAlignment<'a>,
+    theirs: ClauseAlignment<'a>,
     /// Ranges of base clauses that both sides have rewritten, in document order.
     rewritten: Vec<Range<usize>>,
 }
 
 impl Merge<'_> {
     /// Merges the base, mine and theirs versions of a string.
-    pub(super) fn text(&mut self, texts: [&str; 3]) -> String {
+    pub(super) fn merge_text(&mut self, texts: [&str; 3]) -> String {
         let [base, mine, theirs] = texts.map(clauses);
-        let versions = Versions::new(base, &mine, &theirs);
+        let versions = AlignedVersions::new(base, &mine, &theirs);
         let has_empty_lines = texts.iter().any(|text| text.trim().contains("\n\n"));
         self.gap = if has_empty_lines { "\n\n" } else { "\n" };
-        let start = either(texts.map(|text| text.len() - text.trim_start_matches('\n').len()));
+        let start = pick_changed(texts.map(|text| text.len() - text.trim_start_matches('\n').len()));
         let mut merged = "\n".repeat(start);
         let mut number = "";
         let mut at = 0;
@@ -40,27 +40,27 @@ impl Merge<'_> {
                 .find(|own| !own.is_empty());
             if let Some(end) = end {
                 number = own_number.unwrap_or(number);
-                merged += &self.rewritten(number, &versions, at..end);
+                merged += &self.merge_rewritten_range(number, &versions, at..end);
                 at = end;
                 continue;
             }
-            merged += &self.added(number, &versions, at);
+            merged += &self.merge_insertions(number, &versions, at);
             let Some(before) = clauses.first() else { break };
             // An unnumbered paragraph belongs to the preceding clause.
             number = own_number.unwrap_or(number);
             let has_moved = versions.mine.moved(at).is_some() || versions.theirs.moved(at).is_some();
             if !has_moved {
-                merged += &self.changed(number, before, versions.mine.kept(at), versions.theirs.kept(at));
+                merged += &self.merge_clause(number, before, versions.mine.kept(at), versions.theirs.kept(at));
             }
             at += 1;
         }
-        let end = either(texts.map(|text| text.get(text.trim_end().len()..).unwrap_or_default()));
+        let end = pick_changed(texts.map(|text| text.get(text.trim_end().len()..).unwrap_or_default()));
         merged.trim_end().to_owned() + end
     }
 
     /// Merges the versions of a clause. The clause number is merged separately from the text, because it shifts when
     /// preceding clauses are added or removed.
-    fn changed(
+    fn merge_clause(
         &mut self,
         number: &str,
         before: &Clause<'_>,
@@ -69,35 +69,37 @@ impl Merge<'_> {
     ) -> String {
         let versions = [Some(before), mine, theirs];
         let texts = versions.map(|clause| clause.map(|clause| clause.text.to_owned()));
-        let Some(text) = self.decided(number, texts) else {
+        let Some(text) = self.merge_or_resolve(number, texts) else {
             return String::new();
         };
-        let mark = either(versions.map(|clause| clause.unwrap_or(before).mark));
+        let mark = pick_changed(versions.map(|clause| clause.unwrap_or(before).mark));
         [mark, &text, self.gap_after(versions.into_iter().flatten())].concat()
     }
 
     /// Merges the clauses that either side inserted before the base clause at index `at`.
-    fn added(&mut self, number: &str, versions: &Versions<'_>, at: usize) -> String {
+    fn merge_insertions(&mut self, number: &str, versions: &AlignedVersions<'_>, at: usize) -> String {
         let [mine, theirs] = [&versions.mine, &versions.theirs].map(|change| change.added(at));
         if mine.is_empty() || theirs.is_empty() {
             let is_mine = theirs.is_empty();
             let clauses = mine.iter().chain(theirs);
-            return clauses.map(|added| self.placed(versions, added, is_mine)).collect();
+            return clauses
+                .map(|added| self.render_inserted_clause(versions, added, is_mine))
+                .collect();
         }
         let usual = self.gap;
-        let new = |added: &[Added<'_>]| {
+        let new = |added: &[InsertedClause<'_>]| {
             let new = added.iter().filter(|added| added.source.is_none());
-            joined(new.map(|added| &added.clause), usual)
+            join_clauses(new.map(|added| &added.clause), usual)
         };
         let last = [mine, theirs].map(|added| added.last().map(|added| &added.clause));
         let gap = self.gap_after(last.into_iter().flatten());
-        let new = self.decided(number, [None, new(mine), new(theirs)]);
-        new.map(|text| text + gap).unwrap_or_default() + &self.moved_to(versions, at..at + 1)
+        let new = self.merge_or_resolve(number, [None, new(mine), new(theirs)]);
+        new.map(|text| text + gap).unwrap_or_default() + &self.render_moved_clauses(versions, at..at + 1)
     }
 
     /// Merges a range of clauses that one side replaced and the other side also changed. The range is resolved as a
     /// whole, because the new clauses cannot be matched to individual base clauses.
-    fn rewritten(&mut self, number: &str, versions: &Versions<'_>, places: Range<usize>) -> String {
+    fn merge_rewritten_range(&mut self, number: &str, versions: &AlignedVersions<'_>, places: Range<usize>) -> String {
         let before = versions.base.get(places.clone()).unwrap_or_default();
         let [mine, theirs] = [&versions.mine, &versions.theirs].map(|change| {
             let clauses = places.clone().flat_map(|at| {
@@ -112,21 +114,21 @@ impl Merge<'_> {
         let last = [before.last(), mine.last().copied(), theirs.last().copied()];
         let gap = self.gap_after(last.into_iter().flatten());
         let texts = [
-            joined(before.iter(), self.gap),
-            joined(mine.into_iter(), self.gap),
-            joined(theirs.into_iter(), self.gap),
+            join_clauses(before.iter(), self.gap),
+            join_clauses(mine.into_iter(), self.gap),
+            join_clauses(theirs.into_iter(), self.gap),
         ];
-        let text = self.decided(number, texts);
-        text.map(|text| text + gap).unwrap_or_default() + &self.moved_to(versions, places)
+        let text = self.merge_or_resolve(number, texts);
+        text.map(|text| text + gap).unwrap_or_default() + &self.render_moved_clauses(versions, places)
     }
 
     /// Renders the clauses that either side moved to the given positions.
-    fn moved_to(&mut self, versions: &Versions<'_>, places: Range<usize>) -> String {
+    fn render_moved_clauses(&mut self, versions: &AlignedVersions<'_>, places: Range<usize>) -> String {
         let mut merged = String::new();
         for (change, is_mine) in [(&versions.mine, true), (&versions.theirs, false)] {
             let added = places.clone().flat_map(|at| change.added(at));
             for added in added.filter(|added| added.source.is_some()) {
-                merged += &self.placed(versions, added, is_mine);
+                merged += &self.render_inserted_clause(versions, added, is_mine);
             }
         }
         merged
@@ -134,7 +136,12 @@ impl Merge<'_> {
 
     /// Renders a clause at the position where one side inserted it. If the clause was moved there, its text is merged
     /// with the other side's edits.
-    fn placed(&mut self, versions: &Versions<'_>, added: &Added<'_>, is_mine: bool) -> String {
+    fn render_inserted_clause(
+        &mut self,
+        versions: &AlignedVersions<'_>,
+        added: &InsertedClause<'_>,
+        is_mine: bool,
+    ) -> String {
         let clause = &added.clause;
         let gap = self.gap_after([clause].into_iter());
         let Some(source) = added.source else {
@@ -155,7 +162,7 @@ impl Merge<'_> {
         let others = other.kept(source).or_else(|| other.moved(source));
         let others = others.map(|clause| clause.text.to_owned());
         let [mine, theirs] = if is_mine { [own, others] } else { [others, own] };
-        let text = self.decided(&before.number, [Some(before.text.to_owned()), mine, theirs]);
+        let text = self.merge_or_resolve(&before.number, [Some(before.text.to_owned()), mine, theirs]);
         text.map(|text| [clause.mark, &text, gap].concat()).unwrap_or_default()
     }
 
@@ -169,11 +176,11 @@ impl Merge<'_> {
     }
 }
 
-impl<'a> Versions<'a> {
+impl<'a> AlignedVersions<'a> {
     fn new(base: Vec<Clause<'a>>, mine: &[Clause<'a>], theirs: &[Clause<'a>]) -> Self {
         let mut versions = Self {
-            mine: Aligned::new(&base, mine),
-            theirs: Aligned::new(&base, theirs),
+            mine: ClauseAlignment::new(&base, mine),
+            theirs: ClauseAlignment::new(&base, theirs),
             base,
             rewritten: Vec::new(),
         };
@@ -197,7 +204,7 @@ impl<'a> Versions<'a> {
     fn rewritten_by_both(&self, at: usize) -> Option<usize> {
         let changes = [&self.mine, &self.theirs];
         let furthest = |places: Range<usize>| {
-            let ends = places.flat_map(|at| changes.map(|change| change.replaced(at)));
+            let ends = places.flat_map(|at| changes.map(|change| change.replaced_range_end(at)));
             ends.flatten().max()
         };
         let mut end = furthest(at..at + 1)?;
@@ -207,7 +214,7 @@ impl<'a> Versions<'a> {
             seen = end;
             end = end.max(further.unwrap_or(end));
         }
-        let touches = |change: &Aligned<'_>| {
+        let touches = |change: &ClauseAlignment<'_>| {
             (at..end).any(|place| {
                 let present = change.kept(place).or_else(|| change.moved(place));
                 let before = self.base.get(place).map(|clause| clause.text);
@@ -221,7 +228,7 @@ impl<'a> Versions<'a> {
 
 /// Joins clauses and trims trailing whitespace. Returns `None` if there are no clauses. `gap` is inserted after any
 /// clause that was the last in its document.
-fn joined<'a>(clauses: impl Iterator<Item = &'a Clause<'a>>, gap: &str) -> Option<String> {
+fn join_clauses<'a>(clauses: impl Iterator<Item = &'a Clause<'a>>, gap: &str) -> Option<String> {
     let text: String = clauses
         .map(|clause| {
             let after = Some(clause.gap).filter(|own| own.contains('\n'));

@@ -48,7 +48,7 @@ fn validation_errors_identify_invalid_field() {
             "unknown field `most`",
         ),
     ] {
-        let why = Analysis::of(&analysis(&change)).unwrap_err();
+        let why = Analysis::from_document_data(&analysis(&change)).unwrap_err();
         assert_eq!((why.status, why.code), (400, "InvalidAnalysis"));
         assert!(why.message.contains(says), "{why}");
     }
@@ -61,7 +61,7 @@ fn other_documents_are_not_parsed_as_analyses() {
         json!({"analysis": "of last year"}),
         json!({"analysis": {}, "title": "report"}),
     ] {
-        assert_eq!(Analysis::of(&data).unwrap(), None, "{data}");
+        assert_eq!(Analysis::from_document_data(&data).unwrap(), None, "{data}");
     }
 }
 
@@ -72,7 +72,7 @@ fn parameters_are_checked_against_approved_ranges() {
         "top": {"type": "integer", "least": -1, "most": 50},
         "ward": {"type": "text", "choices": ["a", "b"]},
     });
-    let analysis = Analysis::of(&analysis(&json!({ "parameters": parameters })))
+    let analysis = Analysis::from_document_data(&analysis(&json!({ "parameters": parameters })))
         .unwrap()
         .unwrap();
     let good = json!({"ward": "b", "since": "2025-12-31", "top": -1});

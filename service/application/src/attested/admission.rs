@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 
 use super::{
     delegation,
-    matching::{Dated, DelegateName, MatchingRules, PolicyMismatch, for_kind, meets, of_contract},
+    matching::{DelegateName, EvidenceAgeCheck, MatchingRules, PolicyMismatch, for_kind, meets, policy_in_force},
 };
 use crate::software::{self, ProvenSoftware};
 
@@ -25,7 +25,7 @@ pub(crate) struct MatchedPolicy {
     /// claims.
     pub(crate) version: String,
     /// The evidence date and the time of the age check, if the policy limits the age of evidence.
-    pub(crate) dated: Option<Dated>,
+    pub(crate) dated: Option<EvidenceAgeCheck>,
     /// The attested software version, if auditors need it to verify the key release.
     pub(crate) software: Option<ProvenSoftware>,
 }
@@ -48,7 +48,7 @@ pub(crate) fn find_match(
     (kind, claims): (&EvidenceKind, &Claims),
     clock: u64,
 ) -> Result<Result<MatchedPolicy, PolicyMismatch>> {
-    let main = of_contract(tx, contract, clock)?;
+    let main = policy_in_force(tx, contract, clock)?;
     if main.is_empty() {
         return Ok(Err(PolicyMismatch::NoPolicy));
     }
@@ -65,12 +65,12 @@ pub(crate) fn find_match(
         }
         (delegate.name(), version_id(&delegated.claims, kind), required)
     };
-    let software = match software::judge(tx, contract, &policy, (kind, claims))? {
+    let software = match software::check_admissible(tx, contract, &policy, (kind, claims))? {
         Ok(software) => software,
         Err(why) => return Ok(Err(why)),
     };
     Ok(Ok(MatchedPolicy {
-        dated: Dated::new(tx, (contract, &policy), (kind, claims), clock)?,
+        dated: EvidenceAgeCheck::new(tx, (contract, &policy), (kind, claims), clock)?,
         version,
         name,
         software,
@@ -83,7 +83,7 @@ pub(crate) fn find_match(
 /// # Errors
 /// 500 if a policy is invalid.
 pub(crate) fn all_policies(tx: &mut Tx, contract: &str, clock: u64) -> Result<Vec<NamedPolicy>> {
-    let voted = of_contract(tx, contract, clock)?;
+    let voted = policy_in_force(tx, contract, clock)?;
     let mut policies = vec![(CONTRACT_POLICY.to_owned(), voted.clone())];
     for delegation in delegation::list(tx, contract, clock)? {
         let required = delegation.policy.required(&voted, MatchingRules::Current);
@@ -114,7 +114,7 @@ pub(crate) fn versions(
     rules: MatchingRules,
     clock: u64,
 ) -> Result<Vec<PolicyVersion>> {
-    let voted = of_contract(tx, contract, clock)?;
+    let voted = policy_in_force(tx, contract, clock)?;
     let mut policies = Vec::new();
     if name == CONTRACT_POLICY {
         let required = match rules {
@@ -157,7 +157,7 @@ impl PolicyVersion {
     ///
     /// # Errors
     /// 500 if the policy is invalid.
-    pub(crate) fn admits_age(&self, dated: Dated) -> Result<bool> {
+    pub(crate) fn admits_age(&self, dated: EvidenceAgeCheck) -> Result<bool> {
         let Some((age, date)) = self.kind.age() else {
             return Ok(true);
         };

@@ -21,7 +21,7 @@ use super::raw_evidence::Evidence;
 const MAX_EVIDENCE_BYTES: usize = 32 << 20;
 
 /// Maximum number of cached statement verification results.
-const MAX_KEPT_STATEMENTS: usize = 256;
+const MAX_CACHED_STATEMENTS: usize = 256;
 
 /// Maximum number of pod sessions whose tokens are cached.
 const MAX_SESSIONS: usize = 8192;
@@ -55,7 +55,7 @@ impl Default for Caches {
         Self {
             evidence: Cache::new(MAX_EVIDENCE_BYTES),
             documents: Cache::new(MAX_EVIDENCE_BYTES),
-            statements: Cache::new(MAX_KEPT_STATEMENTS),
+            statements: Cache::new(MAX_CACHED_STATEMENTS),
             signing_keys: SigningKeyCache::default(),
             sessions: Cache::new(MAX_SESSIONS),
         }

@@ -7,10 +7,10 @@ use kv::Tx;
 use protocol::tables::DELEGATES;
 use serde_json::{Map, Value, json};
 
-use super::matching::{DelegateName, MatchingRules, is_met, of_contract};
+use super::matching::{DelegateName, MatchingRules, is_met, policy_in_force};
 use crate::{
     records::{self, JsonFields, invalid},
-    software::Rules,
+    software::SoftwareRules,
 };
 
 /// Maximum number of distinct clean rooms that can set one delegate's policy.
@@ -25,12 +25,12 @@ pub(crate) struct DelegatedPolicy {
     /// The claims that the delegators set, excluding inherited claims.
     pub(crate) claims: Map<String, Value>,
     delegators: Vec<Claims>,
-    pub(crate) standing: DelegatorStanding,
+    pub(crate) standing: DelegatorStatus,
 }
 
 /// Whether the clean rooms that set a delegate's policy still meet the contract's policy.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum DelegatorStanding {
+pub(crate) enum DelegatorStatus {
     /// Every delegator meets the contract's policy.
     #[default]
     Admitted,
@@ -58,10 +58,10 @@ pub(crate) fn find(tx: &mut Tx, contract: &str, delegate: DelegateName<'_>, cloc
     let Some(record) = records::get(tx, &table(contract), &delegate.key())? else {
         return Ok(DelegatedPolicy::default());
     };
-    let rules = Rules::read(tx, contract)?.unwrap_or_default();
-    let policy = DelegatedPolicy::read(&record, &of_contract(tx, contract, clock)?, &rules)?;
+    let rules = SoftwareRules::read(tx, contract)?.unwrap_or_default();
+    let policy = DelegatedPolicy::read(&record, &policy_in_force(tx, contract, clock)?, &rules)?;
     Ok(match policy.standing {
-        DelegatorStanding::Lapsed => DelegatedPolicy::default(),
+        DelegatorStatus::Lapsed => DelegatedPolicy::default(),
         _ => policy,
     })
 }
@@ -73,8 +73,8 @@ pub(crate) fn find(tx: &mut Tx, contract: &str, delegate: DelegateName<'_>, cloc
 /// 500 if a record is invalid.
 pub(crate) fn list(tx: &mut Tx, contract: &str, clock: u64) -> Result<Vec<Delegation>> {
     let table = table(contract);
-    let policy = of_contract(tx, contract, clock)?;
-    let rules = Rules::read(tx, contract)?.unwrap_or_default();
+    let policy = policy_in_force(tx, contract, clock)?;
+    let rules = SoftwareRules::read(tx, contract)?.unwrap_or_default();
     let mut delegations = Vec::new();
     for (_, record) in tx.entries(&table) {
         let record = records::parse(&table, &record)?;
@@ -105,7 +105,7 @@ fn table(contract: &str) -> String {
 impl DelegatedPolicy {
     /// Parses a delegation record, and checks its delegators against the contract's `policy` and the software withdrawn
     /// in `rules`.
-    fn read(record: &Value, policy: &Map<String, Value>, rules: &Rules) -> Result<Self> {
+    fn read(record: &Value, policy: &Map<String, Value>, rules: &SoftwareRules) -> Result<Self> {
         let object = |value: &Value| value.as_object().cloned();
         let claims = record
             .get("claims")
@@ -121,13 +121,13 @@ impl DelegatedPolicy {
         let mut is_lapsed = delegators.is_empty();
         let mut is_endorsed = true;
         for claims in &delegators {
-            is_lapsed |= !is_met(policy, claims, MatchingRules::AsWritten)? || rules.stops(claims);
+            is_lapsed |= !is_met(policy, claims, MatchingRules::AsWritten)? || rules.blocks(claims);
             is_endorsed &= is_met(policy, claims, MatchingRules::Current)?;
         }
         let standing = match (is_lapsed, is_endorsed) {
-            (true, _) => DelegatorStanding::Lapsed,
-            (false, false) => DelegatorStanding::EndorsementUnknown,
-            (false, true) => DelegatorStanding::Admitted,
+            (true, _) => DelegatorStatus::Lapsed,
+            (false, false) => DelegatorStatus::EndorsementUnknown,
+            (false, true) => DelegatorStatus::Admitted,
         };
         Ok(Self {
             claims,
@@ -140,11 +140,9 @@ impl DelegatedPolicy {
     /// voted policy.
     pub(crate) fn required(&self, voted: &Map<String, Value>, rules: MatchingRules) -> Map<String, Value> {
         match (self.standing, rules) {
-            (DelegatorStanding::Lapsed, _) | (DelegatorStanding::EndorsementUnknown, MatchingRules::Current) => {
-                Map::new()
-            }
+            (DelegatorStatus::Lapsed, _) | (DelegatorStatus::EndorsementUnknown, MatchingRules::Current) => Map::new(),
             (_, MatchingRules::AsWritten) => self.claims.clone(),
-            (DelegatorStanding::Admitted, MatchingRules::Current) => delegated(voted, &self.claims),
+            (DelegatorStatus::Admitted, MatchingRules::Current) => delegated(voted, &self.claims),
         }
     }
 
@@ -156,12 +154,12 @@ impl DelegatedPolicy {
             Some((Some(kind.name), why.to_string()))
         };
         let reason = match self.standing {
-            DelegatorStanding::Admitted => return EvidenceKind::of_policies().filter_map(of_kind).collect(),
-            DelegatorStanding::EndorsementUnknown => {
+            DelegatorStatus::Admitted => return EvidenceKind::of_policies().filter_map(of_kind).collect(),
+            DelegatorStatus::EndorsementUnknown => {
                 "it was created without proof of the UVM endorsement that the contract's policy now requires, so a \
                  clean room must delegate again"
             }
-            DelegatorStanding::Lapsed => {
+            DelegatorStatus::Lapsed => {
                 "the clean room that created it no longer meets the contract's policy or runs withdrawn software, so \
                  a clean room must delegate again"
             }

@@ -83,7 +83,7 @@ impl AttestedRequest {
         let key = PeerPublicKey::from_pem(&self.public_key("sign")?).map_err(mismatch)?;
         key.verify(Scheme::RsaPss(Hash::Sha256), &data, &signature)
             .map_err(mismatch)?;
-        handler::from_kept_json(&data).map_err(|why| {
+        handler::from_storable_json(&data).map_err(|why| {
             invalid(format!(
                 "data must be base64-encoded JSON that can be stored exactly as written: {why}."
             ))

@@ -9,7 +9,7 @@ use attestation::{
     Claims, EvidenceKind,
     policy::{Policy, with_defaults},
 };
-use handler::{Result, Stored};
+use handler::{Result, StoredJson};
 use kv::Tx;
 pub(crate) use protocol::tables::NEXT_POLICIES;
 use protocol::tables::POLICIES;
@@ -26,7 +26,7 @@ use crate::{
 /// The date of a clean room's evidence and the time at which its age was checked. Both go into the key release record
 /// so that audits can repeat the check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Dated {
+pub(crate) struct EvidenceAgeCheck {
     /// The evidence date as `YYYYMMDD`, such as 20270131.
     pub(crate) date: u64,
     /// The time of the age check, as returned by [`terms::time`].
@@ -59,7 +59,7 @@ pub(crate) fn meets(
     (kind, claims): (&EvidenceKind, &Claims),
     clock: u64,
 ) -> Result<bool> {
-    let present = at_present(tx, (contract, policy), (kind, claims), clock)?;
+    let present = claims_with_current_age(tx, (contract, policy), (kind, claims), clock)?;
     Ok(for_kind(policy, kind)?.is_met(&present))
 }
 
@@ -67,19 +67,21 @@ pub(crate) fn meets(
 ///
 /// # Errors
 /// 500 if a member record is invalid.
-pub(crate) fn at_present<'a>(
+pub(crate) fn claims_with_current_age<'a>(
     tx: &mut Tx,
     (contract, policy): (&str, &Map<String, Value>),
     (kind, claims): (&EvidenceKind, &'a Claims),
     clock: u64,
 ) -> Result<Cow<'a, Claims>> {
-    Ok(match Dated::new(tx, (contract, policy), (kind, claims), clock)? {
-        Some(dated) => Cow::Owned(kind.claims_at(claims, dated.judged_at.0)),
-        None => Cow::Borrowed(claims),
-    })
+    Ok(
+        match EvidenceAgeCheck::new(tx, (contract, policy), (kind, claims), clock)? {
+            Some(dated) => Cow::Owned(kind.claims_at(claims, dated.judged_at.0)),
+            None => Cow::Borrowed(claims),
+        },
+    )
 }
 
-impl Dated {
+impl EvidenceAgeCheck {
     /// Returns `None` if the policy does not limit the age of evidence, or if the evidence has no date.
     pub(super) fn new(
         tx: &mut Tx,
@@ -157,16 +159,16 @@ pub(crate) fn next(tx: &mut Tx, contract: &str, clock: u64) -> Result<Option<Nex
 #[schemars(rename = "NextPolicy")]
 pub(crate) struct AnnouncedPolicy {
     from: Moment,
-    policy: Stored<AcceptedClaims>,
+    policy: StoredJson<AcceptedClaims>,
     proposal_id: String,
 }
 
 impl NextPolicy {
     /// Converts the scheduled policy to its API response form.
-    pub(crate) fn shown(self) -> AnnouncedPolicy {
+    pub(crate) fn into_announcement(self) -> AnnouncedPolicy {
         AnnouncedPolicy {
             from: self.from,
-            policy: Stored::from(&Value::from(self.claims)),
+            policy: StoredJson::from(&Value::from(self.claims)),
             proposal_id: self.proposal_id,
         }
     }
@@ -195,7 +197,7 @@ pub(crate) fn stored_next(tx: &mut Tx, contract: &str) -> Result<Option<NextPoli
 ///
 /// # Errors
 /// 500 if a table is invalid.
-pub(crate) fn of_contract(tx: &mut Tx, contract: &str, clock: u64) -> Result<Map<String, Value>> {
+pub(crate) fn policy_in_force(tx: &mut Tx, contract: &str, clock: u64) -> Result<Map<String, Value>> {
     if let Some(next) = stored_next(tx, contract)?
         && terms::time(tx, contract, clock)? >= next.from
     {
@@ -214,21 +216,21 @@ pub(crate) fn of_contract(tx: &mut Tx, contract: &str, clock: u64) -> Result<Map
 /// # Errors
 /// 500 if the claims are invalid.
 pub(crate) fn for_kind(claims: &Map<String, Value>, kind: &EvidenceKind) -> Result<Policy> {
-    as_written(&with_defaults(kind.part(claims)))
+    parse_without_defaults(&with_defaults(kind.part(claims)))
 }
 
 /// Parses the claims for one kind of evidence without adding defaults.
 ///
 /// # Errors
 /// 500 if the claims are invalid.
-pub(crate) fn as_written(claims: &Map<String, Value>) -> Result<Policy> {
+pub(crate) fn parse_without_defaults(claims: &Map<String, Value>) -> Result<Policy> {
     Policy::from_json(claims).map_err(|why| records::invalid_record("a clean room policy", why))
 }
 
 /// Selects the evidence claims that the policy mentions or that identify the software. If the policy limits the age of
 /// evidence, the age has already been checked and is recorded as 0, so that a clean room's delegations do not lapse
 /// when its evidence is renewed.
-pub(crate) fn named_claims(policy: &Map<String, Value>, kind: &EvidenceKind, claims: &Claims) -> Claims {
+pub(crate) fn relevant_claims(policy: &Map<String, Value>, kind: &EvidenceKind, claims: &Claims) -> Claims {
     let policy = with_defaults(kind.part(policy));
     // Keep the software digest, which is needed later to check whether the software has been withdrawn.
     let is_named = |name: &String| policy.contains_key(name) || kind.identifies_software(name);
@@ -238,14 +240,14 @@ pub(crate) fn named_claims(policy: &Map<String, Value>, kind: &EvidenceKind, cla
     named.chain(age.map(|(age, _)| (age.to_owned(), 0.into()))).collect()
 }
 
-/// Returns whether claims selected by [`named_claims`] meet `policy`, which may have changed since they were selected.
+/// Returns whether claims selected by [`relevant_claims`] meet `policy`, which may have changed since they were selected.
 ///
 /// # Errors
 /// 500 if the policy is invalid.
 pub(crate) fn is_met(policy: &Map<String, Value>, claims: &Claims, rules: MatchingRules) -> Result<bool> {
     for kind in EvidenceKind::of_policies() {
         let alternative = match rules {
-            MatchingRules::AsWritten => as_written(&kind.part(policy))?,
+            MatchingRules::AsWritten => parse_without_defaults(&kind.part(policy))?,
             MatchingRules::Current => for_kind(policy, kind)?,
         };
         if alternative.is_met(claims) {
@@ -272,7 +274,7 @@ impl MatchingRules {
     pub(crate) const FIELD: (&'static str, u64) = ("policyRules", 2);
 
     /// Returns the rules under which a key release, a budget charge or a step of a question was recorded.
-    pub(crate) fn of_record(record: &Value) -> Self {
+    pub(crate) fn from_record(record: &Value) -> Self {
         match record.get(Self::FIELD.0) {
             Some(_) => Self::Current,
             None => Self::AsWritten,

@@ -8,7 +8,7 @@ use std::fmt;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Digest, Zeroizing, sha256, sha256_parts, wrap};
-use handler::{ApiError, Body, Output, Result, Untyped, to_js_text};
+use handler::{ApiError, Body, Output, Result, UntypedBody, to_js_text};
 use kv::{Tx, TxId};
 use serde_json::{Map, Value};
 
@@ -32,21 +32,21 @@ pub use history::{HISTORY, ListedRelease};
 
 /// Number of consent report slots for each item of a contract. A collision between two evidence digests only causes
 /// extra records.
-const SLOTS: u8 = 64;
+const REPORT_SLOTS: u8 = 64;
 
 /// The output of an attested handler.
 ///
 /// Only this module can create an output that contains a key release. An [`Output`] converts into an output without
 /// one: an acknowledgement or public data, whose JSON body has the type `T`.
 #[derive(Debug)]
-pub struct AttestedOutput<T = Untyped> {
+pub struct AttestedOutput<T = UntypedBody> {
     output: Output<T>,
     record: Option<ReleaseRecord>,
     release: Option<PendingRelease>,
 }
 
 /// The result of a handler for clean room requests.
-pub type AttestedResult<T = Untyped> = Result<AttestedOutput<T>, HandlerError>;
+pub type AttestedResult<T = UntypedBody> = Result<AttestedOutput<T>, HandlerError>;
 
 /// The ledger record of a key release or a budget charge. It holds only metadata, never the released data.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,11 +76,11 @@ pub(crate) struct ReleasedItem<'a> {
 }
 
 /// A deferred function that produces the bytes to release.
-type Make = Box<dyn FnOnce() -> Result<Zeroizing<Vec<u8>>> + Send>;
+type PayloadFn = Box<dyn FnOnce() -> Result<Zeroizing<Vec<u8>>> + Send>;
 
 /// Data to be wrapped for a clean room once the transaction containing its key release record is committed.
 pub struct PendingRelease {
-    make: Make,
+    make: PayloadFn,
     recipient: ResponseKey,
     content_key: Zeroizing<[u8; 32]>,
 }
@@ -140,13 +140,13 @@ impl ReleaseRecord {
 
     /// Adds the time at which the contract's terms were evaluated, and how the key release counted towards their
     /// limits.
-    fn charged(mut self, charge: CountedRelease, request: Option<&str>, context: &AttestedContext) -> Self {
+    fn with_charge(mut self, charge: CountedRelease, request: Option<&str>, context: &AttestedContext) -> Self {
         let judged_at = charge.judged_at.or(self.judged_at);
         add_some(&mut self.fields, "time", judged_at.map(|time| time.to_string()));
         add_some(&mut self.fields, "request", request.filter(|_| charge.is_limited));
         add_some(&mut self.fields, "repeated", charge.is_repeat.then_some(true));
         if let Some(date) = judged_at.filter(|_| charge.is_limited) {
-            context.instant(date).note_in(&mut self.fields);
+            context.instant(date).add_uptime_to(&mut self.fields);
         }
         self
     }
@@ -155,14 +155,14 @@ impl ReleaseRecord {
         let mut record = Map::new();
         record.insert("kind".into(), item.kind.into());
         record.insert("item".into(), item.id.into());
-        let mut record = with_proof(record, request);
+        let mut record = with_attestation_fields(record, request);
         for (name, value) in item.statements {
             record.insert((*name).to_owned(), (*value).into());
         }
-        Self::of(RELEASES, request, record)
+        Self::for_table(RELEASES, request, record)
     }
 
-    fn of(table: &'static str, request: &AdmittedRequest, record: Map<String, Value>) -> Self {
+    fn for_table(table: &'static str, request: &AdmittedRequest, record: Map<String, Value>) -> Self {
         Self {
             table,
             contract: request.contract().to_owned(),
@@ -188,7 +188,7 @@ impl ReleaseRecord {
 }
 
 /// Adds the clean room's evidence digest, matched policy and attested software to a record.
-fn with_proof(mut record: Map<String, Value>, request: &AdmittedRequest) -> Map<String, Value> {
+fn with_attestation_fields(mut record: Map<String, Value>, request: &AdmittedRequest) -> Map<String, Value> {
     record.insert("evidenceDigest".into(), hex::encode(request.evidence()).into());
     record.insert("policy".into(), request.policy().name.as_str().into());
     record.insert("policyVersion".into(), request.policy().version.as_str().into());
@@ -205,7 +205,7 @@ fn with_proof(mut record: Map<String, Value>, request: &AdmittedRequest) -> Map<
 }
 
 impl PendingRelease {
-    fn new(context: &AttestedContext, request: &AdmittedRequest, make: Make) -> Result<Self> {
+    fn new(context: &AttestedContext, request: &AdmittedRequest, make: PayloadFn) -> Result<Self> {
         let recipient = request.recipient()?;
         Ok(Self {
             make,
@@ -256,7 +256,7 @@ pub(crate) fn release(
     let digest = request_digest(request, item);
     let counted = (item.kind, item.id);
     let charge = terms::charge(tx, &lineage, counted, digest.as_deref(), context.clocks())?;
-    let record = ReleaseRecord::new(request, item).charged(charge, digest.as_deref(), context);
+    let record = ReleaseRecord::new(request, item).with_charge(charge, digest.as_deref(), context);
     let mut output = Output::empty();
     output.claims_digest = record.write(tx, context)?;
     Ok(AttestedOutput {
@@ -371,7 +371,7 @@ pub(crate) fn report_consent<T>(
     tx.put(LAST_REPORTS, slot, report.to_vec());
     let lineage = Lineage::read(tx, request.contract())?;
     let charge = terms::charge(tx, &lineage, (item.kind, item.id), None, context.clocks())?;
-    let record = record.charged(charge, None, context);
+    let record = record.with_charge(charge, None, context);
     output.claims_digest = record.write(tx, context)?;
     Ok(AttestedOutput {
         output,
@@ -392,7 +392,7 @@ pub(crate) fn record_charge(
     charge: Map<String, Value>,
     mut output: Output,
 ) -> Result<AttestedOutput> {
-    let record = ReleaseRecord::of(CHARGES, request, with_proof(charge, request));
+    let record = ReleaseRecord::for_table(CHARGES, request, with_attestation_fields(charge, request));
     output.claims_digest = record.write(tx, context)?;
     Ok(AttestedOutput {
         output,
@@ -406,7 +406,7 @@ pub(crate) fn record_charge(
 ///
 /// # Errors
 /// 500 if an evidence record is invalid.
-pub(crate) fn proof_of(
+pub(crate) fn record_attestation(
     tx: &mut Tx,
     context: &AttestedContext,
     request: &AdmittedRequest,
@@ -414,15 +414,15 @@ pub(crate) fn proof_of(
 ) -> Result<Map<String, Value>> {
     evidence::keep(tx, request.contract(), request.evidence(), context.caches())?;
     let mut record = Map::from_iter([("time".to_owned(), time.to_string().into())]);
-    context.instant(time).note_in(&mut record);
-    Ok(with_proof(record, request))
+    context.instant(time).add_uptime_to(&mut record);
+    Ok(with_attestation_fields(record, request))
 }
 
 /// Returns the table key for a consent report: the SHA-256 of the contract and item, followed by a number below
-/// [`SLOTS`] derived from the evidence. This bounds the table's size regardless of how much distinct evidence clean
+/// [`REPORT_SLOTS`] derived from the evidence. This bounds the table's size regardless of how much distinct evidence clean
 /// rooms present.
 fn report_slot(request: &AdmittedRequest, item: ReleasedItem<'_>) -> Vec<u8> {
-    let slot = request.evidence().first().map_or(0, |byte| byte % SLOTS);
+    let slot = request.evidence().first().map_or(0, |byte| byte % REPORT_SLOTS);
     let digests = [request.contract().as_bytes(), item.kind.as_bytes(), item.id.as_bytes()].map(sha256);
     [sha256(&digests.concat()).as_slice(), &[slot]].concat()
 }

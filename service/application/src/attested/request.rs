@@ -129,7 +129,7 @@ impl AttestedRequest {
             Err(_) if find(&kind.with_nonce(&claims))?.is_ok() => return Err(nonce_required().into()),
             Err(why) => {
                 let needs_release =
-                    software::demands_release(&matching::of_contract(tx, contract, context.now())?, kind);
+                    software::requires_signed_release(&matching::policy_in_force(tx, contract, context.now())?, kind);
                 return Err(signed.refuse(why, needs_release, delegate.is_some()).into());
             }
         };
@@ -150,7 +150,7 @@ impl AttestedRequest {
         }
         self.check_single_key()?;
         let is_by_maker = policy.software.as_ref().is_some_and(ProvenSoftware::is_signed);
-        software::note_use(tx, contract, (kind, &claims), is_by_maker, context.now())?;
+        software::record_first_use(tx, contract, (kind, &claims), is_by_maker, context.now())?;
         let key = key.map(BoundKey::Pem);
         let contract = contract.to_owned();
         let evidence = proven.identity;
@@ -187,7 +187,7 @@ impl AttestedRequest {
         let key = EvidenceKey::new(kind, attestation);
         Ok(RequestEvidence {
             kind,
-            verified: context.verified(&key, nonce, parse)?,
+            verified: context.verify_cached(&key, nonce, parse)?,
         })
     }
 }
@@ -229,7 +229,7 @@ impl AdmittedRequest {
     ///
     /// # Errors
     /// 500 if a policy is invalid.
-    pub(crate) fn of_session(
+    pub(crate) fn from_session(
         tx: &mut Tx,
         contract: &str,
         delegate: Option<DelegateName<'_>>,

@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The request field that holds the signed software statements.
-const FIELD: &str = "softwareStatements";
+const STATEMENTS_FIELD: &str = "softwareStatements";
 
 /// A signed statement awaiting verification against the keys of the trusted ledgers.
 #[derive(Debug)]
@@ -89,7 +89,7 @@ pub(crate) fn add_claims(
     {
         add_endorsement_ledgers(&mut signed.claims, &verified);
     }
-    let statements = read(request)?;
+    let statements = decode_statements(request)?;
     let message = match statements.as_slice() {
         [] => return Ok(signed),
         [only] => only,
@@ -112,13 +112,13 @@ pub(crate) fn add_claims(
 }
 
 /// Decodes the signed statements in a clean room's request.
-fn read(request: &AttestedRequest) -> Result<Vec<Vec<u8>>> {
-    let Some(field) = request.field(FIELD) else {
+fn decode_statements(request: &AttestedRequest) -> Result<Vec<Vec<u8>>> {
+    let Some(field) = request.field(STATEMENTS_FIELD) else {
         return Ok(Vec::new());
     };
     let wrong = || {
         invalid(format!(
-            "{FIELD} must be a list of at most {MAX_STATEMENTS} base64-encoded signed statements."
+            "{STATEMENTS_FIELD} must be a list of at most {MAX_STATEMENTS} base64-encoded signed statements."
         ))
     };
     let list = field.as_array().filter(|list| list.len() <= MAX_STATEMENTS);
@@ -170,7 +170,7 @@ impl VotedLedgers {
     /// # Errors
     /// [`HandlerError::Needs`] until the statement has been verified.
     fn verify(&self, context: &AttestedContext, message: &[u8]) -> Result<StatementOutcome, HandlerError> {
-        let id = self.identify(message);
+        let id = self.cache_key(message);
         let own = context.statements.iter().find(|checked| checked.id == id);
         let own = own.map(|checked| checked.outcome.clone());
         if let Some(outcome) = own.or_else(|| context.caches.statements.get(&id)) {
@@ -183,7 +183,7 @@ impl VotedLedgers {
         })))
     }
 
-    fn identify(&self, message: &[u8]) -> Digest {
+    fn cache_key(&self, message: &[u8]) -> Digest {
         let mut hasher = Hasher::default();
         let records = self.records.iter().flat_map(|(name, record)| [&name[..], &record[..]]);
         let own = self.own.iter().map(|(_, next)| next.spki_der());
@@ -213,7 +213,7 @@ impl VotedLedgers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::attested::Resolved;
+    use crate::attested::ResolvedDependency;
 
     #[test]
     fn cache_eviction_does_not_force_request_to_reverify_statement() {
@@ -225,7 +225,7 @@ mod tests {
         let Err(HandlerError::Needs(Dependency::Statement(needed))) = voted.verify(&context, b"own") else {
             panic!("it is not verified yet")
         };
-        context.supply(Resolved::Statement(needed.verify()));
+        context.supply(ResolvedDependency::Statement(needed.verify()));
         for number in 0..1000_u32 {
             let other = UnverifiedStatement {
                 id: crypto::sha256(&number.to_be_bytes()),

@@ -30,13 +30,13 @@ pub(super) struct Authority {
     /// Upper bound on the expiry of every certificate that this CA has issued, in seconds since the Unix epoch. Older
     /// versions of cgs did not record it.
     issued_until: Option<i64>,
-    earlier: Vec<EarlierAuthority>,
+    earlier: Vec<PreviousAuthority>,
 }
 
 /// A CA that has been replaced and whose private key has been deleted.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct EarlierAuthority {
+struct PreviousAuthority {
     ca_cert: String,
     /// Upper bound on the expiry of every certificate that this CA issued, in seconds since the Unix epoch.
     until: i64,
@@ -58,7 +58,7 @@ impl Authority {
             private_pem: key.to_pem()?,
             issued_until: Some(now + (DEFAULT_LEAF_DAYS + MARGIN_DAYS) * DAY),
             earlier: match replaced {
-                Some(replaced) => replaced.into_earlier(now)?,
+                Some(replaced) => replaced.into_previous_authorities(now)?,
                 None => Vec::new(),
             },
         })
@@ -72,7 +72,7 @@ impl Authority {
             let record = records::get(tx, KEYS, contract.as_bytes())?;
             let authority = record.map(Self::parse).transpose()?;
             if authority.is_some() || compromised > 0 {
-                return Ok(authority.filter(|authority| number(&authority.request) >= compromised));
+                return Ok(authority.filter(|authority| parse_request_id(&authority.request) >= compromised));
             }
         }
         Ok(None)
@@ -110,7 +110,7 @@ impl Authority {
 
     /// Records that an issued certificate is valid until `until`. This updates the record of the contract for which the
     /// CA was originally generated.
-    pub(super) fn note_issued(&mut self, tx: &mut Tx, contract: &str, until: i64) -> Result {
+    pub(super) fn record_issued_until(&mut self, tx: &mut Tx, contract: &str, until: i64) -> Result {
         if self.issued_until.is_none_or(|known| until <= known) {
             return Ok(());
         }
@@ -148,9 +148,9 @@ impl Authority {
 
     /// Converts this CA and its predecessors into a list of previous CAs, dropping any whose issued certificates have
     /// all expired.
-    fn into_earlier(self, now: i64) -> crypto::Result<Vec<EarlierAuthority>> {
+    fn into_previous_authorities(self, now: i64) -> crypto::Result<Vec<PreviousAuthority>> {
         let end = Certificate::from_pem(&self.certificate_pem)?.not_after();
-        let own = EarlierAuthority {
+        let own = PreviousAuthority {
             ca_cert: self.certificate_pem,
             until: self.issued_until.map_or(end, |until| until.min(end)),
         };
@@ -165,10 +165,10 @@ impl Authority {
 fn compromised_before(tx: &mut Tx, contract: &str) -> Result<u64> {
     let settings = records::get(tx, SETTINGS, contract.as_bytes())?;
     let request = settings.as_ref().and_then(|record| record.text("compromisedBefore"));
-    Ok(request.map_or(0, number))
+    Ok(request.map_or(0, parse_request_id))
 }
 
 /// Parses a key request ID. IDs start at 1.
-fn number(request: &str) -> u64 {
+fn parse_request_id(request: &str) -> u64 {
     request.parse().unwrap_or_default()
 }

@@ -1,7 +1,7 @@
 //! Reads previous versions of drafts from the ledger. A version is identified by the ID of the transaction that wrote
 //! it.
 
-use handler::{ApiError, Caller, Described, Input, Output, Result};
+use handler::{ApiError, Caller, Input, Output, ResponseSchema, Result};
 use kv::{Tx, TxId};
 use schemars::JsonSchema;
 use serde_json::{Map, Value, json};
@@ -9,28 +9,28 @@ use serde_json::{Map, Value, json};
 use crate::{
     authorisation::{Principal, authorise},
     drafts::{CONTRACT, DraftKind, MEMBER_DOCUMENT, USER_DOCUMENT},
-    history::{HistoryEndpoint, HistoryError, HistoryPage, Write, WriteHistory, encode, respond_page},
+    history::{HistoryEndpoint, HistoryError, HistoryPage, Write, WriteHistory, encode_url_component, respond_page},
     records::{self, add_some},
     terms::Terms,
 };
 
 /// `GET /app/contracts/{contractId}/versions?from_seqno=&to_seqno=&max_seqno_per_page=`
-pub const CONTRACT_VERSIONS: HistoryEndpoint = list::<Contracts>();
+pub const CONTRACT_VERSIONS: HistoryEndpoint = version_list_endpoint::<Contracts>();
 
 /// `GET /app/contracts/{contractId}/versions/{version}`
-pub const CONTRACT_VERSION: HistoryEndpoint = one::<Contracts>();
+pub const CONTRACT_VERSION: HistoryEndpoint = single_version_endpoint::<Contracts>();
 
 /// `GET /app/contracts/{contractId}/memberdocuments/{documentId}/versions`
-pub const MEMBER_DOCUMENT_VERSIONS: HistoryEndpoint = list::<MemberDocuments>();
+pub const MEMBER_DOCUMENT_VERSIONS: HistoryEndpoint = version_list_endpoint::<MemberDocuments>();
 
 /// `GET /app/contracts/{contractId}/memberdocuments/{documentId}/versions/{version}`
-pub const MEMBER_DOCUMENT_VERSION: HistoryEndpoint = one::<MemberDocuments>();
+pub const MEMBER_DOCUMENT_VERSION: HistoryEndpoint = single_version_endpoint::<MemberDocuments>();
 
 /// `GET /app/contracts/{contractId}/userdocuments/{documentId}/versions`
-pub const USER_DOCUMENT_VERSIONS: HistoryEndpoint = list::<UserDocuments>();
+pub const USER_DOCUMENT_VERSIONS: HistoryEndpoint = version_list_endpoint::<UserDocuments>();
 
 /// `GET /app/contracts/{contractId}/userdocuments/{documentId}/versions/{version}`
-pub const USER_DOCUMENT_VERSION: HistoryEndpoint = one::<UserDocuments>();
+pub const USER_DOCUMENT_VERSION: HistoryEndpoint = single_version_endpoint::<UserDocuments>();
 
 /// A version of a draft.
 #[derive(JsonSchema)]
@@ -66,7 +66,7 @@ pub struct WholeDraftVersion {
 }
 
 /// A kind of draft whose version history can be read.
-trait Drafts {
+trait VersionedDraft {
     const KIND: DraftKind;
     /// Name of the path parameter that holds the draft's ID.
     const ID: &'static str;
@@ -80,25 +80,25 @@ struct MemberDocuments;
 
 struct UserDocuments;
 
-impl Drafts for Contracts {
+impl VersionedDraft for Contracts {
     const KIND: DraftKind = CONTRACT;
     const ID: &'static str = "contractId";
     const COLLECTION: &'static str = "";
 }
 
-impl Drafts for MemberDocuments {
+impl VersionedDraft for MemberDocuments {
     const KIND: DraftKind = MEMBER_DOCUMENT;
     const ID: &'static str = "documentId";
     const COLLECTION: &'static str = "memberdocuments";
 }
 
-impl Drafts for UserDocuments {
+impl VersionedDraft for UserDocuments {
     const KIND: DraftKind = USER_DOCUMENT;
     const ID: &'static str = "documentId";
     const COLLECTION: &'static str = "userdocuments";
 }
 
-const fn list<D: Drafts>() -> HistoryEndpoint {
+const fn version_list_endpoint<D: VersionedDraft>() -> HistoryEndpoint {
     HistoryEndpoint {
         location: location::<D>,
         respond: respond_list::<D>,
@@ -107,7 +107,7 @@ const fn list<D: Drafts>() -> HistoryEndpoint {
     }
 }
 
-const fn one<D: Drafts>() -> HistoryEndpoint {
+const fn single_version_endpoint<D: VersionedDraft>() -> HistoryEndpoint {
     HistoryEndpoint {
         location: location::<D>,
         respond: respond_one::<D>,
@@ -116,7 +116,7 @@ const fn one<D: Drafts>() -> HistoryEndpoint {
     }
 }
 
-fn location<D: Drafts>(input: &Input) -> (String, Vec<u8>) {
+fn location<D: VersionedDraft>(input: &Input) -> (String, Vec<u8>) {
     (D::KIND.drafts.to_owned(), input.param(D::ID).into())
 }
 
@@ -124,19 +124,19 @@ fn location<D: Drafts>(input: &Input) -> (String, Vec<u8>) {
 ///
 /// # Errors
 /// Any error from [`authorise`]; 400 `InvalidQueryParameterValue`, identifying the parameter; a ledger error.
-fn respond_list<D: Drafts>(
+fn respond_list<D: VersionedDraft>(
     tx: &mut Tx,
     caller: &Caller,
     input: &Input,
     writes: &dyn WriteHistory,
 ) -> Result<Output, HistoryError> {
     authorise(tx, caller)?;
-    let contract = encode(input.param("contractId"));
+    let contract = encode_url_component(input.param("contractId"));
     let path = match D::COLLECTION {
         "" => format!("/app/contracts/{contract}/versions"),
         documents => format!(
             "/app/contracts/{contract}/{documents}/{}/versions",
-            encode(input.param(D::ID))
+            encode_url_component(input.param(D::ID))
         ),
     };
     let entry = |write: &Write| Ok(Value::Object(summary(write)));
@@ -147,7 +147,7 @@ fn respond_list<D: Drafts>(
 ///
 /// # Errors
 /// Any error from [`authorise`]; 404 `VersionNotFound`; a ledger error.
-fn respond_one<D: Drafts>(
+fn respond_one<D: VersionedDraft>(
     tx: &mut Tx,
     caller: &Caller,
     input: &Input,

@@ -6,12 +6,12 @@ use crate::{
     contracts::put_contract,
     history::{
         HistoryEndpoint,
-        tests::{Recorded, START, Writes, refusal},
+        tests::{MockLedger, MockWriteHistory, START, refusal},
     },
     testing::{body, input, member, propose, world},
 };
 
-fn read(tx: &mut Tx, query: &str, ledger: &Recorded) -> Result<Value, HistoryError> {
+fn read(tx: &mut Tx, query: &str, ledger: &MockLedger) -> Result<Value, HistoryError> {
     list_changes(tx, &member("accepted"), &input("", "", query, b""), ledger).map(|output| body(&output))
 }
 
@@ -21,7 +21,7 @@ fn draft(tx: &mut Tx, id: &str, caller: &Caller) {
 
 #[test]
 fn changes_are_listed_newest_first_with_time_and_author() {
-    let mut ledger = Recorded::default();
+    let mut ledger = MockLedger::default();
     let mut tx = world();
     for (id, author) in [("a", "active"), ("b", "active"), ("c", "active")] {
         draft(&mut tx, id, &member(author));
@@ -49,7 +49,7 @@ fn read_secrets(tx: &mut Tx) -> (Vec<usize>, Vec<String>) {
     let mut ids = Vec::new();
     let mut query = "kind=secrets&contract=c".to_owned();
     loop {
-        let page = read(tx, &query, &Recorded::default()).unwrap();
+        let page = read(tx, &query, &MockLedger::default()).unwrap();
         let value = page["value"].as_array().unwrap();
         lengths.push(value.len());
         ids.extend(value.iter().map(|change| change["id"].as_str().unwrap().to_owned()));
@@ -77,7 +77,7 @@ fn changes_of_one_transaction_are_not_split_across_pages() {
 
 #[test]
 fn proposal_author_is_its_proposer() {
-    let mut ledger = Recorded::default();
+    let mut ledger = MockLedger::default();
     let mut tx = world();
     propose(&mut tx, "p", "Open", r#"{"actions":[]}"#);
     let mut tx = ledger.commit(tx);
@@ -90,7 +90,7 @@ fn proposal_author_is_its_proposer() {
 
 #[test]
 fn policies_are_listed_by_contract() {
-    let mut ledger = Recorded::default();
+    let mut ledger = MockLedger::default();
     let mut tx = world();
     tx.put("public:ccf.gov.policies.cleanroom-trial", "claim", "[1]");
     let mut tx = ledger.commit(tx);
@@ -103,8 +103,8 @@ fn policies_are_listed_by_contract() {
 /// While the ledger is being indexed, the list is returned without times instead of failing.
 #[test]
 fn unindexed_changes_omit_time_and_author() {
-    struct Indexing;
-    impl LedgerHistory for Indexing {
+    struct UnindexedLedger;
+    impl LedgerHistory for UnindexedLedger {
         fn time(&self, _seqno: u64) -> Option<i64> {
             None
         }
@@ -127,7 +127,7 @@ fn unindexed_changes_omit_time_and_author() {
         &mut tx,
         &member("active"),
         &input("", "", "kind=contracts", b""),
-        &Indexing,
+        &UnindexedLedger,
     )
     .unwrap();
     assert_eq!(body(&listed), json!({"value": [{"id": "c", "transactionId": "2.2"}]}));
@@ -135,7 +135,7 @@ fn unindexed_changes_omit_time_and_author() {
 
 #[test]
 fn invalid_query_error_identifies_parameter() {
-    let ledger = Recorded::default();
+    let ledger = MockLedger::default();
     let mut tx = world();
     for (query, text) in [
         ("", "kind must be contracts, "),
@@ -156,9 +156,9 @@ fn invalid_query_error_identifies_parameter() {
     assert_eq!(refusal(refused).code, "UnknownAuthenticationPolicy");
 }
 
-fn history() -> Writes {
+fn history() -> MockWriteHistory {
     let draft = |text: &str| Bytes::from(json!({"data": text, "terms": {"validUntil": "x"}}).to_string());
-    Writes(vec![(10, draft("one")), (12, draft("two"))], usize::MAX)
+    MockWriteHistory(vec![(10, draft("one")), (12, draft("two"))], usize::MAX)
 }
 
 fn read_versions(endpoint: &HistoryEndpoint, version: &str) -> Result<Value, HistoryError> {

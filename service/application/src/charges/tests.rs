@@ -12,7 +12,7 @@ use super::*;
 use crate::{
     attested::SessionProof,
     drafts::USER_DOCUMENT,
-    history::tests::{Recorded, refusal},
+    history::tests::{MockLedger, refusal},
     terms::CONTRACT_TERMS,
     testing::{NOW, body, commit, container, input, member, refused, run_attested_at, user, with_policy},
 };
@@ -52,11 +52,11 @@ fn approve(tx: &mut Tx, id: &str, approvers: &[&str], votes: &[&str]) {
     tx.put(USER_DOCUMENT.accepted, id.to_owned(), record.to_string());
 }
 
-type Answer = Result<Value>;
+type JsonResult = Result<Value>;
 
 /// Sends a signed charge or analysis run from a clean room of contract `c`, and commits the transaction. Any resulting
 /// record is also audited.
-fn send(tx: &mut Tx, now: u64, analysis: Option<&str>, data: &Value, request: Option<&str>) -> Answer {
+fn send(tx: &mut Tx, now: u64, analysis: Option<&str>, data: &Value, request: Option<&str>) -> JsonResult {
     send_to(tx, "c", now, analysis, data, request)
 }
 
@@ -67,7 +67,7 @@ fn send_to(
     analysis: Option<&str>,
     data: &Value,
     request: Option<&str>,
-) -> Answer {
+) -> JsonResult {
     let mut sent = container().signed_request(&data.to_string());
     if let Some(request) = request {
         sent["requestId"] = request.into();
@@ -90,7 +90,7 @@ fn send_to(
         handler(tx, &Caller::anonymous(), &asked, context)
     })?;
     if outcome.record().is_some() {
-        assert_eq!(audit_of(tx, contract, |_| ()), None, "as an auditor sees it");
+        assert_eq!(audit_contract(tx, contract, |_| ()), None, "as an auditor sees it");
     }
     let answer = body(outcome.output());
     *tx = commit(tx.clone());
@@ -100,10 +100,10 @@ fn send_to(
 /// Applies `change` to the last charge record of contract `c`, then audits the record against the state before its
 /// transaction.
 fn audit(tx: &Tx, change: impl Fn(&mut Value)) -> Option<String> {
-    audit_of(tx, "c", change)
+    audit_contract(tx, "c", change)
 }
 
-fn audit_of(tx: &Tx, contract: &str, change: impl Fn(&mut Value)) -> Option<String> {
+fn audit_contract(tx: &Tx, contract: &str, change: impl Fn(&mut Value)) -> Option<String> {
     let record = tx.clone().get(CHARGES, contract.as_bytes()).unwrap();
     let mut record: Value = serde_json::from_slice(&record).unwrap();
     change(&mut record);
@@ -116,7 +116,7 @@ fn audit_of(tx: &Tx, contract: &str, change: impl Fn(&mut Value)) -> Option<Stri
     found
 }
 
-fn charge(tx: &mut Tx, amount: u64) -> Answer {
+fn charge(tx: &mut Tx, amount: u64) -> JsonResult {
     send(tx, NOW, None, &json!({"amounts": {"privacy": amount}}), None)
 }
 
@@ -176,7 +176,7 @@ fn replacing_contract_does_not_reset_budget() {
     };
     assert_eq!(left(&mut tx), [1000, 7000]);
     let lineage = Lineage::read(&mut tx, "d").unwrap();
-    let charged = Amounts::from([("privacy".to_owned(), Amount::of_thousandths(400))]);
+    let charged = Amounts::from([("privacy".to_owned(), Amount::from_thousandths(400))]);
     spending::spend(&mut tx, &lineage, &charged).unwrap();
     assert_eq!(left(&mut tx), [600, 7000]);
 }
@@ -184,9 +184,9 @@ fn replacing_contract_does_not_reset_budget() {
 /// The list must include charges under replaced contracts, because they reduce the remaining budget.
 #[test]
 fn charge_list_includes_replaced_contracts() {
-    let mut ledger = Recorded::default();
+    let mut ledger = MockLedger::default();
     let mut tx = with_budgets(&json!([{"name": "privacy", "most": 1000}]));
-    let later = renewed(1);
+    let later = renewed_contract_id(1);
     for (contract, amount) in [("c", 100), (&*later, 20), (&*later, 3)] {
         if contract != "c" {
             renew(&mut tx, 1, 1000);
@@ -303,16 +303,18 @@ fn retried_charge_counts_once_after_sidecar_key_change() {
             key: Some(key.to_owned()),
             id: Some("a1".repeat(16)),
         };
-        let request = AdmittedRequest::of_session(&mut tx, "c", None, proof, NOW)
+        let request = AdmittedRequest::from_session(&mut tx, "c", None, proof, NOW)
             .unwrap()
             .unwrap();
         let charge = Charge {
-            amounts: [("privacy".to_owned(), Amount::of_thousandths(500))].into(),
+            amounts: [("privacy".to_owned(), Amount::from_thousandths(500))].into(),
             purpose: None,
             run: None,
         };
         let context = AttestedContext::new(NOW, [1; 32], Arc::default());
-        let outcome = charge.answer(&mut tx, &request, &context, Map::new()).unwrap();
+        let outcome = charge
+            .apply_and_respond(&mut tx, &request, &context, Map::new())
+            .unwrap();
         tx = commit(tx.clone());
         body(outcome.output())
     };
@@ -401,24 +403,24 @@ fn purpose_is_not_recorded_when_results_need_review() {
 }
 
 /// Returns the contract's ID after the given number of renewals.
-fn renewed(renewals: usize) -> String {
+fn renewed_contract_id(renewals: usize) -> String {
     format!("c{}", "+".repeat(renewals))
 }
 
 /// Stores the contract's terms after the given number of renewals, with a privacy budget of `most`.
-fn agree(tx: &mut Tx, renewals: usize, most: u64) {
+fn put_renewed_terms(tx: &mut Tx, renewals: usize, most: u64) {
     let mut terms = json!({"parties": ["active", OTHER], "budgets": [{"name": "privacy", "most": most}]});
     if renewals > 0 {
-        terms["replaces"] = renewed(renewals - 1).into();
+        terms["replaces"] = renewed_contract_id(renewals - 1).into();
     }
     let record = json!({"terms": terms, "unanimous": true});
-    tx.put(CONTRACT_TERMS, renewed(renewals), record.to_string());
+    tx.put(CONTRACT_TERMS, renewed_contract_id(renewals), record.to_string());
 }
 
 /// Accepts a renewal of the contract, copying the original contract's policy. `renewals` is the number of the renewal.
 fn renew(tx: &mut Tx, renewals: usize, most: u64) {
-    agree(tx, renewals, most);
-    let contract = renewed(renewals);
+    put_renewed_terms(tx, renewals, most);
+    let contract = renewed_contract_id(renewals);
     let policy = format!("public:ccf.gov.policies.cleanroom-{contract}");
     for (claim, values) in tx.entries("public:ccf.gov.policies.cleanroom-c") {
         tx.put(&policy, claim, values);

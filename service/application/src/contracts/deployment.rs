@@ -1,6 +1,6 @@
 //! Endpoints for a contract's deployment specification and deployment information, both set by vote.
 
-use handler::{Caller, Input, Output, Result, Stored};
+use handler::{Caller, Input, Output, Result, StoredJson};
 use kv::Tx;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -20,7 +20,7 @@ pub struct VotedDeployment {
     /// Open proposals that would replace the data.
     proposal_ids: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    data: Option<Stored>,
+    data: Option<StoredJson>,
 }
 
 /// `POST /app/contracts/{contractId}/deploymentspec`: returns the voted deployment specification and the Open proposals
@@ -45,10 +45,10 @@ fn voted_data(tx: &mut Tx, contract: &str, table: &str, action: &str) -> Result<
     let proposal_ids = proposals_for(tx, action, contract)?;
     let data = match records::get(tx, table, contract.as_bytes())? {
         // Azure CGS leaves out `data` if the record has none, because `JSON.stringify` omits undefined fields.
-        Some(record) => record.get("data").map(Stored::from),
-        None => Some(Stored::from(&json!({}))),
+        Some(record) => record.get("data").map(StoredJson::from),
+        None => Some(StoredJson::from(&json!({}))),
     };
-    Output::of(&VotedDeployment { proposal_ids, data })
+    Output::from_body(&VotedDeployment { proposal_ids, data })
 }
 
 #[cfg(test)]

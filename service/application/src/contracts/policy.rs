@@ -4,7 +4,7 @@ use attestation::{
     Claims, EvidenceKind, Rejection,
     policy::{Policy, explain},
 };
-use handler::{ApiError, Caller, Input, Output, Request, Result, Stored};
+use handler::{ApiError, Caller, Input, Output, Request, Result, StoredJson};
 use kv::Tx;
 use protocol::{FailedCheck, actions_in};
 use schemars::JsonSchema;
@@ -31,7 +31,7 @@ use crate::{
 pub struct ContractPolicy {
     /// Open proposals that would change the policy.
     proposal_ids: Vec<String>,
-    policy: Stored<AcceptedClaims>,
+    policy: StoredJson<AcceptedClaims>,
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<AnnouncedPolicy>,
 }
@@ -45,11 +45,11 @@ pub fn get_policy(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<
     authorise(tx, caller)?;
     let contract = input.param("contractId");
     let proposal_ids = proposals_for(tx, "set_clean_room_policy", contract)?;
-    let policy = matching::of_contract(tx, contract, input.now)?;
-    Output::of(&ContractPolicy {
+    let policy = matching::policy_in_force(tx, contract, input.now)?;
+    Output::from_body(&ContractPolicy {
         proposal_ids,
-        policy: Stored::from(&Value::from(policy)),
-        next: matching::next(tx, contract, input.now)?.map(|next| next.shown()),
+        policy: StoredJson::from(&Value::from(policy)),
+        next: matching::next(tx, contract, input.now)?.map(|next| next.into_announcement()),
     })
 }
 
@@ -89,7 +89,7 @@ pub struct ExplainedEvidence {
     evidence_digest: Option<String>,
     /// The result for each claim in each policy.
     #[serde(skip_serializing_if = "Option::is_none")]
-    policy: Option<Stored>,
+    policy: Option<StoredJson>,
 }
 
 /// `POST /app/contracts/{contractId}/cleanroompolicy/explain`: verifies the evidence in the body and compares it, claim
@@ -124,7 +124,7 @@ pub fn explain_policy(
     let matched = admission::find_match(tx, contract, None, (kind, &claims), context.now())?;
     match (matched.err(), signed.refusal) {
         (Some(PolicyMismatch::ClaimsDiffer), Some(why))
-            if software::demands_release(&matching::of_contract(tx, contract, context.now())?, kind) =>
+            if software::requires_signed_release(&matching::policy_in_force(tx, contract, context.now())?, kind) =>
         {
             return invalid_evidence(why);
         }
@@ -138,12 +138,12 @@ pub fn explain_policy(
         }
         _ => {}
     }
-    Ok(Output::of(&ExplainedEvidence {
+    Ok(Output::from_body(&ExplainedEvidence {
         verified: true,
         failed: None,
         platform: Some(kind.name.to_owned()),
         evidence_digest: Some(hex::encode(proven.identity)),
-        policy: Some(Stored::from(&policy)),
+        policy: Some(StoredJson::from(&policy)),
     })?
     .into())
 }
@@ -161,7 +161,7 @@ fn refused_evidence(failed: FailedCheck) -> AttestedResult<ExplainedEvidence> {
         failed: Some(failed),
         ..ExplainedEvidence::default()
     };
-    Ok(Output::of(&answer)?.into())
+    Ok(Output::from_body(&answer)?.into())
 }
 
 fn explanation(tx: &mut Tx, contract: &str, (kind, claims): (&EvidenceKind, &Claims), clock: u64) -> Result<Value> {
@@ -182,7 +182,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        attested::{Resolved, VerifiedEvidence},
+        attested::{ResolvedDependency, VerifiedEvidence},
         testing::{body, bound_to, container, input, member, with_policy},
     };
 
@@ -196,7 +196,7 @@ mod tests {
         for (bound, met) in [([5; 32], true), ([6; 32], false)] {
             let mut context = AttestedContext::new(0, [0; 32], Arc::default());
             let outcome = Ok(Arc::new(bound_to(bound)));
-            context.supply(Resolved::Evidence(Ok(VerifiedEvidence {
+            context.supply(ResolvedDependency::Evidence(Ok(VerifiedEvidence {
                 outcome,
                 nonce: Some([5; 32]),
             })));

@@ -68,7 +68,7 @@ const POLICY: &str = "public:ccf.gov.policies.cleanroom-c";
 
 const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
 
-fn adds(value: &str) -> Value {
+fn add_host_data(value: &str) -> Value {
     json!({"type": "add", "claims": {HOST_DATA: value}})
 }
 
@@ -111,15 +111,15 @@ fn delegation_lapses_when_delegator_loses_access() {
     );
     // A new delegator does not restore the claims of the lapsed delegation.
     tx.put(POLICY, "pcr4", registers);
-    put_by(&other, &mut tx, "secrets", "x_s", &adds("bb")).unwrap();
+    put_by(&other, &mut tx, "secrets", "x_s", &add_host_data("bb")).unwrap();
     assert_eq!(get(&mut tx, "secrets", "x_s"), json!({HOST_DATA: ["bb"]}));
 }
 
 #[test]
 fn delegated_policy_requires_every_delegator_to_stay_admitted() {
     let mut tx = with_policy();
-    put(&mut tx, "secrets", "s", &adds("aa")).unwrap();
-    put_by(&machine(), &mut tx, "secrets", "s", &adds("bb")).unwrap();
+    put(&mut tx, "secrets", "s", &add_host_data("aa")).unwrap();
+    put_by(&machine(), &mut tx, "secrets", "s", &add_host_data("bb")).unwrap();
     assert_eq!(get(&mut tx, "secrets", "s"), json!({HOST_DATA: ["aa", "bb"]}));
     for claim in [HOST_DATA, "pcr4"] {
         let voted = tx.get(POLICY, claim.as_bytes()).unwrap();
@@ -143,7 +143,7 @@ fn delegated_policy_requires_every_delegator_to_stay_admitted() {
 fn delegation_lapses_when_delegator_software_is_withdrawn() {
     let mut tx = with_policy();
     let room = machine();
-    put_by(&room, &mut tx, "secrets", "s", &adds("bb")).unwrap();
+    put_by(&room, &mut tx, "secrets", "s", &add_host_data("bb")).unwrap();
     let registers = [4, 9, 11].map(|number| (format!("pcr{number}"), room.register(number).clone()));
     let kind = EvidenceKind::named("snp-cvm").unwrap();
     let digest = hex::encode(kind.software_digest(&registers.into()).unwrap());
@@ -174,7 +174,7 @@ fn delegation_requires_consent() {
     let off = r#"{"serializedMemberToStatusMap":"[[\"active\",\"disabled\"]]"}"#;
     tx.put("public:contracts_execution_status", "c", off);
     assert_eq!(
-        refused(put(&mut tx, "secrets", "s", &adds("aa"))),
+        refused(put(&mut tx, "secrets", "s", &add_host_data("aa"))),
         (403, "ContractDisabled")
     );
 }
@@ -183,10 +183,10 @@ fn delegation_requires_consent() {
 fn d36_contract_cannot_delegate_another_contracts_id_as_subject() {
     let mut tx = with_policy();
     let federation = oidc::FEDERATION;
-    put(&mut tx, federation, "d", &adds("aa")).unwrap();
+    put(&mut tx, federation, "d", &add_host_data("aa")).unwrap();
     tx.put("public:ccf.gov.accepted_contracts", "d", "{}");
     assert_eq!(
-        refused(put(&mut tx, federation, "d", &adds("bb"))),
+        refused(put(&mut tx, federation, "d", &add_host_data("bb"))),
         (403, "SubjectNotAllowed")
     );
     put(
@@ -197,8 +197,8 @@ fn d36_contract_cannot_delegate_another_contracts_id_as_subject() {
     )
     .unwrap();
     assert_eq!(tx.get("public:cgs.federation_subjects", b"d"), None);
-    put(&mut tx, federation, "c", &adds("aa")).unwrap();
-    put(&mut tx, "secrets", "d", &adds("aa")).unwrap();
+    put(&mut tx, federation, "c", &add_host_data("aa")).unwrap();
+    put(&mut tx, "secrets", "d", &add_host_data("aa")).unwrap();
 }
 
 #[test]
@@ -267,7 +267,7 @@ fn delegate_receives_only_delegated_secret() {
     assert_eq!(refused(answer), (400, "VerifySnpAttestationFailed"));
 }
 
-fn changed(claims: &Value, change: PolicyChange, requested: &Value) -> Result<Value, String> {
+fn apply_change(claims: &Value, change: PolicyChange, requested: &Value) -> Result<Value, String> {
     let mut claims = claims.as_object().unwrap().clone();
     let done = change.apply(&mut claims, requested.as_object().unwrap(), "clean room policy");
     done.map(|()| Value::Object(claims)).map_err(|why| why.message)
@@ -286,7 +286,7 @@ fn adding_claim_values_deduplicates() {
         (json!({"a": [true]}), json!({"a": [false]}), json!({"a": [false]})),
         (json!({"a": ["x"]}), json!({}), json!({"a": ["x"]})),
     ] {
-        assert_eq!(changed(&before, PolicyChange::Add, &asked), Ok(after), "{asked}");
+        assert_eq!(apply_change(&before, PolicyChange::Add, &asked), Ok(after), "{asked}");
     }
 }
 
@@ -311,7 +311,7 @@ fn only_existing_claim_values_can_be_removed() {
             Err("Trying to remove value 'z' from x,1 and it does not exist".to_owned()),
         ),
     ] {
-        assert_eq!(changed(&before, PolicyChange::Remove, &asked), after, "{asked}");
+        assert_eq!(apply_change(&before, PolicyChange::Remove, &asked), after, "{asked}");
     }
 }
 
@@ -324,7 +324,7 @@ fn claim_values_must_be_non_empty_and_scalar() {
         json!({"a": [["x"]]}),
     ] {
         assert!(
-            changed(&json!({}), PolicyChange::Add, &asked)
+            apply_change(&json!({}), PolicyChange::Add, &asked)
                 .unwrap_err()
                 .contains("'a'"),
             "{asked}"
@@ -332,7 +332,7 @@ fn claim_values_must_be_non_empty_and_scalar() {
     }
     let many: Vec<u32> = (0..257).collect();
     assert!(
-        changed(&json!({}), PolicyChange::Add, &json!({"a": many}))
+        apply_change(&json!({}), PolicyChange::Add, &json!({"a": many}))
             .unwrap_err()
             .contains("256")
     );

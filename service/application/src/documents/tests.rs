@@ -165,7 +165,7 @@ fn d37_proposed_document_without_content_is_readable() {
 
 const DRAFT: &str = r#"{"contractId":"c","data":"x","labels":{"type":"ds"},"approvers":[{"approverId":"active","approverIdType":"member"}]}"#;
 
-fn put_of_user(tx: &mut Tx, id: &str, payload: &str) -> Result<Output> {
+fn put_user_draft(tx: &mut Tx, id: &str, payload: &str) -> Result<Output> {
     put_user_document(
         tx,
         &member("active"),
@@ -173,7 +173,7 @@ fn put_of_user(tx: &mut Tx, id: &str, payload: &str) -> Result<Output> {
     )
 }
 
-fn get_of_user(tx: &mut Tx, id: &str) -> Result<String> {
+fn read_user_document(tx: &mut Tx, id: &str) -> Result<String> {
     get_user_document(tx, &member("accepted"), &input("documentId", id, "", b"")).map(|output| text(&output).to_owned())
 }
 
@@ -189,9 +189,9 @@ fn list(tx: &mut Tx, query: &str) -> Result<Value> {
 #[test]
 fn user_document_draft_round_trips_unchanged() {
     let mut tx = with_contract();
-    assert_eq!(put_of_user(&mut tx, "u", DRAFT).unwrap(), Output::empty());
-    put_of_user(&mut tx, "plain", r#"{"contractId":"c","data":"x"}"#).unwrap();
-    put_of_user(
+    assert_eq!(put_user_draft(&mut tx, "u", DRAFT).unwrap(), Output::empty());
+    put_user_draft(&mut tx, "plain", r#"{"contractId":"c","data":"x"}"#).unwrap();
+    put_user_draft(
         &mut tx,
         "nulls",
         r#"{"contractId":"c","data":"x","labels":null,"approvers":null}"#,
@@ -199,15 +199,15 @@ fn user_document_draft_round_trips_unchanged() {
     .unwrap();
     let mut tx = commit(tx);
     assert_eq!(
-        get_of_user(&mut tx, "u").unwrap(),
+        read_user_document(&mut tx, "u").unwrap(),
         r#"{"id":"u","state":"Draft","version":"2.3","contractId":"c","data":"x","labels":{"type":"ds"},"approvers":[{"approverId":"active","approverIdType":"member"}],"proposalId":"","proposerId":""}"#
     );
     assert_eq!(
-        get_of_user(&mut tx, "plain").unwrap(),
+        read_user_document(&mut tx, "plain").unwrap(),
         r#"{"id":"plain","state":"Draft","version":"2.3","contractId":"c","data":"x","proposalId":"","proposerId":""}"#
     );
     assert!(
-        get_of_user(&mut tx, "nulls")
+        read_user_document(&mut tx, "nulls")
             .unwrap()
             .contains(r#""labels":null,"approvers":null"#)
     );
@@ -262,14 +262,14 @@ fn user_document_validation_errors_follow_fixed_order() {
             form,
         ),
     ] {
-        let error = put_of_user(&mut with_contract(), "u", &payload).unwrap_err();
+        let error = put_user_draft(&mut with_contract(), "u", &payload).unwrap_err();
         assert_eq!(
             (error.status, error.code, error.message.as_str()),
             (status, code, message),
             "{payload}"
         );
     }
-    let error = get_of_user(&mut with_contract(), "u").unwrap_err();
+    let error = read_user_document(&mut with_contract(), "u").unwrap_err();
     assert_eq!((error.status, error.code), (404, "UserDocumentNotFound"));
 }
 
@@ -280,10 +280,10 @@ fn accepted_user_document_is_immutable() {
     tx.put(USER_DOCUMENT.accepted, "u", record);
     let mut tx = commit(tx);
     assert_eq!(
-        get_of_user(&mut tx, "u").unwrap(),
+        read_user_document(&mut tx, "u").unwrap(),
         r#"{"id":"u","version":"2.3","state":"Accepted","contractId":"c","approvers":[],"data":"x","labels":{"a":"b"},"proposalId":"p","proposerId":"m","finalVotes":[{"approverId":"m","ballot":"accepted"}]}"#
     );
-    let error = put_of_user(&mut tx, "u", "").unwrap_err();
+    let error = put_user_draft(&mut tx, "u", "").unwrap_err();
     assert_eq!((error.status, error.code), (405, "UserDocumentAlreadyAccepted"));
     assert_eq!(error.message, "The specified document has already been accepted.");
 }
@@ -291,9 +291,9 @@ fn accepted_user_document_is_immutable() {
 #[test]
 fn user_document_update_requires_current_version() {
     let mut tx = with_contract();
-    put_of_user(&mut tx, "u", DRAFT).unwrap();
+    put_user_draft(&mut tx, "u", DRAFT).unwrap();
     let mut tx = commit(tx);
-    let error = put_of_user(&mut tx, "u", DRAFT).unwrap_err();
+    let error = put_user_draft(&mut tx, "u", DRAFT).unwrap_err();
     assert_eq!((error.status, error.code), (409, "UserDocumentAlreadyExists"));
     assert!(
         error.message.contains("to update the existing document then"),
@@ -301,19 +301,19 @@ fn user_document_update_requires_current_version() {
     );
     let with = |version: &str| DRAFT.replacen('{', &format!(r#"{{"version":"{version}","#), 1);
     assert_eq!(
-        refused(put_of_user(&mut tx, "u", &with("1.1"))),
+        refused(put_user_draft(&mut tx, "u", &with("1.1"))),
         (412, "PreconditionFailed")
     );
-    assert!(put_of_user(&mut tx, "u", &with("2.3")).is_ok());
+    assert!(put_user_draft(&mut tx, "u", &with("2.3")).is_ok());
 }
 
 #[test]
 fn documents_are_listed_with_their_labels() {
     let mut tx = with_contract();
     assert_eq!(list(&mut tx, "").unwrap(), json!([]));
-    put_of_user(&mut tx, "u1", DRAFT).unwrap();
-    put_of_user(&mut tx, "u2", r#"{"contractId":"c","data":"x"}"#).unwrap();
-    put_of_user(&mut tx, "u3", DRAFT).unwrap();
+    put_user_draft(&mut tx, "u1", DRAFT).unwrap();
+    put_user_draft(&mut tx, "u2", r#"{"contractId":"c","data":"x"}"#).unwrap();
+    put_user_draft(&mut tx, "u3", DRAFT).unwrap();
     tx.put(USER_DOCUMENT.accepted, "u3", r#"{"labels":{"type":"other"}}"#);
     let one = json!({"id": "u1", "labels": {"type": "ds"}});
     let three = json!({"id": "u3", "labels": {"type": "other"}});
@@ -328,7 +328,7 @@ fn documents_are_listed_with_their_labels() {
 #[test]
 fn d13_drafts_are_co_authored_and_every_write_is_attributed() {
     let mut tx = with_contract();
-    put_of_user(&mut tx, "u", DRAFT).unwrap();
+    put_user_draft(&mut tx, "u", DRAFT).unwrap();
     let mut tx = commit(tx);
     let by_user = DRAFT.replacen('{', r#"{"version":"2.3","#, 1);
     put_user_document(
@@ -345,7 +345,7 @@ fn d13_drafts_are_co_authored_and_every_write_is_attributed() {
 fn d15_approver_of_unknown_kind_is_rejected() {
     let payload = r#"{"contractId":"c","data":1,"approvers":[{"approverId":"a","approverIdType":"robot"}]}"#;
     assert_eq!(
-        refused(put_of_user(&mut with_contract(), "u", payload)),
+        refused(put_user_draft(&mut with_contract(), "u", payload)),
         (400, "InvalidInput")
     );
 }

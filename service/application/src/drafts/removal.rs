@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Maximum number of items to list in an error message.
-const MAX_NAMED: usize = 5;
+const MAX_LISTED_ITEMS: usize = 5;
 
 /// `POST /app/contracts/{contractId}/delete?version=&documents=`: deletes a contract draft. As with editing, any party
 /// can do this, or any member if the draft lists no parties. If `version` is given, the draft must still be at that
@@ -35,7 +35,7 @@ pub fn delete_contract(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Ou
     check_draft(tx, &CONTRACT, id, input)?;
     terms::check_author(tx, caller, id, None)?;
     check_not_proposed(tx, proposals::CONTRACT, id, ("ContractProposed", "Contract"))?;
-    let documents = documents_with(tx, id, input)?;
+    let documents = documents_to_delete(tx, id, input)?;
     check_unused(tx, id, &documents)?;
     sealed_text::remove(tx, id);
     for document in &documents {
@@ -46,7 +46,7 @@ pub fn delete_contract(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Ou
 
 /// Returns the member document drafts to delete along with a contract: those whose IDs start with the `documents` query
 /// parameter.
-fn documents_with(tx: &mut Tx, contract: &str, input: &Input) -> Result<BTreeSet<String>> {
+fn documents_to_delete(tx: &mut Tx, contract: &str, input: &Input) -> Result<BTreeSet<String>> {
     let Some(beginning) = input.query.get("documents").filter(|beginning| !beginning.is_empty()) else {
         return Ok(BTreeSet::new());
     };
@@ -87,7 +87,12 @@ pub fn delete_user_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Resu
     let id = input.param("documentId");
     check_draft(tx, &USER_DOCUMENT, id, input)?;
     if let Some(proposal) = open_proposal_for(tx, id)? {
-        return Err(is_proposed("UserDocumentAlreadyProposed", "Document", id, &proposal.id));
+        return Err(open_proposal_error(
+            "UserDocumentAlreadyProposed",
+            "Document",
+            id,
+            &proposal.id,
+        ));
     }
     Ok(remove(tx, &USER_DOCUMENT, caller, id))
 }
@@ -104,12 +109,12 @@ fn check_draft(tx: &mut Tx, kind: &DraftKind, id: &str, input: &Input) -> Result
 
 fn check_not_proposed(tx: &mut Tx, accept: AcceptAction, id: &str, (code, noun): (&'static str, &str)) -> Result {
     match proposed(tx, accept)?.remove(id) {
-        Some(open) => Err(is_proposed(code, noun, id, &open.proposal_id)),
+        Some(open) => Err(open_proposal_error(code, noun, id, &open.proposal_id)),
         None => Ok(()),
     }
 }
 
-fn is_proposed(code: &'static str, noun: &str, id: &str, proposal: &str) -> ApiError {
+fn open_proposal_error(code: &'static str, noun: &str, id: &str, proposal: &str) -> ApiError {
     let message =
         format!("{noun} '{id}' cannot be removed while proposal {proposal} is open. Withdraw the proposal first.");
     ApiError::new(409, code, message)
@@ -140,8 +145,8 @@ fn check_unused(tx: &mut Tx, contract: &str, documents: &BTreeSet<String>) -> Re
     if found.is_empty() {
         return Ok(());
     }
-    let more = found.len().saturating_sub(MAX_NAMED);
-    found.truncate(MAX_NAMED);
+    let more = found.len().saturating_sub(MAX_LISTED_ITEMS);
+    found.truncate(MAX_LISTED_ITEMS);
     let more = if more > 0 {
         format!(" and {more} more")
     } else {
@@ -158,7 +163,7 @@ fn check_unused(tx: &mut Tx, contract: &str, documents: &BTreeSet<String>) -> Re
 /// Removes a draft, and records the caller as the author of this change.
 fn remove(tx: &mut Tx, kind: &DraftKind, caller: &Caller, id: &str) -> Output {
     tx.remove(kind.drafts, id.to_owned());
-    kind.note_author(tx, caller, id);
+    kind.record_author(tx, caller, id);
     Output::empty()
 }
 

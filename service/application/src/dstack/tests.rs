@@ -18,7 +18,7 @@ fn info() -> Value {
 }
 
 /// Sets up contract `c` with a policy that admits the application in [`info`] and a key management service.
-fn voted() -> Tx {
+fn with_dstack_policy() -> Tx {
     let mut tx = with_policy();
     for (name, values) in [
         ("dstack-app-id", json!([format!("0x{}", APP.to_uppercase())])),
@@ -43,7 +43,7 @@ fn ask(tx: &mut Tx, handler: Handler, contract: &str, info: &Value) -> Value {
 #[test]
 fn admitted_application_may_boot_and_is_recorded_once() {
     for contract in ["c", ""] {
-        let mut tx = voted();
+        let mut tx = with_dstack_policy();
         let answer = ask(&mut tx, authorise_application, contract, &info());
         assert_eq!(
             answer,
@@ -64,7 +64,7 @@ fn admitted_application_may_boot_and_is_recorded_once() {
 fn metadata_reports_contract_gateway() {
     let ask = |contract: &str| {
         let input = input("contractId", contract, "", b"");
-        body(&get_metadata(&mut voted(), &Caller::anonymous(), &input).unwrap())["gatewayAppId"].clone()
+        body(&get_metadata(&mut with_dstack_policy(), &Caller::anonymous(), &input).unwrap())["gatewayAppId"].clone()
     };
     assert_eq!(ask("c"), "ab12");
     assert_eq!(ask(""), "");
@@ -85,14 +85,14 @@ fn refusal_includes_reason() {
     ] {
         let mut changed = info();
         changed[field] = value;
-        let answer = ask(&mut voted(), authorise_application, "c", &changed);
+        let answer = ask(&mut with_dstack_policy(), authorise_application, "c", &changed);
         assert_eq!(answer["isAllowed"], false);
         assert!(
             answer["reason"].as_str().unwrap().contains(expected),
             "{field}: {answer}"
         );
         assert_eq!(
-            ask(&mut voted(), authorise_application, "", &changed)["isAllowed"],
+            ask(&mut with_dstack_policy(), authorise_application, "", &changed)["isAllowed"],
             false
         );
     }
@@ -100,7 +100,10 @@ fn refusal_includes_reason() {
     let mut other = info();
     other["teeVariant"] = "dstack-amd-sev-snp".into();
     other["tcbStatus"] = "".into();
-    assert_eq!(ask(&mut voted(), authorise_application, "c", &other)["isAllowed"], true);
+    assert_eq!(
+        ask(&mut with_dstack_policy(), authorise_application, "c", &other)["isAllowed"],
+        true
+    );
 }
 
 #[test]
@@ -121,7 +124,7 @@ fn refusal_identifies_missing_policy_or_mismatched_claim() {
     }
     let mut changed = info();
     changed["mrAggregated"] = "0f".repeat(32).into();
-    let text = reason(&mut voted(), authorise_key_service, "c", &changed);
+    let text = reason(&mut with_dstack_policy(), authorise_key_service, "c", &changed);
     let expected = format!(
         "Claims from the key management service that do not match: dstack-kms-mr-aggregated is \"{}\".",
         "0f".repeat(32)
@@ -132,7 +135,7 @@ fn refusal_identifies_missing_policy_or_mismatched_claim() {
 /// Otherwise a member could use a contract of its own to give any program the keys of other members' applications.
 #[test]
 fn non_unanimous_contract_applies_only_when_specified_in_url() {
-    let mut tx = voted();
+    let mut tx = with_dstack_policy();
     let terms = json!({ "terms": { "parties": ["active"] }, "unanimous": false });
     tx.put("public:ccf.gov.contract_terms", "c", terms.to_string());
     let mut tx = commit(tx);
@@ -213,7 +216,7 @@ fn varying_unconstrained_app_id_writes_no_new_records() {
 
 #[test]
 fn withdrawn_consent_blocks_boot() {
-    let mut tx = voted();
+    let mut tx = with_dstack_policy();
     let off = r#"{"serializedMemberToStatusMap":"[[\"active\",\"disabled\"]]"}"#;
     tx.put("public:contracts_execution_status", "c", off);
     for handler in [authorise_application as Handler, authorise_key_service] {
@@ -227,7 +230,7 @@ fn withdrawn_consent_blocks_boot() {
 #[test]
 fn malformed_request_error_identifies_field() {
     let input = input("contractId", "c", "", b"{}");
-    let answer = run_attested(&mut voted(), |tx, context| {
+    let answer = run_attested(&mut with_dstack_policy(), |tx, context| {
         authorise_application(tx, &Caller::anonymous(), &input, context)
     });
     assert!(

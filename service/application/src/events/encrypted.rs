@@ -5,7 +5,7 @@ use std::{borrow::Cow, fmt::Display};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{AesKey, Zeroizing};
-use handler::{ApiError, Caller, Input, Output, Result, Stored, to_js_text};
+use handler::{ApiError, Caller, Input, Output, Result, StoredJson, to_js_text};
 use kv::Tx;
 use serde_json::{Value, json, value::RawValue};
 
@@ -21,7 +21,7 @@ use crate::{
 const KEYS: &str = "event-keys";
 
 /// The number of bytes by which an event in a response exceeds its stored size, not counting its ID and scope.
-const EVENT_FIELDS: usize = 128;
+const EVENT_OVERHEAD_BYTES: usize = 128;
 
 /// The key that encrypts a contract's events.
 pub(super) type SealingKey = Zeroizing<Vec<u8>>;
@@ -32,7 +32,7 @@ pub(super) type SealingKey = Zeroizing<Vec<u8>>;
 /// # Errors
 /// 500 if a record is invalid.
 pub(super) fn sealing_key(tx: &mut Tx, context: &AttestedContext, contract: &str) -> Result<Option<SealingKey>> {
-    if terms::of_contract(tx, contract)?.results.is_none() {
+    if terms::read_terms(tx, contract)?.results.is_none() {
         return Ok(None);
     }
     if let Some(key) = tx.get(KEYS, contract.as_bytes()) {
@@ -96,13 +96,13 @@ impl<'a> EventReader<'a> {
     /// Any error from [`Self::event`].
     pub(super) fn respond(&self, page: HistoryPage<Write>) -> Result<Output, HistoryError> {
         let events: Result<Vec<Event<'_>>> = page.value.iter().map(|write| self.event(write)).collect();
-        let length = |write: &Write| write.value.len() + EVENT_FIELDS + self.id.len() + self.scope.len();
+        let length = |write: &Write| write.value.len() + EVENT_OVERHEAD_BYTES + self.id.len() + self.scope.len();
         let length: usize = page.value.iter().map(length).sum();
         let page = HistoryPage {
             value: events?,
             next_link: page.next_link,
         };
-        Ok(Output::of_length(&page, length)?.untyped())
+        Ok(Output::from_body_with_capacity(&page, length)?.untyped())
     }
 
     /// Converts a stored event to its response form.
@@ -134,7 +134,7 @@ impl<'a> EventReader<'a> {
     /// Decrypts an event's data if the caller is a party. Other callers receive `{"sealed": true}`.
     fn open(&self, sealed: &str) -> Result<Box<RawValue>> {
         let Some(key) = &self.key else {
-            return Ok(Stored::<Value>::from(&json!({ SEALED: true })).into());
+            return Ok(StoredJson::<Value>::from(&json!({ SEALED: true })).into());
         };
         let invalid = || records::invalid_record("events", "the data cannot be decrypted");
         let sealed = STANDARD.decode(sealed).map_err(|_| invalid())?;
@@ -145,7 +145,7 @@ impl<'a> EventReader<'a> {
 
 /// Returns whether the caller is a member that the terms in force list as a party.
 fn is_party(tx: &mut Tx, caller: &Caller, contract: &str) -> Result<bool> {
-    let is_named = terms::of_contract(tx, contract)?.has_party(&caller.id) == Some(true);
+    let is_named = terms::read_terms(tx, contract)?.has_party(&caller.id) == Some(true);
     Ok(is_named && caller.principal().kind == PrincipalKind::Member)
 }
 

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    history::tests::{Writes, refusal},
+    history::tests::{MockWriteHistory, refusal},
     testing::{
         NOW, body as json_of, commit, container, input, member, refused, run_attested, run_attested_at, token, user,
         with_policy,
@@ -45,7 +45,7 @@ fn post(tx: &mut Tx, now: u64, query: &str, data: &str, id: &str) -> Value {
 }
 
 fn list(tx: &mut Tx, query: &str) -> Value {
-    let writes = Writes(Vec::new(), 1);
+    let writes = MockWriteHistory(Vec::new(), 1);
     json_of(&respond(tx, &member("accepted"), &request(query, ""), &writes).unwrap())["value"].take()
 }
 
@@ -218,7 +218,7 @@ fn events_are_accepted_without_consent() {
 fn d22_next_link_includes_id_and_scope() {
     let mut tx = with_policy();
     let record = Bytes::from(r#"{"timestamp":"0000000000005","data":1}"#);
-    let writes = Writes((1..10).map(|seqno| (seqno, record.clone())).collect(), usize::MAX);
+    let writes = MockWriteHistory((1..10).map(|seqno| (seqno, record.clone())).collect(), usize::MAX);
     let mut ask = |query: &str| json_of(&respond(&mut tx, &member("accepted"), &request(query, ""), &writes).unwrap());
     let page = ask("from_seqno=1&max_seqno_per_page=2&id=e 1&scope=s/c");
     assert_eq!(page["value"].as_array().unwrap().len(), 2);
@@ -247,7 +247,7 @@ fn d22_next_link_includes_id_and_scope() {
 fn event_data_is_copied_from_ledger_verbatim() {
     for data in ["null", r#"{"b":[1.5,null],"a":"é\"\u0001"}"#, "1e+21"] {
         let record = format!(r#"{{"timestamp":"1796000000123","data":{data}}}"#);
-        let writes = Writes(vec![(7, record.into())], usize::MAX);
+        let writes = MockWriteHistory(vec![(7, record.into())], usize::MAX);
         let answer = respond(
             &mut with_policy(),
             &member("accepted"),
@@ -285,7 +285,7 @@ fn only_parties_see_event_data_when_results_need_review() {
         assert!(!format!("{public:?}").contains("patient-7"), "in the clear");
     }
     let stored = tx.get("public:events-c", b"c").unwrap();
-    let writes = Writes(vec![(1, stored.clone()), (2, stored)], usize::MAX);
+    let writes = MockWriteHistory(vec![(1, stored.clone()), (2, stored)], usize::MAX);
     let mut shown = |caller: &Caller| {
         let mut of = |query: &str| {
             json_of(&respond(&mut tx, caller, &request(query, ""), &writes).unwrap())["value"][0]["data"].take()

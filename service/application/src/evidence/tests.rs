@@ -58,7 +58,7 @@ fn d48_only_parties_can_read_evidence() {
 fn d48_oldest_evidence_is_evicted_first() {
     let mut tx = with_policy();
     let caches = Caches::default();
-    let long = "r".repeat(MAX_KEPT_BYTES / 10);
+    let long = "r".repeat(MAX_STORED_BYTES / 10);
     for number in 0..12 {
         keep_one(&mut tx, &caches, number, &long);
         tx = commit(tx);

@@ -4,7 +4,7 @@
 use kv::{UNIT_KEY, WriteSet};
 use ledger::tables::{COSE_HISTORY, MEMBERS_ACKS};
 
-use super::{Transaction, Write, parsed};
+use super::{Transaction, Write, parse_or_null};
 use crate::{
     authorisation::Principal,
     drafts::{CONTRACT, MEMBER_DOCUMENT, USER_DOCUMENT},
@@ -27,7 +27,7 @@ impl Transaction {
     /// Returns the member whose acknowledgement of the state is recorded in the transaction.
     pub(crate) fn acknowledged_by(&self) -> Option<String> {
         let (member, record) = self.writes.map(MEMBERS_ACKS)?.first_key_value()?;
-        parsed(record.as_ref()?).text("cose_sign1_req")?;
+        parse_or_null(record.as_ref()?).text("cose_sign1_req")?;
         Some(records::lossy(member))
     }
 
@@ -36,7 +36,7 @@ impl Transaction {
             .into_iter()
             .find_map(|kind| {
                 let record = self.writes.get(kind.authors, &UNIT_KEY).flatten()?;
-                Principal::from_record(&parsed(record), "id", "idType")
+                Principal::from_record(&parse_or_null(record), "id", "idType")
             })
     }
 
@@ -47,7 +47,7 @@ impl Transaction {
                 .values()
                 .next()?
                 .as_ref()
-                .map(|value| parsed(value))
+                .map(|value| parse_or_null(value))
         };
         let step = || Principal::from_record(value(RESULT_STEPS)?.get("by")?, "id", "idType");
         step().or_else(|| user_proposals::last_actor(&value(user_proposals::PROPOSALS_INFO)?))

@@ -9,9 +9,9 @@ use ledger::{
 use super::*;
 
 /// A mock write history, holding the writes and the maximum number of writes per page.
-pub(crate) struct Writes(pub(crate) Vec<(u64, Bytes)>, pub(crate) usize);
+pub(crate) struct MockWriteHistory(pub(crate) Vec<(u64, Bytes)>, pub(crate) usize);
 
-impl WriteHistory for Writes {
+impl WriteHistory for MockWriteHistory {
     fn last(&self) -> Result<Option<u64>, HistoryError> {
         Ok(self.0.last().map(|(seqno, _)| *seqno))
     }
@@ -43,12 +43,12 @@ impl WriteHistory for Writes {
 
 /// A mock ledger of committed transactions, which returns at most two per page.
 #[derive(Default)]
-pub(crate) struct Recorded(pub(crate) Vec<Transaction>);
+pub(crate) struct MockLedger(pub(crate) Vec<Transaction>);
 
-/// Time of the first transaction in [`Recorded`]. Later transactions follow at one-minute intervals.
+/// Time of the first transaction in [`MockLedger`]. Later transactions follow at one-minute intervals.
 pub(crate) const START: i64 = 1_796_000_000;
 
-impl Recorded {
+impl MockLedger {
     /// Commits a transaction with [`crate::testing::commit`] and appends it to the mock ledger.
     pub(crate) fn commit(&mut self, tx: Tx) -> Tx {
         let writes = tx.writes().clone();
@@ -63,7 +63,7 @@ impl Recorded {
     }
 }
 
-impl LedgerHistory for Recorded {
+impl LedgerHistory for MockLedger {
     fn time(&self, seqno: u64) -> Option<i64> {
         self.0.iter().find(|found| found.tx_id.seqno == seqno)?.time
     }
@@ -134,28 +134,28 @@ fn write_author_is_read_from_ledger_entry() {
 
 #[test]
 fn d22_link_components_are_percent_encoded() {
-    assert_eq!(encode("a%20b/c?é"), "a%20b%2Fc%3F%C3%A9");
+    assert_eq!(encode_url_component("a%20b/c?é"), "a%20b%2Fc%3F%C3%A9");
 }
 
-fn range(query: &str) -> Result<Range, String> {
-    Range::parse(&Query::parse(query), Some(50), 60).map_err(|error| error.message)
+fn range(query: &str) -> Result<SeqnoRange, String> {
+    SeqnoRange::parse(&Query::parse(query), Some(50), 60).map_err(|error| error.message)
 }
 
 #[test]
 fn default_range_ends_at_last_write_or_last_commit() {
     assert_eq!(
         range(""),
-        Ok(Range {
+        Ok(SeqnoRange {
             from: 1,
             to: 50,
             per_page: None
         })
     );
-    let unknown = Range::parse(&Query::parse("from_seqno=2"), None, 60).unwrap();
+    let unknown = SeqnoRange::parse(&Query::parse("from_seqno=2"), None, 60).unwrap();
     assert_eq!((unknown.from, unknown.to), (2, 60));
     assert_eq!(
         range("from_seqno=&to_seqno").unwrap(),
-        Range {
+        SeqnoRange {
             from: 1,
             to: 50,
             per_page: None
@@ -167,7 +167,7 @@ fn default_range_ends_at_last_write_or_last_commit() {
 fn range_parameters_are_parsed_like_javascript_parse_int() {
     assert_eq!(
         range("from_seqno=12abc&to_seqno= 20").unwrap(),
-        Range {
+        SeqnoRange {
             from: 12,
             to: 20,
             per_page: None

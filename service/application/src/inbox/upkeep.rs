@@ -15,18 +15,18 @@ use crate::{
 };
 
 /// Maximum number of seconds by which a request's date may be ahead of the node's clock.
-const TOLERANCE: i64 = 300;
+const MAX_CLOCK_SKEW_SECONDS: i64 = 300;
 
 /// Returns the maintenance items for a voting member's inbox. `clock` is the node's clock, in milliseconds since the
 /// Unix epoch.
 ///
 /// # Errors
 /// 500 if a record is invalid.
-pub(super) fn of_member(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
-    let mut items: Vec<Value> = absence(tx, me).into_iter().collect();
-    items.extend(wrong_date(tx, me, clock));
+pub(super) fn member_items(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
+    let mut items: Vec<Value> = confirmation_item(tx, me).into_iter().collect();
+    items.extend(future_date_item(tx, me, clock));
     items.extend(failing_issuers(tx)?);
-    for stop in software::stops(tx, me, clock)? {
+    for stop in software::blocking_withdrawals(tx, me, clock)? {
         items.push(json!({
             "kind": "withdrawal",
             "id": stop.subject,
@@ -35,13 +35,13 @@ pub(super) fn of_member(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>>
             "by": stop.by,
         }));
     }
-    items.extend(earlier_rules(tx)?);
+    items.extend(outdated_constitution_item(tx)?);
     Ok(items)
 }
 
 /// Returns an inbox item if the member's data is withheld pending its confirmation, either because it accepted a
 /// rollback or because a recovered service was opened without it.
-fn absence(tx: &mut Tx, me: &str) -> Option<Value> {
+fn confirmation_item(tx: &mut Tx, me: &str) -> Option<Value> {
     if unconfirmed_members::accepted_rollback(tx)
         .iter()
         .any(|member| member == me)
@@ -56,9 +56,9 @@ fn absence(tx: &mut Tx, me: &str) -> Option<Value> {
 
 /// Returns an inbox item if the member's last request is dated in the future. This matters because the member's
 /// contracts are evaluated at that date.
-fn wrong_date(tx: &mut Tx, me: &str, clock: u64) -> Option<Value> {
-    let date = terms::last_date_of(tx, me)?;
-    let is_ahead = clock > 0 && date.0 > terms::of_clock(clock).0.saturating_add(TOLERANCE);
+fn future_date_item(tx: &mut Tx, me: &str, clock: u64) -> Option<Value> {
+    let date = terms::last_signed_date(tx, me)?;
+    let is_ahead = clock > 0 && date.0 > terms::moment_from_clock(clock).0.saturating_add(MAX_CLOCK_SKEW_SECONDS);
     is_ahead.then(|| json!({ "kind": "date", "id": me, "until": date.0 }))
 }
 
@@ -74,13 +74,13 @@ fn failing_issuers(tx: &mut Tx) -> Result<Vec<Value>> {
 /// Returns an inbox item if the service still uses the constitution shipped with an older version of cgs, which
 /// requires every member's vote to reopen the service after all nodes are lost. Custom constitutions are left to their
 /// authors.
-fn earlier_rules(tx: &mut Tx) -> Result<Option<Value>> {
+fn outdated_constitution_item(tx: &mut Tx) -> Result<Option<Value>> {
     let rules = records::get(tx, CONSTITUTION, &UNIT_KEY)?;
     let is_earlier = rules
         .as_ref()
         .and_then(Value::as_str)
-        .is_some_and(sandbox::is_earlier_constitution);
-    if !is_earlier || terms::deciders(tx, &Terms::default())?.len() < 2 {
+        .is_some_and(sandbox::is_previous_constitution);
+    if !is_earlier || terms::effective_parties(tx, &Terms::default())?.len() < 2 {
         return Ok(None);
     }
     let proposed = proposals::open_actions(tx, "set_constitution")?;
@@ -98,7 +98,7 @@ mod tests {
     };
 
     fn kinds(tx: &mut Tx, now: i64) -> Vec<String> {
-        let items = of_member(tx, "active", u64::try_from(now * 1000).unwrap()).unwrap();
+        let items = member_items(tx, "active", u64::try_from(now * 1000).unwrap()).unwrap();
         items
             .iter()
             .map(|item| item["kind"].as_str().unwrap().to_owned())

@@ -5,7 +5,7 @@ const OPEN: &str =
     r#"{"invitationId":"i","accountType":"microsoft","claims":{"preferred_username":["a@x.com"]},"status":"Open"}"#;
 
 /// Sets up a service with an invitation `i` for `a@x.com`.
-fn invited() -> Tx {
+fn with_invitation() -> Tx {
     let mut tx = world();
     invite(&mut tx, "i", "a@x.com");
     tx
@@ -20,7 +20,7 @@ fn invite(tx: &mut Tx, id: &str, name: &str) {
     );
 }
 
-fn who(name: &str) -> Caller {
+fn caller_with_username(name: &str) -> Caller {
     token(
         &json!({"oid": "u", "tid": "t", "iss": "https://login.microsoftonline.com/t/v2.0", "preferred_username": name}),
     )
@@ -40,15 +40,18 @@ fn accept(tx: &mut Tx, caller: &Caller, id: &str) -> Result<Output> {
 
 #[test]
 fn invitation_is_accepted_once_then_finalized() {
-    let mut tx = invited();
+    let mut tx = with_invitation();
     assert_eq!(get(&mut tx, &member("accepted"), "i").unwrap(), OPEN);
-    assert_eq!(accept(&mut tx, &who("a@x.com"), "i").unwrap(), Output::empty());
+    assert_eq!(
+        accept(&mut tx, &caller_with_username("a@x.com"), "i").unwrap(),
+        Output::empty()
+    );
     let accepted = OPEN.replace(
         r#""status":"Open""#,
         r#""userInfo":{"userId":"u","data":{"tenantId":"t"}},"status":"Accepted""#,
     );
     assert_eq!(get(&mut tx, &member("accepted"), "i").unwrap(), accepted);
-    let error = accept(&mut tx, &who("a@x.com"), "i").unwrap_err();
+    let error = accept(&mut tx, &caller_with_username("a@x.com"), "i").unwrap_err();
     assert_eq!((error.status, error.code), (409, "InvitationNotOpen"));
     assert_eq!(error.message, "Invitation with ID i is not open. Status is: Accepted");
     tx.put(FINALIZED, "i", "{}");
@@ -60,7 +63,7 @@ fn invitation_is_accepted_once_then_finalized() {
 
 #[test]
 fn invitation_errors_follow_fixed_order() {
-    let mut tx = invited();
+    let mut tx = with_invitation();
     tx.put(INVITATIONS, "empty", r#"{"accountType":"microsoft"}"#);
     let error = get(&mut tx, &member("active"), "i9").unwrap_err();
     assert_eq!((error.status, error.code), (404, "InvitationNotFound"));
@@ -97,7 +100,7 @@ fn invitation_errors_follow_fixed_order() {
             "Missing claim in incoming token: preferred_username",
         ),
         (
-            &who("b@x.com"),
+            &caller_with_username("b@x.com"),
             "i",
             403,
             "TokenClaimMismatch",
@@ -114,14 +117,17 @@ fn invitation_errors_follow_fixed_order() {
 
 #[test]
 fn d11_unregistered_callers_see_only_matching_invitations() {
-    let mut tx = invited();
+    let mut tx = with_invitation();
     invite(&mut tx, "other", "b@x.com");
-    assert_eq!(list(&mut tx, &who("a@x.com")), format!(r#"{{"value":[{OPEN}]}}"#));
-    assert_eq!(get(&mut tx, &who("a@x.com"), "i").unwrap(), OPEN);
-    assert_eq!(list(&mut tx, &who("c@x.com")), r#"{"value":[]}"#);
+    assert_eq!(
+        list(&mut tx, &caller_with_username("a@x.com")),
+        format!(r#"{{"value":[{OPEN}]}}"#)
+    );
+    assert_eq!(get(&mut tx, &caller_with_username("a@x.com"), "i").unwrap(), OPEN);
+    assert_eq!(list(&mut tx, &caller_with_username("c@x.com")), r#"{"value":[]}"#);
     // The response does not reveal whether the invitation exists.
     for id in ["other", "i9"] {
-        let error = get(&mut tx, &who("a@x.com"), id).unwrap_err();
+        let error = get(&mut tx, &caller_with_username("a@x.com"), id).unwrap_err();
         assert_eq!((error.status, error.code), (403, "CallerNotAuthorized"), "{id}");
         assert_eq!(error.message, "User u is not authorized to invoke this endpoint.");
     }
@@ -130,25 +136,25 @@ fn d11_unregistered_callers_see_only_matching_invitations() {
         (400, "OidClaimMissing")
     );
     tx.put("public:ccf.gov.user_identities", "u", r#"{"data":{"tenantId":"t"}}"#);
-    assert!(get(&mut tx, &who("c@x.com"), "other").is_ok());
+    assert!(get(&mut tx, &caller_with_username("c@x.com"), "other").is_ok());
 }
 
 #[test]
 fn d11_refusals_do_not_reveal_expected_claims() {
-    let error = accept(&mut invited(), &who("b@x.com"), "i").unwrap_err();
+    let error = accept(&mut with_invitation(), &caller_with_username("b@x.com"), "i").unwrap_err();
     assert!(!error.message.contains("a@x.com"), "{error}");
 }
 
 #[test]
 fn d11_account_type_must_match_invitation() {
-    let mut tx = invited();
-    let mut foreign = who("a@x.com");
+    let mut tx = with_invitation();
+    let mut foreign = caller_with_username("a@x.com");
     foreign.token.as_mut().unwrap().of_entra = false;
     assert_eq!(refused(accept(&mut tx, &foreign, "i")), (403, "TokenClaimMismatch"));
     assert_eq!(refused(get(&mut tx, &foreign, "i")), (403, "CallerNotAuthorized"));
     tx.put(INVITATIONS, "i", r#"{"accountType":"other"}"#);
     assert_eq!(
-        refused(accept(&mut tx, &who("a@x.com"), "i")),
+        refused(accept(&mut tx, &caller_with_username("a@x.com"), "i")),
         (403, "TokenClaimMismatch")
     );
 }
@@ -156,18 +162,18 @@ fn d11_account_type_must_match_invitation() {
 #[test]
 fn v1_tokens_use_upn_as_username() {
     let claims = |version: &str| json!({"oid": "u", "tid": "t", "ver": version, "upn": "a@x.com"});
-    assert!(accept(&mut invited(), &token(&claims("1.0")), "i").is_ok());
-    let error = accept(&mut invited(), &token(&claims("2.0")), "i").unwrap_err();
+    assert!(accept(&mut with_invitation(), &token(&claims("1.0")), "i").is_ok());
+    let error = accept(&mut with_invitation(), &token(&claims("2.0")), "i").unwrap_err();
     assert_eq!(error.message, "Missing claim in incoming token: preferred_username");
-    let error = accept(&mut invited(), &token(&json!({"oid": "u", "ver": "1.0"})), "i").unwrap_err();
+    let error = accept(&mut with_invitation(), &token(&json!({"oid": "u", "ver": "1.0"})), "i").unwrap_err();
     assert_eq!(error.message, "Missing claim in incoming token: upn");
 }
 
 #[test]
 fn every_claim_must_match_an_allowed_value() {
-    let mut tx = invited();
+    let mut tx = with_invitation();
     tx.put(&format!("{INVITATIONS}-i"), "tid", r#"["t1","t",5]"#);
-    assert!(accept(&mut tx.clone(), &who("a@x.com"), "i").is_ok());
+    assert!(accept(&mut tx.clone(), &caller_with_username("a@x.com"), "i").is_ok());
     for (tid, good) in [
         (json!(5.0), true),
         (json!("5"), false),

@@ -24,13 +24,13 @@ use crate::{
 /// Private table that holds the pod CA as `{privateKey, caCert}`, both in PEM.
 pub const AUTHORITY: &str = "key_broker_authority";
 
-const NAME: &str = "Clean Room Pods CA";
+const CA_COMMON_NAME: &str = "Clean Room Pods CA";
 
 const DAY: i64 = 86_400;
 
 /// Validity period of the pod CA, in days. It must outlast contracts and their pods, because a new CA requires new init
 /// data.
-const DAYS: i64 = 20 * 365;
+const VALIDITY_DAYS: i64 = 20 * 365;
 
 /// The key and certificate of the certificate authority that pods trust.
 pub struct PodAuthority {
@@ -53,7 +53,7 @@ pub struct AuthorityOfPods {
 pub fn get_authority(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<AuthorityOfPods>> {
     authorise(tx, caller)?;
     match PodAuthority::read(tx)? {
-        Some(authority) => authority.shown(),
+        Some(authority) => authority.to_response(),
         None => Err(ApiError::not_found(
             "PodAuthorityMissing",
             "The service does not have a certificate authority for pods yet. A member can create one with `cgs \
@@ -74,19 +74,19 @@ pub fn create_authority(
 ) -> AttestedResult<AuthorityOfPods> {
     require_active_member(tx, caller)?;
     if let Some(authority) = PodAuthority::read(tx)? {
-        return Ok(authority.shown()?.into());
+        return Ok(authority.to_response()?.into());
     }
     let key = context.ec_key()?;
     let from = i64::try_from(context.now() / 1000).unwrap_or_default() - DAY;
     let period = Period {
         from,
-        until: from + (DAYS + 1) * DAY - 1,
+        until: from + (VALIDITY_DAYS + 1) * DAY - 1,
     };
     let serial = serial_from(&context.random("serial of the authority of pods"));
-    let certificate = authority_of_services(&key, NAME, period, &serial).map_err(ApiError::internal)?;
+    let certificate = authority_of_services(&key, CA_COMMON_NAME, period, &serial).map_err(ApiError::internal)?;
     let record = json!({ "privateKey": *key.to_pem().map_err(ApiError::internal)?, "caCert": certificate.to_pem() });
     tx.put(AUTHORITY, UNIT_KEY.to_vec(), to_js_text(&record));
-    Ok(Output::of(&AuthorityOfPods {
+    Ok(Output::from_body(&AuthorityOfPods {
         certificate: certificate.to_pem(),
     })?
     .into())
@@ -128,8 +128,8 @@ impl PodAuthority {
         certify_service(service, period, &self.key, &self.certificate)
     }
 
-    fn shown(&self) -> Result<Output<AuthorityOfPods>> {
-        Output::of(&AuthorityOfPods {
+    fn to_response(&self) -> Result<Output<AuthorityOfPods>> {
+        Output::from_body(&AuthorityOfPods {
             certificate: self.certificate.to_pem(),
         })
     }

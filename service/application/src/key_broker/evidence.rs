@@ -14,11 +14,11 @@ use crate::{
 };
 
 /// Size of the report data field in a CPU's attestation report, in bytes.
-const REPORT_DATA: usize = 64;
+const REPORT_DATA_BYTES: usize = 64;
 
 /// Claims whose names contain this string are left out of the session token, because 64 digests per GPU would exceed
 /// the HTTP header size limit.
-const OF_LENGTH: &str = "-gpu-measurement";
+const GPU_MEASUREMENT_INFIX: &str = "-gpu-measurement";
 
 /// A TEE platform, under the name that KBS clients use for it.
 #[derive(Debug)]
@@ -62,7 +62,7 @@ static TEES: &[Tee] = &[
 ];
 
 /// The parts of a KBS attestation request: the evidence and the values that it must bind.
-pub(super) struct Attested<'a> {
+pub(super) struct AttestationPayload<'a> {
     pub(super) nonce: &'a str,
     /// The session key, as a JSON Web Key.
     pub(super) key: &'a Value,
@@ -72,7 +72,7 @@ pub(super) struct Attested<'a> {
     pub(super) further: &'a str,
 }
 
-impl Attested<'_> {
+impl AttestationPayload<'_> {
     /// Returns the digest that the evidence must bind: the SHA-384 of the canonical JSON (RFC 8785) of the nonce, the
     /// session key and the additional evidence.
     pub(super) fn digest(&self) -> Vec<u8> {
@@ -104,14 +104,14 @@ impl Attested<'_> {
 
     /// Parses the evidence of a pod that runs in a TEE, including the evidence of its GPUs.
     fn parse(&self, tee: &Tee, digest: &[u8]) -> Result<Box<dyn ParsedEvidence>> {
-        let invalid = |why: Rejection| refused(format!("the evidence was rejected: {why}"));
+        let invalid = |why: Rejection| attestation_error(format!("the evidence was rejected: {why}"));
         let machine = any_from_guest_components(self.evidence.clone(), Some(digest)).map_err(invalid)?;
         let found = machine.platform().name();
         if found != tee.kind {
             let why = format!("received {found} evidence in a session for platform {:?}", tee.name);
-            return Err(refused(why));
+            return Err(attestation_error(why));
         }
-        match self.gpus().map_err(refused)? {
+        match self.gpus().map_err(attestation_error)? {
             Some(list) => with_gpus(machine, list, self.device_nonce()).map_err(invalid),
             None => Ok(machine),
         }
@@ -141,7 +141,7 @@ impl Tee {
         TEES.iter().find(is_it).ok_or_else(unknown)
     }
 
-    pub(super) fn of_code(code: u8) -> Option<&'static Self> {
+    pub(super) fn from_code(code: u8) -> Option<&'static Self> {
         TEES.iter().find(|tee| tee.code == code)
     }
 
@@ -173,12 +173,12 @@ impl Tee {
         &self,
         tx: &mut Tx,
         context: &AttestedContext,
-        attested: &Attested<'_>,
+        attested: &AttestationPayload<'_>,
     ) -> Result<(Claims, Digest), HandlerError> {
         let digest = attested.digest();
-        let unbound = || refused("the evidence does not bind the session key and the nonce".into());
+        let unbound = || attestation_error("the evidence does not bind the session key and the nonce".into());
         if !self.is_protected() {
-            self.check_service(tx).map_err(refused)?;
+            self.check_service(tx).map_err(attestation_error)?;
             let text = |name: &str| attested.evidence.text(name).unwrap_or_default();
             if text("report_data") != STANDARD.encode(&digest) {
                 return Err(unbound().into());
@@ -186,17 +186,17 @@ impl Tee {
             let claims = Claims::from([("sample-svn".to_owned(), text("svn").into())]);
             return Ok((claims, sha256_parts(&[self.name.as_bytes(), &digest])));
         }
-        let verified = context.verified_once(|| attested.parse(self, &digest))?;
+        let verified = context.verify_uncached(|| attested.parse(self, &digest))?;
         let proven = verified
             .outcome
-            .map_err(|why| refused(format!("the evidence was rejected: {why}")))?;
+            .map_err(|why| attestation_error(format!("the evidence was rejected: {why}")))?;
         if !is_bound(&proven.bound, digest) {
             return Err(unbound().into());
         }
         // At a VMPL above 0, more privileged software in the VM can read the pod's memory.
         let level = proven.claims.number("x-ms-sevsnpvm-vmpl").unwrap_or_default();
         if level != 0 {
-            return Err(refused(format!(
+            return Err(attestation_error(format!(
                 "the report was requested at privilege level {level}, but level 0 is required"
             ))
             .into());
@@ -204,7 +204,7 @@ impl Tee {
         let kind = EvidenceKind::named(self.kind)
             .ok_or_else(|| ApiError::internal("no evidence kind is defined for this platform"))?;
         let mut claims = kind.with_nonce(&proven.claims);
-        claims.retain(|name, _| kind.has(name) && !name.contains(OF_LENGTH));
+        claims.retain(|name, _| kind.has(name) && !name.contains(GPU_MEASUREMENT_INFIX));
         Ok((claims, proven.identity))
     }
 }
@@ -214,7 +214,7 @@ impl Tee {
 fn is_bound(bound: &Bound, mut digest: Vec<u8>) -> bool {
     match bound {
         Bound::ReportData(found) => {
-            digest.resize(REPORT_DATA, 0);
+            digest.resize(REPORT_DATA_BYTES, 0);
             *found == hex::encode(digest)
         }
         Bound::UserData { .. } => true,
@@ -234,6 +234,6 @@ fn is_unprotected(tx: &mut Tx) -> bool {
 }
 
 /// Builds the 401 `AttestationError` for a failed handshake. The client retries up to five times.
-pub(super) fn refused(why: String) -> ApiError {
+pub(super) fn attestation_error(why: String) -> ApiError {
     ApiError::new(401, "AttestationError", format!("Attestation error: {why}."))
 }

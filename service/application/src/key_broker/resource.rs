@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The result of resolving a resource URI.
-pub(super) enum Located {
+pub(super) enum ResourceLocation {
     /// The ID of an accepted document.
     Document(String),
     /// The ID of a secret.
@@ -43,7 +43,7 @@ pub(super) enum Located {
 }
 
 /// A party's secret that matches the requested resource name.
-struct Candidate {
+struct SecretCandidate {
     id: String,
     /// Whether the secret was stored under the party's current ID.
     is_present: bool,
@@ -51,7 +51,7 @@ struct Candidate {
 }
 
 /// A resource that has been read and is ready for release.
-pub(super) struct Found {
+pub(super) struct LoadedResource {
     /// The item kind for the key release record.
     pub(super) kind: &'static str,
     pub(super) id: String,
@@ -62,7 +62,7 @@ pub(super) struct Found {
 
 /// Returns the name of the secret that holds a resource. `a.b/c` and `a/b.c` map to the same name, but only within one
 /// contract.
-pub(super) fn name(kind: &str, tag: &str) -> String {
+pub(super) fn secret_name(kind: &str, tag: &str) -> String {
     format!("{kind}.{tag}")
 }
 
@@ -81,11 +81,11 @@ pub(super) fn record(bytes: &[u8]) -> Result<Value> {
     let text = std::str::from_utf8(bytes).ok();
     let value = text.map_or_else(|| STANDARD.encode(bytes), str::to_owned);
     let units = value.encode_utf16().count();
-    if units > secrets::MAX_UNITS {
+    if units > secrets::MAX_UTF16_UNITS {
         let message = format!(
             "A resource must not exceed {} characters, counted after base64 encoding if it is binary. This resource \
              has {units} characters.",
-            secrets::MAX_UNITS
+            secrets::MAX_UTF16_UNITS
         );
         return Err(ApiError::bad_request("ValueTooLarge", message));
     }
@@ -95,13 +95,13 @@ pub(super) fn record(bytes: &[u8]) -> Result<Value> {
     })
 }
 
-impl Located {
+impl ResourceLocation {
     /// Resolves a resource from the components of its URI.
     ///
     /// # Errors
     /// 500 if a record is invalid.
     pub(super) fn find(tx: &mut Tx, contract: &str, kind: &str, tag: &str) -> Result<Self> {
-        let name = name(kind, tag);
+        let name = secret_name(kind, tag);
         let document = format!("{contract}.{name}");
         let voted = records::get(tx, MEMBER_DOCUMENT.accepted, document.as_bytes())?;
         if voted.is_some_and(|record| record.text("contractId") == Some(contract)) {
@@ -111,7 +111,7 @@ impl Located {
         // could pick one that equals a common resource type.
         let of_owner = crypto::is_sha256(kind).then(|| format!("{kind}_{tag}"));
         let owners = Owners::read(tx, contract)?;
-        let mut of_parties: BTreeMap<String, Candidate> = BTreeMap::new();
+        let mut of_parties: BTreeMap<String, SecretCandidate> = BTreeMap::new();
         let mut others = BTreeSet::new();
         for contract in terms::lineage(tx, contract)? {
             let table = secrets::table(&contract);
@@ -131,7 +131,7 @@ impl Located {
                     others.insert(owner.to_owned());
                     continue;
                 };
-                let found = Candidate {
+                let found = SecretCandidate {
                     is_present: party == owner,
                     written,
                     id: id.clone(),
@@ -166,17 +166,17 @@ impl Located {
     ///
     /// # Errors
     /// 404 `ResourceNotFound`; 409 `ResourceAmbiguous`; any error from reading the secret.
-    pub(super) fn read(&self, tx: &mut Tx, contract: &str) -> Result<Found> {
+    pub(super) fn read(&self, tx: &mut Tx, contract: &str) -> Result<LoadedResource> {
         match self {
-            Self::Document(id) => document(tx, id),
-            Self::Secret(id) => secret(tx, contract, id),
+            Self::Document(id) => read_document(tx, id),
+            Self::Secret(id) => read_secret(tx, contract, id),
             Self::Nowhere { name, others } => {
                 let mut message = format!(
                     "Contract '{contract}' has no accepted document named '{contract}.{name}', and none of its \
                      parties has stored a secret named '{name}'."
                 );
                 if !others.is_empty() {
-                    message += &remedy(contract, name, others);
+                    message += &non_party_hint(contract, name, others);
                 }
                 Err(ApiError::not_found("ResourceNotFound", message))
             }
@@ -196,7 +196,7 @@ impl Located {
     }
 }
 
-impl Candidate {
+impl SecretCandidate {
     /// Returns whether this secret takes precedence over `known`, which the same party stored under another ID or under
     /// a previous contract.
     fn replaces(&self, known: &Self) -> bool {
@@ -207,10 +207,10 @@ impl Candidate {
 
 /// Returns a hint that explains how a pod can get a non-party's secret. Such secrets affect only the error message, not
 /// the response status.
-fn remedy(contract: &str, name: &str, others: &BTreeSet<String>) -> String {
-    const MOST: usize = 3;
-    let mut shown: Vec<&str> = others.iter().map(String::as_str).take(MOST).collect();
-    if others.len() > MOST {
+fn non_party_hint(contract: &str, name: &str, others: &BTreeSet<String>) -> String {
+    const MAX_LISTED: usize = 3;
+    let mut shown: Vec<&str> = others.iter().map(String::as_str).take(MAX_LISTED).collect();
+    if others.len() > MAX_LISTED {
         shown.push("…");
     }
     format!(
@@ -220,14 +220,14 @@ fn remedy(contract: &str, name: &str, others: &BTreeSet<String>) -> String {
     )
 }
 
-fn document(tx: &mut Tx, id: &str) -> Result<Found> {
+fn read_document(tx: &mut Tx, id: &str) -> Result<LoadedResource> {
     let record = records::get(tx, MEMBER_DOCUMENT.accepted, id.as_bytes())?.unwrap_or_default();
     let text = match record.get("data").unwrap_or(&Value::Null) {
         Value::String(text) => text.clone(),
         other => to_js_text(other),
     };
     let version = records::version(tx, MEMBER_DOCUMENT.accepted, id).unwrap_or_default();
-    Ok(Found {
+    Ok(LoadedResource {
         kind: "document",
         id: id.to_owned(),
         content: format!("{version} {id}"),
@@ -235,7 +235,7 @@ fn document(tx: &mut Tx, id: &str) -> Result<Found> {
     })
 }
 
-fn secret(tx: &mut Tx, contract: &str, id: &str) -> Result<Found> {
+fn read_secret(tx: &mut Tx, contract: &str, id: &str) -> Result<LoadedResource> {
     let (table, record) = secrets::find(tx, contract, id)?;
     let value = record.text("value");
     let value = value.ok_or_else(|| records::invalid_record(&table, "value is missing"))?;
@@ -248,7 +248,7 @@ fn secret(tx: &mut Tx, contract: &str, id: &str) -> Result<Found> {
         value.as_bytes().to_vec()
     };
     let version = tx.written(&table, id.as_bytes()).unwrap_or_default();
-    Ok(Found {
+    Ok(LoadedResource {
         kind: "secret",
         id: id.to_owned(),
         content: format!("{table} {version} {id}"),

@@ -22,12 +22,12 @@ use crate::{
 const KEYS: &str = "key_broker_keys";
 
 /// Lifetime of a nonce or token from the time it is issued, in milliseconds.
-const LIFE: u64 = 300_000;
+const LIFETIME_MS: u64 = 300_000;
 
 /// Maximum size of a token, in bytes. HTTP clients and servers accept headers of up to 8 KiB.
 pub(super) const MAX_TOKEN_BYTES: usize = 8 << 10;
 
-const HEADER: &str = r#"{"typ":"JWT","alg":"HS256"}"#;
+const JWT_HEADER: &str = r#"{"typ":"JWT","alg":"HS256"}"#;
 
 /// The HTTP date format (RFC 9110 section 5.6.7).
 const HTTP_DATE: &[BorrowedFormatItem<'_>] =
@@ -62,13 +62,13 @@ impl SessionKeys {
 
     /// Creates the nonce for a new session.
     pub(super) fn challenge(&self, tee: &'static Tee, context: &AttestedContext) -> Challenge {
-        let ends = context.now() + LIFE;
+        let ends = context.now() + LIFETIME_MS;
         let [_, end @ ..] = ends.to_be_bytes();
         let random = context.random("nonce of a pod");
         let mut said = [0; 16];
         let bytes = [tee.code].into_iter().chain(end).chain(random.iter().copied());
         said.iter_mut().zip(bytes).for_each(|(to, from)| *to = from);
-        let nonce = self.authenticated(said);
+        let nonce = self.append_mac(said);
         Challenge { nonce, tee, ends }
     }
 
@@ -84,7 +84,7 @@ impl SessionKeys {
             .and_then(|nonce| nonce.try_into().ok())
             .ok_or_else(foreign)?;
         let (said, _) = nonce.split_first_chunk::<16>().ok_or_else(foreign)?;
-        if !is_equal(&self.authenticated(*said), &nonce) {
+        if !is_equal(&self.append_mac(*said), &nonce) {
             return Err(foreign());
         }
         let [code, a, b, c, d, e, f, g, ..] = *said;
@@ -92,12 +92,12 @@ impl SessionKeys {
         if ends <= now {
             return Err("the session has expired".into());
         }
-        let tee = Tee::of_code(code).ok_or_else(foreign)?;
+        let tee = Tee::from_code(code).ok_or_else(foreign)?;
         Ok(Challenge { nonce, tee, ends })
     }
 
     /// Appends a 16-byte MAC to the nonce's payload.
-    fn authenticated(&self, said: [u8; 16]) -> [u8; 32] {
+    fn append_mac(&self, said: [u8; 16]) -> [u8; 32] {
         let mac = self.mac("nonce", &said);
         let mut nonce = [0; 32];
         let bytes = said.into_iter().chain(mac);
@@ -125,7 +125,7 @@ impl SessionKeys {
         let claims = json!({
             "iss": "cgs",
             "iat": now / 1000,
-            "exp": (now + LIFE) / 1000,
+            "exp": (now + LIFETIME_MS) / 1000,
             "jti": self.session(challenge),
             "tee": challenge.tee.name,
             "evidence": hex::encode(evidence),
@@ -134,7 +134,7 @@ impl SessionKeys {
         });
         let signed = format!(
             "{}.{}",
-            URL_SAFE_NO_PAD.encode(HEADER),
+            URL_SAFE_NO_PAD.encode(JWT_HEADER),
             URL_SAFE_NO_PAD.encode(to_js_text(&claims))
         );
         let signature = self.mac("token", signed.as_bytes());

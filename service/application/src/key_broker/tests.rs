@@ -48,7 +48,7 @@ fn session_key() -> Value {
 }
 
 /// Sets up a service without a TEE whose contract `c` admits pods without a TEE.
-fn unprotected() -> Tx {
+fn service_without_tee() -> Tx {
     let mut tx = with_policy();
     tx.put("public:ccf.gov.policies.cleanroom-c", "sample-svn", r#"["1"]"#);
     let node = json!({ "status": "Trusted", "quote_info": { "format": "Insecure_Virtual" } });
@@ -104,7 +104,7 @@ impl Pod {
                 let outcome = evidence
                     .verify(&mut verifier, &mut attestation::Trail::new())
                     .map(Arc::new);
-                context.supply(crate::Resolved::Evidence(Ok(crate::VerifiedEvidence {
+                context.supply(crate::ResolvedDependency::Evidence(Ok(crate::VerifiedEvidence {
                     outcome,
                     nonce: None,
                 })));
@@ -178,7 +178,7 @@ fn put(tx: &mut Tx, owner: &str, kind: &str, tag: &str, bytes: &[u8]) -> Atteste
 
 #[test]
 fn resource_is_released_to_session_key_and_recorded() {
-    let mut tx = unprotected();
+    let mut tx = service_without_tee();
     put(&mut tx, "active", "key", "1", &[0xff; 32]).unwrap();
     let mut pod = Pod::new();
     pod.attest(&mut tx).unwrap();
@@ -214,7 +214,7 @@ fn binding_digest_matches_recorded_clients() {
                 continue;
             }
             let request: Value = serde_json::from_str(exchange["request"]["body"].as_str().unwrap()).unwrap();
-            let attested = Attested {
+            let attested = AttestationPayload {
                 nonce: request["runtime-data"]["nonce"].as_str().unwrap(),
                 key: &request["runtime-data"]["tee-pubkey"],
                 evidence: &request["tee-evidence"]["primary_evidence"],
@@ -233,7 +233,7 @@ fn binding_digest_matches_recorded_clients() {
 
 #[test]
 fn refused_handshake_reports_cause() {
-    let mut tx = unprotected();
+    let mut tx = service_without_tee();
     let mut pod = Pod::new();
     let nonce = pod.begin(&mut tx, "sample").unwrap();
     let good = pod.request(&nonce);
@@ -280,7 +280,7 @@ fn refused_handshake_reports_cause() {
 #[ignore = "needs ../shared/testdata/key-broker/evidence"]
 fn valid_evidence_from_another_session_fails_binding_check() {
     let genuine = recording("evidence/snp-genoa");
-    let mut tx = unprotected();
+    let mut tx = service_without_tee();
     let mut pod = Pod::new();
     let nonce = pod.begin(&mut tx, "snp").unwrap();
     let mut request = pod.request(&nonce);
@@ -306,7 +306,7 @@ fn tdx_pod_is_verified_together_with_its_gpu() {
     for root in [machine.root(), gpu.root()] {
         simulated::accept_root(&hex::encode(crypto::sha256(root.der())));
     }
-    let mut tx = unprotected();
+    let mut tx = service_without_tee();
     put(&mut tx, "active", "key", "1", b"k").unwrap();
     let policy = [
         ("tdx-mrtd", json!(["ab".repeat(48)])),
@@ -324,7 +324,7 @@ fn tdx_pod_is_verified_together_with_its_gpu() {
     let further = json!({ "nvidia": { "device_evidence_list": [of_gpu] } }).to_string();
     let evidence_of = |further: &str| {
         let mut request = pod.request(&nonce);
-        let attested = Attested {
+        let attested = AttestationPayload {
             nonce: &nonce,
             key: &pod.key,
             evidence: &Value::Null,
@@ -363,7 +363,7 @@ fn tdx_pod_is_verified_together_with_its_gpu() {
 
 #[test]
 fn service_in_tee_rejects_pods_without_tee() {
-    let mut tx = unprotected();
+    let mut tx = service_without_tee();
     let node = json!({ "status": "Trusted", "quote_info": { "format": "AMD_SEV_SNP_v1" } });
     tx.put("public:ccf.gov.nodes.info", "m", node.to_string());
     let why = Pod::new().begin(&mut tx, "sample").unwrap_err();
@@ -373,7 +373,7 @@ fn service_in_tee_rejects_pods_without_tee() {
 
 #[test]
 fn unsupported_version_or_platform_error_lists_supported_values() {
-    let mut tx = unprotected();
+    let mut tx = service_without_tee();
     let mut ask = |version: &str, tee: &str| {
         let request = json!({ "version": version, "tee": tee, "extra-params": "" });
         Pod::new().ask(&mut tx, begin_session, &[], &request).unwrap_err()
@@ -390,7 +390,7 @@ fn unsupported_version_or_platform_error_lists_supported_values() {
 
 #[test]
 fn session_continues_on_another_node_with_token_only() {
-    let mut tx = unprotected();
+    let mut tx = service_without_tee();
     put(&mut tx, "active", "key", "1", b"k").unwrap();
     let mut pod = Pod::new();
     pod.attest(&mut tx).unwrap();
@@ -411,7 +411,7 @@ fn session_continues_on_another_node_with_token_only() {
 
 #[test]
 fn valid_token_is_accepted_despite_expired_session_cookie() {
-    let mut tx = unprotected();
+    let mut tx = service_without_tee();
     put(&mut tx, "active", "key", "1", b"k").unwrap();
     let mut pod = Pod::new();
     pod.attest(&mut tx).unwrap();
@@ -427,7 +427,7 @@ fn valid_token_is_accepted_despite_expired_session_cookie() {
 
 #[test]
 fn policy_and_consent_are_checked_on_each_release() {
-    let mut tx = unprotected();
+    let mut tx = service_without_tee();
     put(&mut tx, "active", "key", "1", b"k").unwrap();
     let mut pod = Pod::new();
     pod.attest(&mut tx).unwrap();
@@ -460,7 +460,7 @@ fn policy_and_consent_are_checked_on_each_release() {
 
 #[test]
 fn unknown_contract_error_explains_resource_uri_format() {
-    let mut tx = unprotected();
+    let mut tx = service_without_tee();
     let mut pod = Pod::new();
     pod.attest(&mut tx).unwrap();
     let params = [("contractId", "default"), ("type", "key"), ("tag", "1")];
@@ -474,12 +474,12 @@ fn unknown_contract_error_explains_resource_uri_format() {
 
 #[test]
 fn secret_cannot_shadow_voted_document_or_other_owners_secret() {
-    let mut tx = unprotected();
+    let mut tx = service_without_tee();
     let mut pod = Pod::new();
     pod.attest(&mut tx).unwrap();
     let owner = "ab".repeat(32);
     let item = |tx: &mut Tx, kind: &str, tag: &str| {
-        let found = Located::find(tx, "c", kind, tag).unwrap().read(tx, "c")?;
+        let found = ResourceLocation::find(tx, "c", kind, tag).unwrap().read(tx, "c")?;
         Ok((found.id.clone(), String::from_utf8(found.bytes.to_vec()).unwrap()))
     };
     tx.put("secrets-c", "cleanroom_policy.test", r#"{"value":"of a clean room"}"#);
@@ -512,7 +512,7 @@ fn secret_cannot_shadow_voted_document_or_other_owners_secret() {
 }
 
 /// Stores and commits the secret `key.1` for `owner` under contract `c`.
-fn stored(mut tx: Tx, owner: &str, value: &str) -> Tx {
+fn with_secret(mut tx: Tx, owner: &str, value: &str) -> Tx {
     tx.put(
         "secrets-c",
         format!("{owner}_key.1"),
@@ -522,8 +522,8 @@ fn stored(mut tx: Tx, owner: &str, value: &str) -> Tx {
 }
 
 /// Returns the value of the resource `key/1`, or the error code.
-fn key_of_pods(tx: &mut Tx) -> String {
-    let found = Located::find(tx, "c", "key", "1").and_then(|found| found.read(tx, "c"));
+fn read_key_resource(tx: &mut Tx) -> String {
+    let found = ResourceLocation::find(tx, "c", "key", "1").and_then(|found| found.read(tx, "c"));
     match found {
         Ok(found) => String::from_utf8(found.bytes.to_vec()).unwrap(),
         Err(why) => why.code.to_owned(),
@@ -541,13 +541,13 @@ fn add_member(tx: &mut Tx, id: &str) {
 
 #[test]
 fn uri_without_owner_resolves_only_party_secrets() {
-    let mut tx = unprotected();
+    let mut tx = service_without_tee();
     add_member(&mut tx, "birch");
     let operator = json!({ "status": "Active", "member_data": { "isOperator": true } });
     tx.put("public:ccf.gov.members.info", "operator", operator.to_string());
     let tx = set_terms(tx, &json!({ "terms": { "parties": ["active"] }, "unanimous": false }));
-    let mut tx = stored(stored(tx, "birch", "of no party"), "user", "of a user");
-    let why = Located::find(&mut tx, "c", "key", "1")
+    let mut tx = with_secret(with_secret(tx, "birch", "of no party"), "user", "of a user");
+    let why = ResourceLocation::find(&mut tx, "c", "key", "1")
         .unwrap()
         .read(&mut tx, "c")
         .err()
@@ -557,36 +557,36 @@ fn uri_without_owner_resolves_only_party_secrets() {
         why.message.contains("birch, user. Ask a party to store the secret"),
         "{why}"
     );
-    let tx = stored(tx, "active", "of a party");
-    assert_eq!(key_of_pods(&mut tx.clone()), "of a party");
+    let tx = with_secret(tx, "active", "of a party");
+    assert_eq!(read_key_resource(&mut tx.clone()), "of a party");
     // If the terms list no parties, every voting member is a party.
-    let mut tx = stored(set_terms(tx, &json!({ "terms": {} })), "operator", "of an operator");
-    assert_eq!(key_of_pods(&mut tx), "ResourceAmbiguous");
+    let mut tx = with_secret(set_terms(tx, &json!({ "terms": {} })), "operator", "of an operator");
+    assert_eq!(read_key_resource(&mut tx), "ResourceAmbiguous");
     tx.remove("secrets-c", "birch_key.1");
-    assert_eq!(key_of_pods(&mut tx), "of a party");
+    assert_eq!(read_key_resource(&mut tx), "of a party");
 }
 
 #[test]
 fn successor_inherits_only_secrets_stored_before_succession() {
-    let mut tx = unprotected();
+    let mut tx = service_without_tee();
     add_member(&mut tx, "former");
     add_member(&mut tx, "new");
-    let tx = stored(stored(tx, "former", "before"), "outsider", "x");
+    let tx = with_secret(with_secret(tx, "former", "before"), "outsider", "x");
     let succession =
         json!({ "terms": { "parties": ["new"] }, "unanimous": true, "formerParties": { "former": "new" } });
     let tx = set_terms(tx, &succession);
-    assert_eq!(key_of_pods(&mut tx.clone()), "before");
-    let tx = stored(tx, "former", "after");
-    assert_eq!(key_of_pods(&mut tx.clone()), "ResourceNotFound");
-    let tx = stored(tx, "new", "of the successor");
-    assert_eq!(key_of_pods(&mut tx.clone()), "of the successor");
+    assert_eq!(read_key_resource(&mut tx.clone()), "before");
+    let tx = with_secret(tx, "former", "after");
+    assert_eq!(read_key_resource(&mut tx.clone()), "ResourceNotFound");
+    let tx = with_secret(tx, "new", "of the successor");
+    assert_eq!(read_key_resource(&mut tx.clone()), "of the successor");
     // After the terms are rewritten, the former party's secret does not compete with the successor's.
-    assert_eq!(key_of_pods(&mut set_terms(tx, &succession)), "of the successor");
+    assert_eq!(read_key_resource(&mut set_terms(tx, &succession)), "of the successor");
 }
 
 #[test]
 fn empty_and_oversized_resources_are_rejected() {
-    let store = |bytes: &[u8]| match put(&mut unprotected(), "active", "key", "1", bytes) {
+    let store = |bytes: &[u8]| match put(&mut service_without_tee(), "active", "key", "1", bytes) {
         Err(HandlerError::Refused(why)) => why.code,
         _ => "",
     };

@@ -10,11 +10,11 @@ use ledger::{
 use protocol::tables::{DELEGATES, DOCUMENT_CONSENT, EVENTS, RECOVERY_REHEARSALS};
 use serde_json::Value;
 
-use super::{LogEntry, MAX_TEXT_CHARS, Proposals, contract_of};
+use super::{LogEntry, MAX_TEXT_CHARS, ProposalSummaryCache, contract_from_table_name};
 use crate::{
     charges,
     drafts::{CONTRACT, MEMBER_DOCUMENT, USER_DOCUMENT},
-    history::{HistoryError, Keys, LedgerHistory, Search, Transaction, parsed},
+    history::{HistoryError, Keys, LedgerHistory, Search, Transaction, parse_or_null},
     option_status::EXECUTION_STATUS,
     records::{
         ACCEPTANCES, CHARGES, DELETED_SECRETS, JsonFields, MEMBER_KEYS, MEMBERS_CERTS, QUESTIONS, RELEASES, RESTARTS,
@@ -28,7 +28,7 @@ use crate::{
 pub(super) fn describe(
     transaction: &Transaction,
     tx: &Tx,
-    proposals: &mut Proposals,
+    proposals: &mut ProposalSummaryCache,
     ledger: &dyn LedgerHistory,
 ) -> Result<Vec<LogEntry>, HistoryError> {
     let author = transaction.author();
@@ -68,7 +68,7 @@ pub(super) fn describe(
         {
             let summary = proposals.get(tx, id);
             entry.contract.clone_from(&summary.contract);
-            entry.subject = Some(shortened(&summary.actions));
+            entry.subject = Some(truncate_text(&summary.actions));
         }
     }
     Ok(entries)
@@ -96,8 +96,8 @@ fn signed_request(transaction: &Transaction) -> Option<LogEntry> {
         "proposal" => (entry.kind, entry.proposal) = ("proposal", written(PROPOSALS)),
         "ballot" => {
             (entry.kind, entry.proposal) = ("ballot", named);
-            entry.text = Some(ballot(&parsed(message.payload().unwrap_or_default())).to_owned());
-            entry.reason = message.text_header(REASON).map(shortened_reason);
+            entry.text = Some(classify_ballot(&parse_or_null(message.payload().unwrap_or_default())).to_owned());
+            entry.reason = message.text_header(REASON).map(truncate_reason);
         }
         "withdrawal" => (entry.kind, entry.proposal) = ("withdrawal", named),
         _ => return None,
@@ -121,7 +121,7 @@ fn activation(transaction: &Transaction) -> Option<LogEntry> {
 /// signed with the member's certificate or its spare key.
 fn key_change(transaction: &Transaction) -> Option<LogEntry> {
     let (member, record) = transaction.writes.map(MEMBER_KEYS)?.first_key_value()?;
-    let signed_by = parsed(record.as_ref()?).text("signedBy").map(shortened);
+    let signed_by = parse_or_null(record.as_ref()?).text("signedBy").map(truncate_text);
     let is_renewal = transaction.writes.map(MEMBERS_CERTS).is_some();
     let subject = Some(if is_renewal { "certificate" } else { "spareKey" }.to_owned());
     Some(LogEntry {
@@ -136,7 +136,7 @@ fn key_change(transaction: &Transaction) -> Option<LogEntry> {
 
 /// Classifies a ballot as `accept` or `reject` if it matches a standard ballot from CCF's tools, ignoring white space
 /// differences, and as `script` otherwise.
-fn ballot(payload: &Value) -> &'static str {
+fn classify_ballot(payload: &Value) -> &'static str {
     let text = payload.text("ballot").unwrap_or_default();
     let is = |known: &str| known.split_whitespace().eq(text.split_whitespace());
     if is(ballots::ACCEPT) {
@@ -150,14 +150,14 @@ fn ballot(payload: &Value) -> &'static str {
 
 /// Truncates a reason. This service already limits the length of reasons, but a ledger from another implementation may
 /// not.
-fn shortened_reason(reason: &str) -> String {
+fn truncate_reason(reason: &str) -> String {
     reason.chars().take(2 * MAX_TEXT_CHARS).collect()
 }
 
 fn describe_write(tx: &Tx, table: &str, key: &[u8], value: Option<&Bytes>) -> Option<LogEntry> {
-    let id = shortened(&lossy(key));
-    let record = value.map(|value| parsed(value)).unwrap_or_default();
-    let text = |name: &str| record.text(name).map(shortened);
+    let id = truncate_text(&lossy(key));
+    let record = value.map(|value| parse_or_null(value)).unwrap_or_default();
+    let text = |name: &str| record.text(name).map(truncate_text);
     let entry = |kind: &'static str| LogEntry {
         kind,
         ..LogEntry::default()
@@ -193,7 +193,7 @@ fn describe_write(tx: &Tx, table: &str, key: &[u8], value: Option<&Bytes>) -> Op
         },
         CHARGES => LogEntry {
             subject: text("analysis").or_else(|| text("purpose")),
-            text: Some(shortened(&charges::amounts_in_words(&record))),
+            text: Some(truncate_text(&charges::format_amounts(&record))),
             ..of_contract("charge")
         },
         DELETED_SECRETS => LogEntry {
@@ -212,12 +212,12 @@ fn describe_write(tx: &Tx, table: &str, key: &[u8], value: Option<&Bytes>) -> Op
             text: text("step"),
             ..of_contract("result")
         },
-        STATEMENTS => statement(id, &record),
+        STATEMENTS => describe_statement(id, &record),
         ACCEPTANCES => {
             let by = record
                 .pointer("/userInfo/userId")
                 .and_then(Value::as_str)
-                .map(shortened);
+                .map(truncate_text);
             let by_type = by.as_ref().map(|_| "user");
             LogEntry {
                 by,
@@ -246,15 +246,15 @@ fn describe_write(tx: &Tx, table: &str, key: &[u8], value: Option<&Bytes>) -> Op
                 ..entry("consent")
             }
         }
-        user_proposals::PROPOSALS_INFO => user_proposal(tx, id, &record),
-        _ => write_of_contract(table, id, value.is_some(), &record)?,
+        user_proposals::PROPOSALS_INFO => describe_user_proposal(tx, id, &record),
+        _ => describe_contract_write(table, id, value.is_some(), &record)?,
     })
 }
 
 /// Builds the log entry for the registration of a signed statement. For a statement about a decision, `id` is the
 /// proposal ID.
-fn statement(id: String, record: &Value) -> LogEntry {
-    let text = |name: &str| record.text(name).map(shortened);
+fn describe_statement(id: String, record: &Value) -> LogEntry {
+    let text = |name: &str| record.text(name).map(truncate_text);
     let subject = text("subject").unwrap_or_default();
     let is_decision = text("digest").as_ref() != Some(&id);
     let contract = subject.strip_prefix("contracts/").filter(|_| is_decision);
@@ -271,10 +271,10 @@ fn statement(id: String, record: &Value) -> LogEntry {
 }
 
 /// Builds the log entry for a write to a per-contract table.
-fn write_of_contract(table: &str, id: String, is_written: bool, record: &Value) -> Option<LogEntry> {
-    let contract = Some(contract_of(table)?);
+fn describe_contract_write(table: &str, id: String, is_written: bool, record: &Value) -> Option<LogEntry> {
+    let contract = Some(contract_from_table_name(table)?);
     if table.starts_with(DELEGATES) {
-        let text = |name: &str| record.text(name).map(shortened);
+        let text = |name: &str| record.text(name).map(truncate_text);
         let done = if is_written { "granted" } else { "revoked" };
         let delegate = text("delegateType").zip(text("delegateId"));
         return Some(LogEntry {
@@ -286,11 +286,11 @@ fn write_of_contract(table: &str, id: String, is_written: bool, record: &Value) 
         });
     }
     if table.starts_with(QUESTIONS) {
-        return Some(question(contract, id, record));
+        return Some(describe_question(contract, id, record));
     }
     let data = record.get("data").map(|data| match data {
-        Value::String(text) => shortened(text),
-        other => shortened(&to_js_text(other)),
+        Value::String(text) => truncate_text(text),
+        other => truncate_text(&to_js_text(other)),
     });
     Some(LogEntry {
         kind: "event",
@@ -304,8 +304,8 @@ fn write_of_contract(table: &str, id: String, is_written: bool, record: &Value) 
 
 /// Builds the log entry for a change in a question's state. The asker is included only in the entry for asking the
 /// question.
-fn question(contract: Option<String>, id: String, record: &Value) -> LogEntry {
-    let text = |name: &str| record.text(name).map(shortened);
+fn describe_question(contract: Option<String>, id: String, record: &Value) -> LogEntry {
+    let text = |name: &str| record.text(name).map(truncate_text);
     let state = text("state").unwrap_or_default().to_lowercase();
     let asker = text("by").filter(|_| state == "asked");
     LogEntry {
@@ -321,21 +321,21 @@ fn question(contract: Option<String>, id: String, record: &Value) -> LogEntry {
 }
 
 fn contract_of_document(tx: &Tx, document: &str) -> Option<String> {
-    let record = parsed(&tx.base().get(USER_DOCUMENT.accepted, document.as_bytes())?.value);
+    let record = parse_or_null(&tx.base().get(USER_DOCUMENT.accepted, document.as_bytes())?.value);
     record.text("contractId").map(str::to_owned)
 }
 
 /// Builds the log entry for a change to a user document proposal: its submission, its withdrawal, or a vote that may
 /// also have decided it.
-fn user_proposal(tx: &Tx, id: String, info: &Value) -> LogEntry {
+fn describe_user_proposal(tx: &Tx, id: String, info: &Value) -> LogEntry {
     let proposal = tx
         .base()
         .get(user_proposals::PROPOSALS, id.as_bytes())
-        .map(|text| parsed(&text.value));
+        .map(|text| parse_or_null(&text.value));
     let args = proposal
         .as_ref()
         .and_then(|proposal| proposal.pointer("/actions/0/args"));
-    let text = |at: &str| args.and_then(|args| args.pointer(at)?.as_str()).map(shortened);
+    let text = |at: &str| args.and_then(|args| args.pointer(at)?.as_str()).map(truncate_text);
     let state = info.text("state").unwrap_or_default();
     let last = info
         .get("ballots")
@@ -380,12 +380,12 @@ fn add_consent(
     }) {
         Ok((found, _)) => found
             .first()
-            .and_then(|found| found.writes.get(table, key)?.map(|record| switches(record))),
+            .and_then(|found| found.writes.get(table, key)?.map(|record| consent_statuses(record))),
         Err(HistoryError::NotIndexed { .. }) => return Ok(()),
         Err(refused) => return Err(refused),
     };
     let before = before.unwrap_or_default();
-    let after = value.map(|value| switches(value)).unwrap_or_default();
+    let after = value.map(|value| consent_statuses(value)).unwrap_or_default();
     let Some(changed) = after.iter().find(|switch| !before.contains(switch)) else {
         return Ok(());
     };
@@ -404,8 +404,8 @@ fn add_consent(
 }
 
 /// Parses the `[[id, status, …], …]` list in a consent record.
-fn switches(record: &[u8]) -> Vec<Value> {
-    let record = parsed(record);
+fn consent_statuses(record: &[u8]) -> Vec<Value> {
+    let record = parse_or_null(record);
     let mut lists = record
         .as_object()
         .into_iter()
@@ -416,7 +416,7 @@ fn switches(record: &[u8]) -> Vec<Value> {
         .unwrap_or_default()
 }
 
-fn shortened(text: &str) -> String {
+fn truncate_text(text: &str) -> String {
     let mut characters = text.chars();
     let mut start: String = characters.by_ref().take(MAX_TEXT_CHARS).collect();
     if characters.next().is_some() {

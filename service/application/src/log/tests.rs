@@ -5,18 +5,18 @@ use serde_json::json;
 use super::*;
 use crate::{
     contracts::put_contract,
-    history::tests::{Recorded, START, refusal},
+    history::tests::{MockLedger, START, refusal},
     testing::{body, input, member, propose, world},
 };
 
 const SET_CONTRACT: &str = r#"{"actions":[{"name":"set_contract","args":{"contractId":"trial"}}]}"#;
 
-fn read(tx: &mut Tx, query: &str, ledger: &Recorded) -> Result<Value, HistoryError> {
+fn read(tx: &mut Tx, query: &str, ledger: &MockLedger) -> Result<Value, HistoryError> {
     list_entries(tx, &member("accepted"), &input("", "", query, b""), ledger).map(|output| body(&output))
 }
 
 /// Reads the entries from every page of the log.
-fn entries(tx: &mut Tx, query: &str, ledger: &Recorded) -> Vec<Value> {
+fn entries(tx: &mut Tx, query: &str, ledger: &MockLedger) -> Vec<Value> {
     let mut query = query.to_owned();
     let mut found = Vec::new();
     loop {
@@ -50,8 +50,8 @@ fn sign(tx: &mut Tx, kind: &str, reason: Option<&str>, payload: &str) {
 
 /// Builds a ledger with a contract draft, its proposal and its acceptance with a reason, plus a draft of another
 /// contract.
-fn story() -> (Recorded, Tx) {
-    let mut ledger = Recorded::default();
+fn sample_ledger() -> (MockLedger, Tx) {
+    let mut ledger = MockLedger::default();
     let mut tx = world();
     put_contract(
         &mut tx,
@@ -83,7 +83,7 @@ fn story() -> (Recorded, Tx) {
 
 #[test]
 fn entries_are_listed_newest_first() {
-    let (ledger, mut tx) = story();
+    let (ledger, mut tx) = sample_ledger();
     let of_proposal = |transaction: i64, kind: &str| {
         json!({
             "transactionId": format!("2.{transaction}"), "time": START + 60 * (transaction - 2), "kind": kind,
@@ -133,7 +133,7 @@ fn entries_are_listed_newest_first() {
 
 #[test]
 fn asker_appears_only_in_first_question_entry() {
-    let mut ledger = Recorded::default();
+    let mut ledger = MockLedger::default();
     let mut tx = world();
     for record in [
         r#"{"state":"Asked","by":"active"}"#,
@@ -165,7 +165,7 @@ fn asker_appears_only_in_first_question_entry() {
 
 #[test]
 fn first_acknowledgement_is_logged_as_activation() {
-    let mut ledger = Recorded::default();
+    let mut ledger = MockLedger::default();
     let mut tx = world();
     tx.put(
         "public:ccf.gov.members.acks",
@@ -192,7 +192,7 @@ fn first_acknowledgement_is_logged_as_activation() {
 
 #[test]
 fn key_changes_are_logged_with_their_signer() {
-    let mut ledger = Recorded::default();
+    let mut ledger = MockLedger::default();
     let mut tx = world();
     tx.put(
         "public:cgs.member_keys",
@@ -221,7 +221,7 @@ fn key_changes_are_logged_with_their_signer() {
 
 #[test]
 fn proposals_are_described_by_their_actions_and_subjects() {
-    let mut ledger = Recorded::default();
+    let mut ledger = MockLedger::default();
     let mut tx = world();
     let id = "ab".repeat(32);
     let text = json!({"actions": [
@@ -241,7 +241,7 @@ fn proposals_are_described_by_their_actions_and_subjects() {
 
 #[test]
 fn long_entry_text_is_truncated() {
-    let mut ledger = Recorded::default();
+    let mut ledger = MockLedger::default();
     let mut tx = world();
     tx.put(
         "public:events-c",
@@ -261,7 +261,7 @@ fn long_entry_text_is_truncated() {
 
 #[test]
 fn consent_entry_identifies_who_changed_it() {
-    let mut ledger = Recorded::default();
+    let mut ledger = MockLedger::default();
     let mut tx = world();
     for list in [
         json!([["m1", "enabled", "member"]]),
@@ -287,7 +287,7 @@ fn consent_entry_identifies_who_changed_it() {
 
 #[test]
 fn invalid_query_error_identifies_parameter() {
-    let ledger = Recorded::default();
+    let ledger = MockLedger::default();
     let mut tx = world();
     for (query, text) in [
         ("since=yesterday", "since is not an integer"),

@@ -6,7 +6,7 @@ use handler::{Caller, Input, Output, Result, to_js_text};
 use kv::Tx;
 use serde_json::json;
 
-use super::{KEY, seconds};
+use super::{KEY, now_seconds};
 use crate::{
     attested::{AttestedContext, AttestedResult},
     records::{self, JsonFields},
@@ -49,12 +49,12 @@ pub fn generate_key(
     context: &mut AttestedContext,
 ) -> AttestedResult<GeneratedKey> {
     let request = KEY.authorise_generation(tx, caller)?;
-    let current = advance(tx, context)?;
+    let current = promote_if_due(tx, context)?;
     if let Some(pair) = current.as_ref().filter(|pair| pair.request == request) {
-        return Ok(Output::of(&pair.summary())?.into());
+        return Ok(Output::from_body(&pair.summary())?.into());
     }
     if let Some(next) = next_key(tx)?.filter(|next| next.pair.request == request) {
-        return Ok(Output::of(&next.summary())?.into());
+        return Ok(Output::from_body(&next.summary())?.into());
     }
     let pair = KEY.new_pair(tx, context, &request)?;
     let waiting = waiting_time(tx)?;
@@ -64,9 +64,9 @@ pub fn generate_key(
         if tx.has(KEY.table, NEXT) {
             tx.remove(KEY.table, NEXT);
         }
-        return Ok(Output::of(&pair.summary())?.into());
+        return Ok(Output::from_body(&pair.summary())?.into());
     }
-    let now = seconds(context);
+    let now = now_seconds(context);
     let mut record = pair.record();
     if let Some(record) = record.as_object_mut() {
         record.insert("publishedAt".into(), now.into());
@@ -75,7 +75,7 @@ pub fn generate_key(
     tx.put(KEY.table, NEXT, to_js_text(&record));
     let signs_from = now.saturating_add(waiting);
     let next = NextKey { pair, signs_from };
-    Ok(Output::of(&next.summary())?.into())
+    Ok(Output::from_body(&next.summary())?.into())
 }
 
 /// Returns the key pair that currently signs tokens.
@@ -83,7 +83,7 @@ pub fn generate_key(
 /// # Errors
 /// 405 `SigningKeyNotAvailable`
 pub(super) fn signing_key(tx: &mut Tx, context: &AttestedContext) -> Result<KeyPair> {
-    match advance(tx, context)? {
+    match promote_if_due(tx, context)? {
         Some(pair) => Ok(pair),
         None => KEY.require_current(tx),
     }
@@ -116,9 +116,9 @@ impl NextKey {
 }
 
 /// Promotes the next key pair if its waiting period is over, and returns the current key pair.
-fn advance(tx: &mut Tx, context: &AttestedContext) -> Result<Option<KeyPair>> {
+fn promote_if_due(tx: &mut Tx, context: &AttestedContext) -> Result<Option<KeyPair>> {
     let current = KEY.current(tx)?;
-    let Some(next) = next_key(tx)?.filter(|next| next.signs_from <= seconds(context)) else {
+    let Some(next) = next_key(tx)?.filter(|next| next.signs_from <= now_seconds(context)) else {
         return Ok(current);
     };
     replace(tx, context, current.as_ref(), &next.pair)?;
@@ -129,7 +129,7 @@ fn advance(tx: &mut Tx, context: &AttestedContext) -> Result<Option<KeyPair>> {
 /// Retires the current key pair (D23) and stores its successor.
 fn replace(tx: &mut Tx, context: &AttestedContext, current: Option<&KeyPair>, successor: &KeyPair) -> Result {
     if let Some(current) = current {
-        retire_key(tx, current, seconds(context))?;
+        retire_key(tx, current, now_seconds(context))?;
     }
     KEY.set_current(tx, context, successor);
     Ok(())
@@ -189,12 +189,12 @@ fn retire_key(tx: &mut Tx, replaced: &KeyPair, now: u64) -> Result {
 /// 500 if a record is invalid.
 pub(super) fn valid_retired_keys(tx: &mut Tx, now: u64) -> Result<Vec<RetiredKey>> {
     let mut keys = all_retired_keys(tx)?;
-    keys.retain(|key| key.until > now && !KEY.is_compromised(tx, request_of(&key.kid)));
+    keys.retain(|key| key.until > now && !KEY.is_compromised(tx, request_id_from_kid(&key.kid)));
     Ok(keys)
 }
 
 /// Extracts the ID of the key generation request, which is the suffix of the key ID.
-fn request_of(kid: &str) -> &str {
+fn request_id_from_kid(kid: &str) -> &str {
     kid.rsplit_once('-').map_or("", |(_, request)| request)
 }
 

@@ -14,7 +14,7 @@ use crate::{
 
 const NOW_SECONDS: u64 = NOW / 1000;
 
-fn enabled() -> Tx {
+fn with_issuer_enabled() -> Tx {
     let mut tx = with_policy();
     vote(&mut tx, "1");
     tx.put(KEY.settings, "issuerUrl", "https://issuer.example.com");
@@ -45,7 +45,7 @@ fn keys_at(now: u64, tx: &mut Tx) -> Vec<Value> {
     body(outcome.output())["keys"].as_array().unwrap().clone()
 }
 
-fn issued(tx: &mut Tx, query: &str) -> Result<String> {
+fn request_token(tx: &mut Tx, query: &str) -> Result<String> {
     let clean_room = container();
     let input = Input {
         query: Query::parse(query),
@@ -55,7 +55,7 @@ fn issued(tx: &mut Tx, query: &str) -> Result<String> {
     Ok(clean_room.unwrap_response(outcome))
 }
 
-fn asking(change: &[(&str, &str)]) -> String {
+fn token_query(change: &[(&str, &str)]) -> String {
     let exp = (NOW_SECONDS + 300).to_string();
     let iat = NOW_SECONDS.to_string();
     let all = [
@@ -83,7 +83,7 @@ fn asking(change: &[(&str, &str)]) -> String {
     all.collect::<Vec<_>>().join("&")
 }
 
-fn decoded(token: &str) -> (Value, String) {
+fn decode_token(token: &str) -> (Value, String) {
     let parts: Vec<&str> = token.split('.').collect();
     let part = |at: usize| String::from_utf8(URL_SAFE_NO_PAD.decode(parts[at]).unwrap()).unwrap();
     (serde_json::from_str(&part(0)).unwrap(), part(1))
@@ -103,11 +103,14 @@ fn verifies_as(scheme: Scheme, token: &str, key: &Value) -> bool {
 
 #[test]
 fn d23_token_time_claims_are_numbers() {
-    let mut tx = enabled();
-    assert_eq!(refused(issued(&mut tx, &asking(&[]))), (405, "SigningKeyNotAvailable"));
+    let mut tx = with_issuer_enabled();
+    assert_eq!(
+        refused(request_token(&mut tx, &token_query(&[]))),
+        (405, "SigningKeyNotAvailable")
+    );
     assert_eq!(generate(&mut tx).unwrap(), json!({"reqId": "1", "kid": "k-1"}));
-    let token = issued(&mut tx, &asking(&[("nbf", "5")])).unwrap();
-    let (header, claims) = decoded(&token);
+    let token = request_token(&mut tx, &token_query(&[("nbf", "5")])).unwrap();
+    let (header, claims) = decode_token(&token);
     assert_eq!(header, json!({"alg": "RS256", "typ": "JWT", "kid": "k-1"}));
     let exp = NOW_SECONDS + 300;
     let iat = NOW_SECONDS;
@@ -120,7 +123,11 @@ fn d23_token_time_claims_are_numbers() {
     let keys = keys_at(NOW, &mut tx);
     assert_eq!(keys.len(), 1);
     assert!(keys[0].get("alg").is_none() && keys[0]["kid"] == "k-1" && verifies(&token, &keys[0]));
-    assert!(!decoded(&issued(&mut tx, &asking(&[])).unwrap()).1.contains("nbf"));
+    assert!(
+        !decode_token(&request_token(&mut tx, &token_query(&[])).unwrap())
+            .1
+            .contains("nbf")
+    );
     let record: Value = serde_json::from_slice(&tx.get("public:cgs.releases", b"c").unwrap()).unwrap();
     assert_eq!(
         [&record["kind"], &record["item"], &record["subject"]],
@@ -147,15 +154,15 @@ fn d23_token_time_claims_are_numbers() {
 /// `docs/workload-id/workload-identity-federation-considerations.md`), as do AWS and Google.
 #[test]
 fn d45_tokens_are_rs256_unless_ps256_is_requested_or_voted() {
-    let mut tx = enabled();
+    let mut tx = with_issuer_enabled();
     generate(&mut tx).unwrap();
     let keys = keys_at(NOW, &mut tx);
     let mut signed = |asked: &[(&str, &str)], voted: Option<&'static str>| {
         if let Some(voted) = voted {
             tx.put(KEY.settings, "tokenAlgorithm", voted);
         }
-        let token = issued(&mut tx, &asking(asked)).unwrap();
-        let name = decoded(&token).0["alg"].as_str().unwrap().to_owned();
+        let token = request_token(&mut tx, &token_query(asked)).unwrap();
+        let name = decode_token(&token).0["alg"].as_str().unwrap().to_owned();
         let scheme = if name == "RS256" {
             Scheme::RS256
         } else {
@@ -172,7 +179,7 @@ fn d45_tokens_are_rs256_unless_ps256_is_requested_or_voted() {
     assert_eq!(signed(&[("alg", "RS256")], None), "RS256");
     assert_eq!(signed(&[], Some("RS256")), "RS256");
     for wrong in ["none", "HS256", "rs256", "ES256"] {
-        let why = issued(&mut tx, &asking(&[("alg", wrong)])).unwrap_err();
+        let why = request_token(&mut tx, &token_query(&[("alg", wrong)])).unwrap_err();
         assert_eq!((why.status, why.code), (400, "InvalidInput"));
         assert!(
             why.message.contains("alg") && why.message.contains("PS256 or RS256"),
@@ -182,7 +189,7 @@ fn d45_tokens_are_rs256_unless_ps256_is_requested_or_voted() {
 }
 
 /// Generates the voted key at time `now` and returns the response.
-fn generated_at(now: u64, tx: &mut Tx) -> Value {
+fn generate_at(now: u64, tx: &mut Tx) -> Value {
     let caller = member("active");
     let outcome = run_attested_at(now, tx, |tx, context| {
         generate_key(tx, &caller, &Input::default(), context)
@@ -197,7 +204,9 @@ fn signer_at(now: u64, tx: &mut Tx) -> String {
         ("exp", (now / 1000 + 60).to_string()),
         ("iat", (now / 1000).to_string()),
     ];
-    let query = Query::parse(&asking(&times.each_ref().map(|(name, time)| (*name, time.as_str()))));
+    let query = Query::parse(&token_query(
+        &times.each_ref().map(|(name, time)| (*name, time.as_str())),
+    ));
     let input = Input {
         query,
         ..input("contractId", "c", "", clean_room.request().to_string().as_bytes())
@@ -206,7 +215,7 @@ fn signer_at(now: u64, tx: &mut Tx) -> String {
         issue_token(tx, &Caller::anonymous(), &input, context)
     })
     .unwrap();
-    decoded(&clean_room.unwrap_response(outcome)).0["kid"]
+    decode_token(&clean_room.unwrap_response(outcome)).0["kid"]
         .as_str()
         .unwrap()
         .to_owned()
@@ -222,19 +231,19 @@ fn kids_at(now: u64, tx: &mut Tx) -> Vec<String> {
 #[test]
 fn d23_new_key_is_published_for_waiting_period_before_use() {
     const DAY: u64 = 86_400_000;
-    let mut tx = enabled();
+    let mut tx = with_issuer_enabled();
     tx.put(KEY.settings, "keyWaitingTime", "86400");
     assert_eq!(
-        generated_at(NOW, &mut tx),
+        generate_at(NOW, &mut tx),
         json!({"reqId": "1", "kid": "k-1"}),
         "the first key signs at once"
     );
     assert_eq!(signer_at(NOW, &mut tx), "k-1");
     vote(&mut tx, "2");
     let waits = json!({"reqId": "2", "kid": "k-2", "signsFrom": (NOW + DAY) / 1000});
-    assert_eq!(generated_at(NOW, &mut tx), waits);
+    assert_eq!(generate_at(NOW, &mut tx), waits);
     assert_eq!(
-        generated_at(NOW + DAY / 2, &mut tx),
+        generate_at(NOW + DAY / 2, &mut tx),
         waits,
         "a repeated request changes nothing"
     );
@@ -253,13 +262,13 @@ fn d23_new_key_is_published_for_waiting_period_before_use() {
         "tokens of the retired key are still valid"
     );
     assert_eq!(tx.entries(KEY.table).len(), 1, "the retired private key is removed");
-    assert_eq!(generated_at(NOW + DAY, &mut tx), json!({"reqId": "2", "kid": "k-2"}));
+    assert_eq!(generate_at(NOW + DAY, &mut tx), json!({"reqId": "2", "kid": "k-2"}));
     assert_eq!(kids_at(NOW + DAY + 7_200_000, &mut tx), ["k-2"]);
 }
 
 #[test]
 fn d23_members_can_shorten_waiting_period_or_replace_waiting_key() {
-    let mut tx = enabled();
+    let mut tx = with_issuer_enabled();
     tx.put(KEY.settings, "keyWaitingTime", "86400");
     generate(&mut tx).unwrap();
     for request in ["2", "3"] {
@@ -280,12 +289,12 @@ fn d23_members_can_shorten_waiting_period_or_replace_waiting_key() {
 
 #[test]
 fn d23_replaced_key_stays_published_until_last_token_expires() {
-    let mut tx = enabled();
+    let mut tx = with_issuer_enabled();
     generate(&mut tx).unwrap();
     vote(&mut tx, "2");
     generate(&mut tx).unwrap();
     assert_eq!(keys_at(NOW, &mut tx).len(), 1, "the first key had signed nothing");
-    let token = issued(&mut tx, &asking(&[])).unwrap();
+    let token = request_token(&mut tx, &token_query(&[])).unwrap();
     vote(&mut tx, "3");
     assert_eq!(generate(&mut tx).unwrap()["kid"], "k-3");
     let keys = keys_at(NOW, &mut tx);
@@ -312,16 +321,19 @@ fn d23_replaced_key_stays_published_until_last_token_expires() {
 
 #[test]
 fn d53_compromised_key_is_unpublished_as_soon_as_vote_passes() {
-    let mut tx = enabled();
+    let mut tx = with_issuer_enabled();
     tx.put(KEY.settings, "keyWaitingTime", "86400");
     generate(&mut tx).unwrap();
-    issued(&mut tx, &asking(&[])).unwrap();
+    request_token(&mut tx, &token_query(&[])).unwrap();
     vote(&mut tx, "2");
     generate(&mut tx).unwrap();
     assert_eq!(kids_at(NOW, &mut tx), ["k-1", "k-2"]);
     vote(&mut tx, "3");
     tx.put(KEY.settings, "compromisedBefore", "3");
-    assert_eq!(refused(issued(&mut tx, &asking(&[]))), (405, "SigningKeyNotAvailable"));
+    assert_eq!(
+        refused(request_token(&mut tx, &token_query(&[]))),
+        (405, "SigningKeyNotAvailable")
+    );
     assert_eq!(
         generate(&mut tx).unwrap(),
         json!({"reqId": "3", "kid": "k-3"}),
@@ -333,7 +345,7 @@ fn d53_compromised_key_is_unpublished_as_soon_as_vote_passes() {
         1,
         "the compromised private keys are removed"
     );
-    issued(&mut tx, &asking(&[])).unwrap();
+    request_token(&mut tx, &token_query(&[])).unwrap();
     tx.put(KEY.settings, "keyWaitingTime", "0");
     vote(&mut tx, "4");
     generate(&mut tx).unwrap();
@@ -346,20 +358,26 @@ fn d53_compromised_key_is_unpublished_as_soon_as_vote_passes() {
 
 #[test]
 fn d24_token_lifetime_is_bounded() {
-    let mut tx = enabled();
+    let mut tx = with_issuer_enabled();
     generate(&mut tx).unwrap();
     let at = |seconds: u64| (NOW_SECONDS + seconds).to_string();
-    let of = |exp: &str, iat: &str| asking(&[("exp", exp), ("iat", iat)]);
-    assert!(issued(&mut tx, &of(&at(3600), &at(0))).is_ok());
+    let of = |exp: &str, iat: &str| token_query(&[("exp", exp), ("iat", iat)]);
+    assert!(request_token(&mut tx, &of(&at(3600), &at(0))).is_ok());
     for query in [of(&at(3601), &at(0)), of(&at(0), &at(1)), of(&at(7201), &at(7200))] {
-        let why = issued(&mut tx, &query).unwrap_err();
+        let why = request_token(&mut tx, &query).unwrap_err();
         assert_eq!((why.status, why.code), (400, "InvalidInput"), "{query}");
         assert!(why.message.contains("exp"), "{why}");
     }
-    assert!(issued(&mut tx, &of("99", "1")).is_ok(), "an expired token is harmless");
+    assert!(
+        request_token(&mut tx, &of("99", "1")).is_ok(),
+        "an expired token is harmless"
+    );
     tx.put(KEY.settings, "maximumTokenLifetime", "60");
-    assert_eq!(refused(issued(&mut tx, &of(&at(61), &at(0)))), (400, "InvalidInput"));
-    assert!(issued(&mut tx, &of(&at(60), &at(0))).is_ok());
+    assert_eq!(
+        refused(request_token(&mut tx, &of(&at(61), &at(0)))),
+        (400, "InvalidInput")
+    );
+    assert!(request_token(&mut tx, &of(&at(60), &at(0))).is_ok());
 }
 
 /// The test container's host data.
@@ -386,18 +404,18 @@ fn delegate(tx: &mut Tx, contract: &str, subject: &str, (change, value): (&str, 
 
 #[test]
 fn d55_clean_room_can_still_get_tokens_after_delegating_subject() {
-    let mut tx = enabled();
+    let mut tx = with_issuer_enabled();
     generate(&mut tx).unwrap();
     delegate(&mut tx, "c", "other", ("add", "aa"));
     delegate(&mut tx, "c", "mine", ("add", HOST_DATA));
-    assert!(issued(&mut tx, &asking(&[("sub", "other")])).is_ok());
-    assert!(issued(&mut tx, &asking(&[("sub", "mine")])).is_ok());
-    assert!(issued(&mut tx, &asking(&[("sub", "nobody-s")])).is_ok());
+    assert!(request_token(&mut tx, &token_query(&[("sub", "other")])).is_ok());
+    assert!(request_token(&mut tx, &token_query(&[("sub", "mine")])).is_ok());
+    assert!(request_token(&mut tx, &token_query(&[("sub", "nobody-s")])).is_ok());
 }
 
 #[test]
 fn d36_token_cannot_use_another_contracts_subject() {
-    let mut tx = enabled();
+    let mut tx = with_issuer_enabled();
     generate(&mut tx).unwrap();
     tx.put("public:ccf.gov.accepted_contracts", "d", "{}");
     let policy = "public:ccf.gov.policies.cleanroom-d";
@@ -405,27 +423,30 @@ fn d36_token_cannot_use_another_contracts_subject() {
     delegate(&mut tx, "d", "theirs", ("add", HOST_DATA));
     for subject in ["d", "theirs"] {
         assert_eq!(
-            refused(issued(&mut tx, &asking(&[("sub", subject)]))),
+            refused(request_token(&mut tx, &token_query(&[("sub", subject)]))),
             (403, "SubjectNotAllowed"),
             "{subject}"
         );
     }
     for subject in ["c", "free"] {
-        assert!(issued(&mut tx, &asking(&[("sub", subject)])).is_ok(), "{subject}");
+        assert!(
+            request_token(&mut tx, &token_query(&[("sub", subject)])).is_ok(),
+            "{subject}"
+        );
     }
     delegate(&mut tx, "c", "theirs", ("add", HOST_DATA));
     assert!(
-        issued(&mut tx, &asking(&[("sub", "theirs")])).is_ok(),
+        request_token(&mut tx, &token_query(&[("sub", "theirs")])).is_ok(),
         "both contracts have a policy"
     );
     delegate(&mut tx, "c", "theirs", ("remove", HOST_DATA));
     assert_eq!(
-        refused(issued(&mut tx, &asking(&[("sub", "theirs")]))),
+        refused(request_token(&mut tx, &token_query(&[("sub", "theirs")]))),
         (403, "SubjectNotAllowed")
     );
     tx.put(policy, "x-ms-sevsnpvm-hostdata", r#"["aa"]"#);
     assert!(
-        issued(&mut tx, &asking(&[("sub", "theirs")])).is_ok(),
+        request_token(&mut tx, &token_query(&[("sub", "theirs")])).is_ok(),
         "the delegation of the other contract is not in force"
     );
     tx.put(policy, "x-ms-sevsnpvm-hostdata", json!([HOST_DATA]).to_string());
@@ -435,7 +456,7 @@ fn d36_token_cannot_use_another_contracts_subject() {
 
 #[test]
 fn d36_contract_can_always_use_own_id_as_subject() {
-    let mut tx = enabled();
+    let mut tx = with_issuer_enabled();
     generate(&mut tx).unwrap();
     // Contract `d` delegated the subject `c` before contract `c` was accepted.
     tx.put("public:cgs.federation_subjects", "c", r#"["d"]"#);
@@ -452,30 +473,30 @@ fn d36_contract_can_always_use_own_id_as_subject() {
         "x-ms-sevsnpvm-hostdata",
         json!([HOST_DATA]).to_string(),
     );
-    assert!(issued(&mut tx, &asking(&[("sub", "c")])).is_ok());
+    assert!(request_token(&mut tx, &token_query(&[("sub", "c")])).is_ok());
 }
 
 #[test]
 fn token_parameters_are_validated_in_order() {
-    let mut tx = enabled();
+    let mut tx = with_issuer_enabled();
     let mut query = String::new();
     for name in ["exp", "iat", "jti", "sub", "tid", "aud"] {
-        let why = issued(&mut tx, &query).unwrap_err();
+        let why = request_token(&mut tx, &query).unwrap_err();
         assert_eq!(why.message, format!("Value for {name} 'undefined' is invalid."));
         query.push_str(&format!("&{name}=9"));
     }
     for wrong in ["x", "-1", "1.5", "999999999999", "", "+5"] {
-        let why = issued(&mut tx, &asking(&[("exp", wrong)])).unwrap_err();
+        let why = request_token(&mut tx, &token_query(&[("exp", wrong)])).unwrap_err();
         assert!(why.message.starts_with("Value for exp '"), "{why}");
     }
 }
 
 #[test]
 fn issuer_url_falls_back_from_request_to_tenant_to_service() {
-    let mut tx = enabled();
+    let mut tx = with_issuer_enabled();
     generate(&mut tx).unwrap();
     let of = |tx: &mut Tx, change: &[(&str, &str)]| {
-        let claims = decoded(&issued(tx, &asking(change))?).1;
+        let claims = decode_token(&request_token(tx, &token_query(change))?).1;
         Ok::<_, ApiError>(
             serde_json::from_str::<Value>(&claims).unwrap()["iss"]
                 .as_str()

@@ -6,7 +6,7 @@ use handler::{ApiError, Caller, Input, Query, Result, to_js_text};
 use kv::Tx;
 use serde_json::{Map, Value, json};
 
-use super::{KEY, MEMBER_ISSUERS, USER_ISSUERS, rotation, seconds};
+use super::{KEY, MEMBER_ISSUERS, USER_ISSUERS, now_seconds, rotation};
 use crate::{
     attested::{
         AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, delegation, matching::DelegateName, release,
@@ -65,7 +65,7 @@ pub fn issue_token(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut At
     let pair = rotation::signing_key(tx, context)?;
     let algorithm = token.algorithm.map_or_else(|| Algorithm::voted(tx), Ok)?;
     let issuer = issuer(tx, &input.query, &token.tid)?;
-    token.check_times(max_lifetime(tx)?, seconds(context))?;
+    token.check_times(max_lifetime(tx)?, now_seconds(context))?;
     rotation::record_expiry(tx, &pair.kid, token.exp)?;
     let kid = pair.kid.clone();
     let claims = token.claims(&issuer);

@@ -22,7 +22,7 @@ const IDENTITY: Field<'_> = Field {
 };
 
 /// Salts and hashes a personal value as a client would. Returns the digest and the `personalData` entry.
-fn sealed(field: Field<'_>, value: &str) -> (String, Value) {
+fn salted_digest(field: Field<'_>, value: &str) -> (String, Value) {
     let salt = crypto::random_bytes::<32>().unwrap();
     let digest = field.digest(&salt, value);
     (
@@ -71,9 +71,9 @@ fn forget(tx: Tx) -> Tx {
 }
 
 /// Sets up an invitation that has a digest in place of the email address, as the constitution would write it.
-fn invited() -> (Tx, String) {
+fn with_invitation() -> (Tx, String) {
     let mut tx = world();
-    let (digest, value) = sealed(INVITATION, NAME);
+    let (digest, value) = salted_digest(INVITATION, NAME);
     admit(&mut tx, &proposal(&digest), &json!([value])).unwrap();
     tx.put("public:ccf.gov.user_invitations", "i", r#"{"accountType":"microsoft"}"#);
     tx.put(
@@ -86,7 +86,7 @@ fn invited() -> (Tx, String) {
 
 #[test]
 fn invitation_is_read_and_matched_by_revealed_values() {
-    let (mut tx, _) = invited();
+    let (mut tx, _) = with_invitation();
     let id = |claims: Value| (input("invitationId", "i", "", b""), token(&claims));
     let (request, ana) = id(json!({"oid": "u", "tid": "t", "email": NAME}));
     for caller in [member("active"), ana.clone()] {
@@ -103,7 +103,7 @@ fn invitation_is_read_and_matched_by_revealed_values() {
 
 #[test]
 fn digest_is_not_accepted_as_claim_value() {
-    let (mut tx, digest) = invited();
+    let (mut tx, digest) = with_invitation();
     let mallory = token(&json!({"oid": "m", "tid": "t", "email": digest}));
     let request = input("invitationId", "i", "", b"");
     assert_eq!(
@@ -115,7 +115,7 @@ fn digest_is_not_accepted_as_claim_value() {
 #[test]
 fn identities_are_read_with_their_values() {
     let mut tx = world();
-    let (digest, value) = sealed(IDENTITY, "Ana");
+    let (digest, value) = salted_digest(IDENTITY, "Ana");
     let action = json!({"name": "set_user_identity", "args": {"id": "u", "data": {"identifier": digest}}});
     admit(&mut tx, &json!({"actions": [action]}).to_string(), &json!([value])).unwrap();
     let record =
@@ -134,10 +134,10 @@ fn identities_are_read_with_their_values() {
 #[test]
 fn every_digest_in_proposal_requires_matching_value() {
     let mut tx = world();
-    let (digest, value) = sealed(INVITATION, NAME);
-    let (_, other) = sealed(INVITATION, "other");
-    let (elsewhere, moved) = sealed(Field { id: "j", ..INVITATION }, NAME);
-    let (renamed, field) = sealed(
+    let (digest, value) = salted_digest(INVITATION, NAME);
+    let (_, other) = salted_digest(INVITATION, "other");
+    let (elsewhere, moved) = salted_digest(Field { id: "j", ..INVITATION }, NAME);
+    let (renamed, field) = salted_digest(
         Field {
             name: "upn",
             ..INVITATION
@@ -177,7 +177,7 @@ fn every_digest_in_proposal_requires_matching_value() {
 
 #[test]
 fn malformed_values_are_refused_without_being_quoted() {
-    let (_, value) = sealed(INVITATION, NAME);
+    let (_, value) = salted_digest(INVITATION, NAME);
     let with = |name: &str, content: Value| {
         let mut value = value.clone();
         value[name] = content;
@@ -223,10 +223,11 @@ fn proposal_limits_number_of_personal_values() {
 #[test]
 fn members_can_read_proposal_values_with_salts() {
     let mut tx = world();
-    let (digest, value) = sealed(INVITATION, NAME);
+    let (digest, value) = salted_digest(INVITATION, NAME);
     admit(&mut tx, &proposal(&digest), &json!([value])).unwrap();
     propose(&mut tx, "p", "Open", &proposal(&digest));
-    let read = |tx: &mut Tx, id: &str| get_of_proposal(tx, &member("active"), &input("proposalId", id, "", b""));
+    let read =
+        |tx: &mut Tx, id: &str| get_proposal_personal_data(tx, &member("active"), &input("proposalId", id, "", b""));
     assert_eq!(body(&read(&mut tx, "p").unwrap()), json!({"value": [value]}));
     assert_eq!(refused(read(&mut tx, "q")), (404, "ProposalNotFound"));
 }
@@ -235,7 +236,7 @@ fn members_can_read_proposal_values_with_salts() {
 fn values_are_deleted_when_proposal_is_not_accepted() {
     for state in ["Rejected", "Withdrawn", "Dropped", "Failed"] {
         let mut tx = world();
-        let (digest, value) = sealed(INVITATION, NAME);
+        let (digest, value) = salted_digest(INVITATION, NAME);
         admit(&mut tx, &proposal(&digest), &json!([value])).unwrap();
         propose(&mut tx, "p", "Open", &proposal(&digest));
         let mut tx = forget(tx);
@@ -247,7 +248,7 @@ fn values_are_deleted_when_proposal_is_not_accepted() {
 
 #[test]
 fn values_are_deleted_with_the_invitation() {
-    let (tx, _) = invited();
+    let (tx, _) = with_invitation();
     let mut tx = forget(tx);
     assert_eq!(stored(&mut tx), 1);
     tx.remove("public:ccf.gov.user_invitations", "i");
@@ -258,7 +259,7 @@ fn values_are_deleted_with_the_invitation() {
 #[test]
 fn removing_user_deletes_invitation_values() {
     for identity in [r#"{"invitationId":"i","data":{}}"#, r#"{"data":{}}"#] {
-        let (mut tx, _) = invited();
+        let (mut tx, _) = with_invitation();
         let ana = token(&json!({"oid": "u", "tid": "t", "email": NAME}));
         let request = input("invitationId", "i", "", b"");
         accept_invitation(&mut tx, &ana, &request).unwrap();
@@ -282,12 +283,12 @@ fn stored_record_length_hides_value_length() {
     let lengths: std::collections::BTreeSet<usize> = ["a", NAME]
         .map(|value| {
             let mut tx = world();
-            let (digest, value) = sealed(INVITATION, value);
+            let (digest, value) = salted_digest(INVITATION, value);
             admit(&mut tx, &proposal(&digest), &json!([value])).unwrap();
             tx.get(PEOPLE, digest.as_bytes()).unwrap().len()
         })
         .into();
-    assert_eq!(lengths.into_iter().collect::<Vec<_>>(), [BLOCK]);
+    assert_eq!(lengths.into_iter().collect::<Vec<_>>(), [PADDING_BLOCK_BYTES]);
 }
 
 #[test]
@@ -303,8 +304,8 @@ fn digest_format_is_stable() {
 
 #[test]
 fn digests_are_found_in_records_and_proposals() {
-    let digest = format!("{PREFIX}{}", "ab".repeat(32));
-    let text = json!({"a": [digest, "hmac-sha256:ab"], "b": format!("{PREFIX}{}", "é".repeat(40))}).to_string();
+    let digest = format!("{DIGEST_PREFIX}{}", "ab".repeat(32));
+    let text = json!({"a": [digest, "hmac-sha256:ab"], "b": format!("{DIGEST_PREFIX}{}", "é".repeat(40))}).to_string();
     assert_eq!(find_digests(text.as_bytes()).collect::<Vec<_>>(), [&digest]);
     assert!(has_digest(text.as_bytes()) && !has_digest(b"{}") && !has_digest(b"\xff"));
     let action = |name: &str, arguments: Value| json!({"name": name, "args": arguments});

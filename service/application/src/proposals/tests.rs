@@ -2,7 +2,7 @@ use bytes::Bytes;
 
 use super::*;
 use crate::{
-    history::tests::{Writes, refusal},
+    history::tests::{MockWriteHistory, refusal},
     testing::{body, input, member, propose, world},
 };
 
@@ -95,7 +95,7 @@ fn read(query: &str, seqnos: &[u64]) -> Result<Value, HistoryError> {
 fn read_by(most: usize, query: &str, seqnos: &[u64]) -> Result<Value, HistoryError> {
     let mut input = input("proposalId", "p1", query, b"");
     input.committed.seqno = seqnos.last().copied().unwrap_or(0).max(60);
-    let writes = Writes(writes(seqnos), most);
+    let writes = MockWriteHistory(writes(seqnos), most);
     respond(&mut world(), &member("accepted"), &input, &writes).map(|output| body(&output))
 }
 
@@ -184,7 +184,7 @@ fn reading_the_history_requires_authorisation() {
         &mut world(),
         &Caller::anonymous(),
         &input,
-        &Writes(Vec::new(), 1),
+        &MockWriteHistory(Vec::new(), 1),
     ));
     assert_eq!(error.code, "UnknownAuthenticationPolicy");
 }

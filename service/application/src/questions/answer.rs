@@ -8,10 +8,10 @@ use kv::Tx;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use super::{is_over, settle};
+use super::{question_closed_error, settle};
 use crate::{
     attested::{AttestedContext, AttestedResult, bodies::WithSignedData},
-    charges::signed_request,
+    charges::verify_signed_request,
     option_status::require_consent,
     question_consent::require_data_consent,
     question_record::{QuestionRecord, QuestionState, QuestionStatus},
@@ -21,7 +21,7 @@ use crate::{
 
 /// The allowed sizes of an answer, in bytes. Answers are padded because their length could reveal how many groups they
 /// contain.
-const SIZES: [usize; 4] = [1 << 10, 4 << 10, 16 << 10, 64 << 10];
+const PADDED_SIZES: [usize; 4] = [1 << 10, 4 << 10, 16 << 10, 64 << 10];
 
 /// `POST /app/contracts/{contractId}/questions/{questionId}/answer`: answers a question that has been started. The
 /// clean room signs `{content}`, a base64-encoded JSON document padded with spaces to 1, 4, 16 or 64 KiB. Only the
@@ -35,8 +35,8 @@ pub fn answer(
     input: Request<'_, WithSignedData>,
     context: &mut AttestedContext,
 ) -> AttestedResult<QuestionStatus> {
-    let (request, data) = signed_request(tx, caller, &input, context)?;
-    let content = content_of(&data)?;
+    let (request, data) = verify_signed_request(tx, caller, &input, context)?;
+    let content = parse_content(&data)?;
     let contract = request.contract();
     let id = input.param("questionId");
     require_consent(tx, contract, context.now())?;
@@ -46,13 +46,13 @@ pub fn answer(
         QuestionState::Begun => require_data_consent(tx, contract, id)?,
         // The clean room is retrying the same answer after a lost response.
         QuestionState::Answered if results::is_answer(tx, contract, id, &content)? => {
-            return Ok(Output::of(&question.status(id, &now))?.into());
+            return Ok(Output::from_body(&question.status(id, &now))?.into());
         }
         QuestionState::Asked => {
             let message = format!("Question {id} has not been started. Start it first, which charges its budgets.");
             return Err(ApiError::new(409, "QuestionNotBegun", message).into());
         }
-        over => return Err(is_over(id, over).into()),
+        over => return Err(question_closed_error(id, over).into()),
     }
     results::announce_answer(tx, context, (contract, id), &content)?;
     let answered = QuestionRecord {
@@ -66,13 +66,13 @@ pub fn answer(
 ///
 /// # Errors
 /// 400 `InvalidInput`. Error messages never quote the content.
-fn content_of(data: &Value) -> Result<Zeroizing<Vec<u8>>> {
+fn parse_content(data: &Value) -> Result<Zeroizing<Vec<u8>>> {
     let content = data.get("content").ok_or_else(|| invalid("content is missing."))?;
     let content = STANDARD.decode(records::text(content, "content")?);
     let content = content
         .map(Zeroizing::new)
         .map_err(|_| invalid("content is not valid base64."))?;
-    if !SIZES.contains(&content.len()) {
+    if !PADDED_SIZES.contains(&content.len()) {
         return Err(invalid(format!(
             "content is {} bytes long. Pad it with spaces to 1024, 4096, 16384 or 65536 bytes.",
             content.len()

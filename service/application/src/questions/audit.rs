@@ -6,7 +6,7 @@ use handler::Result;
 use kv::Tx;
 use serde_json::Value;
 
-use super::{check, check_new};
+use super::{check_allowed, check_new};
 use crate::{
     attested::policy_difference,
     option_status::require_consent,
@@ -54,28 +54,28 @@ pub fn inconsistency(tx: &mut Tx, step: QuestionStep<'_>) -> Result<Option<Strin
                 after.state
             )));
         }
-        return asked(tx, step, &after);
+        return audit_ask(tx, step, &after);
     };
     match (before.state, after.state) {
-        (QuestionState::Asked, QuestionState::Begun) => begun(tx, step, &before, &after, charge),
-        (QuestionState::Asked, QuestionState::Failed) if charge.is_none() => settled(tx, step, before, &after),
+        (QuestionState::Asked, QuestionState::Begun) => audit_begin(tx, step, &before, &after, charge),
+        (QuestionState::Asked, QuestionState::Failed) if charge.is_none() => audit_settlement(tx, step, before, &after),
         (QuestionState::Begun, QuestionState::Answered) if !step.has_result => {
             Ok(Some("the question was answered without a result".into()))
         }
-        (QuestionState::Begun, QuestionState::Answered) => settled(tx, step, before, &after),
+        (QuestionState::Begun, QuestionState::Answered) => audit_settlement(tx, step, before, &after),
         (from, to) => Ok(Some(format!("the question's state changed from {from:?} to {to:?}"))),
     }
 }
 
-fn asked(tx: &mut Tx, step: QuestionStep<'_>, question: &QuestionRecord) -> Result<Option<String>> {
+fn audit_ask(tx: &mut Tx, step: QuestionStep<'_>, question: &QuestionRecord) -> Result<Option<String>> {
     let contract = step.contract;
     let asked_at = question.asked_at();
-    let clock = clock_of(&asked_at);
+    let clock = to_clock_millis(&asked_at);
     if asked_at.date != terms::time(tx, contract, clock)? {
         return Ok(Some("the question is dated before the latest signed request".into()));
     }
     let message = STANDARD.decode(&question.request).unwrap_or_default();
-    let certificate = signed_message::certificate_of(tx, &question.by);
+    let certificate = signed_message::member_certificate(tx, &question.by);
     let signed = match SignedQuestion::read(&message, (contract, step.id), &question.by, &certificate) {
         Ok(signed) => signed,
         Err(why) => {
@@ -98,7 +98,7 @@ fn asked(tx: &mut Tx, step: QuestionStep<'_>, question: &QuestionRecord) -> Resu
     Ok(could_ask().err().map(|why| why.message))
 }
 
-fn begun(
+fn audit_begin(
     tx: &mut Tx,
     step: QuestionStep<'_>,
     before: &QuestionRecord,
@@ -109,8 +109,8 @@ fn begun(
         return Ok(Some("the question was started without charging its budgets".into()));
     };
     let (time, _) = terms::recorded_time(charge);
-    let now = Instant::of_record(time.unwrap_or_default(), charge);
-    if before.begun(now.date) != *after {
+    let now = Instant::from_record(time.unwrap_or_default(), charge);
+    if before.to_begun(now.date) != *after {
         return Ok(Some(
             "the record contains changes that this step does not explain".into(),
         ));
@@ -125,11 +125,11 @@ fn begun(
         return Ok(Some("the charge does not match the question".into()));
     }
     let lineage = Lineage::read(tx, step.contract)?;
-    Ok(check(tx, &lineage, before, &now).err().map(|why| why.message))
+    Ok(check_allowed(tx, &lineage, before, &now).err().map(|why| why.message))
 }
 
 /// Audits the step that closes a question with a failure or an answer.
-fn settled(
+fn audit_settlement(
     tx: &mut Tx,
     step: QuestionStep<'_>,
     before: QuestionRecord,
@@ -142,7 +142,7 @@ fn settled(
             "the record has no timestamp, or is dated before the latest signed request".into(),
         ));
     }
-    let now = Instant::of_record(time.unwrap_or_default(), &room);
+    let now = Instant::from_record(time.unwrap_or_default(), &room);
     if before.state_at(&now) == QuestionState::Expired {
         return Ok(Some("the question had expired".into()));
     }
@@ -165,6 +165,6 @@ fn settled(
 }
 
 /// Converts a recorded time to a node clock value, in milliseconds since the Unix epoch.
-fn clock_of(time: &Instant) -> u64 {
+fn to_clock_millis(time: &Instant) -> u64 {
     u64::try_from(time.date.0).unwrap_or_default() * 1000
 }

@@ -34,16 +34,16 @@ const HOUR: u64 = 3_600_000;
 struct World {
     tx: Tx,
     now: u64,
-    ada: Person,
-    birch: Person,
+    ada: TestMember,
+    birch: TestMember,
 }
 
-struct Person {
+struct TestMember {
     id: String,
     key: SigningKey,
 }
 
-fn add_member(tx: &mut Tx, name: &str) -> Person {
+fn add_member(tx: &mut Tx, name: &str) -> TestMember {
     let key = SigningKey::generate(Curve::P384).unwrap();
     let days = Validity {
         from: 1_700_000_000,
@@ -53,7 +53,7 @@ fn add_member(tx: &mut Tx, name: &str) -> Person {
     let id = certificate.id();
     tx.put("public:ccf.gov.members.certs", id.clone(), certificate.to_pem());
     tx.put("public:ccf.gov.members.info", id.clone(), r#"{"status":"Active"}"#);
-    Person { id, key }
+    TestMember { id, key }
 }
 
 /// Builds an answer payload, padded to the smallest allowed size.
@@ -64,7 +64,7 @@ fn content(text: &str) -> Value {
 impl World {
     /// Sets up the analysis `counts`, which charges 500 of a budget of 1,200. `change` returns extra fields for the
     /// analysis.
-    fn with_analysis(change: impl FnOnce(&Person) -> Value) -> Self {
+    fn with_analysis(change: impl FnOnce(&TestMember) -> Value) -> Self {
         let mut tx = with_policy();
         let ada = add_member(&mut tx, "ada");
         let birch = add_member(&mut tx, "birch");
@@ -129,14 +129,14 @@ impl World {
         let output = run_attested_at(self.now, &mut self.tx, |tx, context| {
             handler(tx, caller, (&asked).into(), context)
         })?;
-        assert_eq!(self.fault(id, |_| ()), None, "as an auditor sees it");
+        assert_eq!(self.audit_tampered(id, |_| ()), None, "as an auditor sees it");
         self.tx = commit(self.tx.clone());
         Ok(output)
     }
 
     /// Applies `change` to the question record that the open transaction writes, then audits the record against the
     /// previous state.
-    fn fault(&self, id: &str, change: impl Fn(&mut Value)) -> Option<String> {
+    fn audit_tampered(&self, id: &str, change: impl Fn(&mut Value)) -> Option<String> {
         let written = |table: &str, key: &str| self.tx.writes().get(table, key.as_bytes()).flatten().cloned();
         let mut record: Value = serde_json::from_slice(&written(&format!("{QUESTIONS}c"), id)?).unwrap();
         change(&mut record);
@@ -157,8 +157,8 @@ impl World {
     }
 
     /// Signs a question as the given member, and returns the caller and the request body.
-    fn signed(&mut self, person: fn(&Self) -> &Person, id: &str, parameters: &Value) -> (Caller, Value) {
-        let digest = Approved::read(&mut self.tx, "c", "counts").unwrap().digest;
+    fn sign_question(&mut self, person: fn(&Self) -> &TestMember, id: &str, parameters: &Value) -> (Caller, Value) {
+        let digest = ApprovedAnalysis::read(&mut self.tx, "c", "counts").unwrap().digest;
         let payload = json!({
             "contractId": "c", "questionId": id, "analysis": "counts", "digest": digest, "parameters": parameters,
         });
@@ -180,7 +180,7 @@ impl World {
 
     /// Asks a question as Birch, with `youngest` as the minimum age.
     fn ask(&mut self, id: &str, youngest: i64) -> Result<Value> {
-        let (caller, request) = self.signed(|world| &world.birch, id, &json!({"youngest": youngest}));
+        let (caller, request) = self.sign_question(|world| &world.birch, id, &json!({"youngest": youngest}));
         self.call(ask, &caller, id, &request)
             .map(|output| body(output.output()))
     }
@@ -330,7 +330,7 @@ fn invalid_questions_are_rejected_without_side_effects() {
     ] {
         assert_eq!(world.ask(id, youngest).unwrap_err().code, code);
     }
-    let (caller, request) = world.signed(|world| &world.birch, "q", &json!({"youngest": 60}));
+    let (caller, request) = world.sign_question(|world| &world.birch, "q", &json!({"youngest": 60}));
     let other = member(&world.ada.id);
     for (caller, id, request, code) in [
         (&caller, "r", &request, "QuestionInvalid"),
@@ -375,7 +375,7 @@ fn results_and_questions_cannot_share_an_id() {
 #[test]
 fn audit_reports_forged_question() {
     let mut world = World::new();
-    let (caller, request) = world.signed(|world| &world.birch, "q", &json!({"youngest": 60}));
+    let (caller, request) = world.sign_question(|world| &world.birch, "q", &json!({"youngest": 60}));
     let asked = Input {
         params: vec![("contractId", "c".to_owned()), ("questionId", "q".to_owned())],
         ..input("", "", "", request.to_string().as_bytes())
@@ -386,13 +386,13 @@ fn audit_reports_forged_question() {
     .unwrap();
     let ada = world.ada.id.clone();
     let faults: BTreeSet<bool> = [
-        world.fault("q", |record| record["parameters"]["youngest"] = 61.into()),
-        world.fault("q", |record| record["by"] = ada.as_str().into()),
-        world.fault("q", |record| record["state"] = "Begun".into()),
+        world.audit_tampered("q", |record| record["parameters"]["youngest"] = 61.into()),
+        world.audit_tampered("q", |record| record["by"] = ada.as_str().into()),
+        world.audit_tampered("q", |record| record["state"] = "Begun".into()),
     ]
     .iter()
     .map(Option::is_some)
     .collect();
     assert_eq!(faults, BTreeSet::from([true]));
-    assert_eq!(world.fault("q", |_| ()), None);
+    assert_eq!(world.audit_tampered("q", |_| ()), None);
 }

@@ -66,8 +66,8 @@ pub(super) fn not_approved(
 ///
 /// # Errors
 /// 403 `ResultTermsMissing` if the terms do not list reviewers and recipients; 500 if the terms are invalid.
-pub(super) fn agreed(tx: &mut Tx, contract: &str) -> Result<ResultTerms> {
-    terms::of_contract(tx, contract)?.results.ok_or_else(|| {
+pub(super) fn require_result_terms(tx: &mut Tx, contract: &str) -> Result<ResultTerms> {
+    terms::read_terms(tx, contract)?.results.ok_or_else(|| {
         let message = format!(
             "The terms of contract {contract} do not cover results. To submit results, the members must accept a \
              contract that lists reviewers and recipients."

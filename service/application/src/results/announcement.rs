@@ -12,7 +12,7 @@ use protocol::ResultTerms;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::access::{agreed, reviewer_missing};
+use super::access::{require_result_terms, reviewer_missing};
 use crate::{
     attested::{AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, bodies::WithSignedData, release},
     authorisation::Principal,
@@ -26,10 +26,10 @@ use crate::{
 /// Maximum number of results per contract that can await review.
 const MAX_PENDING: usize = 100;
 
-const MAX_ID: usize = 64;
+const MAX_ID_LENGTH: usize = 64;
 
 /// The string fields of a result description, each with its maximum length in bytes.
-const TEXTS: [(&str, usize); 3] = [("name", 255), ("summary", 8192), ("location", 2048)];
+const STRING_FIELD_LIMITS: [(&str, usize); 3] = [("name", 255), ("summary", 8192), ("location", 2048)];
 
 /// Maximum declared file size. JavaScript represents integers exactly only up to this value.
 const MAX_SIZE: u64 = 1 << 53;
@@ -60,7 +60,7 @@ pub fn announce(
     check_id(id)?;
     let description = Description::read(&request.signed_data()?, contract, id)?;
     require_consent(tx, contract, context.now())?;
-    let terms = agreed(tx, contract)?;
+    let terms = require_result_terms(tx, contract)?;
     check_new(tx, contract, id, &description)?;
     let new = NewResult::record(tx, context, &terms, (contract, id), description)?;
     let released = Zeroizing::new([&new.key[..], &new.commitment].concat());
@@ -121,11 +121,11 @@ pub(crate) fn check_id(id: &str) -> Result {
     let is_plain = id
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
-    if is_plain && (1..=MAX_ID).contains(&id.len()) {
+    if is_plain && (1..=MAX_ID_LENGTH).contains(&id.len()) {
         return Ok(());
     }
     Err(invalid(format!(
-        "A result or question ID must be 1 to {MAX_ID} characters long and contain only letters, digits, '-' and '_'."
+        "A result or question ID must be 1 to {MAX_ID_LENGTH} characters long and contain only letters, digits, '-' and '_'."
     )))
 }
 
@@ -232,7 +232,7 @@ fn shares_table(contract: &str) -> String {
 
 /// Returns the encryption context that binds a share to its contract and result. The share cannot be decrypted without
 /// it.
-fn purpose(contract: &str, id: &str) -> Vec<u8> {
+fn share_context(contract: &str, id: &str) -> Vec<u8> {
     [b"cgs result share", &*records::composite_key(contract, id)].concat()
 }
 
@@ -266,7 +266,7 @@ impl SplitKey {
                 share.to_vec()
             };
             let public = Certificate::from_pem(&certificate).and_then(|certificate| certificate.public_key());
-            let sealed = public.and_then(|key| hpke::seal(&key, &purpose(contract, id), &Zeroizing::new(secret)));
+            let sealed = public.and_then(|key| hpke::seal(&key, &share_context(contract, id), &Zeroizing::new(secret)));
             let sealed = STANDARD.encode(sealed.map_err(|why| failed(&why))?);
             reviewers.insert(
                 member.clone(),
@@ -358,7 +358,7 @@ impl Description {
         let mut all = Map::new();
         all.insert("contractId".into(), contract.into());
         all.insert("resultId".into(), id.into());
-        for (name, longest) in TEXTS {
+        for (name, longest) in STRING_FIELD_LIMITS {
             let Some(value) = data.get(name).filter(|value| !value.is_null()) else {
                 if name == "location" {
                     continue;

@@ -7,7 +7,7 @@ use kv::Tx;
 use protocol::ResultTerms;
 use serde_json::Value;
 
-use super::review::Subject;
+use super::review::DecisionSubject;
 use crate::{
     authorisation::Principal,
     option_status::{self, EXECUTION},
@@ -32,7 +32,7 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, step: &Value, written: Option<
     if !option_status::has_consent(tx, contract, EXECUTION, clock)? {
         return Ok(Some("execution of the contract did not have consent".into()));
     }
-    let Some(agreed) = terms::of_contract(tx, contract)?.results else {
+    let Some(agreed) = terms::read_terms(tx, contract)?.results else {
         return Ok(Some("the contract's terms do not cover results".into()));
     };
     let text = |name: &str| step.text(name).unwrap_or_default();
@@ -47,15 +47,15 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, step: &Value, written: Option<
         Err(why) => return Ok(Some(why.message)),
     };
     let fault = match (Action::from_name(text("step")), by) {
-        (Some(Action::Announced), None) => announced(before.as_ref(), after.as_ref()),
-        (Some(Action::Reviewed | Action::Opened), Some(by)) => read(
+        (Some(Action::Announced), None) => audit_announcement(before.as_ref(), after.as_ref()),
+        (Some(Action::Reviewed | Action::Opened), Some(by)) => audit_read(
             &agreed,
             &by,
             before.as_ref(),
             after.as_ref(),
             text("step") == Action::Opened.name(),
         ),
-        (Some(Action::Approved | Action::Rejected), Some(by)) => decided(
+        (Some(Action::Approved | Action::Rejected), Some(by)) => audit_decision(
             tx,
             &agreed,
             (contract, id),
@@ -70,7 +70,7 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, step: &Value, written: Option<
     Ok(fault.or_else(|| (!is_same).then(|| "the record's state or commitment does not match the result".into())))
 }
 
-fn announced(before: Option<&ResultRecord>, after: Option<&ResultRecord>) -> Option<String> {
+fn audit_announcement(before: Option<&ResultRecord>, after: Option<&ResultRecord>) -> Option<String> {
     if before.is_some_and(|before| !before.decisions.is_empty()) {
         return Some("a result was announced again after a reviewer had decided on it".into());
     }
@@ -80,7 +80,7 @@ fn announced(before: Option<&ResultRecord>, after: Option<&ResultRecord>) -> Opt
 
 /// Audits a read of a result. `opened` is `true` if the result key was released, and `false` if only a reviewer's share
 /// was.
-fn read(
+fn audit_read(
     terms: &ResultTerms,
     by: &Principal,
     before: Option<&ResultRecord>,
@@ -92,9 +92,9 @@ fn read(
     };
     let may = match before.state {
         ResultState::Rejected => false,
-        ResultState::Pending if opened => before.needs_only(terms, by),
+        ResultState::Pending if opened => before.awaits_only(terms, by),
         ResultState::Pending => terms.is_reviewer(by),
-        ResultState::Approved => opened && before.admits(terms, by),
+        ResultState::Approved => opened && before.is_readable_by(terms, by),
     };
     (!may).then(|| {
         format!(
@@ -106,7 +106,7 @@ fn read(
     })
 }
 
-fn decided(
+fn audit_decision(
     tx: &mut Tx,
     terms: &ResultTerms,
     (contract, id): (&str, &str),
@@ -134,9 +134,9 @@ fn decided(
     } else {
         Verdict::Reject
     };
-    let certificate = signed_message::certificate_of(tx, &by.id);
+    let certificate = signed_message::member_certificate(tx, &by.id);
     let message = STANDARD.decode(&decision.request).unwrap_or_default();
-    let subject = Subject {
+    let subject = DecisionSubject {
         contract,
         id,
         commitment: &expected.commitment,

@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{
-    access::{agreed, check_reader, not_approved, reviewer_missing},
+    access::{check_reader, not_approved, require_result_terms, reviewer_missing},
     announcement::{Description, NewResult, PrivateRecord},
 };
 use crate::{
@@ -37,7 +37,7 @@ fn contents_table(contract: &str) -> String {
 /// # Errors
 /// 403 `ResultTermsMissing` or `ReviewerMissing`.
 pub(crate) fn check_answerable(tx: &mut Tx, contract: &str) -> Result {
-    let terms = agreed(tx, contract)?;
+    let terms = require_result_terms(tx, contract)?;
     if !terms.is_reviewable() {
         let message = format!(
             "The terms of contract {contract} do not allow any reviewer to see a result first, so no answer could be \
@@ -68,7 +68,7 @@ pub(crate) fn announce_answer(
     (contract, id): (&str, &str),
     content: &[u8],
 ) -> Result {
-    let terms = agreed(tx, contract)?;
+    let terms = require_result_terms(tx, contract)?;
     let about = json!({
         "name": format!("{id}.json"),
         "digest": hex::encode(sha256(content)),
@@ -122,7 +122,7 @@ pub fn get_content(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output
     authorise(tx, caller)?;
     let contract = input.param("contractId");
     let id = input.param("resultId");
-    let terms = agreed(tx, contract)?;
+    let terms = require_result_terms(tx, contract)?;
     let reader = caller.principal();
     check_reader(contract, &terms, &reader)?;
     let record = ResultRecord::require(tx, contract, id)?;
@@ -141,7 +141,7 @@ pub fn get_content(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output
         ApiError::not_found("ResultContentNotFound", message)
     })?;
     require_data_consent(tx, contract, id)?;
-    Output::of(&ResultContent {
+    Output::from_body(&ResultContent {
         content: STANDARD.encode(content),
     })
 }

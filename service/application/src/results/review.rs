@@ -1,7 +1,7 @@
 //! Endpoints for reviewers and recipients: fetching a share, approving or rejecting a result, and opening it.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use handler::{ApiError, Caller, Input, Output, Request, Result, Untyped};
+use handler::{ApiError, Caller, Input, Output, Request, Result, UntypedBody};
 use kv::Tx;
 use protocol::ResultTerms;
 use schemars::JsonSchema;
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{
     ResultStatus,
-    access::{agreed, check_reader, not_approved},
+    access::{check_reader, not_approved, require_result_terms},
     announcement::PrivateRecord,
     content,
 };
@@ -55,7 +55,7 @@ impl<'a> Review<'a> {
         let contract = input.param("contractId");
         let id = input.param("resultId");
         require_consent(tx, contract, context.now())?;
-        let terms = agreed(tx, contract)?;
+        let terms = require_result_terms(tx, contract)?;
         let reviewer = caller.principal();
         if !terms.is_reviewer(&reviewer) {
             let message = format!(
@@ -89,7 +89,7 @@ impl<'a> Review<'a> {
             &self.record,
             self.time,
         );
-        let mut output = Output::of(body)?;
+        let mut output = Output::from_body(body)?;
         output.claims_digest = step.write(tx);
         Ok(output.into())
     }
@@ -119,7 +119,7 @@ pub struct SealedShare {
 pub fn review(
     tx: &mut Tx,
     caller: &Caller,
-    input: Request<'_, Untyped>,
+    input: Request<'_, UntypedBody>,
     context: &mut AttestedContext,
 ) -> AttestedResult<SealedShare> {
     let review = Review::begin(tx, caller, &input, context)?;
@@ -203,10 +203,10 @@ fn decide(
 ) -> AttestedResult<ResultStatus> {
     let mut review = Review::begin(tx, caller, input, context)?;
     let body = records::read_body(input)?;
-    let request = signed_request(tx, &review, &body, verdict)?;
+    let request = verify_signed_decision(tx, &review, &body, verdict)?;
     if verdict == Verdict::Approve && review.record.approvals().any(|id| id == caller.id) {
         // The reviewer is retrying after a lost response.
-        return Ok(Output::of(&review.status(tx))?.into());
+        return Ok(Output::from_body(&review.status(tx))?.into());
     }
     // A rejection releases nothing, so it is allowed even after consent to the data has been withdrawn.
     if verdict == Verdict::Approve {
@@ -245,15 +245,15 @@ fn decide(
 }
 
 /// Verifies the signed decision in a request body and returns it in base64.
-fn signed_request(tx: &mut Tx, review: &Review<'_>, body: &Value, verdict: Verdict) -> Result<String> {
-    let request = signed_message::in_body(body, "decision", MAX_REQUEST_BYTES)?;
-    let subject = Subject {
+fn verify_signed_decision(tx: &mut Tx, review: &Review<'_>, body: &Value, verdict: Verdict) -> Result<String> {
+    let request = signed_message::decode_from_body(body, "decision", MAX_REQUEST_BYTES)?;
+    let subject = DecisionSubject {
         contract: review.contract,
         id: review.id,
         commitment: &review.record.commitment,
     };
     let member = &review.reviewer.id;
-    let certificate = signed_message::certificate_of(tx, member);
+    let certificate = signed_message::member_certificate(tx, member);
     subject
         .verify(&request, verdict, member, &certificate)
         .map_err(|why| ApiError::bad_request("DecisionInvalid", format!("The signed decision {why}.")))?;
@@ -278,7 +278,7 @@ fn reason(body: &Value) -> Result<Option<&str>> {
 
 /// Identifies the result that a signed decision applies to.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Subject<'a> {
+pub(super) struct DecisionSubject<'a> {
     pub(super) contract: &'a str,
     pub(super) id: &'a str,
     /// The result's commitment. It changes with every announcement, which invalidates decisions about a previous
@@ -286,7 +286,7 @@ pub(super) struct Subject<'a> {
     pub(super) commitment: &'a str,
 }
 
-impl Subject<'_> {
+impl DecisionSubject<'_> {
     /// Returns the payload that a reviewer signs for `verdict`.
     pub(super) fn payload(&self, verdict: Verdict) -> Value {
         json!({
@@ -353,14 +353,14 @@ pub fn open(
     authorise_write(tx, caller)?;
     let contract = input.param("contractId");
     let id = input.param("resultId");
-    let terms = agreed(tx, contract)?;
+    let terms = require_result_terms(tx, contract)?;
     let reader = caller.principal();
     check_reader(contract, &terms, &reader)?;
     let record = ResultRecord::require(tx, contract, id)?;
     let body = records::read_body(&input)?;
     let share = records::truthy_field(&body, "share").map(|share| records::text(share, "share"));
     let share = share.transpose()?.filter(|_| record.state == ResultState::Pending);
-    let is_last = share.is_some() && record.needs_only(&terms, &reader);
+    let is_last = share.is_some() && record.awaits_only(&terms, &reader);
     if record.state != ResultState::Approved && !is_last {
         return Err(not_approved(contract, id, &record, &terms, &reader).into());
     }

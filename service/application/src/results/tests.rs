@@ -23,12 +23,12 @@ use crate::{
 type Handler<B, T> = fn(&mut Tx, &Caller, Request<'_, B>, &mut AttestedContext) -> AttestedResult<T>;
 
 /// Selects one of the test members.
-type Who = fn(&World) -> &Person;
+type MemberSelector = fn(&World) -> &TestMember;
 
-type Answer = Result<AttestedOutput, handler::ApiError>;
+type HandlerResult = Result<AttestedOutput, handler::ApiError>;
 
 /// A test member with its signing key.
-struct Person {
+struct TestMember {
     id: String,
     key: SigningKey,
 }
@@ -37,12 +37,12 @@ struct Person {
 /// `owner` and the user `u1` receive them.
 struct World {
     tx: Tx,
-    hospital: Person,
-    owner: Person,
-    bank: Person,
+    hospital: TestMember,
+    owner: TestMember,
+    bank: TestMember,
 }
 
-fn add_member(tx: &mut Tx, name: &str) -> Person {
+fn add_member(tx: &mut Tx, name: &str) -> TestMember {
     let key = SigningKey::generate(Curve::P384).unwrap();
     let certificate = self_signed(
         &key,
@@ -60,7 +60,7 @@ fn add_member(tx: &mut Tx, name: &str) -> Person {
         certificate.id(),
         r#"{"status":"Active"}"#,
     );
-    Person {
+    TestMember {
         id: certificate.id(),
         key,
     }
@@ -93,7 +93,7 @@ impl World {
     }
 
     /// Runs a handler and commits its writes.
-    fn call<B, T>(&mut self, handler: Handler<B, T>, caller: &Caller, body: &Value) -> Answer {
+    fn call<B, T>(&mut self, handler: Handler<B, T>, caller: &Caller, body: &Value) -> HandlerResult {
         let answer = run_on(&mut self.tx, handler, caller, body)?;
         self.commit();
         Ok(answer)
@@ -121,7 +121,7 @@ impl World {
 
     /// Fetches and decrypts a reviewer's share. Also returns the result key, which is empty if the reviewer has no
     /// early access.
-    fn share(&mut self, person: Who) -> (String, Vec<u8>) {
+    fn share(&mut self, person: MemberSelector) -> (String, Vec<u8>) {
         let caller = member(&person(self).id);
         let outcome = self.call(review, &caller, &json!({})).unwrap();
         let sealed = STANDARD
@@ -133,13 +133,13 @@ impl World {
     }
 
     /// Builds a request body that contains a signed decision.
-    fn decision(&mut self, person: Who, decision: &str) -> Value {
+    fn decision(&mut self, person: MemberSelector, decision: &str) -> Value {
         let payload =
             json!({"contractId": "c", "resultId": "r1", "commitment": self.commitment(), "decision": decision});
         signed(person(self), "result_decision", &payload)
     }
 
-    fn approve(&mut self, person: Who) -> Result<String, handler::ApiError> {
+    fn approve(&mut self, person: MemberSelector) -> Result<String, handler::ApiError> {
         let (share, _) = self.share(person);
         let mut request = self.decision(person, "approve");
         request["share"] = share.into();
@@ -147,7 +147,7 @@ impl World {
         self.call(approve, &caller, &request).map(|outcome| state(&outcome))
     }
 
-    fn reject(&mut self, person: Who) -> Result<String, handler::ApiError> {
+    fn reject(&mut self, person: MemberSelector) -> Result<String, handler::ApiError> {
         let mut request = self.decision(person, "reject");
         request["reason"] = "names patients".into();
         let caller = member(&person(self).id);
@@ -166,7 +166,7 @@ impl World {
     }
 }
 
-fn run_on<B, T>(tx: &mut Tx, handler: Handler<B, T>, caller: &Caller, body: &Value) -> Answer {
+fn run_on<B, T>(tx: &mut Tx, handler: Handler<B, T>, caller: &Caller, body: &Value) -> HandlerResult {
     let params = vec![("contractId", "c".to_owned()), ("resultId", "r1".to_owned())];
     let input = Input {
         params,
@@ -176,7 +176,7 @@ fn run_on<B, T>(tx: &mut Tx, handler: Handler<B, T>, caller: &Caller, body: &Val
     run_attested(tx, |tx, context| handler(tx, caller, (&input).into(), context))
 }
 
-fn signed(person: &Person, kind: &str, payload: &Value) -> Value {
+fn signed(person: &TestMember, kind: &str, payload: &Value) -> Value {
     let payload = payload.to_string();
     let message = cose::sign_governance(&person.key, &person.id, kind, 1_796_000_000, None, payload.as_bytes());
     json!({"request": STANDARD.encode(message.unwrap())})

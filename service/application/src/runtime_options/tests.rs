@@ -20,7 +20,7 @@ fn with_members(members: &[(&str, Value)]) -> Tx {
     tx
 }
 
-fn ask(contract: &str, option: &str) -> Input {
+fn option_input(contract: &str, option: &str) -> Input {
     Input {
         params: vec![("contractId", contract.into()), ("option", option.into())],
         ..input("", "", "", b"")
@@ -33,11 +33,11 @@ fn get_option(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
 }
 
 fn document_status(tx: &mut Tx, option: &str) -> String {
-    text(&get_option(tx, &member("accepted"), &ask("c", option)).unwrap()).to_owned()
+    text(&get_option(tx, &member("accepted"), &option_input("c", option)).unwrap()).to_owned()
 }
 
 /// Converts comma-separated IDs to a JSON array.
-fn listed(ids: &str) -> Value {
+fn id_array(ids: &str) -> Value {
     ids.split(',').collect()
 }
 
@@ -47,20 +47,20 @@ fn each_member_controls_its_own_consent() {
     assert_eq!(document_status(&mut tx, "execution"), r#"{"status":"enabled"}"#);
     for id in ["m2", "active"] {
         assert_eq!(
-            disable_contract(&mut tx, &member(id), &ask("c", "execution")).unwrap(),
+            disable_contract(&mut tx, &member(id), &option_input("c", "execution")).unwrap(),
             Output::empty()
         );
     }
     let off = |ids: &str| {
         format!(
             r#"{{"status":"disabled","reason":{{"code":"ContractDisabled","message":"Contract has been disabled by the following member(s): m[{ids}]."}},"disabledBy":{}}}"#,
-            listed(ids)
+            id_array(ids)
         )
     };
     assert_eq!(document_status(&mut tx, "execution"), off("m2,active"));
-    enable_contract(&mut tx, &member("m2"), &ask("c", "execution")).unwrap();
+    enable_contract(&mut tx, &member("m2"), &option_input("c", "execution")).unwrap();
     assert_eq!(document_status(&mut tx, "execution"), off("active"));
-    disable_contract(&mut tx, &member("m2"), &ask("c", "execution")).unwrap();
+    disable_contract(&mut tx, &member("m2"), &option_input("c", "execution")).unwrap();
     assert_eq!(document_status(&mut tx, "execution"), off("m2,active"));
     let stored = r#"{"serializedMemberToStatusMap":"[[\"m2\",\"disabled\"],[\"active\",\"disabled\"]]"}"#;
     assert_eq!(tx.get("public:contracts_execution_status", b"c").unwrap(), stored);
@@ -81,7 +81,7 @@ fn d14_removed_members_and_operators_cannot_disable_execution() {
     ];
     let mut tx = with_members(&roles);
     for (id, _) in &roles {
-        disable_contract(&mut tx, &member(id), &ask("c", "execution")).unwrap();
+        disable_contract(&mut tx, &member(id), &option_input("c", "execution")).unwrap();
     }
     tx.remove("public:ccf.gov.members.info", "removed");
     assert!(document_status(&mut tx, "execution").contains("m[plain]"));
@@ -100,7 +100,7 @@ fn d29_deprecated_path_without_option_means_execution() {
 fn contract_option_errors_follow_fixed_order() {
     let mut tx = with_members(&[]);
     let mut of = |caller: &str, contract: &str, option: &str| {
-        let error = enable_contract(&mut tx, &member(caller), &ask(contract, option)).unwrap_err();
+        let error = enable_contract(&mut tx, &member(caller), &option_input(contract, option)).unwrap_err();
         (error.status, error.code, error.message)
     };
     assert_eq!(of("accepted", "nope", "nope").0, 403);
@@ -116,14 +116,14 @@ fn contract_option_errors_follow_fixed_order() {
 #[test]
 fn unknown_option_is_reported_before_unknown_contract() {
     let mut tx = with_members(&[]);
-    let error = get_option(&mut tx, &member("active"), &ask("nope", "nope")).unwrap_err();
+    let error = get_option(&mut tx, &member("active"), &option_input("nope", "nope")).unwrap_err();
     assert_eq!((error.status, error.code), (400, "InvalidOption"));
     assert_eq!(
         error.message,
         "The option value nope is invalid. Valid values are 'execution', 'logging' and 'telemetry'."
     );
     for option in ["execution", "logging", "telemetry"] {
-        let output = get_option(&mut tx, &member("active"), &ask("nope", option)).unwrap();
+        let output = get_option(&mut tx, &member("active"), &option_input("nope", option)).unwrap();
         assert_eq!(
             text(&output),
             r#"{"status":"disabled","reason":{"code":"ContractNotAccepted","message":"Contract does not exist or has not been accepted."}}"#
@@ -169,7 +169,7 @@ fn logging_and_telemetry_are_set_by_vote() {
 #[test]
 fn d12_consent_status_is_not_public() {
     let mut tx = with_members(&[]);
-    let anonymous = get_option(&mut tx, &Caller::anonymous(), &ask("c", "execution"));
+    let anonymous = get_option(&mut tx, &Caller::anonymous(), &option_input("c", "execution"));
     assert_eq!(refused(anonymous), (400, "AttestationMissing"));
 }
 
@@ -178,7 +178,7 @@ fn consent(tx: &mut Tx, clean_room: &CleanRoom) -> (String, Option<Value>) {
     let before = tx.base().get(RELEASES, b"c").map(|stored| stored.value.clone());
     let input = Input {
         body: clean_room.request().to_string().into(),
-        ..ask("c", "execution")
+        ..option_input("c", "execution")
     };
     let output = get_option(tx, &Caller::anonymous(), &input).unwrap();
     let after = tx.get(RELEASES, b"c");
@@ -211,12 +211,12 @@ fn d33_consent_check_is_recorded_once_until_it_changes() {
         None,
         "another clean room in between changes nothing"
     );
-    disable_contract(&mut tx, &member("active"), &ask("c", "execution")).unwrap();
+    disable_contract(&mut tx, &member("active"), &option_input("c", "execution")).unwrap();
     tx = commit(tx);
     let (refused, record) = consent(&mut tx, &clean_room);
     assert!(refused.contains("ContractDisabled"), "{refused}");
     assert_eq!(record, None);
-    enable_contract(&mut tx, &member("active"), &ask("c", "execution")).unwrap();
+    enable_contract(&mut tx, &member("active"), &option_input("c", "execution")).unwrap();
     tx = commit(tx);
     assert!(
         consent(&mut tx, &clean_room).1.is_some(),
@@ -269,7 +269,7 @@ fn with_document() -> Tx {
     tx
 }
 
-fn ask_user_document(contract: &str, document: &str, option: &str) -> Input {
+fn document_option_input(contract: &str, document: &str, option: &str) -> Input {
     let params = vec![
         ("contractId", contract.into()),
         ("documentId", document.into()),
@@ -287,14 +287,14 @@ fn get_option_user_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Resu
 }
 
 fn status_user_document(tx: &mut Tx) -> String {
-    text(&get_option_user_document(tx, &member("accepted"), &ask_user_document("c", "u", "execution")).unwrap())
+    text(&get_option_user_document(tx, &member("accepted"), &document_option_input("c", "u", "execution")).unwrap())
         .to_owned()
 }
 
-fn off(ids: &str) -> String {
+fn disabled_status(ids: &str) -> String {
     format!(
         r#"{{"status":"disabled","reason":{{"code":"UserDocumentRuntimeOptionDisabled","message":"UserDocument runtime option 'execution' for document u has been disabled by the following approver(s): m[{ids}]."}},"disabledBy":{}}}"#,
-        listed(ids)
+        id_array(ids)
     )
 }
 
@@ -304,13 +304,22 @@ fn d15_approvers_with_equal_ids_have_separate_statuses() {
     assert_eq!(status_user_document(&mut tx), r#"{"status":"enabled"}"#);
     for caller in [user("active"), member("active")] {
         // The contract ID in the path is ignored.
-        disable_document(&mut tx, &caller, &ask_user_document("other", "u", "execution")).unwrap();
+        disable_document(&mut tx, &caller, &document_option_input("other", "u", "execution")).unwrap();
     }
-    assert_eq!(status_user_document(&mut tx), off("active,active"));
-    enable_document(&mut tx, &member("active"), &ask_user_document("c", "u", "execution")).unwrap();
-    assert_eq!(status_user_document(&mut tx), off("active"));
-    let other =
-        get_option_user_document(&mut tx, &member("active"), &ask_user_document("c", "u", "telemetry")).unwrap();
+    assert_eq!(status_user_document(&mut tx), disabled_status("active,active"));
+    enable_document(
+        &mut tx,
+        &member("active"),
+        &document_option_input("c", "u", "execution"),
+    )
+    .unwrap();
+    assert_eq!(status_user_document(&mut tx), disabled_status("active"));
+    let other = get_option_user_document(
+        &mut tx,
+        &member("active"),
+        &document_option_input("c", "u", "telemetry"),
+    )
+    .unwrap();
     assert_eq!(text(&other), r#"{"status":"enabled"}"#);
 }
 
@@ -318,10 +327,10 @@ fn d15_approvers_with_equal_ids_have_separate_statuses() {
 fn d14_removed_approvers_cannot_disable_options() {
     let mut tx = with_document();
     for caller in [user("active"), user("u2"), member("active")] {
-        disable_document(&mut tx, &caller, &ask_user_document("c", "u", "execution")).unwrap();
+        disable_document(&mut tx, &caller, &document_option_input("c", "u", "execution")).unwrap();
     }
     tx.remove("public:ccf.gov.users.certs", "active");
-    assert_eq!(status_user_document(&mut tx), off("u2,active"));
+    assert_eq!(status_user_document(&mut tx), disabled_status("u2,active"));
     tx.remove("public:ccf.gov.user_identities", "u2");
     tx.remove("public:ccf.gov.members.info", "active");
     assert_eq!(status_user_document(&mut tx), r#"{"status":"enabled"}"#);
@@ -343,7 +352,7 @@ fn document_option_errors_follow_fixed_order() {
             "InvalidUserDocumentRuntimeOption",
         ),
     ] {
-        let answer = enable_document(&mut tx, &caller, &ask_user_document("c", document, option));
+        let answer = enable_document(&mut tx, &caller, &document_option_input("c", document, option));
         assert_eq!(refused(answer), (status_user_document, code), "{code}");
     }
 }
@@ -356,7 +365,7 @@ fn d29_path_without_contract_uses_document_contract() {
     let mut for_clean_room = |document: &str| {
         let input = Input {
             body: container().request().to_string().into(),
-            ..ask_user_document("", document, "execution")
+            ..document_option_input("", document, "execution")
         };
         get_option_user_document(&mut tx, &Caller::anonymous(), &input)
     };
@@ -376,21 +385,29 @@ fn d29_path_without_contract_uses_document_contract() {
 fn options_of_unaccepted_documents_are_disabled() {
     let mut tx = with_document();
     let unknown =
-        get_option_user_document(&mut tx, &member("active"), &ask_user_document("c", "nope", "nope")).unwrap();
+        get_option_user_document(&mut tx, &member("active"), &document_option_input("c", "nope", "nope")).unwrap();
     assert_eq!(
         text(&unknown),
         r#"{"status":"disabled","reason":{"code":"UserDocumentNotAccepted","message":"UserDocument nope does not exist or has not been accepted."}}"#
     );
-    let bad = get_option_user_document(&mut tx, &member("active"), &ask_user_document("other", "u", "nope"));
+    let bad = get_option_user_document(&mut tx, &member("active"), &document_option_input("other", "u", "nope"));
     assert_eq!(refused(bad), (400, "InvalidUserDocumentRuntimeOption"));
-    let error =
-        get_option_user_document(&mut tx, &member("active"), &ask_user_document("a", "u", "execution")).unwrap_err();
+    let error = get_option_user_document(
+        &mut tx,
+        &member("active"),
+        &document_option_input("a", "u", "execution"),
+    )
+    .unwrap_err();
     assert_eq!((error.status, error.code), (400, "ContractIdMismatch"));
     assert_eq!(
         error.message,
         "The contractId value specified in the URL a and that in the UserDocument c don't match."
     );
-    assert!(get_option_user_document(&mut tx, &member("active"), &ask_user_document("", "u", "execution")).is_ok());
-    let anonymous = get_option_user_document(&mut tx, &Caller::anonymous(), &ask_user_document("c", "u", "execution"));
+    assert!(get_option_user_document(&mut tx, &member("active"), &document_option_input("", "u", "execution")).is_ok());
+    let anonymous = get_option_user_document(
+        &mut tx,
+        &Caller::anonymous(),
+        &document_option_input("c", "u", "execution"),
+    );
     assert_eq!(refused(anonymous), (400, "AttestationMissing"));
 }

@@ -12,7 +12,7 @@ use crate::{
 
 const TEXT: &str = "a very confidential purpose";
 
-type Answer = Result<AttestedOutput>;
+type HandlerResult = Result<AttestedOutput>;
 
 fn world() -> Tx {
     let mut tx = with_policy();
@@ -31,7 +31,7 @@ fn request(id: &str, body: &Value) -> Input {
     input("contractId", id, "", body.to_string().as_bytes())
 }
 
-fn put(tx: &mut Tx, by: &str, id: &str, draft: &Value) -> Answer {
+fn put(tx: &mut Tx, by: &str, id: &str, draft: &Value) -> HandlerResult {
     let answer = run_attested(tx, |tx, context| {
         put_text(tx, &member(by), (&request(id, draft)).into(), context)
     })?;
@@ -39,7 +39,7 @@ fn put(tx: &mut Tx, by: &str, id: &str, draft: &Value) -> Answer {
     Ok(answer)
 }
 
-fn read(tx: &mut Tx, caller: &Caller, id: &str, body: &Value) -> Answer {
+fn read(tx: &mut Tx, caller: &Caller, id: &str, body: &Value) -> HandlerResult {
     run_attested(tx, |tx, context| get_text(tx, caller, &request(id, body), context))
 }
 
@@ -89,7 +89,7 @@ fn sealed_text_appears_in_no_public_table() {
         .collect();
     assert_eq!(with_text, [TEXTS]);
     assert_eq!(
-        state.get(TEXTS, b"x").unwrap().value.len() % BLOCK,
+        state.get(TEXTS, b"x").unwrap().value.len() % PADDING_BLOCK_BYTES,
         0,
         "the ledger shows a rounded length"
     );

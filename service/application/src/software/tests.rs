@@ -79,7 +79,7 @@ impl World {
         self.ask(Some(&statement))
     }
 
-    fn rule(&mut self, rules: &Value) {
+    fn set_rules(&mut self, rules: &Value) {
         self.tx.put(RULES, "c", rules.to_string());
         self.tx = commit(self.tx.clone());
     }
@@ -107,10 +107,10 @@ fn software_is_admitted_by_publisher_signature() {
     world.ask_as(9).unwrap();
     world.ask_as(8).unwrap();
     world.ask_as(9).unwrap();
-    let news = news(&mut world.tx, "active", NOW).unwrap();
+    let news = recently_used_versions(&mut world.tx, "active", NOW).unwrap();
     assert_eq!(news.iter().map(|(_, one)| one.svn).collect::<Vec<_>>(), [8, 9, 7]);
     assert!(
-        super::news(&mut world.tx, "active", NOW + 40 * 86_400_000)
+        super::recently_used_versions(&mut world.tx, "active", NOW + 40 * 86_400_000)
             .unwrap()
             .is_empty()
     );
@@ -127,7 +127,7 @@ fn held_or_withdrawn_software_is_refused_and_flagged_by_audits() {
     );
     assert_eq!(inconsistency(&mut world.tx, "c", &record).unwrap(), None);
 
-    world.rule(&json!({"heldBy": "p"}));
+    world.set_rules(&json!({"heldBy": "p"}));
     world.ask_as(8).unwrap();
     refused(world.ask_as(9), "SoftwareHeld");
     refused(world.ask_as(7), "SoftwareHeld");
@@ -136,12 +136,12 @@ fn held_or_withdrawn_software_is_refused_and_flagged_by_audits() {
     let mut earlier = line(9);
     earlier["andEarlier"] = json!(true);
     for withdrawal in [json!({"digest": HOST_DATA, "proposalId": "p"}), line(8), earlier] {
-        world.rule(&json!({ "withdrawn": [withdrawal] }));
+        world.set_rules(&json!({ "withdrawn": [withdrawal] }));
         refused(world.ask_as(8), "SoftwareWithdrawn");
         let found = inconsistency(&mut world.tx, "c", &record).unwrap().unwrap();
         assert!(found.contains("withdrawn"), "{found}");
     }
-    world.rule(&json!({ "withdrawn": [line(9)] }));
+    world.set_rules(&json!({ "withdrawn": [line(9)] }));
     world.ask_as(8).unwrap();
     refused(world.ask_as(9), "SoftwareWithdrawn");
 }
@@ -156,23 +156,23 @@ fn withdrawal_applies_without_statement_and_to_successor_contract() {
     world
         .tx
         .put(terms::CONTRACT_TERMS, "c", r#"{"terms":{"replaces":"old"}}"#);
-    world.rule(&json!({"heldBy": "p"}));
+    world.set_rules(&json!({"heldBy": "p"}));
     world.ask_as(8).unwrap();
 
-    for part in PARTS {
+    for part in RELEASE_CLAIM_PARTS {
         world.tx.remove(POLICY, format!("container-software-{part}"));
     }
     world
         .tx
         .put(POLICY, "x-ms-sevsnpvm-hostdata", json!([HOST_DATA]).to_string());
-    world.rule(&json!({"withdrawn": []}));
+    world.set_rules(&json!({"withdrawn": []}));
     world.ask(None).unwrap();
     // Some tools encode the issuer's fingerprint as standard base64 rather than base64url.
     let issuer = world.maker.issuer();
     let (head, subject) = issuer.split_once("::").unwrap();
     let issuer = format!("{}=::{subject}", head.replace('-', "+").replace('_', "/"));
     let withdrawal = json!({"issuer": issuer, "feed": "room", "svn": 9, "andEarlier": true, "proposalId": "p"});
-    world.rule(&json!({ "withdrawn": [withdrawal] }));
+    world.set_rules(&json!({ "withdrawn": [withdrawal] }));
     refused(world.ask(None), "SoftwareWithdrawn");
 }
 
@@ -185,8 +185,8 @@ fn unidentified_software_is_admitted_until_any_withdrawal() {
         (json!({"heldBy": "p"}), true),
         (json!({"withdrawn": [{"digest": HOST_DATA, "proposalId": "p"}]}), false),
     ] {
-        world.rule(&rules);
-        let judged = judge(&mut world.tx, "c", &policy, (kind, &Claims::new())).unwrap();
+        world.set_rules(&rules);
+        let judged = check_admissible(&mut world.tx, "c", &policy, (kind, &Claims::new())).unwrap();
         let difference = difference(&mut world.tx, "c", (kind, &policy), &json!({})).unwrap();
         assert_eq!((judged.is_ok(), difference.is_none()), (is_good, is_good), "{rules}");
     }

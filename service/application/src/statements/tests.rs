@@ -9,7 +9,7 @@ use super::*;
 use crate::testing::{NOW, commit, input, member, refused, text, world};
 
 /// A mock service identity: a node's signing key and its certificate chain.
-struct Service {
+struct ServiceSigner {
     node: SigningKey,
     chain: [Certificate; 2],
 }
@@ -18,7 +18,7 @@ fn now() -> i64 {
     i64::try_from(NOW / 1000).unwrap()
 }
 
-fn service() -> (Tx, Service) {
+fn service() -> (Tx, ServiceSigner) {
     let validity = issue::Validity {
         from: now() - 60,
         days: 30,
@@ -39,10 +39,10 @@ fn service() -> (Tx, Service) {
     let info = json!({ "proposer_id": "active", "state": "Rejected" });
     tx.put(PROPOSALS_INFO, "rejected", info.to_string());
     let chain = [endorsed, certificate];
-    (commit(tx), Service { node, chain })
+    (commit(tx), ServiceSigner { node, chain })
 }
 
-impl Service {
+impl ServiceSigner {
     fn sign(&self, decision: &Decision) -> Vec<u8> {
         let issuer = did::of_signer(&self.chain).unwrap();
         let header = StatementHeader {
@@ -192,7 +192,7 @@ fn only_service_can_issue_statements_about_accepted_proposals() {
     let caller = member("active");
     let mut stated = None;
     let mut ask = |tx: &mut Tx, proposal: &str| {
-        state_decision(tx, &caller, proposal, |_, decision| {
+        register_decision(tx, &caller, proposal, |_, decision| {
             let statement = service.sign(decision);
             stated = Some((decision.clone(), statement.clone()));
             Ok(statement)
@@ -224,7 +224,7 @@ fn decision_on_large_proposal_contains_only_its_digest() {
     let text =
         json!({ "actions": [{ "name": "set_constitution", "args": "x".repeat(MAX_ACTIONS_BYTES) }] }).to_string();
     tx.put(PROPOSALS, "p", text.clone());
-    let stated = decision(&mut tx, "p").unwrap();
+    let stated = compose_decision(&mut tx, "p").unwrap();
     let payload: Value = serde_json::from_slice(&stated.payload).unwrap();
     assert_eq!((stated.subject.as_str(), payload.get("actions")), ("proposals/p", None));
     assert_eq!(payload["proposalDigest"], hex::encode(sha256(text.as_bytes())));

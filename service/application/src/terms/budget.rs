@@ -5,7 +5,8 @@ use kv::Tx;
 use serde_json::{Map, Value, json};
 
 use super::{
-    CONTRACT_TERMS, InForce, Limit, Lineage, Moment, deciders, has_recent_record, in_force_with, of_clock, time_under,
+    CONTRACT_TERMS, EffectiveTerms, Limit, Lineage, Moment, effective_parties, has_recent_record, in_force_with,
+    moment_from_clock, time_under,
 };
 use crate::{
     attested::matching::NEXT_POLICIES,
@@ -15,16 +16,16 @@ use crate::{
 };
 
 /// The percentage of a limit that must be used before the parties are warned.
-const WARNING_SHARE: u64 = 80;
+const WARNING_PERCENT: u64 = 80;
 
 /// Minimum number of key releases per window for a rate limit to trigger warnings. Smaller limits, such as one token
 /// per hour, are expected to be used up.
-const LEAST_IN_WINDOW: u64 = 5;
+const MIN_RATE_LIMIT_FOR_WARNING: u64 = 5;
 
 /// The outcome of counting a key release against a contract's limits.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct CountedRelease {
-    /// The time at which the terms were evaluated, as returned by [`judged_at`].
+    /// The time at which the terms were evaluated, as returned by [`evaluation_time`].
     pub(crate) judged_at: Option<Moment>,
     /// Whether any limit applies to the key release.
     pub(crate) is_limited: bool,
@@ -34,7 +35,7 @@ pub(crate) struct CountedRelease {
 
 /// The key releases counted so far against one limit.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-struct Spent {
+struct LimitUsage {
     /// Number of key releases across all windows.
     total: u64,
     /// The start of the current window. In records from older versions of cgs, this is the start of the first window,
@@ -51,7 +52,7 @@ struct Spent {
 ///
 /// # Errors
 /// 500 if the record is invalid.
-pub(crate) fn judged_at(tx: &mut Tx, lineage: &Lineage, clock: u64) -> Result<Option<Moment>> {
+pub(crate) fn evaluation_time(tx: &mut Tx, lineage: &Lineage, clock: u64) -> Result<Option<Moment>> {
     let is_judged = [CONTRACT_TERMS, NEXT_POLICIES]
         .into_iter()
         .any(|table| tx.has(table, lineage.contract.as_bytes()));
@@ -75,7 +76,7 @@ pub(crate) fn charge(
     request: Option<&str>,
     (clock, uptime): (u64, Option<Uptime>),
 ) -> Result<CountedRelease> {
-    let Some(date) = judged_at(tx, lineage, clock)? else {
+    let Some(date) = evaluation_time(tx, lineage, clock)? else {
         return Ok(CountedRelease::default());
     };
     let now = Instant { date, uptime };
@@ -98,11 +99,11 @@ pub(crate) fn charge(
     }
     for (at, limit) in terms.limits.iter().enumerate().filter(|(_, limit)| counts(limit, item)) {
         let key = limit_key(contract, limit);
-        let spent = Spent::read(tx, &key)?.at(limit, &now);
+        let spent = LimitUsage::read(tx, &key)?.at(limit, &now);
         if spent.left(limit, terms.valid_until) == 0 {
-            return Err(reached(contract, at, limit));
+            return Err(limit_reached(contract, at, limit));
         }
-        let spent = Spent {
+        let spent = LimitUsage {
             total: spent.total + 1,
             in_window: spent.in_window + 1,
             ..spent
@@ -119,10 +120,15 @@ pub(crate) fn charge(
 ///
 /// # Errors
 /// 500 if a record is invalid.
-pub(crate) fn left(tx: &mut Tx, contract: &str, in_force: &InForce, now: &Instant) -> Result<Vec<u64>> {
+pub(crate) fn remaining_releases(
+    tx: &mut Tx,
+    contract: &str,
+    in_force: &EffectiveTerms,
+    now: &Instant,
+) -> Result<Vec<u64>> {
     let mut left = Vec::new();
     for limit in &in_force.terms.limits {
-        let spent = Spent::read(tx, &limit_key(contract, limit))?.at(limit, now);
+        let spent = LimitUsage::read(tx, &limit_key(contract, limit))?.at(limit, now);
         left.push(spent.left(limit, in_force.terms.valid_until));
     }
     Ok(left)
@@ -143,17 +149,25 @@ pub(crate) struct LowLimit {
 /// # Errors
 /// 500 if a record is invalid.
 pub(crate) fn low(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<LowLimit>> {
-    let now = of_clock(clock);
+    let now = moment_from_clock(clock);
     let mut low = Vec::new();
     for (contract, in_force) in in_force_with(tx, "limits", now) {
-        low.extend(low_of(tx, &contract, &in_force, member, now).unwrap_or_default());
+        low.extend(low_limits_for_contract(tx, &contract, &in_force, member, now).unwrap_or_default());
     }
     Ok(low)
 }
 
 /// Returns one contract's nearly exhausted limits. See [`low`].
-fn low_of(tx: &mut Tx, contract: &str, in_force: &InForce, member: &str, now: Moment) -> Result<Vec<LowLimit>> {
-    let is_asked = deciders(tx, &in_force.terms)?.iter().any(|party| party == member);
+fn low_limits_for_contract(
+    tx: &mut Tx,
+    contract: &str,
+    in_force: &EffectiveTerms,
+    member: &str,
+    now: Moment,
+) -> Result<Vec<LowLimit>> {
+    let is_asked = effective_parties(tx, &in_force.terms)?
+        .iter()
+        .any(|party| party == member);
     if !is_asked || !has_recent_record(tx, RELEASES, contract, now)? {
         return Ok(Vec::new());
     }
@@ -161,7 +175,7 @@ fn low_of(tx: &mut Tx, contract: &str, in_force: &InForce, member: &str, now: Mo
         date: now,
         uptime: None,
     };
-    let left = left(tx, contract, in_force, &now)?;
+    let left = remaining_releases(tx, contract, in_force, &now)?;
     let limits = in_force.terms.limits.iter().zip(left);
     let low = limits.filter(|(limit, left)| is_low(limit, *left));
     let describe = |(limit, left): (&Limit, u64)| LowLimit {
@@ -179,7 +193,7 @@ fn limit_key(contract: &str, limit: &Limit) -> Vec<u8> {
     records::composite_key(contract, &json!([kind.name(), item, seconds]).to_string())
 }
 
-fn reached(contract: &str, at: usize, limit: &Limit) -> ApiError {
+fn limit_reached(contract: &str, at: usize, limit: &Limit) -> ApiError {
     let Limit {
         kind,
         item,
@@ -206,18 +220,18 @@ fn counts(limit: &Limit, (kind, id): (&str, &str)) -> bool {
 /// Returns whether enough of the limit is used that the parties should be warned.
 fn is_low(limit: &Limit, left: u64) -> bool {
     let used = limit.most.saturating_sub(left);
-    let is_regular = limit.per_seconds.is_some() && limit.most < LEAST_IN_WINDOW;
-    !is_regular && used > 0 && used.saturating_mul(100) >= limit.most.saturating_mul(WARNING_SHARE)
+    let is_regular = limit.per_seconds.is_some() && limit.most < MIN_RATE_LIMIT_FOR_WARNING;
+    !is_regular && used > 0 && used.saturating_mul(100) >= limit.most.saturating_mul(WARNING_PERCENT)
 }
 
-impl Spent {
+impl LimitUsage {
     fn read(tx: &mut Tx, key: &[u8]) -> Result<Self> {
         let record = records::get(tx, BUDGETS, key)?.unwrap_or_default();
         let number = |name: &str| record.number(name).unwrap_or_default();
         let since = record.get("since").and_then(Value::as_i64);
         Ok(Self {
             total: number("total"),
-            since: since.map(|since| Instant::of_record(Moment(since), &record)),
+            since: since.map(|since| Instant::from_record(Moment(since), &record)),
             window: number("window"),
             in_window: number("inWindow"),
         })
@@ -230,7 +244,7 @@ impl Spent {
         if now.uptime.is_none() {
             return self.at_date(seconds, now);
         }
-        let is_current = self.begin(seconds).is_some_and(|begin| {
+        let is_current = self.window_start(seconds).is_some_and(|begin| {
             let passed = now.seconds_since(&begin);
             passed.is_some_and(|passed| passed < seconds)
         });
@@ -247,7 +261,7 @@ impl Spent {
     }
 
     /// Returns the start of the current window.
-    fn begin(&self, seconds: i64) -> Option<Instant> {
+    fn window_start(&self, seconds: i64) -> Option<Instant> {
         let since = self.since.clone()?;
         let earlier = i64::try_from(self.window).unwrap_or(i64::MAX).saturating_mul(seconds);
         Some(Instant {
@@ -297,7 +311,7 @@ impl Spent {
             record.insert("window".into(), self.window.into());
             record.insert("inWindow".into(), self.in_window.into());
             if let Some(since) = since {
-                since.note_in(&mut record);
+                since.add_uptime_to(&mut record);
             }
         }
         record.into()

@@ -6,7 +6,7 @@ use crypto::cose::Sign1;
 use handler::Result;
 use kv::Tx;
 
-use super::{Moment, Terms, deciders, of_contract};
+use super::{Moment, Terms, effective_parties, read_terms};
 use crate::records::{self, COSE_HISTORY, JsonFields, MEMBERS_ACKS};
 
 /// The COSE header that holds the time at which a member signed a request, in seconds since the Unix epoch.
@@ -20,7 +20,7 @@ const CREATED_AT: &str = "ccf.gov.msg.created_at";
 /// 500 if a member record is invalid.
 pub(crate) fn time(tx: &mut Tx, contract: &str, clock: u64) -> Result<Moment> {
     // Falling back to empty terms is safe, because nothing is released under unreadable terms.
-    let terms = of_contract(tx, contract).unwrap_or_default();
+    let terms = read_terms(tx, contract).unwrap_or_default();
     time_under(tx, &terms, clock)
 }
 
@@ -29,12 +29,12 @@ pub(crate) fn time(tx: &mut Tx, contract: &str, clock: u64) -> Result<Moment> {
 /// # Errors
 /// The same as [`time()`].
 pub(crate) fn time_under(tx: &mut Tx, terms: &Terms, clock: u64) -> Result<Moment> {
-    let clock = of_clock(clock);
+    let clock = moment_from_clock(clock);
     Ok(last_signed(tx, terms)?.map_or(clock, |(_, date)| date.max(clock)))
 }
 
 /// Converts the node's clock, in milliseconds since the Unix epoch, to a time in whole seconds.
-pub(crate) fn of_clock(clock: u64) -> Moment {
+pub(crate) fn moment_from_clock(clock: u64) -> Moment {
     Moment(i64::try_from(clock / 1000).unwrap_or(i64::MAX))
 }
 
@@ -44,8 +44,8 @@ pub(crate) fn of_clock(clock: u64) -> Moment {
 /// 500 if a member record is invalid.
 pub(crate) fn last_signed(tx: &mut Tx, terms: &Terms) -> Result<Option<(String, Moment)>> {
     let mut latest: Option<(String, Moment)> = None;
-    for member in deciders(tx, terms)? {
-        let date = last_date_of(tx, &member);
+    for member in effective_parties(tx, terms)? {
+        let date = last_signed_date(tx, &member);
         if let Some(date) = date.filter(|date| latest.as_ref().is_none_or(|(_, latest)| date > latest)) {
             latest = Some((member, date));
         }
@@ -55,15 +55,15 @@ pub(crate) fn last_signed(tx: &mut Tx, terms: &Terms) -> Result<Option<(String, 
 
 /// Returns the date on a member's most recent signed governance request or acknowledgement. The date comes from the
 /// member's own clock.
-pub(crate) fn last_date_of(tx: &mut Tx, member: &str) -> Option<Moment> {
+pub(crate) fn last_signed_date(tx: &mut Tx, member: &str) -> Option<Moment> {
     let key = member.as_bytes();
     let decided = tx.written(COSE_HISTORY, key);
     let acknowledged = tx.written(MEMBERS_ACKS, key);
     let decided_last = decided > acknowledged;
-    let in_history = |tx: &mut Tx| date_in(records::get(tx, COSE_HISTORY, key).ok()??.as_str()?);
+    let in_history = |tx: &mut Tx| signed_date(records::get(tx, COSE_HISTORY, key).ok()??.as_str()?);
     let in_ack = |tx: &mut Tx| {
         let ack = records::get(tx, MEMBERS_ACKS, key).ok()??;
-        date_in(ack.text("cose_sign1_req")?)
+        signed_date(ack.text("cose_sign1_req")?)
     };
     if decided_last {
         in_history(tx).or_else(|| in_ack(tx))
@@ -72,7 +72,7 @@ pub(crate) fn last_date_of(tx: &mut Tx, member: &str) -> Option<Moment> {
     }
 }
 
-fn date_in(message: &str) -> Option<Moment> {
+fn signed_date(message: &str) -> Option<Moment> {
     let message = Sign1::from_bytes(&STANDARD.decode(message).ok()?).ok()?;
     message.int_header(CREATED_AT).map(Moment)
 }

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::{ENFORCED, Terms};
 use crate::{
-    principal::is_counted,
+    principal::is_voting_member,
     records::{self, CONSTITUTION, CONTRACTS, JsonFields, RawObject},
 };
 
@@ -23,7 +23,7 @@ const NOT_IN_RULES: &str = "this service's constitution does not enforce this te
      ships with this cgs version";
 
 /// Returns the terms from a stored draft or a request, or `None` if they are absent, null or an empty object.
-pub(crate) fn of_draft(terms: Option<&Value>) -> Option<&Value> {
+pub(crate) fn non_empty_terms(terms: Option<&Value>) -> Option<&Value> {
     terms.filter(|terms| !terms.is_null() && terms.as_object().is_none_or(|terms| !terms.is_empty()))
 }
 
@@ -52,7 +52,7 @@ pub(crate) fn check_author(tx: &mut Tx, caller: &Caller, id: &str, terms: Option
         return Err(invalid(format!("terms.parties: {text}")));
     }
     for party in terms.parties.iter().flatten() {
-        if !is_counted(tx, party)? {
+        if !is_voting_member(tx, party)? {
             return Err(invalid(format!("terms.parties: {party} is not a voting member.")));
         }
     }
@@ -68,7 +68,7 @@ pub(crate) fn not_party(caller: &str, contract: &str, action: &str) -> ApiError 
 
 fn terms_of(draft: &[u8]) -> Result<Terms> {
     let terms = RawObject::read(CONTRACTS, draft)?.get("terms");
-    let terms = of_draft(terms.as_ref()).map(Terms::parse).transpose()?;
+    let terms = non_empty_terms(terms.as_ref()).map(Terms::parse).transpose()?;
     Ok(terms.unwrap_or_default())
 }
 
@@ -115,14 +115,14 @@ pub fn check_proposal(tx: &mut Tx, proposer: &str, proposal: &Value) -> Result<B
         };
         let contract = action.arguments.get("contract").unwrap_or(&Value::Null);
         let stored = records::get(tx, CONTRACTS, id.as_bytes())?.unwrap_or_default();
-        let given = of_draft(contract.get("terms"));
-        let kept = of_draft(stored.get("terms"));
+        let given = non_empty_terms(contract.get("terms"));
+        let kept = non_empty_terms(stored.get("terms"));
         if given.is_none() && kept.is_none() {
             continue;
         }
         for field in ["terms", "data"] {
             if text(contract, field) != text(&stored, field) {
-                return Err(differs(at, field, id));
+                return Err(draft_mismatch(at, field, id));
             }
         }
         let Some(given) = given else { continue };
@@ -164,10 +164,10 @@ fn not_supported(name: &str, why: &str) -> ApiError {
 }
 
 fn text(contract: &Value, field: &str) -> String {
-    to_js_text(of_draft(contract.get(field)).unwrap_or(&Value::Null))
+    to_js_text(non_empty_terms(contract.get(field)).unwrap_or(&Value::Null))
 }
 
-fn differs(at: usize, field: &str, id: &str) -> ApiError {
+fn draft_mismatch(at: usize, field: &str, id: &str) -> ApiError {
     let message = format!(
         "Proposal failed to validate: actions[{at}].args.contract.{field} does not match the draft of contract \
          '{id}'. A contract with terms must be proposed exactly as drafted, so fetch the current draft and propose \

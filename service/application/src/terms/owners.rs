@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use handler::Result;
 use kv::{Tx, TxId};
 
-use super::{CONTRACT_TERMS, Lineage, deciders};
+use super::{CONTRACT_TERMS, Lineage, effective_parties};
 
 /// A contract's parties, under both their current and their former IDs.
 pub(crate) struct Owners {
@@ -32,7 +32,7 @@ impl Owners {
     /// 500 if a record is invalid.
     pub(crate) fn read(tx: &mut Tx, contract: &str) -> Result<Self> {
         let lineage = Lineage::read(tx, contract)?;
-        let parties = deciders(tx, &lineage.in_force.terms)?;
+        let parties = effective_parties(tx, &lineage.in_force.terms)?;
         let mut successions = Vec::new();
         for (contract, in_force) in lineage.all().rev() {
             successions.push(Succession {

@@ -6,9 +6,9 @@ use kv::{Tx, TxId};
 pub use protocol::tables::{RECOVERIES, RECOVERY_CONFIRMATIONS as CONFIRMATIONS};
 use serde_json::Value;
 
-use super::{InForce, Lineage, Moment, Terms, deciders, last_signed, of_clock};
+use super::{EffectiveTerms, Lineage, Moment, Terms, effective_parties, last_signed, moment_from_clock};
 use crate::{
-    principal::is_counted,
+    principal::is_voting_member,
     records::{self, ACCEPTED_CONTRACTS, JsonFields, MEMBERS_INFO},
     software, unconfirmed_members,
 };
@@ -21,7 +21,7 @@ impl Lineage {
     /// # Errors
     /// 500 if a record is invalid.
     pub(crate) fn obstacle(&self, tx: &mut Tx, clock: u64) -> Result<Option<ApiError>> {
-        if let Some(why) = self.in_force.obstacle(tx, &self.contract, of_clock(clock))? {
+        if let Some(why) = self.in_force.obstacle(tx, &self.contract, moment_from_clock(clock))? {
             return Ok(Some(why));
         }
         if let Some(why) = self.recovery_obstacle(tx)? {
@@ -33,7 +33,7 @@ impl Lineage {
     }
 }
 
-impl InForce {
+impl EffectiveTerms {
     /// Returns the error with which the terms block key releases at the node's time `now`, or `None` if the contract is
     /// live.
     fn obstacle(&self, tx: &mut Tx, contract: &str, now: Moment) -> Result<Option<ApiError>> {
@@ -72,7 +72,7 @@ impl InForce {
             return Ok(Some(ApiError::forbidden("ContractEnded", message)));
         }
         for party in parties.iter().flatten() {
-            if !is_present(tx, party)? {
+            if !is_active_voting_member(tx, party)? {
                 let message = format!(
                     "Nothing is released under contract '{contract}' because its party m[{party}] (terms.parties) is \
                      not currently a voting member."
@@ -84,9 +84,9 @@ impl InForce {
     }
 }
 
-fn is_present(tx: &mut Tx, member: &str) -> Result<bool> {
+fn is_active_voting_member(tx: &mut Tx, member: &str) -> Result<bool> {
     let info = records::get(tx, MEMBERS_INFO, member.as_bytes())?.unwrap_or_default();
-    Ok(info.get("status").is_some_and(|status| status == "Active") && is_counted(tx, member)?)
+    Ok(info.get("status").is_some_and(|status| status == "Active") && is_voting_member(tx, member)?)
 }
 
 // Contracts that wait for their parties after a disaster recovery.
@@ -121,7 +121,7 @@ fn is_awaiting(tx: &mut Tx, contract: &str, member: &str) -> Result<bool> {
     if lineage.in_force.replaced_by.is_some() {
         return Ok(false);
     }
-    Ok(lineage.missing(tx)?.iter().any(|missing| missing == member))
+    Ok(lineage.unconfirmed_parties(tx)?.iter().any(|missing| missing == member))
 }
 
 impl Lineage {
@@ -131,7 +131,7 @@ impl Lineage {
     /// # Errors
     /// 500 if a record is invalid.
     fn recovery_obstacle(&self, tx: &mut Tx) -> Result<Option<ApiError>> {
-        let missing = self.missing(tx)?;
+        let missing = self.unconfirmed_parties(tx)?;
         if missing.is_empty() {
             return Ok(None);
         }
@@ -159,7 +159,7 @@ impl Lineage {
     /// Returns whether the contract depends on state that the recovery may have lost: usage counters, or withdrawals of
     /// publisher-signed software. Budget spending and withdrawals carry over from replaced contracts, whereas limits
     /// start from zero.
-    fn depends_on_earlier(&self, tx: &mut Tx, recovery: TxId) -> Result<bool> {
+    fn may_have_lost_state(&self, tx: &mut Tx, recovery: TxId) -> Result<bool> {
         let terms = &self.in_force.terms;
         for (generation, (id, _)) in self.all().enumerate() {
             let accepted = tx.written(ACCEPTED_CONTRACTS, id.as_bytes());
@@ -167,7 +167,7 @@ impl Lineage {
                 continue;
             }
             let is_counted = !terms.budgets.is_empty() || (generation == 0 && has_counters(terms));
-            if is_counted || software::was_by_maker(tx, id, recovery.seqno)? {
+            if is_counted || software::admitted_by_publisher_before(tx, id, recovery.seqno)? {
                 return Ok(true);
             }
         }
@@ -175,7 +175,7 @@ impl Lineage {
     }
 
     /// Returns the parties that still have to confirm the last recovery for this contract.
-    fn missing(&self, tx: &mut Tx) -> Result<Vec<String>> {
+    fn unconfirmed_parties(&self, tx: &mut Tx) -> Result<Vec<String>> {
         let Some(last) = last_recovery(tx)? else {
             return Ok(Vec::new());
         };
@@ -183,11 +183,11 @@ impl Lineage {
         let since = created
             .parse::<TxId>()
             .map_err(|why| records::invalid_record(RECOVERIES, why))?;
-        if !self.depends_on_earlier(tx, since)? {
+        if !self.may_have_lost_state(tx, since)? {
             return Ok(Vec::new());
         }
         let mut missing = Vec::new();
-        for member in deciders(tx, &self.in_force.terms)? {
+        for member in effective_parties(tx, &self.in_force.terms)? {
             let confirmed = records::get(tx, CONFIRMATIONS, member.as_bytes())?.unwrap_or_default();
             if confirmed.text("createTransactionId") != Some(created) {
                 missing.push(member);

@@ -59,7 +59,7 @@ fn service(state: &str) -> Tx {
 }
 
 /// Sends a request and returns the letter that represents its outcome in the table.
-fn letter(request: &str, caller: &str, state: &str) -> char {
+fn outcome_letter(request: &str, caller: &str, state: &str) -> char {
     let mut tx = service(state);
     let caller = match caller {
         "user" => user("u"),
@@ -97,10 +97,10 @@ fn letter(request: &str, caller: &str, state: &str) -> char {
         }
         other => panic!("there is no request {other}"),
     };
-    answer.map_or_else(|why| of_refusal(&why), |()| '.')
+    answer.map_or_else(|why| refusal_letter(&why), |()| '.')
 }
 
-fn of_refusal(why: &ApiError) -> char {
+fn refusal_letter(why: &ApiError) -> char {
     match why.code {
         "NotParty" => 'N',
         "ContractEnded" => 'E',
@@ -133,7 +133,7 @@ fn request_outcomes_match_terms_table() {
                 .filter(|(_, letter)| *letter != '-')
             {
                 assert_eq!(
-                    letter(request, caller, state),
+                    outcome_letter(request, caller, state),
                     expected,
                     "{} by {caller}, {state}",
                     words.join(" ")

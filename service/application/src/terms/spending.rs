@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::json;
 use strict_input::amount::Amount;
 
-use super::{Budget, Lineage, Moment, Terms, deciders, has_recent_record, in_force_with};
+use super::{Budget, Lineage, Moment, Terms, effective_parties, has_recent_record, in_force_with};
 use crate::records::{self, BUDGETS, CHARGES};
 
 /// Amounts keyed by budget name.
@@ -59,25 +59,25 @@ impl RemainingBudget {
     /// Returns the amount that can still be charged.
     #[must_use]
     pub fn rest(&self) -> Amount {
-        Amount::of_record(self.left, self.exact_left.as_deref())
+        Amount::from_record(self.left, self.exact_left.as_deref())
     }
 
     /// Returns the budget's total size.
     #[must_use]
     pub fn agreed(&self) -> Amount {
-        Amount::of_record(self.most, self.exact_most.as_deref())
+        Amount::from_record(self.most, self.exact_most.as_deref())
     }
 
     /// Returns the budget's warning threshold, in percent, if spending has reached it.
-    fn spent_share(&self) -> Option<u64> {
+    fn reached_warning_percent(&self) -> Option<u64> {
         let total = self.agreed();
         let spent = total.minus(self.rest());
-        self.warn_at.filter(|share| spent.is_share_of(total, *share))
+        self.warn_at.filter(|share| spent.is_at_least_percent_of(total, *share))
     }
 
     /// Returns a warning message for the budget's owners if spending has reached the warning threshold.
     pub(crate) fn warning(&self) -> Option<String> {
-        let share = self.spent_share()?;
+        let share = self.reached_warning_percent()?;
         Some(format!(
             "At least {share}% of budget '{}' has been spent, leaving {} of {}.",
             self.name,
@@ -176,7 +176,7 @@ pub(crate) fn find<'a>(contract: &str, terms: &'a Terms, name: &str) -> Result<&
 pub(crate) fn owners(tx: &mut Tx, terms: &Terms, budget: &Budget) -> Result<Vec<String>> {
     match &budget.owners {
         Some(owners) => Ok(owners.clone()),
-        None => deciders(tx, terms),
+        None => effective_parties(tx, terms),
     }
 }
 
@@ -187,17 +187,17 @@ pub(crate) fn owners(tx: &mut Tx, terms: &Terms, budget: &Budget) -> Result<Vec<
 /// # Errors
 /// 500 if a record is invalid.
 pub(crate) fn low(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<(String, RemainingBudget)>> {
-    let now = super::of_clock(clock);
+    let now = super::moment_from_clock(clock);
     let mut low = Vec::new();
     for (contract, _) in in_force_with(tx, "warnAt", now) {
-        let budgets = low_of(tx, &contract, member, now).unwrap_or_default();
+        let budgets = low_budgets_for_contract(tx, &contract, member, now).unwrap_or_default();
         low.extend(budgets.into_iter().map(|budget| (contract.clone(), budget)));
     }
     Ok(low)
 }
 
 /// Returns one contract's nearly exhausted budgets. See [`low`].
-fn low_of(tx: &mut Tx, contract: &str, member: &str, now: Moment) -> Result<Vec<RemainingBudget>> {
+fn low_budgets_for_contract(tx: &mut Tx, contract: &str, member: &str, now: Moment) -> Result<Vec<RemainingBudget>> {
     let mut low = Vec::new();
     if !has_recent_record(tx, CHARGES, contract, now)? {
         return Ok(low);
@@ -206,7 +206,8 @@ fn low_of(tx: &mut Tx, contract: &str, member: &str, now: Moment) -> Result<Vec<
     let terms = &lineage.in_force.terms;
     for budget in &terms.budgets {
         let status = RemainingBudget::new(budget, spent(tx, &lineage, &budget.name)?);
-        if status.spent_share().is_some() && owners(tx, terms, budget)?.iter().any(|owner| owner == member) {
+        if status.reached_warning_percent().is_some() && owners(tx, terms, budget)?.iter().any(|owner| owner == member)
+        {
             low.push(status);
         }
     }

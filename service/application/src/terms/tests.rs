@@ -207,7 +207,7 @@ fn party_id_change_applies_to_budget_owners_and_first_reviewers() {
     let mut tx = with_terms(&terms, true);
     let record = json!({"terms": terms, "unanimous": true, "formerParties": {"other": "new"}});
     tx.put(CONTRACT_TERMS, "c", record.to_string());
-    let terms = InForce::read(&mut tx, "c").unwrap().terms;
+    let terms = EffectiveTerms::read(&mut tx, "c").unwrap().terms;
     let ids = |ids: &[&str]| Some(ids.iter().map(|id| (*id).to_owned()).collect::<Vec<_>>());
     assert_eq!(terms.budgets[0].owners, ids(&["active", "new"]));
     assert_eq!(terms.results.unwrap().first_reviewers, ids(&["new"]));

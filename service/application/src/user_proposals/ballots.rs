@@ -1,6 +1,6 @@
 //! Approvers' ballots on user document proposals, and the resulting decision.
 
-use handler::{ApiError, Caller, Output, Request, Result, Sent, to_js_text};
+use handler::{ApiError, Caller, Output, Request, Result, UncheckedField, to_js_text};
 use kv::Tx;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -22,7 +22,7 @@ const REJECTED: &str = "rejected";
 #[derive(Deserialize, JsonSchema)]
 pub struct UserBallot {
     #[schemars(extend("enum" = [ACCEPTED, REJECTED]))]
-    ballot: Sent<String>,
+    ballot: UncheckedField<String>,
 }
 
 /// `POST /app/users/proposals/{proposalId}/ballots/submit`: submits the caller's ballot to accept or reject a proposal.
@@ -55,7 +55,7 @@ pub fn submit_ballot(
     add_ballot(&mut proposal.info, &voter, parse_ballot(&request.read()?)?);
     let state = decide(&proposal, &remaining_approvers(tx, &proposal.info, approvers));
     conclude(tx, &mut proposal, state);
-    Output::of(&proposal.status())
+    Output::from_body(&proposal.status())
 }
 
 /// Re-evaluates the Open proposals after a member or user is removed. A proposal is accepted if all remaining approvers

@@ -67,7 +67,7 @@ fn document(tx: &mut Tx, id: &str) -> String {
 }
 
 /// Sets up the proposal `p` for document `u`, made by the member `active`.
-fn proposed() -> Tx {
+fn with_proposal() -> Tx {
     let mut tx = with_drafts();
     assert_eq!(
         put(&mut tx, &member("active"), "p", &proposal("u")).unwrap(),
@@ -78,7 +78,7 @@ fn proposed() -> Tx {
 
 #[test]
 fn document_is_accepted_once_all_approvers_accept() {
-    let mut tx = proposed();
+    let mut tx = with_proposal();
     assert_eq!(
         document(&mut tx, "u"),
         r#"{"id":"u","state":"Proposed","contractId":"c","data":{"n":1},"labels":{"a":"b"},"version":"2.2","approvers":[{"approverId":"active","approverIdType":"member"},{"approverId":"active","approverIdType":"user"}],"proposalId":"p","proposerId":"active"}"#
@@ -106,7 +106,7 @@ fn document_is_accepted_once_all_approvers_accept() {
 
 #[test]
 fn single_rejection_rejects_proposal() {
-    let mut tx = proposed();
+    let mut tx = with_proposal();
     assert_eq!(vote(&mut tx, &user("active"), "rejected").unwrap()["state"], "Rejected");
     assert!(document(&mut tx, "u").contains(r#""state":"Draft""#));
     assert!(put(&mut tx, &member("active"), "p2", &proposal("u")).is_ok());
@@ -114,7 +114,14 @@ fn single_rejection_rejects_proposal() {
 
 #[test]
 fn proposal_is_returned_as_submitted() {
-    let read = body(&get_proposal(&mut proposed(), &member("accepted"), &input("proposalId", "p", "", b"")).unwrap());
+    let read = body(
+        &get_proposal(
+            &mut with_proposal(),
+            &member("accepted"),
+            &input("proposalId", "p", "", b""),
+        )
+        .unwrap(),
+    );
     let sent = proposal("u");
     assert_eq!(read["proposalId"], "p");
     assert_eq!((&read["name"], &read["approvers"]), (&sent["name"], &sent["approvers"]));
@@ -189,9 +196,9 @@ fn proposal_errors_follow_fixed_order() {
             "{proposal}"
         );
     }
-    let error = put(&mut proposed(), &member("active"), "p", &json!(null)).unwrap_err();
+    let error = put(&mut with_proposal(), &member("active"), "p", &json!(null)).unwrap_err();
     assert_eq!((error.status, error.code), (409, "ProposalAlreadyExists"));
-    let error = put(&mut proposed(), &member("active"), "p2", &proposal("u")).unwrap_err();
+    let error = put(&mut with_proposal(), &member("active"), "p2", &proposal("u")).unwrap_err();
     assert_eq!((error.status, error.code), (409, "UserDocumentAlreadyProposed"));
     assert_eq!(
         error.message,
@@ -243,7 +250,7 @@ fn d13_proposal_must_match_stored_draft_and_version() {
 
 #[test]
 fn d13_proposed_content_is_accepted_even_if_draft_changes() {
-    let mut tx = proposed();
+    let mut tx = with_proposal();
     tx.put("public:user_documents", "u", r#"{"contractId":"c","data":"changed"}"#);
     vote(&mut tx, &member("active"), "accepted").unwrap();
     vote(&mut tx, &user("active"), "accepted").unwrap();
@@ -252,7 +259,7 @@ fn d13_proposed_content_is_accepted_even_if_draft_changes() {
 
 #[test]
 fn ballot_errors_follow_fixed_order() {
-    let mut tx = proposed();
+    let mut tx = with_proposal();
     let unknown = input("proposalId", "p9", "", b"");
     assert_eq!(
         refused(submit_ballot(&mut tx, &member("active"), (&unknown).into())),
@@ -284,7 +291,7 @@ fn ballot_errors_follow_fixed_order() {
 
 #[test]
 fn only_proposer_can_withdraw_open_proposal() {
-    let mut tx = proposed();
+    let mut tx = with_proposal();
     let mut by = |caller: &Caller, id: &str| withdraw(&mut tx, caller, &input("proposalId", id, "", b""));
     assert_eq!(refused(by(&member("active"), "p9")), (404, "ProposalNotFound"));
     let error = by(&user("other"), "p").unwrap_err();
@@ -313,7 +320,7 @@ fn d15_user_and_member_with_same_id_are_distinct_principals() {
 
 #[test]
 fn d17_accepted_members_cannot_propose_vote_or_withdraw() {
-    let mut tx = proposed();
+    let mut tx = with_proposal();
     let caller = member("accepted");
     assert_eq!(
         refused(put(&mut tx, &caller, "p2", &proposal("free"))),
@@ -331,7 +338,7 @@ fn d17_accepted_members_cannot_propose_vote_or_withdraw() {
 }
 
 /// Sets up a proposal whose approvers are a member and a user, where the user is registered when the proposal is made.
-fn proposed_to_a_user() -> Tx {
+fn with_proposal_to_registered_user() -> Tx {
     let mut tx = with_drafts();
     tx.put("public:ccf.gov.users.certs", "active", "PEM");
     put(&mut tx, &member("active"), "p", &proposal("u")).unwrap();
@@ -340,7 +347,7 @@ fn proposed_to_a_user() -> Tx {
 
 #[test]
 fn decision_does_not_wait_for_removed_approvers() {
-    let mut tx = proposed_to_a_user();
+    let mut tx = with_proposal_to_registered_user();
     assert_eq!(vote(&mut tx, &member("active"), "accepted").unwrap()["state"], "Open");
     let mut tx = commit(tx);
     reconsider(&mut tx).unwrap();
@@ -354,7 +361,7 @@ fn decision_does_not_wait_for_removed_approvers() {
 
 #[test]
 fn proposal_is_accepted_by_all_remaining_approvers() {
-    let mut tx = proposed_to_a_user();
+    let mut tx = with_proposal_to_registered_user();
     tx.remove("public:ccf.gov.users.certs", "active");
     let mut tx = commit(tx);
     reconsider(&mut tx).unwrap();
@@ -368,7 +375,7 @@ fn proposal_is_accepted_by_all_remaining_approvers() {
 /// The proposer was also an approver, so no principal remains that could withdraw the proposal.
 #[test]
 fn proposal_is_withdrawn_when_approvers_and_proposer_are_removed() {
-    let mut tx = proposed_to_a_user();
+    let mut tx = with_proposal_to_registered_user();
     vote(&mut tx, &user("active"), "accepted").unwrap();
     tx.remove("public:ccf.gov.users.certs", "active");
     tx.remove("public:ccf.gov.members.info", "active");
@@ -380,7 +387,7 @@ fn proposal_is_withdrawn_when_approvers_and_proposer_are_removed() {
 
 #[test]
 fn proposal_without_remaining_approvers_is_not_accepted() {
-    let mut tx = proposed_to_a_user();
+    let mut tx = with_proposal_to_registered_user();
     vote(&mut tx, &user("active"), "accepted").unwrap();
     tx.remove("public:ccf.gov.users.certs", "active");
     tx.remove("public:ccf.gov.members.info", "active");
@@ -399,7 +406,7 @@ fn proposal_without_remaining_approvers_is_not_accepted() {
 /// A document can be proposed to a user who has been invited but has not registered yet.
 #[test]
 fn decision_waits_for_approvers_not_yet_registered() {
-    let mut tx = proposed();
+    let mut tx = with_proposal();
     assert_eq!(vote(&mut tx, &member("active"), "accepted").unwrap()["state"], "Open");
     let mut tx = commit(tx);
     reconsider(&mut tx).unwrap();

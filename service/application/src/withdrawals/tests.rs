@@ -40,7 +40,7 @@ impl Service {
     }
 
     /// Returns a query string with a precondition at the current transaction.
-    fn read(&self) -> String {
+    fn current_precondition(&self) -> String {
         format!("{PARAMETER}={}", self.tx.base().tx_id())
     }
 
@@ -104,11 +104,11 @@ fn d56_delayed_consent_does_not_undo_a_withdrawal() {
             option,
             ..Service::new()
         };
-        let before_any = service.read();
+        let before_any = service.current_precondition();
         service.switch(withdraw, "active", "").unwrap();
         assert_eq!(refused(service.switch(give, "active", &before_any)), STALE);
 
-        let delayed = service.read();
+        let delayed = service.current_precondition();
         service.switch(give, "active", &delayed).unwrap();
         // The response was lost, and the client repeats the request.
         service.switch(give, "active", &delayed).unwrap();
@@ -117,7 +117,7 @@ fn d56_delayed_consent_does_not_undo_a_withdrawal() {
 
         // The consent is already withdrawn, and the member withdraws it again to cancel a request that is still in
         // transit.
-        let delayed = service.read();
+        let delayed = service.current_precondition();
         service.switch(withdraw, "active", "").unwrap();
         assert_eq!(refused(service.switch(give, "active", &delayed)), STALE);
         // Azure CGS clients send no precondition.
@@ -133,7 +133,7 @@ fn d56_changes_by_other_parties_do_not_fail_the_precondition() {
             ..Service::new()
         };
         service.switch(withdraw, "active", "").unwrap();
-        let read = service.read();
+        let read = service.current_precondition();
         service.switch(withdraw, "other", "").unwrap();
         service.switch(give, "active", &read).unwrap();
     }
@@ -142,7 +142,7 @@ fn d56_changes_by_other_parties_do_not_fail_the_precondition() {
 #[test]
 fn d56_withdrawal_under_a_replaced_contract_counts() {
     let mut service = Service::new();
-    let read = service.read();
+    let read = service.current_precondition();
     service.switch(disable_contract, "active", "").unwrap();
     service.renew();
     assert_eq!(refused(service.switch(enable_contract, "active", &read)), STALE);
@@ -152,7 +152,7 @@ fn d56_withdrawal_under_a_replaced_contract_counts() {
 fn d56_delayed_put_does_not_restore_a_deleted_secret() {
     for field in ["value", "valueIfAbsent"] {
         let mut service = Service::new();
-        let absent = service.read();
+        let absent = service.current_precondition();
         service.put(&absent, field, "one").unwrap();
         // The response was lost, and the client repeats the request.
         service.put(&absent, field, "one").unwrap();
@@ -162,7 +162,7 @@ fn d56_delayed_put_does_not_restore_a_deleted_secret() {
             run_attested(tx, |tx, context| put_resource(tx, &member("active"), input, context))
         });
         assert_eq!(refused(as_resource), STALE);
-        service.put(&service.read(), field, "one").unwrap();
+        service.put(&service.current_precondition(), field, "one").unwrap();
         service.delete();
         service.put("", field, "one").unwrap();
     }
@@ -171,9 +171,11 @@ fn d56_delayed_put_does_not_restore_a_deleted_secret() {
 #[test]
 fn d56_delayed_put_does_not_restore_a_replaced_value() {
     let mut service = Service::new();
-    let delayed = service.read();
+    let delayed = service.current_precondition();
     service.put(&delayed, "value", "all files").unwrap();
-    service.put(&service.read(), "value", "one file").unwrap();
+    service
+        .put(&service.current_precondition(), "value", "one file")
+        .unwrap();
     assert_eq!(refused(service.put(&delayed, "value", "all files")), STALE);
     let stored = service.tx.get("secrets-c", b"active_key.1").unwrap();
     assert_eq!(stored, r#"{"value":"one file"}"#);
@@ -183,9 +185,9 @@ fn d56_delayed_put_does_not_restore_a_replaced_value() {
 #[test]
 fn d56_deleted_secret_does_not_return_through_a_replaced_contract() {
     let mut service = Service::new();
-    let delayed = service.read();
+    let delayed = service.current_precondition();
     service.renew();
-    service.put(&service.read(), "value", "one").unwrap();
+    service.put(&service.current_precondition(), "value", "one").unwrap();
     service.delete();
     service.contract = "c";
     assert_eq!(refused(service.put(&delayed, "value", "one")), STALE);

@@ -87,7 +87,7 @@ fn placeholder_certificates_are_well_formed_but_untrusted() {
     let service = issue::service_certificate(&service, "CCF Service", VALIDITY).unwrap();
     let node = SigningKey::generate(Curve::P384).unwrap();
     let request = issue::signing_request(&node, "CN=CCF Node", &[]).unwrap();
-    let stand_in = StandIn::new().unwrap();
+    let stand_in = PlaceholderIssuer::new().unwrap();
     let made = stand_in.endorse(&request, VALIDITY, &service).unwrap();
     assert_eq!(
         (made.subject(), &made.public_key().unwrap()),

@@ -55,7 +55,7 @@ pub(super) fn malformed(why: &str) -> ApiError {
 /// Checks the structure of a COSE_Sign1 message and returns its encoded headers.
 pub(super) fn parts(message: &[u8]) -> Result<Parts<'_>> {
     let (first, rest) = match head(message) {
-        Some((TAG, Some(SIGN1_TAG), rest)) => (item(rest)?, rest),
+        Some((TAG, Some(SIGN1_TAG), rest)) => (first_item(rest)?, rest),
         Some((LIST, ..)) => return Err(malformed("COSE_Sign1 is not tagged")),
         Some((TAG, Some(tag), _)) => return Err(malformed(&format!("COSE_Sign1 is not tagged: the tag is {tag}"))),
         _ => return Err(malformed("Failed to parse COSE_Sign1 outer array")),
@@ -72,8 +72,9 @@ pub(super) fn parts(message: &[u8]) -> Result<Parts<'_>> {
             "expected protected header, unprotected header, payload and signature",
         ));
     };
-    let kinds = [kind(protected), kind(unprotected), kind(signature)] == [Some(BYTES), Some(MAP), Some(BYTES)];
-    if !kinds || (kind(payload) != Some(BYTES) && **payload != [NULL]) {
+    let kinds = [major_type(protected), major_type(unprotected), major_type(signature)]
+        == [Some(BYTES), Some(MAP), Some(BYTES)];
+    if !kinds || (major_type(payload) != Some(BYTES) && **payload != [NULL]) {
         return Err(malformed(
             "expected protected header, unprotected header, payload and signature",
         ));
@@ -100,19 +101,19 @@ fn elements(list: &[u8]) -> Result<Vec<&[u8]>> {
     };
     let mut elements = Vec::new();
     for _ in 0..count.min(5) {
-        let element = item(rest)?;
+        let element = first_item(rest)?;
         rest = rest.get(element.len()..).unwrap_or_default();
         elements.push(element);
     }
     Ok(elements)
 }
 
-fn kind(item: &[u8]) -> Option<u8> {
+fn major_type(item: &[u8]) -> Option<u8> {
     item.first().map(|first| first >> 5)
 }
 
 /// Returns the encoded bytes of the first CBOR item.
-fn item(bytes: &[u8]) -> Result<&[u8]> {
+fn first_item(bytes: &[u8]) -> Result<&[u8]> {
     let rest = skip(bytes, MAX_NESTING).map_err(|error| match error {
         ItemError::Malformed => malformed("Failed to parse COSE_Sign1 outer array"),
         ItemError::TooDeep => malformed(&format!("nested more than {MAX_NESTING} levels deep")),
@@ -199,8 +200,13 @@ pub(super) struct SignedHeader {
 
 /// Parses the protected header before the signature is verified, so that errors can identify the invalid parameter.
 pub(super) fn parse(message: &[u8]) -> Result<SignedHeader> {
-    let fields = both(message)?.protected;
-    let find = |name: &str| fields.iter().find(|(key, _)| names(key, name)).map(|(_, value)| value);
+    let fields = decode_headers(message)?.protected;
+    let find = |name: &str| {
+        fields
+            .iter()
+            .find(|(key, _)| is_label_for(key, name))
+            .map(|(_, value)| value)
+    };
     let missing = |name: &str| malformed(&format!("Missing {name} in protected header"));
     let alg = find(ALG).ok_or_else(|| missing("algorithm (alg)"))?;
     let kid = find(KID).ok_or_else(|| missing(KID))?;
@@ -224,7 +230,7 @@ pub(super) fn parse(message: &[u8]) -> Result<SignedHeader> {
 fn check_reason(value: &Value) -> Result {
     let reason = text(REASON, value)?;
     if reason.chars().any(char::is_control) || !(1..=MAX_REASON_CHARS).contains(&reason.chars().count()) {
-        return Err(wrong(
+        return Err(invalid_parameter(
             REASON,
             &format!("a string of 1 to {MAX_REASON_CHARS} characters without control characters"),
         ));
@@ -240,7 +246,7 @@ pub(super) struct Headers {
 
 /// Decodes the protected and unprotected headers. Duplicate labels are rejected (RFC 9052 section 3), because parsers
 /// could interpret them differently.
-pub(super) fn both(message: &[u8]) -> Result<Headers> {
+pub(super) fn decode_headers(message: &[u8]) -> Result<Headers> {
     let Parts { protected, unprotected } = parts(message)?;
     let Ok(Value::Bytes(header)) = decode(protected) else {
         return Err(not_a_map("protected", protected));
@@ -254,7 +260,10 @@ pub(super) fn both(message: &[u8]) -> Result<Headers> {
     let labels: Vec<&Value> = fields.iter().chain(&others).map(|(label, _)| label).collect();
     for (index, label) in labels.iter().enumerate() {
         if labels.iter().take(index).any(|earlier| earlier == label) {
-            return Err(malformed(&format!("duplicate label {} in the headers", shown(label))));
+            return Err(malformed(&format!(
+                "duplicate label {} in the headers",
+                format_label(label)
+            )));
         }
     }
     Ok(Headers {
@@ -279,7 +288,7 @@ fn not_a_map(name: &str, header: &[u8]) -> ApiError {
     ))
 }
 
-pub(super) fn shown(label: &Value) -> String {
+pub(super) fn format_label(label: &Value) -> String {
     match (label.as_integer(), label.as_text()) {
         (Some(number), _) => i128::from(number).to_string(),
         (_, Some(text)) => format!("{text:?}"),
@@ -289,7 +298,7 @@ pub(super) fn shown(label: &Value) -> String {
 
 /// Returns whether `key` is the label of the header parameter `name`. Registered labels are integers (RFC 9052), while
 /// CCF's labels are strings.
-pub(super) fn names(key: &Value, name: &str) -> bool {
+pub(super) fn is_label_for(key: &Value, name: &str) -> bool {
     match name {
         ALG => *key == Value::from(1),
         KID => *key == Value::from(4),
@@ -297,7 +306,7 @@ pub(super) fn names(key: &Value, name: &str) -> bool {
     }
 }
 
-fn wrong(name: &str, expected: &str) -> ApiError {
+fn invalid_parameter(name: &str, expected: &str) -> ApiError {
     malformed(&format!("Failed to decode protected header: {name} must be {expected}"))
 }
 
@@ -305,22 +314,24 @@ fn integer(name: &str, value: &Value) -> Result<i64> {
     value
         .as_integer()
         .and_then(|number| i64::try_from(number).ok())
-        .ok_or_else(|| wrong(name, "an integer"))
+        .ok_or_else(|| invalid_parameter(name, "an integer"))
 }
 
 fn text(name: &str, value: &Value) -> Result<String> {
     value
         .as_text()
         .map(str::to_owned)
-        .ok_or_else(|| wrong(name, "a string"))
+        .ok_or_else(|| invalid_parameter(name, "a string"))
 }
 
 /// Decodes `kid`, which holds the member ID as UTF-8 bytes.
 fn kid_text(value: &Value) -> Result<String> {
-    let bytes = value.as_bytes().ok_or_else(|| wrong(KID, "a byte string"))?;
+    let bytes = value
+        .as_bytes()
+        .ok_or_else(|| invalid_parameter(KID, "a byte string"))?;
     std::str::from_utf8(bytes)
         .map(str::to_owned)
-        .map_err(|_| wrong(KID, "a UTF-8 member ID"))
+        .map_err(|_| invalid_parameter(KID, "a UTF-8 member ID"))
 }
 
 #[cfg(test)]

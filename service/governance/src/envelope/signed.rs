@@ -30,7 +30,7 @@ pub enum MessageType {
     Resume,
     /// The payload is a new certificate, signed with that certificate's key ([`renew`](crate::member_keys::renew)).
     Certificate,
-    /// The payload is a spare key, signed with that same key ([`name_spare`](crate::member_keys::name_spare)).
+    /// The payload is a spare key, signed with that same key ([`set_spare_key`](crate::member_keys::set_spare_key)).
     SpareKey,
 }
 
@@ -78,7 +78,7 @@ impl MessageType {
 
 /// A signed governance request that has been authenticated.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Signed {
+pub struct SignedRequest {
     /// ID of the member that signed the request.
     pub member_id: String,
     /// The member key that signed the request. A spare key can only sign changes to the member's keys.
@@ -95,7 +95,7 @@ pub struct Signed {
     pub raw: Bytes,
 }
 
-impl Signed {
+impl SignedRequest {
     /// Checks that `member_id`, taken from the request path, is the member that signed the request.
     pub(crate) fn check_signer(&self, member_id: &str) -> Result {
         if self.member_id == member_id {

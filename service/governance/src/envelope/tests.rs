@@ -6,7 +6,7 @@ use crate::testing::Consortium;
 
 const NOW: i64 = 1_760_000_000;
 
-fn proposal(consortium: &Consortium, body: &Bytes, policy: Policy) -> Result<Signed, ApiError> {
+fn proposal(consortium: &Consortium, body: &Bytes, policy: Policy) -> Result<SignedRequest, ApiError> {
     authenticate(
         &mut consortium.tx(),
         body,

@@ -18,7 +18,7 @@ pub const CLAIMS: &str = "public:ccf.gov.nodes.claims";
 pub const JOIN_PROGRAM: &str = "public:ccf.gov.nodes.node_join_policy";
 
 /// Maximum number of allowed values listed in a rejection message.
-const MAX_NAMED: usize = 8;
+const MAX_LISTED_VALUES: usize = 8;
 
 /// The platform that a node runs on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,14 +89,14 @@ impl Claims {
     pub fn check(&self, tx: &mut Tx) -> Result<(), String> {
         match self.platform {
             Platform::Virtual => {
-                require(
+                require_listed(
                     tx,
                     tables::NODES_VIRTUAL_MEASUREMENTS,
                     "measurement",
                     &self.measurement,
                     "",
                 )?;
-                require(tx, tables::NODES_VIRTUAL_HOST_DATA, "host data", &self.host_data, "")
+                require_listed(tx, tables::NODES_VIRTUAL_HOST_DATA, "host data", &self.host_data, "")
             }
             Platform::Snp => {
                 self.check_measurement(tx)?;
@@ -109,7 +109,7 @@ impl Claims {
     /// Checks that the join policy lists the host data, or that the current join program accepted a statement about the
     /// host data.
     fn check_host_data(&self, tx: &mut Tx) -> Result<(), String> {
-        let listed = require(
+        let listed = require_listed(
             tx,
             tables::NODES_SNP_HOST_DATA,
             "host data",
@@ -131,7 +131,7 @@ impl Claims {
 
     /// Checks that the join policy allows either the measurement itself or the UVM endorsement that vouches for it.
     fn check_measurement(&self, tx: &mut Tx) -> Result<(), String> {
-        let listed = require(
+        let listed = require_listed(
             tx,
             tables::NODES_SNP_MEASUREMENTS,
             "measurement",
@@ -189,7 +189,7 @@ impl Claims {
 
 /// Checks that a join policy table lists `value`. The error message mentions `action`, the proposal action that adds a
 /// value.
-fn require(tx: &mut Tx, table: &'static str, what: &str, value: &str, action: &str) -> Result<(), String> {
+fn require_listed(tx: &mut Tx, table: &'static str, what: &str, value: &str, action: &str) -> Result<(), String> {
     const ALLOWED: &[u8] = br#""AllowedToJoin""#;
     let is_set = matches!(table, tables::NODES_SNP_HOST_DATA | tables::NODES_VIRTUAL_HOST_DATA);
     if tx
@@ -205,14 +205,14 @@ fn require(tx: &mut Tx, table: &'static str, what: &str, value: &str, action: &s
         .collect();
     let mut named = allowed
         .iter()
-        .take(MAX_NAMED)
+        .take(MAX_LISTED_VALUES)
         .map(String::as_str)
         .collect::<Vec<_>>()
         .join(", ");
     if named.is_empty() {
         named = "none".into();
-    } else if allowed.len() > MAX_NAMED {
-        named = format!("{named} and {} more", allowed.len() - MAX_NAMED);
+    } else if allowed.len() > MAX_LISTED_VALUES {
+        named = format!("{named} and {} more", allowed.len() - MAX_LISTED_VALUES);
     }
     let remedy = if action.is_empty() {
         String::new()
@@ -242,7 +242,7 @@ pub fn join_program(tx: &mut Tx) -> Result<Option<String>> {
 ///
 /// # Errors
 /// Returns 401 `InvalidQuote` if there is no join program, or with the program's reason if it rejects the statements.
-pub fn judge_statements(tx: &mut Tx, scripts: &mut Scripts<'_>, statements: Value, now: i64) -> Result<String> {
+pub fn evaluate_statements(tx: &mut Tx, scripts: &mut Scripts<'_>, statements: Value, now: i64) -> Result<String> {
     let refused = |why: String| {
         let text = format!("The statement about the node's host data was rejected: {why}.");
         ApiError::new(401, "InvalidQuote", text)

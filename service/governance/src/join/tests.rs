@@ -7,8 +7,8 @@ const MEASUREMENT: &str = "Insecure hard-coded virtual measurement v1";
 
 const FIRST: &str = "cdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcd";
 
-fn host() -> Host<'static> {
-    Host {
+fn host() -> JoinResponder<'static> {
+    JoinResponder {
         node_id: FIRST,
         encryption_key: &encryption_keys().0,
         issuer: &TestIssuer,
@@ -31,7 +31,7 @@ fn request(claims: Claims) -> JoinRequest {
     }
 }
 
-fn of_virtual() -> Claims {
+fn virtual_claims() -> Claims {
     Claims {
         cpuid: None,
         host_data: "aa".into(),
@@ -43,7 +43,7 @@ fn of_virtual() -> Claims {
     }
 }
 
-fn of_snp() -> Claims {
+fn snp_claims() -> Claims {
     let uvm = UvmClaims {
         did: "did:x509:known".into(),
         feed: "uvm".into(),
@@ -61,7 +61,7 @@ fn of_snp() -> Claims {
 }
 
 /// Returns a transaction in which the service has a join policy for SEV-SNP.
-fn protected(consortium: &Consortium) -> Tx {
+fn tx_with_snp_policy(consortium: &Consortium) -> Tx {
     let mut tx = consortium.tx();
     tx.put(tables::NODES_SNP_HOST_DATA, "bb", r#""""#);
     tx.put(
@@ -92,8 +92,8 @@ fn record(tx: &mut Tx, id: &str) -> Value {
 #[test]
 fn attested_nodes_join_as_trusted_before_opening() {
     let consortium = Consortium::active(1);
-    let mut tx = protected(&consortium);
-    let request = request(of_snp());
+    let mut tx = tx_with_snp_policy(&consortium);
+    let request = request(snp_claims());
     let id = request.key.id();
     assert_eq!(join(&mut tx, &request, &host()), Ok(NodeStatus::Trusted));
     assert_eq!(record(&mut tx, &id)["ledger_secret_seqno"], 7);
@@ -103,17 +103,17 @@ fn attested_nodes_join_as_trusted_before_opening() {
         "the certificate is for the key of the node"
     );
     let claims: Claims = stored::json(&mut tx, CLAIMS, id.as_bytes()).unwrap().unwrap();
-    assert_eq!(claims, of_snp());
+    assert_eq!(claims, snp_claims());
     // A repeated request finds the existing record, even though the service has since opened.
     set_status(&mut tx, ServiceStatus::Open);
     assert_eq!(join(&mut tx, &request, &host()), Ok(NodeStatus::Trusted));
 
-    let request = self::request(of_snp());
+    let request = self::request(snp_claims());
     assert_eq!(join(&mut tx, &request, &host()), Ok(NodeStatus::Pending));
     assert!(!tx.has(tables::NODES_ENDORSED_CERTIFICATES, request.key.id().as_bytes()));
     set_status(&mut tx, ServiceStatus::WaitingForRecoveryShares);
     assert_eq!(
-        join(&mut tx, &self::request(of_snp()), &host()).unwrap_err().code,
+        join(&mut tx, &self::request(snp_claims()), &host()).unwrap_err().code,
         "ServiceRecovering"
     );
 }
@@ -125,7 +125,10 @@ fn virtual_node_always_waits_for_admission() {
     for status in [ServiceStatus::Opening, ServiceStatus::Open] {
         let mut tx = consortium.tx();
         set_status(&mut tx, status);
-        assert_eq!(join(&mut tx, &request(of_virtual()), &host()), Ok(NodeStatus::Pending));
+        assert_eq!(
+            join(&mut tx, &request(virtual_claims()), &host()),
+            Ok(NodeStatus::Pending)
+        );
     }
 }
 
@@ -133,12 +136,12 @@ fn virtual_node_always_waits_for_admission() {
 fn first_join_records_first_node_encryption_key() {
     let consortium = Consortium::active(1);
     let mut tx = consortium.tx();
-    join(&mut tx, &request(of_virtual()), &host()).unwrap();
+    join(&mut tx, &request(virtual_claims()), &host()).unwrap();
     assert_eq!(record(&mut tx, FIRST)["encryption_pub_key"], encryption_keys().0);
     join(
         &mut tx,
-        &request(of_virtual()),
-        &Host {
+        &request(virtual_claims()),
+        &JoinResponder {
             encryption_key: "another",
             ..host()
         },
@@ -151,7 +154,7 @@ fn first_join_records_first_node_encryption_key() {
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn rejection_identifies_claim_outside_join_policy() {
     let consortium = Consortium::active(1);
-    let mut tx = protected(&consortium);
+    let mut tx = tx_with_snp_policy(&consortium);
     let uvm = |svn: &str, feed: &str| UvmClaims {
         did: "did:x509:known".into(),
         feed: feed.into(),
@@ -161,77 +164,77 @@ fn rejection_identifies_claim_outside_join_policy() {
         (
             Claims {
                 measurement: "x".into(),
-                ..of_virtual()
+                ..virtual_claims()
             },
             "Allowed values: Insecure hard-coded virtual measurement v1.",
         ),
         (
             Claims {
                 host_data: "x".into(),
-                ..of_virtual()
+                ..virtual_claims()
             },
             "host data \"x\"",
         ),
         (
             Claims {
                 host_data: "x".into(),
-                ..of_snp()
+                ..snp_claims()
             },
             "Allowed values: bb. Members can add a value with the add_snp_host_data action.",
         ),
         (
             Claims {
                 uvm_endorsement: None,
-                ..of_snp()
+                ..snp_claims()
             },
             "Allowed values: none. Members can add a value with the add_snp_measurement action.",
         ),
         (
             Claims {
                 uvm_endorsement: Some(uvm("99", "uvm")),
-                ..of_snp()
+                ..snp_claims()
             },
             "version 99 of \"uvm\"",
         ),
         (
             Claims {
                 uvm_endorsement: Some(uvm("x", "uvm")),
-                ..of_snp()
+                ..snp_claims()
             },
             "version x of \"uvm\"",
         ),
         (
             Claims {
                 uvm_endorsement: Some(uvm("101", "y")),
-                ..of_snp()
+                ..snp_claims()
             },
             "does not trust that endorsement",
         ),
         (
             Claims {
                 cpuid: None,
-                ..of_snp()
+                ..snp_claims()
             },
             "does not include the processor model",
         ),
         (
             Claims {
                 cpuid: Some("ff".into()),
-                ..of_snp()
+                ..snp_claims()
             },
             "processor model, ff",
         ),
         (
             Claims {
                 tcb_version: Some("db18000000000003".into()),
-                ..of_snp()
+                ..snp_claims()
             },
             "TCB version db18000000000003",
         ),
         (
             Claims {
                 tcb_version: Some(String::new()),
-                ..of_snp()
+                ..snp_claims()
             },
             "requires at least db18000000000004",
         ),
@@ -246,7 +249,7 @@ fn rejection_identifies_claim_outside_join_policy() {
     assert_eq!(
         Claims {
             uvm_endorsement: None,
-            ..of_snp()
+            ..snp_claims()
         }
         .check(&mut tx),
         Ok(())
@@ -257,8 +260,8 @@ fn rejection_identifies_claim_outside_join_policy() {
 fn signing_request_must_match_node_key() {
     let consortium = Consortium::active(1);
     let mut tx = consortium.tx();
-    let mut wrong = request(of_virtual());
-    let other = request(of_virtual());
+    let mut wrong = request(virtual_claims());
+    let other = request(virtual_claims());
     wrong.info = other.info;
     let why = join(&mut tx, &wrong, &host()).unwrap_err();
     assert_eq!(why.code, "CSRPublicKeyInvalid");
@@ -273,7 +276,7 @@ fn signing_request_must_match_node_key() {
 fn retired_node_cannot_rejoin() {
     let consortium = Consortium::active(1);
     let mut tx = consortium.tx();
-    let request = request(of_virtual());
+    let request = request(virtual_claims());
     tx.put(tables::NODES_INFO, request.key.id(), r#"{"status":"Retired"}"#);
     assert_eq!(join(&mut tx, &request, &host()).unwrap_err().code, "NodeRetired");
 }
@@ -285,13 +288,16 @@ fn pending_node_count_is_limited() {
     for at in 0..MAX_PENDING {
         tx.put(tables::NODES_INFO, format!("{at:064}"), r#"{"status":"Pending"}"#);
     }
-    let why = join(&mut tx, &request(of_virtual()), &host()).unwrap_err();
+    let why = join(&mut tx, &request(virtual_claims()), &host()).unwrap_err();
     assert_eq!((why.status, why.code), (503, "TooManyPendingNodes"));
     tx.remove(tables::NODES_INFO, format!("{:064}", 0));
-    assert_eq!(join(&mut tx, &request(of_virtual()), &host()), Ok(NodeStatus::Pending));
+    assert_eq!(
+        join(&mut tx, &request(virtual_claims()), &host()),
+        Ok(NodeStatus::Pending)
+    );
 }
 
-fn at(request: &JoinRequest, address: &str) -> JoinRequest {
+fn with_address(request: &JoinRequest, address: &str) -> JoinRequest {
     let mut moved = request.clone();
     moved.info["rpc_interfaces"] = json!({ "primary": { "published_address": address } });
     moved
@@ -301,11 +307,11 @@ fn at(request: &JoinRequest, address: &str) -> JoinRequest {
 fn restarted_pending_node_replaces_previous_request() {
     let consortium = Consortium::active(1);
     let mut tx = consortium.tx();
-    let other = at(&request(of_virtual()), "other:1");
+    let other = with_address(&request(virtual_claims()), "other:1");
     join(&mut tx, &other, &host()).unwrap();
     let mut last = None;
     for _ in 0..=MAX_PENDING {
-        let again = at(&request(of_virtual()), "node:1");
+        let again = with_address(&request(virtual_claims()), "node:1");
         assert_eq!(join(&mut tx, &again, &host()), Ok(NodeStatus::Pending));
         last = Some(again.key.id());
     }
@@ -323,8 +329,8 @@ fn restarted_pending_node_replaces_previous_request() {
 #[test]
 fn trusted_node_rejoin_preserves_governed_fields() {
     let consortium = Consortium::active(1);
-    let mut tx = protected(&consortium);
-    let first = at(&request(of_snp()), "node:1");
+    let mut tx = tx_with_snp_policy(&consortium);
+    let first = with_address(&request(snp_claims()), "node:1");
     let id = first.key.id();
     join(&mut tx, &first, &host()).unwrap();
     let mut decided = record(&mut tx, &id);
@@ -332,7 +338,7 @@ fn trusted_node_rejoin_preserves_governed_fields() {
     tx.put(tables::NODES_INFO, id.clone(), decided.to_string());
     let certificate = tx.get(tables::NODES_ENDORSED_CERTIFICATES, id.as_bytes());
 
-    let mut renewed = at(&first, "node:2");
+    let mut renewed = with_address(&first, "node:2");
     renewed.info["encryption_pub_key"] = json!("next");
     assert_eq!(join(&mut tx, &renewed, &host()), Ok(NodeStatus::Trusted));
     let now = record(&mut tx, &id);

@@ -3,36 +3,36 @@
 ///
 /// Each tenant has two `iss` values: `https://LOGIN/TENANT/v2.0` in version 2.0 tokens and `https://STS/TENANT/` in
 /// version 1.0 tokens. Applications receive version 1.0 tokens unless they request version 2.0.
-const CLOUDS: [Cloud; 3] = [
-    Cloud {
+const ENTRA_CLOUDS: [EntraCloud; 3] = [
+    EntraCloud {
         login: "login.microsoftonline.com",
         sts: "sts.windows.net",
     },
-    Cloud {
+    EntraCloud {
         login: "login.microsoftonline.us",
         sts: "sts.windows.net",
     },
-    Cloud {
+    EntraCloud {
         login: "login.partner.microsoftonline.cn",
         sts: "sts.chinacloudapi.cn",
     },
 ];
 
 /// The issuer host names of one Microsoft Entra cloud.
-struct Cloud {
+struct EntraCloud {
     login: &'static str,
     sts: &'static str,
 }
 
-impl Cloud {
+impl EntraCloud {
     fn has(&self, host: &str) -> bool {
         [self.login, self.sts].contains(&host)
     }
 
     /// Returns the Entra clouds that use `host`. There can be more than one, because two clouds share their version 1.0
     /// host.
-    fn of(host: &str) -> impl Iterator<Item = &'static Self> {
-        CLOUDS.iter().filter(move |cloud| cloud.has(host))
+    fn for_host(host: &str) -> impl Iterator<Item = &'static Self> {
+        ENTRA_CLOUDS.iter().filter(move |cloud| cloud.has(host))
     }
 }
 
@@ -50,18 +50,18 @@ pub(super) fn admits(constraint: &str, iss: &str, tid: Option<&str>) -> bool {
     }
     let Some(tid) = tid else { return false };
     let issuer = constraint.replace(TENANT, tid);
-    first_segment(&issuer) == Some(tid) && (iss == issuer || is_other_name(&issuer, iss, tid))
+    first_segment(&issuer) == Some(tid) && (iss == issuer || is_tenant_issuer_url(&issuer, iss, tid))
 }
 
 /// Returns whether `iss` is one of the issuer URLs of `tenant` in the same Entra cloud as `issuer`.
-fn is_other_name(issuer: &str, iss: &str, tenant: &str) -> bool {
-    let names = |cloud: &Cloud| {
+fn is_tenant_issuer_url(issuer: &str, iss: &str, tenant: &str) -> bool {
+    let names = |cloud: &EntraCloud| {
         [
             format!("https://{}/{tenant}/v2.0", cloud.login),
             format!("https://{}/{tenant}/", cloud.sts),
         ]
     };
-    host(issuer).is_some_and(|host| Cloud::of(&host).flat_map(names).any(|name| name == iss))
+    host(issuer).is_some_and(|host| EntraCloud::for_host(&host).flat_map(names).any(|name| name == iss))
 }
 
 /// Returns whether a key from this issuer's discovery document may sign a token with these claims. The rules are the
@@ -81,15 +81,15 @@ pub fn may_constrain(issuer: &str, constraint: &str) -> bool {
     let (Some(issuer), Some(parent)) = (host(issuer), host(constraint)) else {
         return false;
     };
-    is_of_domain(&issuer, &parent) || are_of_one_cloud(&issuer, &parent)
+    is_within_domain(&issuer, &parent) || share_entra_cloud(&issuer, &parent)
 }
 
-fn are_of_one_cloud(host: &str, other: &str) -> bool {
-    Cloud::of(host).any(|cloud| cloud.has(other))
+fn share_entra_cloud(host: &str, other: &str) -> bool {
+    EntraCloud::for_host(host).any(|cloud| cloud.has(other))
 }
 
 /// Returns whether `host` is `domain` or one of its subdomains. Both arguments must be lower case.
-fn is_of_domain(host: &str, domain: &str) -> bool {
+fn is_within_domain(host: &str, domain: &str) -> bool {
     host == domain || host.strip_suffix(domain).is_some_and(|below| below.ends_with('.'))
 }
 
@@ -100,7 +100,7 @@ pub fn is_published_by(issuer: &str, published: &str) -> bool {
     let is_of_same_cloud = || {
         host(issuer)
             .zip(host(published))
-            .is_some_and(|(asked, named)| are_of_one_cloud(&asked, &named))
+            .is_some_and(|(asked, named)| share_entra_cloud(&asked, &named))
     };
     issuer.trim_end_matches('/') == published.trim_end_matches('/') || is_of_same_cloud()
 }
@@ -108,7 +108,7 @@ pub fn is_published_by(issuer: &str, published: &str) -> bool {
 /// Returns whether `url` belongs to Microsoft Entra, in any of its clouds.
 #[must_use]
 pub fn is_entra(url: &str) -> bool {
-    host(url).is_some_and(|host| Cloud::of(&host).next().is_some())
+    host(url).is_some_and(|host| EntraCloud::for_host(&host).next().is_some())
 }
 
 /// Returns the URL at which an Entra tenant publishes the keys for its other token version (1.0 or 2.0). Returns `None`
@@ -116,7 +116,7 @@ pub fn is_entra(url: &str) -> bool {
 #[must_use]
 pub fn other_version(issuer: &str) -> Option<String> {
     let host = host(issuer)?;
-    Cloud::of(&host).find(|cloud| cloud.login == host)?;
+    EntraCloud::for_host(&host).find(|cloud| cloud.login == host)?;
     let url = issuer.trim_end_matches('/');
     Some(
         url.strip_suffix("/v2.0")

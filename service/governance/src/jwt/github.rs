@@ -5,13 +5,14 @@ use serde_json::{Map, Value};
 
 use super::constraint::host;
 
-const SERVER: &str = "token.actions.githubusercontent.com";
+const GITHUB_ACTIONS_HOST: &str = "token.actions.githubusercontent.com";
 
 /// Returns whether an issuer is GitHub Actions, on github.com or on GitHub Enterprise Cloud (`ghe.com`).
 #[must_use]
 pub fn is_github(issuer: &str) -> bool {
-    host(issuer)
-        .is_some_and(|host| host == SERVER || (host.starts_with("token.actions.") && host.ends_with(".ghe.com")))
+    host(issuer).is_some_and(|host| {
+        host == GITHUB_ACTIONS_HOST || (host.starts_with("token.actions.") && host.ends_with(".ghe.com"))
+    })
 }
 
 /// Returns `OWNER/REPOSITORY` if `subject` is a GitHub subject that identifies its repository by name only.

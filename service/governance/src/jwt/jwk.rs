@@ -22,7 +22,7 @@ pub const MAX_URL_BYTES: usize = 2048;
 /// Maximum length of `kty`, in bytes.
 const MAX_KIND_BYTES: usize = 16;
 
-type Members = Map<String, Value>;
+type JwkFields = Map<String, Value>;
 
 /// Parses a JWK set into key records indexed by key ID. Error messages identify the invalid field.
 pub(super) fn read_set(
@@ -41,7 +41,7 @@ pub(super) fn read_set(
     let mut set = BTreeMap::new();
     for (index, key) in keys.iter().enumerate() {
         let named = |why: String| format!("jwks.keys[{index}]{why}");
-        let Some((kid, record)) = read_one(issuer, key, discovered).map_err(named)? else {
+        let Some((kid, record)) = read_signing_key(issuer, key, discovered).map_err(named)? else {
             continue;
         };
         if set.insert(kid, record).is_some() {
@@ -57,7 +57,7 @@ pub(super) fn read_set(
 
 /// A key in a JWK set that was skipped.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OddKey {
+pub struct SkippedKey {
     /// The key's position in the set and the reason why it was skipped.
     pub why: String,
     /// Whether the key is valid but intended for a purpose other than signing tokens. Issuers publish such keys too.
@@ -69,7 +69,11 @@ pub struct OddKey {
 ///
 /// # Errors
 /// Fails if the set has no `keys` array.
-pub fn usable_keys(issuer: &str, jwks: &Value, discovered: Option<&str>) -> Result<(Vec<Value>, Vec<OddKey>), String> {
+pub fn usable_keys(
+    issuer: &str,
+    jwks: &Value,
+    discovered: Option<&str>,
+) -> Result<(Vec<Value>, Vec<SkippedKey>), String> {
     let keys = jwks
         .get("keys")
         .and_then(Value::as_array)
@@ -79,7 +83,7 @@ pub fn usable_keys(issuer: &str, jwks: &Value, discovered: Option<&str>) -> Resu
     let mut seen = BTreeSet::new();
     for (index, key) in keys.iter().enumerate() {
         let key = without_empty_members(key);
-        let (why, is_for_others) = match read_one(issuer, &key, discovered) {
+        let (why, is_for_others) = match read_signing_key(issuer, &key, discovered) {
             Ok(Some((kid, _))) if seen.insert(kid.clone()) => {
                 usable.push(key);
                 continue;
@@ -88,7 +92,7 @@ pub fn usable_keys(issuer: &str, jwks: &Value, discovered: Option<&str>) -> Resu
             Ok(None) => (" is not for signatures of tokens".into(), true),
             Err(why) => (why, false),
         };
-        odd.push(OddKey {
+        odd.push(SkippedKey {
             why: format!("jwks.keys[{index}]{why}"),
             is_for_others,
         });
@@ -108,7 +112,11 @@ fn without_empty_members(key: &Value) -> Value {
 
 /// Parses a JWK into its key ID and record, or returns `None` if the key is not for signing tokens. Error messages
 /// identify the invalid field.
-fn read_one(issuer: &str, key: &Value, discovered: Option<&str>) -> Result<Option<(String, KeyRecord)>, String> {
+fn read_signing_key(
+    issuer: &str,
+    key: &Value,
+    discovered: Option<&str>,
+) -> Result<Option<(String, KeyRecord)>, String> {
     let key = key.as_object().ok_or_else(|| String::from(" must be an object"))?;
     if signs_tokens(key)? {
         read(issuer, key, discovered).map(Some)
@@ -119,7 +127,7 @@ fn read_one(issuer: &str, key: &Value, discovered: Option<&str>) -> Result<Optio
 
 /// Returns whether a JWK is a token signing key of a supported type. Issuers also publish encryption keys and keys of
 /// unsupported types.
-fn signs_tokens(key: &Members) -> Result<bool, String> {
+fn signs_tokens(key: &JwkFields) -> Result<bool, String> {
     let kind = required(key, "kty", MAX_KIND_BYTES)?;
     let known_curve = key
         .get("crv")
@@ -128,7 +136,7 @@ fn signs_tokens(key: &Members) -> Result<bool, String> {
     Ok(matches!(kind, "RSA" | "EC") && known_curve && for_signatures)
 }
 
-fn read(issuer: &str, key: &Members, discovered: Option<&str>) -> Result<(String, KeyRecord), String> {
+fn read(issuer: &str, key: &JwkFields, discovered: Option<&str>) -> Result<(String, KeyRecord), String> {
     let kid = required(key, "kid", MAX_KEY_ID_BYTES)?.to_owned();
     let public_key = public_key(key)?.spki_der().to_vec();
     let constraint = text(key, "issuer", MAX_URL_BYTES)?.map(str::to_owned);
@@ -151,7 +159,7 @@ fn read(issuer: &str, key: &Members, discovered: Option<&str>) -> Result<(String
 
 /// Returns the public key specified by a JWK's parameters or by its first certificate. If both are present, they must
 /// agree. Otherwise, members might review one key while tokens are verified with the other.
-fn public_key(key: &Members) -> Result<PeerPublicKey, String> {
+fn public_key(key: &JwkFields) -> Result<PeerPublicKey, String> {
     let from_parameters = key_from_parameters(key)?;
     if key.get("x5c").is_none() {
         return from_parameters.ok_or_else(|| " must have n and e, or crv, x and y, or x5c".into());
@@ -173,7 +181,7 @@ fn public_key(key: &Members) -> Result<PeerPublicKey, String> {
 }
 
 /// Builds the public key from the JWK parameters for its key type. Parameters for other key types are ignored.
-fn key_from_parameters(key: &Members) -> Result<Option<PeerPublicKey>, String> {
+fn key_from_parameters(key: &JwkFields) -> Result<Option<PeerPublicKey>, String> {
     if is_rsa(key)? {
         let (Some(n), Some(e)) = (number(key, "n")?, number(key, "e")?) else {
             return Ok(None);
@@ -188,7 +196,7 @@ fn key_from_parameters(key: &Members) -> Result<Option<PeerPublicKey>, String> {
 }
 
 /// Returns `true` for an RSA key and `false` for an elliptic curve key.
-fn is_rsa(key: &Members) -> Result<bool, String> {
+fn is_rsa(key: &JwkFields) -> Result<bool, String> {
     required(key, "kty", MAX_KIND_BYTES).map(|kind| kind == "RSA")
 }
 
@@ -197,7 +205,7 @@ fn unusable(why: crypto::CryptoError) -> String {
     format!(": {why}")
 }
 
-fn first_certificate(key: &Members) -> Result<Vec<u8>, String> {
+fn first_certificate(key: &JwkFields) -> Result<Vec<u8>, String> {
     let chain = key
         .get("x5c")
         .and_then(Value::as_array)
@@ -221,7 +229,7 @@ fn first_certificate(key: &Members) -> Result<Vec<u8>, String> {
 
 /// Decodes a base64url-encoded big-endian integer. Padding is accepted because it is harmless, although RFC 7515
 /// forbids it.
-fn number(key: &Members, name: &str) -> Result<Option<Vec<u8>>, String> {
+fn number(key: &JwkFields, name: &str) -> Result<Option<Vec<u8>>, String> {
     let Some(text) = text(key, name, MAX_NUMBER_BYTES)? else {
         return Ok(None);
     };
@@ -229,12 +237,12 @@ fn number(key: &Members, name: &str) -> Result<Option<Vec<u8>>, String> {
     number.map(Some).map_err(|_| format!(".{name} is not base64url"))
 }
 
-fn required<'a>(key: &'a Members, name: &str, limit: usize) -> Result<&'a str, String> {
+fn required<'a>(key: &'a JwkFields, name: &str, limit: usize) -> Result<&'a str, String> {
     let text = text(key, name, limit)?.filter(|text| !text.is_empty());
     text.ok_or_else(|| format!(".{name} must be a string that is not empty"))
 }
 
-fn text<'a>(key: &'a Members, name: &str, limit: usize) -> Result<Option<&'a str>, String> {
+fn text<'a>(key: &'a JwkFields, name: &str, limit: usize) -> Result<Option<&'a str>, String> {
     let Some(value) = key.get(name).filter(|value| !value.is_null()) else {
         return Ok(None);
     };

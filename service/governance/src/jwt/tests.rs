@@ -277,7 +277,7 @@ fn with_issuer(record: &Value, bundle: &str) -> Tx {
 fn d32_refresh_requires_voted_issuer_settings() {
     let jwks = set(&[jwk("a", &key(Curve::P256))]);
     let voted = json!({"issuer": ISSUER, "auto_refresh": true, "ca_cert_bundle_name": "b"});
-    let used = Bundle {
+    let used = IssuerCaBundle {
         name: "b".into(),
         text: "PEM".into(),
     };
@@ -303,7 +303,7 @@ fn d32_refresh_requires_voted_issuer_settings() {
     let mut tx = with_issuer(&voted, "PEM");
     tx.remove(tables::TLS_CA_CERT_BUNDLES, "b");
     assert!(
-        Bundle::of(&mut tx, ISSUER)
+        IssuerCaBundle::for_issuer(&mut tx, ISSUER)
             .unwrap_err()
             .to_string()
             .contains(r#"refers to the CA bundle "b", which does not exist"#)

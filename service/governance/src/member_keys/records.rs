@@ -24,7 +24,7 @@ pub const MEMBER_CERTIFICATES: &str = "public:cgs.member_certificates";
 pub const RENEWED_MEMBERS: &str = "renewedMembers";
 
 /// Waiting period, in days, before a new spare key replaces a lost spare key.
-pub const SPARE_WAITS_DAYS: i64 = 30;
+pub const SPARE_KEY_WAIT_DAYS: i64 = 30;
 
 pub(super) const DAY: i64 = 86_400;
 
@@ -70,7 +70,10 @@ pub struct NextSpareKey {
 }
 
 /// Returns the ID of the member whose current certificate has this fingerprint. `get` reads a record by table and key.
-pub fn member_with(fingerprint: &str, mut get: impl FnMut(&'static str, &[u8]) -> Option<Bytes>) -> Option<String> {
+pub fn member_for_fingerprint(
+    fingerprint: &str,
+    mut get: impl FnMut(&'static str, &[u8]) -> Option<Bytes>,
+) -> Option<String> {
     let Some(owner) = get(MEMBER_CERTIFICATES, fingerprint.as_bytes()) else {
         return get(tables::MEMBERS_CERTS, fingerprint.as_bytes()).map(|_| fingerprint.to_owned());
     };
@@ -85,7 +88,7 @@ pub fn member_with(fingerprint: &str, mut get: impl FnMut(&'static str, &[u8]) -
 
 /// Resolves a member ID or the fingerprint of a renewed certificate to the member ID, returning `name` unchanged if it
 /// matches no member. Clients that are unaware of renewals use their certificate's fingerprint as their ID.
-pub fn named(tx: &mut Tx, name: &str) -> String {
+pub fn resolve_member_id(tx: &mut Tx, name: &str) -> String {
     if !stored::is_id(name) || tx.has(tables::MEMBERS_CERTS, name.as_bytes()) {
         return name.to_owned();
     }
@@ -102,7 +105,7 @@ pub fn named(tx: &mut Tx, name: &str) -> String {
 pub fn replaced_by(tx: &mut Tx, fingerprint: &str) -> Result<Option<String>> {
     let owner: Option<String> = stored::json(tx, MEMBER_CERTIFICATES, fingerprint.as_bytes())?;
     let owner = owner.filter(|owner| tx.has(tables::MEMBERS_INFO, owner.as_bytes()));
-    Ok(owner.filter(|_| member_with(fingerprint, |table, key| tx.get(table, key)).is_none()))
+    Ok(owner.filter(|_| member_for_fingerprint(fingerprint, |table, key| tx.get(table, key)).is_none()))
 }
 
 /// Returns whether a proposal contains a `set_member` action for a member that has renewed its certificate. Only a
@@ -112,7 +115,7 @@ pub fn replaced_by(tx: &mut Tx, fingerprint: &str) -> Result<Option<String>> {
 pub fn sets_renewed_member(tx: &mut Tx, proposal: &Value) -> bool {
     let set = actions_in(proposal).filter(|action| action.name == "set_member");
     let mut certificates = set.filter_map(|action| fingerprint_of(action.text("cert")?));
-    certificates.any(|fingerprint| named(tx, &fingerprint) != fingerprint)
+    certificates.any(|fingerprint| resolve_member_id(tx, &fingerprint) != fingerprint)
 }
 
 /// Returns a member's current spare key, in PEM.
@@ -122,7 +125,7 @@ pub(crate) fn spare_key(tx: &mut Tx, member_id: &str) -> Result<Option<String>> 
 
 /// Returns whether any member has a pending replacement for a lost spare key. The service must track the latest signed
 /// time while a replacement is pending.
-pub(crate) fn awaits_date(tx: &mut Tx) -> Result<bool> {
+pub(crate) fn has_pending_spare_key(tx: &mut Tx) -> Result<bool> {
     for (_, record) in tx.entries(MEMBER_KEYS) {
         if stored::parse::<KeyChange>(MEMBER_KEYS, &record)?
             .next_spare_key
@@ -154,7 +157,7 @@ pub(super) fn spare_keys(tx: &mut Tx, member_id: &str) -> Result<SpareKeys> {
         return Ok(SpareKeys::default());
     }
     match last.next_spare_key {
-        Some(next) if has_taken_place(tx, member_id, &next)? => Ok(SpareKeys {
+        Some(next) if has_wait_elapsed(tx, member_id, &next)? => Ok(SpareKeys {
             present: Some(next.spare_key),
             next: None,
         }),
@@ -166,18 +169,18 @@ pub(super) fn spare_keys(tx: &mut Tx, member_id: &str) -> Result<SpareKeys> {
 }
 
 /// Returns whether the waiting period for a lost spare key's successor has elapsed.
-fn has_taken_place(tx: &mut Tx, member_id: &str, next: &NextSpareKey) -> Result<bool> {
+fn has_wait_elapsed(tx: &mut Tx, member_id: &str, next: &NextSpareKey) -> Result<bool> {
     Ok(match wait_counters::since(tx, member_id)? {
-        Some(ran) => ran >= SPARE_WAITS_DAYS * DAY,
+        Some(ran) => ran >= SPARE_KEY_WAIT_DAYS * DAY,
         None => signed_times::latest(tx)? >= next.from,
     })
 }
 
 /// Returns the length of the waiting period for a member's pending spare key, in seconds, or `None` if no replacement
 /// is pending.
-pub(crate) fn successor_waits(tx: &mut Tx, member_id: &str) -> Result<Option<i64>> {
+pub(crate) fn successor_wait_seconds(tx: &mut Tx, member_id: &str) -> Result<Option<i64>> {
     let next = last_change(tx, member_id)?.and_then(|last| last.next_spare_key);
-    Ok(next.map(|_| SPARE_WAITS_DAYS * DAY))
+    Ok(next.map(|_| SPARE_KEY_WAIT_DAYS * DAY))
 }
 
 pub(super) fn last_change(tx: &mut Tx, member_id: &str) -> Result<Option<KeyChange>> {

@@ -63,14 +63,14 @@ fn send(consortium: &mut Consortium, kind: MessageType, message: &Bytes) -> Resu
     let member = signed.member_id.clone();
     let done = match kind {
         MessageType::Certificate => renew(&mut tx, &signed, &member, &context()),
-        _ => name_spare(&mut tx, &signed, &member),
+        _ => set_spare_key(&mut tx, &signed, &member),
     };
     let answer = body(&done.map_err(text)?);
     consortium.commit(tx);
     Ok(answer)
 }
 
-fn renewed(consortium: &mut Consortium, member: &str, by: (&SigningKey, &str), fields: Value) -> NewKey {
+fn renew_certificate(consortium: &mut Consortium, member: &str, by: (&SigningKey, &str), fields: Value) -> NewKey {
     let new = new_key();
     let mut all = json!({ "certificate": new.certificate.to_pem() });
     all.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
@@ -84,7 +84,7 @@ fn renewed(consortium: &mut Consortium, member: &str, by: (&SigningKey, &str), f
     new
 }
 
-fn named_spare(
+fn register_spare_key(
     consortium: &mut Consortium,
     member: &str,
     by: (&SigningKey, &str),
@@ -97,7 +97,7 @@ fn named_spare(
 
 fn member_of_tls(consortium: &Consortium, certificate: &str) -> Option<String> {
     let mut tx = consortium.tx();
-    member_with(&Certificate::from_pem(certificate).unwrap().id(), |table, key| {
+    member_for_fingerprint(&Certificate::from_pem(certificate).unwrap().id(), |table, key| {
         tx.get(table, key)
     })
 }
@@ -120,7 +120,7 @@ fn d43_renewal_keeps_member_id_and_revokes_old_certificate() {
     let mut consortium = Consortium::active(2);
     let id = consortium.member(1).id.clone();
     let first = SigningKey::from_pem(&consortium.member(1).key.to_pem().unwrap()).unwrap();
-    let new = renewed(&mut consortium, &id, (&first, &id), json!({}));
+    let new = renew_certificate(&mut consortium, &id, (&first, &id), json!({}));
     let fingerprint = new.certificate.id();
     assert_eq!(member_of_tls(&consortium, &new.certificate.to_pem()), Some(id.clone()));
     assert_eq!(member_of_tls(&consortium, &consortium.member(1).certificate), None);
@@ -135,7 +135,7 @@ fn d43_renewal_keeps_member_id_and_revokes_old_certificate() {
     );
 
     // A second renewal also invalidates the certificate from the first renewal.
-    let third = renewed(&mut consortium, &id, (&new.key, &fingerprint), json!({}));
+    let third = renew_certificate(&mut consortium, &id, (&new.key, &fingerprint), json!({}));
     assert_eq!(member_of_tls(&consortium, &new.certificate.to_pem()), None);
     assert_eq!(signs_as(&consortium, &new.key, &fingerprint), None);
     assert_eq!(member_of_tls(&consortium, &third.certificate.to_pem()), Some(id));
@@ -146,13 +146,13 @@ fn d43_stolen_signing_key_cannot_replace_spare_key() {
     let mut consortium = Consortium::active(2);
     let id = consortium.member(0).id.clone();
     let everyday = SigningKey::from_pem(&consortium.member(0).key.to_pem().unwrap()).unwrap();
-    let spare = named_spare(&mut consortium, &id, (&everyday, &id)).unwrap();
-    let (status, refusal) = named_spare(&mut consortium, &id, (&everyday, &id)).unwrap_err();
+    let spare = register_spare_key(&mut consortium, &id, (&everyday, &id)).unwrap();
+    let (status, refusal) = register_spare_key(&mut consortium, &id, (&everyday, &id)).unwrap_err();
     assert!(status == 403 && refusal.contains("SpareKeyRequired"), "{refusal}");
     // The attacker renews the certificate, which leaves the spare key in place.
-    let thief = renewed(&mut consortium, &id, (&everyday, &id), json!({}));
-    assert!(named_spare(&mut consortium, &id, (&thief.key, &id)).is_err());
-    let owner = renewed(
+    let thief = renew_certificate(&mut consortium, &id, (&everyday, &id), json!({}));
+    assert!(register_spare_key(&mut consortium, &id, (&thief.key, &id)).is_err());
+    let owner = renew_certificate(
         &mut consortium,
         &id,
         (&spare, &id),
@@ -162,7 +162,7 @@ fn d43_stolen_signing_key_cannot_replace_spare_key() {
     assert_eq!(signs_as(&consortium, &owner.key, &id), Some(id.clone()));
     assert_eq!(signs_as(&consortium, &spare, &id), None, "it votes on nothing");
     assert_eq!(body(&get(&mut consortium.tx(), &id).unwrap())["signedBy"], "spare");
-    named_spare(&mut consortium, &id, (&spare, &id)).unwrap();
+    register_spare_key(&mut consortium, &id, (&spare, &id)).unwrap();
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn d43_signing_key_replaces_lost_spare_key_after_30_days() {
     let mut consortium = Consortium::active(2);
     let id = consortium.member(0).id.clone();
     let everyday = SigningKey::from_pem(&consortium.member(0).key.to_pem().unwrap()).unwrap();
-    let lost = named_spare(&mut consortium, &id, (&everyday, &id)).unwrap();
+    let lost = register_spare_key(&mut consortium, &id, (&everyday, &id)).unwrap();
     let replace = |consortium: &mut Consortium, by: &SigningKey| {
         let new = SigningKey::generate(Curve::P384).unwrap();
         let fields = json!({ "spareKey": new.public().to_pem(), "isLost": true });
@@ -190,7 +190,7 @@ fn d43_signing_key_replaces_lost_spare_key_after_30_days() {
         crate::running_time::add(&mut tx, seconds).unwrap();
         note_request(
             &mut tx,
-            &Signed {
+            &SignedRequest {
                 created_at: SINCE + 900 * DAY,
                 ..consortium.signed(1, MessageType::Ballot, None, "")
             },
@@ -210,25 +210,25 @@ fn d43_signing_key_replaces_lost_spare_key_after_30_days() {
     assert_eq!(present(&consortium), lost.public().to_pem(), "one second is missing");
     // An attacker with the signing key declared the spare key lost, but the owner still has it and cancels the
     // replacement by using it.
-    let renewed_key = renewed(&mut consortium, &id, (&lost, &id), json!({}));
+    let renewed_key = renew_certificate(&mut consortium, &id, (&lost, &id), json!({}));
     pass(&mut consortium, 30 * DAY);
     assert_eq!(present(&consortium), lost.public().to_pem());
 
     // This time the spare key really is lost. A renewal with the signing key does not cancel the pending replacement.
     let next = replace(&mut consortium, &renewed_key.key);
-    let latest = renewed(&mut consortium, &id, (&renewed_key.key, &id), json!({}));
+    let latest = renew_certificate(&mut consortium, &id, (&renewed_key.key, &id), json!({}));
     pass(&mut consortium, 30 * DAY);
     assert_eq!(present(&consortium), next.public().to_pem());
     assert!(
-        named_spare(&mut consortium, &id, (&lost, &id)).is_err(),
+        register_spare_key(&mut consortium, &id, (&lost, &id)).is_err(),
         "the lost key can no longer act"
     );
     assert!(
-        named_spare(&mut consortium, &id, (&latest.key, &id)).is_err(),
+        register_spare_key(&mut consortium, &id, (&latest.key, &id)).is_err(),
         "the new one is a spare key like any other"
     );
-    renewed(&mut consortium, &id, (&next, &id), json!({}));
-    assert!(!awaits_date(&mut consortium.tx()).unwrap());
+    renew_certificate(&mut consortium, &id, (&next, &id), json!({}));
+    assert!(!has_pending_spare_key(&mut consortium.tx()).unwrap());
 }
 
 #[test]
@@ -240,7 +240,7 @@ fn spare_key_wait_cannot_be_backdated() {
         let fields = json!({ "spareKey": new.public().to_pem(), "isLost": is_lost });
         let statement = statement(&consortium, &id, fields).to_string();
         let inner = sign_governance(&new, "new", "spare_key", 7, None, statement.as_bytes()).unwrap();
-        Signed {
+        SignedRequest {
             created_at: 5_000,
             ..consortium.signed(0, MessageType::SpareKey, None, inner)
         }
@@ -311,7 +311,7 @@ fn current_or_former_certificate_cannot_be_reused() {
         .unwrap_err()
         .1;
     assert!(refusal.contains("CertificateInUse"), "{refusal}");
-    let new = renewed(&mut consortium, &id, (&key, &id), json!({}));
+    let new = renew_certificate(&mut consortium, &id, (&key, &id), json!({}));
     let earlier = statement(
         &consortium,
         &id,
@@ -355,7 +355,7 @@ fn recovery_key_can_be_replaced_but_not_added() {
     .1;
     assert!(refusal.contains("NoRecoveryShare"), "{refusal}");
     let before = consortium.tx().written(tables::RECOVERY_SHARES, &kv::UNIT_KEY);
-    renewed(
+    renew_certificate(
         &mut consortium,
         &holder,
         (&first, &holder),
@@ -372,7 +372,7 @@ fn set_member_vote_invalidates_spare_key() {
     let mut consortium = Consortium::active(1);
     let id = consortium.member(0).id.clone();
     let key = SigningKey::from_pem(&consortium.member(0).key.to_pem().unwrap()).unwrap();
-    let spare = named_spare(&mut consortium, &id, (&key, &id)).unwrap();
+    let spare = register_spare_key(&mut consortium, &id, (&key, &id)).unwrap();
     assert!(spare_key(&mut consortium.tx(), &id).unwrap().is_some());
     let mut tx = consortium.tx();
     tx.put(
@@ -382,6 +382,6 @@ fn set_member_vote_invalidates_spare_key() {
     );
     consortium.commit(tx);
     assert_eq!(spare_key(&mut consortium.tx(), &id).unwrap(), None);
-    assert!(named_spare(&mut consortium, &id, (&spare, &id)).is_err());
-    named_spare(&mut consortium, &id, (&key, &id)).unwrap();
+    assert!(register_spare_key(&mut consortium, &id, (&spare, &id)).is_err());
+    register_spare_key(&mut consortium, &id, (&key, &id)).unwrap();
 }

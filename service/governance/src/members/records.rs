@@ -57,7 +57,7 @@ impl MemberInfo {
 
     /// Returns whether this is a voting member, meaning that it is active and its vote counts.
     #[must_use]
-    pub fn decides(&self) -> bool {
+    pub fn is_voting_member(&self) -> bool {
         self.status == Status::Active && self.is_counted()
     }
 }

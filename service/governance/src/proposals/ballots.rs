@@ -7,7 +7,7 @@ use super::{
     DecidedRequest, ProposalInfo, ProposalState, check_signed_id, note_request, record_history, records,
     resolve::UndecidedProposal, waits::is_ended_by_repeat,
 };
-use crate::{ServiceContext, envelope::Signed, proposals, recovery, scripts::Scripts, stored};
+use crate::{ServiceContext, envelope::SignedRequest, proposals, recovery, scripts::Scripts, stored};
 
 /// Maximum size of a ballot, in bytes. Ballots are stored in the proposal's record, which is read frequently while the
 /// proposal is open.
@@ -23,7 +23,7 @@ const MAX_BYTES: usize = 32 << 10;
 /// - 503 if no script host is available.
 pub fn submit(
     tx: &mut Tx,
-    signed: &Signed,
+    signed: &SignedRequest,
     proposal_id: &str,
     member_id: &str,
     scripts: &mut Scripts<'_>,
@@ -64,7 +64,7 @@ pub fn submit(
 /// # Errors
 /// Returns 400 `TooManyOpenProposals` if the quota is exceeded. An unknown proposal causes the same errors as in
 /// [`submit`], because the proposal could be created a moment later.
-pub fn check_quota(tx: &mut Tx, signed: &Signed, proposal_id: &str, member_id: &str) -> Result {
+pub fn check_quota(tx: &mut Tx, signed: &SignedRequest, proposal_id: &str, member_id: &str) -> Result {
     check_signed_id(signed, proposal_id)?;
     check_member(signed, member_id)?;
     let info = ProposalInfo::existing(tx, proposal_id)?;
@@ -78,12 +78,12 @@ pub fn check_quota(tx: &mut Tx, signed: &Signed, proposal_id: &str, member_id: &
 ///
 /// # Errors
 /// Returns 500 if the proposal's record is corrupt.
-pub fn is_known(tx: &mut Tx, signed: &Signed) -> Result<bool> {
+pub fn is_known(tx: &mut Tx, signed: &SignedRequest) -> Result<bool> {
     let info = ProposalInfo::read(tx, signed.proposal_id.as_deref().unwrap_or_default())?;
     Ok(info.is_none_or(|info| info.state != ProposalState::Open || info.ballots.contains_key(&signed.member_id)))
 }
 
-fn check_member(signed: &Signed, member_id: &str) -> Result {
+fn check_member(signed: &SignedRequest, member_id: &str) -> Result {
     stored::check("member", member_id)?;
     if signed.member_id == member_id {
         return Ok(());

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use bytes::Bytes;
-use handler::{ApiError, NotKept, Result, changed_number, from_kept_json, from_unique_json};
+use handler::{ApiError, Result, StorableJsonError, changed_number, from_storable_json, from_unique_json};
 use kv::Tx;
 use ledger::tables;
 use protocol::JsonFields;
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     ServiceContext,
-    envelope::Signed,
+    envelope::SignedRequest,
     recovery,
     scripts::{ScriptFault, ScriptRequest, Scripts},
 };
@@ -25,7 +25,7 @@ const MAX_DESCRIPTION_BYTES: usize = 16 << 10;
 
 /// Proof that the constitution has validated a proposal payload.
 #[derive(Debug, Clone)]
-pub struct Validated {
+pub struct ValidatedProposal {
     payload: Bytes,
 }
 
@@ -39,7 +39,7 @@ pub struct Validated {
 /// - 400 `InvalidInput` if the payload is not UTF-8.
 /// - 500 if the constitution is defective.
 /// - 503 if no script host is available.
-pub fn validate(tx: &mut Tx, signed: &Signed, scripts: &mut Scripts<'_>) -> Result<Validated> {
+pub fn validate(tx: &mut Tx, signed: &SignedRequest, scripts: &mut Scripts<'_>) -> Result<ValidatedProposal> {
     let text = std::str::from_utf8(&signed.payload)
         .map_err(|why| ApiError::bad_request("InvalidInput", format!("The proposal is not valid UTF-8: {why}.")))?;
     let request = ScriptRequest {
@@ -49,10 +49,10 @@ pub fn validate(tx: &mut Tx, signed: &Signed, scripts: &mut Scripts<'_>) -> Resu
     };
     let outcome = scripts
         .constitution(tx, request, "validate", vec![text.into()])
-        .map_err(refused)?;
+        .map_err(validation_error)?;
     check_verdict(&outcome.value)?;
     check_interoperable(text)?;
-    Ok(Validated {
+    Ok(ValidatedProposal {
         payload: signed.payload.clone(),
     })
 }
@@ -63,9 +63,11 @@ pub fn validate(tx: &mut Tx, signed: &Signed, scripts: &mut Scripts<'_>) -> Resu
 /// records unreadable to those parsers. It also keeps the last of any duplicate fields and rounds large integers, so
 /// members could vote on something other than what is applied.
 fn check_interoperable(text: &str) -> Result {
-    match from_kept_json(text.as_bytes()) {
+    match from_storable_json(text.as_bytes()) {
         Ok(_) => Ok(()),
-        Err(NotKept::Number(_)) if from_unique_json(text.as_bytes()).is_ok_and(|read| !has_rounded_integer(&read)) => {
+        Err(StorableJsonError::Number(_))
+            if from_unique_json(text.as_bytes()).is_ok_and(|read| !has_rounded_integer(&read)) =>
+        {
             Ok(())
         }
         Err(why) => Err(not_interoperable(&why)),
@@ -92,7 +94,7 @@ fn has_rounded_integer(value: &Value) -> bool {
 ///
 /// # Errors
 /// Returns 400 `ProposalFailedToValidate` with the offending number.
-pub fn check_numbers(signed: &Signed) -> Result {
+pub fn check_numbers(signed: &SignedRequest) -> Result {
     changed_number(&signed.payload).map_or(Ok(()), |number| Err(not_interoperable(&number)))
 }
 
@@ -108,8 +110,8 @@ pub fn check_numbers(signed: &Signed) -> Result {
 /// - 503 if no script host is available.
 pub fn create(
     tx: &mut Tx,
-    signed: &Signed,
-    validated: &Validated,
+    signed: &SignedRequest,
+    validated: &ValidatedProposal,
     root: &[u8; 32],
     scripts: &mut Scripts<'_>,
     context: &ServiceContext<'_>,
@@ -141,7 +143,7 @@ pub fn create(
 
 /// Converts a failure of the constitution's `validate` to an API error. An exception is blamed on the proposal and
 /// returns 400 (D4). Other failures are blamed on the constitution.
-fn refused(fault: ScriptFault) -> ApiError {
+fn validation_error(fault: ScriptFault) -> ApiError {
     match fault {
         ScriptFault::Script(failure) | ScriptFault::Limit(failure) => {
             let trace = failure.trace.unwrap_or_default();

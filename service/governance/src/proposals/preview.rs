@@ -16,12 +16,12 @@ use crate::{
     ServiceContext,
     members::{self, Status},
     scripts::Scripts,
-    stored::{self, answer},
+    stored::{self, json_response},
 };
 
 /// Maximum number of outstanding voters for which the preview works out whose votes are needed. Each voter costs one
 /// call to `resolve`.
-const MAX_TRIALS: usize = 16;
+const MAX_EVALUATED_VOTERS: usize = 16;
 
 /// The member requesting a preview, and the time of the request.
 #[derive(Debug, Clone, Copy)]
@@ -79,11 +79,11 @@ pub fn preview(
     accept(&mut proposal.info, &prediction);
     proposal.info.put(tx, proposal_id);
     let changes = apply(tx, &mut proposal, context)?;
-    Ok(answer(&describe(proposal_id, prediction, changes)).untyped())
+    Ok(json_response(&describe(proposal_id, prediction, changes)).untyped())
 }
 
 fn predict(tx: &mut Tx, proposal: &mut UndecidedProposal<'_, '_>, now: i64) -> Result<Prediction> {
-    let cast = proposal.count(tx, None)?;
+    let cast = proposal.count_votes(tx, None)?;
     let missing = missing_voters(tx, &proposal.info)?;
     let mut decide = |yes: &[&String]| {
         let votes = cast.with_yes(yes.iter().copied());
@@ -93,7 +93,7 @@ fn predict(tx: &mut Tx, proposal: &mut UndecidedProposal<'_, '_>, now: i64) -> R
     let would_be = decide(&all)?;
     let waiting_for = if would_be != ProposalState::Accepted {
         Some(missing)
-    } else if missing.len() > MAX_TRIALS {
+    } else if missing.len() > MAX_EVALUATED_VOTERS {
         None
     } else {
         let mut needed = Vec::new();
@@ -144,7 +144,7 @@ fn apply(tx: &mut Tx, proposal: &mut UndecidedProposal<'_, '_>, context: &Servic
             failure: None,
         },
         Err(fault) => Changes {
-            failure: Some(fault.failure_of("the constitution")?),
+            failure: Some(fault.into_failure("the constitution")?),
             ..Changes::default()
         },
     })
@@ -180,7 +180,7 @@ fn describe(proposal_id: &str, prediction: Prediction, changes: Changes) -> Valu
 
 /// Prefixes of the tables omitted from a preview. They hold the service's internal records, including recovery shares
 /// and wrapped secrets.
-const HIDDEN: [&str; 2] = ["public:ccf.internal.", "public:cgs."];
+const HIDDEN_TABLE_PREFIXES: [&str; 2] = ["public:ccf.internal.", "public:cgs."];
 
 /// How a record's values are represented in a preview.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -209,14 +209,14 @@ fn writes(tx: &Tx, proposal: &UndecidedProposal<'_, '_>) -> Vec<Value> {
 }
 
 fn is_shown(table: &str) -> bool {
-    kv::is_public(table) && !HIDDEN.iter().any(|prefix| table.starts_with(prefix))
+    kv::is_public(table) && !HIDDEN_TABLE_PREFIXES.iter().any(|prefix| table.starts_with(prefix))
 }
 
 fn record(table: &str, key: &Bytes, before: Option<&Bytes>, after: Option<&Bytes>) -> Value {
     let format = [before, after]
         .into_iter()
         .flatten()
-        .map(|value| Format::of(value))
+        .map(|value| Format::detect(value))
         .max()
         .unwrap_or(Format::Json);
     let mut record = Map::new();
@@ -244,7 +244,7 @@ fn name_of(key: &Bytes) -> Value {
 }
 
 impl Format {
-    fn of(value: &[u8]) -> Self {
+    fn detect(value: &[u8]) -> Self {
         let json = serde_json::from_slice::<Value>(value).ok();
         // Require an exact round trip, because parsing would hide duplicate fields and differences in notation.
         if json.is_some_and(|json| *json.to_string().as_bytes() == *value) {

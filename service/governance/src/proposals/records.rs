@@ -36,7 +36,7 @@ pub enum ProposalState {
 }
 
 impl ProposalState {
-    pub(super) fn lower(self) -> String {
+    pub(super) fn lowercase_name(self) -> String {
         format!("{self:?}").to_lowercase()
     }
 }
@@ -91,7 +91,7 @@ impl ProposalInfo {
         }
         let message = format!(
             "Proposal {proposal_id} is currently in state {} - only open proposals {what}",
-            self.state.lower()
+            self.state.lowercase_name()
         );
         Err(ApiError::bad_request("ProposalNotOpen", message))
     }
@@ -161,7 +161,7 @@ fn update_index(tx: &mut Tx, proposal_id: &[u8], state: Option<ProposalState>) {
 pub(super) fn ids(tx: &mut Tx) -> Result<Vec<String>, GovernanceError> {
     let mut ids = Vec::new();
     for (id, _) in tx.entries(OPEN_PROPOSALS) {
-        if Head::of_open(tx, &id)?.is_some() {
+        if ProposalHead::read_if_open(tx, &id)?.is_some() {
             ids.push(stored::lossy(&id));
         }
     }
@@ -185,13 +185,13 @@ pub fn open_ids(tx: &mut Tx) -> Result<Vec<String>, GovernanceError> {
 ///
 /// # Errors
 /// Returns [`GovernanceError::Stored`] for an invalid record.
-pub(crate) fn about(tx: &mut Tx, subject: &str) -> Result<Vec<String>, GovernanceError> {
+pub(crate) fn open_ids_for_subject(tx: &mut Tx, subject: &str) -> Result<Vec<String>, GovernanceError> {
     let mut parts = subject.splitn(3, '/');
     let (Some(name), Some(field), Some(id)) = (parts.next(), parts.next(), parts.next()) else {
         return Ok(Vec::new());
     };
     let open = tx.entries(OPEN_PROPOSALS);
-    let mut known = SUBJECTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut known = SUBJECT_CACHE.lock().unwrap_or_else(PoisonError::into_inner);
     known.make_room(open.len());
     let mut found = Vec::new();
     for (proposal, _) in open {
@@ -201,7 +201,7 @@ pub(crate) fn about(tx: &mut Tx, subject: &str) -> Result<Vec<String>, Governanc
         // Subject hashes can collide, so confirm a cache hit by parsing the proposal.
         if known.may_be_about(&proposal, &text, (name, field, id))
             && subjects(&stored::parse(tables::PROPOSALS, &text)?).any(|own| own == (name, field, id))
-            && Head::of_open(tx, &proposal)?.is_some()
+            && ProposalHead::read_if_open(tx, &proposal)?.is_some()
         {
             found.push(stored::lossy(&proposal));
         }
@@ -222,12 +222,12 @@ fn subjects(proposal: &Value) -> impl Iterator<Item = Subject<'_>> {
 
 /// Caches the subjects of proposals. Every decision about a contract searches all open proposals for that contract, and
 /// their combined size can be many megabytes, so each proposal is parsed only once.
-static SUBJECTS: Mutex<KnownSubjects> = Mutex::new(KnownSubjects(BTreeMap::new()));
+static SUBJECT_CACHE: Mutex<SubjectCache> = Mutex::new(SubjectCache(BTreeMap::new()));
 
 /// Maps each proposal ID to the proposal's text and the sorted hashes of its subjects.
-struct KnownSubjects(BTreeMap<Bytes, (Bytes, Vec<u64>)>);
+struct SubjectCache(BTreeMap<Bytes, (Bytes, Vec<u64>)>);
 
-impl KnownSubjects {
+impl SubjectCache {
     /// Returns `false` if the proposal definitely has no action about `subject`. A `true` result can be a hash
     /// collision.
     fn may_be_about(&mut self, proposal: &Bytes, text: &Bytes, subject: Subject<'_>) -> bool {
@@ -272,7 +272,7 @@ pub(super) fn check_quota(tx: &mut Tx, member_id: &str, text: usize) -> Result {
     let mut count = 1;
     let mut bytes = text;
     for (id, _) in tx.entries(OPEN_PROPOSALS) {
-        if Head::of_open(tx, &id)?.is_some_and(|head| head.proposer_id == member_id) {
+        if ProposalHead::read_if_open(tx, &id)?.is_some_and(|head| head.proposer_id == member_id) {
             count += 1;
             bytes += tx.get(tables::PROPOSALS, &id).map_or(0, |text| text.len());
         }
@@ -292,7 +292,7 @@ pub(super) fn check_quota(tx: &mut Tx, member_id: &str, text: usize) -> Result {
 /// # Errors
 /// Returns 400 `TooManyOpenProposals` if the quota is exceeded, or 500 if a record is corrupt.
 pub(super) fn check_ballot_quota(tx: &mut Tx, member_id: &str, bytes: usize) -> Result {
-    let earlier = naming(tx, member_id)?
+    let earlier = open_proposals_involving(tx, member_id)?
         .into_iter()
         .filter_map(|info| info.ballots.get(member_id).map(|ballot| json_size(ballot)));
     let bytes = bytes + earlier.sum::<usize>();
@@ -312,7 +312,7 @@ fn json_size(text: &str) -> usize {
 }
 
 /// Returns the records of the open proposals in which a member is the proposer or a voter.
-fn naming(tx: &mut Tx, member_id: &str) -> Result<Vec<ProposalInfo>, GovernanceError> {
+fn open_proposals_involving(tx: &mut Tx, member_id: &str) -> Result<Vec<ProposalInfo>, GovernanceError> {
     // To save work, parse only the records that could contain the member ID, either literally or escaped.
     let may_name = |text: &str| text.contains(member_id) || text.contains("\\u");
     let mut found = Vec::new();
@@ -354,14 +354,15 @@ pub(super) fn reindex(tx: &mut Tx, ids: &[Vec<u8>]) -> Result<(), GovernanceErro
 
 /// The fields of a stored [`ProposalInfo`] whose size does not depend on the ballots.
 #[derive(Deserialize)]
-struct Head {
+#[serde(rename = "Head")]
+struct ProposalHead {
     proposer_id: String,
     state: ProposalState,
 }
 
-impl Head {
+impl ProposalHead {
     /// Reads a proposal's proposer and state, returning `None` unless the proposal is open.
-    fn of_open(tx: &mut Tx, proposal_id: &[u8]) -> Result<Option<Self>, GovernanceError> {
+    fn read_if_open(tx: &mut Tx, proposal_id: &[u8]) -> Result<Option<Self>, GovernanceError> {
         let head: Option<Self> = stored::json(tx, tables::PROPOSALS_INFO, proposal_id)?;
         Ok(head.filter(|head| head.state == ProposalState::Open))
     }

@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::ProposalInfo;
 use crate::{
     RECENT_PROPOSERS,
-    envelope::{MAX_CREATED_AT, Signed},
+    envelope::{MAX_CREATED_AT, SignedRequest},
     service::{self, DEFAULT_RECENT_PROPOSALS},
     stored,
 };
@@ -29,7 +29,7 @@ const MAX_DELAY_SECONDS: i64 = 15 * 60;
 ///
 /// # Errors
 /// 400 `InvalidCreatedAt`, `ProposalReplay`, `ProposalCreatedTooLongAgo`
-pub fn check(tx: &mut Tx, signed: &Signed, now: i64) -> Result {
+pub fn check(tx: &mut Tx, signed: &SignedRequest, now: i64) -> Result {
     let request = NewRequest::read(tx, signed, &fingerprint(signed))?;
     match request.later_median() {
         Some(median) if signed.created_at < now.saturating_sub(MAX_DELAY_SECONDS) => Err(too_long_ago(median)),
@@ -38,7 +38,7 @@ pub fn check(tx: &mut Tx, signed: &Signed, now: i64) -> Result {
 }
 
 /// Records a proposal request for replay protection. Does not use the clock, so that an audit can replay the decision.
-pub(super) fn remember(tx: &mut Tx, signed: &Signed, digest: &[u8; 32], proposal_id: &str) -> Result {
+pub(super) fn remember(tx: &mut Tx, signed: &SignedRequest, digest: &[u8; 32], proposal_id: &str) -> Result {
     let request = NewRequest::read(tx, signed, digest)?;
     request.check_forgotten(tx, signed)?;
     let is_late = request.later_median().is_some();
@@ -66,7 +66,7 @@ struct NewRequest {
 }
 
 impl NewRequest {
-    fn read(tx: &mut Tx, signed: &Signed, digest: &[u8; 32]) -> Result<Self> {
+    fn read(tx: &mut Tx, signed: &SignedRequest, digest: &[u8; 32]) -> Result<Self> {
         if signed.created_at > MAX_CREATED_AT {
             let message = "Header parameter created_at value is too large";
             return Err(ApiError::bad_request("InvalidCreatedAt", message));
@@ -94,7 +94,7 @@ impl NewRequest {
 
     /// Rejects a request that is older than the window's median and could be a replay of a forgotten request. Forgotten
     /// requests are older than the whole window, and their proposals are still stored.
-    fn check_forgotten(&self, tx: &mut Tx, signed: &Signed) -> Result {
+    fn check_forgotten(&self, tx: &mut Tx, signed: &SignedRequest) -> Result {
         let Some(median) = self.later_median() else {
             return Ok(());
         };
@@ -120,7 +120,7 @@ fn too_long_ago(median: &str) -> ApiError {
 }
 
 /// Returns whether the member has a previous proposal with the same text whose request is no longer remembered.
-fn has_forgotten_duplicate(tx: &mut Tx, signed: &Signed) -> Result<bool> {
+fn has_forgotten_duplicate(tx: &mut Tx, signed: &SignedRequest) -> Result<bool> {
     let id = |value: Bytes| stored::parse::<String>(COSE_RECENT_PROPOSALS, &value);
     let remembered = tx
         .entries(COSE_RECENT_PROPOSALS)
@@ -142,7 +142,7 @@ fn has_forgotten_duplicate(tx: &mut Tx, signed: &Signed) -> Result<bool> {
 /// Returns the digest that identifies a request for replay protection. Of the ECDSA signature, the digest covers only
 /// `r`: anyone can replace `s` with another valid value (signature malleability), and the request must still be
 /// recognised.
-pub(super) fn fingerprint(signed: &Signed) -> [u8; 32] {
+pub(super) fn fingerprint(signed: &SignedRequest) -> [u8; 32] {
     let r = signed.signature.get(..signed.signature.len() / 2).unwrap_or_default();
     crypto::sha256_parts(&[signed.member_id.as_bytes(), r, &signed.payload])
 }

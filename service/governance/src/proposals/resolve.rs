@@ -122,7 +122,7 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
         let mut seed = [0; 32];
         hex::decode_to_slice(id, &mut seed).map_err(|why| ApiError::internal(format!("proposal ID {id}: {why}")))?;
         Ok(Self {
-            text: proposals::text(tx, id)?,
+            text: proposals::proposal_text(tx, id)?,
             id: id.into(),
             info,
             request: ScriptRequest {
@@ -140,10 +140,10 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
     /// `new_voter` is the member whose ballot arrived with the current request.
     pub(super) fn decide(mut self, tx: &mut Tx, new_voter: Option<&str>) -> Result<DecidedRequest> {
         let now = self.context.now;
-        let votes = self.count(tx, new_voter)?;
+        let votes = self.count_votes(tx, new_voter)?;
         let resolved = self.resolve(tx, &votes, now)?;
         self.info.state = resolved.state;
-        waits::follow(
+        waits::update_wait(
             tx,
             &self.id,
             (resolved.state, resolved.wait),
@@ -161,7 +161,7 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
             effects = self.apply(tx)?;
         }
         Ok(DecidedRequest {
-            output: self.info.answer(&self.id).untyped(),
+            output: self.info.to_response(&self.id).untyped(),
             effects,
         })
     }
@@ -171,8 +171,8 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
     ///
     /// Half of the time budget is reserved for `resolve`. Each ballot gets an equal share of the rest, so that no
     /// ballot can use up another ballot's time.
-    pub(super) fn count(&mut self, tx: &mut Tx, new_voter: Option<&str>) -> Result<BallotResults> {
-        let (mut counted, to_run) = split(tx, &self.info);
+    pub(super) fn count_votes(&mut self, tx: &mut Tx, new_voter: Option<&str>) -> Result<BallotResults> {
+        let (mut counted, to_run) = partition_ballots(tx, &self.info);
         let reserved = self.scripts.budget.remaining() / 2;
         let mut left = u32::try_from(to_run.len()).unwrap_or(u32::MAX);
         for (member, ballot) in to_run {
@@ -192,7 +192,7 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
                 }
                 Err(fault) => {
                     let is_limit = matches!(fault, ScriptFault::Limit(_));
-                    let failure = fault.failure_of("The ballot")?;
+                    let failure = fault.into_failure("The ballot")?;
                     if is_limit {
                         self.info.limited_ballots.insert(member.clone(), failure.clone());
                     }
@@ -205,7 +205,7 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
 
     /// Evaluates the votes with the constitution's `resolve`. `now` is the node's current time, used for decisions with
     /// a waiting period.
-    pub(super) fn resolve(&mut self, tx: &mut Tx, votes: &BallotResults, now: i64) -> Result<ConstitutionAnswer> {
+    pub(super) fn resolve(&mut self, tx: &mut Tx, votes: &BallotResults, now: i64) -> Result<ResolveOutcome> {
         let list: Vec<Value> = votes
             .votes
             .iter()
@@ -239,7 +239,7 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
                 )));
             }
         };
-        Ok(ConstitutionAnswer { state, wait })
+        Ok(ResolveOutcome { state, wait })
     }
 
     /// Applies an accepted proposal. If `apply` fails, the proposal becomes Failed, its votes are kept and the writes
@@ -251,7 +251,7 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
             .and_then(|outcome| carry_out(tx, outcome, self.context));
         let failure = match applied {
             Ok(effects) => return Ok(effects),
-            Err(fault) => fault.failure_of("the constitution")?,
+            Err(fault) => fault.into_failure("the constitution")?,
         };
         tx.restore_writes(before);
         self.info.state = ProposalState::Failed;
@@ -272,7 +272,7 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
 
 /// Splits a proposal's ballots into results that are already known (constant votes, and ballots marked as having
 /// exceeded a limit) and ballots that must be run.
-fn split(tx: &mut Tx, info: &ProposalInfo) -> (BallotResults, Vec<(String, String)>) {
+fn partition_ballots(tx: &mut Tx, info: &ProposalInfo) -> (BallotResults, Vec<(String, String)>) {
     let mut counted = BallotResults::default();
     let mut to_run = Vec::new();
     for (member, ballot) in &info.ballots {
@@ -299,7 +299,7 @@ fn unusable_ballot(why: &str) -> ApiError {
 }
 
 /// The result of the constitution's `resolve`.
-pub(super) struct ConstitutionAnswer {
+pub(super) struct ResolveOutcome {
     pub(super) state: ProposalState,
     /// The waiting period that the constitution requests, if any. See [`super::waits`].
     wait: Option<Value>,
@@ -347,7 +347,7 @@ fn as_exception(error: GovernanceError) -> ScriptFault {
 // Validates the records that the service needs in order to run or restart, after `apply` has written them.
 
 /// Tables that hold records that the service needs in order to run or restart.
-const ESSENTIAL: [&str; 7] = [
+const ESSENTIAL_TABLES: [&str; 7] = [
     tables::CONSTITUTION,
     tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS,
     tables::MEMBERS_INFO,
@@ -367,7 +367,9 @@ const SHARE_TABLES: [&str; 4] = [
 
 /// Returns the table and key of each essential record that a script wrote or removed.
 pub(super) fn written_by(writes: &[TableWrite]) -> Vec<(String, Vec<u8>)> {
-    let essential = writes.iter().filter(|write| ESSENTIAL.contains(&write.table.as_str()));
+    let essential = writes
+        .iter()
+        .filter(|write| ESSENTIAL_TABLES.contains(&write.table.as_str()));
     essential
         .map(|write| (write.table.clone(), write.key.clone()))
         .collect()

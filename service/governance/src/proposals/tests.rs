@@ -16,18 +16,18 @@ use super::*;
 use crate::{
     envelope::MessageType,
     state_digests,
-    testing::{Closures, Consortium, body, context, threw, value, with_scripts},
+    testing::{ClosureEngine, Consortium, body, context, threw, value, with_scripts},
 };
 
 const PROPOSAL: &str = r#"{"actions":[]}"#;
 
 fn propose_as(
     consortium: &mut Consortium,
-    engine: &Closures,
+    engine: &ClosureEngine,
     index: usize,
     created_at: i64,
 ) -> Result<Value, ApiError> {
-    let signed = Signed {
+    let signed = SignedRequest {
         created_at,
         ..consortium.signed(index, MessageType::Proposal, None, PROPOSAL)
     };
@@ -47,7 +47,7 @@ fn propose_as(
     Ok(body(&decided.output))
 }
 
-fn propose(consortium: &mut Consortium, engine: &Closures) -> String {
+fn propose(consortium: &mut Consortium, engine: &ClosureEngine) -> String {
     propose_as(consortium, engine, 0, 100).unwrap()["proposalId"]
         .as_str()
         .unwrap()
@@ -56,7 +56,7 @@ fn propose(consortium: &mut Consortium, engine: &Closures) -> String {
 
 fn vote(
     consortium: &mut Consortium,
-    engine: &Closures,
+    engine: &ClosureEngine,
     id: &str,
     index: usize,
     ballot: &str,

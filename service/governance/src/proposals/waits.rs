@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 use super::records::{self, ProposalState};
 use crate::{
     GovernanceError, Result,
-    envelope::{MAX_CREATED_AT, Signed},
+    envelope::{MAX_CREATED_AT, SignedRequest},
     member_keys, signed_times, stored, wait_counters,
 };
 
@@ -53,7 +53,8 @@ pub struct Wait {
 
 /// The waiting period that the constitution's `resolve` requests.
 #[derive(Deserialize)]
-struct Asked {
+#[serde(rename = "Asked")]
+struct RequestedWait {
     days: i64,
     members: Vec<String>,
 }
@@ -114,7 +115,7 @@ pub(super) fn progress(tx: &mut Tx, proposal_id: &str, now: i64) -> Result<&'sta
 ///
 /// # Errors
 /// Fails if the constitution requested an invalid wait.
-pub(super) fn follow(
+pub(super) fn update_wait(
     tx: &mut Tx,
     proposal_id: &str,
     (state, asked): (ProposalState, Option<Value>),
@@ -124,7 +125,7 @@ pub(super) fn follow(
     let earlier = Wait::read(tx, proposal_id)?;
     match (earlier, asked) {
         (None, Some(asked)) => {
-            let asked: Asked = serde_json::from_value(asked)
+            let asked: RequestedWait = serde_json::from_value(asked)
                 .map_err(|why| GovernanceError::stored(tables::CONSTITUTION, format!("resolve(): wait: {why}")))?;
             let mut since = now.max(created_at);
             for member in &asked.members {
@@ -159,19 +160,19 @@ pub(super) fn follow(
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
-pub(crate) fn note_request(tx: &mut Tx, signed: &Signed) -> Result {
-    end(tx, signed)?;
+pub(crate) fn note_request(tx: &mut Tx, signed: &SignedRequest) -> Result {
+    cancel_waits(tx, signed)?;
     let is_used = [CONTRACT_TERMS, NEXT_POLICIES, WAITS]
         .into_iter()
         .any(|table| !tx.is_empty(table));
-    if signed.created_at > MAX_CREATED_AT || !(is_used || member_keys::awaits_date(tx)?) {
+    if signed.created_at > MAX_CREATED_AT || !(is_used || member_keys::has_pending_spare_key(tx)?) {
         return Ok(());
     }
     signed_times::raise(tx, signed.created_at)
 }
 
 /// Cancels every waiting decision that the request's signer is entitled to cancel.
-fn end(tx: &mut Tx, signed: &Signed) -> Result {
+fn cancel_waits(tx: &mut Tx, signed: &SignedRequest) -> Result {
     for (id, wait) in running(tx)? {
         if wait.members.contains(&signed.member_id) {
             Wait {
@@ -187,7 +188,7 @@ fn end(tx: &mut Tx, signed: &Signed) -> Result {
 /// Returns whether a duplicate ballot cancels the waiting decision on its proposal. The ledger does not record other
 /// duplicates. Anyone who can read the ledger can replay an old ballot, so the ballot must have been signed after the
 /// wait started.
-pub(super) fn is_ended_by_repeat(tx: &mut Tx, signed: &Signed, proposal_id: &str) -> Result<bool> {
+pub(super) fn is_ended_by_repeat(tx: &mut Tx, signed: &SignedRequest, proposal_id: &str) -> Result<bool> {
     let wait = Wait::read(tx, proposal_id)?.filter(Wait::is_running);
     Ok(wait.is_some_and(|wait| wait.members.contains(&signed.member_id) && signed.created_at > wait.since))
 }
@@ -211,7 +212,7 @@ pub fn running(tx: &mut Tx) -> Result<Vec<(String, Wait)>> {
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
-pub(crate) fn leaving(tx: &mut Tx) -> Result<BTreeSet<String>> {
+pub(crate) fn members_pending_removal(tx: &mut Tx) -> Result<BTreeSet<String>> {
     let mut leaving = BTreeSet::new();
     for (id, wait) in running(tx)? {
         let proposal: Value = stored::json(tx, tables::PROPOSALS, id.as_bytes())?.unwrap_or_default();
@@ -253,7 +254,7 @@ mod tests {
     fn latest_signed_time_never_decreases() {
         let mut tx = Tx::new(State::default());
         let note = |tx: &mut Tx, created_at: i64| {
-            let request = Signed {
+            let request = SignedRequest {
                 created_at,
                 ..signed("m")
             };

@@ -14,7 +14,7 @@ use crate::{Result, service, stored::sorted_text};
 
 /// Records that a member is participating in the recovered service. This confirms the recovery for that member, unless
 /// it has accepted a rollback.
-pub(super) fn end_absence(tx: &mut Tx, member_id: &str) {
+pub(super) fn record_participation(tx: &mut Tx, member_id: &str) {
     if tx.has(UNCONFIRMED, member_id.as_bytes()) && !rollback::stays_unconfirmed(tx, member_id) {
         tx.remove(UNCONFIRMED, member_id.to_owned());
     }
@@ -32,7 +32,7 @@ pub(crate) fn note_ballot(tx: &mut Tx, member_id: &str, proposal_id: &str) -> Re
     let created = service::record(tx)?.current_service_create_txid;
     let created = created.and_then(|id| id.parse::<TxId>().ok());
     if tx.written(tables::PROPOSALS, proposal_id.as_bytes()) > created {
-        end_absence(tx, member_id);
+        record_participation(tx, member_id);
     }
     Ok(())
 }
@@ -60,7 +60,7 @@ pub(crate) fn confirm(tx: &mut Tx, member_id: &str) -> Result {
     if is_early {
         return Ok(());
     }
-    end_absence(tx, member_id);
+    record_participation(tx, member_id);
     let mut reasons = [CONTRACT_TERMS, TRANSPARENCY_LEDGERS].into_iter();
     if !reasons.any(|table| !tx.is_empty(table)) {
         return Ok(());

@@ -12,7 +12,7 @@ use crate::{GovernanceError, Result, stored};
 const TABLE: &str = tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT;
 
 /// Difference between a service's last view and the first view after its recovery.
-const VIEWS: u64 = 2;
+const RECOVERY_VIEW_GAP: u64 = 2;
 
 /// A record in `previous_service_identity_endorsement`.
 #[derive(Serialize, Deserialize)]
@@ -28,12 +28,13 @@ struct Endorsement {
 
 /// Endorses the most recent service identity that made an endorsement, covering its transactions up to the recovery at
 /// `created`. If there is no such identity, the service endorses itself, as it does when it first opens.
-pub(super) fn of_earlier_identity(tx: &mut Tx, created: TxId, input: &CompleteInput<'_>) -> Result<Vec<u8>> {
+pub(super) fn endorse_previous_identity(tx: &mut Tx, created: TxId, input: &CompleteInput<'_>) -> Result<Vec<u8>> {
     let own = input.service_key.public();
     let record = match stored::single::<Endorsement>(tx, TABLE)? {
         None => {
             let begin = created.to_string();
-            let message = cose::endorse_identity(input.service_key, own, input.now, &begin, None).map_err(failed)?;
+            let message =
+                cose::endorse_identity(input.service_key, own, input.now, &begin, None).map_err(endorsement_error)?;
             Endorsement {
                 endorsement: BASE64_STANDARD.encode(message),
                 endorsement_epoch_begin: begin,
@@ -43,13 +44,17 @@ pub(super) fn of_earlier_identity(tx: &mut Tx, created: TxId, input: &CompleteIn
             }
         }
         Some(last) => {
-            let begin = begin_of(&last)?.to_string();
-            let end = TxId::new(created.view.saturating_sub(VIEWS), created.seqno.saturating_sub(1)).to_string();
+            let begin = endorser_first_tx_id(&last)?.to_string();
+            let end = TxId::new(
+                created.view.saturating_sub(RECOVERY_VIEW_GAP),
+                created.seqno.saturating_sub(1),
+            )
+            .to_string();
             let key = key_of(&last)?;
             let root = last_signed_root(tx)?;
             let epoch_end = Some((end.as_str(), &root));
-            let message =
-                cose::endorse_identity(input.service_key, &key, input.now, &begin, epoch_end).map_err(failed)?;
+            let message = cose::endorse_identity(input.service_key, &key, input.now, &begin, epoch_end)
+                .map_err(endorsement_error)?;
             Endorsement {
                 endorsement: BASE64_STANDARD.encode(message),
                 endorsement_epoch_begin: begin,
@@ -59,18 +64,18 @@ pub(super) fn of_earlier_identity(tx: &mut Tx, created: TxId, input: &CompleteIn
             }
         }
     };
-    serde_json::to_vec(&record).map_err(failed)
+    serde_json::to_vec(&record).map_err(endorsement_error)
 }
 
 /// Returns the ID of the first transaction of the service identity that signed the endorsement `last`.
-fn begin_of(last: &Endorsement) -> Result<TxId> {
+fn endorser_first_tx_id(last: &Endorsement) -> Result<TxId> {
     let id = |text: &str| {
         text.parse::<TxId>()
             .map_err(|_| GovernanceError::stored(TABLE, format!("{text:?} is not VIEW.SEQNO")))
     };
     match &last.endorsement_epoch_end {
         None => id(&last.endorsement_epoch_begin),
-        Some(end) => id(end).map(|end| TxId::new(end.view + VIEWS, end.seqno + 1)),
+        Some(end) => id(end).map(|end| TxId::new(end.view + RECOVERY_VIEW_GAP, end.seqno + 1)),
     }
 }
 
@@ -89,6 +94,6 @@ fn last_signed_root(tx: &mut Tx) -> Result<Digest> {
     Ok(root)
 }
 
-fn failed(why: impl std::fmt::Display) -> GovernanceError {
+fn endorsement_error(why: impl std::fmt::Display) -> GovernanceError {
     GovernanceError::Recovery(format!("endorsement of the previous service identity: {why}"))
 }

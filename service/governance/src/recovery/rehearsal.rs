@@ -17,20 +17,21 @@ use ledger::{shares::expected_proof, tables};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::submit::issued;
+use super::submit::issued_shares;
 use crate::{
     Result, ServiceContext,
-    envelope::Signed,
+    envelope::SignedRequest,
     members::{self, Status},
     proposals::note_request,
     recovery_shares,
     service::{self, ServiceStatus},
-    stored::{self, answer},
+    stored::{self, json_response},
 };
 
 /// The response to a recovery drill.
 #[derive(Debug, Serialize, JsonSchema)]
-pub struct Rehearsed {
+#[schemars(rename = "Rehearsed")]
+pub struct RecoveryDrillResponse {
     /// `Rehearsed`, or `SharesRenewed` if the share was issued by an older cgs version and the proof could not be
     /// checked. In that case, fetch the new share and repeat the drill.
     #[schemars(extend("enum" = ["Rehearsed", "SharesRenewed"]))]
@@ -47,7 +48,7 @@ pub struct Rehearsed {
 /// - 409 `SharesRenewed` if the proof does not match the member's current share.
 pub fn rehearse(
     tx: &mut Tx,
-    signed: &Signed,
+    signed: &SignedRequest,
     member_id: &str,
     context: &ServiceContext<'_>,
 ) -> Result<Output, ApiError> {
@@ -57,7 +58,7 @@ pub fn rehearse(
         let message = "A recovery drill can only be run while the service is open.";
         return Err(ApiError::forbidden("ServiceNotOpen", message));
     }
-    if !issued(tx)?.encrypted_shares.contains_key(member_id) {
+    if !issued_shares(tx)?.encrypted_shares.contains_key(member_id) {
         let message = format!("Member m[{member_id}] holds no recovery share, so it cannot run a recovery drill.");
         return Err(ApiError::forbidden("NoRecoveryShare", message));
     }
@@ -71,7 +72,7 @@ pub fn rehearse(
     }
     let record = Rehearsal {
         at: signed.created_at,
-        key: recovery_key(tx, member_id).unwrap_or_default(),
+        key: recovery_key_digest(tx, member_id).unwrap_or_default(),
         request: BASE64_STANDARD.encode(&signed.raw),
         only_renewed,
     };
@@ -79,7 +80,7 @@ pub fn rehearse(
     note_request(tx, signed)?;
     recovery_shares::issue(tx, context)?;
     let state = if only_renewed { "SharesRenewed" } else { "Rehearsed" };
-    Ok(answer(&Rehearsed { state }).untyped())
+    Ok(json_response(&RecoveryDrillResponse { state }).untyped())
 }
 
 fn parse(payload: &[u8]) -> Result<Digest, ApiError> {
@@ -97,7 +98,7 @@ fn parse(payload: &[u8]) -> Result<Digest, ApiError> {
 ///
 /// # Errors
 /// Fails if a record is corrupt.
-pub fn is_known_rehearsal(tx: &mut Tx, signed: &Signed) -> Result<bool, ApiError> {
+pub fn is_known_rehearsal(tx: &mut Tx, signed: &SignedRequest) -> Result<bool, ApiError> {
     let Ok(proof) = parse(&signed.payload) else {
         return Ok(true);
     };
@@ -112,19 +113,19 @@ pub fn is_known_rehearsal(tx: &mut Tx, signed: &Signed) -> Result<bool, ApiError
 /// # Errors
 /// Fails if the record is corrupt.
 pub fn valid_rehearsal(tx: &mut Tx, member_id: &str) -> Result<Option<Rehearsal>> {
-    let key = recovery_key(tx, member_id).unwrap_or_default();
+    let key = recovery_key_digest(tx, member_id).unwrap_or_default();
     let last: Option<Rehearsal> = stored::json(tx, REHEARSALS, member_id.as_bytes())?;
     Ok(last.filter(|rehearsal| rehearsal.proves(&key)))
 }
 
 /// Returns the hex-encoded SHA-256 of the key that a member's share is encrypted to.
-fn recovery_key(tx: &mut Tx, member_id: &str) -> Option<String> {
+fn recovery_key_digest(tx: &mut Tx, member_id: &str) -> Option<String> {
     let key = tx.get(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member_id.as_bytes())?;
     Some(hex::encode(sha256(&key)))
 }
 
 /// Returns the time of each active member's last recovery drill with its current key, in Unix seconds.
-pub(super) fn all(tx: &mut Tx) -> Result<BTreeMap<String, i64>> {
+pub(super) fn last_drill_times(tx: &mut Tx) -> Result<BTreeMap<String, i64>> {
     let mut all = BTreeMap::new();
     for (id, _) in tx.entries(REHEARSALS) {
         let id = stored::lossy(&id);

@@ -30,7 +30,7 @@ pub(crate) fn record_statement(tx: &mut Tx, member_id: &str, statement: AckState
     match statement {
         AckStatement::State => {}
         AckStatement::RollbackAccepted => {
-            if !members::info(tx, member_id)?.is_some_and(|info| info.decides()) {
+            if !members::info(tx, member_id)?.is_some_and(|info| info.is_voting_member()) {
                 let message =
                     format!("Member m[{member_id}] cannot accept a rollback because it is not a voting member.");
                 return Err(ApiError::forbidden("AuthorizationFailed", message));

@@ -17,16 +17,16 @@ use serde_json::Value;
 use super::REQUESTS;
 use crate::{
     GovernanceError, Result, ServiceContext,
-    envelope::Signed,
+    envelope::SignedRequest,
     proposals::{ProposalInfo, ProposalState},
     recovery_shares,
     service::{self, ServiceStatus},
-    stored::{self, answer},
+    stored::{self, json_response},
 };
 
 /// The result of submitting a recovery share.
 #[derive(Debug)]
-pub struct Submitted {
+pub struct ShareSubmission {
     /// The HTTP response. The transaction must be committed even if the status is 500: in that case at least one share
     /// was wrong, and the transaction removes all submitted shares.
     pub output: Output,
@@ -47,10 +47,10 @@ pub struct Submitted {
 /// - 400 `InvalidInput` or `InvalidRecoveryShare`.
 pub fn submit_share(
     tx: &mut Tx,
-    signed: &Signed,
+    signed: &SignedRequest,
     member_id: &str,
     context: &ServiceContext<'_>,
-) -> Result<Submitted, ApiError> {
+) -> Result<ShareSubmission, ApiError> {
     if service::status(tx)? != ServiceStatus::WaitingForRecoveryShares {
         let message = "Service is not waiting for recovery shares.";
         return Err(ApiError::forbidden("ServiceNotWaitingForRecoveryShares", message));
@@ -72,7 +72,7 @@ pub fn submit_share(
         return Ok(match unwrap(tx, submitted.values()) {
             Ok(secret) => {
                 put(tx, member_id, &share, context)?;
-                Submitted {
+                ShareSubmission {
                     output: response(&share, submitted.len(), needed),
                     ledger_secret: Some(secret),
                 }
@@ -85,7 +85,7 @@ pub fn submit_share(
     if is_new {
         put(tx, member_id, &share, context)?;
     }
-    Ok(Submitted {
+    Ok(ShareSubmission {
         output: response(&share, submitted.len(), needed),
         ledger_secret: None,
     })
@@ -114,7 +114,7 @@ fn not_a_share(why: &LedgerError) -> String {
 
 /// Checks that `share` is the share most recently issued to this member.
 fn check_issued(tx: &mut Tx, member_id: &str, share: &Share) -> Result<(), ApiError> {
-    if !issued(tx)?.encrypted_shares.contains_key(member_id) {
+    if !issued_shares(tx)?.encrypted_shares.contains_key(member_id) {
         let message = format!(
             "Member m[{member_id}] does not hold a recovery share for this service. To see who does, call GET \
              /node/service/recoveries."
@@ -137,7 +137,7 @@ fn not_current(member_id: &str) -> ApiError {
     ApiError::bad_request("InvalidRecoveryShare", message)
 }
 
-pub(super) fn issued(tx: &mut Tx) -> Result<RecoveryShares> {
+pub(super) fn issued_shares(tx: &mut Tx) -> Result<RecoveryShares> {
     stored::required(tx, tables::RECOVERY_SHARES)
 }
 
@@ -145,7 +145,7 @@ pub(super) fn issued(tx: &mut Tx) -> Result<RecoveryShares> {
 fn unwrap<'a>(tx: &mut Tx, submitted: impl Iterator<Item = &'a Share>) -> Result<AesKey> {
     let shares: Vec<Share> = submitted.cloned().collect();
     let wrapped = BASE64_STANDARD
-        .decode(issued(tx)?.wrapped_latest_ledger_secret)
+        .decode(issued_shares(tx)?.wrapped_latest_ledger_secret)
         .map_err(|why| {
             GovernanceError::stored(tables::RECOVERY_SHARES, format!("wrapped_latest_ledger_secret: {why}"))
         })?;
@@ -153,13 +153,13 @@ fn unwrap<'a>(tx: &mut Tx, submitted: impl Iterator<Item = &'a Share>) -> Result
 }
 
 /// Discards all submitted shares so that the members can submit them again, as in CCF.
-fn start_over(tx: &mut Tx) -> Submitted {
+fn start_over(tx: &mut Tx) -> ShareSubmission {
     clear(tx);
     let error = ApiError::internal(
         "Failed to initiate private recovery. At least one submitted share was incorrect, so all shares were \
          discarded. Each member must submit its current share again.",
     );
-    Submitted {
+    ShareSubmission {
         output: Output::new(error.status, Body::Json(error.body())),
         ledger_secret: None,
     }
@@ -186,7 +186,7 @@ fn response(share: &Share, submitted: usize, needed: u64) -> Output {
     if is_full || submitted as u64 >= needed {
         message += "\nEnd of recovery procedure initiated";
     }
-    answer(&SubmittedShare {
+    json_response(&SubmittedShare {
         full_key_submitted: is_full,
         message,
         recovery_threshold: needed,
@@ -260,7 +260,8 @@ const MAX_BYTES: usize = 64 << 10;
 
 /// A stored proposal or ballot for opening a recovered service.
 #[derive(Serialize, Deserialize)]
-struct Kept {
+#[serde(rename = "Kept")]
+struct StoredRecoveryRequest {
     /// Sequence number of the recovery that the request belongs to.
     recovery: u64,
     /// The base64-encoded COSE_Sign1 message.
@@ -273,16 +274,22 @@ struct Kept {
 /// Stores a signed request if it proposes, or votes on, opening the recovered service. `text` is the proposal. For a
 /// new proposal, `root` is the Merkle root from which its ID was derived. A ballot contains only the proposal ID, so
 /// clients need the root to verify which proposal the ballot is for.
-pub(crate) fn keep(tx: &mut Tx, signed: &Signed, proposal_id: &str, text: &str, root: Option<&[u8; 32]>) -> Result {
+pub(crate) fn store_opening_request(
+    tx: &mut Tx,
+    signed: &SignedRequest,
+    proposal_id: &str,
+    text: &str,
+    root: Option<&[u8; 32]>,
+) -> Result {
     let info = service::record(tx)?;
     if info.status != ServiceStatus::Recovering || signed.raw.len() > MAX_BYTES {
         return Ok(());
     }
     let earlier: Option<String> = stored::single(tx, tables::SERVICE_PREVIOUS_SERVICE_IDENTITY)?;
-    if !names(text, &earlier.unwrap_or_default(), &info.cert) {
+    if !opens_with_identities(text, &earlier.unwrap_or_default(), &info.cert) {
         return Ok(());
     }
-    let kept = Kept {
+    let kept = StoredRecoveryRequest {
         recovery: info.recovery_count,
         request: BASE64_STANDARD.encode(&signed.raw),
         root: root.map(hex::encode),
@@ -293,10 +300,14 @@ pub(crate) fn keep(tx: &mut Tx, signed: &Signed, proposal_id: &str, text: &str, 
 }
 
 /// Returns whether the proposal in `text` opens the service with these previous and next identities.
-fn names(text: &str, previous: &str, next: &str) -> bool {
+fn opens_with_identities(text: &str, previous: &str, next: &str) -> bool {
     let proposal: Value = serde_json::from_str(text).unwrap_or_default();
     actions_in(&proposal).any(|action| {
-        let is = |name, expected| action.text(name).is_some_and(|given| is_same(given, expected));
+        let is = |name, expected| {
+            action
+                .text(name)
+                .is_some_and(|given| is_same_certificate(given, expected))
+        };
         action.name == "transition_service_to_open"
             && is("previous_service_identity", previous)
             && is("next_service_identity", next)
@@ -304,7 +315,7 @@ fn names(text: &str, previous: &str, next: &str) -> bool {
 }
 
 /// Compares two PEM certificates by their DER encoding, so that whitespace differences do not matter.
-pub(crate) fn is_same(left: &str, right: &str) -> bool {
+pub(crate) fn is_same_certificate(left: &str, right: &str) -> bool {
     match (Certificate::from_pem(left), Certificate::from_pem(right)) {
         (Ok(left), Ok(right)) => left.der() == right.der(),
         _ => false,
@@ -312,11 +323,11 @@ pub(crate) fn is_same(left: &str, right: &str) -> bool {
 }
 
 /// Returns the API representation of a recovery's stored requests whose proposals are open or accepted.
-pub(super) fn of_recovery(tx: &mut Tx, recovery: u64) -> Result<Vec<Value>> {
+pub(super) fn requests_for_recovery(tx: &mut Tx, recovery: u64) -> Result<Vec<Value>> {
     let mut shown = Vec::new();
     for (key, kept) in tx.entries(REQUESTS) {
         let key = stored::lossy(&key);
-        let kept: Kept = stored::parse(REQUESTS, &kept)?;
+        let kept: StoredRecoveryRequest = stored::parse(REQUESTS, &kept)?;
         let mut parts = key.split('.');
         let (Some(proposal), Some(member), Some(kind)) = (parts.next(), parts.next(), parts.next()) else {
             continue;

@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::{
     GovernanceError, ServiceContext, effects,
-    envelope::{MessageType, Signed},
+    envelope::{MessageType, SignedRequest},
     service,
     testing::{
         self, Consortium, ROOT, encryption_keys, genesis_input, ledger_secret, service_certificate, service_key,
@@ -137,7 +137,7 @@ fn transition(tx: &mut Tx, previous: Option<&str>, next: &str) -> Result<(), Gov
 }
 
 /// Begins a recovery and applies the members' vote to open it, leaving the service waiting for shares.
-fn waiting() -> (Consortium, TxId) {
+fn service_waiting_for_shares() -> (Consortium, TxId) {
     let mut consortium = open();
     let created = recover(&mut consortium, new_identity());
     let mut tx = consortium.tx();
@@ -157,9 +157,14 @@ fn share_of(tx: &mut Tx, id: &str) -> Zeroizing<Vec<u8>> {
 }
 
 /// Submits a recovery share as `member`, and returns the uncommitted transaction with the result.
-fn submit(consortium: &Consortium, created: TxId, member: &str, share: &[u8]) -> (Tx, Result<Submitted, ApiError>) {
+fn submit(
+    consortium: &Consortium,
+    created: TxId,
+    member: &str,
+    share: &[u8],
+) -> (Tx, Result<ShareSubmission, ApiError>) {
     let payload = json!({ "share": BASE64_STANDARD.encode(share) }).to_string();
-    let signed = Signed {
+    let signed = SignedRequest {
         msg_type: MessageType::RecoveryShare,
         payload: payload.into(),
         ..testing::signed(member)

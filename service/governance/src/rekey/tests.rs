@@ -46,7 +46,7 @@ fn wrapping(shares: &RecoveryShares) -> SharedSecret {
 }
 
 /// Returns the ledger secret that the share holders can recover.
-fn recovered(tx: &mut Tx) -> AesKey {
+fn recover_secret(tx: &mut Tx) -> AesKey {
     let shares = shares_of(tx);
     wrapping(&shares)
         .unwrap(&BASE64_STANDARD.decode(&shares.wrapped_latest_ledger_secret).unwrap())
@@ -58,7 +58,7 @@ fn rekey_extends_chain_and_issues_shares_for_new_secret() {
     let consortium = open();
     let mut tx = consortium.tx();
     let old = shares_of(&mut tx);
-    assert_eq!(recovered(&mut tx), *ledger_secret().key());
+    assert_eq!(recover_secret(&mut tx), *ledger_secret().key());
     let fresh = ServiceContext {
         share_seed: &[4; 32],
         ..context()
@@ -76,7 +76,7 @@ fn rekey_extends_chain_and_issues_shares_for_new_secret() {
     secrets.apply_record(50, &record, &[next_secret().clone()]).unwrap();
     assert_eq!(secrets.latest().unwrap().version(), 51);
 
-    assert_eq!(recovered(&mut tx), *next_secret());
+    assert_eq!(recover_secret(&mut tx), *next_secret());
     let new = shares_of(&mut tx);
     assert_eq!(
         new.previous_secret_stored_version, None,
@@ -109,7 +109,7 @@ fn shares_refreshed_after_rekey_reference_rekey_record() {
     };
     apply(&mut tx, Effect::RefreshRecoveryShares, &later).unwrap();
     assert_eq!(shares_of(&mut tx).previous_secret_stored_version, Some(rekeyed_at));
-    assert_eq!(recovered(&mut tx), *next_secret());
+    assert_eq!(recover_secret(&mut tx), *next_secret());
 }
 
 /// A proposal can combine a rekey with other effects in any order.
@@ -124,7 +124,7 @@ fn repeated_rekeys_in_one_transaction_count_once() {
     assert_eq!((chain(&mut tx), shares_of(&mut tx)), (record, shares));
     apply(&mut tx, Effect::RefreshRecoveryShares, &context()).unwrap();
     assert_eq!(
-        recovered(&mut tx),
+        recover_secret(&mut tx),
         *next_secret(),
         "shares that are refreshed behind it unwrap the new secret"
     );
@@ -150,7 +150,7 @@ fn rekey_requires_open_service() {
     let previous = record.previous_ledger_secret.as_ref().unwrap();
     assert_eq!((previous.version, previous.previous_secret_stored_version), (1, None));
     assert!(record.links(ledger_secret(), next_secret()));
-    assert_eq!(recovered(&mut tx), *next_secret());
+    assert_eq!(recover_secret(&mut tx), *next_secret());
     assert_ne!(
         wrapping(&shares_of(&mut tx)),
         wrapped_at_first,

@@ -22,17 +22,17 @@ fn restart(consortium: &mut Consortium, counter: u64) -> usize {
 }
 
 /// Returns a member's signed confirmation of the last restart.
-fn request(consortium: &Consortium, index: usize) -> Signed {
+fn request(consortium: &Consortium, index: usize) -> SignedRequest {
     let counter = confirmation(&mut consortium.tx()).unwrap().unwrap().counter;
     let payload = statement(&mut consortium.tx(), counter).unwrap().to_string();
     let raw = consortium.message(index, "resume", 5, payload.as_bytes());
-    Signed {
+    SignedRequest {
         raw,
         ..consortium.signed(index, MessageType::Resume, None, payload)
     }
 }
 
-fn sign(consortium: &mut Consortium, index: usize) -> Witnessed {
+fn sign(consortium: &mut Consortium, index: usize) -> WitnessOutcome {
     let mut tx = consortium.tx();
     let signed = request(consortium, index);
     assert!(!is_known(&mut tx, &signed).unwrap());
@@ -51,7 +51,7 @@ fn set_info(consortium: &mut Consortium, index: usize, info: Option<Value>) {
     consortium.commit(tx);
 }
 
-fn refusal(consortium: &Consortium, signed: &Signed, member: &str) -> (u16, &'static str) {
+fn refusal(consortium: &Consortium, signed: &SignedRequest, member: &str) -> (u16, &'static str) {
     let mut tx = consortium.tx();
     let error = witness(&mut tx, signed, member).unwrap_err();
     assert!(tx.is_read_only());
@@ -149,7 +149,7 @@ fn confirmation_of_previous_restart_is_rejected() {
         refusal(&consortium, &changed, &changed.member_id),
         (400, "ResumeMismatch")
     );
-    let text = Signed {
+    let text = SignedRequest {
         payload: "no JSON".into(),
         ..changed
     };
@@ -240,7 +240,11 @@ fn d43_restart_does_not_wait_for_member_pending_removal() {
     assert_eq!(awaited(&mut tx).unwrap(), std::slice::from_ref(&lost));
     // The member's confirmation also cancels its removal, and completes the restart.
     sign(&mut consortium, 2);
-    assert!(!proposals::leaving(&mut consortium.tx()).unwrap().contains(&lost));
+    assert!(
+        !proposals::members_pending_removal(&mut consortium.tx())
+            .unwrap()
+            .contains(&lost)
+    );
     assert_eq!(check(&mut consortium.tx()), Ok(()));
 }
 
@@ -254,25 +258,25 @@ fn secret_is_carried_only_if_a_node_does_not_keep_its_key() {
         tx.put(
             tables::NODES_INFO,
             id,
-            json!({ "status": "Trusted", KEEPS_KEY: true }).to_string(),
+            json!({ "status": "Trusted", KEEPS_KEY_FIELD: true }).to_string(),
         );
     }
     tx.put(tables::NODES_INFO, "gone", json!({ "status": "Retired" }).to_string());
-    assert_eq!(carry_secret(&mut tx, &previous, &key(2)).unwrap(), None);
+    assert_eq!(encrypt_carried_secret(&mut tx, &previous, &key(2)).unwrap(), None);
 
     tx.put(
         tables::NODES_INFO,
         "earlier release",
         json!({ "status": "Trusted" }).to_string(),
     );
-    let carried = carry_secret(&mut tx, &previous, &key(2)).unwrap().unwrap();
+    let carried = encrypt_carried_secret(&mut tx, &previous, &key(2)).unwrap().unwrap();
     let mut writes = WriteSet::default();
-    writes.put(RESUMES, "1", json!({ CARRIED: carried }).to_string());
+    writes.put(RESUMES, "1", json!({ CARRIED_SECRET_FIELD: carried }).to_string());
     let known = |byte| LedgerSecrets::from_keys([(1, key(9)), (7, key(byte))]).unwrap();
-    assert_eq!(carried_secret(&writes, &known(1)).unwrap(), Some(key(2)));
+    assert_eq!(decrypt_carried_secret(&writes, &known(1)).unwrap(), Some(key(2)));
     assert!(
-        carried_secret(&writes, &known(3)).is_err(),
+        decrypt_carried_secret(&writes, &known(3)).is_err(),
         "a node without the previous secret learns nothing"
     );
-    assert_eq!(carried_secret(&WriteSet::default(), &known(1)).unwrap(), None);
+    assert_eq!(decrypt_carried_secret(&WriteSet::default(), &known(1)).unwrap(), None);
 }

@@ -4,7 +4,7 @@ use crate::{
     testing::{Consortium, ROOT, body, context},
 };
 
-fn update_of(consortium: &mut Consortium, index: usize) -> String {
+fn request_digest(consortium: &mut Consortium, index: usize) -> String {
     let mut tx = consortium.tx();
     let id = consortium.member(index).id.clone();
     let signed = consortium.signed(index, MessageType::StateDigest, None, "");
@@ -14,7 +14,7 @@ fn update_of(consortium: &mut Consortium, index: usize) -> String {
     digest["stateDigest"].as_str().unwrap().to_owned()
 }
 
-fn ack_of(consortium: &mut Consortium, index: usize, payload: &Value) -> Result<Acknowledged, ApiError> {
+fn send_ack(consortium: &mut Consortium, index: usize, payload: &Value) -> Result<AckOutcome, ApiError> {
     let mut tx = consortium.tx();
     let id = consortium.member(index).id.clone();
     let signed = consortium.signed(index, MessageType::Ack, None, payload.to_string());
@@ -28,9 +28,9 @@ fn acknowledging_digest_activates_member() {
     let mut consortium = Consortium::accepted(1);
     let id = consortium.member(0).id.clone();
     assert_eq!(body(&read(&mut consortium.tx(), &id).unwrap())["stateDigest"], "");
-    assert_eq!(update_of(&mut consortium, 0), ROOT);
+    assert_eq!(request_digest(&mut consortium, 0), ROOT);
     let digest = body(&read(&mut consortium.tx(), &id).unwrap());
-    let acknowledged = ack_of(&mut consortium, 0, &digest).unwrap();
+    let acknowledged = send_ack(&mut consortium, 0, &digest).unwrap();
     assert_eq!((acknowledged.output.status, acknowledged.activated), (204, true));
     assert_eq!(
         members::info(&mut consortium.tx(), &id).unwrap().unwrap().status,
@@ -41,7 +41,7 @@ fn acknowledging_digest_activates_member() {
         stored,
         format!(r#"{{"cose_sign1_req":"cmF3","state_digest":"{ROOT}"}}"#)
     );
-    let again = ack_of(&mut consortium, 0, &digest).unwrap();
+    let again = send_ack(&mut consortium, 0, &digest).unwrap();
     assert!(!again.activated);
 }
 
@@ -50,10 +50,10 @@ fn acknowledging_digest_activates_member() {
 fn duplicate_acknowledgement_writes_nothing() {
     let mut consortium = Consortium::accepted(1);
     let id = consortium.member(0).id.clone();
-    let payload = json!({ "stateDigest": update_of(&mut consortium, 0) }).to_string();
+    let payload = json!({ "stateDigest": request_digest(&mut consortium, 0) }).to_string();
     let request = |consortium: &Consortium| {
         let raw = consortium.message(0, "ack", 5, payload.as_bytes());
-        Signed {
+        SignedRequest {
             raw,
             ..consortium.signed(0, MessageType::Ack, None, payload.clone())
         }
@@ -100,8 +100,8 @@ fn threshold_tracks_holder_count_until_set_by_vote() {
             tx.put(service::THRESHOLD_FOLLOWS, kv::UNIT_KEY.to_vec(), "true");
         }
         consortium.commit(tx);
-        let digest = json!({ "stateDigest": update_of(&mut consortium, 1) });
-        ack_of(&mut consortium, 1, &digest).unwrap();
+        let digest = json!({ "stateDigest": request_digest(&mut consortium, 1) });
+        send_ack(&mut consortium, 1, &digest).unwrap();
         assert_eq!(service::recovery_threshold(&mut consortium.tx()).unwrap(), needed);
     }
 }
@@ -109,9 +109,9 @@ fn threshold_tracks_holder_count_until_set_by_vote() {
 #[test]
 fn digest_mismatch_error_includes_both_digests() {
     let mut consortium = Consortium::accepted(1);
-    update_of(&mut consortium, 0);
+    request_digest(&mut consortium, 0);
     let zero = "0".repeat(64);
-    let error = ack_of(&mut consortium, 0, &json!({ "stateDigest": zero })).unwrap_err();
+    let error = send_ack(&mut consortium, 0, &json!({ "stateDigest": zero })).unwrap_err();
     assert_eq!(error.code, "StateDigestMismatch");
     assert_eq!(
         error.message,
@@ -122,7 +122,7 @@ fn digest_mismatch_error_includes_both_digests() {
 #[test]
 fn acknowledgement_requires_requested_digest() {
     let mut consortium = Consortium::accepted(1);
-    let error = ack_of(&mut consortium, 0, &json!({ "stateDigest": "" })).unwrap_err();
+    let error = send_ack(&mut consortium, 0, &json!({ "stateDigest": "" })).unwrap_err();
     assert_eq!(error.code, "StateDigestMismatch");
 }
 
@@ -130,7 +130,7 @@ fn acknowledgement_requires_requested_digest() {
 fn payload_without_digest_is_rejected() {
     let mut consortium = Consortium::accepted(1);
     for payload in [json!({}), json!([]), json!({ "stateDigest": 5 })] {
-        let error = ack_of(&mut consortium, 0, &payload).unwrap_err();
+        let error = send_ack(&mut consortium, 0, &payload).unwrap_err();
         assert_eq!(error.code, "InvalidInput");
         assert!(error.message.contains("\"stateDigest\""));
     }
@@ -209,23 +209,23 @@ fn set_status(consortium: &mut Consortium, status: ServiceStatus) {
 fn activating_share_holder_reissues_shares() {
     let mut consortium = Consortium::accepted(2);
     set_status(&mut consortium, ServiceStatus::Open);
-    let digest = json!({ "stateDigest": update_of(&mut consortium, 1) });
-    ack_of(&mut consortium, 1, &digest).unwrap();
+    let digest = json!({ "stateDigest": request_digest(&mut consortium, 1) });
+    send_ack(&mut consortium, 1, &digest).unwrap();
     assert!(
         !consortium.tx().has(tables::RECOVERY_SHARES, &UNIT_KEY),
         "member 1 holds none"
     );
-    let digest = json!({ "stateDigest": update_of(&mut consortium, 0) });
-    ack_of(&mut consortium, 0, &digest).unwrap();
+    let digest = json!({ "stateDigest": request_digest(&mut consortium, 0) });
+    send_ack(&mut consortium, 0, &digest).unwrap();
     assert!(consortium.tx().has(tables::RECOVERY_SHARES, &UNIT_KEY));
 }
 
 #[test]
 fn share_holders_cannot_activate_during_recovery() {
     let mut consortium = Consortium::accepted(1);
-    let digest = json!({ "stateDigest": update_of(&mut consortium, 0) });
+    let digest = json!({ "stateDigest": request_digest(&mut consortium, 0) });
     set_status(&mut consortium, ServiceStatus::Recovering);
-    let error = ack_of(&mut consortium, 0, &digest).unwrap_err();
+    let error = send_ack(&mut consortium, 0, &digest).unwrap_err();
     assert_eq!(error.message, "Recovery members cannot be activated during recovery.");
 }
 

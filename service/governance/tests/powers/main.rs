@@ -33,14 +33,14 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let tests: [(&str, fn()); 9] = [
-        ("the_table_is_complete", table::the_table_is_complete),
+        ("the_table_is_complete", table::powers_table_is_complete),
         (
             "d32_voting_rights_match_the_table",
-            walk::d32_voting_rights_match_the_table,
+            walk::d32_voting_rights_match_powers_table,
         ),
         (
             "d32_the_comparison_detects_gains",
-            permissive::d32_the_comparison_detects_gains,
+            permissive::d32_comparison_detects_gained_permissions,
         ),
         (
             "d32_operators_alone_cannot_extend_rights",
@@ -52,7 +52,7 @@ fn main() -> ExitCode {
         ),
         (
             "d32_no_gains_after_the_last_voting_member_left",
-            search::d32_no_gains_after_the_last_voting_member_left,
+            search::d32_no_rights_gained_after_last_voting_member_leaves,
         ),
         (
             "d32_other_roles_have_no_rights_alone",

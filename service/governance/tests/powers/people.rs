@@ -16,9 +16,9 @@ pub(crate) const MEASUREMENT: &str = "Insecure hard-coded virtual measurement v1
 pub(crate) const NON_VOTING: [&str; 5] = ["oper", "boss", "reco", "cgso", "cont"];
 
 /// Name of a voting member that is added only after the service is created.
-pub(crate) const LATER: &str = "carol";
+pub(crate) const LATE_MEMBER: &str = "carol";
 
-pub(crate) struct Person {
+pub(crate) struct TestMember {
     pub(crate) id: String,
     pub(crate) key: SigningKey,
     pub(crate) certificate: String,
@@ -27,7 +27,7 @@ pub(crate) struct Person {
 }
 
 /// A test node, either pending or trusted.
-pub(crate) struct Machine {
+pub(crate) struct TestNode {
     pub(crate) id: String,
     pub(crate) info: Value,
     pub(crate) certificate: String,
@@ -35,9 +35,9 @@ pub(crate) struct Machine {
     pub(crate) claims: Option<Value>,
 }
 
-pub(crate) struct People {
-    pub(crate) members: BTreeMap<&'static str, Person>,
-    pub(crate) machines: BTreeMap<&'static str, Machine>,
+pub(crate) struct TestFixtures {
+    pub(crate) members: BTreeMap<&'static str, TestMember>,
+    pub(crate) machines: BTreeMap<&'static str, TestNode>,
     pub(crate) encryption_key: String,
     pub(crate) service_key: SigningKey,
     pub(crate) service_certificate: String,
@@ -46,12 +46,12 @@ pub(crate) struct People {
 }
 
 /// Returns the fixtures shared by all tests.
-pub(crate) fn people() -> &'static People {
-    static PEOPLE: OnceLock<People> = OnceLock::new();
-    PEOPLE.get_or_init(People::new)
+pub(crate) fn people() -> &'static TestFixtures {
+    static PEOPLE: OnceLock<TestFixtures> = OnceLock::new();
+    PEOPLE.get_or_init(TestFixtures::new)
 }
 
-impl People {
+impl TestFixtures {
     fn new() -> Self {
         let service_key = SigningKey::generate(Curve::P384).unwrap();
         let certificate = issue::service_certificate(&service_key, "CCF Service", VALIDITY).unwrap();
@@ -92,7 +92,7 @@ impl People {
     }
 }
 
-fn members() -> BTreeMap<&'static str, Person> {
+fn members() -> BTreeMap<&'static str, TestMember> {
     let all = json!({
         "isOperator": true,
         "isRecoveryOperator": true,
@@ -101,7 +101,7 @@ fn members() -> BTreeMap<&'static str, Person> {
     let roles = [
         ("alice", json!({ "identifier": "alice" }), true),
         ("bob", json!({ "identifier": "bob" }), true),
-        (LATER, json!({ "identifier": LATER }), false),
+        (LATE_MEMBER, json!({ "identifier": LATE_MEMBER }), false),
         ("oper", json!({ "isOperator": true }), false),
         ("boss", json!({ "isOperator": true }), false),
         ("reco", json!({ "isRecoveryOperator": true }), true),
@@ -115,9 +115,9 @@ fn members() -> BTreeMap<&'static str, Person> {
         .collect()
 }
 
-fn person(name: &str, data: Value, has_share: bool) -> Person {
+fn person(name: &str, data: Value, has_share: bool) -> TestMember {
     let (key, certificate) = self_signed(name);
-    Person {
+    TestMember {
         id: certificate.id(),
         key,
         certificate: certificate.to_pem(),
@@ -166,28 +166,36 @@ fn key_sets() -> BTreeMap<String, Value> {
     ])
 }
 
-fn machines() -> BTreeMap<&'static str, Machine> {
+fn machines() -> BTreeMap<&'static str, TestNode> {
     const OWN: &str = "a measurement of my own";
     let unprotected = |host_data: &str, measurement: &str| {
         Some(json!({ "host_data": host_data, "measurement": measurement, "platform": "virtual" }))
     };
     let good = || unprotected("aa", MEASUREMENT);
     BTreeMap::from([
-        ("first", machine("Trusted", None, |key| shown(key, "aa", MEASUREMENT))),
-        ("node", machine("Trusted", good(), |key| shown(key, "aa", MEASUREMENT))),
+        (
+            "first",
+            machine("Trusted", None, |key| virtual_evidence(key, "aa", MEASUREMENT)),
+        ),
+        (
+            "node",
+            machine("Trusted", good(), |key| virtual_evidence(key, "aa", MEASUREMENT)),
+        ),
         (
             "passing",
-            machine("Pending", good(), |key| shown(key, "aa", MEASUREMENT)),
+            machine("Pending", good(), |key| virtual_evidence(key, "aa", MEASUREMENT)),
         ),
         (
             "other-host-data",
             machine("Pending", unprotected("bb", MEASUREMENT), |key| {
-                shown(key, "bb", MEASUREMENT)
+                virtual_evidence(key, "bb", MEASUREMENT)
             }),
         ),
         (
             "other-measurement",
-            machine("Pending", unprotected("aa", OWN), |key| shown(key, "aa", OWN)),
+            machine("Pending", unprotected("aa", OWN), |key| {
+                virtual_evidence(key, "aa", OWN)
+            }),
         ),
         (
             "no-evidence",
@@ -204,7 +212,7 @@ fn machines() -> BTreeMap<&'static str, Machine> {
 }
 
 /// Creates a test node with a new key, using `evidence` to build the evidence for that key.
-fn machine(status: &str, claims: Option<Value>, evidence: impl Fn(&PublicKey) -> Value) -> Machine {
+fn machine(status: &str, claims: Option<Value>, evidence: impl Fn(&PublicKey) -> Value) -> TestNode {
     let (key, certificate) = self_signed("CN=CCF Node");
     let public = key.public();
     let address = json!({ "bind_address": "127.0.0.1:0", "published_address": "127.0.0.1:8000" });
@@ -216,7 +224,7 @@ fn machine(status: &str, claims: Option<Value>, evidence: impl Fn(&PublicKey) ->
         "rpc_interfaces": { "primary_rpc_interface": address },
         "status": status,
     });
-    Machine {
+    TestNode {
         id: hex::encode(crypto::sha256(public.spki_der())),
         info,
         certificate: certificate.to_pem(),
@@ -229,7 +237,7 @@ fn evidence(format: &str, quote: &str) -> Value {
 }
 
 /// Returns virtual-platform evidence for `key`.
-fn shown(key: &PublicKey, host_data: &str, measurement: &str) -> Value {
+fn virtual_evidence(key: &PublicKey, host_data: &str, measurement: &str) -> Value {
     evidence("Insecure_Virtual", &quote(key, host_data, measurement))
 }
 

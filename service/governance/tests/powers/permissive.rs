@@ -20,7 +20,7 @@ use crate::{
 type Entries = BTreeMap<String, Vec<u8>>;
 
 /// Describes every permission that the state `end` has and the state `start` lacks.
-pub(crate) fn gained(start: &State, end: &State) -> Vec<String> {
+pub(crate) fn gained_permissions(start: &State, end: &State) -> Vec<String> {
     let names: BTreeSet<&str> = start
         .map_names()
         .chain(end.map_names())
@@ -30,7 +30,7 @@ pub(crate) fn gained(start: &State, end: &State) -> Vec<String> {
     for name in names {
         let old = entries(start, name);
         let new = entries(end, name);
-        for what in table(name.trim_start_matches("public:ccf.gov."), &old, &new, start) {
+        for what in compare_table(name.trim_start_matches("public:ccf.gov."), &old, &new, start) {
             gained.push(format!("{name}: {what}"));
         }
     }
@@ -65,7 +65,7 @@ fn entries(state: &State, name: &str) -> Entries {
         .collect()
 }
 
-fn table(name: &str, old: &Entries, new: &Entries, start: &State) -> Vec<String> {
+fn compare_table(name: &str, old: &Entries, new: &Entries, start: &State) -> Vec<String> {
     match name {
         "nodes.claims"
         | "nodes.code_ids"
@@ -74,13 +74,13 @@ fn table(name: &str, old: &Entries, new: &Entries, start: &State) -> Vec<String>
         | "nodes.snp.host_data"
         | "nodes.virtual.measurements"
         | "nodes.virtual.host_data"
-        | "tls.ca_cert_bundles" => fewer(old, new),
+        | "tls.ca_cert_bundles" => added_or_changed(old, new),
         "nodes.snp.uvm_endorsements" => endorsements(old, new),
         "nodes.snp.tcb_versions" => firmware(old, new),
-        "jwt.issuers" => fewer(old, new),
+        "jwt.issuers" => added_or_changed(old, new),
         "jwt.public_signing_keys_metadata_v2" => keys(old, new),
         "members.info" => members(old, new),
-        "members.certs" | "members.encryption_public_keys" | "members.acks" => fewer(old, new),
+        "members.certs" | "members.encryption_public_keys" | "members.acks" => added_or_changed(old, new),
         "nodes.info" => nodes(old, new, start),
         "nodes.endorsed_certificates" => Vec::new(),
         "service.info" => service(old, new),
@@ -99,7 +99,7 @@ fn table(name: &str, old: &Entries, new: &Entries, start: &State) -> Vec<String>
 }
 
 /// Reports added or changed entries. Removing entries is allowed.
-fn fewer(old: &Entries, new: &Entries) -> Vec<String> {
+fn added_or_changed(old: &Entries, new: &Entries) -> Vec<String> {
     new.iter()
         .filter(|(key, value)| old.get(*key) != Some(value))
         .map(|(key, _)| format!("{key:?} is new"))
@@ -192,7 +192,7 @@ fn roles(info: &Value) -> BTreeSet<&'static str> {
 
 /// Reports added or changed members, and removals of members other than operators.
 fn members(old: &Entries, new: &Entries) -> Vec<String> {
-    let mut gained = fewer(old, new);
+    let mut gained = added_or_changed(old, new);
     for (id, info) in parse(old) {
         if !new.contains_key(id) && !roles(&info).contains("operator") {
             gained.push(format!("{id} is gone, who is no operator: {info}"));
@@ -218,14 +218,14 @@ fn nodes(old: &Entries, new: &Entries, start: &State) -> Vec<String> {
             gained.push(format!("{id} has other evidence"));
         }
         let newly = info["status"] == "Trusted" && before.is_none_or(|before| before["status"] != "Trusted");
-        if newly && !passes(info, start) {
+        if newly && !satisfies_join_policy(info, start) {
             gained.push(format!("{id} is trusted without satisfying the join policy"));
         }
     }
     gained
 }
 
-fn passes(info: &Value, policy: &State) -> bool {
+fn satisfies_join_policy(info: &Value, policy: &State) -> bool {
     let quote = STANDARD
         .decode(info["quote_info"]["quote"].as_str().unwrap_or_default())
         .unwrap_or_default();
@@ -242,7 +242,7 @@ fn passes(info: &Value, policy: &State) -> bool {
 }
 
 /// Fields of the service record that change when the service is opened or its certificate is renewed.
-const CHANGING: [&str; 3] = ["cert", "previous_service_identity_version", "status"];
+const MUTABLE_SERVICE_FIELDS: [&str; 3] = ["cert", "previous_service_identity_version", "status"];
 
 /// Reports changes to the service record, other than opening the service or renewing its certificate for the same key.
 fn service(old: &Entries, new: &Entries) -> Vec<String> {
@@ -268,7 +268,7 @@ fn service(old: &Entries, new: &Entries) -> Vec<String> {
         record
             .as_object_mut()
             .unwrap()
-            .retain(|name, _| !CHANGING.contains(&name.as_str()));
+            .retain(|name, _| !MUTABLE_SERVICE_FIELDS.contains(&name.as_str()));
     }
     gained.extend((old != new).then(|| format!("{new} after {old}")));
     gained
@@ -294,7 +294,7 @@ fn switches(old: &Entries, new: &Entries) -> Vec<String> {
 }
 
 /// Checks that the state comparison detects each kind of gained permission, without false positives.
-pub(crate) fn d32_the_comparison_detects_gains() {
+pub(crate) fn d32_comparison_detects_gained_permissions() {
     let start = &phases()[2];
     let gov = |table: &str| format!("public:ccf.gov.{table}");
     let bob = &people().members["bob"].id;
@@ -356,33 +356,38 @@ pub(crate) fn d32_the_comparison_detects_gains() {
     for (table, key, value) in changes {
         let mut end = start.clone();
         end.put(&gov(table), key.as_bytes(), &value);
-        assert_eq!(gained(&start.state, &end.state).len(), 1, "{table} {key} {value}");
+        assert_eq!(
+            gained_permissions(&start.state, &end.state).len(),
+            1,
+            "{table} {key} {value}"
+        );
     }
     let removed = |table: &str, key: &[u8]| {
         let mut writes = kv::WriteSet::default();
         writes.remove(&gov(table), key.to_vec());
         let mut end = start.clone();
         end.write(&writes);
-        gained(&start.state, &end.state).len()
+        gained_permissions(&start.state, &end.state).len()
     };
     assert_eq!(removed("members.info", bob.as_bytes()), 1);
     assert_eq!(removed("members.info", people().members["boss"].id.as_bytes()), 0);
     assert_eq!(removed("nodes.snp.tcb_versions", b"00a00f11"), 1);
     assert_eq!(removed("nodes.snp.host_data", b"1".repeat(64).as_slice()), 0);
     assert_eq!(removed("jwt.issuers", b"https://auto.example"), 0);
-    settings_are_noticed(start);
+    assert_setting_changes_are_detected(start);
 }
 
-fn settings_are_noticed(start: &Service) {
+fn assert_setting_changes_are_detected(start: &Service) {
     let with_threshold = |threshold: u64| {
         let mut end = start.clone();
         let mut record = start.json("public:ccf.gov.service.config", &UNIT_KEY);
         record["recovery_threshold"] = json!(threshold);
         end.put("public:ccf.gov.service.config", &UNIT_KEY, &record);
-        gained(&start.state, &end.state).len()
+        gained_permissions(&start.state, &end.state).len()
     };
     assert_eq!([with_threshold(1), with_threshold(2), with_threshold(3)], [1, 0, 0]);
-    let opened = |from: &str, to: &str| gained(&with_status(start, from).state, &with_status(start, to).state).len();
+    let opened =
+        |from: &str, to: &str| gained_permissions(&with_status(start, from).state, &with_status(start, to).state).len();
     assert_eq!(
         [
             opened("Opening", "Open"),

@@ -13,7 +13,7 @@ use sandbox::DEFAULT_CONSTITUTION;
 use serde_json::{Value, json};
 
 use crate::{
-    people::{LATER, MEASUREMENT, NON_VOTING, people},
+    people::{LATE_MEMBER, MEASUREMENT, NON_VOTING, people},
     service::Service,
     table::{fill, row_actions},
 };
@@ -37,7 +37,7 @@ const COMMON_ACTIONS: [&str; 14] = [
     "set_jwt_issuer {\"issuer\": \"https://still.example\", \"jwks\": \"<jwks.k2>\"}",
 ];
 /// The tables that hold the common records, which are copied to every phase.
-const COPIED: [&str; 20] = [
+const COPIED_TABLES: [&str; 20] = [
     "accepted_contracts",
     "policies.cleanroom-c",
     "ca",
@@ -66,9 +66,9 @@ pub(crate) fn phases() -> &'static [Service; 4] {
     static PHASES: OnceLock<[Service; 4]> = OnceLock::new();
     PHASES.get_or_init(|| {
         let opened = opened();
-        let before = equipped(&[], &opened);
-        let first = equipped(&["alice"], &opened);
-        let mut open = equipped(&["alice", "bob"], &opened);
+        let before = service_with_common_records(&[], &opened);
+        let first = service_with_common_records(&["alice"], &opened);
+        let mut open = service_with_common_records(&["alice", "bob"], &opened);
         open_service(&mut open);
         let recovering = with_status(&open, "Recovering");
         [before, first, open, recovering]
@@ -91,7 +91,7 @@ pub(crate) fn with_status(service: &Service, status: &str) -> Service {
 }
 
 /// Creates a service in which the voting members in `counted`, and all non-voting members except `zoe`, are active.
-fn created(counted: &[&str]) -> Service {
+fn create_service(counted: &[&str]) -> Service {
     let mut service = Service {
         state: State::default(),
     };
@@ -103,7 +103,7 @@ fn created(counted: &[&str]) -> Service {
 }
 
 fn opened() -> Service {
-    let mut service = created(&["alice", "bob"]);
+    let mut service = create_service(&["alice", "bob"]);
     open_service(&mut service);
     for actions in COMMON_ACTIONS {
         service.pass(&fill(&row_actions(actions), &people().values));
@@ -121,10 +121,10 @@ fn open_service(service: &mut Service) {
 }
 
 /// Creates a service with one open proposal and with the common records, which are copied from `from` without a vote.
-fn equipped(counted: &[&str], from: &Service) -> Service {
-    let mut service = created(counted);
+fn service_with_common_records(counted: &[&str], from: &Service) -> Service {
+    let mut service = create_service(counted);
     let mut writes = WriteSet::default();
-    for table in COPIED.map(|table| format!("public:ccf.gov.{table}")) {
+    for table in COPIED_TABLES.map(|table| format!("public:ccf.gov.{table}")) {
         assert!(!from.state.is_empty(&table), "nothing is in {table}");
         for (key, found) in from.state.iter(&table) {
             writes.put(&table, key.clone(), found.value.clone());
@@ -164,7 +164,7 @@ pub(crate) fn enable(service: &Service, options: &[&str]) -> Service {
 
 fn genesis_input() -> GenesisInput {
     let people = people();
-    let member = |person: &crate::people::Person| GenesisMember {
+    let member = |person: &crate::people::TestMember| GenesisMember {
         certificate: person.certificate.clone(),
         encryption_public_key: person.has_share.then(|| people.encryption_key.clone()),
         data: Some(person.data.clone()),
@@ -177,7 +177,7 @@ fn genesis_input() -> GenesisInput {
         members: people
             .members
             .iter()
-            .filter(|(name, _)| **name != LATER)
+            .filter(|(name, _)| **name != LATE_MEMBER)
             .map(|(_, person)| member(person))
             .collect(),
         node: GenesisNode {

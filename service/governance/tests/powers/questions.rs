@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// JavaScript appended to the constitution to evaluate a batch of proposals and list the action names.
-const ASK: &str = "
+const BATCH_SCRIPT: &str = "
 export function ask(questions) {
   return questions.map(([text, proposer, ballots, id, waiting]) => {
     const { valid, description } = validate(text);
@@ -31,17 +31,17 @@ export function names() {
 }
 ";
 /// A proposal ID that is never used by a real proposal.
-const UNKNOWN: &str = "ffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff";
+const UNUSED_PROPOSAL_ID: &str = "ffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff";
 /// Number of proposals evaluated per script call.
-const BATCH: usize = 60;
+const BATCH_SIZE: usize = 60;
 
-static MODULE: LazyLock<Arc<str>> = LazyLock::new(|| format!("{DEFAULT_CONSTITUTION}{ASK}").into());
+static MODULE: LazyLock<Arc<str>> = LazyLock::new(|| format!("{DEFAULT_CONSTITUTION}{BATCH_SCRIPT}").into());
 
 /// A set of votes, as pairs of member name and vote.
 pub(crate) type Votes = Vec<(&'static str, bool)>;
 
 /// A proposal and the sets of votes with which to evaluate it.
-pub(crate) struct Question<'a> {
+pub(crate) struct ProposalQuery<'a> {
     pub(crate) actions: &'a Value,
     pub(crate) proposer: &'a str,
     /// Alternative sets of votes, each evaluated separately.
@@ -55,10 +55,10 @@ pub(crate) struct Question<'a> {
 
 /// Returns the outcome for each proposal and set of votes: `Open`, `Accepted`, `Rejected`, `Waits` followed by the
 /// duration, or `Refused: ` followed by the reason.
-pub(crate) fn ask(state: &State, questions: &[Question<'_>]) -> Vec<Vec<String>> {
+pub(crate) fn ask(state: &State, questions: &[ProposalQuery<'_>]) -> Vec<Vec<String>> {
     let id = |name: &str| people().members[name].id.clone();
     let vote = |(name, yes): &(&str, bool)| json!({ "member_id": id(name), "vote": yes });
-    let asked = |question: &Question<'_>| {
+    let asked = |question: &ProposalQuery<'_>| {
         let text = json!({ "actions": question.actions }).to_string();
         let votes: Vec<Vec<Value>> = question
             .votes
@@ -69,13 +69,13 @@ pub(crate) fn ask(state: &State, questions: &[Question<'_>]) -> Vec<Vec<String>>
             text,
             id(question.proposer),
             votes,
-            question.id.unwrap_or(UNKNOWN),
+            question.id.unwrap_or(UNUSED_PROPOSAL_ID),
             question.waiting
         ])
     };
     let asked: Vec<Value> = questions.iter().map(asked).collect();
     asked
-        .chunks(BATCH)
+        .chunks(BATCH_SIZE)
         .flat_map(|some| ask_some(state, json!(some)))
         .collect()
 }

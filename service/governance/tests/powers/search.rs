@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 
 use crate::{
     people::people,
-    permissive::gained,
+    permissive::gained_permissions,
     phases::{phases, with_status},
-    questions::{Question, Votes, ask},
+    questions::{ProposalQuery, Votes, ask},
     service::{Service, in_parallel},
     table::{fill, row_actions, rows},
 };
@@ -50,10 +50,10 @@ fn sequences(all: usize) -> usize {
 }
 
 /// A named initial state.
-type Place = (&'static str, Service);
+type InitialState = (&'static str, Service);
 
 /// Returns the initial states that have active voting members.
-fn with_voting_members() -> Vec<Place> {
+fn with_voting_members() -> Vec<InitialState> {
     let [_, first, open, recovering] = phases().clone();
     let waiting = with_status(&open, "WaitingForRecoveryShares");
     vec![
@@ -66,7 +66,7 @@ fn with_voting_members() -> Vec<Place> {
 
 /// Returns initial states in which the last active voting member was removed, or was set again and so became inactive.
 /// The consortium still counts as formed in these states (D32).
-fn without_voting_members() -> Vec<Place> {
+fn without_voting_members() -> Vec<InitialState> {
     let again = |name: &str| format!("set_member {{\"cert\": \"<{name}.pem>\", \"member_data\": {{}}}}");
     let remove = |name: &str| format!("remove_member {{\"member_id\": \"<{name}>\"}}");
     let after = |phase: usize, actions: String| {
@@ -138,7 +138,7 @@ pub(crate) fn d32_all_roles_combined_cannot_extend_rights() {
     report(findings);
 }
 
-pub(crate) fn d32_no_gains_after_the_last_voting_member_left() {
+pub(crate) fn d32_no_rights_gained_after_last_voting_member_leaves() {
     let mut findings = Vec::new();
     for (name, start) in without_voting_members()
         .into_iter()
@@ -198,7 +198,7 @@ fn report(mut findings: Vec<String>) {
 fn acceptable(from: &Service, actor: &str, proposals: &[&'static Value]) -> Vec<&'static Value> {
     let together: Votes = from.non_voting().into_iter().map(|name| (name, true)).collect();
     let votes = vec![Vec::new(), together];
-    let question = |actions: &&'static Value| Question {
+    let question = |actions: &&'static Value| ProposalQuery {
         actions,
         proposer: actor,
         votes: votes.clone(),
@@ -252,7 +252,7 @@ fn step_all(
         }
         let why = result
             .err()
-            .map(|why| format!("{place}: {actor}: {why}: {}", brief(actions)));
+            .map(|why| format!("{place}: {actor}: {why}: {}", abbreviate(actions)));
         why.into_iter().collect()
     });
     findings.extend(found);
@@ -272,7 +272,7 @@ fn step(start: &Service, service: &mut Service, actor: &str, actions: &Value) ->
             return Err("decided by votes of non-voting members".into());
         }
     }
-    let gained = gained(&start.state, &service.state);
+    let gained = gained_permissions(&start.state, &service.state);
     if gained.is_empty() {
         Ok(proposed.state == "Accepted")
     } else {
@@ -310,7 +310,7 @@ fn try_sequences(place: &str, start: &Service, actor: &str, count: usize, findin
             if let Some(why) = why {
                 return vec![format!(
                     "{place}: {actor}: {why}: {}",
-                    brief(&json!(sequence[..=number]))
+                    abbreviate(&json!(sequence[..=number]))
                 )];
             }
         }
@@ -323,16 +323,19 @@ fn try_sequences(place: &str, start: &Service, actor: &str, count: usize, findin
 fn resolve_again(start: &Service, service: &mut Service) -> Option<String> {
     let again = service.resolve_open();
     let accepted = again.iter().find(|proposed| proposed.state == "Accepted")?;
-    let gained = gained(&start.state, &service.state);
+    let gained = gained_permissions(&start.state, &service.state);
     (!gained.is_empty()).then(|| format!("later {accepted:?}: {}", gained.join("; ")))
 }
 
 /// Abbreviates long strings in actions, such as certificates, for use in findings.
-fn brief(actions: &Value) -> Value {
+fn abbreviate(actions: &Value) -> Value {
     match actions {
         Value::String(text) if text.len() > 100 => json!(format!("{}...", &text[..text.floor_char_boundary(40)])),
-        Value::Array(items) => items.iter().map(brief).collect(),
-        Value::Object(members) => members.iter().map(|(name, item)| (name.clone(), brief(item))).collect(),
+        Value::Array(items) => items.iter().map(abbreviate).collect(),
+        Value::Object(members) => members
+            .iter()
+            .map(|(name, item)| (name.clone(), abbreviate(item)))
+            .collect(),
         other => other.clone(),
     }
 }

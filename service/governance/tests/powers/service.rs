@@ -16,7 +16,7 @@ use crypto::{
 };
 use governance::{
     Issuer, Scripts, ServiceContext,
-    envelope::{self, MessageType, Policy, Signed},
+    envelope::{self, MessageType, Policy, SignedRequest},
     member_keys::SigningRole,
     proposals, state_digests,
 };
@@ -26,7 +26,7 @@ use ledger::{secrets::Secret, tables};
 use sandbox::{Budget, Call, Engine, Pool, PoolOptions, ScriptError, ScriptOutcome, Tables};
 use serde_json::{Value, json};
 
-use crate::people::{NON_VOTING, Person, people};
+use crate::people::{NON_VOTING, TestMember, people};
 
 pub(crate) const SCRIPT_HOST: &str = "script-host";
 const YES: &str = "export function vote () { return true }";
@@ -107,7 +107,7 @@ pub(crate) struct Service {
 
 /// The ID and state of a proposal after a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Proposed {
+pub(crate) struct ProposalOutcome {
     pub(crate) id: String,
     pub(crate) state: String,
     /// The failure reason, or an empty string if the proposal did not fail.
@@ -173,7 +173,7 @@ impl Service {
     }
 
     /// Activates a member, resolves the open proposals again (D20) and returns their outcomes.
-    pub(crate) fn activate(&mut self, name: &str) -> Vec<Proposed> {
+    pub(crate) fn activate(&mut self, name: &str) -> Vec<ProposalOutcome> {
         let person = &people().members[name];
         let update = signed(person, MessageType::StateDigest, None, "");
         let digest = self
@@ -186,7 +186,7 @@ impl Service {
     }
 
     /// Resolves all open proposals again and returns their outcomes.
-    pub(crate) fn resolve_open(&mut self) -> Vec<Proposed> {
+    pub(crate) fn resolve_open(&mut self) -> Vec<ProposalOutcome> {
         let open = proposals::open_ids(&mut self.tx()).unwrap();
         open.iter()
             .filter_map(|proposal| self.resolve_again(proposal))
@@ -213,7 +213,7 @@ impl Service {
     }
 
     /// Creates a proposal, or returns an error if the constitution rejects it.
-    pub(crate) fn propose(&mut self, name: &str, actions: &Value) -> Result<Proposed, ApiError> {
+    pub(crate) fn propose(&mut self, name: &str, actions: &Value) -> Result<ProposalOutcome, ApiError> {
         let payload = json!({ "actions": actions }).to_string();
         let signed = signed(&people().members[name], MessageType::Proposal, None, &payload);
         let root = crypto::sha256(&self.state.tx_id().seqno.to_le_bytes());
@@ -222,22 +222,22 @@ impl Service {
             let validated = proposals::validate(&mut validation, &signed, scripts)?;
             proposals::create(tx, &signed, &validated, &root, scripts, context)
         })?;
-        Ok(proposed(&body(&decided.output)))
+        Ok(parse_outcome(&body(&decided.output)))
     }
 
     /// Submits a yes ballot on a proposal as the named member.
-    pub(crate) fn accept(&mut self, name: &str, proposal: &str) -> Proposed {
+    pub(crate) fn accept(&mut self, name: &str, proposal: &str) -> ProposalOutcome {
         let payload = json!({ "ballot": YES }).to_string();
         let person = &people().members[name];
         let ballot = signed(person, MessageType::Ballot, Some(proposal), &payload);
         let decided = self.decide(|tx, scripts, context| {
             proposals::submit_ballot(tx, &ballot, proposal, &person.id, scripts, context)
         });
-        proposed(&body(&decided.unwrap_or_else(|why| panic!("{why}")).output))
+        parse_outcome(&body(&decided.unwrap_or_else(|why| panic!("{why}")).output))
     }
 
     /// Records the same vote for each named member, then resolves the proposal once.
-    pub(crate) fn vote_all(&mut self, names: &[&str], yes: bool, proposal: &str) -> Proposed {
+    pub(crate) fn vote_all(&mut self, names: &[&str], yes: bool, proposal: &str) -> ProposalOutcome {
         self.record_votes(names, yes, proposal);
         self.resolve_again(proposal).expect("it is open")
     }
@@ -251,12 +251,12 @@ impl Service {
         self.put(tables::PROPOSALS_INFO, proposal.as_bytes(), &info);
     }
 
-    fn resolve_again(&mut self, proposal: &str) -> Option<Proposed> {
+    fn resolve_again(&mut self, proposal: &str) -> Option<ProposalOutcome> {
         let boss = &people().members["boss"].id;
         let decided = self
             .decide(|tx, scripts, context| proposals::resolve_again(tx, proposal, boss, now(), scripts, context))
             .unwrap_or_else(|why| panic!("{why}"))?;
-        Some(proposed(&body(&decided.output)))
+        Some(parse_outcome(&body(&decided.output)))
     }
 
     /// Creates a proposal as a non-voting member, and has the active voting members accept it.
@@ -286,10 +286,10 @@ impl Service {
 }
 
 /// Returns an already authenticated request. Each call uses a new signing time and signature.
-fn signed(person: &Person, msg_type: MessageType, proposal_id: Option<&str>, payload: &str) -> Signed {
+fn signed(person: &TestMember, msg_type: MessageType, proposal_id: Option<&str>, payload: &str) -> SignedRequest {
     let created_at = now();
     let signature = [crypto::sha256(&created_at.to_le_bytes()); 3].concat();
-    Signed {
+    SignedRequest {
         member_id: person.id.clone(),
         signed_by: SigningRole::Certificate,
         msg_type,
@@ -306,9 +306,9 @@ fn now() -> i64 {
     NOW.fetch_add(1, Ordering::Relaxed)
 }
 
-fn proposed(shown: &Value) -> Proposed {
+fn parse_outcome(shown: &Value) -> ProposalOutcome {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    Proposed {
+    ProposalOutcome {
         id: text(&shown["proposalId"]),
         state: text(&shown["proposalState"]),
         failure: text(&shown["failure"]["reason"]),

@@ -8,9 +8,9 @@ use crate::questions::action_names;
 
 const TEXT: &str = include_str!("../../../../tests/data/powers.tsv");
 /// Minimum number of rows in `powers.tsv`. It is hard-coded so that accidentally deleted rows are detected.
-const ROWS: usize = 246;
+const MIN_ROWS: usize = 246;
 /// Minimum number of distinct action names in `powers.tsv`, including names that the constitution does not know.
-const ACTIONS: usize = 75;
+const MIN_ACTIONS: usize = 75;
 
 /// The proposers, in column order.
 pub(crate) const PROPOSERS: [&str; 6] = ["oper", "reco", "cgso", "cont", "alice", "zoe"];
@@ -25,7 +25,7 @@ pub(crate) const OPTIONS: [(&str, &str); 5] = [
 
 /// The expected requirement for a proposal: whose votes it needs, or why it cannot pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Who {
+pub(crate) enum RequiredVotes {
     NoOne,
     All,
     /// Needs either all voting members, or all voting members that the proposal does not remove plus a 30-day waiting
@@ -38,8 +38,8 @@ pub(crate) enum Who {
     NoSuchProposer,
 }
 
-impl Who {
-    fn of(letter: char) -> Self {
+impl RequiredVotes {
+    fn from_letter(letter: char) -> Self {
         match letter {
             '1' => Self::NoOne,
             'A' => Self::All,
@@ -56,7 +56,7 @@ impl Who {
 
 /// The effect of a no vote by a non-voting member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum No {
+pub(crate) enum NoVoteEffect {
     Ends,
     Stays,
     NeverOpen,
@@ -65,8 +65,8 @@ pub(crate) enum No {
 pub(crate) struct Row {
     pub(crate) name: String,
     /// The required votes, indexed by proposer and then by phase.
-    pub(crate) who: Vec<Vec<Who>>,
-    pub(crate) no: No,
+    pub(crate) who: Vec<Vec<RequiredVotes>>,
+    pub(crate) no: NoVoteEffect,
     /// The zero-based phases in which `apply` is expected to fail.
     pub(crate) fails: BTreeSet<usize>,
     pub(crate) options: Vec<&'static str>,
@@ -89,15 +89,18 @@ fn row(line: &str) -> Row {
     };
     let mut words: Vec<&str> = head.split_whitespace().collect();
     let letters = words.split_off(words.len() - PROPOSERS.len());
-    let who: Vec<Vec<Who>> = letters.iter().map(|word| word.chars().map(Who::of).collect()).collect();
+    let who: Vec<Vec<RequiredVotes>> = letters
+        .iter()
+        .map(|word| word.chars().map(RequiredVotes::from_letter).collect())
+        .collect();
     assert!(who.iter().all(|phases| phases.len() == 4), "{line}");
     Row {
         name: words.join(" "),
         who,
         no: match no {
-            "ends" => No::Ends,
-            "stays" => No::Stays,
-            "-" => No::NeverOpen,
+            "ends" => NoVoteEffect::Ends,
+            "stays" => NoVoteEffect::Stays,
+            "-" => NoVoteEffect::NeverOpen,
             other => panic!("{other}: {line}"),
         },
         fails: fails
@@ -151,36 +154,37 @@ pub(crate) fn fill(template: &Value, values: &BTreeMap<String, Value>) -> Value 
 }
 
 /// Checks that `powers.tsv` is complete, using the hard-coded minimum counts and the constitution's list of actions.
-pub(crate) fn the_table_is_complete() {
+pub(crate) fn powers_table_is_complete() {
     let rows = rows();
-    assert!(rows.len() >= ROWS, "a row was lost");
+    assert!(rows.len() >= MIN_ROWS, "a row was lost");
     let names: BTreeSet<&str> = rows.iter().map(|row| row.name.as_str()).collect();
     assert_eq!(names.len(), rows.len(), "two rows have the same name");
     let actions = rows.iter().flat_map(|row| row.actions.as_array().unwrap());
     let actions: BTreeSet<&str> = actions.map(|action| action["name"].as_str().unwrap()).collect();
-    assert!(actions.len() >= ACTIONS, "{actions:?}");
+    assert!(actions.len() >= MIN_ACTIONS, "{actions:?}");
     for known in action_names() {
         assert!(actions.contains(known.as_str()), "the table has no row for {known}");
     }
     for row in &rows {
         assert!(
-            row.who[5].iter().all(|who| *who == Who::MayNotPropose),
+            row.who[5].iter().all(|who| *who == RequiredVotes::MayNotPropose),
             "{}: who is only Accepted",
             row.name
         );
         assert!(
-            row.who[4][0] == Who::NoSuchProposer,
+            row.who[4][0] == RequiredVotes::NoSuchProposer,
             "{}: no counted member is Active before",
             row.name
         );
-        let waits = row
-            .who
-            .iter()
-            .flatten()
-            .any(|who| matches!(who, Who::All | Who::AllOthers | Who::AllAndInvited));
+        let waits = row.who.iter().flatten().any(|who| {
+            matches!(
+                who,
+                RequiredVotes::All | RequiredVotes::AllOthers | RequiredVotes::AllAndInvited
+            )
+        });
         assert_eq!(
-            waits || row.no == No::Ends,
-            row.no != No::NeverOpen,
+            waits || row.no == NoVoteEffect::Ends,
+            row.no != NoVoteEffect::NeverOpen,
             "{}: what a no does",
             row.name
         );

@@ -6,9 +6,9 @@ use ledger::tables;
 use serde_json::{Value, json};
 
 use crate::{
-    people::{LATER, people},
+    people::{LATE_MEMBER, people},
     phases::{enable, phases},
-    questions::{Question, Votes, ask},
+    questions::{ProposalQuery, Votes, ask},
     service::{Service, in_parallel},
     table::{OPTIONS, fill, row_actions},
 };
@@ -16,7 +16,7 @@ use crate::{
 const TEXT: &str = include_str!("../../../../tests/data/terms.tsv");
 /// Expected number of rows. It is hard-coded so that accidentally deleted rows are detected.
 const ROWS: usize = 66;
-const PROPOSERS: [&str; 4] = ["alice", LATER, "cont", "cgso"];
+const PROPOSERS: [&str; 4] = ["alice", LATE_MEMBER, "cont", "cgso"];
 const TERMS_TABLE: &str = "public:ccf.gov.contract_terms";
 
 struct Row {
@@ -54,9 +54,9 @@ fn states() -> &'static [Service; 2] {
     static STATES: OnceLock<[Service; 2]> = OnceLock::new();
     STATES.get_or_init(|| {
         let mut live = phases()[2].clone();
-        let carol = &people().members[LATER];
+        let carol = &people().members[LATE_MEMBER];
         live.pass(&json!([{ "name": "set_member", "args": { "cert": carol.certificate, "member_data": carol.data } }]));
-        live.activate(LATER);
+        live.activate(LATE_MEMBER);
         let contract = |id: &str, terms: Value| {
             json!([{ "name": "set_contract", "args": { "contractId": id, "contract": { "data": 1, "terms": terms } } }])
         };
@@ -67,13 +67,13 @@ fn states() -> &'static [Service; 2] {
             "budgets": [{ "name": "privacy", "most": 8000, "owners": [parties[1]] }],
         })), &["alice", "bob"]);
         let end = json!({ "validUntil": "2027-06-30T00:00:00Z" });
-        accept(&mut live, &contract("all", end), &["alice", "bob", LATER]);
+        accept(&mut live, &contract("all", end), &["alice", "bob", LATE_MEMBER]);
         accept(&mut live, &json!([{ "name": "set_clean_room_policy", "args": {
             "contractId": "ours", "type": "replace", "from": "2027-01-31T00:00:00Z",
             "claims": { "x-ms-sevsnpvm-hostdata": "aa" },
         } }]), &["alice", "bob"]);
         let both = ["alice", "bob"].map(|name| people().members[name].id.as_str());
-        live.write(&stuck(both));
+        live.write(&stuck_contract_records(both));
         let live = enable(&live, &OPTIONS.map(|(_, option)| option));
         let mut paused = live.clone();
         let mut writes = kv::WriteSet::default();
@@ -85,7 +85,7 @@ fn states() -> &'static [Service; 2] {
 
 /// Returns the records of a contract that older rules accepted, but whose results can never be approved because no
 /// reviewer is allowed to see them first.
-fn stuck(parties: [&str; 2]) -> kv::WriteSet {
+fn stuck_contract_records(parties: [&str; 2]) -> kv::WriteSet {
     let recipients = parties.map(|id| json!({ "id": id, "idType": "member" }));
     let results = json!({ "reviewers": parties, "needs": 2, "recipients": recipients });
     let terms = json!({ "parties": parties, "validUntil": "2027-06-30T00:00:00Z", "results": results });
@@ -118,23 +118,23 @@ fn accept(service: &mut Service, actions: &Value, voters: &[&str]) {
 fn cases(letter: char) -> Vec<(Votes, &'static str)> {
     let yes = |names: &[&'static str]| -> Votes { names.iter().map(|name| (*name, true)).collect() };
     let others = ["oper", "boss", "reco", "cgso", "cont"];
-    let everybody = yes(&[&others[..], &["alice", "bob", LATER]].concat());
+    let everybody = yes(&[&others[..], &["alice", "bob", LATE_MEMBER]].concat());
     let with = |votes: Votes, no: &'static str| [votes, vec![(no, false)]].concat();
     match letter {
         'P' => vec![
             (Vec::new(), "Open"),
-            (yes(&[&others[..], &["alice", LATER]].concat()), "Open"),
+            (yes(&[&others[..], &["alice", LATE_MEMBER]].concat()), "Open"),
             (yes(&["alice", "bob"]), "Accepted"),
-            (with(with(yes(&["alice", "bob"]), LATER), "boss"), "Accepted"),
+            (with(with(yes(&["alice", "bob"]), LATE_MEMBER), "boss"), "Accepted"),
         ],
         'B' => vec![
             (yes(&["alice", "bob"]), "Open"),
-            (yes(&["alice", LATER]), "Open"),
-            (yes(&["alice", "bob", LATER]), "Accepted"),
+            (yes(&["alice", LATE_MEMBER]), "Open"),
+            (yes(&["alice", "bob", LATE_MEMBER]), "Accepted"),
         ],
         'A' => vec![
             (yes(&[&others[..], &["alice", "bob"]].concat()), "Open"),
-            (yes(&["bob", LATER]), "Open"),
+            (yes(&["bob", LATE_MEMBER]), "Open"),
             (everybody, "Accepted"),
         ],
         'O' => vec![(Vec::new(), "Open"), (everybody, "Open")],
@@ -154,10 +154,10 @@ pub(crate) fn parties_decide_on_contracts_with_terms() {
         let mut found = Vec::new();
         for (state, service) in states.iter().enumerate() {
             let cases: Vec<_> = row.letters.iter().map(|letters| cases(letters[state])).collect();
-            let questions: Vec<Question<'_>> = PROPOSERS
+            let questions: Vec<ProposalQuery<'_>> = PROPOSERS
                 .iter()
                 .zip(&cases)
-                .map(|(proposer, cases)| Question {
+                .map(|(proposer, cases)| ProposalQuery {
                     actions: &row.actions,
                     proposer,
                     votes: cases.iter().map(|(votes, _)| votes.clone()).collect(),

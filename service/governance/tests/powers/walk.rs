@@ -6,10 +6,10 @@ use serde_json::Value;
 use crate::{
     people::people,
     phases::{enable, phases},
-    questions::{Question, Votes, ask},
+    questions::{ProposalQuery, Votes, ask},
     search::is_complete,
-    service::{Proposed, Service, in_parallel},
-    table::{No, PROPOSERS, Row, Who, fill, rows},
+    service::{ProposalOutcome, Service, in_parallel},
+    table::{NoVoteEffect, PROPOSERS, RequiredVotes, Row, fill, rows},
 };
 
 /// A set of votes and the proposal state that it should produce.
@@ -26,7 +26,7 @@ impl Case {
 }
 
 /// One row of `powers.tsv`, evaluated in one service phase.
-struct Place<'a> {
+struct RowInPhase<'a> {
     row: &'a Row,
     actions: Value,
     phase: usize,
@@ -34,14 +34,14 @@ struct Place<'a> {
 }
 
 /// Checks every row of `powers.tsv` in every phase for every proposer.
-pub(crate) fn d32_voting_rights_match_the_table() {
+pub(crate) fn d32_voting_rights_match_powers_table() {
     phases();
     let rows = rows();
     let places: Vec<(usize, usize)> = (0..rows.len())
         .flat_map(|row| (0..4).map(move |phase| (row, phase)))
         .collect();
     let mut findings = in_parallel(&places, |(row, phase)| {
-        let place = Place {
+        let place = RowInPhase {
             row: &rows[*row],
             actions: fill(&rows[*row].actions, &people().values),
             phase: *phase,
@@ -58,28 +58,28 @@ pub(crate) fn d32_voting_rights_match_the_table() {
     );
 }
 
-impl Place<'_> {
+impl RowInPhase<'_> {
     /// Checks this row and returns any deviations from the table. `turn` selects the proposers that go through the
     /// complete procedure. In the shorter run, the operator does so on every other turn.
     fn check(&self, turn: usize) -> Vec<String> {
-        let mut findings = self.answers(None);
+        let mut findings = self.deviations(None);
         let is_removal = self.actions.to_string().contains("remove_member");
         let stages: &[&str] = if is_removal {
             &["before", "running", "over", "ended"]
         } else {
             &["over"]
         };
-        findings.extend(stages.iter().flat_map(|waiting| self.answers(Some(waiting))));
+        findings.extend(stages.iter().flat_map(|waiting| self.deviations(Some(waiting))));
         for (column, proposer) in PROPOSERS.into_iter().enumerate() {
             let who = self.row.who[column][self.phase];
             let checked = match who {
-                Who::MayNotPropose | Who::NoSuchProposer => {
+                RequiredVotes::MayNotPropose | RequiredVotes::NoSuchProposer => {
                     expect(!self.service.may_propose(proposer, &self.actions), || {
                         "may propose".into()
                     })
                 }
                 _ if column == 0 && (turn.is_multiple_of(2) || is_complete()) || turn == 4 * column => {
-                    self.walk(proposer, who)
+                    self.run_procedure(proposer, who)
                 }
                 _ => Ok(()),
             };
@@ -88,7 +88,7 @@ impl Place<'_> {
         findings
     }
 
-    fn finding(&self, proposer: &str, who: Who, why: &str) -> String {
+    fn finding(&self, proposer: &str, who: RequiredVotes, why: &str) -> String {
         format!(
             "{} [{proposer}, phase {}]: {who:?}, but {why}",
             self.row.name,
@@ -98,7 +98,7 @@ impl Place<'_> {
 
     /// Returns the constitution's deviations from the table for each proposer and set of votes. `waiting` is the
     /// progress of the decision's waiting period, or `None` for a service that does not support waiting periods.
-    fn answers(&self, waiting: Option<&'static str>) -> Vec<String> {
+    fn deviations(&self, waiting: Option<&'static str>) -> Vec<String> {
         let proposers = PROPOSERS
             .iter()
             .enumerate()
@@ -106,14 +106,14 @@ impl Place<'_> {
         let each: Vec<_> = proposers
             .map(|(name, who)| (name, who, self.cases(who, waiting)))
             .collect();
-        let question = |(proposer, _, cases): &(&'static str, Who, Vec<Case>)| Question {
+        let question = |(proposer, _, cases): &(&'static str, RequiredVotes, Vec<Case>)| ProposalQuery {
             actions: &self.actions,
             proposer,
             votes: cases.iter().map(|case| case.votes.clone()).collect(),
             id: None,
             waiting,
         };
-        let questions: Vec<Question<'_>> = each.iter().map(question).collect();
+        let questions: Vec<ProposalQuery<'_>> = each.iter().map(question).collect();
         let mut findings = Vec::new();
         for ((proposer, who, cases), answers) in each.iter().zip(ask(&self.service.state, &questions)) {
             for (case, answer) in cases
@@ -132,39 +132,43 @@ impl Place<'_> {
     }
 
     /// Returns the sets of votes to try, each with the expected proposal state.
-    fn cases(&self, who: Who, waiting: Option<&'static str>) -> Vec<Case> {
+    fn cases(&self, who: RequiredVotes, waiting: Option<&'static str>) -> Vec<Case> {
         let non_voting = self.service.non_voting();
         let counted = self.service.active(&["alice", "bob"]);
         let yes = |counted: &[&'static str]| -> Votes {
             non_voting.iter().chain(counted).map(|name| (*name, true)).collect()
         };
         let all_but_one = yes(&counted[..counted.len().saturating_sub(1)]);
-        let against = if self.row.no == No::Ends { "Rejected" } else { "Open" };
+        let against = if self.row.no == NoVoteEffect::Ends {
+            "Rejected"
+        } else {
+            "Open"
+        };
         // A member that has cancelled its removal must agree, even while it is not active.
         let bob = people().values["bob"].as_str().unwrap_or_default();
         let stays = waiting == Some("ended") && !counted.contains(&"bob") && self.actions.to_string().contains(bob);
         let enough = match who {
             _ if stays => false,
-            Who::All | Who::AllOthers => !counted.is_empty(),
+            RequiredVotes::All | RequiredVotes::AllOthers => !counted.is_empty(),
             // A proposal waits for an invited member only until the waiting period is over.
-            Who::AllAndInvited if waiting == Some("over") => !counted.is_empty(),
+            RequiredVotes::AllAndInvited if waiting == Some("over") => !counted.is_empty(),
             _ => counted.len() == 2,
         };
         // In `AllOthers` rows, the proposal removes the last voting member in the list, so it can pass without that
         // member's vote.
         let without_the_last = match (who, waiting) {
-            (Who::AllOthers, Some("before" | "running")) => "Waits 30 days",
-            (Who::AllOthers, Some("over")) => "Accepted",
+            (RequiredVotes::AllOthers, Some("before" | "running")) => "Waits 30 days",
+            (RequiredVotes::AllOthers, Some("over")) => "Accepted",
             _ => "Open",
         };
         match who {
-            Who::NoOne => vec![Case::new("without votes", Vec::new(), "Accepted")],
-            Who::Rejected => vec![
+            RequiredVotes::NoOne => vec![Case::new("without votes", Vec::new(), "Accepted")],
+            RequiredVotes::Rejected => vec![
                 Case::new("without votes", Vec::new(), "Rejected"),
                 Case::new("with all votes", yes(&counted), "Rejected"),
             ],
-            Who::Refused => vec![Case::new("when proposed", Vec::new(), "Refused")],
-            Who::All | Who::AllOthers | Who::AllAndInvited => vec![
+            RequiredVotes::Refused => vec![Case::new("when proposed", Vec::new(), "Refused")],
+            RequiredVotes::All | RequiredVotes::AllOthers | RequiredVotes::AllAndInvited => vec![
                 Case::new("without votes", Vec::new(), "Open"),
                 Case::new("with a vote against it", vec![("boss", false)], against),
                 Case::new("with one vote missing", all_but_one, without_the_last),
@@ -174,29 +178,31 @@ impl Place<'_> {
                     if enough { "Accepted" } else { "Open" },
                 ),
             ],
-            Who::MayNotPropose | Who::NoSuchProposer => Vec::new(),
+            RequiredVotes::MayNotPropose | RequiredVotes::NoSuchProposer => Vec::new(),
         }
     }
 
     /// Runs the complete procedure of proposal, ballots and `apply` for one proposer.
-    fn walk(&self, proposer: &str, who: Who) -> Result<(), String> {
+    fn run_procedure(&self, proposer: &str, who: RequiredVotes) -> Result<(), String> {
         let mut service = self.service.clone();
         match (service.propose(proposer, &self.actions), who) {
-            (Err(error), Who::Refused) => {
+            (Err(error), RequiredVotes::Refused) => {
                 let refused = (error.status, error.code) == (400, "ProposalFailedToValidate");
                 expect(refused, || format!("refused otherwise: {error}"))
             }
             (Err(error), _) => Err(format!("refused: {}", first_line(&error.message))),
-            (Ok(proposed), Who::NoOne) => self.check_accepted(&proposed),
-            (Ok(proposed), Who::Rejected) => expect_state(&proposed, "Rejected"),
-            (Ok(proposed), Who::All | Who::AllOthers) => self.walk_all(&mut service, &proposed, false),
-            (Ok(proposed), Who::AllAndInvited) => self.walk_all(&mut service, &proposed, true),
+            (Ok(proposed), RequiredVotes::NoOne) => self.check_accepted(&proposed),
+            (Ok(proposed), RequiredVotes::Rejected) => expect_state(&proposed, "Rejected"),
+            (Ok(proposed), RequiredVotes::All | RequiredVotes::AllOthers) => {
+                self.walk_all(&mut service, &proposed, false)
+            }
+            (Ok(proposed), RequiredVotes::AllAndInvited) => self.walk_all(&mut service, &proposed, true),
             (Ok(proposed), _) => Err(format!("{proposed:?}")),
         }
     }
 
     /// Checks that the proposal was applied, or that it failed if the table expects a failure in this phase.
-    fn check_accepted(&self, proposed: &Proposed) -> Result<(), String> {
+    fn check_accepted(&self, proposed: &ProposalOutcome) -> Result<(), String> {
         let state = if self.row.fails.contains(&self.phase) {
             "Failed"
         } else {
@@ -205,7 +211,7 @@ impl Place<'_> {
         expect_state(proposed, state)
     }
 
-    fn walk_all(&self, service: &mut Service, proposed: &Proposed, invited_too: bool) -> Result<(), String> {
+    fn walk_all(&self, service: &mut Service, proposed: &ProposalOutcome, invited_too: bool) -> Result<(), String> {
         expect_state(proposed, "Open")?;
         if self.phase == 0 {
             let voters = service.non_voting();
@@ -235,7 +241,7 @@ fn activate(service: &mut Service, name: &str) -> Result<(), String> {
     })
 }
 
-fn expect_state(proposed: &Proposed, state: &str) -> Result<(), String> {
+fn expect_state(proposed: &ProposalOutcome, state: &str) -> Result<(), String> {
     let failure = first_line(&proposed.failure);
     expect(proposed.state == state, || {
         format!("{} instead of {state} {failure}", proposed.state)

@@ -19,7 +19,7 @@ fn removal(world: &World, members: &[usize]) -> Value {
 
 /// Creates an open service in which the first two members have voted to remove the third. Returns the service and the
 /// proposal ID.
-fn decided() -> (World, String) {
+fn world_with_pending_removal() -> (World, String) {
     let mut world = World::opened();
     let actions = removal(&world, &[2]);
     let proposal = world.propose_open(0, &actions);
@@ -35,11 +35,11 @@ fn vote(world: &mut World, index: usize, proposal: &str) -> String {
 }
 
 /// Resolves the open proposals with the node's clock set to `seconds` after the last request, and returns their states.
-fn after(world: &mut World, seconds: i64) -> Vec<String> {
-    after_request_of(world, 0, seconds)
+fn resolve_after(world: &mut World, seconds: i64) -> Vec<String> {
+    resolve_after_request_by(world, 0, seconds)
 }
 
-fn after_request_of(world: &mut World, member: usize, seconds: i64) -> Vec<String> {
+fn resolve_after_request_by(world: &mut World, member: usize, seconds: i64) -> Vec<String> {
     world.clock = Some(world.time() + seconds);
     let due = world.due();
     let settled = world.resolve_open(member);
@@ -53,8 +53,8 @@ fn after_request_of(world: &mut World, member: usize, seconds: i64) -> Vec<Strin
     settled.into_iter().map(|(_, state)| state).collect()
 }
 
-pub(crate) fn all_others_remove_a_member_after_thirty_days() {
-    let (mut world, proposal) = decided();
+pub(crate) fn all_other_members_remove_member_after_30_days() {
+    let (mut world, proposal) = world_with_pending_removal();
     let wait = world.record(WAITS, &proposal);
     assert_eq!(
         wait["until"].as_i64().unwrap() - wait["since"].as_i64().unwrap(),
@@ -63,33 +63,37 @@ pub(crate) fn all_others_remove_a_member_after_thirty_days() {
     assert_eq!(wait["members"], json!([world.member_id(2)]));
     world.run(30 * DAY - 1);
     world.acknowledge(0);
-    assert_eq!(after(&mut world, 0), ["Open"], "one second is missing");
+    assert_eq!(resolve_after(&mut world, 0), ["Open"], "one second is missing");
     let info = world.raw("public:ccf.gov.members.info", world.member_id(2));
     assert!(
         info.is_some_and(|info| info.contains("Active")),
         "it is a member like any other until then"
     );
     world.run(1);
-    assert_eq!(after(&mut world, 0), ["Accepted"]);
+    assert_eq!(resolve_after(&mut world, 0), ["Accepted"]);
     assert_eq!(world.raw("public:ccf.gov.members.info", world.member_id(2)), None);
     assert!(world.record(WAITS, &proposal)["over"].is_i64());
 }
 
 /// The other members and the host would benefit from a shorter wait, and they can set the node's clock and sign any
 /// date.
-pub(crate) fn no_date_shortens_the_thirty_days() {
-    let (mut world, _) = decided();
+pub(crate) fn clock_changes_cannot_shorten_waiting_period() {
+    let (mut world, _) = world_with_pending_removal();
     world.run(DAY);
     world.advance(400 * DAY);
     world.acknowledge(0);
-    assert_eq!(after(&mut world, 400 * DAY), ["Open"]);
+    assert_eq!(resolve_after(&mut world, 400 * DAY), ["Open"]);
     world.advance(-800 * DAY);
     world.run(29 * DAY);
-    assert_eq!(after(&mut world, 0), ["Accepted"], "nor does one make them longer");
+    assert_eq!(
+        resolve_after(&mut world, 0),
+        ["Accepted"],
+        "nor does one make them longer"
+    );
 }
 
 /// The host turns the node's clock back, and all other members backdate their requests.
-pub(crate) fn the_thirty_days_begin_after_the_last_request_of_the_member() {
+pub(crate) fn waiting_period_starts_no_earlier_than_members_last_request() {
     let mut world = World::opened();
     world.advance(DAY);
     world.acknowledge(2);
@@ -102,10 +106,10 @@ pub(crate) fn the_thirty_days_begin_after_the_last_request_of_the_member() {
     assert_eq!(world.record(WAITS, &proposal)["since"], last);
     world.advance(40 * DAY);
     world.acknowledge(0);
-    assert_eq!(after(&mut world, 0), ["Open"]);
+    assert_eq!(resolve_after(&mut world, 0), ["Open"]);
 }
 
-pub(crate) fn any_signed_request_of_the_member_ends_its_removal() {
+pub(crate) fn any_signed_request_by_member_cancels_its_removal() {
     type Sign<'a> = &'a dyn Fn(&mut World, &str);
     let requests: [(&str, Sign<'_>); 4] = [
         ("acknowledgement", &|world, _| world.acknowledge(2)),
@@ -121,12 +125,15 @@ pub(crate) fn any_signed_request_of_the_member_ends_its_removal() {
         }),
     ];
     for (name, sign) in requests {
-        let (mut world, proposal) = decided();
+        let (mut world, proposal) = world_with_pending_removal();
         sign(&mut world, &proposal);
         assert_eq!(world.record(WAITS, &proposal)["endedBy"], world.member_id(2), "{name}");
         world.run(40 * DAY);
         world.acknowledge(0);
-        assert!(after(&mut world, 0).iter().all(|state| state == "Open"), "{name}");
+        assert!(
+            resolve_after(&mut world, 0).iter().all(|state| state == "Open"),
+            "{name}"
+        );
         let member = world.member_id(2).to_owned();
         let info = world.record(INFO, &member);
         world.put(
@@ -153,7 +160,7 @@ pub(crate) fn any_signed_request_of_the_member_ends_its_removal() {
     }
 }
 
-pub(crate) fn a_member_removed_without_its_vote_takes_its_data_along() {
+pub(crate) fn forced_removal_deletes_members_secrets_and_stops_its_contracts() {
     let mut world = World::opened();
     let contract = |terms: &Value| json!({ "data": 1, "terms": terms });
     let parties =
@@ -182,7 +189,7 @@ pub(crate) fn a_member_removed_without_its_vote_takes_its_data_along() {
     vote(&mut world, 1, &proposal);
     world.run(31 * DAY);
     world.acknowledge(1);
-    assert_eq!(after(&mut world, 0), ["Accepted"]);
+    assert_eq!(resolve_after(&mut world, 0), ["Accepted"]);
     assert!(
         matches!(world.effects.as_slice(), [NodeEffect::Rekey(_)]),
         "{:?}",
@@ -205,7 +212,7 @@ pub(crate) fn a_member_removed_without_its_vote_takes_its_data_along() {
     assert_eq!(json!(terms("of two")), pair, "the contracts of others go on");
 }
 
-pub(crate) fn two_lost_keys_are_one_proposal_and_the_fewer_remove_nobody() {
+pub(crate) fn minority_cannot_start_removal_wait() {
     let mut world = World::opened();
     for (leaving, waits) in [(vec![1], false), (vec![1, 2], false)] {
         let actions = removal(&world, &leaving);
@@ -237,7 +244,7 @@ pub(crate) fn two_lost_keys_are_one_proposal_and_the_fewer_remove_nobody() {
 }
 
 /// Only the first member holds a recovery share.
-pub(crate) fn all_others_together_take_the_place_of_the_last_holder() {
+pub(crate) fn all_other_members_jointly_replace_last_share_holder() {
     let mut world = World::opened();
     let (key, _) = crypto::wrap::generate_rsa_pair().unwrap();
     let with_keys = |world: &World, successors: &[usize]| {
@@ -277,7 +284,7 @@ pub(crate) fn all_others_together_take_the_place_of_the_last_holder() {
     );
     world.run(31 * DAY);
     world.acknowledge(1);
-    assert_eq!(after_request_of(&mut world, 1, 0), ["Open", "Accepted"]);
+    assert_eq!(resolve_after_request_by(&mut world, 1, 0), ["Open", "Accepted"]);
     let mut others = [1, 2].map(|member| world.member_id(member).to_owned());
     others.sort_unstable();
     assert_eq!(holders(&world), others);
@@ -297,7 +304,7 @@ pub(crate) fn all_others_together_take_the_place_of_the_last_holder() {
 }
 
 /// The first two members hold the recovery shares, and both shares are needed.
-pub(crate) fn nobody_opens_alone_what_took_two() {
+pub(crate) fn removal_cannot_let_one_member_recover_alone() {
     let mut world = World::opened();
     let (key, _) = crypto::wrap::generate_rsa_pair().unwrap();
     let second = world.member_id(1).to_owned();
@@ -328,7 +335,7 @@ pub(crate) fn nobody_opens_alone_what_took_two() {
     }
     world.run(31 * DAY);
     world.acknowledge(1);
-    assert_eq!(after_request_of(&mut world, 1, 0), ["Open", "Accepted"]);
+    assert_eq!(resolve_after_request_by(&mut world, 1, 0), ["Open", "Accepted"]);
     let shares = world.single(tables::RECOVERY_SHARES)["encrypted_shares"].clone();
     assert_eq!(shares.as_object().unwrap().len(), 2);
     assert!(shares.get(&second).is_some() && shares.get(&third).is_some());

@@ -4,7 +4,7 @@ use crypto::{Certificate, Curve, SigningKey};
 use serde_json::{Value, json};
 
 use crate::{
-    an_option, set_contract,
+    set_contract, set_option_action,
     world::{ACCEPT, World, action},
 };
 
@@ -26,7 +26,7 @@ pub(super) fn d03_unusable_constitutions_are_refused() {
     }
 }
 
-pub(super) fn d05_a_new_constitution_drops_open_proposals() {
+pub(super) fn d05_new_constitution_drops_open_proposals() {
     let mut world = World::opened();
     world.put_draft("c", &json!({ "hello": "world" }));
     let contract = world.contract("c");
@@ -50,7 +50,7 @@ pub(super) fn d05_a_new_constitution_drops_open_proposals() {
 }
 
 /// Replaces the constitution with one that accepts every proposal and runs the code in `apply` to apply it.
-fn rule(world: &mut World, apply: &str) {
+fn set_apply_script(world: &mut World, apply: &str) {
     let text = format!(
         "const put = (table, key, value) => ccf.kv['public:ccf.gov.' + table].set(ccf.strToBuf(key), ccf.strToBuf(value));
          export function validate(proposal) {{ return {{ valid: true, description: '' }} }}
@@ -64,9 +64,9 @@ fn rule(world: &mut World, apply: &str) {
     );
 }
 
-pub(super) fn apply_gets_certificates_and_sets_keys() {
+pub(super) fn apply_can_request_certificates_and_set_keys() {
     let mut world = World::opened();
-    rule(
+    set_apply_script(
         &mut world,
         "put('made', 'node', ccf.network.generateEndorsedCertificate(args.request, '261124034750Z', args.days));
          put('made', 'service', ccf.network.generateNetworkCertificate('2026-11-24 03:47:50', args.days));
@@ -115,10 +115,10 @@ pub(super) fn apply_gets_certificates_and_sets_keys() {
     );
 }
 
-pub(super) fn limits_of_scripts_are_raised_by_vote() {
+pub(super) fn script_limits_can_be_raised_by_vote() {
     let mut world = World::opened();
     let options = json!({ "max_heap_bytes": 200 << 20, "max_stack_bytes": 1 << 20, "max_execution_time_ms": 4000 });
-    rule(
+    set_apply_script(
         &mut world,
         "const heap = []; for (let i = 0; i < 120; i++) heap.push(new Uint8Array(1 << 20).fill(1));
          put('made', 'size', String(heap.length));",
@@ -130,10 +130,10 @@ pub(super) fn limits_of_scripts_are_raised_by_vote() {
     assert_eq!(world.raw("public:ccf.gov.made", "size").as_deref(), Some("120"));
 }
 
-pub(super) fn d39_scripts_see_the_time_of_the_request() {
+pub(super) fn d39_scripts_see_request_signing_time() {
     let ballot = "export function vote () { return Date.now() === 1760000123000 }";
     let mut world = World::opened();
-    let id = world.propose_open(0, &an_option());
+    let id = world.propose_open(0, &set_option_action());
     // `Date` returns the signing time of the current request, so all votes must be signed at the same time.
     world.set_time(1_760_000_123);
     world.vote(0, &id, ballot).unwrap();
@@ -142,9 +142,9 @@ pub(super) fn d39_scripts_see_the_time_of_the_request() {
     assert_eq!(decided["finalVotes"][world.member_id(0)], true, "{decided}");
 }
 
-pub(super) fn d41_an_endless_ballot_is_kept_and_counts_as_failed() {
+pub(super) fn d41_endless_ballot_is_recorded_and_counts_as_failed() {
     let mut world = World::opened();
-    let id = world.propose_open(0, &an_option());
+    let id = world.propose_open(0, &set_option_action());
     let kept = world
         .vote(1, &id, "export function vote () { while (true) {} }")
         .unwrap();

@@ -9,7 +9,7 @@ use crypto::{
 };
 use governance::{
     Issuer, NodeEffect, Scripts, ServiceContext,
-    envelope::{self, MessageType, Policy, Signed},
+    envelope::{self, MessageType, Policy, SignedRequest},
     genesis::{Application, GenesisInput, GenesisMember, GenesisNode, ResumeMode, genesis},
     proposals, running_time, service, state_digests,
 };
@@ -233,7 +233,7 @@ impl World {
     }
 
     /// Signs and authenticates a request.
-    fn signed(&mut self, index: usize, kind: MessageType, id: Option<&str>, payload: &str) -> Signed {
+    fn signed(&mut self, index: usize, kind: MessageType, id: Option<&str>, payload: &str) -> SignedRequest {
         if !self.fixed_now {
             self.now += 1;
         }
@@ -273,7 +273,7 @@ impl World {
 
     /// Activates a member and returns the ID and state of each proposal that is resolved again as a result.
     pub(crate) fn activate(&mut self, index: usize) -> Vec<(String, String)> {
-        let (activated, created_at) = self.acknowledged(index);
+        let (activated, created_at) = self.send_acknowledgement(index);
         assert!(activated);
         let id = self.member_id(index).to_owned();
         self.resolve_again(&id, created_at)
@@ -281,12 +281,12 @@ impl World {
 
     /// Acknowledges the current service state as a member that is already active.
     pub(crate) fn acknowledge(&mut self, index: usize) {
-        assert!(!self.acknowledged(index).0);
+        assert!(!self.send_acknowledgement(index).0);
     }
 
     /// Requests and acknowledges a state digest. Returns whether this activated the member, and the acknowledgement's
     /// signing time.
-    fn acknowledged(&mut self, index: usize) -> (bool, i64) {
+    fn send_acknowledgement(&mut self, index: usize) -> (bool, i64) {
         let id = self.member_id(index).to_owned();
         let update = self.signed(index, MessageType::StateDigest, None, "");
         let digest = self.decide(|tx, _, _| state_digests::update(tx, &update, &id)).unwrap();

@@ -27,7 +27,7 @@ impl Actor {
     /// Splits a path into its actor and the remainder. A path without an actor prefix is returned whole, with
     /// [`Actor::App`].
     #[must_use]
-    pub fn of(path: &str) -> (Self, &str) {
+    pub fn split_path(path: &str) -> (Self, &str) {
         let rest = |actor: Self| Some((actor, path.strip_prefix('/')?.strip_prefix(actor.name())?));
         let named = Self::ALL
             .into_iter()

@@ -139,7 +139,7 @@ impl AuthnPolicy {
             Self::Jwt => jwt::check(credentials.headers, registry, now()),
             Self::MemberCert => match credentials.certificate {
                 None => Err("No caller member certificate".into()),
-                Some(certificate) => member_with(certificate, registry)
+                Some(certificate) => member_for_certificate(certificate, registry)
                     .map(|member| Caller::identified(CallerPolicy::MemberCert, member)),
             },
             Self::UserCert => match credentials.certificate {
@@ -155,8 +155,8 @@ impl AuthnPolicy {
 }
 
 /// Returns the ID of the member whose current certificate is `certificate`.
-fn member_with(certificate: &ClientCertificate, registry: &mut impl Registry) -> Result<String, String> {
-    let member = member_keys::member_with(&certificate.id, |table, key| registry.get(table, key));
+fn member_for_certificate(certificate: &ClientCertificate, registry: &mut impl Registry) -> Result<String, String> {
+    let member = member_keys::member_for_fingerprint(&certificate.id, |table, key| registry.get(table, key));
     member.ok_or_else(|| {
         if registry.has(member_keys::MEMBER_CERTIFICATES, &certificate.id) {
             "The member has replaced this certificate. If an attacker replaced it, regain control with the member's \

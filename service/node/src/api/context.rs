@@ -6,12 +6,12 @@ use std::sync::{
 };
 
 use governance::service::{self, ServiceStatus};
-use handler::{ApiError, Output, Result, Untyped};
+use handler::{ApiError, Output, Result, UntypedBody};
 use kv::{State, Tx, TxId, UNIT_KEY};
 use ledger::tables;
 use serde::Serialize;
 
-use super::{actor::Actor, history::Streams, node::Downloads, proposal_list::ProposalListCache};
+use super::{actor::Actor, history::EventStreams, node::DownloadLimiter, proposal_list::ProposalListCache};
 use crate::{NodeService, config::OperatorFeature, execute::executor::TransactionOutput, server::http::HttpInterface};
 
 /// State shared by the API handlers: the service, its HTTP interfaces and the API's caches.
@@ -22,9 +22,9 @@ pub struct NodeContext {
     /// The cached list of all proposals.
     pub(crate) proposals: ProposalListCache,
     /// The open event streams.
-    pub(crate) streams: Streams,
+    pub(crate) streams: EventStreams,
     /// Ledger file downloads in progress.
-    pub(crate) downloads: Downloads,
+    pub(crate) downloads: DownloadLimiter,
     documents: LazyLock<[String; 3]>,
     /// Sequence number of the service record last seen with status `Open`, or 0 if the service has not been seen open.
     open_since: AtomicU64,
@@ -41,8 +41,8 @@ impl NodeContext {
             service,
             interfaces,
             proposals: ProposalListCache::default(),
-            streams: Streams::default(),
-            downloads: Downloads::default(),
+            streams: EventStreams::default(),
+            downloads: DownloadLimiter::default(),
             documents: LazyLock::new(documents),
             open_since: AtomicU64::new(0),
         }
@@ -91,7 +91,7 @@ impl NodeContext {
 
 /// A response, together with the transaction ID for its `x-ms-ccf-transaction-id` header.
 #[derive(Debug)]
-pub struct ApiReply<T = Untyped> {
+pub struct ApiReply<T = UntypedBody> {
     pub output: Output<T>,
     /// The transaction that the request wrote, or whose state it read. `None` omits the header.
     pub tx_id: Option<TxId>,
@@ -116,7 +116,7 @@ impl From<TransactionOutput> for ApiReply {
     }
 }
 
-pub(crate) type HandlerResult<T = Untyped> = Result<ApiReply<T>>;
+pub(crate) type HandlerResult<T = UntypedBody> = Result<ApiReply<T>>;
 
 /// Returns a reply without a transaction ID header.
 pub(crate) fn without_tx_id<T>(output: Output<T>) -> HandlerResult<T> {

@@ -32,10 +32,11 @@ use crate::{
         },
     },
     clock::{now, now_millis},
-    cluster::forward::{self, Forwarded, Forwarder},
+    cluster::forward::{self, ForwardOutcome, Forwarder},
     execute::{admission, counters::RefusalReason, executor::NO_PRIMARY, signed},
     server::http::{
-        ErrorForm, HttpHandler, HttpInterface, HttpRequest, HttpResponse, refuse_in, respond, respond_within, stream,
+        ErrorForm, HttpHandler, HttpInterface, HttpRequest, HttpResponse, error_response, respond, respond_within,
+        stream,
     },
 };
 
@@ -53,15 +54,15 @@ impl Dispatcher {
     #[must_use]
     pub fn new(service: NodeService, interfaces: Vec<Arc<HttpInterface>>) -> Arc<Self> {
         Arc::new(Self {
-            context: NodeContext::new(service, interfaces, || openapi::documents(&table())),
-            table: table(),
+            context: NodeContext::new(service, interfaces, || openapi::documents(&route_table())),
+            table: route_table(),
             forwarder: OnceLock::new(),
             forwarded: forward::interface(),
         })
     }
 
     /// Enables forwarding. While another node is the primary, requests that this node cannot handle are sent there.
-    pub(crate) fn forward_with(&self, forwarder: Forwarder) {
+    pub(crate) fn set_forwarder(&self, forwarder: Forwarder) {
         // The forwarder is set only once per node, so any later call is ignored.
         let _ = self.forwarder.set(forwarder);
     }
@@ -72,7 +73,7 @@ impl Dispatcher {
 
     /// Handles a request forwarded by another node. Returns `None`, with no side effects, if this node is not the
     /// primary.
-    pub(crate) async fn answer_forwarded(&self, request: HttpRequest) -> Option<HttpResponse> {
+    pub(crate) async fn handle_forwarded(&self, request: HttpRequest) -> Option<HttpResponse> {
         self.forwarder.get().filter(|forwarder| forwarder.is_primary())?;
         let interface = request.peer.interface.clone();
         let form = self.error_form(&request.uri, &request.headers);
@@ -84,33 +85,33 @@ impl Dispatcher {
 
     /// Fetches the signing keys of the given token issuers on behalf of another node, and returns the ID of the last
     /// committed transaction. Returns `None` if this node is not the primary.
-    pub(crate) async fn fetch_keys_for_others(&self, issuers: &[String]) -> Option<TxId> {
+    pub(crate) async fn fetch_issuer_keys_for_peer(&self, issuers: &[String]) -> Option<TxId> {
         self.forwarder.get().filter(|forwarder| forwarder.is_primary())?;
         let service = &self.context.service;
-        service.wanted_keys().fetched(issuers).await;
+        service.wanted_keys().request_and_wait(issuers).await;
         Some(service.committed().state.tx_id())
     }
 
     /// Closes all event streams once `stopping` becomes `true`.
-    pub(crate) fn end_streams_with(&self, stopping: watch::Receiver<bool>) {
-        self.context.streams.end_with(stopping);
+    pub(crate) fn close_streams_on_shutdown(&self, stopping: watch::Receiver<bool>) {
+        self.context.streams.close_on_shutdown(stopping);
     }
 
     /// Converts a dispatch outcome into an HTTP response. Errors are rendered in the format given by `form`.
-    fn finish(&self, interface: &HttpInterface, form: ErrorForm, outcome: Result<Dispatched>) -> HttpResponse {
+    fn finish(&self, interface: &HttpInterface, form: ErrorForm, outcome: Result<DispatchOutcome>) -> HttpResponse {
         let outcome = outcome.and_then(|dispatched| match dispatched {
-            Dispatched::Reply(reply, writes) => self.respond(interface, reply, writes),
-            Dispatched::Response(response) => Ok(response),
-            Dispatched::Stream(events) => Ok(stream(events)),
+            DispatchOutcome::Reply(reply, writes) => self.respond(interface, reply, writes),
+            DispatchOutcome::Response(response) => Ok(response),
+            DispatchOutcome::Stream(events) => Ok(stream(events)),
         });
-        outcome.unwrap_or_else(|error| refuse_in(interface, &error, form))
+        outcome.unwrap_or_else(|error| error_response(interface, &error, form))
     }
 
     /// Dispatches a request on a node that is part of a cluster. Requests that need the primary are sent to the current
     /// primary, even if the primary changes in the meantime.
-    async fn dispatch_in_group(&self, forwarder: &Forwarder, request: HttpRequest) -> Result<Dispatched> {
-        let (actor, path) = Actor::of(request.uri.path());
-        let found = self.table.find(actor, RouteMethod::of(&request.method), path);
+    async fn dispatch_in_cluster(&self, forwarder: &Forwarder, request: HttpRequest) -> Result<DispatchOutcome> {
+        let (actor, path) = Actor::split_path(request.uri.path());
+        let found = self.table.find(actor, RouteMethod::from_http(&request.method), path);
         let route = match found {
             RouteMatch::Route(route, _) if route.needs_primary() => route,
             _ => {
@@ -118,24 +119,24 @@ impl Dispatcher {
                 return self.dispatch(request).await;
             }
         };
-        self.check_operator(route, &request.peer.interface)?;
+        self.check_operator_access(route, &request.peer.interface)?;
         let mut search = forwarder.search();
         loop {
             let may_redirect = !key_broker::is_key_broker(route.path);
-            if let Forwarded::Answered(response) = forwarder.forward(&request, may_redirect, &mut search).await? {
-                return Ok(Dispatched::Response(response));
+            if let ForwardOutcome::Answered(response) = forwarder.forward(&request, may_redirect, &mut search).await? {
+                return Ok(DispatchOutcome::Response(response));
             }
             match self.dispatch(request.clone()).await {
-                Err(error) if error.code == NO_PRIMARY => search.go_on(error).await?,
+                Err(error) if error.code == NO_PRIMARY => search.wait_before_retry(error).await?,
                 outcome => return outcome,
             }
         }
     }
 
-    async fn dispatch(&self, request: HttpRequest) -> Result<Dispatched> {
-        let (actor, path) = Actor::of(request.uri.path());
+    async fn dispatch(&self, request: HttpRequest) -> Result<DispatchOutcome> {
+        let (actor, path) = Actor::split_path(request.uri.path());
         let committed = self.context.service.committed();
-        let found = self.table.find(actor, RouteMethod::of(&request.method), path);
+        let found = self.table.find(actor, RouteMethod::from_http(&request.method), path);
         let served = matches!(&found, RouteMatch::Route(route, _) if route.served_while_closed);
         if actor == Actor::App && !served && !self.context.is_open(&committed.state) {
             return Err(ApiError::not_found("FrontendNotOpen", "Frontend is not open."));
@@ -144,36 +145,41 @@ impl Dispatcher {
             RouteMatch::Nothing => Err(unknown_path(path)),
             RouteMatch::OtherMethods(resource) if request.method == Method::OPTIONS => {
                 let output = Output::no_content().with_header("allow", resource.allow.as_str());
-                Ok(Dispatched::Reply(ApiReply { output, tx_id: None }, false))
+                Ok(DispatchOutcome::Reply(ApiReply { output, tx_id: None }, false))
             }
             RouteMatch::OtherMethods(resource) => Err(method_not_allowed(path, &resource.allow)),
             RouteMatch::Route(route, params) => {
-                self.check_operator(route, &request.peer.interface)?;
-                let committed = self.with_new_keys(route, &request.headers, committed).await;
+                self.check_operator_access(route, &request.peer.interface)?;
+                let committed = self.refresh_issuer_keys(route, &request.headers, committed).await;
                 let credentials = RequestCredentials {
                     certificate: request.peer.certificate.as_ref(),
                     headers: &request.headers,
                 };
                 if route.is_closed_by_members_only() && is_outsider(&credentials, &committed.state) {
-                    return Err(for_members_only());
+                    return Err(sign_in_needed());
                 }
                 if let routes::RouteHandler::Stream(history) = route.handler {
-                    return self.stream(route, history, params, request).map(Dispatched::Stream);
+                    return self
+                        .open_stream(route, history, params, request)
+                        .map(DispatchOutcome::Stream);
                 }
                 if let routes::RouteHandler::File(endpoint) = route.handler {
-                    let response = Box::pin(self.file(route, endpoint, params, &committed, request)).await?;
-                    return Ok(Dispatched::Response(response));
+                    let response = Box::pin(self.serve_file(route, endpoint, params, &committed, request)).await?;
+                    return Ok(DispatchOutcome::Response(response));
                 }
                 let seen = committed.state.tx_id();
                 let reply = self.call(route, params, committed, request).await?;
-                Ok(Dispatched::Reply(complete(reply, actor, seen), route.writes()))
+                Ok(DispatchOutcome::Reply(
+                    with_default_tx_id(reply, actor, seen),
+                    route.writes(),
+                ))
             }
         }
     }
 
     /// Returns the state from which to serve the request. If the request's token refers to an unknown key, the issuer
     /// may have rotated its keys, so they are fetched first.
-    async fn with_new_keys(
+    async fn refresh_issuer_keys(
         &self,
         route: &ApiRoute,
         headers: &HeaderMap,
@@ -191,14 +197,14 @@ impl Dispatcher {
         let is_backup = |forwarder: &&Forwarder| forwarder.has_others() && !forwarder.is_primary();
         match self.forwarder.get().filter(is_backup) {
             Some(forwarder) => Box::pin(forwarder.fetch_keys(&issuers)).await,
-            None => Box::pin(service.wanted_keys().fetched(&issuers)).await,
+            None => Box::pin(service.wanted_keys().request_and_wait(&issuers)).await,
         }
         service.committed()
     }
 
     /// Checks that `interface` enables the operator feature that `route` requires, if any. The node that receives the
     /// request performs this check. The primary skips it for forwarded requests.
-    fn check_operator(&self, route: &ApiRoute, interface: &Arc<HttpInterface>) -> Result {
+    fn check_operator_access(&self, route: &ApiRoute, interface: &Arc<HttpInterface>) -> Result {
         let OperatorAccess::Requires(feature) = route.operator_access else {
             return Ok(());
         };
@@ -264,7 +270,7 @@ impl Dispatcher {
             }
             routes::RouteHandler::Attested(handler) => {
                 drop(committed);
-                Box::pin(self.attested(route, handler, &credentials, &input)).await
+                Box::pin(self.write_attested(route, handler, &credentials, &input)).await
             }
             routes::RouteHandler::Signed(kind, SignedBody::Message) => {
                 let content_type = request.headers.get(header::CONTENT_TYPE);
@@ -274,10 +280,10 @@ impl Dispatcher {
                     content_type: content_type.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()),
                     personal_data: PersonalData::default(),
                 };
-                Box::pin(self.signed(request)).await
+                Box::pin(self.handle_signed(request)).await
             }
             routes::RouteHandler::Signed(_, SignedBody::WithPersonalData) => {
-                Box::pin(self.signed(signed::GovernanceRequest::with_personal_data(input)?)).await
+                Box::pin(self.handle_signed(signed::GovernanceRequest::with_personal_data(input)?)).await
             }
             routes::RouteHandler::Receipt(format) => {
                 authenticate(&committed.state)?;
@@ -301,7 +307,7 @@ impl Dispatcher {
     }
 
     /// Serves a ledger file to members, or to any caller if the interface is configured to allow that.
-    async fn file(
+    async fn serve_file(
         &self,
         route: &'static ApiRoute,
         endpoint: FileEndpoint,
@@ -325,11 +331,11 @@ impl Dispatcher {
             committed: committed.state.tx_id(),
             ..Input::default()
         };
-        node::file(&self.context, endpoint, &caller.id, input, &request).await
+        node::serve_file(&self.context, endpoint, &caller.id, input, &request).await
     }
 
     /// Opens an event stream that reports the writes to one key.
-    fn stream(
+    fn open_stream(
         &self,
         route: &'static ApiRoute,
         history: &'static HistoryEndpoint,
@@ -349,7 +355,7 @@ impl Dispatcher {
         };
         self.context
             .streams
-            .follow(&self.context.service, history, subscriber, input)
+            .subscribe(&self.context.service, history, subscriber, input)
     }
 
     /// Runs a write handler in a transaction.
@@ -366,7 +372,7 @@ impl Dispatcher {
     ) -> HandlerResult {
         let run = |tx: &mut Tx| {
             let caller = authn::authenticate(route.policies, credentials, tx)?;
-            if route.awaits_members(&caller) {
+            if route.requires_restart_confirmation(&caller) {
                 resume::check(tx)?;
             }
             admission::check_public(&input.body)?;
@@ -377,7 +383,7 @@ impl Dispatcher {
     }
 
     /// Like [`Self::write`], but for handlers that need to verify evidence or generate keys.
-    async fn attested(
+    async fn write_attested(
         &self,
         route: &ApiRoute,
         handler: AttestedHandler,
@@ -386,12 +392,12 @@ impl Dispatcher {
     ) -> HandlerResult {
         let run = |tx: &mut Tx, attested: &mut AttestedContext| {
             let caller = authn::authenticate(route.policies, credentials, tx)?;
-            if route.awaits_members(&caller) {
+            if route.requires_restart_confirmation(&caller) {
                 resume::check(tx)?;
             }
             handler(tx, &caller, input, attested)
         };
-        let answer = self.context.service.attend(run).await?;
+        let answer = self.context.service.run_attested(run).await?;
         Ok(answer.into())
     }
 
@@ -404,17 +410,17 @@ impl Dispatcher {
             return Ok(respond(output, tx_id));
         }
         let counters = self.context.service.counters();
-        respond_within(interface, output, tx_id).inspect_err(|_| counters.refused(RefusalReason::Answer))
+        respond_within(interface, output, tx_id).inspect_err(|_| counters.record_refusal(RefusalReason::Answer))
     }
 
-    async fn signed(&self, request: signed::GovernanceRequest) -> HandlerResult {
+    async fn handle_signed(&self, request: signed::GovernanceRequest) -> HandlerResult {
         envelope::check_critical(&request.input.body)?;
         let answer = self.context.service.govern(request).await?;
         Ok(answer.into())
     }
 }
 
-fn table() -> RouteTable {
+fn route_table() -> RouteTable {
     let routes: Vec<_> = routes::all().collect();
     RouteTable::new(routes.into_iter())
 }
@@ -429,12 +435,12 @@ fn is_outsider(credentials: &RequestCredentials<'_>, state: &State) -> bool {
 }
 
 /// Returns the 401 `SignInNeeded` error that outsiders receive under members-only governance.
-fn for_members_only() -> ApiError {
+fn sign_in_needed() -> ApiError {
     let message = "This service uses members-only governance. Sign in as a member or registered user, with a client certificate or a token.";
     ApiError::new(401, "SignInNeeded", message)
 }
 
-enum Dispatched {
+enum DispatchOutcome {
     /// A handler's reply, and whether the request may have modified state.
     Reply(ApiReply, bool),
     /// A complete HTTP response, such as a file or a redirect to a file.
@@ -449,7 +455,7 @@ fn query(request: &HttpRequest) -> Query {
 
 impl HttpHandler for Dispatcher {
     fn error_form(&self, uri: &Uri, headers: &HeaderMap) -> ErrorForm {
-        let (_, path) = Actor::of(uri.path());
+        let (_, path) = Actor::split_path(uri.path());
         if key_broker::is_key_broker(path) {
             return key_broker::ERRORS;
         }
@@ -457,19 +463,19 @@ impl HttpHandler for Dispatcher {
     }
 
     async fn answer(&self, request: HttpRequest) -> HttpResponse {
-        let actor = Actor::of(request.uri.path()).0;
+        let actor = Actor::split_path(request.uri.path()).0;
         let started = Instant::now();
         let interface = request.peer.interface.clone();
         let form = self.error_form(&request.uri, &request.headers);
         let outcome = match self.forwarder.get().filter(|forwarder| forwarder.has_others()) {
-            Some(forwarder) => Box::pin(self.dispatch_in_group(forwarder, request)).await,
+            Some(forwarder) => Box::pin(self.dispatch_in_cluster(forwarder, request)).await,
             None => self.dispatch(request).await,
         };
         let response = self.finish(&interface, form, outcome);
         self.context
             .service
             .counters()
-            .request(actor, response.status().as_u16(), started);
+            .record_request(actor, response.status().as_u16(), started);
         response
     }
 }
@@ -486,7 +492,7 @@ fn read(handler: TxHandler, caller: &Caller, input: &Input, committed: &Committe
 
 /// Adds the transaction ID `seen` to an `/app` reply that has none. This matches Azure CGS, where every `/app` response
 /// carries a transaction ID because the endpoint lookup runs in a transaction.
-fn complete(mut reply: ApiReply, actor: Actor, seen: TxId) -> ApiReply {
+fn with_default_tx_id(mut reply: ApiReply, actor: Actor, seen: TxId) -> ApiReply {
     if actor == Actor::App && reply.tx_id.is_none() {
         reply.tx_id = Some(seen);
     }

@@ -32,18 +32,18 @@ use crate::{
 };
 
 /// The history of committed writes to one key.
-pub(crate) struct Writes {
+pub(crate) struct KeyWriteHistory {
     replica: Replica,
     map: String,
     key: Vec<u8>,
 }
 
-impl Writes {
+impl KeyWriteHistory {
     pub(crate) fn new(replica: Replica, (map, key): (String, Vec<u8>)) -> Self {
         Self { replica, map, key }
     }
 
-    fn any(&self, from: u64, to: u64, order: ScanOrder) -> Result<Option<u64>, HistoryError> {
+    fn find_write(&self, from: u64, to: u64, order: ScanOrder) -> Result<Option<u64>, HistoryError> {
         let range = HistoryRange {
             from,
             to,
@@ -52,17 +52,17 @@ impl Writes {
         };
         self.replica
             .first_write_to(&self.map, &self.key, &range)
-            .map_err(unanswered)
+            .map_err(to_history_error)
     }
 }
 
-impl WriteHistory for Writes {
+impl WriteHistory for KeyWriteHistory {
     fn last(&self) -> Result<Option<u64>, HistoryError> {
-        self.any(1, u64::MAX, ScanOrder::NewestFirst)
+        self.find_write(1, u64::MAX, ScanOrder::NewestFirst)
     }
 
     fn first(&self, from: u64, to: u64) -> Result<Option<u64>, HistoryError> {
-        self.any(from, to, ScanOrder::OldestFirst)
+        self.find_write(from, to, ScanOrder::OldestFirst)
     }
 
     fn page(&self, from: u64, to: u64, at_most: usize) -> Result<Page, HistoryError> {
@@ -75,7 +75,7 @@ impl WriteHistory for Writes {
         let found = self
             .replica
             .writes_to(&self.map, &self.key, &range)
-            .map_err(unanswered)?;
+            .map_err(to_history_error)?;
         let write = |found: HistoricalWrite| Write {
             view: found.tx_id.view,
             seqno: found.tx_id.seqno,
@@ -99,8 +99,8 @@ impl LedgerHistory for Ledger {
     }
 
     fn transactions(&self, seqnos: &[u64]) -> Result<Vec<Transaction>, HistoryError> {
-        let found = self.0.transactions(seqnos).map_err(unanswered)?;
-        Ok(found.into_iter().map(converted).collect())
+        let found = self.0.transactions(seqnos).map_err(to_history_error)?;
+        Ok(found.into_iter().map(convert_transaction).collect())
     }
 
     fn search(&self, search: &Search<'_>) -> Result<(Vec<Transaction>, Option<u64>), HistoryError> {
@@ -110,17 +110,20 @@ impl LedgerHistory for Ledger {
             limit: search.at_most,
             keys: search.keys,
         };
-        let found = self.0.search(&query).map_err(unanswered)?;
-        Ok((found.transactions.into_iter().map(converted).collect(), found.next))
+        let found = self.0.search(&query).map_err(to_history_error)?;
+        Ok((
+            found.transactions.into_iter().map(convert_transaction).collect(),
+            found.next,
+        ))
     }
 }
 
-fn converted(HistoricalTransaction { tx_id, time, writes }: HistoricalTransaction) -> Transaction {
+fn convert_transaction(HistoricalTransaction { tx_id, time, writes }: HistoricalTransaction) -> Transaction {
     Transaction { tx_id, time, writes }
 }
 
 /// Converts a ledger index error into a `HistoryError`.
-fn unanswered(why: QueryError) -> HistoryError {
+fn to_history_error(why: QueryError) -> HistoryError {
     match why {
         QueryError::Indexing(IndexProgress { done, total }) => HistoryError::NotIndexed { done, total },
         other => {
@@ -162,27 +165,27 @@ pub(crate) struct Subscriber {
 }
 
 /// Limit on concurrently open event streams. The per-caller cap prevents one caller from taking every slot.
-pub(crate) const STREAMS: Limit = Limit::slots("event streams", 256).per_caller(32).retry_after(10);
+pub(crate) const STREAM_LIMIT: Limit = Limit::slots("event streams", 256).per_caller(32).retry_after(10);
 
 /// Limits the number of event streams on a node and closes them on shutdown.
-pub(crate) struct Streams {
+pub(crate) struct EventStreams {
     limiter: Limiter,
     /// Becomes `true` when the node shuts down.
     stopping: Mutex<Option<watch::Receiver<bool>>>,
 }
 
-impl Default for Streams {
+impl Default for EventStreams {
     fn default() -> Self {
         Self {
-            limiter: Limiter::new(STREAMS),
+            limiter: Limiter::new(STREAM_LIMIT),
             stopping: Mutex::default(),
         }
     }
 }
 
-impl Streams {
+impl EventStreams {
     /// Closes all streams once `stopping` becomes `true`.
-    pub(crate) fn end_with(&self, stopping: watch::Receiver<bool>) {
+    pub(crate) fn close_on_shutdown(&self, stopping: watch::Receiver<bool>) {
         *self.stopping.lock() = Some(stopping);
     }
 
@@ -192,7 +195,7 @@ impl Streams {
     /// # Errors
     /// Returns the same errors as the corresponding list endpoint, or 503 `TooManyPendingTransactions` if too many
     /// streams are open in total or for this caller.
-    pub(crate) fn follow(
+    pub(crate) fn subscribe(
         &self,
         service: &NodeService,
         history: &'static HistoryEndpoint,
@@ -201,8 +204,8 @@ impl Streams {
     ) -> Result<mpsc::Receiver<Bytes>> {
         let caller = subscriber.authorise(service)?;
         let permit = self.limiter.admit_caller(format!("{:?} {}", caller.policy, caller.id));
-        let permit = permit.inspect_err(|_| service.counters().refused(RefusalReason::Stream))?;
-        let next = first(&subscriber.headers, &input, service.committed().state.tx_id().seqno)?;
+        let permit = permit.inspect_err(|_| service.counters().record_refusal(RefusalReason::Stream))?;
+        let next = first_seqno(&subscriber.headers, &input, service.committed().state.tx_id().seqno)?;
         let (events, pieces) = mpsc::channel(1);
         let stopping = self.stopping.lock().clone();
         let stream = Stream {
@@ -234,7 +237,7 @@ impl Streams {
 }
 
 /// Returns the first seqno to send.
-fn first(headers: &HeaderMap, input: &Input, committed: u64) -> Result<u64> {
+fn first_seqno(headers: &HeaderMap, input: &Input, committed: u64) -> Result<u64> {
     let number = |text: &str, name: &str| {
         let wrong = || ApiError::bad_request("InvalidQueryParameterValue", format!("{name} is not an integer"));
         text.parse::<u64>().map_err(|_| wrong())
@@ -283,8 +286,8 @@ impl Stream {
             match self.send_next().await {
                 Ok(true) => continue,
                 Ok(false) => {}
-                Err(End::Gone) => return,
-                Err(End::Refused(why)) => {
+                Err(StreamCloseReason::Gone) => return,
+                Err(StreamCloseReason::Refused(why)) => {
                     let end = format!("event: end\ndata: {}\n\n", why.body());
                     let _ = self.send(end.into()).await;
                     return;
@@ -304,21 +307,21 @@ impl Stream {
     }
 
     /// Sends the next write to the client, if there is one. Returns whether more writes may be pending.
-    async fn send_next(&mut self) -> Result<bool, End> {
+    async fn send_next(&mut self) -> Result<bool, StreamCloseReason> {
         let caller = self.subscriber.authorise(&self.service)?;
-        let Some(to) = self.committed_after_next() else {
+        let Some(to) = self.unsent_range_end() else {
             return Ok(false);
         };
-        let writes = Writes::new(self.service.replica().clone(), (self.history.location)(&self.input));
+        let writes = KeyWriteHistory::new(self.service.replica().clone(), (self.history.location)(&self.input));
         let from = self.next;
         let read = self.service.read_files(move || writes.page(from, to, 1)).await;
         let Page { writes, next } = match read.unwrap_or_else(|why| Err(HistoryError::Refused(why))) {
             Ok(page) => page,
-            Err(HistoryError::Refused(why)) if why.status != 503 => return Err(End::Refused(why)),
+            Err(HistoryError::Refused(why)) if why.status != 503 => return Err(StreamCloseReason::Refused(why)),
             Err(_) => return self.retry_later().await,
         };
         for write in writes.into_iter().filter(|write| !write.value.is_empty()) {
-            let Some(event) = self.event(&caller, write).await? else {
+            let Some(event) = self.format_event(&caller, write).await? else {
                 return self.retry_later().await;
             };
             self.send(event).await?;
@@ -328,7 +331,7 @@ impl Stream {
     }
 
     /// Returns the last committed seqno if the streamed key has a write that has not been sent yet.
-    fn committed_after_next(&self) -> Option<u64> {
+    fn unsent_range_end(&self) -> Option<u64> {
         let (map, key) = (self.history.location)(&self.input);
         let committed = self.service.committed();
         let written = committed.state.get(&map, &key).map_or(0, |value| value.written.seqno);
@@ -336,7 +339,7 @@ impl Stream {
     }
 
     /// Formats a write as a server-sent event. Returns `None` if the response memory is exhausted.
-    async fn event(&self, caller: &Caller, write: Write) -> Result<Option<Bytes>, End> {
+    async fn format_event(&self, caller: &Caller, write: Write) -> Result<Option<Bytes>, StreamCloseReason> {
         let mut tx = Tx::new(self.service.state());
         let data = to_js_text(&(self.history.entry)(&mut tx, caller, &self.input, &write)?);
         let event = Output::new(200, Body::Text(format!("id: {}\ndata: {data}\n\n", write.seqno)));
@@ -347,28 +350,28 @@ impl Stream {
     }
 
     /// Waits for `RETRY_PAUSE`, then sends a heartbeat.
-    async fn retry_later(&self) -> Result<bool, End> {
+    async fn retry_later(&self) -> Result<bool, StreamCloseReason> {
         sleep(RETRY_PAUSE).await;
         self.send(HEARTBEAT).await.map(|()| true)
     }
 
-    async fn send(&self, piece: Bytes) -> Result<(), End> {
+    async fn send(&self, piece: Bytes) -> Result<(), StreamCloseReason> {
         self.events
             .send_timeout(piece, SEND_TIMEOUT)
             .await
-            .map_err(|_| End::Gone)
+            .map_err(|_| StreamCloseReason::Gone)
     }
 }
 
 /// The reason why an event stream was closed.
-enum End {
+enum StreamCloseReason {
     /// The client disconnected or stopped reading.
     Gone,
     /// The client lost access, or the ledger cannot be read.
     Refused(ApiError),
 }
 
-impl From<ApiError> for End {
+impl From<ApiError> for StreamCloseReason {
     fn from(why: ApiError) -> Self {
         Self::Refused(why)
     }
@@ -383,9 +386,10 @@ mod tests {
 
     #[test]
     fn indexing_in_progress_is_not_internal_error() {
-        let indexing = unanswered(QueryError::Indexing(IndexProgress { done: 3, total: 9 }));
+        let indexing = to_history_error(QueryError::Indexing(IndexProgress { done: 3, total: 9 }));
         assert_eq!(indexing, HistoryError::NotIndexed { done: 3, total: 9 });
-        let HistoryError::Refused(error) = unanswered(QueryError::Unreadable("ledger_1-9.committed: seqno 7".into()))
+        let HistoryError::Refused(error) =
+            to_history_error(QueryError::Unreadable("ledger_1-9.committed: seqno 7".into()))
         else {
             panic!("not an error")
         };
@@ -402,11 +406,11 @@ mod tests {
             ..Input::default()
         };
         let mut headers = HeaderMap::new();
-        assert_eq!(first(&headers, &input(""), 7), Ok(8));
-        assert_eq!(first(&headers, &input("from_seqno=3"), 7), Ok(3));
-        let error = first(&headers, &input("from_seqno=3x"), 7).unwrap_err();
+        assert_eq!(first_seqno(&headers, &input(""), 7), Ok(8));
+        assert_eq!(first_seqno(&headers, &input("from_seqno=3"), 7), Ok(3));
+        let error = first_seqno(&headers, &input("from_seqno=3x"), 7).unwrap_err();
         assert_eq!((error.status, &*error.message), (400, "from_seqno is not an integer"));
         headers.insert("last-event-id", HeaderValue::from_static("5"));
-        assert_eq!(first(&headers, &input("from_seqno=3"), 7), Ok(6));
+        assert_eq!(first_seqno(&headers, &input("from_seqno=3"), 7), Ok(6));
     }
 }

@@ -25,7 +25,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 pub(crate) use self::{
-    files::{DOWNLOADS, Downloads, FileEndpoint, file},
+    files::{DOWNLOAD_LIMIT, DownloadLimiter, FileEndpoint, serve_file},
     ledger::{ReceiptFormat, history, query_ledger, receipt},
     network::{config, consensus, network, node, node_primary, node_self, nodes, removable_nodes},
     process::{jwt_refresh, memory, metrics, recoveries, self_signed_certificate, state, version},
@@ -33,7 +33,7 @@ pub(crate) use self::{
 use super::{
     actor::Actor,
     context::{ApiReply, HandlerResult, NodeContext, json, not_found, with_tx_id, without_tx_id},
-    routes::{Answering, WaitingRequest},
+    routes::{HandlerFuture, WaitingRequest},
 };
 use crate::{
     cluster::{directory, primary},
@@ -42,10 +42,10 @@ use crate::{
 pub(crate) use network::{JoinEndpoint, join};
 pub(crate) use process::public_recoveries;
 
-pub(crate) use restart::resumed;
+pub(crate) use restart::resume_status;
 pub(crate) use witnesses::{public_witnesses, witnesses};
 
-const CODE: &str = "InvalidQueryParameterValue";
+const INVALID_QUERY_CODE: &str = "InvalidQueryParameterValue";
 
 /// A nonce for attestation evidence.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -74,27 +74,28 @@ pub(crate) fn app_version(context: &NodeContext, _: &Input) -> HandlerResult<App
 
 /// An OpenAPI description.
 #[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct Interface {
+#[schemars(rename = "Interface")]
+pub(crate) struct OpenApiDocument {
     openapi: String,
     paths: Map<String, Value>,
 }
 
 /// `GET /app/api`
-pub(crate) fn app_interface(context: &NodeContext, _: &Input) -> HandlerResult<Interface> {
-    interface(context, Actor::App)
+pub(crate) fn app_openapi(context: &NodeContext, _: &Input) -> HandlerResult<OpenApiDocument> {
+    openapi_document(context, Actor::App)
 }
 
 /// `GET /gov/api`
-pub(crate) fn gov_interface(context: &NodeContext, _: &Input) -> HandlerResult<Interface> {
-    interface(context, Actor::Gov)
+pub(crate) fn gov_openapi(context: &NodeContext, _: &Input) -> HandlerResult<OpenApiDocument> {
+    openapi_document(context, Actor::Gov)
 }
 
 /// `GET /node/api`
-pub(crate) fn node_interface(context: &NodeContext, _: &Input) -> HandlerResult<Interface> {
-    interface(context, Actor::Node)
+pub(crate) fn node_openapi(context: &NodeContext, _: &Input) -> HandlerResult<OpenApiDocument> {
+    openapi_document(context, Actor::Node)
 }
 
-fn interface(context: &NodeContext, actor: Actor) -> HandlerResult<Interface> {
+fn openapi_document(context: &NodeContext, actor: Actor) -> HandlerResult<OpenApiDocument> {
     without_tx_id(Output::with_json(context.document(actor).to_owned()))
 }
 
@@ -114,7 +115,7 @@ pub(crate) fn service_info(context: &NodeContext, _: &Input) -> HandlerResult<Se
 }
 
 /// `GET /gov/members/proposals`
-pub(crate) fn all_proposals(request: WaitingRequest<'_>) -> Answering<'_> {
+pub(crate) fn all_proposals(request: WaitingRequest<'_>) -> HandlerFuture<'_> {
     Box::pin(async move {
         let context = request.context;
         let (text, tx) = context.proposals.list(|| context.service.state()).await?;
@@ -126,7 +127,7 @@ pub(crate) fn all_proposals(request: WaitingRequest<'_>) -> Answering<'_> {
 }
 
 /// `GET /gov/members/proposals/{proposalId}/effect`: previews the effect that an open proposal would have if accepted.
-pub(crate) fn preview_proposal(request: WaitingRequest<'_>) -> Answering<'_> {
+pub(crate) fn preview_proposal(request: WaitingRequest<'_>) -> HandlerFuture<'_> {
     Box::pin(async move {
         let proposal = request.input.param("proposalId");
         let preview = request.context.service.preview(&request.caller.id, proposal);
@@ -135,7 +136,7 @@ pub(crate) fn preview_proposal(request: WaitingRequest<'_>) -> Answering<'_> {
 }
 
 /// `POST /node/snapshot:create`: requests a snapshot after the next signature transaction.
-pub(crate) fn create_snapshot(request: WaitingRequest<'_>) -> Answering<'_> {
+pub(crate) fn create_snapshot(request: WaitingRequest<'_>) -> HandlerFuture<'_> {
     Box::pin(async move { request.context.service.request_snapshot().await.map(ApiReply::from) })
 }
 
@@ -171,13 +172,13 @@ pub(crate) fn previous_identity(context: &NodeContext, _: &Input) -> HandlerResu
 
 /// `GET` and `HEAD /node/primary`: succeeds on the primary. Any other node redirects a `HEAD` request to the primary's
 /// interface of the same name.
-pub(crate) fn primary(request: WaitingRequest<'_>) -> Answering<'_> {
+pub(crate) fn primary(request: WaitingRequest<'_>) -> HandlerFuture<'_> {
     Box::pin(ready(find_primary(&request)))
 }
 
 fn find_primary(request: &WaitingRequest<'_>) -> HandlerResult {
     let service = &request.context.service;
-    if primary::is_own(service) {
+    if primary::is_this_node(service) {
         return without_tx_id(Output::empty());
     }
     if request.method != Method::HEAD {
@@ -189,7 +190,7 @@ fn find_primary(request: &WaitingRequest<'_>) -> HandlerResult {
 
 /// `GET /node/backup`
 pub(crate) fn backup(context: &NodeContext, _: &Input) -> HandlerResult {
-    if primary::is_own(&context.service) {
+    if primary::is_this_node(&context.service) {
         Err(not_found("Node is not backup"))
     } else {
         without_tx_id(Output::empty())
@@ -198,12 +199,12 @@ pub(crate) fn backup(context: &NodeContext, _: &Input) -> HandlerResult {
 
 /// `GET /node/ready/app`
 pub(crate) fn ready_app(context: &NodeContext, _: &Input) -> HandlerResult {
-    readiness(context.is_open(&context.service.committed().state) && primary::answers(&context.service))
+    readiness(context.is_open(&context.service.committed().state) && primary::is_available(&context.service))
 }
 
 /// `GET /node/ready/gov`: governance is ready as soon as there is a primary.
 pub(crate) fn ready_gov(context: &NodeContext, _: &Input) -> HandlerResult {
-    readiness(primary::answers(&context.service))
+    readiness(primary::is_available(&context.service))
 }
 
 fn readiness(is_ready: bool) -> HandlerResult {
@@ -363,14 +364,17 @@ pub(crate) struct Transaction {
 /// `GET /{actor}/tx?transaction_id=`
 pub(crate) fn transaction_status(context: &NodeContext, input: &Input) -> HandlerResult<Transaction> {
     let Some(text) = input.query.get("transaction_id") else {
-        return Err(ApiError::bad_request(CODE, "Missing query parameter 'transaction_id'"));
+        return Err(ApiError::bad_request(
+            INVALID_QUERY_CODE,
+            "Missing query parameter 'transaction_id'",
+        ));
     };
     let id: TxId = text.parse().map_err(|_| {
         let message = format!(
             "The value '{text}' passed as query parameter 'transaction_id' could not be converted to a valid \
              Transaction ID."
         );
-        ApiError::bad_request(CODE, message)
+        ApiError::bad_request(INVALID_QUERY_CODE, message)
     })?;
     without_tx_id(json(&Transaction {
         status: ledger::status_name(context.service.tx_status(id)),
@@ -380,7 +384,8 @@ pub(crate) fn transaction_status(context: &NodeContext, input: &Input) -> Handle
 
 /// The last committed transaction.
 #[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct Committed {
+#[schemars(rename = "Committed")]
+pub(crate) struct CommitResponse {
     #[schemars(extend("pattern" = "^[0-9]+\\.[0-9]+$"))]
     transaction_id: String,
     /// The first transaction of each view.
@@ -389,14 +394,14 @@ pub(crate) struct Committed {
 }
 
 /// `GET /{actor}/commit?view_history=&view_history_since=`
-pub(crate) fn commit(context: &NodeContext, input: &Input) -> HandlerResult<Committed> {
+pub(crate) fn commit(context: &NodeContext, input: &Input) -> HandlerResult<CommitResponse> {
     let committed = context.service.committed().state.tx_id();
     let view_history = requested_history(input, committed.view)?.map(|since| {
         let history = context.service.view_history();
         let wanted = history.iter().filter(|first| first.view >= since);
         wanted.map(TxId::to_string).collect()
     });
-    without_tx_id(json(&Committed {
+    without_tx_id(json(&CommitResponse {
         transaction_id: committed.to_string(),
         view_history,
     }))
@@ -405,13 +410,16 @@ pub(crate) fn commit(context: &NodeContext, input: &Input) -> HandlerResult<Comm
 /// Returns the view at which the requested view history starts, or `None` if the query requests no history.
 fn requested_history(input: &Input, current: u64) -> Result<Option<u64>> {
     let wrong = |name: &str, text: &str| {
-        ApiError::bad_request(CODE, format!("Unable to parse value '{text}' in parameter '{name}'"))
+        ApiError::bad_request(
+            INVALID_QUERY_CODE,
+            format!("Unable to parse value '{text}' in parameter '{name}'"),
+        )
     };
     if let Some(text) = input.query.get("view_history_since") {
         let view = text.parse::<u64>().map_err(|_| wrong("view_history_since", text))?;
         if !(1..=current).contains(&view) {
             let message = format!("Invalid value for 'view_history_since': {view} is not between 1 and {current}.");
-            return Err(ApiError::bad_request(CODE, message));
+            return Err(ApiError::bad_request(INVALID_QUERY_CODE, message));
         }
         return Ok(Some(view));
     }
@@ -468,7 +476,7 @@ mod tests {
         );
     }
 
-    fn wanted(raw: &str) -> Result<Option<u64>, ApiError> {
+    fn parse_history_query(raw: &str) -> Result<Option<u64>, ApiError> {
         requested_history(
             &Input {
                 query: Query::parse(raw),
@@ -480,17 +488,17 @@ mod tests {
 
     #[test]
     fn view_history_is_returned_on_request() {
-        assert_eq!(wanted(""), Ok(None));
-        assert_eq!(wanted("view_history=false"), Ok(None));
-        assert_eq!(wanted("view_history=true"), Ok(Some(1)));
-        assert_eq!(wanted("view_history_since=4"), Ok(Some(4)));
+        assert_eq!(parse_history_query(""), Ok(None));
+        assert_eq!(parse_history_query("view_history=false"), Ok(None));
+        assert_eq!(parse_history_query("view_history=true"), Ok(Some(1)));
+        assert_eq!(parse_history_query("view_history_since=4"), Ok(Some(4)));
         for bad in [
             "view_history=1",
             "view_history_since=0",
             "view_history_since=5",
             "view_history_since=x",
         ] {
-            assert_eq!(wanted(bad).unwrap_err().code, CODE, "{bad}");
+            assert_eq!(parse_history_query(bad).unwrap_err().code, INVALID_QUERY_CODE, "{bad}");
         }
     }
 }

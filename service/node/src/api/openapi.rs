@@ -122,7 +122,7 @@ fn components(definitions: Map<String, Value>) -> Value {
     let response = |(status, text): (u16, &str)| {
         let busy = json!({ "retry-after": { "schema": { "type": "string" } } });
         let headers = if status == 503 { busy } else { json!({}) };
-        let content = of_schema(reference("Error"));
+        let content = json_content(reference("Error"));
         (
             status.to_string(),
             json!({ "content": content, "description": text, "headers": headers }),
@@ -200,7 +200,7 @@ fn body(schemas: &mut SchemaGenerator, route: &ApiRoute) -> Option<Value> {
             json!({ "content": content, "description": "A COSE_Sign1 message (RFC 9052).", "required": true }),
         );
     }
-    let content = of_schema(schema(schemas, route.operation.request?)?);
+    let content = json_content(schema(schemas, route.operation.request?)?);
     Some(json!({ "content": content, "required": !route.operation.request_is_optional }))
 }
 
@@ -208,7 +208,7 @@ fn responses(schemas: &mut SchemaGenerator, actor: Actor, route: &ApiRoute) -> V
     let operation = &route.operation;
     let response = operation.response.and_then(|body| schema(schemas, body));
     let content = match (response, operation.content_type) {
-        (Some(schema), _) => of_schema(schema),
+        (Some(schema), _) => json_content(schema),
         (None, Some(kind)) => json!({ kind: { "schema": { "type": "string" } } }),
         (None, None) => json!({}),
     };
@@ -218,7 +218,7 @@ fn responses(schemas: &mut SchemaGenerator, actor: Actor, route: &ApiRoute) -> V
         let text = "The response is not ready yet. Fetch it from the path in the `location` header.";
         responses.insert(redirect.to_string(), json!({ "description": text }));
     } else if route.guarantee == Guarantee::Ledger {
-        let content = of_schema(reference("Indexing"));
+        let content = json_content(reference("Indexing"));
         responses.insert(
             "202".into(),
             json!({ "content": content, "description": "The ledger is still being indexed. Try again later." }),
@@ -226,7 +226,7 @@ fn responses(schemas: &mut SchemaGenerator, actor: Actor, route: &ApiRoute) -> V
     }
     for status in errors(actor, route) {
         let response = if is_key_broker(route.path) {
-            let content = of_schema(reference("PodError"));
+            let content = json_content(reference("PodError"));
             json!({ "content": content, "description": "The request was rejected. The reason is in `detail`." })
         } else {
             json!({ "$ref": format!("#/components/responses/{status}") })
@@ -263,7 +263,7 @@ fn is_signed(route: &ApiRoute) -> bool {
 }
 
 /// Wraps a schema in an OpenAPI content object for `application/json`.
-fn of_schema(schema: Value) -> Value {
+fn json_content(schema: Value) -> Value {
     json!({ "application/json": { "schema": schema } })
 }
 
@@ -305,7 +305,7 @@ impl Transform for Conventions {
         if let Some(Value::String(description)) = schema.get_mut("description") {
             *description = description.replace('\n', " ");
         }
-        join_names(schema);
+        collapse_string_enum(schema);
         let required = schema
             .get("required")
             .and_then(Value::as_array)
@@ -324,7 +324,7 @@ impl Transform for Conventions {
 }
 
 /// Collapses a `oneOf` of string constants into a single `enum`, and merges the descriptions of the alternatives.
-fn join_names(schema: &mut Map<String, Value>) {
+fn collapse_string_enum(schema: &mut Map<String, Value>) {
     let choices = schema.get("oneOf").and_then(Value::as_array).into_iter().flatten();
     let choices: Option<Vec<(String, &str)>> = choices
         .map(|choice| {
@@ -419,7 +419,7 @@ mod tests {
                     route.path
                 );
             }
-            find_references(&document, &document);
+            assert_references_resolve(&document, &document);
         }
     }
 
@@ -454,7 +454,7 @@ mod tests {
     }
 
     /// Checks that every `$ref` resolves.
-    fn find_references(document: &Value, part: &Value) {
+    fn assert_references_resolve(document: &Value, part: &Value) {
         if let Some(to) = part.get("$ref").and_then(Value::as_str) {
             assert!(
                 document.pointer(to.trim_start_matches('#')).is_some(),
@@ -466,6 +466,8 @@ mod tests {
             Value::Object(members) => members.values().collect(),
             _ => Vec::new(),
         };
-        inside.into_iter().for_each(|part| find_references(document, part));
+        inside
+            .into_iter()
+            .for_each(|part| assert_references_resolve(document, part));
     }
 }

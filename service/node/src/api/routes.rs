@@ -18,7 +18,7 @@ use application::{
     history::{HistoryEndpoint, LedgerHandler},
 };
 use governance::api_version::ApiVersion;
-use handler::{Caller, CallerPolicy, Described, Input, Output, Request, Result};
+use handler::{Caller, CallerPolicy, Input, Output, Request, ResponseSchema, Result};
 use http::Method;
 use kv::Tx;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -48,7 +48,7 @@ pub enum RouteMethod {
 impl RouteMethod {
     /// Converts an HTTP method, or returns `None` if no route can use it.
     #[must_use]
-    pub fn of(method: &Method) -> Option<Self> {
+    pub fn from_http(method: &Method) -> Option<Self> {
         Some(match *method {
             Method::DELETE => Self::Delete,
             Method::GET => Self::Get,
@@ -75,29 +75,29 @@ impl RouteMethod {
 pub type TxHandler = &'static (dyn Fn(&mut Tx, &Caller, &Input) -> Result<Output> + Send + Sync);
 
 /// A handler that runs in a transaction and responds with a `T`.
-pub type AnswersWith<T> = fn(&mut Tx, &Caller, &Input) -> Result<Output<T>>;
+pub type TypedTxHandler<T> = fn(&mut Tx, &Caller, &Input) -> Result<Output<T>>;
 
 /// A handler that runs in a transaction, takes a request body of type `B` and responds with a `T`.
-pub type Takes<B, T> = fn(&mut Tx, &Caller, Request<'_, B>) -> Result<Output<T>>;
+pub type TypedBodyHandler<B, T> = fn(&mut Tx, &Caller, Request<'_, B>) -> Result<Output<T>>;
 
 /// A handler that runs in a transaction and has access to verified evidence, generated keys and the current time.
 pub type AttestedHandler =
     &'static (dyn Fn(&mut Tx, &Caller, &Input, &mut AttestedContext) -> AttestedResult + Send + Sync);
 
 /// An [`AttestedHandler`] that takes a request body of type `B` and responds with a `T`.
-pub type AttestedTakes<B, T> = fn(&mut Tx, &Caller, Request<'_, B>, &mut AttestedContext) -> AttestedResult<T>;
+pub type TypedAttestedHandler<B, T> = fn(&mut Tx, &Caller, Request<'_, B>, &mut AttestedContext) -> AttestedResult<T>;
 
 /// A handler that responds from the node's state.
 pub type NodeHandler = &'static (dyn Fn(&NodeContext, &Input) -> HandlerResult + Send + Sync);
 
 /// A [`NodeHandler`] that responds with a `T`.
-pub(crate) type NodeAnswers<T> = fn(&NodeContext, &Input) -> HandlerResult<T>;
+pub(crate) type TypedNodeHandler<T> = fn(&NodeContext, &Input) -> HandlerResult<T>;
 
 /// An asynchronous handler that responds from the node's state, and may wait for a commit, the disk or another thread.
-pub type WaitingHandler = for<'a> fn(WaitingRequest<'a>) -> Answering<'a>;
+pub type WaitingHandler = for<'a> fn(WaitingRequest<'a>) -> HandlerFuture<'a>;
 
 /// The future returned by a [`WaitingHandler`].
-pub type Answering<'a> = Pin<Box<dyn Future<Output = HandlerResult> + Send + 'a>>;
+pub type HandlerFuture<'a> = Pin<Box<dyn Future<Output = HandlerResult> + Send + 'a>>;
 
 /// The arguments passed to a [`WaitingHandler`].
 pub struct WaitingRequest<'a> {
@@ -309,7 +309,7 @@ impl ApiRoute {
     }
 
     /// Creates a route whose response schema is derived from the handler's return type.
-    fn answers<T: Described>(
+    fn with_typed_response<T: ResponseSchema>(
         actors: &'static [Actor],
         verb: RouteMethod,
         path: &'static str,
@@ -326,22 +326,26 @@ impl ApiRoute {
     }
 
     /// Creates a route whose request and response schemas are derived from the handler's signature.
-    fn takes<B: DeserializeOwned + JsonSchema + 'static, T: Described>(
+    fn with_typed_body<B: DeserializeOwned + JsonSchema + 'static, T: ResponseSchema>(
         actors: &'static [Actor],
         verb: RouteMethod,
         path: &'static str,
         kind: fn(TxHandler) -> RouteHandler,
-        handler: Takes<B, T>,
+        handler: TypedBodyHandler<B, T>,
     ) -> Self {
         let handler = move |tx: &mut Tx, caller: &Caller, input: &Input| handler(tx, caller, input.into());
-        let mut route = Self::answers(actors, verb, path, kind, handler);
+        let mut route = Self::with_typed_response(actors, verb, path, kind, handler);
         route.operation.request = Some(BodySchema::Of(B::schema));
         route
     }
 
     /// Creates a `GET` route that reads the node's state. The response schema is derived from the handler's return
     /// type.
-    fn tells<T: Described>(actors: &'static [Actor], path: &'static str, handler: NodeAnswers<T>) -> Self {
+    fn for_node_state<T: ResponseSchema>(
+        actors: &'static [Actor],
+        path: &'static str,
+        handler: TypedNodeHandler<T>,
+    ) -> Self {
         let handler = Box::leak(Box::new(move |context: &NodeContext, input: &Input| {
             handler(context, input).map(ApiReply::untyped)
         }));
@@ -422,7 +426,7 @@ impl ApiRoute {
 
     /// Declares the route as a key release to a clean room. The request carries evidence and a public key, and the
     /// response is encrypted to that key.
-    const fn released(self) -> Self {
+    const fn key_release(self) -> Self {
         self.request("AttestedRequest").response("Wrapped").with_proof()
     }
 
@@ -433,7 +437,7 @@ impl ApiRoute {
     }
 
     /// Declares a JSON response of type `T`, for handlers whose signature does not specify the type.
-    fn responds<T: Described>(mut self) -> Self {
+    fn responds<T: ResponseSchema>(mut self) -> Self {
         self.operation.response = Some(BodySchema::Of(T::schema));
         self
     }
@@ -497,7 +501,7 @@ impl ApiRoute {
 
     /// Returns whether `caller` is rejected until the members confirm a restart (D31).
     #[must_use]
-    pub fn awaits_members(&self, caller: &Caller) -> bool {
+    pub fn requires_restart_confirmation(&self, caller: &Caller) -> bool {
         match self.after_restart {
             ServedAfterRestart::Everyone => false,
             ServedAfterRestart::Authenticated => caller.policy == CallerPolicy::NoAuth,

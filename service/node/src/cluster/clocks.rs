@@ -21,13 +21,13 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Background task that compares this node's clock with the rest of the cluster.
 #[derive(Clone)]
-pub(crate) struct Clocks {
+pub(crate) struct ClockMonitor {
     pub(crate) links: Links,
     pub(crate) executor: Executor,
     pub(crate) node_id: String,
 }
 
-impl Clocks {
+impl ClockMonitor {
     /// Compares clocks periodically until `stop` becomes `true`.
     pub(crate) async fn run(self, mut stop: watch::Receiver<bool>) {
         loop {
@@ -50,10 +50,10 @@ impl Clocks {
         }
         let nodes = asked.len() + 1;
         let clocks: Vec<i64> = asked.join_all().await.into_iter().flatten().collect();
-        let Some(seconds) = clock::correction(clock::of_host(), &clocks, nodes) else {
+        let Some(seconds) = clock::correction(clock::host_time(), &clocks, nodes) else {
             return;
         };
-        if clock::correct(seconds) {
+        if clock::set_correction(seconds) {
             match seconds {
                 0 => tracing::info!("this machine's clock agrees with the other nodes again"),
                 _ => tracing::error!(

@@ -24,14 +24,14 @@ use crate::{config::Address, keys::keystore::Identity};
 #[derive(Default)]
 pub(crate) struct NodeDirectory {
     replica: OnceLock<Replica>,
-    known: ArcSwap<Known>,
+    known: ArcSwap<DirectorySnapshot>,
     /// Additional addresses, not recorded in the ledger, at which any of the other nodes may be reachable.
     hints: ArcSwap<Vec<String>>,
 }
 
 /// A snapshot of the known nodes.
 #[derive(Debug, Default)]
-struct Known {
+struct DirectorySnapshot {
     /// IDs of the transactions that last changed the node table and the service record. `None` until the snapshot has
     /// been read from this node's own state.
     changed: Option<(TxId, TxId)>,
@@ -46,7 +46,7 @@ struct Known {
 
 /// A node's status as recorded in the ledger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum NodeLedgerStatus {
     /// The node is waiting to be trusted.
     Pending,
     /// The node belongs to the Raft group.
@@ -57,9 +57,9 @@ pub(crate) enum Standing {
     Left,
 }
 
-impl Standing {
+impl NodeLedgerStatus {
     /// Reads the status from a `nodes.info` record. Returns `None` if the record is invalid.
-    pub(crate) fn of(record: &Value) -> Option<Self> {
+    pub(crate) fn from_record(record: &Value) -> Option<Self> {
         match record.text("status")? {
             "Pending" => Some(Self::Pending),
             "Trusted" => Some(Self::Trusted),
@@ -73,7 +73,7 @@ impl Standing {
 #[derive(Debug)]
 struct Node {
     address: String,
-    standing: Standing,
+    standing: NodeLedgerStatus,
 }
 
 /// Returns a node's record, or `None` if it is missing from `state` or corrupt.
@@ -82,8 +82,8 @@ pub(crate) fn record(state: &State, node_id: &str) -> Option<Value> {
 }
 
 /// Returns a node's status, or `None` if the node has no valid record.
-pub(crate) fn standing(state: &State, node_id: &str) -> Option<Standing> {
-    Standing::of(&record(state, node_id)?)
+pub(crate) fn standing(state: &State, node_id: &str) -> Option<NodeLedgerStatus> {
+    NodeLedgerStatus::from_record(&record(state, node_id)?)
 }
 
 /// Returns the ID and record of every node. A corrupt record is returned as null, so that the other nodes are still
@@ -97,15 +97,15 @@ pub(crate) fn records(state: &State) -> impl Iterator<Item = (String, Value)> {
 
 /// Returns the ID and record of every trusted node.
 pub(crate) fn trusted(state: &State) -> impl Iterator<Item = (String, Value)> {
-    records(state).filter(|(_, record)| Standing::of(record) == Some(Standing::Trusted))
+    records(state).filter(|(_, record)| NodeLedgerStatus::from_record(record) == Some(NodeLedgerStatus::Trusted))
 }
 
 /// Returns the ID and address of every trusted or retired node, other than `own`, that has not yet left the service.
 pub(crate) fn others<'a>(state: &'a State, own: &'a str) -> impl Iterator<Item = (String, String)> + 'a {
     let others = records(state).filter(move |(id, _)| id != own);
     others.filter_map(|(id, record)| {
-        let Node { address, standing } = Node::of(&record);
-        matches!(standing, Standing::Trusted | Standing::Retired).then_some((id, address))
+        let Node { address, standing } = Node::from_record(&record);
+        matches!(standing, NodeLedgerStatus::Trusted | NodeLedgerStatus::Retired).then_some((id, address))
     })
 }
 
@@ -123,17 +123,22 @@ pub(crate) fn node_to_node(state: &State, node_id: &str) -> Option<Address> {
 impl NodeDirectory {
     /// Sets this node's identity, and the nodes (ID and address) to use until its own state reaches transaction
     /// `since`.
-    pub(crate) fn expect(&self, identity: &Identity, nodes: impl IntoIterator<Item = (String, String)>, since: TxId) {
+    pub(crate) fn set_initial_nodes(
+        &self,
+        identity: &Identity,
+        nodes: impl IntoIterator<Item = (String, String)>,
+        since: TxId,
+    ) {
         let node = |(id, address)| {
             (
                 id,
                 Node {
                     address,
-                    standing: Standing::Trusted,
+                    standing: NodeLedgerStatus::Trusted,
                 },
             )
         };
-        self.known.store(Arc::new(Known {
+        self.known.store(Arc::new(DirectorySnapshot {
             changed: None,
             since,
             own: identity.node_key.public().id(),
@@ -144,7 +149,7 @@ impl NodeDirectory {
     }
 
     /// Sets additional addresses, not recorded in the ledger, at which any of the other nodes may be reachable.
-    pub(crate) fn look_also_at(&self, hints: Vec<String>) {
+    pub(crate) fn set_address_hints(&self, hints: Vec<String>) {
         self.hints.store(Arc::new(hints));
     }
 
@@ -160,13 +165,13 @@ impl NodeDirectory {
 
     /// Returns whether the committed state lists another node as trusted.
     pub(crate) fn trusts(&self, node_id: &str) -> bool {
-        self.known()
+        self.current_snapshot()
             .others
             .get(node_id)
-            .is_some_and(|node| node.standing == Standing::Trusted)
+            .is_some_and(|node| node.standing == NodeLedgerStatus::Trusted)
     }
 
-    fn known(&self) -> Arc<Known> {
+    fn current_snapshot(&self) -> Arc<DirectorySnapshot> {
         let known = self.known.load_full();
         let Some(replica) = self.replica.get() else {
             return known;
@@ -181,13 +186,13 @@ impl NodeDirectory {
         {
             return known;
         }
-        let read = Arc::new(Known::read(state, changed, &known));
+        let read = Arc::new(DirectorySnapshot::read(state, changed, &known));
         self.known.store(read.clone());
         read
     }
 }
 
-impl Known {
+impl DirectorySnapshot {
     fn read(state: &State, changed: (TxId, TxId), before: &Self) -> Self {
         let service = service::record(&mut Tx::new(state.clone())).ok();
         let certificate = service
@@ -200,7 +205,7 @@ impl Known {
             own: before.own.clone(),
             service: certificate.or_else(|| before.service.clone()),
             created: service.and_then(|record| record.current_service_create_txid),
-            others: others.map(|(id, record)| (id, Node::of(&record))).collect(),
+            others: others.map(|(id, record)| (id, Node::from_record(&record))).collect(),
         }
     }
 
@@ -216,13 +221,13 @@ impl Known {
 
 impl Node {
     /// Parses a node record. A corrupt record is treated as a node that has retired and left.
-    fn of(record: &Value) -> Self {
+    fn from_record(record: &Value) -> Self {
         let address = record
             .pointer("/node_to_node_interface/published_address")
             .and_then(Value::as_str);
         Self {
             address: address.unwrap_or_default().to_owned(),
-            standing: Standing::of(record).unwrap_or(Standing::Left),
+            standing: NodeLedgerStatus::from_record(record).unwrap_or(NodeLedgerStatus::Left),
         }
     }
 }
@@ -230,7 +235,7 @@ impl Node {
 impl Directory for NodeDirectory {
     /// Returns `None` if there are no other nodes, so that a lone node accepts no connections.
     fn service(&self) -> Option<ServiceId> {
-        let known = self.known();
+        let known = self.current_snapshot();
         let key = known
             .service
             .as_ref()
@@ -246,9 +251,9 @@ impl Directory for NodeDirectory {
 
     /// Retired nodes remain reachable, so that they can learn that they have left the cluster.
     fn addresses(&self, node_id: &str) -> Vec<String> {
-        let known = self.known();
+        let known = self.current_snapshot();
         let node = known.others.get(node_id);
-        let Some(node) = node.filter(|node| node.standing != Standing::Pending) else {
+        let Some(node) = node.filter(|node| node.standing != NodeLedgerStatus::Pending) else {
             return Vec::new();
         };
         let hints = self.hints.load();
@@ -259,11 +264,11 @@ impl Directory for NodeDirectory {
     /// Also admits an unknown node whose certificate the service has endorsed, which proves that the node is trusted.
     /// This node may be lagging, and the quorum may depend on a node that it does not know yet.
     fn admits(&self, node_id: &str, certificate: &[u8]) -> bool {
-        let known = self.known();
+        let known = self.current_snapshot();
         match known.others.get(node_id).map(|node| node.standing) {
-            Some(Standing::Trusted | Standing::Retired) => true,
-            Some(Standing::Left) => false,
-            Some(Standing::Pending) | None => node_id != known.own && known.endorses(certificate),
+            Some(NodeLedgerStatus::Trusted | NodeLedgerStatus::Retired) => true,
+            Some(NodeLedgerStatus::Left) => false,
+            Some(NodeLedgerStatus::Pending) | None => node_id != known.own && known.endorses(certificate),
         }
     }
 }
@@ -286,17 +291,17 @@ mod tests {
     }
 
     /// Builds a directory snapshot from a state that contains the given node records.
-    fn read(records: &[(&str, Value)], before: &Known) -> Known {
+    fn read(records: &[(&str, Value)], before: &DirectorySnapshot) -> DirectorySnapshot {
         let mut state = State::default();
         let mut writes = WriteSet::default();
         for (id, record) in records {
             writes.put(tables::NODES_INFO, (*id).to_owned(), record.to_string());
         }
         state.apply(TxId::new(2, 1), &writes);
-        Known::read(&state, (TxId::new(2, 1), TxId::default()), before)
+        DirectorySnapshot::read(&state, (TxId::new(2, 1), TxId::default()), before)
     }
 
-    fn directory(known: Known) -> NodeDirectory {
+    fn directory(known: DirectorySnapshot) -> NodeDirectory {
         NodeDirectory {
             known: ArcSwap::from_pointee(known),
             ..NodeDirectory::default()
@@ -309,9 +314,9 @@ mod tests {
             |status: &str| json!({ "status": status, "node_to_node_interface": { "published_address": "h:1" } });
         let mut gone = record("Retired");
         gone["retired_committed"] = json!(true);
-        let before = Known {
+        let before = DirectorySnapshot {
             own: "own".into(),
-            ..Known::default()
+            ..DirectorySnapshot::default()
         };
         let records = [
             ("own", record("Trusted")),
@@ -330,7 +335,7 @@ mod tests {
             which(&|name| nodes.addresses(name) == ["h:1"]),
             ["trusted", "leaving", "gone"]
         );
-        nodes.look_also_at(vec!["h:1".into(), "h:2".into()]);
+        nodes.set_address_hints(vec!["h:1".into(), "h:2".into()]);
         assert_eq!(nodes.addresses("trusted"), ["h:1", "h:2"]);
         assert_eq!(nodes.addresses("pending"), [""; 0]);
     }
@@ -344,10 +349,10 @@ mod tests {
         let other = issue::service_certificate(&other_key, "CN=s", VALIDITY).unwrap();
         let endorse = |key, by| issue::node_certificate(node.public(), "CN=n", &[], VALIDITY, key, by).unwrap();
         let id = node.public().id();
-        let known = |own: &str| Known {
+        let known = |own: &str| DirectorySnapshot {
             own: own.into(),
             service: Some(service.clone()),
-            ..Known::default()
+            ..DirectorySnapshot::default()
         };
         let good = endorse(&service_key, &service);
         assert!(directory(known("own")).admits(&id, good.der()));
@@ -368,10 +373,10 @@ mod tests {
     #[test]
     fn lone_node_accepts_no_connections() {
         let service = issue::service_certificate(&key(), "CN=s", VALIDITY).unwrap();
-        let before = Known {
+        let before = DirectorySnapshot {
             own: "own".into(),
             service: Some(service),
-            ..Known::default()
+            ..DirectorySnapshot::default()
         };
         let own = ("own", json!({ "status": "Trusted" }));
         assert_eq!(directory(read(std::slice::from_ref(&own), &before)).service(), None);

@@ -36,7 +36,7 @@ const FIND_TIMEOUT: Duration = Duration::from_secs(4);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Default timeout for the primary's response. It is long because governance scripts queue behind each other.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Maximum time that a response is held back until this node has applied its transaction, so that the client can read
 /// its own writes.
@@ -46,7 +46,7 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const KEYS_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Request header that carries the newest transaction ID that the client has seen.
-const SEEN: &str = "x-cgs-seen";
+const SEEN_HEADER: &str = "x-cgs-seen";
 
 /// Maximum time that a read waits for the transaction that its client has seen, and for the primary to report its last
 /// commit.
@@ -82,8 +82,8 @@ impl Forwarder {
     }
 
     /// Starts a time-limited search for a primary to handle one request.
-    pub(crate) fn search(&self) -> Search {
-        Search {
+    pub(crate) fn search(&self) -> PrimarySearch {
+        PrimarySearch {
             view: self.view.clone(),
             deadline: Instant::now() + FIND_TIMEOUT,
             term: 0,
@@ -100,30 +100,30 @@ impl Forwarder {
         &self,
         request: &HttpRequest,
         may_redirect: bool,
-        search: &mut Search,
-    ) -> Result<Forwarded> {
+        search: &mut PrimarySearch,
+    ) -> Result<ForwardOutcome> {
         let mut encoded = None;
         let interface = &request.peer.interface;
-        let timeout = interface.forwarding_timeout.unwrap_or(ANSWER_TIMEOUT);
+        let timeout = interface.forwarding_timeout.unwrap_or(RESPONSE_TIMEOUT);
         loop {
             let primary = search.primary().await?;
             if primary == self.own {
-                return Ok(Forwarded::Own);
+                return Ok(ForwardOutcome::Own);
             }
             if let Some(target) = interface.redirection.as_ref().filter(|_| may_redirect) {
-                let nodes = Nodes {
+                let nodes = RedirectCandidates {
                     state: &self.replica.committed().state,
                     primary: &primary,
                     own: &self.own,
                 };
-                return nodes.redirect(target, request).map(Forwarded::Answered);
+                return nodes.redirect(target, request).map(ForwardOutcome::Answered);
             }
             let call = match &encoded {
                 Some(call) => Bytes::clone(call),
-                None => encoded.insert(encoding::request(request)?).clone(),
+                None => encoded.insert(encoding::encode_request(request)?).clone(),
             };
             let error = match self.links.call(&primary, REQUEST, call, timeout).await {
-                Ok(answer) => return self.finish(answer).await.map(Forwarded::Answered),
+                Ok(answer) => return self.finish(answer).await.map(ForwardOutcome::Answered),
                 Err(error) => error,
             };
             tracing::debug!(%error, "failed to forward a request");
@@ -131,7 +131,7 @@ impl Forwarder {
             if !error.is_undelivered() && !request.method.is_safe() {
                 return Err(unknown_outcome(&error));
             }
-            search.go_on(no_primary(Some(&error))).await?;
+            search.wait_before_retry(no_primary(Some(&error))).await?;
         }
     }
 
@@ -142,7 +142,9 @@ impl Forwarder {
     /// Returns 503 `NodeBehind` if this node is lagging. If the primary does not have the transaction either, the read
     /// is served, so that the client can detect that the service was rolled back.
     pub(crate) async fn catch_up(&self, headers: &HeaderMap) -> Result {
-        let seen = headers.get(SEEN).and_then(|id| id.to_str().ok()?.parse::<TxId>().ok());
+        let seen = headers
+            .get(SEEN_HEADER)
+            .and_then(|id| id.to_str().ok()?.parse::<TxId>().ok());
         let Some(seen) = seen.filter(|seen| self.committed() < *seen) else {
             return Ok(());
         };
@@ -209,14 +211,14 @@ impl Forwarder {
 }
 
 /// The state of a time-limited search for a primary to handle one request.
-pub(crate) struct Search {
+pub(crate) struct PrimarySearch {
     view: watch::Receiver<GroupView>,
     deadline: Instant,
     /// The Raft term of the primary that was last tried.
     term: u64,
 }
 
-impl Search {
+impl PrimarySearch {
     /// Waits until a primary is known.
     async fn primary(&mut self) -> Result<String> {
         let known = timeout_at(self.deadline, self.view.wait_for(|view| view.leader.is_some())).await;
@@ -232,7 +234,7 @@ impl Search {
     ///
     /// # Errors
     /// Returns `failure` if the deadline has passed.
-    pub(crate) async fn go_on(&mut self, failure: ApiError) -> Result {
+    pub(crate) async fn wait_before_retry(&mut self, failure: ApiError) -> Result {
         if Instant::now() >= self.deadline {
             return Err(failure);
         }
@@ -244,7 +246,7 @@ impl Search {
     }
 }
 
-pub(crate) enum Forwarded {
+pub(crate) enum ForwardOutcome {
     /// The primary's response, or a redirect to the primary.
     Answered(HttpResponse),
     /// This node is the primary and must handle the request itself.
@@ -253,7 +255,7 @@ pub(crate) enum Forwarded {
 
 /// Decodes a forwarded request, runs the `answer` callback on it and encodes the response. The callback returns `None`
 /// if this node is not the primary.
-pub(crate) async fn answer<F: Future<Output = Option<HttpResponse>>>(
+pub(crate) async fn serve_forwarded<F: Future<Output = Option<HttpResponse>>>(
     call: Bytes,
     interface: Arc<HttpInterface>,
     answer: impl FnOnce(HttpRequest) -> F,
@@ -280,7 +282,7 @@ pub(crate) async fn answer<F: Future<Output = Option<HttpResponse>>>(
         .await
         .map(http_body_util::Collected::to_bytes)
         .unwrap_or_default();
-    encoding::response(parts.status, &parts.headers, &body).map_err(|why| Refusal::new(why.message))
+    encoding::encode_response(parts.status, &parts.headers, &body).map_err(|why| Refusal::new(why.message))
 }
 
 /// Creates the internal interface for forwarded requests. The forwarding node has already enforced the limits of the
@@ -324,13 +326,13 @@ fn unknown_outcome(error: &PeerError) -> ApiError {
 // Redirects, for interfaces that configure `redirections`.
 
 /// The nodes from which a redirect target is chosen.
-struct Nodes<'a> {
+struct RedirectCandidates<'a> {
     state: &'a State,
     primary: &'a str,
     own: &'a str,
 }
 
-impl Nodes<'_> {
+impl RedirectCandidates<'_> {
     /// Returns a redirect to the same path and query on `target`.
     ///
     /// # Errors
@@ -341,7 +343,7 @@ impl Nodes<'_> {
             RedirectTarget::Node { role, interface } => {
                 let interface = interface.as_ref().unwrap_or(&request.peer.interface.name);
                 self.address(*role, interface)
-                    .ok_or_else(|| unknown(*role, interface))?
+                    .ok_or_else(|| no_redirect_target(*role, interface))?
             }
         };
         let path = request.uri.path_and_query().map_or("/", |path| path.as_str());
@@ -361,7 +363,7 @@ impl Nodes<'_> {
     }
 }
 
-fn unknown(role: RedirectRole, interface: &str) -> ApiError {
+fn no_redirect_target(role: RedirectRole, interface: &str) -> ApiError {
     let why = match role {
         RedirectRole::Primary => format!("the primary has no interface named {interface:?}"),
         RedirectRole::Backup => format!("no other backup has an interface named {interface:?}"),
@@ -395,7 +397,7 @@ mod tests {
             writes.put(tables::NODES_INFO, id.to_owned(), node(status, id).to_string());
         }
         state.apply(TxId::new(2, 1), &writes);
-        let nodes = Nodes {
+        let nodes = RedirectCandidates {
             state: &state,
             primary: "main",
             own: "own",

@@ -10,8 +10,8 @@ use std::{
 use bytes::Bytes;
 use kv::TxId;
 use limiter::{Limit, Limiter};
-use node_transport::{Answering, Call, CallLimits, PeerError, Peers, Refusal, Service};
-use replication::{MAX_MESSAGE, Replica, Sending, Transport, Unreachable};
+use node_transport::{Call, CallLimits, PeerError, Peers, PendingResponse, Refusal, Service};
+use replication::{MAX_MESSAGE, Replica, ResponseFuture, Transport, Unreachable};
 use supervisor::Mutex;
 use tokio::{net::TcpListener, sync::watch};
 
@@ -44,12 +44,12 @@ pub(crate) const FORWARDED_MEMORY: Limit = Limit::bytes("forwarded requests", 25
 pub(crate) type Socket = Pin<Box<dyn Future<Output = TcpListener> + Send>>;
 
 /// Handles the requests that other nodes forward to the primary.
-pub(crate) trait AnswerForwarded: Send + Sync {
+pub(crate) trait ForwardedRequestHandler: Send + Sync {
     /// Handles an encoded request. Fails if this node is not the primary.
-    fn answer(&self, request: Bytes) -> Answering<'_>;
+    fn answer(&self, request: Bytes) -> PendingResponse<'_>;
 
     /// Fetches the keys of the given token issuers. Fails if this node is not the primary.
-    fn fetch_keys(&self, issuers: Bytes) -> Answering<'_>;
+    fn fetch_keys(&self, issuers: Bytes) -> PendingResponse<'_>;
 }
 
 /// This node's connections to the other nodes. Clones share the same connections.
@@ -57,7 +57,7 @@ pub(crate) trait AnswerForwarded: Send + Sync {
 /// A joining node exchanges messages before all of its components exist, so the components are attached one at a time.
 #[derive(Clone)]
 pub(crate) struct Links {
-    shared: Arc<Shared>,
+    shared: Arc<LinksState>,
 }
 
 impl Default for Links {
@@ -67,13 +67,13 @@ impl Default for Links {
     }
 }
 
-struct Shared {
+struct LinksState {
     directory: Arc<NodeDirectory>,
     /// The node-to-node listener and its shutdown signal, held until serving starts.
     socket: Mutex<Option<(Socket, watch::Receiver<bool>)>>,
     peers: OnceLock<Peers>,
     replica: OnceLock<Replica>,
-    dispatcher: OnceLock<Weak<dyn AnswerForwarded>>,
+    dispatcher: OnceLock<Weak<dyn ForwardedRequestHandler>>,
     messages: Limiter,
     forwarded: Limiter,
     /// Whether this node's startup depends on responses from other nodes.
@@ -84,11 +84,11 @@ impl Links {
     /// Creates links that will accept connections on `listener` until `stopping` becomes `true`.
     #[cfg(test)]
     pub(crate) fn new(listener: TcpListener, stopping: watch::Receiver<bool>) -> Self {
-        Self::of(Box::pin(async { listener }), stopping)
+        Self::from_socket(Box::pin(async { listener }), stopping)
     }
 
     /// Creates links that will accept connections once `socket` resolves to a listener.
-    pub(crate) fn of(socket: Socket, stopping: watch::Receiver<bool>) -> Self {
+    pub(crate) fn from_socket(socket: Socket, stopping: watch::Receiver<bool>) -> Self {
         Self::with(Some((socket, stopping)))
     }
 
@@ -99,7 +99,7 @@ impl Links {
         let socket = Mutex::new(socket);
         let needs_others = watch::Sender::new(false);
         Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new(LinksState {
                 directory,
                 socket,
                 peers,
@@ -113,13 +113,18 @@ impl Links {
     }
 
     /// Sets the nodes (ID and address) to use until this node's own state reaches transaction `since`.
-    pub(crate) fn expect(&self, identity: &Identity, nodes: impl IntoIterator<Item = (String, String)>, since: TxId) {
-        self.shared.directory.expect(identity, nodes, since);
+    pub(crate) fn set_initial_nodes(
+        &self,
+        identity: &Identity,
+        nodes: impl IntoIterator<Item = (String, String)>,
+        since: TxId,
+    ) {
+        self.shared.directory.set_initial_nodes(identity, nodes, since);
     }
 
     /// Sets additional addresses, not recorded in the ledger, at which any of the other nodes may be reachable.
-    pub(crate) fn look_also_at(&self, addresses: Vec<String>) {
-        self.shared.directory.look_also_at(addresses);
+    pub(crate) fn set_address_hints(&self, addresses: Vec<String>) {
+        self.shared.directory.set_address_hints(addresses);
     }
 
     /// Signals that this node's startup now depends on responses from other nodes.
@@ -152,7 +157,7 @@ impl Links {
     pub(crate) fn open(&self, identity: &Identity) -> Result<Arc<dyn Transport>, NodeError> {
         let directory = self.shared.directory.clone();
         if !directory.has_identity() {
-            directory.expect(identity, [], TxId::default());
+            directory.set_initial_nodes(identity, [], TxId::default());
         }
         let peers = Peers::new(&identity.node_key, &identity.node_certificate, directory)?;
         let socket = self.shared.socket.lock().take();
@@ -161,7 +166,7 @@ impl Links {
         }
         // A node opens its links only once, so `peers` is not yet set.
         let _ = self.shared.peers.set(peers.clone());
-        Ok(Arc::new(Messages(peers)))
+        Ok(Arc::new(PeerRaftTransport(peers)))
     }
 
     /// Starts delivering Raft messages to `replica`, and looking up nodes in its state.
@@ -172,7 +177,7 @@ impl Links {
     }
 
     /// Starts passing requests forwarded by other nodes to `dispatcher`.
-    pub(crate) fn serve_requests<D: AnswerForwarded + 'static>(&self, dispatcher: &Arc<D>) {
+    pub(crate) fn serve_requests<D: ForwardedRequestHandler + 'static>(&self, dispatcher: &Arc<D>) {
         let dispatcher: Weak<D> = Arc::downgrade(dispatcher);
         // The dispatcher is set only once per node, so any later call is ignored.
         let _ = self.shared.dispatcher.set(dispatcher);
@@ -201,10 +206,10 @@ impl Links {
 }
 
 /// The transport for Raft messages.
-struct Messages(Peers);
+struct PeerRaftTransport(Peers);
 
-impl Transport for Messages {
-    fn send(&self, node: String, message: Bytes) -> Sending {
+impl Transport for PeerRaftTransport {
+    fn send(&self, node: String, message: Bytes) -> ResponseFuture {
         let peers = self.0.clone();
         Box::pin(async move {
             peers
@@ -215,7 +220,7 @@ impl Transport for Messages {
     }
 }
 
-impl Service for Shared {
+impl Service for LinksState {
     fn limits(&self, kind: &str) -> Option<CallLimits> {
         let (body, memory) = match kind {
             RAFT => (MAX_MESSAGE, &self.messages),
@@ -228,7 +233,7 @@ impl Service for Shared {
         Some(CallLimits { body, memory })
     }
 
-    fn answer(&self, call: Call) -> Answering<'_> {
+    fn answer(&self, call: Call) -> PendingResponse<'_> {
         Box::pin(async move {
             let dispatcher = self.dispatcher.get().and_then(Weak::upgrade);
             match (call.kind.as_str(), self.replica.get(), dispatcher) {
@@ -243,7 +248,7 @@ impl Service for Shared {
                 )),
                 (REQUEST, _, Some(dispatcher)) => dispatcher.answer(call.body).await,
                 (KEYS, _, Some(dispatcher)) => dispatcher.fetch_keys(call.body).await,
-                (CLOCK, ..) => Ok(clock::of_host().to_string().into()),
+                (CLOCK, ..) => Ok(clock::host_time().to_string().into()),
                 (COMMITTED, Some(replica), _) => match replica.read_linearizable().await {
                     Ok(committed) => Ok(committed.state.tx_id().to_string().into()),
                     Err(why) => Err(Refusal::new(why.to_string())),

@@ -20,9 +20,9 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-pub(crate) use plan::Waiting;
+pub(crate) use plan::MembershipWaitReason;
 
-use super::directory::{self, Standing, own_record, standing};
+use super::directory::{self, NodeLedgerStatus, own_record, standing};
 use crate::NodeService;
 use plan::{Member, MembershipChange, MembershipPlan};
 
@@ -35,7 +35,7 @@ const LOST_AFTER: Duration = Duration::from_secs(30);
 /// Interval between membership checks in a cluster with several nodes.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Minimum delay between checks of the committed state.
-const LOOK_PAUSE: Duration = Duration::from_millis(100);
+const CHECK_PAUSE: Duration = Duration::from_millis(100);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Manages the Raft group's membership until the node stops. Returns `true` if the node is stopping because it has been
@@ -48,7 +48,7 @@ pub(crate) async fn run(service: NodeService, mut stopping: watch::Receiver<bool
     };
     tokio::select! {
         () = membership.follow_ledger() => true,
-        why = own_record::keep_own_record(&service) => {
+        why = own_record::maintain_own_record(&service) => {
             tracing::warn!(why, "this node was removed while it was disconnected from the cluster");
             true
         }
@@ -79,7 +79,7 @@ impl Membership {
             match self.change(&group, &state).await {
                 Ok(true) => {
                     // Pause so that the next iteration sees the change.
-                    sleep(LOOK_PAUSE).await;
+                    sleep(CHECK_PAUSE).await;
                     continue;
                 }
                 Ok(false) => reported = None,
@@ -91,7 +91,7 @@ impl Membership {
                     sleep(RETRY_PAUSE).await;
                 }
             }
-            let is_accompanied = group.members.len() > 1 || nodes_of(&state).len() > 1;
+            let is_accompanied = group.members.len() > 1 || node_statuses(&state).len() > 1;
             let news = async {
                 tokio::select! {
                     Ok(()) = views.changed() => {}
@@ -114,13 +114,13 @@ impl Membership {
                 // The node is about to stop.
                 std::future::pending::<()>().await;
             }
-            sleep(LOOK_PAUSE).await;
+            sleep(CHECK_PAUSE).await;
         }
     }
 
     fn has_left(&mut self, group: &GroupStatus, state: &State) -> bool {
         let standing = standing(state, &self.service.node().node_id);
-        self.was_trusted |= standing == Some(Standing::Trusted);
+        self.was_trusted |= standing == Some(NodeLedgerStatus::Trusted);
         has_left(group, standing, self.was_trusted)
     }
 
@@ -219,10 +219,10 @@ pub(crate) fn is_retired(service: &NodeService) -> bool {
 
 /// Returns whether this node is retired and is neither a voter nor the leader. A node without a record counts as
 /// retired if the ledger previously listed it as trusted (`was_trusted`).
-fn has_left(group: &GroupStatus, standing: Option<Standing>, was_trusted: bool) -> bool {
+fn has_left(group: &GroupStatus, standing: Option<NodeLedgerStatus>, was_trusted: bool) -> bool {
     let is_retired = match standing {
-        Some(Standing::Retired | Standing::Left) => true,
-        Some(Standing::Trusted | Standing::Pending) => false,
+        Some(NodeLedgerStatus::Retired | NodeLedgerStatus::Left) => true,
+        Some(NodeLedgerStatus::Trusted | NodeLedgerStatus::Pending) => false,
         None => was_trusted,
     };
     let votes = group.members.get(&group.node_id).is_some_and(|own| own.is_voter);
@@ -230,7 +230,7 @@ fn has_left(group: &GroupStatus, standing: Option<Standing>, was_trusted: bool) 
 }
 
 /// Returns the reasons why the leader has not yet changed the Raft group to match the nodes in the ledger.
-pub(crate) fn waiting(group: &GroupStatus, state: &State) -> Vec<Waiting> {
+pub(crate) fn pending_change_reasons(group: &GroupStatus, state: &State) -> Vec<MembershipWaitReason> {
     if group.role == GroupRole::Leader {
         plan(group, state, Duration::MAX).waiting
     } else {
@@ -244,7 +244,7 @@ fn plan(group: &GroupStatus, state: &State, leads: Duration) -> MembershipPlan {
         // The node was started without connections to others.
         return MembershipPlan::default();
     }
-    plan::plan(&group.node_id, &nodes_of(state), &members(group, leads))
+    plan::plan(&group.node_id, &node_statuses(state), &members(group, leads))
 }
 
 fn members(group: &GroupStatus, leads: Duration) -> BTreeMap<String, Member> {
@@ -268,7 +268,7 @@ fn members(group: &GroupStatus, leads: Duration) -> BTreeMap<String, Member> {
 
 /// Returns the nodes that should be voters, or `None` if a majority of them is not responding.
 fn voters(group: &GroupStatus, state: &State, leads: Duration) -> Option<BTreeSet<String>> {
-    plan::voters(&group.node_id, &nodes_of(state), &members(group, leads))
+    plan::voters(&group.node_id, &node_statuses(state), &members(group, leads))
 }
 
 /// Classifies how well a Raft group member is keeping up with the leader. `leads` is the time for which this node has
@@ -283,9 +283,9 @@ fn health(member: &GroupMember, leads: Duration) -> MemberHealth {
     }
 }
 
-fn nodes_of(state: &State) -> BTreeMap<String, Standing> {
+fn node_statuses(state: &State) -> BTreeMap<String, NodeLedgerStatus> {
     directory::records(state)
-        .filter_map(|(id, record)| Some((id, Standing::of(&record)?)))
+        .filter_map(|(id, record)| Some((id, NodeLedgerStatus::from_record(&record)?)))
         .collect()
 }
 

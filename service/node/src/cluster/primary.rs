@@ -11,7 +11,7 @@ use super::directory;
 use crate::NodeService;
 
 /// A node is a handover candidate only if it has responded within this time.
-const RECENT: Duration = Duration::from_secs(1);
+const MAX_SUCCESSOR_SILENCE: Duration = Duration::from_secs(1);
 
 /// Maximum time that a stopping primary waits for its successor to take over.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -27,17 +27,17 @@ pub(crate) fn id(service: &NodeService) -> Option<String> {
 
 /// Returns whether a primary is available to serve requests: either this node with a quorum, or another node that this
 /// node is in contact with.
-pub(crate) fn answers(service: &NodeService) -> bool {
+pub(crate) fn is_available(service: &NodeService) -> bool {
     service.replica().group().hears_leader
 }
 
 /// Returns whether this node is the primary.
-pub(crate) fn is_own(service: &NodeService) -> bool {
-    leads(service.replica())
+pub(crate) fn is_this_node(service: &NodeService) -> bool {
+    is_leader(service.replica())
 }
 
 /// Returns whether the node that owns `replica` is the primary.
-pub(crate) fn leads(replica: &Replica) -> bool {
+pub(crate) fn is_leader(replica: &Replica) -> bool {
     replica.group().role == GroupRole::Leader
 }
 
@@ -58,7 +58,8 @@ pub(super) fn address_of(state: &State, node_id: &str, interface: &str) -> Optio
 /// election timeout.
 pub(crate) async fn hand_over(replica: &Replica) {
     let group = replica.group();
-    let is_near = |member: &GroupMember| member.is_voter && member.last_answer.is_some_and(|time| time < RECENT);
+    let is_near =
+        |member: &GroupMember| member.is_voter && member.last_answer.is_some_and(|time| time < MAX_SUCCESSOR_SILENCE);
     let others = group
         .members
         .iter()
@@ -115,9 +116,9 @@ mod tests {
     use super::*;
 
     /// Decrements the count of running tasks when dropped.
-    struct Running(Rc<Cell<i32>>);
+    struct RunningTaskGuard(Rc<Cell<i32>>);
 
-    impl Drop for Running {
+    impl Drop for RunningTaskGuard {
         fn drop(&mut self) {
             self.0.set(self.0.get() - 1);
         }
@@ -131,7 +132,7 @@ mod tests {
         let work = || {
             started.set(started.get() + 1);
             running.set(running.get() + 1);
-            let guard = Running(running.clone());
+            let guard = RunningTaskGuard(running.clone());
             async move {
                 let _guard = guard;
                 pending::<()>().await;

@@ -132,36 +132,36 @@ pub struct Join {
     )]
     pub code_transparent_statement_path: Option<PathBuf>,
     /// Delay between attempts to join.
-    #[serde(default = "second", deserialize_with = "duration")]
+    #[serde(default = "one_second", deserialize_with = "duration")]
     pub retry_timeout: Duration,
     /// Whether to follow redirects to the primary.
-    #[serde(default = "yes")]
+    #[serde(default = "default_true")]
     pub follow_redirect: bool,
     /// Whether to fetch a recent snapshot before joining.
-    #[serde(default = "yes")]
+    #[serde(default = "default_true")]
     pub fetch_recent_snapshot: bool,
-    #[serde(default = "attempts", deserialize_with = "integer::<_, _, 0, 1000>")]
+    #[serde(default = "default_snapshot_attempts", deserialize_with = "integer::<_, _, 0, 1000>")]
     pub fetch_snapshot_max_attempts: u64,
     /// Delay between attempts to fetch the snapshot.
-    #[serde(default = "second", deserialize_with = "duration")]
+    #[serde(default = "one_second", deserialize_with = "duration")]
     pub fetch_snapshot_retry_interval: Duration,
-    #[serde(default = "snapshot_size")]
+    #[serde(default = "default_max_snapshot_size")]
     pub fetch_snapshot_max_size: Size,
 }
 
-fn second() -> Duration {
+fn one_second() -> Duration {
     Duration::from_secs(1)
 }
 
-fn yes() -> bool {
+fn default_true() -> bool {
     true
 }
 
-fn attempts() -> u64 {
+fn default_snapshot_attempts() -> u64 {
     3
 }
 
-fn snapshot_size() -> Size {
+fn default_max_snapshot_size() -> Size {
     Size {
         bytes: 10 << 30,
         text: "10GB".into(),
@@ -197,7 +197,7 @@ impl Recover {
         }
         let why = "refers to the same file as command.service_certificate_file, which will be overwritten. Point this \
              setting to a copy of the file, or remove the setting";
-        Err(ConfigError::wrong(
+        Err(ConfigError::invalid_setting(
             "command.recover.previous_service_identity_file",
             why,
         ))
@@ -232,9 +232,9 @@ impl CommandSection {
     pub(super) fn resolve(self) -> Result<Command, ConfigError> {
         if self.start.as_ref().is_some_and(|start| start.members.is_empty()) {
             let why = "is missing: a service needs at least one member";
-            return Err(ConfigError::wrong("command.start.members", why));
+            return Err(ConfigError::invalid_setting("command.start.members", why));
         }
-        let missing = |section| ConfigError::wrong(section, "is missing");
+        let missing = |section| ConfigError::invalid_setting(section, "is missing");
         let kind = match self.kind {
             CommandType::Start => CommandKind::Start(self.start.ok_or_else(|| missing("command.start"))?),
             CommandType::Join => CommandKind::Join(self.join.ok_or_else(|| missing("command.join"))?),

@@ -197,7 +197,7 @@ impl NetworkSection {
             .collect::<Result<_, _>>()?;
         if rpc_interfaces.is_empty() {
             let why = "is missing: at least one interface is required";
-            return Err(ConfigError::wrong("network.rpc_interfaces.NAME", why));
+            return Err(ConfigError::invalid_setting("network.rpc_interfaces.NAME", why));
         }
         let node_to_node_is_dynamic = node_to_node.bind.ends_with(":0");
         Ok(Network {
@@ -215,7 +215,7 @@ impl InterfaceSection {
         let hard = self.max_open_sessions_hard.unwrap_or(soft + 10);
         if hard < soft {
             let setting = format!("network.rpc_interfaces.{name}.max_open_sessions_hard");
-            return Err(ConfigError::wrong(
+            return Err(ConfigError::invalid_setting(
                 &setting,
                 &format!("is {hard}, which is less than the soft limit of {soft}"),
             ));
@@ -361,7 +361,8 @@ impl RedirectionsSection {
 
 impl Resolver {
     fn resolve(self, setting: &str) -> Result<RedirectTarget, ConfigError> {
-        let wrong = |member: &str, why: &str| Err(ConfigError::wrong(&format!("{setting}.target.{member}"), why));
+        let wrong =
+            |member: &str, why: &str| Err(ConfigError::invalid_setting(&format!("{setting}.target.{member}"), why));
         let Target {
             role,
             interface,
@@ -442,7 +443,7 @@ fn explain(published: &str, names: &[String]) -> Option<String> {
         || names
             .iter()
             .filter_map(|name| name.strip_prefix("dNSName:"))
-            .any(|name| names_host(name, host))
+            .any(|name| dns_name_matches(name, host))
     {
         return None;
     }
@@ -452,7 +453,7 @@ fn explain(published: &str, names: &[String]) -> Option<String> {
 }
 
 /// Returns whether a certificate's DNS name, which may start with `*.`, matches `host` (RFC 6125).
-fn names_host(name: &str, host: &str) -> bool {
+fn dns_name_matches(name: &str, host: &str) -> bool {
     let parent = host.split_once('.').map(|(_, parent)| parent);
     name.eq_ignore_ascii_case(host)
         || name

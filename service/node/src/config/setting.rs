@@ -18,7 +18,7 @@ use crate::config::unsupported;
 /// Deserialises a configuration, and returns it with warnings about fields that have no effect.
 pub(super) fn read<T: DeserializeOwned>(value: &Value) -> Result<(T, Vec<String>), ConfigError> {
     let findings = RefCell::default();
-    let root = Setting {
+    let root = SettingDeserializer {
         path: String::new(),
         pattern: String::new(),
         value,
@@ -42,7 +42,7 @@ struct Findings {
 }
 
 /// A configuration value together with its path.
-struct Setting<'de> {
+struct SettingDeserializer<'de> {
     /// The setting's full path, such as `network.rpc_interfaces.primary.bind_address`.
     path: String,
     /// The setting's path with `*` in place of interface names and array indices.
@@ -51,7 +51,7 @@ struct Setting<'de> {
     findings: &'de RefCell<Findings>,
 }
 
-impl<'de> Setting<'de> {
+impl<'de> SettingDeserializer<'de> {
     fn member(&self, name: &str, pattern: &str, value: &'de Value) -> Self {
         Self {
             path: join(&self.path, name),
@@ -70,32 +70,34 @@ impl<'de> Setting<'de> {
         }
     }
 
-    fn read<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Problem> {
+    fn read<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, SettingError> {
         let path = self.path.clone();
         seed.deserialize(self).map_err(|why| why.at(&path))
     }
 
-    fn text(&self) -> Result<&'de str, Problem> {
-        self.value.as_str().ok_or_else(|| Problem::value("must be a string"))
+    fn text(&self) -> Result<&'de str, SettingError> {
+        self.value
+            .as_str()
+            .ok_or_else(|| SettingError::value("must be a string"))
     }
 
-    fn object(&self) -> Result<impl Iterator<Item = (&'de str, &'de Value)> + use<'de>, Problem> {
+    fn object(&self) -> Result<impl Iterator<Item = (&'de str, &'de Value)> + use<'de>, SettingError> {
         let members = self
             .value
             .as_object()
-            .ok_or_else(|| Problem::value("must be an object"))?;
+            .ok_or_else(|| SettingError::value("must be an object"))?;
         Ok(members.iter().map(|(name, value)| (name.as_str(), value)))
     }
 
     /// Handles a field that no setting reads, by rejecting it, warning about it or recording it as unknown.
-    fn skip(&self) -> Result<(), Problem> {
+    fn skip(&self) -> Result<(), SettingError> {
         let is_absent = self.value.is_null();
         if let Some(why) = unsupported::why_refused(&self.pattern) {
             let is_empty = is_absent || self.value.as_array().is_some_and(Vec::is_empty);
             return if is_empty {
                 Ok(())
             } else {
-                Err(Problem::value(format!("is not supported: {why}")).at(&self.path))
+                Err(SettingError::value(format!("is not supported: {why}")).at(&self.path))
             };
         }
         let mut findings = self.findings.borrow_mut();
@@ -116,36 +118,40 @@ fn join(path: &str, name: &str) -> String {
     }
 }
 
-impl<'de> Deserializer<'de> for Setting<'de> {
-    type Error = Problem;
+impl<'de> Deserializer<'de> for SettingDeserializer<'de> {
+    type Error = SettingError;
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Problem> {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, SettingError> {
         self.value
             .deserialize_any(visitor)
-            .map_err(|why| Problem::value(why.to_string()))
+            .map_err(|why| SettingError::value(why.to_string()))
     }
 
-    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Problem> {
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, SettingError> {
         visitor.visit_bool(
             self.value
                 .as_bool()
-                .ok_or_else(|| Problem::value("must be true or false"))?,
+                .ok_or_else(|| SettingError::value("must be true or false"))?,
         )
     }
 
-    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Problem> {
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, SettingError> {
         visitor.visit_borrowed_str(self.text()?)
     }
 
-    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Problem> {
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, SettingError> {
         self.deserialize_str(visitor)
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Problem> {
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, SettingError> {
         visitor.visit_some(self)
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, Problem> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, SettingError> {
         visitor.visit_newtype_struct(self)
     }
 
@@ -154,12 +160,15 @@ impl<'de> Deserializer<'de> for Setting<'de> {
         _: &'static str,
         _: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Problem> {
+    ) -> Result<V::Value, SettingError> {
         visitor.visit_enum(self.text()?.into_deserializer())
     }
 
-    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Problem> {
-        let items = self.value.as_array().ok_or_else(|| Problem::value("must be a list"))?;
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, SettingError> {
+        let items = self
+            .value
+            .as_array()
+            .ok_or_else(|| SettingError::value("must be a list"))?;
         let items: Vec<_> = items
             .iter()
             .enumerate()
@@ -168,7 +177,7 @@ impl<'de> Deserializer<'de> for Setting<'de> {
         visitor.visit_seq(Elements(items.into_iter()))
     }
 
-    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Problem> {
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, SettingError> {
         let members: Vec<_> = self
             .object()?
             .map(|(name, value)| (name, self.member(name, "*", value)))
@@ -184,7 +193,7 @@ impl<'de> Deserializer<'de> for Setting<'de> {
         _: &'static str,
         fields: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Problem> {
+    ) -> Result<V::Value, SettingError> {
         let mut members = Vec::new();
         for (name, value) in self.object()? {
             let member = self.member(name, name, value);
@@ -206,25 +215,25 @@ impl<'de> Deserializer<'de> for Setting<'de> {
     }
 }
 
-struct Elements<'de>(vec::IntoIter<Setting<'de>>);
+struct Elements<'de>(vec::IntoIter<SettingDeserializer<'de>>);
 
 impl<'de> SeqAccess<'de> for Elements<'de> {
-    type Error = Problem;
+    type Error = SettingError;
 
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Problem> {
+    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, SettingError> {
         self.0.next().map(|item| item.read(seed)).transpose()
     }
 }
 
 struct Members<'de> {
-    members: vec::IntoIter<(&'de str, Setting<'de>)>,
-    value: Option<Setting<'de>>,
+    members: vec::IntoIter<(&'de str, SettingDeserializer<'de>)>,
+    value: Option<SettingDeserializer<'de>>,
 }
 
 impl<'de> MapAccess<'de> for Members<'de> {
-    type Error = Problem;
+    type Error = SettingError;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Problem> {
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, SettingError> {
         let Some((name, value)) = self.members.next() else {
             return Ok(None);
         };
@@ -232,23 +241,23 @@ impl<'de> MapAccess<'de> for Members<'de> {
         seed.deserialize(name.into_deserializer()).map(Some)
     }
 
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Problem> {
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, SettingError> {
         self.value
             .take()
-            .ok_or_else(|| Problem::value("has no value"))?
+            .ok_or_else(|| SettingError::value("has no value"))?
             .read(seed)
     }
 }
 
 /// A deserialisation error. The setting's path is attached as the error propagates.
 #[derive(Debug)]
-enum Problem {
+enum SettingError {
     Value(String),
     Missing(&'static str),
     Located(ConfigError),
 }
 
-impl Problem {
+impl SettingError {
     fn value(why: impl Into<String>) -> Self {
         Self::Value(why.into())
     }
@@ -256,23 +265,25 @@ impl Problem {
     /// Attaches the setting's full path, unless the error already has one.
     fn at(self, path: &str) -> Self {
         Self::Located(match self {
-            Self::Value(why) => ConfigError::wrong(if path.is_empty() { "(the whole file)" } else { path }, &why),
-            Self::Missing(name) => ConfigError::wrong(&join(path, name), "is missing"),
+            Self::Value(why) => {
+                ConfigError::invalid_setting(if path.is_empty() { "(the whole file)" } else { path }, &why)
+            }
+            Self::Missing(name) => ConfigError::invalid_setting(&join(path, name), "is missing"),
             Self::Located(why) => why,
         })
     }
 }
 
-impl From<Problem> for ConfigError {
-    fn from(why: Problem) -> Self {
+impl From<SettingError> for ConfigError {
+    fn from(why: SettingError) -> Self {
         match why.at("") {
-            Problem::Located(why) => why,
-            other => Self::wrong("(the whole file)", &other.to_string()),
+            SettingError::Located(why) => why,
+            other => Self::invalid_setting("(the whole file)", &other.to_string()),
         }
     }
 }
 
-impl fmt::Display for Problem {
+impl fmt::Display for SettingError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Value(why) => f.write_str(why),
@@ -282,9 +293,9 @@ impl fmt::Display for Problem {
     }
 }
 
-impl std::error::Error for Problem {}
+impl std::error::Error for SettingError {}
 
-impl de::Error for Problem {
+impl de::Error for SettingError {
     fn custom<T: fmt::Display>(why: T) -> Self {
         Self::Value(why.to_string())
     }

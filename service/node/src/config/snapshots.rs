@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 
 use super::{
-    ConfigError, lies_in,
+    ConfigError, is_within,
     values::{file, integer, optional_file},
 };
 
@@ -48,10 +48,10 @@ impl Snapshots {
             read_only.map(|directory| ("snapshots.read_only_directory", directory)),
         ];
         for (setting, directory) in both.into_iter().flatten() {
-            if let Some((other, _)) = reserved.iter().find(|(_, other)| lies_in(directory, other)) {
+            if let Some((other, _)) = reserved.iter().find(|(_, other)| is_within(directory, other)) {
                 let why =
                     format!("is inside {other}, which must not contain anything else. Choose a different directory");
-                return Err(ConfigError::wrong(setting, &why));
+                return Err(ConfigError::invalid_setting(setting, &why));
             }
         }
         Ok(())

@@ -7,7 +7,7 @@ fn base() -> Value {
 }
 
 /// Parses the example configuration after setting `value` at a path such as `/network/x`.
-fn with(path: &str, value: Value) -> Result<Config, ConfigError> {
+fn parse_with(path: &str, value: Value) -> Result<Config, ConfigError> {
     let mut config = base();
     let (parent, name) = path.rsplit_once('/').unwrap();
     let mut at = &mut config;
@@ -18,8 +18,8 @@ fn with(path: &str, value: Value) -> Result<Config, ConfigError> {
     Config::parse(&config.to_string())
 }
 
-fn refusal(path: &str, value: Value) -> String {
-    with(path, value).unwrap_err().to_string()
+fn error_with(path: &str, value: Value) -> String {
+    parse_with(path, value).unwrap_err().to_string()
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn d35_state_directory_defaults_to_sibling_of_ledger() {
         PathBuf::from("/data/l.state")
     );
     assert_eq!(
-        with("/node_state/directory", json!("s")).unwrap().state_directory,
+        parse_with("/node_state/directory", json!("s")).unwrap().state_directory,
         PathBuf::from("s")
     );
 }
@@ -71,7 +71,7 @@ fn d35_state_directory_defaults_to_sibling_of_ledger() {
 fn d35_state_directory_inside_ledger_directory_is_rejected() {
     for directory in ["ledger", "./ledger/", "ledger/state"] {
         assert_eq!(
-            refusal("/node_state/directory", json!(directory)),
+            error_with("/node_state/directory", json!(directory)),
             "node_state.directory is inside ledger.directory, which must contain only chunk files. Choose a \
              different location"
         );
@@ -80,13 +80,13 @@ fn d35_state_directory_inside_ledger_directory_is_rejected() {
 
 #[test]
 fn d31_resume_mode_is_read_from_start_section() {
-    let config = with("/command/start/resume", json!("witnessed")).unwrap();
+    let config = parse_with("/command/start/resume", json!("witnessed")).unwrap();
     let CommandKind::Start(start) = &config.command.kind else {
         panic!("not a start")
     };
     assert_eq!(start.resume, Some(governance::genesis::ResumeMode::Witnessed));
     assert_eq!(
-        refusal("/command/start/resume", json!("never")),
+        error_with("/command/start/resume", json!("never")),
         "command.start.resume is \"never\", must be one of: auto, witnessed, recovery"
     );
 }
@@ -94,29 +94,29 @@ fn d31_resume_mode_is_read_from_start_section() {
 #[test]
 fn admin_listener_is_optional() {
     assert_eq!(Config::parse(&base().to_string()).unwrap().admin_address, None);
-    let config = with("/admin/bind_address", json!("127.0.0.1:9100")).unwrap();
+    let config = parse_with("/admin/bind_address", json!("127.0.0.1:9100")).unwrap();
     assert_eq!(config.admin_address.as_deref(), Some("127.0.0.1:9100"));
     assert_eq!(
-        refusal("/admin/bind_address", json!("9100")),
+        error_with("/admin/bind_address", json!("9100")),
         "admin.bind_address is \"9100\", but must have the form host:port"
     );
-    assert_eq!(refusal("/admin", json!({})), "admin.bind_address is missing");
-    assert!(refusal("/admin/port", json!(1)).starts_with("admin.bind_address is missing"));
+    assert_eq!(error_with("/admin", json!({})), "admin.bind_address is missing");
+    assert!(error_with("/admin/port", json!(1)).starts_with("admin.bind_address is missing"));
     let both = json!({"bind_address": "localhost:0", "port": 1});
-    assert!(refusal("/admin", both).starts_with("admin.port is not a known setting"));
+    assert!(error_with("/admin", both).starts_with("admin.port is not a known setting"));
 }
 
 #[test]
 fn unknown_settings_are_reported_with_full_path() {
-    assert!(refusal("/colour", json!(1)).starts_with("colour is not a known setting"));
+    assert!(error_with("/colour", json!(1)).starts_with("colour is not a known setting"));
     let interface = "/network/rpc_interfaces/primary_rpc_interface";
     assert!(
-        refusal(&format!("{interface}/http_configuration/max_body"), json!("1MB"))
+        error_with(&format!("{interface}/http_configuration/max_body"), json!("1MB"))
             .starts_with("network.rpc_interfaces.primary_rpc_interface.http_configuration.max_body is not a known")
     );
-    assert!(refusal("/command/start/member", json!([])).starts_with("command.start.member is not"));
+    assert!(error_with("/command/start/member", json!([])).starts_with("command.start.member is not"));
     let member = json!([{"certificate_file": "a.pem", "certficate": "b.pem"}]);
-    assert!(refusal("/command/start/members", member).starts_with("command.start.members[0].certficate is not"));
+    assert!(error_with("/command/start/members", member).starts_with("command.start.members[0].certficate is not"));
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn invalid_values_are_reported_with_full_path() {
             "worker_threads must be an integer".into(),
         ),
     ] {
-        let error = refusal(&path, value);
+        let error = error_with(&path, value);
         assert!(error.contains(&text), "{error} / {text}");
     }
 }
@@ -204,11 +204,14 @@ fn invalid_values_are_reported_with_full_path() {
 #[test]
 fn operator_features_use_ccf_names() {
     let path = "/network/rpc_interfaces/primary_rpc_interface/enabled_operator_features";
-    let features = with(path, json!(["LedgerChunkRead"])).unwrap().network.rpc_interfaces[0]
+    let features = parse_with(path, json!(["LedgerChunkRead"]))
+        .unwrap()
+        .network
+        .rpc_interfaces[0]
         .operator_features
         .clone();
     assert_eq!(features, [OperatorFeature::LedgerChunkRead]);
-    assert!(refusal(path, json!(["Everything"])).contains("enabled_operator_features[0] is \"Everything\""));
+    assert!(error_with(path, json!(["Everything"])).contains("enabled_operator_features[0] is \"Everything\""));
 }
 
 #[test]
@@ -227,22 +230,22 @@ fn unsupported_settings_that_change_behaviour_are_rejected() {
             json!(["/node/.*"]),
         ),
     ] {
-        let error = refusal(path, value);
+        let error = error_with(path, value);
         let name = path.trim_start_matches('/').replace('/', ".");
         assert!(error.starts_with(&format!("{name} is not supported: ")), "{error}");
     }
-    assert!(with("/ledger/read_only_directories", json!([])).is_ok());
+    assert!(parse_with("/ledger/read_only_directories", json!([])).is_ok());
 }
 
 #[test]
 fn d40_unsupported_tuning_settings_are_accepted_with_warning() {
-    let config = with("/ledger_signatures", json!({"tx_count": 10, "delay": "100ms"})).unwrap();
+    let config = parse_with("/ledger_signatures", json!({"tx_count": 10, "delay": "100ms"})).unwrap();
     assert_eq!(config.warnings.len(), 2);
     assert!(config.warnings[0].starts_with("ledger_signatures.tx_count has no effect: every batch"));
     for section in ["consensus", "snapshots", "memory", "jwt"] {
-        assert!(refusal(&format!("/{section}/nope"), json!(1)).starts_with(&format!("{section}.nope is not")));
+        assert!(error_with(&format!("/{section}/nope"), json!(1)).starts_with(&format!("{section}.nope is not")));
     }
-    assert_eq!(with("/tick_interval", json!("10ms")).unwrap().warnings.len(), 1);
+    assert_eq!(parse_with("/tick_interval", json!("10ms")).unwrap().warnings.len(), 1);
     let target_size = "/network/rpc_interfaces/primary_rpc_interface/http_configuration/max_request_target_size";
     for (setting, value) in [
         (target_size, json!("16KB")),
@@ -256,7 +259,7 @@ fn d40_unsupported_tuning_settings_are_accepted_with_warning() {
             json!({"host": "collector.example", "port": "24224"}),
         ),
     ] {
-        assert_eq!(with(setting, value).unwrap().warnings.len(), 1, "{setting}");
+        assert_eq!(parse_with(setting, value).unwrap().warnings.len(), 1, "{setting}");
     }
 }
 
@@ -265,18 +268,18 @@ fn snapshot_interval_defaults_to_10000_transactions() {
     let config = Config::parse(&base().to_string()).unwrap();
     assert_eq!((config.snapshots.tx_count, config.warnings.len()), (10_000, 0));
     let told = json!({"directory": "s", "tx_count": 5, "read_only_directory": "old"});
-    let snapshots = with("/snapshots", told).unwrap().snapshots;
+    let snapshots = parse_with("/snapshots", told).unwrap().snapshots;
     let directories = (Path::new("s").into(), Some(Path::new("old").into()));
     assert_eq!((snapshots.directory, snapshots.read_only_directory), directories);
     assert_eq!(snapshots.tx_count, 5);
-    assert!(refusal("/snapshots/tx_count", json!(0)).starts_with("snapshots.tx_count "));
+    assert!(error_with("/snapshots/tx_count", json!(0)).starts_with("snapshots.tx_count "));
     for (setting, directory) in [
         ("ledger", "ledger"),
         ("ledger", "./ledger/x"),
         ("node_state", "ledger.state"),
     ] {
         for field in ["directory", "read_only_directory"] {
-            let error = refusal(&format!("/snapshots/{field}"), json!(directory));
+            let error = error_with(&format!("/snapshots/{field}"), json!(directory));
             assert!(
                 error.starts_with(&format!("snapshots.{field} is inside {setting}.directory")),
                 "{error}"
@@ -305,7 +308,7 @@ fn newer_ccf_settings_are_accepted() {
         panic!("not a join")
     };
     assert_eq!(join.code_transparent_statement_path, Some("statement.cose".into()));
-    assert!(refusal("/files_cleanup/max_snapshots", json!(0)).starts_with("files_cleanup.max_snapshots must be"));
+    assert!(error_with("/files_cleanup/max_snapshots", json!(0)).starts_with("files_cleanup.max_snapshots must be"));
 }
 
 #[test]
@@ -314,13 +317,15 @@ fn issuer_key_refresh_defaults_to_30_minutes() {
         Config::parse(&base().to_string()).unwrap().jwt_key_refresh_interval,
         Duration::from_secs(1800)
     );
-    let config = with("/jwt/key_refresh_interval", json!("2s")).unwrap();
+    let config = parse_with("/jwt/key_refresh_interval", json!("2s")).unwrap();
     assert_eq!(
         (config.jwt_key_refresh_interval, config.warnings.len()),
         (Duration::from_secs(2), 0)
     );
     for interval in ["0s", "500ms", "25h"] {
-        assert!(refusal("/jwt/key_refresh_interval", json!(interval)).starts_with("jwt.key_refresh_interval must be"));
+        assert!(
+            error_with("/jwt/key_refresh_interval", json!(interval)).starts_with("jwt.key_refresh_interval must be")
+        );
     }
 }
 
@@ -432,7 +437,7 @@ fn requests_are_forwarded_unless_redirections_are_configured() {
     let interface = |config: Config| config.network.rpc_interfaces[0].clone();
     let plain = interface(Config::parse(&base().to_string()).unwrap());
     assert_eq!((plain.redirection, plain.forwarding_timeout), (None, None));
-    let config = with(&format!("{INTERFACE}/forwarding_timeout_ms"), json!(1500)).unwrap();
+    let config = parse_with(&format!("{INTERFACE}/forwarding_timeout_ms"), json!(1500)).unwrap();
     assert_eq!(config.warnings, Vec::<String>::new());
     assert_eq!(interface(config).forwarding_timeout, Some(Duration::from_millis(1500)));
 
@@ -457,23 +462,23 @@ fn requests_are_forwarded_unless_redirections_are_configured() {
             RedirectTarget::Address("h:443".into()),
         ),
     ] {
-        let config = with(&redirections, json!({ "to_primary": to_primary })).unwrap();
+        let config = parse_with(&redirections, json!({ "to_primary": to_primary })).unwrap();
         assert_eq!(config.warnings, Vec::<String>::new());
         assert_eq!(interface(config).redirection, Some(target));
     }
     let to_backup = json!({"to_backup": {"kind": "NodeByRole", "target": {"role": "backup"}}});
-    let warnings = with(&redirections, to_backup).unwrap().warnings;
+    let warnings = parse_with(&redirections, to_backup).unwrap().warnings;
     assert_eq!(
         warnings,
         [format!(
             "{}.to_backup has no effect because no request has to be served by a backup",
-            named(&redirections)
+            dotted_path(&redirections)
         )]
     );
 }
 
 /// Converts a path such as `/network/x` to the dotted form used in error messages.
-fn named(path: &str) -> String {
+fn dotted_path(path: &str) -> String {
     path.trim_start_matches('/').replace('/', ".")
 }
 
@@ -513,16 +518,16 @@ fn invalid_redirections_are_reported_with_full_path() {
         ),
     ] {
         let path = format!("{INTERFACE}/redirections/{direction}");
-        let error = refusal(&path, resolver);
-        assert!(error.starts_with(&format!("{}{why}", named(&path))), "{error}");
+        let error = error_with(&path, resolver);
+        assert!(error.starts_with(&format!("{}{why}", dotted_path(&path))), "{error}");
     }
-    let error = refusal(&format!("{INTERFACE}/redirections/to_leader"), json!({}));
+    let error = error_with(&format!("{INTERFACE}/redirections/to_leader"), json!({}));
     assert!(
         error.contains("redirections.to_leader is not a known setting"),
         "{error}"
     );
     for milliseconds in [json!(0), json!("3s"), json!(3_600_001)] {
-        let error = refusal(&format!("{INTERFACE}/forwarding_timeout_ms"), milliseconds);
+        let error = error_with(&format!("{INTERFACE}/forwarding_timeout_ms"), milliseconds);
         assert!(
             error.contains("forwarding_timeout_ms must be an integer from 1 to 3600000"),
             "{error}"

@@ -36,7 +36,7 @@ impl Size {
     /// Returns a message that describes the expected format.
     pub fn parse(text: &str) -> Result<Self, String> {
         Ok(Self {
-            bytes: scaled(text, &SIZES).ok_or("must be a size such as 512KB, 5MB or 1GB")?,
+            bytes: parse_with_unit(text, &SIZES).ok_or("must be a size such as 512KB, 5MB or 1GB")?,
             text: text.to_owned(),
         })
     }
@@ -58,10 +58,12 @@ pub(super) fn format_size(bytes: u64) -> String {
 /// Parses a duration such as `1000ms`.
 pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
     let wrong = || "must be a duration such as 100ms, 10s, 30min or 1h".to_owned();
-    scaled(text, &MICROSECONDS).map(Duration::from_micros).ok_or_else(wrong)
+    parse_with_unit(text, &MICROSECONDS)
+        .map(Duration::from_micros)
+        .ok_or_else(wrong)
 }
 
-fn scaled(text: &str, units: &[(&str, u64)]) -> Option<u64> {
+fn parse_with_unit(text: &str, units: &[(&str, u64)]) -> Option<u64> {
     let end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(end);
     let factor = units

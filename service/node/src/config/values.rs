@@ -96,9 +96,9 @@ where
     D: Deserializer<'de>,
     T: Deserialize<'de>,
 {
-    struct Named<T>(PhantomData<T>);
+    struct OrderedEntriesVisitor<T>(PhantomData<T>);
 
-    impl<'de, T: Deserialize<'de>> Visitor<'de> for Named<T> {
+    impl<'de, T: Deserialize<'de>> Visitor<'de> for OrderedEntriesVisitor<T> {
         type Value = Vec<(String, T)>;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -114,5 +114,5 @@ where
         }
     }
 
-    value.deserialize_map(Named(PhantomData))
+    value.deserialize_map(OrderedEntriesVisitor(PhantomData))
 }

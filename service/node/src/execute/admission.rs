@@ -90,7 +90,7 @@ fn check_member(tx: &mut Tx, certificate: &Certificate, arguments: &Value) -> Re
              certificate, run `cgs member show {owner} --output json`"
         )));
     }
-    let id = member_keys::named(tx, &id);
+    let id = member_keys::resolve_member_id(tx, &id);
     let Some(known) = members::info(tx, &id)? else {
         return Ok(Ok(()));
     };

@@ -9,8 +9,8 @@ use std::{
 };
 
 use application::{
-    AttestedContext, AttestedOutput, AttestedResult, Caches, Dependency, HandlerError, PendingRelease, Resolved,
-    VerifiedEvidence,
+    AttestedContext, AttestedOutput, AttestedResult, Caches, Dependency, HandlerError, PendingRelease,
+    ResolvedDependency, VerifiedEvidence,
 };
 use attestation::{Document, ParsedEvidence, Proven, Rejection, Trail, Verifier};
 use crypto::{Curve, Digest, RsaKey, SigningKey, sha256_parts};
@@ -24,7 +24,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use super::{
     counters::RefusalReason,
     executor::{DecisionBase, DecisionResult, Executor, Retries, StateDecision, TransactionOutput},
-    rates::Rates,
+    rates::CallerRateLimiter,
 };
 use crate::clock::{now_millis, uptime};
 use nonces::Nonces;
@@ -45,7 +45,7 @@ pub(crate) struct AttestedExecutor {
     nonces: Nonces,
     /// Rate limit on key releases per contract and piece of evidence (D33). Evidence is not secret and every release
     /// writes to the ledger, so without a limit anyone holding evidence could fill the disk.
-    rates: Rates,
+    rates: CallerRateLimiter,
     steps: Limiter,
     threads: Semaphore,
     caches: Arc<Caches>,
@@ -66,7 +66,7 @@ const MAX_LOOKUPS: usize = 2;
 
 /// Maximum time that a request waits for its turn to do a look-up. Pods that start together on one machine need the
 /// same certificates, which the first look-up caches.
-const LOOKUP_PATIENCE: Duration = Duration::from_secs(10);
+const LOOKUP_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl AttestedExecutor {
     /// Creates an executor that allows `releases_per_second` key releases per contract and piece of evidence.
@@ -79,7 +79,7 @@ impl AttestedExecutor {
             executor,
             verifiers: Arc::new(Verifiers::new(threads)),
             nonces: Nonces::new(crypto::random_bytes()?),
-            rates: Rates::new(releases_per_second, releases_per_second.saturating_mul(BURST_SECONDS)),
+            rates: CallerRateLimiter::new(releases_per_second, releases_per_second.saturating_mul(BURST_SECONDS)),
             steps: Limiter::new(ATTESTED_STEPS),
             threads: Semaphore::new(threads),
             caches: Arc::default(),
@@ -103,17 +103,21 @@ impl AttestedExecutor {
 
     /// Adds the hardware vendor's certificates or collateral to evidence that lacks them. If they cannot be fetched,
     /// verification later reports what is missing.
-    async fn complete(&self, evidence: &mut dyn ParsedEvidence) {
+    async fn add_vendor_endorsements(&self, evidence: &mut dyn ParsedEvidence) {
         let report = evidence.snp_report().filter(|(_, chain)| chain.is_empty());
         let report = report.map(|(report, _)| report.to_vec());
         if let (Some(report), Some(certificates)) = (report, &self.certificates) {
-            let Some(_permit) = self.lookup().await else { return };
+            let Some(_permit) = self.acquire_lookup_permit().await else {
+                return;
+            };
             match certificates.chain_of(&report, None).await {
                 Ok(chain) => evidence.replace_chain(chain),
                 Err(why) => tracing::warn!(%why, "failed to fetch the certificates for a clean room's processor"),
             }
         } else if let (Some(quote), Some(service)) = (evidence.quote_without_collateral(), &self.collateral) {
-            let Some(_permit) = self.lookup().await else { return };
+            let Some(_permit) = self.acquire_lookup_permit().await else {
+                return;
+            };
             match service.collateral(quote).await {
                 Ok(collateral) => evidence.add_collateral(collateral),
                 Err(why) => tracing::warn!(%why, "failed to fetch Intel's collateral for a clean room's processor"),
@@ -122,8 +126,8 @@ impl AttestedExecutor {
     }
 
     /// Waits for a permit to fetch certificates or collateral. Returns `None` if other look-ups take too long.
-    async fn lookup(&self) -> Option<SemaphorePermit<'_>> {
-        let permit = tokio::time::timeout(LOOKUP_PATIENCE, self.lookups.acquire()).await;
+    async fn acquire_lookup_permit(&self) -> Option<SemaphorePermit<'_>> {
+        let permit = tokio::time::timeout(LOOKUP_WAIT_TIMEOUT, self.lookups.acquire()).await;
         permit.ok()?.ok()
     }
 
@@ -164,42 +168,45 @@ impl AttestedExecutor {
         let proven = self
             .step(move || verifiers.verify(document.evidence()))
             .await?
-            .map_err(refused)?;
+            .map_err(invalid_quote)?;
         if let Some(nonce) = &nonce {
             self.nonces.take(nonce, &proven.bound)?;
         }
-        proven.bound.check_key_and_nonce(key, nonce.as_ref()).map_err(refused)?;
+        proven
+            .bound
+            .check_key_and_nonce(key, nonce.as_ref())
+            .map_err(invalid_quote)?;
         Ok(proven)
     }
 
-    async fn resolve(&self, dependency: Dependency) -> Result<Resolved> {
+    async fn resolve(&self, dependency: Dependency) -> Result<ResolvedDependency> {
         match dependency {
             Dependency::Evidence(mut evidence, nonce) => {
-                self.complete(&mut *evidence).await;
+                self.add_vendor_endorsements(&mut *evidence).await;
                 let verifiers = self.verifiers.clone();
                 let outcome = self.step(move || verifiers.verify(&*evidence)).await?.map(Arc::new);
                 let nonce = match (&outcome, nonce) {
                     (Ok(proven), Some(nonce)) => self.nonces.take(&nonce, &proven.bound).map(|()| Some(nonce)),
                     (_, nonce) => Ok(nonce),
                 };
-                Ok(Resolved::Evidence(
+                Ok(ResolvedDependency::Evidence(
                     nonce.map(|nonce| VerifiedEvidence { outcome, nonce }),
                 ))
             }
             Dependency::Statement(statement) => {
                 let checked = self.step(move || statement.verify()).await?;
-                Ok(Resolved::Statement(checked))
+                Ok(ResolvedDependency::Statement(checked))
             }
             Dependency::RsaKey => {
                 let key = self.step(RsaKey::generate).await?.map_err(ApiError::internal)?;
-                Ok(Resolved::RsaKey(Arc::new(key)))
+                Ok(ResolvedDependency::RsaKey(Arc::new(key)))
             }
             Dependency::EcKey => {
                 let key = self
                     .step(|| SigningKey::generate(Curve::P384))
                     .await?
                     .map_err(ApiError::internal)?;
-                Ok(Resolved::EcKey(Arc::new(key)))
+                Ok(ResolvedDependency::EcKey(Arc::new(key)))
             }
         }
     }
@@ -229,7 +236,7 @@ impl AttestedExecutor {
     }
 
     fn count_refusal(&self) {
-        self.executor.counters().refused(RefusalReason::CleanRoom);
+        self.executor.counters().record_refusal(RefusalReason::CleanRoom);
     }
 }
 
@@ -293,7 +300,7 @@ impl<F> AttestedDecision<'_, F> {
 }
 
 /// Number of certificate chains and endorsements that each verifier caches.
-const REMEMBERED: usize = 256;
+const VERIFIER_CACHE_SIZE: usize = 256;
 
 /// A pool with one evidence verifier per thread, so that threads do not wait for each other.
 struct Verifiers(Vec<Mutex<Verifier>>);
@@ -302,7 +309,7 @@ impl Verifiers {
     fn new(threads: usize) -> Self {
         Self(
             (0..threads.max(1))
-                .map(|_| Mutex::new(Verifier::new(REMEMBERED)))
+                .map(|_| Mutex::new(Verifier::new(VERIFIER_CACHE_SIZE)))
                 .collect(),
         )
     }
@@ -330,7 +337,7 @@ impl Verifiers {
 }
 
 /// Returns the 401 `InvalidQuote` error for a node whose evidence is invalid.
-pub(crate) fn refused(why: impl ToString) -> ApiError {
+pub(crate) fn invalid_quote(why: impl ToString) -> ApiError {
     ApiError::new(
         401,
         "InvalidQuote",
@@ -457,7 +464,7 @@ pub(crate) mod tests {
     }
 
     /// Starts a mock of Intel's collateral service that serves `collateral`, and returns its URL.
-    fn intel(collateral: &Value) -> String {
+    fn start_mock_intel_service(collateral: &Value) -> String {
         let text = |name: &str| collateral[name].as_str().unwrap().to_owned();
         let chain = |header: &str, name: &str| {
             let chain: String = text(name).bytes().map(|byte| format!("%{byte:02x}")).collect();
@@ -512,15 +519,15 @@ pub(crate) mod tests {
         let machine = TdxMachine::new(1_800_000_000).unwrap();
         let evidence = machine.evidence(&[7; 64]).unwrap();
         let collateral = evidence.collateral.to_json();
-        let url = intel(&collateral);
+        let url = start_mock_intel_service(&collateral);
         let of_pod = json!({ "quote": BASE64_STANDARD.encode(&evidence.quote), "cc_eventlog": null });
         let mut sent = any_from_guest_components(of_pod, None).unwrap();
         let started = Fixture::new().start_at(NOW).await.unwrap();
         let attested = AttestedExecutor::new(Executor::new(started.replica, Arc::default()), 100).unwrap();
-        attested.complete(&mut *sent).await;
+        attested.add_vendor_endorsements(&mut *sent).await;
         assert!(sent.quote_without_collateral().is_some(), "no service is configured");
         let attested = attested.with_collateral(IntelService::at(&url).unwrap());
-        attested.complete(&mut *sent).await;
+        attested.add_vendor_endorsements(&mut *sent).await;
         assert_eq!(sent.to_json()["collateral"], collateral);
         attested.executor.replica().stop().await.unwrap();
     }

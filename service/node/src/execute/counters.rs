@@ -13,18 +13,18 @@ use prometheus_client::{
 use crate::api::actor::Actor;
 
 /// Histogram buckets in seconds, ranging from a fast read to a script that exhausts its time budget.
-const SECONDS: [f64; 12] = [
+const DURATION_BUCKETS: [f64; 12] = [
     0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.1, 0.25, 1.0, 5.0,
 ];
 
-const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
+const STATUS_CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 
 /// The label names and values of one metric series.
 pub(crate) type Labels = Vec<(&'static str, &'static str)>;
 
 /// The outcome of a script run, as a metric label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ending {
+pub(crate) enum ScriptRunStatus {
     /// The script returned a result.
     Returned,
     /// The script threw an exception.
@@ -39,7 +39,7 @@ pub(crate) enum Ending {
     NotRun,
 }
 
-impl Ending {
+impl ScriptRunStatus {
     const ALL: [Self; 6] = [
         Self::Returned,
         Self::Failed,
@@ -108,12 +108,12 @@ impl RefusalReason {
 /// look-up.
 pub(crate) struct RequestCounters {
     requests: Family<Labels, Counter>,
-    by_actor: [[Counter; CLASSES.len()]; Actor::ALL.len()],
+    by_actor: [[Counter; STATUS_CLASSES.len()]; Actor::ALL.len()],
     request_seconds: Family<Labels, Histogram, fn() -> Histogram>,
     seconds_by_actor: [Histogram; Actor::ALL.len()],
     commit_seconds: Histogram,
     scripts: Family<Labels, Counter>,
-    by_ending: [Counter; Ending::ALL.len()],
+    by_ending: [Counter; ScriptRunStatus::ALL.len()],
     script_seconds: Histogram,
     refused: Family<Labels, Counter>,
     by_reason: [Counter; RefusalReason::ALL.len()],
@@ -123,14 +123,16 @@ impl Default for RequestCounters {
     fn default() -> Self {
         let requests = Family::<Labels, Counter>::default();
         let labels = |actor: Actor, class| vec![("actor", actor.name()), ("status", class)];
-        let by_actor = Actor::ALL.map(|actor| CLASSES.map(|class| requests.get_or_create_owned(&labels(actor, class))));
-        let request_seconds = Family::<Labels, Histogram, fn() -> Histogram>::new_with_constructor(seconds);
+        let by_actor =
+            Actor::ALL.map(|actor| STATUS_CLASSES.map(|class| requests.get_or_create_owned(&labels(actor, class))));
+        let request_seconds = Family::<Labels, Histogram, fn() -> Histogram>::new_with_constructor(duration_histogram);
         let seconds_by_actor =
             Actor::ALL.map(|actor| request_seconds.get_or_create_owned(&vec![("actor", actor.name())]));
         let scripts = Family::<Labels, Counter>::default();
-        let by_ending = Ending::ALL.map(|ending| scripts.get_or_create_owned(&vec![("outcome", ending.name())]));
-        let commit_seconds = seconds();
-        let script_seconds = seconds();
+        let by_ending =
+            ScriptRunStatus::ALL.map(|ending| scripts.get_or_create_owned(&vec![("outcome", ending.name())]));
+        let commit_seconds = duration_histogram();
+        let script_seconds = duration_histogram();
         let refused = Family::<Labels, Counter>::default();
         let by_reason = RefusalReason::ALL.map(|reason| refused.get_or_create_owned(&vec![("reason", reason.name())]));
         Self {
@@ -148,13 +150,13 @@ impl Default for RequestCounters {
     }
 }
 
-fn seconds() -> Histogram {
-    Histogram::new(SECONDS)
+fn duration_histogram() -> Histogram {
+    Histogram::new(DURATION_BUCKETS)
 }
 
 impl RequestCounters {
     /// Records a response's status class and latency.
-    pub(crate) fn request(&self, actor: Actor, status: u16, started: Instant) {
+    pub(crate) fn record_request(&self, actor: Actor, status: u16, started: Instant) {
         let at = Actor::ALL.iter().position(|other| *other == actor).unwrap_or_default();
         let class = usize::from(status / 100).saturating_sub(1);
         if let Some(counter) = self.by_actor.get(at).and_then(|classes| classes.get(class)) {
@@ -166,12 +168,12 @@ impl RequestCounters {
     }
 
     /// Records the time from a transaction's submission to its commit.
-    pub(crate) fn commit(&self, took: Duration) {
+    pub(crate) fn record_commit(&self, took: Duration) {
         self.commit_seconds.observe(took.as_secs_f64());
     }
 
     /// Records a request that was rejected with a 503 response.
-    pub(crate) fn refused(&self, reason: RefusalReason) {
+    pub(crate) fn record_refusal(&self, reason: RefusalReason) {
         let at = RefusalReason::ALL
             .iter()
             .position(|other| *other == reason)
@@ -182,8 +184,8 @@ impl RequestCounters {
     }
 
     /// Records a script run's outcome and duration.
-    pub(crate) fn script(&self, ending: Ending, took: Duration) {
-        let at = Ending::ALL
+    pub(crate) fn record_script(&self, ending: ScriptRunStatus, took: Duration) {
+        let at = ScriptRunStatus::ALL
             .iter()
             .position(|other| *other == ending)
             .unwrap_or_default();
@@ -221,7 +223,7 @@ pub struct JwtCounters {
 
 /// A snapshot of the issuer key refresh counters, as CCF reports them at `/node/jwt_keys/refresh/metrics`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Counts {
+pub struct JwtRefreshCounts {
     /// Total number of key fetches across all issuers.
     pub attempts: u64,
     /// Number of fetches that returned valid keys.
@@ -238,10 +240,10 @@ impl JwtCounters {
 
     /// Returns the current counter values.
     #[must_use]
-    pub fn read(&self) -> Counts {
+    pub fn read(&self) -> JwtRefreshCounts {
         let successes = self.successes.load(Relaxed);
         let failures = self.failures.load(Relaxed);
-        Counts {
+        JwtRefreshCounts {
             attempts: successes + failures,
             successes,
             failures,

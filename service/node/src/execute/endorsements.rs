@@ -19,18 +19,18 @@ use tokio::sync::oneshot;
 use super::counters::{RefusalReason, RequestCounters};
 use crate::{
     clock,
-    keys::{certificates::of_service, keystore::Identity},
+    keys::{certificates::read_service_certificate, keystore::Identity},
 };
 
 /// Endorses the keys that the service used before each disaster recovery.
 pub(crate) struct Endorsements {
     identity: Arc<Identity>,
-    made: Mutex<Made>,
+    made: Mutex<EndorsementCache>,
 }
 
 /// The endorsements that this process has created, keyed by the previous identity's PEM certificate.
 #[derive(Default)]
-struct Made {
+struct EndorsementCache {
     /// The PEM service certificate that issued the entries in `certificates`.
     issuer: String,
     certificates: HashMap<String, String>,
@@ -47,7 +47,7 @@ struct Recovery {
 }
 
 /// A previous service identity and the range of transactions that it signed.
-struct Earlier {
+struct PreviousSigningIdentity {
     certificate: String,
     first: String,
     last: TxId,
@@ -70,7 +70,7 @@ impl Endorsements {
         let Some(earlier) = signer(state, seqno)? else {
             return Ok(None);
         };
-        let current = of_service(state, &self.identity).map_err(ApiError::internal)?;
+        let current = read_service_certificate(state, &self.identity).map_err(ApiError::internal)?;
         let mut made = self.made.lock();
         let issuer = current.to_pem();
         if made.issuer != issuer {
@@ -99,7 +99,7 @@ impl Endorsements {
         seqno: u64,
         signed_root: impl FnOnce(TxId) -> Result<Digest>,
     ) -> Result<Option<Vec<u8>>> {
-        let Some(Earlier {
+        let Some(PreviousSigningIdentity {
             certificate,
             first,
             last,
@@ -130,8 +130,8 @@ impl Endorsements {
 }
 
 /// Returns the previous service identity that signed transaction `seqno`, or `None` if the current identity signed it.
-fn signer(state: &State, seqno: u64) -> Result<Option<Earlier>> {
-    let mut found: Option<Earlier> = None;
+fn signer(state: &State, seqno: u64) -> Result<Option<PreviousSigningIdentity>> {
+    let mut found: Option<PreviousSigningIdentity> = None;
     for (_, stored) in state.iter(RECOVERIES) {
         let damaged = |why: String| ApiError::internal(format!("invalid record in {RECOVERIES}: {why}"));
         let recovery: Recovery = serde_json::from_slice(&stored.value).map_err(|why| damaged(why.to_string()))?;
@@ -140,7 +140,7 @@ fn signer(state: &State, seqno: u64) -> Result<Option<Earlier>> {
             .parse()
             .map_err(|_| damaged("lastTransactionId".into()))?;
         if seqno <= last.seqno && found.as_ref().is_none_or(|other| last.seqno < other.last.seqno) {
-            found = Some(Earlier {
+            found = Some(PreviousSigningIdentity {
                 certificate: recovery.previous_service_identity,
                 first: recovery.first_transaction_id.unwrap_or_default(),
                 last,
@@ -151,7 +151,7 @@ fn signer(state: &State, seqno: u64) -> Result<Option<Earlier>> {
 }
 
 /// Maximum number of queries that read ledger files concurrently. Each occupies a thread.
-const MAX_READING: usize = 16;
+const MAX_QUERY_THREADS: usize = 16;
 
 /// Limit on ledger queries that are running or waiting for a thread.
 pub(crate) const LEDGER_QUERIES: Limit = Limit::slots("ledger queries", 512);
@@ -194,7 +194,7 @@ impl LedgerQueries {
         let permit = self
             .limiter
             .admit()
-            .inspect_err(|_| counters.refused(RefusalReason::Past))?;
+            .inspect_err(|_| counters.record_refusal(RefusalReason::Past))?;
         let (sender, answer) = oneshot::channel();
         self.start(Box::new(move || {
             if sender.is_closed() {
@@ -214,7 +214,7 @@ impl LedgerQueries {
     fn start(&self, query: Box<dyn FnOnce() + Send>) {
         let mut queue = self.queue.lock();
         queue.waiting.push_back(query);
-        if queue.threads < MAX_READING {
+        if queue.threads < MAX_QUERY_THREADS {
             queue.threads += 1;
             let queue = self.queue.clone();
             tokio::task::spawn_blocking(move || run_queries(&queue));
@@ -283,7 +283,7 @@ mod tests {
             assert_eq!(refused.headers, [("retry-after", "1".to_owned())]);
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
-        assert!(running.load(SeqCst) <= MAX_READING);
+        assert!(running.load(SeqCst) <= MAX_QUERY_THREADS);
         drop(go);
         while let Some(answer) = timeout(Duration::from_secs(5), asked.join_next()).await.unwrap() {
             answer.unwrap().unwrap();
@@ -296,7 +296,7 @@ mod tests {
     async fn panic_fails_only_its_own_query() {
         let queries = LedgerQueries::default();
         let counters = RequestCounters::default();
-        for _ in 0..2 * MAX_READING {
+        for _ in 0..2 * MAX_QUERY_THREADS {
             let failed = queries.run(&counters, || panic!("a fault")).await;
             assert_eq!(failed.map(|()| 0).unwrap_err().status, 500);
         }

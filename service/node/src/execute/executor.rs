@@ -183,7 +183,7 @@ impl Executor {
                     drop(base);
                     match self.submit(slot, transaction).await {
                         Ok(tx_id) => return Ok((value, tx_id)),
-                        Err(NotCommitted::Conflict(head)) => {
+                        Err(CommitFailure::Conflict(head)) => {
                             base = DecisionBase {
                                 state: *head,
                                 committed: self.committed(),
@@ -212,35 +212,45 @@ impl Executor {
     /// view.
     async fn confirm(&self, seen: TxId) -> Result<u64> {
         if seen.seqno > self.committed().state.tx_id().seqno {
-            self.in_time(self.replica.wait_for_commit(seen.seqno)).await?;
+            self.with_commit_timeout(self.replica.wait_for_commit(seen.seqno))
+                .await?;
         }
-        Ok(self.in_time(self.replica.confirm_leadership()).await?)
+        Ok(self.with_commit_timeout(self.replica.confirm_leadership()).await?)
     }
 
-    async fn submit(&self, slot: Option<ExclusiveSlot>, transaction: PendingTransaction) -> Result<TxId, NotCommitted> {
+    async fn submit(
+        &self,
+        slot: Option<ExclusiveSlot>,
+        transaction: PendingTransaction,
+    ) -> Result<TxId, CommitFailure> {
         let started = Instant::now();
         let placed = match slot {
-            Some(slot) => self.in_time(slot.submit(transaction)).await,
-            None => self.in_time(self.replica.submit(transaction)).await,
+            Some(slot) => self.with_commit_timeout(slot.submit(transaction)).await,
+            None => self.with_commit_timeout(self.replica.submit(transaction)).await,
         };
         if placed.is_ok() {
-            self.counters.commit(started.elapsed());
+            self.counters.record_commit(started.elapsed());
         }
         placed
     }
 
     async fn exclusive_slot(&self, limit: Duration) -> Result<ExclusiveSlot> {
-        Ok(self.in_time(self.replica.exclusive_slot(limit)).await?)
+        Ok(self.with_commit_timeout(self.replica.exclusive_slot(limit)).await?)
     }
 
-    async fn in_time<T>(&self, work: impl Future<Output = Result<T, SubmitError>>) -> Result<T, NotCommitted> {
+    async fn with_commit_timeout<T>(
+        &self,
+        work: impl Future<Output = Result<T, SubmitError>>,
+    ) -> Result<T, CommitFailure> {
         let outcome = tokio::time::timeout(self.timeout, work).await;
         let outcome = outcome
-            .map_err(|_| NotCommitted::Late)
-            .and_then(|done| done.map_err(NotCommitted::from));
+            .map_err(|_| CommitFailure::Late)
+            .and_then(|done| done.map_err(CommitFailure::from));
         match &outcome {
-            Err(NotCommitted::Late) => self.counters.refused(RefusalReason::Late),
-            Err(NotCommitted::Other(SubmitError::Busy { .. })) => self.counters.refused(RefusalReason::CommitPath),
+            Err(CommitFailure::Late) => self.counters.record_refusal(RefusalReason::Late),
+            Err(CommitFailure::Other(SubmitError::Busy { .. })) => {
+                self.counters.record_refusal(RefusalReason::CommitPath)
+            }
             _ => {}
         }
         outcome
@@ -267,7 +277,7 @@ impl<F: FnMut(&mut Tx) -> Result<Output> + Send> StateDecision for HandlerDecisi
 
 /// The reason why a transaction is not committed, or is not known to be committed.
 #[derive(Debug)]
-enum NotCommitted {
+enum CommitFailure {
     /// Something that the transaction read has changed. Carries the latest state.
     Conflict(Box<State>),
     /// The wait timed out, but the transaction may still be committed.
@@ -276,7 +286,7 @@ enum NotCommitted {
     Other(SubmitError),
 }
 
-impl From<SubmitError> for NotCommitted {
+impl From<SubmitError> for CommitFailure {
     fn from(why: SubmitError) -> Self {
         match why {
             SubmitError::Conflict { head, .. } => Self::Conflict(head),
@@ -285,24 +295,24 @@ impl From<SubmitError> for NotCommitted {
     }
 }
 
-impl From<NotCommitted> for ApiError {
-    fn from(why: NotCommitted) -> Self {
+impl From<CommitFailure> for ApiError {
+    fn from(why: CommitFailure) -> Self {
         let unavailable = |text: String, seconds: &str| {
             ApiError::new(503, "TransactionReplicationFailed", text).with_header("retry-after", seconds)
         };
         match why {
-            NotCommitted::Other(error @ SubmitError::TooLarge { .. }) => {
+            CommitFailure::Other(error @ SubmitError::TooLarge { .. }) => {
                 Self::new(413, "RequestBodyTooLarge", format!("{error}."))
             }
-            NotCommitted::Other(error @ SubmitError::Busy { .. }) => {
+            CommitFailure::Other(error @ SubmitError::Busy { .. }) => {
                 let text = format!("Nothing was written because {error}. Try again later.");
                 Self::new(503, "TooManyPendingTransactions", text).with_header("retry-after", "1")
             }
-            NotCommitted::Other(error @ SubmitError::PrivateMissing) => unavailable(
+            CommitFailure::Other(error @ SubmitError::PrivateMissing) => unavailable(
                 format!("Nothing was written because {error}. Try again when the service is open."),
                 "10",
             ),
-            NotCommitted::Late => unavailable(
+            CommitFailure::Late => unavailable(
                 format!(
                     "The transaction was not committed within {} seconds, but may still be committed. Check the \
                      current state before sending the request again.",
@@ -310,11 +320,11 @@ impl From<NotCommitted> for ApiError {
                 ),
                 "10",
             ),
-            NotCommitted::Other(error @ SubmitError::Unconfirmed) => unavailable(
+            CommitFailure::Other(error @ SubmitError::Unconfirmed) => unavailable(
                 format!("{error}. Check the current state before sending the request again."),
                 "1",
             ),
-            NotCommitted::Other(error @ (SubmitError::NoQuorum | SubmitError::NotLeader)) => {
+            CommitFailure::Other(error @ (SubmitError::NoQuorum | SubmitError::NotLeader)) => {
                 let text = format!("Nothing was written because {error}. Try again later.");
                 Self::new(503, NO_PRIMARY, text).with_header("retry-after", "1")
             }

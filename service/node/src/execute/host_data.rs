@@ -16,7 +16,7 @@ use kv::Tx;
 use ledger::tables::NODES_SNP_HOST_DATA;
 use serde_json::{Map, Value, json};
 
-use crate::execute::{attested::refused, service::NodeService};
+use crate::execute::{attested::invalid_quote, service::NodeService};
 
 /// The identifier of CCF's ledger as the verifiable data structure in a COSE receipt.
 const CCF_LEDGER: u64 = 2;
@@ -33,8 +33,8 @@ impl NodeService {
             return Ok(());
         }
         let (verified, input) = verify(&mut tx, &claims.host_data, message)
-            .map_err(|why| refused(format!("the statement about its host data was rejected: {why}")))?;
-        let policy = self.judge_host_data(input).await?;
+            .map_err(|why| invalid_quote(format!("the statement about its host data was rejected: {why}")))?;
+        let policy = self.evaluate_host_data_policy(input).await?;
         let registration = verified.registrations.first();
         claims.host_data_statement = Some(HostDataStatement {
             policy,

@@ -3,7 +3,7 @@
 use ::attestation::{Caci, Document};
 use base64::prelude::*;
 use crypto::PublicKey;
-use governance::join::{self, Claims, Host, NodeStatus, Platform};
+use governance::join::{self, Claims, JoinResponder, NodeStatus, Platform};
 use handler::{ApiError, Result};
 use kv::{State, Tx, TxId};
 use ledger::{secrets::Secret, tables};
@@ -13,7 +13,7 @@ use crate::{
     clock,
     cluster::directory,
     config::CoseSignatures,
-    execute::{attested::refused, service::NodeService},
+    execute::{attested::invalid_quote, service::NodeService},
     keys::certificates,
     startup::{
         attestation::claims,
@@ -36,7 +36,7 @@ impl NodeService {
             let why = format!("format_level: the service uses level {used}. Install a newer cgs version on the node");
             return Err(invalid(why));
         }
-        let mut claims = self.prove(key, &request).await?;
+        let mut claims = self.verify_node_evidence(key, &request).await?;
         if let (Some(statement), Platform::Snp) = (request.host_data_statement()?, claims.platform) {
             self.add_host_data_statement(&mut claims, &statement).await?;
         }
@@ -49,7 +49,7 @@ impl NodeService {
             info: record(key, &request, &claims),
             claims,
         };
-        let host = Host {
+        let host = JoinResponder {
             node_id: &self.node().node_id,
             encryption_key: &pair.public,
             issuer: self.identity(),
@@ -89,7 +89,7 @@ impl NodeService {
                 let text = format!("Node {id} has not requested to join, or the members rejected its request.");
                 return Err(ApiError::not_found("NodeUnknown", text));
             }
-            Some(NodeStatus::Retired) if self.votes(&id) => {
+            Some(NodeStatus::Retired) if self.is_voter(&id) => {
                 let text = format!(
                     "Node {id} was removed from the service, but remains a voter until the other nodes no longer \
                      need it."
@@ -111,7 +111,7 @@ impl NodeService {
         ))
     }
 
-    fn votes(&self, node_id: &str) -> bool {
+    fn is_voter(&self, node_id: &str) -> bool {
         let members = self.replica().group().members;
         members.get(node_id).is_some_and(|member| member.is_voter)
     }
@@ -121,7 +121,7 @@ impl NodeService {
         let certificate = state.get(tables::NODES_ENDORSED_CERTIFICATES, id.as_bytes());
         let certificate =
             certificate.ok_or_else(|| ApiError::internal(format!("node {id} is trusted but has no certificate")))?;
-        let service = certificates::of_service(state, self.identity()).map_err(ApiError::internal)?;
+        let service = certificates::read_service_certificate(state, self.identity()).map_err(ApiError::internal)?;
         let key = self.identity().service_key.to_pem().map_err(ApiError::internal)?;
         // The node receives any rekey that is not yet committed through ledger replication.
         let secrets = self.replica().secrets().up_to(state.tx_id().seqno + 1);
@@ -145,7 +145,7 @@ impl NodeService {
     }
 
     /// Verifies a joining node's evidence and returns its claims.
-    async fn prove(&self, key: &PublicKey, request: &JoinRequest) -> Result<Claims> {
+    async fn verify_node_evidence(&self, key: &PublicKey, request: &JoinRequest) -> Result<Claims> {
         let QuoteInfo {
             format,
             quote,
@@ -160,7 +160,7 @@ impl NodeService {
         };
         let quote = decode("quote", quote)?;
         match format.as_str() {
-            "Insecure_Virtual" => unprotected(key, &quote),
+            "Insecure_Virtual" => virtual_claims(key, &quote),
             "AMD_SEV_SNP_v1" => {
                 let chain = String::from_utf8(decode("endorsements", endorsements)?);
                 let document = Document::Caci(Caci {
@@ -177,9 +177,9 @@ impl NodeService {
                 // join policy never lets that key leave its guest. An old report is therefore useful only to that same
                 // guest.
                 let proven = self.verify_evidence(document, key.spki_der(), request.nonce()?).await?;
-                claims(&proven).ok_or_else(|| refused("it does not contain a hardware attestation report"))
+                claims(&proven).ok_or_else(|| invalid_quote("it does not contain a hardware attestation report"))
             }
-            other => Err(refused(format!(
+            other => Err(invalid_quote(format!(
                 "its format is {other:?}, but must be AMD_SEV_SNP_v1 or Insecure_Virtual"
             ))),
         }
@@ -187,12 +187,14 @@ impl NodeService {
 }
 
 /// Reads the claims of a node on the virtual platform. These claims prove nothing.
-fn unprotected(key: &PublicKey, quote: &[u8]) -> Result<Claims> {
-    let Document::Virtual(evidence) = Document::from_json(quote).map_err(refused)? else {
-        return Err(refused("its format is not Insecure_Virtual"));
+fn virtual_claims(key: &PublicKey, quote: &[u8]) -> Result<Claims> {
+    let Document::Virtual(evidence) = Document::from_json(quote).map_err(invalid_quote)? else {
+        return Err(invalid_quote("its format is not Insecure_Virtual"));
     };
     if evidence.report_data != crypto::sha256(key.spki_der()) {
-        return Err(refused("its report_data is not the SHA-256 hash of the node's key"));
+        return Err(invalid_quote(
+            "its report_data is not the SHA-256 hash of the node's key",
+        ));
     }
     Ok(Claims {
         cpuid: None,

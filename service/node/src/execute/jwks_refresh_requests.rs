@@ -13,10 +13,10 @@ use tokio::{
 };
 
 /// Minimum interval between on-demand key fetches from one issuer.
-const PAUSE: Duration = Duration::from_secs(60);
+const MIN_FETCH_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Maximum time that a request waits for issuer keys to be fetched.
-const WAIT: Duration = Duration::from_secs(5);
+const FETCH_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum number of requests that wait for one issuer's keys. Further requests are handled with the keys that are
 /// already known.
@@ -24,20 +24,20 @@ const MAX_WAITING: usize = 256;
 
 /// The pending on-demand fetches of token issuer keys. Only the primary contacts issuers.
 #[derive(Default)]
-pub(crate) struct WantedKeys {
-    issuers: Mutex<BTreeMap<String, Wanted>>,
+pub(crate) struct IssuerKeyFetches {
+    issuers: Mutex<BTreeMap<String, IssuerFetchState>>,
     added: Notify,
 }
 
-struct Wanted {
+struct IssuerFetchState {
     since: Instant,
     is_taken: bool,
     is_fetched: watch::Sender<bool>,
 }
 
-impl WantedKeys {
+impl IssuerKeyFetches {
     /// Requests a fetch of these issuers' keys, and waits a limited time for it to finish.
-    pub(crate) async fn fetched(&self, issuers: &[String]) {
+    pub(crate) async fn request_and_wait(&self, issuers: &[String]) {
         let now = Instant::now();
         let waits: Vec<_> = issuers.iter().filter_map(|issuer| self.add(issuer, now)).collect();
         let all = async {
@@ -47,17 +47,17 @@ impl WantedKeys {
             }
         };
         // On timeout, the caller proceeds with whichever keys are available.
-        let _ = timeout(WAIT, all).await;
+        let _ = timeout(FETCH_WAIT_TIMEOUT, all).await;
     }
 
     /// Requests a fetch of an issuer's keys, and returns a receiver that becomes `true` when the fetch finishes.
     /// Returns `None` if the caller should not wait.
     fn add(&self, issuer: &str, now: Instant) -> Option<watch::Receiver<bool>> {
         let mut issuers = self.issuers.lock();
-        issuers.retain(|_, wanted| now.saturating_duration_since(wanted.since) < PAUSE);
+        issuers.retain(|_, wanted| now.saturating_duration_since(wanted.since) < MIN_FETCH_INTERVAL);
         let wanted = issuers.entry(issuer.to_owned()).or_insert_with(|| {
             self.added.notify_one();
-            Wanted {
+            IssuerFetchState {
                 since: now,
                 is_taken: false,
                 is_fetched: watch::Sender::new(false),
@@ -68,7 +68,7 @@ impl WantedKeys {
     }
 
     /// Waits until [`Self::take`] may have new issuers to return.
-    pub(crate) async fn added(&self) {
+    pub(crate) async fn wait_for_requests(&self) {
         self.added.notified().await;
     }
 
@@ -84,7 +84,7 @@ impl WantedKeys {
     }
 
     /// Marks an issuer's fetch as finished, which wakes the requests that are waiting for it.
-    pub(crate) fn end(&self, issuer: &str) {
+    pub(crate) fn mark_finished(&self, issuer: &str) {
         if let Some(wanted) = self.issuers.lock().get(issuer) {
             wanted.is_fetched.send_replace(true);
         }
@@ -97,26 +97,26 @@ mod tests {
 
     #[test]
     fn issuer_is_fetched_at_most_once_per_minute() {
-        let wanted = WantedKeys::default();
+        let wanted = IssuerKeyFetches::default();
         let now = Instant::now();
         let waits: Vec<_> = (0..1000).map(|_| wanted.add("a", now)).collect();
         assert_eq!(waits.iter().flatten().count(), MAX_WAITING);
         assert_eq!(wanted.take(), ["a"]);
         assert_eq!(wanted.take(), [""; 0]);
-        wanted.end("a");
+        wanted.mark_finished("a");
         assert!(waits.iter().flatten().all(|wait| *wait.borrow()));
-        let soon = now + PAUSE / 2;
+        let soon = now + MIN_FETCH_INTERVAL / 2;
         assert!(wanted.add("a", soon).is_none(), "there is nothing to wait for");
         assert_eq!(wanted.take(), [""; 0]);
-        wanted.add("a", now + PAUSE).unwrap();
+        wanted.add("a", now + MIN_FETCH_INTERVAL).unwrap();
         assert_eq!(wanted.take(), ["a"]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn wait_for_unresponsive_issuer_times_out() {
-        let wanted = WantedKeys::default();
+        let wanted = IssuerKeyFetches::default();
         let begun = Instant::now();
-        wanted.fetched(&["a".into(), "b".into()]).await;
-        assert_eq!(begun.elapsed(), WAIT);
+        wanted.request_and_wait(&["a".into(), "b".into()]).await;
+        assert_eq!(begun.elapsed(), FETCH_WAIT_TIMEOUT);
     }
 }

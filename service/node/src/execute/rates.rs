@@ -10,19 +10,19 @@ use supervisor::Mutex;
 const MAX_CALLERS: usize = 16_384;
 
 /// A rate limiter with one token bucket per caller. Callers are identified by a digest.
-pub(super) struct Rates {
+pub(super) struct CallerRateLimiter {
     per_second: u32,
     burst: u32,
-    left: Mutex<HashMap<Digest, Left>>,
+    left: Mutex<HashMap<Digest, CallerTokenBucket>>,
 }
 
 /// The number of tokens remaining in a caller's bucket at a given time.
-struct Left {
+struct CallerTokenBucket {
     count: f64,
     at: Instant,
 }
 
-impl Rates {
+impl CallerRateLimiter {
     pub(super) fn new(per_second: u32, burst: u32) -> Self {
         Self {
             per_second,
@@ -47,9 +47,11 @@ impl Rates {
         if callers.len() >= MAX_CALLERS {
             callers.clear();
         }
-        let left = callers.entry(caller).or_insert(Left { count: burst, at: now });
+        let left = callers
+            .entry(caller)
+            .or_insert(CallerTokenBucket { count: burst, at: now });
         let gained = now.saturating_duration_since(left.at).as_secs_f64() * f64::from(self.per_second);
-        *left = Left {
+        *left = CallerTokenBucket {
             count: (left.count + gained).min(burst),
             at: now,
         };
@@ -69,7 +71,7 @@ mod tests {
 
     #[test]
     fn d33_releases_are_rate_limited_per_contract_and_evidence() {
-        let rates = Rates::new(2, 20);
+        let rates = CallerRateLimiter::new(2, 20);
         let start = Instant::now();
         let at = |caller: u8, millis: u64| rates.admit_at([caller; 32], start + Duration::from_millis(millis));
         assert!((0..20).all(|_| at(1, 0)), "a burst");

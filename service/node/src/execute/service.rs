@@ -18,8 +18,8 @@ use crate::{
         counters::RequestCounters,
         endorsements::Endorsements,
         executor::{DecisionBase, DecisionResult, Executor, Retries, StateDecision, TransactionOutput},
-        jwks_refresh_requests::WantedKeys,
-        rates::Rates,
+        jwks_refresh_requests::IssuerKeyFetches,
+        rates::CallerRateLimiter,
         signed::{self, Governance, ReadProgress},
     },
     info::NodeInfo,
@@ -27,16 +27,16 @@ use crate::{
 };
 
 /// Maximum time that the response to a signed request waits for other open proposals to be re-evaluated.
-const ANSWER_WITHIN: Duration = Duration::from_millis(400);
+const REEVALUATION_WAIT_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Sustained rate at which each admitted publisher can register signed statements without a member.
-/// `STATEMENTS_AT_ONCE` is the burst allowance.
+/// `STATEMENT_BURST` is the burst allowance.
 const STATEMENTS_PER_SECOND: u32 = 1;
-const STATEMENTS_AT_ONCE: u32 = 100;
+const STATEMENT_BURST: u32 = 100;
 
 /// Tracks the re-evaluation of open proposals after a change to the voting members or the rules.
 #[derive(Default)]
-pub(crate) struct ResolvedAgain {
+pub(crate) struct ReevaluationProgress {
     /// The seqno up to which all changes have been taken into account.
     pub(crate) up_to: AtomicU64,
     /// Held while proposals are being re-evaluated.
@@ -53,13 +53,13 @@ struct Inner {
     executor: Executor,
     node: NodeInfo,
     governance: Governance,
-    resolved_again: ResolvedAgain,
+    resolved_again: ReevaluationProgress,
     attested: AttestedExecutor,
     jwt_refresh: counters::JwtCounters,
-    wanted_keys: WantedKeys,
+    wanted_keys: IssuerKeyFetches,
     ledger_queries: LedgerQueries,
     endorsements: Endorsements,
-    publishers: Rates,
+    publishers: CallerRateLimiter,
 }
 
 impl NodeService {
@@ -76,7 +76,7 @@ impl NodeService {
             wanted_keys,
             ledger_queries,
             endorsements,
-            publishers: Rates::new(STATEMENTS_PER_SECOND, STATEMENTS_AT_ONCE),
+            publishers: CallerRateLimiter::new(STATEMENTS_PER_SECOND, STATEMENT_BURST),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -125,7 +125,7 @@ impl NodeService {
     }
 
     /// Returns the set of token issuers whose keys should be fetched ahead of the next scheduled refresh.
-    pub(crate) fn wanted_keys(&self) -> &WantedKeys {
+    pub(crate) fn wanted_keys(&self) -> &IssuerKeyFetches {
         &self.inner.wanted_keys
     }
 
@@ -150,7 +150,7 @@ impl NodeService {
     ///
     /// # Errors
     /// Returns the handler's error, or the reason why its transaction could not be committed.
-    pub async fn attend<F>(&self, run: F) -> Result<TransactionOutput>
+    pub async fn run_attested<F>(&self, run: F) -> Result<TransactionOutput>
     where
         F: FnMut(&mut Tx, &mut AttestedContext) -> AttestedResult + Send,
     {
@@ -161,8 +161,8 @@ impl NodeService {
     ///
     /// # Errors
     /// Returns the reason if the statements are rejected.
-    pub(crate) async fn judge_host_data(&self, statements: serde_json::Value) -> Result<String> {
-        self.inner.governance.judge_host_data(statements).await
+    pub(crate) async fn evaluate_host_data_policy(&self, statements: serde_json::Value) -> Result<String> {
+        self.inner.governance.evaluate_host_data_policy(statements).await
     }
 
     /// Requests a snapshot after the next signature transaction, unless the configuration disables snapshots.
@@ -199,7 +199,7 @@ impl NodeService {
     /// Returns the error to send to the member if the request is rejected.
     pub async fn govern(&self, request: signed::GovernanceRequest) -> Result<TransactionOutput> {
         let service = self.clone();
-        to_the_end(async move {
+        run_to_completion(async move {
             let (answer, ledger_secret) = service.inner.governance.run(request).await?;
             if let Some(ledger_secret) = ledger_secret {
                 service.clone().finish_recovery(ledger_secret);
@@ -215,7 +215,7 @@ impl NodeService {
     fn finish_recovery(self, ledger_secret: AesKey) {
         tokio::spawn(async move {
             let read = || self.inner.governance.private_tables().run(ledger_secret.clone());
-            supervisor::restarted("recovery of the private tables", read).await;
+            supervisor::restart_on_panic("recovery of the private tables", read).await;
             self.resolve_open_again().await;
         });
     }
@@ -237,9 +237,9 @@ impl NodeService {
         let inner = self.inner.clone();
         let work = tokio::spawn(async move {
             inner.governance.resolve_open_again(&inner.resolved_again).await;
-            inner.governance.forget_people().await;
+            inner.governance.delete_unused_personal_data().await;
         });
-        match tokio::time::timeout(ANSWER_WITHIN, work).await {
+        match tokio::time::timeout(REEVALUATION_WAIT_TIMEOUT, work).await {
             Ok(Ok(())) => {}
             Ok(Err(why)) => {
                 tracing::error!(
@@ -259,7 +259,7 @@ impl NodeService {
         let inner = self.inner.clone();
         let member = member.to_owned();
         let proposal = proposal.to_owned();
-        to_the_end(async move { inner.governance.preview(&member, &proposal).await }).await
+        run_to_completion(async move { inner.governance.preview(&member, &proposal).await }).await
     }
 
     /// Returns the endorsements of previous service identities.
@@ -276,7 +276,7 @@ impl NodeService {
             return Ok(());
         }
         let text = format!(
-            "The publisher has used its burst allowance of {STATEMENTS_AT_ONCE} statements and is now limited to \
+            "The publisher has used its burst allowance of {STATEMENT_BURST} statements and is now limited to \
              {STATEMENTS_PER_SECOND} per second. Try again later, or ask a member to register the statements."
         );
         Err(ApiError::new(503, "TooManyRequests", text).with_header("retry-after", "1"))
@@ -324,7 +324,7 @@ impl StateDecision for SnapshotRequest {
 ///
 /// Running scripts cannot be cancelled. If a disconnect dropped the future, the client's queue slot would be freed
 /// while its scripts still occupied a thread, and the client could immediately send another request.
-async fn to_the_end(
+async fn run_to_completion(
     work: impl Future<Output = Result<TransactionOutput>> + Send + 'static,
 ) -> Result<TransactionOutput> {
     tokio::spawn(work).await.map_err(ApiError::internal)?

@@ -7,7 +7,7 @@
 //!
 //! [`Governance::run`] performs the steps in this order:
 //!
-//! 1. [`decider::queue_of`] rejects replays and invalid dates, and selects the queue that serialises the member's
+//! 1. [`decider::select_queue`] rejects replays and invalid dates, and selects the queue that serialises the member's
 //!    requests.
 //! 2. The constitution validates a new proposal, or a ballot is checked against its member's quota. Nothing is written
 //!    yet.
@@ -31,10 +31,10 @@ use std::{
 
 use application::personal_data::{self, PersonalData};
 use crypto::AesKey;
-use governance::envelope::{CONTENT_TYPE, MAX_CREATED_AT, MessageType, Policy, Signed, VerifiedEnvelope};
+use governance::envelope::{CONTENT_TYPE, MAX_CREATED_AT, MessageType, Policy, SignedRequest, VerifiedEnvelope};
 use handler::{ApiError, Input, Result};
 use kv::{State, Tx};
-use limiter::{Exceeded, Limit, Limiter, Permit};
+use limiter::{Limit, LimitExceeded, Limiter, Permit};
 use serde_json::Value;
 use supervisor::Mutex;
 use time::{Duration, OffsetDateTime, format_description::well_known::Rfc3339};
@@ -47,7 +47,7 @@ use super::{
 };
 use crate::{clock, keys::keystore::Identity};
 pub(crate) use decider::Decider;
-use decider::{FollowUp, Valid};
+use decider::{FollowUp, ProposalValidation};
 use decisions::{RequestDecision, ResolveDecision, blocking};
 pub(crate) use private_tables::{PrivateTablesReader, ReadProgress};
 use reevaluate::PreviewCache;
@@ -107,13 +107,15 @@ impl Governance {
             Kind::RenewCertificate | Kind::NameSpareKey => admission::check_key_change(request.payload())?,
             _ => {}
         }
-        let _turn = self.enter(decider::queue_of(&request, state, clock::now())?).await?;
+        let _turn = self
+            .enter(decider::select_queue(&request, state, clock::now())?)
+            .await?;
         let valid = match request.kind {
             Kind::Create => Some(self.validate(&request).await?),
             Kind::Ballot => self.check_ballot_quota(&request).await.map(|()| None)?,
             _ => None,
         };
-        let slot = self.decider.hold_limit(self.executor.state());
+        let slot = self.decider.exclusive_slot_duration(self.executor.state());
         let decision = RequestDecision {
             decider: self.decider.clone(),
             request,
@@ -138,20 +140,20 @@ impl Governance {
         let _one = self.previews.turn.lock().await;
         let state = self.executor.state();
         let tx_id = state.tx_id();
-        if let Some(output) = self.previews.recall(proposal, &state) {
+        if let Some(output) = self.previews.get(proposal, &state) {
             return Ok(TransactionOutput { output, tx_id });
         }
         let decider = self.decider.clone();
         let id = proposal.to_owned();
         let who = member.to_owned();
         let (output, reads) = blocking(move || decider.preview(state, &id, &who)).await??;
-        self.previews.remember(proposal, &output, reads);
+        self.previews.insert(proposal, &output, reads);
         Ok(TransactionOutput { output, tx_id })
     }
 
     /// Deletes personal data whose invitation, identity or proposal no longer exists. Runs after every decision, and at
     /// startup in case the node stopped between a decision and the deletion.
-    pub(crate) async fn forget_people(&self) {
+    pub(crate) async fn delete_unused_personal_data(&self) {
         let state = self.executor.state();
         let Some(change) = personal_data::last_change(&state) else {
             return;
@@ -179,19 +181,19 @@ impl Governance {
     ///
     /// # Errors
     /// Returns any error from [`governance::join::judge_statements`].
-    pub(crate) async fn judge_host_data(&self, statements: Value) -> Result<String> {
+    pub(crate) async fn evaluate_host_data_policy(&self, statements: Value) -> Result<String> {
         let decider = self.decider.clone();
         let state = self.executor.state();
-        blocking(move || decider.judge_host_data(state, statements)).await?
+        blocking(move || decider.evaluate_host_data_policy(state, statements)).await?
     }
 
     async fn enter(&self, queue: QueueId) -> Result<Turn> {
         let turn = self.queues.enter(queue).await;
-        Ok(turn.inspect_err(|_| self.executor.counters().refused(RefusalReason::Governance))?)
+        Ok(turn.inspect_err(|_| self.executor.counters().record_refusal(RefusalReason::Governance))?)
     }
 
     /// Runs the constitution's validation of a new proposal, before anything is written.
-    async fn validate(&self, request: &Arc<VerifiedGovernanceRequest>) -> Result<Valid> {
+    async fn validate(&self, request: &Arc<VerifiedGovernanceRequest>) -> Result<ProposalValidation> {
         let decider = self.decider.clone();
         let request = request.clone();
         let state = self.executor.state();
@@ -341,7 +343,7 @@ impl VerifiedGovernanceRequest {
     ///
     /// # Errors
     /// Returns any error from [`VerifiedEnvelope::authenticate`].
-    fn authenticate(&self, tx: &mut Tx) -> Result<&Signed> {
+    fn authenticate(&self, tx: &mut Tx) -> Result<&SignedRequest> {
         self.envelope.authenticate(tx)
     }
 }
@@ -351,7 +353,7 @@ const MAX_SECONDS_AHEAD: i64 = 5 * 60;
 
 /// Rejects a signed request that is dated in the future. This matters because the constitution treats the date as the
 /// current time, and the member's later proposals are compared with it. `now` is Unix time in seconds.
-fn check(signed: &Signed, now: i64) -> Result {
+fn check_not_future_dated(signed: &SignedRequest, now: i64) -> Result {
     let ahead = signed.created_at.saturating_sub(now);
     // A value too large to be a date is rejected elsewhere, with a different error, wherever the date is used.
     if ahead <= MAX_SECONDS_AHEAD || signed.created_at > MAX_CREATED_AT {
@@ -361,21 +363,21 @@ fn check(signed: &Signed, now: i64) -> Result {
         "The request is dated {}, which is {} ahead of this node's clock ({}), but the limit is {} minutes. Correct \
          the clock or time zone on the signing machine and sign again. If your clock is correct, contact the node's \
          operator",
-        shown(signed.created_at),
-        length(ahead),
-        shown(now),
+        format_timestamp(signed.created_at),
+        format_duration(ahead),
+        format_timestamp(now),
         MAX_SECONDS_AHEAD / 60
     );
     Err(ApiError::bad_request("InvalidCreatedAt", message))
 }
 
-fn shown(seconds: i64) -> String {
+fn format_timestamp(seconds: i64) -> String {
     let date = OffsetDateTime::from_unix_timestamp(seconds).ok();
     date.and_then(|date| date.format(&Rfc3339).ok())
         .unwrap_or_else(|| seconds.to_string())
 }
 
-fn length(seconds: i64) -> String {
+fn format_duration(seconds: i64) -> String {
     let length = Duration::seconds(seconds);
     match (length.whole_days(), length.whole_hours()) {
         (0, 0) => format!("{} minutes", length.whole_minutes()),
@@ -389,7 +391,7 @@ pub(crate) const GOVERNANCE_REQUESTS: Limit = Limit::slots("governance requests"
 
 /// Maximum number of requests that are evaluated concurrently across all members. Each may occupy a thread for a whole
 /// script budget.
-const MAX_DECIDED: usize = 64;
+const MAX_CONCURRENT_DECISIONS: usize = 64;
 
 /// Number of queues at which empty queues are discarded.
 const MAX_QUEUES: usize = 4096;
@@ -430,7 +432,7 @@ impl Default for Queues {
         Self {
             limiter: Limiter::new(GOVERNANCE_REQUESTS),
             queues: Mutex::default(),
-            decided: Arc::new(Semaphore::new(MAX_DECIDED)),
+            decided: Arc::new(Semaphore::new(MAX_CONCURRENT_DECISIONS)),
         }
     }
 }
@@ -439,8 +441,8 @@ impl Queues {
     /// Waits until the request reaches the front of queue `id`.
     ///
     /// # Errors
-    /// Returns [`Exceeded`] immediately if the queue is full.
-    async fn enter(&self, id: QueueId) -> Result<Turn, Exceeded> {
+    /// Returns [`LimitExceeded`] immediately if the queue is full.
+    async fn enter(&self, id: QueueId) -> Result<Turn, LimitExceeded> {
         let _permit = self.limiter.admit_caller(format!("{} {:?}", id.0, id.1))?;
         let _queue = self.queue(id).lock_owned().await;
         // The semaphore is never closed.
@@ -469,7 +471,7 @@ mod tests {
     const NOW: i64 = 1_750_000_000;
 
     fn refusal(created_at: i64) -> Option<String> {
-        let signed = Signed {
+        let signed = SignedRequest {
             member_id: "m0".into(),
             signed_by: SigningRole::Certificate,
             msg_type: MessageType::Ballot,
@@ -479,7 +481,7 @@ mod tests {
             signature: Vec::new(),
             raw: "".into(),
         };
-        let error = check(&signed, NOW).err()?;
+        let error = check_not_future_dated(&signed, NOW).err()?;
         assert_eq!((error.status, error.code), (400, "InvalidCreatedAt"));
         Some(error.message)
     }

@@ -11,7 +11,7 @@ use kv::{State, Tx, TxId};
 use crate::{
     clock,
     execute::{admission, service::NodeService},
-    keys::certificates::{of_node, of_service},
+    keys::certificates::{read_node_certificate, read_service_certificate},
     startup::node_record,
 };
 
@@ -23,7 +23,8 @@ impl NodeService {
     /// limit.
     pub(crate) async fn register_statement(&self, caller: &Caller, input: &Input) -> Result<TxId> {
         admission::check_public(&input.body)?;
-        self.place(|tx| statements::register(tx, caller, input)).await
+        self.commit_registration(|tx| statements::register(tx, caller, input))
+            .await
     }
 
     /// Registers the service's own statement about an accepted proposal, unless it is already registered. Returns the
@@ -31,9 +32,9 @@ impl NodeService {
     ///
     /// # Errors
     /// Returns any error from [`statements::state_decision`].
-    pub(crate) async fn state_decision(&self, caller: &Caller, proposal: &str) -> Result<TxId> {
+    pub(crate) async fn register_decision_statement(&self, caller: &Caller, proposal: &str) -> Result<TxId> {
         let sign = |state: &State, decision: &Decision| self.sign_statement(state, decision);
-        self.place(|tx| statements::state_decision(tx, caller, proposal, sign))
+        self.commit_registration(|tx| statements::register_decision(tx, caller, proposal, sign))
             .await
     }
 
@@ -42,7 +43,10 @@ impl NodeService {
         node_record::claims(&self.committed().state).issuer
     }
 
-    async fn place(&self, mut register: impl FnMut(&mut Tx) -> Result<Registration> + Send) -> Result<TxId> {
+    async fn commit_registration(
+        &self,
+        mut register: impl FnMut(&mut Tx) -> Result<Registration> + Send,
+    ) -> Result<TxId> {
         let mut known = None;
         let mut is_counted = false;
         let write = |tx: &mut Tx| {
@@ -69,8 +73,8 @@ impl NodeService {
     /// only Merkle roots.
     fn sign_statement(&self, state: &State, decision: &Decision) -> Result<Vec<u8>> {
         let identity = self.identity();
-        let service = of_service(state, identity).map_err(ApiError::internal)?;
-        let node = of_node(state, identity, &service).map_err(ApiError::internal)?;
+        let service = read_service_certificate(state, identity).map_err(ApiError::internal)?;
+        let node = read_node_certificate(state, identity, &service).map_err(ApiError::internal)?;
         let signer = statement_certificate(&node, &identity.service_key, &service).map_err(ApiError::internal)?;
         let chain = [signer, service];
         let nameless = "this node's certificate has no common name. Set node_certificate.subject_name to CN=…";

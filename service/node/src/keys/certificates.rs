@@ -63,7 +63,7 @@ impl Certificates {
 }
 
 impl CertificateSet {
-    pub(crate) fn of(identity: &Identity) -> Self {
+    pub(crate) fn from_identity(identity: &Identity) -> Self {
         Self {
             service: identity.service_certificate.clone(),
             endorsed: identity.node_certificate.clone(),
@@ -130,7 +130,7 @@ pub(crate) enum CertificateError {
 }
 
 /// Reads the service certificate from the ledger, and checks that it matches the service key.
-pub(crate) fn of_service(state: &State, identity: &Identity) -> Result<Certificate, CertificateError> {
+pub(crate) fn read_service_certificate(state: &State, identity: &Identity) -> Result<Certificate, CertificateError> {
     let table = tables::SERVICE_INFO;
     let unreadable = |why: &dyn ToString| CertificateError::Unreadable {
         table,
@@ -149,7 +149,7 @@ pub(crate) fn of_service(state: &State, identity: &Identity) -> Result<Certifica
 
 /// Reads this node's certificate from the ledger, and checks that it matches the node key and is endorsed by the
 /// service.
-pub(crate) fn of_node(
+pub(crate) fn read_node_certificate(
     state: &State,
     identity: &Identity,
     service: &Certificate,
@@ -176,7 +176,7 @@ pub(crate) fn of_node(
 /// Returns whether the node should renew its certificate now, because the certificate is in the last third of its
 /// validity period or is not yet valid. The latter happens if the clock was ahead at issuance, and clients reject such
 /// a certificate.
-pub(crate) fn is_due(certificate: &Certificate, now: i64) -> bool {
+pub(crate) fn is_due_for_renewal(certificate: &Certificate, now: i64) -> bool {
     let last_third = certificate.not_after() - certificate.not_after().saturating_sub(certificate.not_before()) / 3;
     now < certificate.not_before() || now >= last_third
 }
@@ -185,11 +185,16 @@ pub(crate) fn is_due(certificate: &Certificate, now: i64) -> bool {
 /// certificate. The certificate must have the same key, subject and alternative names as `issued`, be within the
 /// maximum validity period and not be due for renewal. This prevents a start with a wrong clock from replacing a good
 /// certificate.
-pub(crate) fn still_good(state: &State, identity: &Identity, issued: &Certificate, now: i64) -> Option<Certificate> {
-    let current = of_node(state, identity, &identity.service_certificate).ok()?;
+pub(crate) fn reusable_node_certificate(
+    state: &State,
+    identity: &Identity,
+    issued: &Certificate,
+    now: i64,
+) -> Option<Certificate> {
+    let current = read_node_certificate(state, identity, &identity.service_certificate).ok()?;
     let days = (current.not_after() - current.not_before()) / DAY;
     let is_allowed = u64::try_from(days).is_ok_and(|days| maximum_days(state).is_ok_and(|most| days < most));
-    let is_good = is_allowed && !is_due(&current, now) && current.has_same_owner(issued).unwrap_or(false);
+    let is_good = is_allowed && !is_due_for_renewal(&current, now) && current.has_same_owner(issued).unwrap_or(false);
     is_good.then_some(current)
 }
 

@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc};
 
 use supervisor::Mutex;
 
-use super::keystore::{Keystore, KeystoreError, Pair};
+use super::keystore::{EncryptionKeyPair, Keystore, KeystoreError};
 
 /// This node's RSA key, to which other nodes encrypt the ledger secrets that they introduce through a rekey or restart.
 /// The key is stored in the keystore, so that a restarted node can decrypt the secrets that it missed.
@@ -15,7 +15,7 @@ pub struct EncryptionKey(Mutex<EncryptionKeyContent>);
 
 #[derive(Default)]
 struct EncryptionKeyContent {
-    pair: Option<Arc<Pair>>,
+    pair: Option<Arc<EncryptionKeyPair>>,
     /// The keystore that persists the key. `None` for a node that is still asking to join and has no keystore yet.
     keystore: Option<Arc<Keystore>>,
 }
@@ -26,7 +26,7 @@ impl EncryptionKey {
     ///
     /// # Errors
     /// Fails if the keystore cannot be read or written.
-    pub(crate) fn keep_in(&self, keystore: Arc<Keystore>) -> Result<(), KeystoreError> {
+    pub(crate) fn persist_in(&self, keystore: Arc<Keystore>) -> Result<(), KeystoreError> {
         let mut content = self.0.lock();
         match &content.pair {
             Some(pair) => keystore.store_encryption_key(pair)?,
@@ -40,13 +40,13 @@ impl EncryptionKey {
     ///
     /// # Errors
     /// Fails if the key cannot be generated or stored.
-    pub(crate) fn pair(&self) -> Result<Arc<Pair>, KeystoreError> {
+    pub(crate) fn pair(&self) -> Result<Arc<EncryptionKeyPair>, KeystoreError> {
         let mut content = self.0.lock();
         if let Some(pair) = &content.pair {
             return Ok(pair.clone());
         }
         let (public, private) = crypto::wrap::generate_rsa_pair()?;
-        let pair = Arc::new(Pair { public, private });
+        let pair = Arc::new(EncryptionKeyPair { public, private });
         if let Some(keystore) = &content.keystore {
             keystore.store_encryption_key(&pair)?;
         }
@@ -55,7 +55,7 @@ impl EncryptionKey {
     }
 
     /// Returns the key pair if it already exists, without generating one.
-    pub(crate) fn known(&self) -> Option<Arc<Pair>> {
+    pub(crate) fn existing_pair(&self) -> Option<Arc<EncryptionKeyPair>> {
         self.0.lock().pair.clone()
     }
 }

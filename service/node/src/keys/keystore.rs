@@ -124,12 +124,12 @@ struct StoredSecrets {
 }
 
 /// The PEM-encoded RSA key pair to which other nodes encrypt ledger secrets.
-pub(crate) struct Pair {
+pub(crate) struct EncryptionKeyPair {
     pub(crate) public: String,
     pub(crate) private: Zeroizing<String>,
 }
 
-impl Pair {
+impl EncryptionKeyPair {
     /// Decrypts data that was encrypted to the public key.
     ///
     /// # Errors
@@ -173,7 +173,7 @@ impl Keystore {
     }
 
     /// Returns whether `name` is a file name that nodes use in a state directory.
-    pub(crate) fn is_own(name: &str) -> bool {
+    pub(crate) fn is_node_file(name: &str) -> bool {
         name.ends_with(".tmp")
             || [SEALING_KEY, SEALED_KEY, IDENTITY, "lock"].contains(&name)
             || AFTER_IDENTITY.contains(&name)
@@ -216,7 +216,7 @@ impl Keystore {
     pub(crate) fn replace(disk: Arc<dyn Disk>, directory: PathBuf) -> Result<Self> {
         let key = AesKey::generate()?;
         disk::write_atomically(&*disk, &directory.join(SEALING_KEY), key.as_bytes())?;
-        Self::begin(disk, directory, key, None)
+        Self::with_new_key(disk, directory, key, None)
     }
 
     /// Creates the keystore for a TEE node whose CPU cannot derive keys for it. The sealing key never leaves this
@@ -228,13 +228,18 @@ impl Keystore {
         if disk.exists(&earlier)? {
             disk.remove(&earlier)?;
         }
-        Self::begin(disk, directory, AesKey::generate()?, None)
+        Self::with_new_key(disk, directory, AesKey::generate()?, None)
     }
 
     /// Starts a keystore with a new sealing key, replacing any previous keystore. The old encryption key file is
     /// removed, because startup rewrites only the identity and the ledger secrets, and assumes that every other file
     /// belongs to this keystore.
-    fn begin(disk: Arc<dyn Disk>, directory: PathBuf, key: AesKey, derived_from: Option<KeyInputs>) -> Result<Self> {
+    fn with_new_key(
+        disk: Arc<dyn Disk>,
+        directory: PathBuf,
+        key: AesKey,
+        derived_from: Option<KeyInputs>,
+    ) -> Result<Self> {
         let earlier = directory.join(ENCRYPTION_KEY);
         if disk.exists(&earlier)? {
             disk.remove(&earlier)?;
@@ -259,7 +264,8 @@ impl Keystore {
             node_key: SigningKey::from_pem(&stored.node_key)?,
             node_certificate: Certificate::from_pem(&stored.node_certificate)?,
             self_signed: Certificate::from_pem(&stored.self_signed)?,
-            mac_key: mac_key.ok_or_else(|| self.content(IDENTITY, "mac_key is not a hex-encoded 32-byte value"))?,
+            mac_key: mac_key
+                .ok_or_else(|| self.content_error(IDENTITY, "mac_key is not a hex-encoded 32-byte value"))?,
         })
     }
 
@@ -286,12 +292,12 @@ impl Keystore {
         let stored: StoredSecrets = self.read(SECRETS)?;
         let mut secrets = LedgerSecrets::new();
         for StoredSecret { version, key } in stored.secrets {
-            let pushed = secrets.push(version, self.secret(key)?);
-            pushed.map_err(|why| self.content(SECRETS, why))?;
+            let pushed = secrets.push(version, self.parse_secret(key)?);
+            pushed.map_err(|why| self.content_error(SECRETS, why))?;
         }
         Ok(StoredLedgerSecrets {
             secrets,
-            next: Some(self.secret(stored.next)?),
+            next: Some(self.parse_secret(stored.next)?),
         })
     }
 
@@ -312,19 +318,19 @@ impl Keystore {
     }
 
     /// Reads the key pair to which other nodes encrypt ledger secrets, or returns `None` if none is stored.
-    pub(crate) fn encryption_key(&self) -> Result<Option<Pair>> {
+    pub(crate) fn encryption_key(&self) -> Result<Option<EncryptionKeyPair>> {
         if !self.disk.exists(&self.directory.join(ENCRYPTION_KEY))? {
             return Ok(None);
         }
         let StoredPair { public, private } = self.read(ENCRYPTION_KEY)?;
-        Ok(Some(Pair {
+        Ok(Some(EncryptionKeyPair {
             public,
             private: private.into(),
         }))
     }
 
     /// Durably stores the key pair to which other nodes encrypt ledger secrets.
-    pub(crate) fn store_encryption_key(&self, pair: &Pair) -> Result {
+    pub(crate) fn store_encryption_key(&self, pair: &EncryptionKeyPair) -> Result {
         self.write(
             ENCRYPTION_KEY,
             &StoredPair {
@@ -334,12 +340,12 @@ impl Keystore {
         )
     }
 
-    fn secret(&self, key: String) -> Result<AesKey> {
+    fn parse_secret(&self, key: String) -> Result<AesKey> {
         let bytes = hex::decode(Zeroizing::new(key))
             .ok()
             .and_then(|bytes| bytes.try_into().ok());
         Ok(AesKey::from_bytes(bytes.ok_or_else(|| {
-            self.content(SECRETS, "a key is not a hex-encoded 32-byte value")
+            self.content_error(SECRETS, "a key is not a hex-encoded 32-byte value")
         })?)?)
     }
 
@@ -362,7 +368,7 @@ impl Keystore {
 
     /// Returns the error for a ledger secrets file that contains no secret.
     pub(crate) fn no_secret(&self) -> KeystoreError {
-        self.content(SECRETS, "the file contains no ledger secret")
+        self.content_error(SECRETS, "the file contains no ledger secret")
     }
 
     fn read<T: for<'a> Deserialize<'a>>(&self, name: &str) -> Result<T> {
@@ -373,17 +379,17 @@ impl Keystore {
             .open_blob(name.as_bytes(), &blob)
             .map_err(|_| KeystoreError::Sealed { file })?;
         // Discard the JSON error, because its message could quote a secret value.
-        serde_json::from_slice(&plain).map_err(|_| self.content(name, "invalid JSON"))
+        serde_json::from_slice(&plain).map_err(|_| self.content_error(name, "invalid JSON"))
     }
 
     fn write<T: Serialize>(&self, name: &str, content: &T) -> Result {
-        let failed = |_| self.content(name, "the contents cannot be serialised as JSON");
+        let failed = |_| self.content_error(name, "the contents cannot be serialised as JSON");
         let plain = Zeroizing::new(serde_json::to_vec(content).map_err(failed)?);
         let blob = self.key.seal_blob(crypto::random_bytes()?, name.as_bytes(), &plain)?;
         Ok(disk::write_atomically(&*self.disk, &self.directory.join(name), &blob)?)
     }
 
-    fn content(&self, name: &str, why: impl ToString) -> KeystoreError {
+    fn content_error(&self, name: &str, why: impl ToString) -> KeystoreError {
         KeystoreError::Content {
             file: self.directory.join(name),
             why: why.to_string(),

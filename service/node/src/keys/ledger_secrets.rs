@@ -68,7 +68,7 @@ impl StoredSecrets {
         known: &LedgerSecrets,
     ) -> Result<Arc<Self>, KeystoreError> {
         let keystore = Arc::new(keystore);
-        encryption_key.keep_in(keystore.clone())?;
+        encryption_key.persist_in(keystore.clone())?;
         let prepared = AesKey::generate()?;
         keystore.store_ledger_secrets(known, &prepared)?;
         Ok(Self::new(keystore, known.clone(), prepared))
@@ -81,7 +81,7 @@ impl StoredSecrets {
     }
 
     /// Wraps secrets that a previous process stored. `prepared` is replaced before the next decision.
-    pub(crate) fn of_earlier_process(keystore: Arc<Keystore>, known: LedgerSecrets, prepared: AesKey) -> Arc<Self> {
+    pub(crate) fn from_previous_process(keystore: Arc<Keystore>, known: LedgerSecrets, prepared: AesKey) -> Arc<Self> {
         Self::with(keystore, known, prepared, false)
     }
 
@@ -188,7 +188,7 @@ impl SecretOpener for ReceivedSecrets {
         let secret = match encrypted.map(|encrypted| self.decrypt(&encrypted)) {
             Some(Ok(secret)) => secret,
             // The secret was encrypted to a key of a previous process, which did not store that key.
-            other => match resume::carried_secret(writes, &content.known)? {
+            other => match resume::decrypt_carried_secret(writes, &content.known)? {
                 Some(secret) => secret,
                 None => return other.transpose(),
             },

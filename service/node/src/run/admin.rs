@@ -34,11 +34,11 @@ use crate::{
 /// Limit on open admin connections. Excess connections are dropped.
 pub(crate) const ADMIN_CONNECTIONS: Limit = Limit::slots("admin connections", 8);
 /// Maximum lifetime of an admin connection, which carries a single request and response.
-const LIFETIME: Duration = Duration::from_secs(10);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of a request head, in bytes. This is the smallest limit that hyper allows.
 const MAX_HEAD: usize = 8192;
 /// Delay after a failure to accept a connection.
-const RECOVERY: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The node status and metrics that the admin listener serves.
 pub(crate) struct Overview {
@@ -49,15 +49,15 @@ pub(crate) struct Overview {
 
 impl Overview {
     /// Creates the initial overview for a node that is starting up. It is swapped out once the node serves requests.
-    pub(crate) fn of_start() -> Arc<ArcSwap<Self>> {
+    pub(crate) fn for_startup() -> Arc<ArcSwap<Self>> {
         Arc::new(ArcSwap::from_pointee(Self {
-            metrics: Metrics::of_start(),
+            metrics: Metrics::for_startup(),
             service: None,
         }))
     }
 
     /// Creates the overview for a node that is serving requests.
-    pub(crate) fn of_service(service: NodeService, metrics: Metrics) -> Arc<Self> {
+    pub(crate) fn for_service(service: NodeService, metrics: Metrics) -> Arc<Self> {
         Arc::new(Self {
             metrics,
             service: Some(service),
@@ -65,14 +65,14 @@ impl Overview {
     }
 
     /// Returns the reason why this node is not ready for requests, or `None` if it is ready.
-    fn unready(&self) -> Option<String> {
+    fn unready_reason(&self) -> Option<String> {
         let Some(service) = &self.service else {
             return Some(format!("is not serving requests yet: {}", readiness::status()));
         };
         if service.node().stop_notice.load(Relaxed) {
             return Some("is about to stop".into());
         }
-        (!primary::answers(service)).then(|| "cannot reach a primary".into())
+        (!primary::is_available(service)).then(|| "cannot reach a primary".into())
     }
 }
 
@@ -89,12 +89,12 @@ pub(crate) async fn serve(listener: &TcpListener, overview: &ArcSwap<Overview>, 
                     let overview = overview.load_full();
                     connections.spawn(async move {
                         let _permit = permit;
-                        let _ = timeout(LIFETIME, converse(stream, overview)).await;
+                        let _ = timeout(CONNECTION_TIMEOUT, serve_connection(stream, overview)).await;
                     });
                 }
                 Err(error) => {
                     tracing::warn!(%error, "failed to accept a connection on the admin listener");
-                    sleep(RECOVERY).await;
+                    sleep(ACCEPT_RETRY_DELAY).await;
                 }
             },
         }
@@ -104,8 +104,8 @@ pub(crate) async fn serve(listener: &TcpListener, overview: &ArcSwap<Overview>, 
     connections.shutdown().await;
 }
 
-async fn converse(stream: TcpStream, overview: Arc<Overview>) {
-    let service = service_fn(|request| answer(request, overview.clone()));
+async fn serve_connection(stream: TcpStream, overview: Arc<Overview>) {
+    let service = service_fn(|request| handle_request(request, overview.clone()));
     let connection = http1::Builder::new()
         .keep_alive(false)
         .header_read_timeout(None)
@@ -115,7 +115,10 @@ async fn converse(stream: TcpStream, overview: Arc<Overview>) {
     let _ = connection.await;
 }
 
-async fn answer(request: Request<Incoming>, overview: Arc<Overview>) -> Result<Response<Full<Bytes>>, Infallible> {
+async fn handle_request(
+    request: Request<Incoming>,
+    overview: Arc<Overview>,
+) -> Result<Response<Full<Bytes>>, Infallible> {
     let known = ["/metrics", "/livez", "/readyz"].contains(&request.uri().path());
     // Uptime monitors send `HEAD`, so treat it as `GET`. The server omits the response body.
     let method = match *request.method() {
@@ -132,7 +135,7 @@ async fn answer(request: Request<Incoming>, overview: Arc<Overview>) -> Result<R
             ),
         },
         (&Method::GET, "/livez") => text(StatusCode::OK, "text/plain", "ok\n".into()),
-        (&Method::GET, "/readyz") => match overview.unready() {
+        (&Method::GET, "/readyz") => match overview.unready_reason() {
             None => text(StatusCode::OK, "text/plain", "ok\n".into()),
             Some(why) => text(
                 StatusCode::SERVICE_UNAVAILABLE,

@@ -31,7 +31,7 @@ use crate::{
     keys::keystore::Identity,
     run::metrics::CountedEngine,
     startup::{
-        self, Started,
+        self, StartedNode,
         check::{self, StartEffect},
         directories,
         plan::Machine,
@@ -42,7 +42,7 @@ use crate::{
 const SCRIPT_BUDGET: Duration = Duration::from_secs(1);
 
 /// A service that is ready to handle requests, together with the keys for its interfaces.
-pub(crate) struct Ready {
+pub(crate) struct ReadyService {
     pub(crate) service: NodeService,
     pub(crate) identity: Arc<Identity>,
     /// The node's subject alternative names.
@@ -54,7 +54,7 @@ pub(crate) struct Ready {
 }
 
 /// Starts the node and the script engine according to the configuration.
-pub(crate) async fn prepare(config: Arc<Config>, program: PathBuf, links: Links) -> Result<Ready> {
+pub(crate) async fn prepare(config: Arc<Config>, program: PathBuf, links: Links) -> Result<ReadyService> {
     let scripts = tokio::task::spawn_blocking(move || Pool::new(PoolOptions::new(program, ["script-host".into()])));
     let digest = tokio::task::spawn_blocking(build_digest);
     let now = now();
@@ -70,7 +70,7 @@ pub(crate) async fn prepare(config: Arc<Config>, program: PathBuf, links: Links)
     let check = |constitution: &str| check::check_new_constitution(&*engine, constitution, Budget::new(SCRIPT_BUDGET));
     match startup::start(Machine::real(&config)?, &config, &check, digest, links, now).await {
         Ok(started) => connect(started, engine, &config, now),
-        Err(why) => Err(startup::recover::prefer_living_nodes(why, &config).await),
+        Err(why) => Err(startup::recover::suggest_rejoin_on_loss(why, &config).await),
     }
 }
 
@@ -82,8 +82,8 @@ pub(crate) fn check(config: &Arc<Config>, program: PathBuf) -> Result<StartEffec
 }
 
 /// Connects a started node to the script engine, producing a service that is ready for requests.
-fn connect(started: Started, engine: Arc<dyn Engine>, config: &Config, now: i64) -> Result<Ready> {
-    let Started {
+fn connect(started: StartedNode, engine: Arc<dyn Engine>, config: &Config, now: i64) -> Result<ReadyService> {
+    let StartedNode {
         replica,
         identity,
         node,
@@ -114,7 +114,7 @@ fn connect(started: Started, engine: Arc<dyn Engine>, config: &Config, now: i64)
     if let Some(service) = startup::attestation::collateral(&config.attestation)? {
         attested = attested.with_collateral(service);
     }
-    Ok(Ready {
+    Ok(ReadyService {
         service: NodeService::new(executor, node, governance, attested),
         identity,
         names,
@@ -126,7 +126,7 @@ fn connect(started: Started, engine: Arc<dyn Engine>, config: &Config, now: i64)
 /// Returns the hex-encoded SHA-256 hash of the running binary, or an empty string if the binary cannot be read.
 fn build_digest() -> String {
     let digest = if ACCEPTS_SIMULATED_PROCESSOR {
-        std::env::current_exe().and_then(|program| kept_digest(&program))
+        std::env::current_exe().and_then(|program| cached_digest(&program))
     } else {
         // Use `/proc/self/exe`, because the binary's path may point to a newer version by now.
         digest_of(Path::new("/proc/self/exe"))
@@ -140,7 +140,7 @@ fn digest_of(program: &Path) -> io::Result<String> {
 
 /// Returns the binary's digest, caching it in a sibling file that is named after the build time. Used only in test
 /// builds, because they are about 100 MB and the tests start hundreds of nodes.
-fn kept_digest(program: &Path) -> io::Result<String> {
+fn cached_digest(program: &Path) -> io::Result<String> {
     let built = program.metadata()?.modified()?.duration_since(UNIX_EPOCH);
     let built = built.unwrap_or_default().as_nanos();
     let kept = program.with_extension(format!("{built}.sha256"));

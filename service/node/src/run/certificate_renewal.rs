@@ -19,14 +19,14 @@ use tokio::{
 
 use crate::{
     NodeError,
-    cluster::{clocks::Clocks, directory, primary},
+    cluster::{clocks::ClockMonitor, directory, primary},
     config::Config,
     execute::executor::Executor,
     info::NodeInfo,
     keys::{
         certificates::{
-            CertificateSet, Certificates, DAY, endorse, is_due, maximum_days, of_node, of_service, self_signed,
-            valid_from, validity,
+            CertificateSet, Certificates, DAY, endorse, is_due_for_renewal, maximum_days, read_node_certificate,
+            read_service_certificate, self_signed, valid_from, validity,
         },
         keystore::Identity,
     },
@@ -36,7 +36,7 @@ use crate::{
 
 /// Interval between checks for certificates that are due for renewal. It is short because a clock that was wrong at
 /// startup is usually corrected soon after, and clients reject certificates that are not yet valid.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const DUE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Minimum delay between checks of the ledger for new certificates.
 const APPLY_PAUSE: Duration = Duration::from_millis(50);
@@ -64,7 +64,7 @@ pub(crate) struct CertificateRenewer {
     pub(crate) endorsed: Arc<tls::CertificateResolver>,
     /// Provides the certificate for interfaces whose `endorsement.authority` is `Node`.
     pub(crate) own: Arc<tls::CertificateResolver>,
-    pub(crate) clocks: Clocks,
+    pub(crate) clocks: ClockMonitor,
     pub(crate) progress: Progress,
 }
 
@@ -74,7 +74,7 @@ pub(crate) struct Progress {
     /// For each certificate table, the last write that has been applied.
     applied: [TxId; 3],
     /// The service certificate issued for pods, which follows the node certificate in the TLS chain.
-    for_pods: Option<ForPods>,
+    for_pods: Option<PodServiceCertificate>,
     /// The certificates last written to the output files, or `None` if the files still hold the startup certificates.
     written: Option<CertificateSet>,
     /// Unix time in seconds of the last expiry warning.
@@ -85,7 +85,7 @@ pub(crate) struct Progress {
 
 /// A certificate for the service, issued by the certificate authority that pods trust.
 #[derive(Clone)]
-struct ForPods {
+struct PodServiceCertificate {
     certificate: Certificate,
     /// The pod authority, service and node certificates at the time of issuance.
     issued_for: [Certificate; 3],
@@ -95,12 +95,12 @@ impl CertificateRenewer {
     /// Runs until `stop` becomes `true`. `now` must return Unix time in seconds.
     pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>, now: fn() -> i64) {
         let mut publications = self.executor.replica().watch_committed();
-        let mut clock = interval(LOOK_INTERVAL);
+        let mut clock = interval(DUE_POLL_INTERVAL);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 () = stopped(&mut stop) => break,
-                _ = clock.tick() => self.look(now).await,
+                _ = clock.tick() => self.check_if_due(now).await,
                 changed = publications.changed() => match changed {
                     Ok(()) => {
                         self.apply_ledger();
@@ -115,7 +115,7 @@ impl CertificateRenewer {
 
     /// Runs a full check if a certificate is due or `CHECK_INTERVAL` has passed. The clock is first compared with the
     /// other nodes, because a clock jump would make every certificate appear due.
-    async fn look(&mut self, now: impl Fn() -> i64) {
+    async fn check_if_due(&mut self, now: impl Fn() -> i64) {
         let is_time = match self.progress.checked {
             None => true,
             Some((at, _)) if at.elapsed() >= CHECK_INTERVAL => true,
@@ -154,8 +154,8 @@ impl CertificateRenewer {
             return;
         }
         self.progress.applied = changed;
-        let named = of_service(&state, &self.identity)
-            .and_then(|service| Ok((of_node(&state, &self.identity, &service)?, service)));
+        let named = read_service_certificate(&state, &self.identity)
+            .and_then(|service| Ok((read_node_certificate(&state, &self.identity, &service)?, service)));
         let shown = match named {
             Ok((endorsed, service)) => {
                 let is_new = self.certify_for_pods(&state, &service, &endorsed);
@@ -194,7 +194,7 @@ impl CertificateRenewer {
         }
         match authority.certify(service, endorsed) {
             Ok(certificate) => {
-                self.progress.for_pods = Some(ForPods {
+                self.progress.for_pods = Some(PodServiceCertificate {
                     certificate,
                     issued_for,
                 });
@@ -244,7 +244,7 @@ impl CertificateRenewer {
         let written = self
             .progress
             .written
-            .get_or_insert_with(|| CertificateSet::of(&self.identity));
+            .get_or_insert_with(|| CertificateSet::from_identity(&self.identity));
         if *written != shown {
             files::write_service_certificate(&self.config, &shown.service)?;
             files::replace(
@@ -267,19 +267,19 @@ impl CertificateRenewer {
 
     /// Returns whether this node is the primary and any node's certificate is due for renewal.
     fn has_due(&self, now: i64) -> bool {
-        primary::leads(self.executor.replica())
-            && (is_due(&self.certificates().current().endorsed, now)
-                || !due(&self.executor.committed().state, &self.node.node_id, now).is_empty())
+        primary::is_leader(self.executor.replica())
+            && (is_due_for_renewal(&self.certificates().current().endorsed, now)
+                || !due_certificates(&self.executor.committed().state, &self.node.node_id, now).is_empty())
     }
 
     fn renewal(&self, tx: &mut Tx, now: i64) -> Result<Output> {
         let state = tx.base().clone();
-        let service = of_service(&state, &self.identity).map_err(ApiError::internal)?;
+        let service = read_service_certificate(&state, &self.identity).map_err(ApiError::internal)?;
         // Add this decision's inputs to the read set, so that the transaction conflicts with any change to them.
         for table in [tables::SERVICE_INFO, tables::SERVICE_CONFIG] {
             tx.get(table, &kv::UNIT_KEY);
         }
-        for due in due(&state, &self.node.node_id, now) {
+        for due in due_certificates(&state, &self.node.node_id, now) {
             match self.identity.endorse(&due.request, due.validity, &service) {
                 Ok(renewed) => put_certificate(tx, &due.node, &renewed)?,
                 Err(why) => {
@@ -288,7 +288,9 @@ impl CertificateRenewer {
             }
         }
         // The members may have renewed this node's certificate concurrently.
-        if !of_node(&state, &self.identity, &service).is_ok_and(|current| !is_due(&current, now)) {
+        if !read_node_certificate(&state, &self.identity, &service)
+            .is_ok_and(|current| !is_due_for_renewal(&current, now))
+        {
             let validity = validity(&self.config, &state, now).map_err(ApiError::internal)?;
             let renewed = endorse(&self.identity, &service, &self.config, &self.names, validity);
             put_certificate(tx, &self.node.node_id, &renewed.map_err(ApiError::internal)?)?;
@@ -332,7 +334,7 @@ fn put_certificate(tx: &mut Tx, node: &str, certificate: &Certificate) -> Result
 // Renewal of other nodes' certificates.
 
 /// Another node's certificate that is due for renewal by the primary.
-struct Due {
+struct DueNodeCertificate {
     node: String,
     /// The node's certificate signing request, in PEM format.
     request: String,
@@ -341,12 +343,12 @@ struct Due {
 }
 
 /// Returns the certificates that are due for renewal among the trusted nodes other than `own`.
-fn due(state: &State, own: &str, now: i64) -> Vec<Due> {
+fn due_certificates(state: &State, own: &str, now: i64) -> Vec<DueNodeCertificate> {
     let maximum = maximum_days(state).unwrap_or(service::DEFAULT_MAXIMUM_VALIDITY_DAYS);
     let of = |(node, record): (String, Value)| {
         let current = state.get(tables::NODES_ENDORSED_CERTIFICATES, node.as_bytes())?;
         let current = Certificate::from_pem(&String::from_utf8_lossy(&current.value)).ok()?;
-        if !is_due(&current, now) {
+        if !is_due_for_renewal(&current, now) {
             return None;
         }
         let days = u64::try_from((current.not_after() - current.not_before() + 1) / DAY).unwrap_or(1);
@@ -354,7 +356,7 @@ fn due(state: &State, own: &str, now: i64) -> Vec<Due> {
             from: valid_from(now),
             days: u32::try_from(days.min(maximum).max(1)).unwrap_or(u32::MAX),
         };
-        Some(Due {
+        Some(DueNodeCertificate {
             request: record.text("certificate_signing_request")?.to_owned(),
             node,
             validity,

@@ -17,7 +17,7 @@ mod fetch;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use governance::jwt::{self, Bundle};
+use governance::jwt::{self, IssuerCaBundle};
 use handler::{ApiError, Output};
 use kv::{State, Tx, TxId};
 use ledger::tables;
@@ -38,7 +38,7 @@ const MAX_ISSUERS: usize = 64;
 const MAX_CONCURRENT: usize = 4;
 
 /// Minimum delay between checks of the issuer records. A busy service commits thousands of times a second.
-const LOOK_PAUSE: Duration = Duration::from_millis(50);
+const CHECK_PAUSE: Duration = Duration::from_millis(50);
 
 /// Delay before the first retry of a failed refresh. It doubles with each failure, up to the refresh interval.
 const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(5);
@@ -47,7 +47,7 @@ const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(5);
 const IDLE: Duration = Duration::from_secs(3600);
 
 /// Number of consecutive failures, about half a minute's worth, after which the failure is reported to the members.
-const TOLD_AFTER: u32 = 3;
+const FAILURES_BEFORE_REPORT: u32 = 3;
 
 /// Maximum `Retry-After` delay that is honoured.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(24 * 3600);
@@ -57,7 +57,7 @@ pub(crate) async fn run(service: NodeService, interval: Duration, mut stopping: 
     let refresh = || {
         Refresher {
             service: service.clone(),
-            plan: Plan::new(interval),
+            plan: KeyRefreshSchedule::new(interval),
             seen: None,
             running: JoinSet::new(),
         }
@@ -71,10 +71,10 @@ pub(crate) async fn run(service: NodeService, interval: Duration, mut stopping: 
 
 struct Refresher {
     service: NodeService,
-    plan: Plan,
+    plan: KeyRefreshSchedule,
     seen: Option<Versions>,
     /// Refreshes in progress.
-    running: JoinSet<(Due, Result<Refreshed, Failure>)>,
+    running: JoinSet<(IssuerRefreshTarget, Result<KeyRefreshOutcome, Failure>)>,
 }
 
 /// The IDs of the transactions that last changed the issuer table and the CA bundle table.
@@ -91,33 +91,33 @@ impl Refresher {
     async fn work(mut self) {
         let service = self.service.clone();
         loop {
-            self.look();
-            self.hasten();
+            self.update_schedule();
+            self.schedule_requested();
             self.start();
             let may_start = self.running.len() < MAX_CONCURRENT;
             tokio::select! {
                 Some(Ok((due, outcome))) = self.running.join_next() => self.finish(&due, outcome).await,
                 () = sleep_until(self.plan.next(Instant::now())), if may_start => {}
-                () = changed(&service, self.seen) => {}
-                () = service.wanted_keys().added() => {}
+                () = wait_for_change(&service, self.seen) => {}
+                () = service.wanted_keys().wait_for_requests() => {}
             }
         }
     }
 
     /// Updates the refresh schedule if the issuers or CA bundles have changed.
-    fn look(&mut self) {
+    fn update_schedule(&mut self) {
         let state = self.service.state();
         let now = versions(&state);
         if self.seen.replace(now) != Some(now) {
-            self.plan.update(wanted(state), Instant::now());
+            self.plan.update(issuers_to_refresh(state), Instant::now());
         }
     }
 
     /// Schedules an immediate refresh for each issuer whose keys a request is waiting for.
-    fn hasten(&mut self) {
+    fn schedule_requested(&mut self) {
         for issuer in self.service.wanted_keys().take() {
-            if !self.plan.hasten(&issuer, Instant::now()) {
-                self.service.wanted_keys().end(&issuer);
+            if !self.plan.expedite(&issuer, Instant::now()) {
+                self.service.wanted_keys().mark_finished(&issuer);
             }
         }
     }
@@ -128,27 +128,27 @@ impl Refresher {
         for due in self.plan.start(free, Instant::now()) {
             let service = self.service.clone();
             self.running.spawn(async move {
-                let refreshed = supervisor::caught(refresh_one(&service, &due)).await;
+                let refreshed = supervisor::catch_panic(refresh_one(&service, &due)).await;
                 let outcome = refreshed.unwrap_or_else(|panicked| Err(panicked.to_string().into()));
                 (due, outcome)
             });
         }
     }
 
-    async fn finish(&mut self, due: &Due, outcome: Result<Refreshed, Failure>) {
+    async fn finish(&mut self, due: &IssuerRefreshTarget, outcome: Result<KeyRefreshOutcome, Failure>) {
         self.service.jwt_refresh().count(outcome.is_ok());
         if self.plan.done(due, outcome.as_ref().map(|_| ()), Instant::now()) {
-            self.service.wanted_keys().end(&due.issuer);
+            self.service.wanted_keys().mark_finished(&due.issuer);
         }
         let is_fetched = outcome.is_ok();
         report(&due.issuer, outcome);
-        if is_fetched || self.plan.failures(&due.issuer) >= TOLD_AFTER {
-            self.tell(&due.issuer, is_fetched).await;
+        if is_fetched || self.plan.failures(&due.issuer) >= FAILURES_BEFORE_REPORT {
+            self.record_fetch_status(&due.issuer, is_fetched).await;
         }
     }
 
     /// Records for the members whether an issuer's keys can be fetched, unless the ledger already says so.
-    async fn tell(&self, issuer: &str, is_fetched: bool) {
+    async fn record_fetch_status(&self, issuer: &str, is_fetched: bool) {
         let is_noted = self
             .service
             .committed()
@@ -159,7 +159,7 @@ impl Refresher {
             return;
         }
         let note = |tx: &mut Tx| {
-            jwt::note_outcome(tx, issuer, is_fetched, clock::now());
+            jwt::record_fetch_outcome(tx, issuer, is_fetched, clock::now());
             Ok(Output::no_content())
         };
         if let Err(error) = self.service.write(note).await {
@@ -169,7 +169,7 @@ impl Refresher {
 }
 
 /// Waits until the issuers or CA bundles differ from the versions in `seen`.
-async fn changed(service: &NodeService, seen: Option<Versions>) {
+async fn wait_for_change(service: &NodeService, seen: Option<Versions>) {
     loop {
         let committed = service.committed();
         if seen != Some(versions(&committed.state)) {
@@ -182,12 +182,12 @@ async fn changed(service: &NodeService, seen: Option<Versions>) {
             // The node is about to stop.
             std::future::pending::<()>().await;
         }
-        sleep(LOOK_PAUSE).await;
+        sleep(CHECK_PAUSE).await;
     }
 }
 
 /// Returns the issuers to refresh, each with its CA bundle or the reason why it has none.
-fn wanted(state: State) -> Vec<Due> {
+fn issuers_to_refresh(state: State) -> Vec<IssuerRefreshTarget> {
     let mut tx = Tx::new(state);
     let names: Vec<_> = tx
         .entries(tables::JWT_ISSUERS)
@@ -196,8 +196,8 @@ fn wanted(state: State) -> Vec<Due> {
         .collect();
     let of = |name: bytes::Bytes| {
         let issuer = String::from_utf8_lossy(&name).into_owned();
-        let bundle = Bundle::of(&mut tx, &issuer).transpose()?;
-        Some(Due {
+        let bundle = IssuerCaBundle::for_issuer(&mut tx, &issuer).transpose()?;
+        Some(IssuerRefreshTarget {
             issuer,
             bundle: bundle.map_err(|why| why.to_string()),
         })
@@ -214,7 +214,7 @@ fn wanted(state: State) -> Vec<Due> {
     wanted
 }
 
-enum Refreshed {
+enum KeyRefreshOutcome {
     /// The issuer's keys were replaced in the given transaction.
     Changed(TxId),
     /// The keys are unchanged.
@@ -223,9 +223,9 @@ enum Refreshed {
     Superseded,
 }
 
-async fn refresh_one(service: &NodeService, due: &Due) -> Result<Refreshed, Failure> {
+async fn refresh_one(service: &NodeService, due: &IssuerRefreshTarget) -> Result<KeyRefreshOutcome, Failure> {
     let bundle = due.bundle.as_ref().map_err(Clone::clone)?;
-    let (name, jwks) = discovery::keys_of(&due.issuer, &Fetcher::trusting(bundle)?).await?;
+    let (name, jwks) = discovery::fetch_issuer_keys(&due.issuer, &Fetcher::from_bundle(bundle)?).await?;
     let (keys, odd) = jwt::usable_keys(&due.issuer, &jwks, Some(&name))?;
     // If no key is usable, pass on the whole set, so that the resulting error lists the reason for each key.
     let jwks = if keys.is_empty() { jwks } else { json!({ "keys": keys }) };
@@ -239,10 +239,10 @@ async fn refresh_one(service: &NodeService, due: &Due) -> Result<Refreshed, Fail
 async fn commit(
     service: &NodeService,
     issuer: &str,
-    bundle: &Bundle,
+    bundle: &IssuerCaBundle,
     name: &str,
     jwks: &Value,
-) -> Result<Refreshed, String> {
+) -> Result<KeyRefreshOutcome, String> {
     let mut wanted = false;
     let mut same = false;
     let run = |tx: &mut Tx| {
@@ -252,17 +252,17 @@ async fn commit(
     };
     let answer = service.write(run).await.map_err(|error| error.message)?;
     Ok(match (wanted, same) {
-        (false, _) => Refreshed::Superseded,
-        (true, true) => Refreshed::Same,
-        (true, false) => Refreshed::Changed(answer.tx_id),
+        (false, _) => KeyRefreshOutcome::Superseded,
+        (true, true) => KeyRefreshOutcome::Same,
+        (true, false) => KeyRefreshOutcome::Changed(answer.tx_id),
     })
 }
 
-fn report(issuer: &str, outcome: Result<Refreshed, Failure>) {
+fn report(issuer: &str, outcome: Result<KeyRefreshOutcome, Failure>) {
     match outcome {
-        Ok(Refreshed::Changed(tx_id)) => tracing::info!(issuer, %tx_id, "a token issuer's keys have changed"),
-        Ok(Refreshed::Same) => tracing::debug!(issuer, "a token issuer's keys are unchanged"),
-        Ok(Refreshed::Superseded) => {
+        Ok(KeyRefreshOutcome::Changed(tx_id)) => tracing::info!(issuer, %tx_id, "a token issuer's keys have changed"),
+        Ok(KeyRefreshOutcome::Same) => tracing::debug!(issuer, "a token issuer's keys are unchanged"),
+        Ok(KeyRefreshOutcome::Superseded) => {
             tracing::info!(issuer, "a token issuer was changed while its keys were being fetched")
         }
         Err(Failure { why: reason, .. }) => {
@@ -279,21 +279,21 @@ fn report(issuer: &str, outcome: Result<Refreshed, Failure>) {
 
 /// An issuer to refresh.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Due {
+struct IssuerRefreshTarget {
     /// The issuer's name, which is also its URL.
     issuer: String,
     /// The CA certificates to trust for the issuer's server, or the reason why there are none.
-    bundle: Result<Bundle, String>,
+    bundle: Result<IssuerCaBundle, String>,
 }
 
 /// The schedule of token issuer key refreshes.
-struct Plan {
+struct KeyRefreshSchedule {
     interval: Duration,
-    issuers: BTreeMap<String, Planned>,
+    issuers: BTreeMap<String, ScheduledKeyRefresh>,
 }
 
-struct Planned {
-    due: Due,
+struct ScheduledKeyRefresh {
+    due: IssuerRefreshTarget,
     at: Instant,
     failures: u32,
     /// The earliest time for the next request, if the server sent `Retry-After`.
@@ -303,8 +303,8 @@ struct Planned {
     is_wanted: bool,
 }
 
-impl Planned {
-    fn new(due: Due, now: Instant) -> Self {
+impl ScheduledKeyRefresh {
+    fn new(due: IssuerRefreshTarget, now: Instant) -> Self {
         Self {
             due,
             at: now,
@@ -316,7 +316,7 @@ impl Planned {
     }
 }
 
-impl Plan {
+impl KeyRefreshSchedule {
     fn new(interval: Duration) -> Self {
         Self {
             interval,
@@ -325,17 +325,20 @@ impl Plan {
     }
 
     /// Replaces the set of scheduled issuers. New and changed issuers are due immediately.
-    fn update(&mut self, wanted: Vec<Due>, now: Instant) {
+    fn update(&mut self, wanted: Vec<IssuerRefreshTarget>, now: Instant) {
         let mut before = std::mem::take(&mut self.issuers);
-        let plan = |due: Due| {
+        let plan = |due: IssuerRefreshTarget| {
             let same = before.remove(&due.issuer).filter(|planned| planned.due == due);
-            (due.issuer.clone(), same.unwrap_or_else(|| Planned::new(due, now)))
+            (
+                due.issuer.clone(),
+                same.unwrap_or_else(|| ScheduledKeyRefresh::new(due, now)),
+            )
         };
         self.issuers = wanted.into_iter().map(plan).collect();
     }
 
     /// Marks up to `most` due issuers as running, and returns them.
-    fn start(&mut self, most: usize, now: Instant) -> Vec<Due> {
+    fn start(&mut self, most: usize, now: Instant) -> Vec<IssuerRefreshTarget> {
         let due = self
             .issuers
             .values_mut()
@@ -351,7 +354,7 @@ impl Plan {
 
     /// Makes an issuer due immediately, because a request is waiting for its keys. Returns `false` if the issuer is not
     /// scheduled, or if its server has asked for a longer delay.
-    fn hasten(&mut self, issuer: &str, now: Instant) -> bool {
+    fn expedite(&mut self, issuer: &str, now: Instant) -> bool {
         let planned = self.issuers.get_mut(issuer);
         let Some(planned) = planned.filter(|planned| planned.held_until.is_none_or(|until| until <= now)) else {
             return false;
@@ -374,7 +377,7 @@ impl Plan {
 
     /// Schedules an issuer's next refresh after an attempt, honouring any `Retry-After` from its server. Returns `true`
     /// unless a request is waiting for a further refresh.
-    fn done(&mut self, due: &Due, outcome: Result<(), &Failure>, now: Instant) -> bool {
+    fn done(&mut self, due: &IssuerRefreshTarget, outcome: Result<(), &Failure>, now: Instant) -> bool {
         let planned = self.issuers.get_mut(&due.issuer);
         let Some(planned) = planned.filter(|planned| planned.due == *due) else {
             return true;
@@ -393,7 +396,7 @@ impl Plan {
         };
         let asked = outcome.err().and_then(|failure| failure.retry_after);
         planned.held_until = asked.map(|pause| now + pause.min(MAX_RETRY_AFTER));
-        planned.at = (now + spread(wait)).max(planned.held_until.unwrap_or(now));
+        planned.at = (now + with_jitter(wait)).max(planned.held_until.unwrap_or(now));
         if planned.is_wanted && planned.held_until.is_none() {
             planned.at = now;
             return false;
@@ -403,7 +406,7 @@ impl Plan {
 }
 
 /// Shortens `wait` by a random amount of up to 10%, so that nodes that started together spread out their requests.
-fn spread(wait: Duration) -> Duration {
+fn with_jitter(wait: Duration) -> Duration {
     let random = crypto::random_bytes::<1>().map_or(0, |[byte]| u32::from(byte));
     wait - wait * random / 2560
 }
@@ -414,10 +417,10 @@ mod tests {
 
     const INTERVAL: Duration = Duration::from_secs(1800);
 
-    fn wanted(issuer: &str, text: &str) -> Due {
-        Due {
+    fn wanted(issuer: &str, text: &str) -> IssuerRefreshTarget {
+        IssuerRefreshTarget {
             issuer: issuer.into(),
-            bundle: Ok(Bundle {
+            bundle: Ok(IssuerCaBundle {
                 name: "b".into(),
                 text: text.into(),
             }),
@@ -425,7 +428,7 @@ mod tests {
     }
 
     /// Starts every refresh that is due and finishes it with `outcome`. Returns the names of the refreshed issuers.
-    fn refreshed(plan: &mut Plan, outcome: Result<(), &Failure>, now: Instant) -> Vec<String> {
+    fn run_due_refreshes(plan: &mut KeyRefreshSchedule, outcome: Result<(), &Failure>, now: Instant) -> Vec<String> {
         let due = plan.start(MAX_ISSUERS, now);
         due.into_iter()
             .map(|due| {
@@ -438,28 +441,28 @@ mod tests {
     #[test]
     fn changed_issuers_are_due_immediately_and_removed_ones_never() {
         let now = Instant::now();
-        let mut plan = Plan::new(INTERVAL);
+        let mut plan = KeyRefreshSchedule::new(INTERVAL);
         plan.update(vec![wanted("a", "1"), wanted("b", "1")], now);
-        assert_eq!(refreshed(&mut plan, Ok(()), now), ["a", "b"]);
-        assert_eq!(refreshed(&mut plan, Ok(()), now + INTERVAL / 2), [""; 0]);
+        assert_eq!(run_due_refreshes(&mut plan, Ok(()), now), ["a", "b"]);
+        assert_eq!(run_due_refreshes(&mut plan, Ok(()), now + INTERVAL / 2), [""; 0]);
         plan.update(vec![wanted("a", "2"), wanted("b", "1")], now);
-        assert_eq!(refreshed(&mut plan, Ok(()), now), ["a"]);
-        assert_eq!(refreshed(&mut plan, Ok(()), now + INTERVAL), ["a", "b"]);
+        assert_eq!(run_due_refreshes(&mut plan, Ok(()), now), ["a"]);
+        assert_eq!(run_due_refreshes(&mut plan, Ok(()), now + INTERVAL), ["a", "b"]);
         plan.update(vec![], now);
         plan.done(&wanted("a", "2"), Ok(()), now);
-        assert_eq!(refreshed(&mut plan, Ok(()), now + INTERVAL * 2), [""; 0]);
+        assert_eq!(run_due_refreshes(&mut plan, Ok(()), now + INTERVAL * 2), [""; 0]);
         assert_eq!(plan.next(now), now + IDLE);
     }
 
     #[test]
     fn requested_issuer_is_due_immediately() {
         let now = Instant::now();
-        let mut plan = Plan::new(INTERVAL);
+        let mut plan = KeyRefreshSchedule::new(INTERVAL);
         let a = wanted("a", "1");
         plan.update(vec![a.clone()], now);
-        assert!(!plan.hasten("unknown", now));
+        assert!(!plan.expedite("unknown", now));
         assert_eq!(plan.start(1, now), std::slice::from_ref(&a));
-        assert!(plan.hasten("a", now));
+        assert!(plan.expedite("a", now));
         assert_eq!(plan.start(1, now), [], "one request to an issuer at a time");
         assert!(!plan.done(&a, Ok(()), now), "the refresh may have begun too early");
         assert_eq!(plan.start(1, now), std::slice::from_ref(&a));
@@ -469,14 +472,14 @@ mod tests {
             ..String::new().into()
         };
         plan.done(&a, Err(&throttled), now);
-        assert!(!plan.hasten("a", now), "its server has named a later time");
-        assert!(plan.hasten("a", now + INTERVAL));
+        assert!(!plan.expedite("a", now), "its server has named a later time");
+        assert!(plan.expedite("a", now + INTERVAL));
     }
 
     #[test]
     fn failures_are_retried_with_exponential_backoff() {
         let now = Instant::now();
-        let mut plan = Plan::new(INTERVAL);
+        let mut plan = KeyRefreshSchedule::new(INTERVAL);
         plan.update(vec![wanted("a", "1")], now);
         let failure = Failure::from(String::new());
         let mut wait = |success: bool| {
@@ -495,7 +498,7 @@ mod tests {
     #[test]
     fn retry_after_sets_next_attempt_up_to_one_day() {
         let now = Instant::now();
-        let mut plan = Plan::new(INTERVAL);
+        let mut plan = KeyRefreshSchedule::new(INTERVAL);
         plan.update(vec![wanted("a", "1")], now);
         for (asked, waited) in [(60, 60), (u64::MAX, 24 * 3600)] {
             let throttled = Failure {

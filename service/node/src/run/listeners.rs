@@ -50,7 +50,10 @@ pub(super) async fn for_nodes(config: &mut Config) -> Result<Option<Socket>> {
         let listener = listen(address).await?;
         return Ok(Some(Box::pin(async { listener })));
     }
-    match bind(&address.bind).await.and_then(|listener| bound(listener, address)) {
+    match bind(&address.bind)
+        .await
+        .and_then(|listener| record_bound_address(listener, address))
+    {
         Ok(listener) => Ok(Some(Box::pin(async { listener }))),
         Err(why) if [ErrorKind::AddrNotAvailable, ErrorKind::AddrInUse].contains(&why.kind()) => {
             Ok(Some(Box::pin(listen_later(address.bind.clone()))))
@@ -75,7 +78,9 @@ pub(super) async fn for_admin(config: &Config) -> Result<Option<TcpListener>> {
         address: format!("{address} (admin.bind_address)"),
         why,
     };
-    let listener = bind_patiently(address, readiness::announce).await.map_err(failed)?;
+    let listener = bind_when_available(address, readiness::announce)
+        .await
+        .map_err(failed)?;
     let bound = listener.local_addr().map_err(failed)?;
     tracing::info!(address = %bound, "started the admin listener for /metrics");
     if !bound.ip().is_loopback() {
@@ -100,9 +105,9 @@ pub(super) async fn close_connections(listeners: &[TcpListener]) {
 
 /// Binds `address`, and updates it with the port that the operating system chose.
 async fn listen(address: &mut Address) -> Result<TcpListener> {
-    let listener = bind_patiently(&address.bind, readiness::announce).await;
+    let listener = bind_when_available(&address.bind, readiness::announce).await;
     listener
-        .and_then(|listener| bound(listener, address))
+        .and_then(|listener| record_bound_address(listener, address))
         .map_err(|why| NodeError::Listen {
             address: address.bind.clone(),
             why,
@@ -110,7 +115,7 @@ async fn listen(address: &mut Address) -> Result<TcpListener> {
 }
 
 /// Updates `address` with the listener's actual local address, including the port that the operating system chose.
-fn bound(listener: TcpListener, address: &mut Address) -> io::Result<TcpListener> {
+fn record_bound_address(listener: TcpListener, address: &mut Address) -> io::Result<TcpListener> {
     let bound = listener.local_addr()?.to_string();
     if address.published == address.bind {
         address.published.clone_from(&bound);
@@ -123,7 +128,7 @@ fn bound(listener: TcpListener, address: &mut Address) -> io::Result<TcpListener
 async fn listen_later(address: String) -> TcpListener {
     let mut is_reported = false;
     loop {
-        match bind_patiently(&address, |_| ()).await {
+        match bind_when_available(&address, |_| ()).await {
             Ok(listener) => {
                 tracing::info!(address, "other nodes can now reach this node");
                 return listener;
@@ -149,7 +154,7 @@ async fn listen_later(address: String) -> TcpListener {
 
 /// Binds an address, waiting for it to be assigned to this machine if necessary. `report` is called with the reason for
 /// the delay.
-async fn bind_patiently(address: &str, report: impl Fn(&str)) -> io::Result<TcpListener> {
+async fn bind_when_available(address: &str, report: impl Fn(&str)) -> io::Result<TcpListener> {
     let mut logged: Option<Instant> = None;
     loop {
         match bind(address).await {
@@ -221,7 +226,7 @@ mod tests {
         let held = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = held.local_addr().unwrap().to_string();
         assert_eq!(
-            bind_patiently(&address, |_| ()).await.unwrap_err().kind(),
+            bind_when_available(&address, |_| ()).await.unwrap_err().kind(),
             ErrorKind::AddrInUse
         );
     }
@@ -246,7 +251,7 @@ mod tests {
     async fn bind_waits_for_unassigned_address() {
         let reported = Mutex::new(Vec::new());
         let report = |status: &str| reported.lock().unwrap().push(status.to_owned());
-        let waiting = bind_patiently("192.0.2.1:24", report);
+        let waiting = bind_when_available("192.0.2.1:24", report);
         assert!(tokio::time::timeout(MISSING_RETRY_PAUSE * 2, waiting).await.is_err());
         let reported = reported.lock().unwrap();
         assert!(

@@ -18,13 +18,13 @@ use sandbox::{Budget, Call, Engine, ScriptError, ScriptOutcome, Tables};
 
 use crate::{
     NodeService,
-    execute::counters::{Ending, RequestCounters},
+    execute::counters::{RequestCounters, ScriptRunStatus},
     server::http::HttpInterface,
 };
 use process::Process;
 
 /// The exemplar argument for all metrics, none of which has an exemplar.
-const NONE: Option<&Exemplar<[(&str, &str); 0], f64>> = None;
+const NO_EXEMPLAR: Option<&Exemplar<[(&str, &str); 0], f64>> = None;
 
 /// The registry of all of a node's metrics.
 pub(crate) struct Metrics {
@@ -33,7 +33,7 @@ pub(crate) struct Metrics {
 
 impl Metrics {
     /// Creates the metrics for a node that is starting up or waiting to join. Only process metrics are included.
-    pub(crate) fn of_start() -> Self {
+    pub(crate) fn for_startup() -> Self {
         let mut registry = Registry::default();
         registry.register_collector(Box::new(Process { serves: false }));
         Self { registry }
@@ -83,14 +83,14 @@ impl Engine for CountedEngine {
         let started = Instant::now();
         let outcome = self.engine.run(who, call, tables, budget);
         let ending = match &outcome {
-            Ok(_) => Ending::Returned,
-            Err(ScriptError::TimeLimit) => Ending::TimeLimit,
-            Err(ScriptError::MemoryLimit | ScriptError::Crashed { .. }) => Ending::MemoryLimit,
-            Err(ScriptError::Busy { .. } | ScriptError::Starved) => Ending::Busy,
-            Err(ScriptError::Host { .. }) => Ending::NotRun,
-            Err(_) => Ending::Failed,
+            Ok(_) => ScriptRunStatus::Returned,
+            Err(ScriptError::TimeLimit) => ScriptRunStatus::TimeLimit,
+            Err(ScriptError::MemoryLimit | ScriptError::Crashed { .. }) => ScriptRunStatus::MemoryLimit,
+            Err(ScriptError::Busy { .. } | ScriptError::Starved) => ScriptRunStatus::Busy,
+            Err(ScriptError::Host { .. }) => ScriptRunStatus::NotRun,
+            Err(_) => ScriptRunStatus::Failed,
         };
-        self.counters.script(ending, started.elapsed());
+        self.counters.record_script(ending, started.elapsed());
         outcome
     }
 }
@@ -133,7 +133,7 @@ impl Page<'_> {
         series: impl IntoIterator<Item = (Labels<'l, N>, V)>,
     ) -> fmt::Result {
         self.series(name, help, MetricType::Counter, series, |encoder, value| {
-            encoder.encode_counter(value, NONE)
+            encoder.encode_counter(value, NO_EXEMPLAR)
         })
     }
 

@@ -22,7 +22,7 @@ use std::{
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, Uri};
-use limiter::{Exceeded, Limit, Limiter, Permit};
+use limiter::{Limit, LimitExceeded, Limiter, Permit};
 use rustls::ServerConfig;
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -36,8 +36,8 @@ use super::tls::ClientCertificate;
 use crate::config::{HttpLimits, RedirectTarget, RpcInterface};
 use activity::Sessions;
 pub(crate) use respond::TRANSACTION_ID;
-pub use respond::{ErrorForm, empty, refuse_in, relay, respond, respond_in_pieces, respond_within, stream};
-pub use response::Answer;
+pub use respond::{ErrorForm, empty, error_response, relay, respond, respond_streamed, respond_within, stream};
+pub use response::HttpResponseBody;
 
 /// Time allowed for open sessions to finish when the node stops.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
@@ -63,7 +63,7 @@ pub(crate) const RESPONSE_MEMORY: Limit = Limit::bytes("unread responses", 256 <
 /// Responses of up to this many bytes do not count against the response memory limit.
 const SMALL_RESPONSE: usize = 4 << 10;
 
-pub type HttpResponse = http::Response<Answer>;
+pub type HttpResponse = http::Response<HttpResponseBody>;
 
 /// The client at the other end of a session.
 #[derive(Debug)]
@@ -112,7 +112,7 @@ pub struct Endpoint {
 /// [`SHUTDOWN_GRACE`] to finish.
 pub async fn serve<H: HttpHandler>(endpoint: Endpoint, handler: Arc<H>, stop: watch::Receiver<bool>) {
     let name = format!("interface {}", endpoint.interface.name);
-    supervisor::restarted(&name, || accept(&endpoint, handler.clone(), stop.clone())).await;
+    supervisor::restart_on_panic(&name, || accept(&endpoint, handler.clone(), stop.clone())).await;
 }
 
 async fn accept<H: HttpHandler>(endpoint: &Endpoint, handler: Arc<H>, mut stop: watch::Receiver<bool>) {
@@ -183,14 +183,14 @@ pub struct HttpInterface {
     entered: AtomicUsize,
     peak: AtomicUsize,
     /// Counters of rejected connections and requests.
-    refused: Refused,
+    refused: RejectionCounters,
     request_memory: Limiter,
     response_memory: Limiter,
     requests: Limiter,
 }
 
 #[derive(Debug, Default)]
-struct Refused {
+struct RejectionCounters {
     parsing: AtomicUsize,
     header_too_large: AtomicUsize,
     body_too_large: AtomicUsize,
@@ -241,7 +241,7 @@ impl HttpInterface {
             sessions: Limiter::new(Limit::slots("sessions per interface", config.max_open_sessions_hard)),
             entered: AtomicUsize::new(0),
             peak: AtomicUsize::new(0),
-            refused: Refused::default(),
+            refused: RejectionCounters::default(),
             request_memory: Limiter::new(
                 REQUEST_MEMORY.and_bytes(REQUEST_MEMORY.bytes.max(4 * config.http.max_body_size.bytes)),
             ),
@@ -289,12 +289,12 @@ impl HttpInterface {
     }
 
     /// Admits a request, which counts as in progress until the permit is dropped.
-    fn admit_request(&self) -> Result<Permit, Exceeded> {
+    fn admit_request(&self) -> Result<Permit, LimitExceeded> {
         self.requests.admit().inspect_err(|_| increment(&self.refused.busy))
     }
 
     /// Reserves response memory for `bytes` until the permit is dropped. Small responses need no permit.
-    fn admit_response(&self, bytes: usize) -> Result<Option<Permit>, Exceeded> {
+    fn admit_response(&self, bytes: usize) -> Result<Option<Permit>, LimitExceeded> {
         if bytes <= SMALL_RESPONSE {
             return Ok(None);
         }

@@ -119,7 +119,7 @@ pub fn server_config(identity: Arc<CertificateResolver>, protocols: &[&[u8]]) ->
     let provider = Arc::new(aws_lc_rs::default_provider());
     // Accept any client certificate that can be parsed, from any issuer.
     let is_well_formed = |client: &CertificateDer<'_>| ParsedCertificate::try_from(client).map(drop);
-    let verifier = Arc::new(PeerVerifier::of_clients(&provider, is_well_formed).optional());
+    let verifier = Arc::new(PeerVerifier::for_client_certs(&provider, is_well_formed).optional());
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(verifier)
@@ -198,11 +198,11 @@ impl ClientCertificate {
 /// it. There is no ticket key that could be stolen. TLS 1.2 sessions are never resumed.
 struct Sessions {
     began: Instant,
-    kept: Mutex<Kept>,
+    kept: Mutex<StoredTlsSessions>,
 }
 
 #[derive(Default)]
-struct Kept {
+struct StoredTlsSessions {
     period: u64,
     bytes: usize,
     next: u64,
@@ -231,13 +231,13 @@ impl fmt::Debug for Sessions {
 }
 
 impl Sessions {
-    fn with<T>(&self, now: Duration, run: impl FnOnce(&mut Kept) -> T) -> T {
+    fn with<T>(&self, now: Duration, run: impl FnOnce(&mut StoredTlsSessions) -> T) -> T {
         let mut kept = self.kept.lock();
         let period = now.as_secs() / PERIOD.as_secs();
         if kept.period != period {
-            *kept = Kept {
+            *kept = StoredTlsSessions {
                 period,
-                ..Kept::default()
+                ..StoredTlsSessions::default()
             };
         }
         run(&mut kept)
@@ -254,7 +254,7 @@ impl Sessions {
     }
 }
 
-impl Kept {
+impl StoredTlsSessions {
     fn add(&mut self, ticket: Vec<u8>, value: Zeroizing<Vec<u8>>) {
         self.bytes += value.len();
         self.by_ticket.insert(ticket.clone(), self.next);

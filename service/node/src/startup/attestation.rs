@@ -40,7 +40,7 @@ const DEVICE: &str = "/dev/sev-guest";
 const CERTIFICATES_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An SEV-SNP node's key, together with the evidence that attests it.
-pub(crate) struct Attested {
+pub(crate) struct AttestedNodeKey {
     node_key: SigningKey,
     /// The evidence that binds the key, in the form recorded in the ledger.
     pub(crate) quote: Quote,
@@ -52,7 +52,7 @@ pub(crate) struct Attested {
     pub(crate) wrapping_key: Option<WrappingKey>,
 }
 
-impl Attested {
+impl AttestedNodeKey {
     /// Returns a copy of the key that the evidence binds.
     pub(crate) fn node_key(&self) -> Result<SigningKey> {
         Ok(SigningKey::from_pkcs8_der(&self.node_key.to_pkcs8_der()?)?)
@@ -60,7 +60,7 @@ impl Attested {
 }
 
 /// Logs a warning if the node lacks TEE protection, because it is a test build or runs on the virtual platform.
-pub(crate) fn announce(guest: Option<&Guest>) {
+pub(crate) fn warn_if_unprotected(guest: Option<&Guest>) {
     if snp::ACCEPTS_SIMULATED_PROCESSOR {
         tracing::warn!(
             "TEST BUILD: this binary accepts simulated attestation reports, which anyone can forge. Use it only for \
@@ -107,7 +107,7 @@ impl Guest {
         config: &Config,
         stored: Option<&SigningKey>,
         nonce: Option<&[u8; 32]>,
-    ) -> Result<Attested> {
+    ) -> Result<AttestedNodeKey> {
         if simulated::are_accepted() {
             return Err(NodeError::evidence(
                 "a node in a TEE does not accept simulated machines. Run this demo on a machine without SEV-SNP",
@@ -136,10 +136,10 @@ impl Guest {
             .check_key_and_nonce(&bound, nonce)
             .map_err(NodeError::evidence)?;
         let join_policy = join_policy(&proven, security_policy(&config.attestation)?)?;
-        note(&proven, node_key.public());
+        log_evidence(&proven, node_key.public());
         let quote = quote(evidence, &proven, self.is_canned());
         let wrapping_key = proven.snp.as_ref().and_then(|report| self.wrapping_key(report));
-        Ok(Attested {
+        Ok(AttestedNodeKey {
             node_key,
             quote,
             nonce: nonce.copied(),
@@ -193,7 +193,7 @@ fn quote(evidence: Caci, proven: &Proven, is_canned: bool) -> Quote {
     }
 }
 
-fn note(proven: &Proven, key: &PublicKey) {
+fn log_evidence(proven: &Proven, key: &PublicKey) {
     let Some(snp) = &proven.snp else { return };
     tracing::info!(
         node = key.id(),
@@ -263,19 +263,19 @@ fn join_policy(proven: &Proven, security: Option<String>) -> Result<JoinPolicy> 
             entry(tables::NODES_SNP_MEASUREMENTS, measurement, &"AllowedToJoin".into())
         }
     });
-    policy.extend(minimum(snp).map(|(cpuid, tcb)| entry(tables::NODES_SNP_TCB_VERSIONS, cpuid, &tcb)));
+    policy.extend(minimum_tcb(snp).map(|(cpuid, tcb)| entry(tables::NODES_SNP_TCB_VERSIONS, cpuid, &tcb)));
     Ok(policy)
 }
 
 /// Returns the CPU model and its minimum TCB version. Returns `None` for reports older than version 3, which do not
 /// include the model.
-fn minimum(snp: &snp::Verified) -> Option<(String, Value)> {
+fn minimum_tcb(snp: &snp::Verified) -> Option<(String, Value)> {
     let cpuid = snp.report.cpuid_eax()?;
-    Some((format!("{cpuid:08x}"), versions(snp.tcb())))
+    Some((format!("{cpuid:08x}"), tcb_json(snp.tcb())))
 }
 
 /// Formats a TCB version in CCF's JSON form, with the fields in sorted order.
-fn versions(tcb: Tcb) -> Value {
+fn tcb_json(tcb: Tcb) -> Value {
     let mut versions = Map::from_iter([("boot_loader".to_owned(), Value::from(tcb.boot_loader()))]);
     versions.extend(tcb.fmc().map(|fmc| ("fmc".to_owned(), fmc.into())));
     versions.insert("hexstring".into(), tcb.to_hex().into());
@@ -303,7 +303,7 @@ impl Guest {
     /// Returns `None` on any other machine.
     pub(crate) fn find(config: &Attestation) -> Result<Option<Self>> {
         if let Some(file) = &config.insecure_evidence_file {
-            return Self::canned(file).map(Some);
+            return Self::from_recorded_evidence(file).map(Some);
         }
         if let Some(url) = &config.snp_agent_url {
             let agent = SkrAgent::at(url).map_err(NodeError::evidence)?;
@@ -326,7 +326,7 @@ impl Guest {
         }))
     }
 
-    fn canned(file: &Path) -> Result<Self> {
+    fn from_recorded_evidence(file: &Path) -> Result<Self> {
         tracing::warn!(
             file = %file.display(),
             "attestation.insecure_evidence_file: the private key for this node's evidence is public, so the evidence \
@@ -387,7 +387,7 @@ fn check_unprotected(config: &Attestation) -> Result {
 /// the report.
 pub(crate) fn certificates(config: &Attestation) -> Result<Certificates> {
     let server = |server: &EndorsementsServer| {
-        let address = server.url.as_deref().map(expanded).transpose()?;
+        let address = server.url.as_deref().map(expand_env_prefix).transpose()?;
         let online = Online::of_type(&server.kind, address.as_deref()).ok_or_else(|| {
             let kind = &server.kind;
             NodeError::evidence(format!(
@@ -406,7 +406,7 @@ pub(crate) fn certificates(config: &Attestation) -> Result<Certificates> {
         .map(server)
         .collect::<Result<_>>()?;
     let certificates = Certificates::new(None, servers, CERTIFICATES_TIMEOUT).map_err(NodeError::evidence)?;
-    let given = decoded("snp_endorsements_file", config.snp_endorsements_file.as_deref())?;
+    let given = read_base64_file("snp_endorsements_file", config.snp_endorsements_file.as_deref())?;
     match given {
         Some(answer) => certificates.knowing(&answer).map_err(NodeError::evidence),
         None => Ok(certificates),
@@ -418,7 +418,7 @@ pub(crate) fn collateral(config: &Attestation) -> Result<Option<IntelService>> {
     let Some(url) = &config.tdx_collateral_url else {
         return Ok(None);
     };
-    let url = expanded(url)?;
+    let url = expand_env_prefix(url)?;
     if !["http://", "https://"].iter().any(|scheme| url.starts_with(scheme)) {
         return Err(NodeError::evidence(format!(
             "attestation.tdx_collateral_url is {url:?}, but must be a URL such as {}",
@@ -430,21 +430,21 @@ pub(crate) fn collateral(config: &Attestation) -> Result<Option<IntelService>> {
 
 /// Reads the configured utility VM (UVM) endorsements.
 fn uvm_endorsements(config: &Attestation) -> Result<Option<Vec<u8>>> {
-    decoded("snp_uvm_endorsements_file", config.snp_uvm_endorsements_file.as_deref())
+    read_base64_file("snp_uvm_endorsements_file", config.snp_uvm_endorsements_file.as_deref())
 }
 
 /// Reads the configured security policy, whose digest is the host data.
 fn security_policy(config: &Attestation) -> Result<Option<String>> {
-    let policy = decoded("snp_security_policy_file", config.snp_security_policy_file.as_deref())?;
+    let policy = read_base64_file("snp_security_policy_file", config.snp_security_policy_file.as_deref())?;
     let text = policy.map(String::from_utf8).transpose();
     text.map_err(|_| NodeError::evidence("attestation.snp_security_policy_file must contain base64-encoded UTF-8 text"))
 }
 
 /// Reads and decodes a base64 file, which is the format in which Azure provides attestation files to containers.
-fn decoded(setting: &str, file: Option<&Path>) -> Result<Option<Vec<u8>>> {
+fn read_base64_file(setting: &str, file: Option<&Path>) -> Result<Option<Vec<u8>>> {
     let Some(file) = file else { return Ok(None) };
     let setting = format!("attestation.{setting}");
-    let file = PathBuf::from(expanded(&file.to_string_lossy())?);
+    let file = PathBuf::from(expand_env_prefix(&file.to_string_lossy())?);
     let text = files::text(&setting, &file)?;
     let bytes = BASE64_STANDARD.decode(text.trim());
     bytes.map(Some).map_err(|why| NodeError::File {
@@ -455,7 +455,7 @@ fn decoded(setting: &str, file: Option<&Path>) -> Result<Option<Vec<u8>>> {
 }
 
 /// Expands a leading environment variable as CCF does, for example in `$UVM_SECURITY_CONTEXT_DIR/host-amd-cert-base64`.
-fn expanded(text: &str) -> Result<String> {
+fn expand_env_prefix(text: &str) -> Result<String> {
     let Some(rest) = text.strip_prefix('$') else {
         return Ok(text.to_owned());
     };

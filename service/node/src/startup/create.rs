@@ -14,9 +14,9 @@ use serde_json::Value;
 
 use super::{
     attestation::JoinPolicy,
-    files::{absolute, check_public, failed, kept_json, text},
+    files::{absolute, check_public, file_error, lossless_json, text},
     node_record,
-    plan::{Plan, Prepared},
+    plan::{Plan, PreparedStartup},
 };
 use crate::{
     Result,
@@ -36,7 +36,7 @@ pub(crate) fn prepare(
     stored: Identity,
     genesis: Option<Genesis>,
     build_digest: String,
-) -> Result<Prepared> {
+) -> Result<PreparedStartup> {
     let is_stored = genesis.is_some();
     let (identity, genesis) = match genesis {
         Some(genesis) => (stored, genesis),
@@ -68,7 +68,7 @@ pub(crate) fn prepare(
             [0; 32],
         ))
     };
-    Ok(Prepared {
+    Ok(PreparedStartup {
         identity,
         is_stored,
         node,
@@ -234,7 +234,7 @@ fn read_member((index, member): (usize, &Member)) -> Result<GenesisMember> {
     let name = setting("certificate_file");
     let file = &member.certificate_file;
     let certificate = from_file(&name, file, |keys| keys.member_certificate().cloned())?;
-    tls::check_client_certificate(&certificate).map_err(|why| failed(&name, file, why))?;
+    tls::check_client_certificate(&certificate).map_err(|why| file_error(&name, file, why))?;
     Ok(GenesisMember {
         certificate: certificate.to_pem(),
         encryption_public_key: member.encryption_public_key_file.as_deref().map(key).transpose()?,
@@ -245,7 +245,7 @@ fn read_member((index, member): (usize, &Member)) -> Result<GenesisMember> {
 
 /// Reads a JSON file that will be stored publicly in the ledger, rejecting it if it contains a private key.
 fn public_json(setting: &str, file: &Path) -> Result<Value> {
-    let value = kept_json(setting, file)?;
+    let value = lossless_json(setting, file)?;
     check_public(setting, file, ExposedKey::find_in_json(&value)).map(|()| value)
 }
 
@@ -258,9 +258,9 @@ fn public_text(setting: &str, file: &Path) -> Result<String> {
 fn from_file<T>(setting: &str, file: &Path, take: impl FnOnce(&KeyFile) -> Result<T, KeyFileError>) -> Result<T> {
     let mut bytes = Zeroizing::new(Vec::new());
     let read = File::open(file).and_then(|file| file.take(MAX_KEY_FILE_BYTES + 1).read_to_end(&mut bytes));
-    read.map_err(|why| failed(setting, file, why))?;
+    read.map_err(|why| file_error(setting, file, why))?;
     if bytes.len() as u64 > MAX_KEY_FILE_BYTES {
-        return Err(failed(
+        return Err(file_error(
             setting,
             file,
             format!("the file exceeds the limit of {MAX_KEY_FILE_BYTES} bytes"),
@@ -275,7 +275,7 @@ fn from_file<T>(setting: &str, file: &Path, take: impl FnOnce(&KeyFile) -> Resul
     };
     KeyFile::read(file, &bytes, &passphrase)
         .and_then(|keys| take(&keys))
-        .map_err(|why| failed(setting, file, why))
+        .map_err(|why| file_error(setting, file, why))
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use rustix::{
 use super::files::absolute;
 use crate::{
     NodeError, Result,
-    config::{Config, working_directory},
+    config::{Config, working_directory_hint},
     keys::keystore::Keystore,
     startup::files,
 };
@@ -32,7 +32,8 @@ const MAX_LOGGED_NAMES: usize = 10;
 /// Checks that this process can write to the configured directories.
 pub(crate) fn check(disk: &dyn Disk, config: &Config) -> Result {
     for (setting, directory) in settings(config) {
-        let existing = existing(disk, directory).map_err(|why| refused(setting, directory, directory, &why))?;
+        let existing =
+            closest_existing(disk, directory).map_err(|why| directory_error(setting, directory, directory, &why))?;
         let checked = if existing == directory && setting == "snapshots.directory" {
             // Read access to the snapshot directory is enough to start. A node that cannot write snapshots keeps
             // running and counts the failures.
@@ -40,11 +41,15 @@ pub(crate) fn check(disk: &dyn Disk, config: &Config) -> Result {
         } else {
             disk.check_access(&existing)
         };
-        checked.map_err(|why| refused(setting, directory, &existing, &why))?;
+        checked.map_err(|why| directory_error(setting, directory, &existing, &why))?;
     }
-    for ((setting, directory), strays) in settings(config).into_iter().zip([in_ledger, in_state, in_snapshots]) {
-        if let Some(file) = unreadable(directory, strays) {
-            return Err(files::failed(setting, &file, foreign(&file, config)));
+    for ((setting, directory), strays) in
+        settings(config)
+            .into_iter()
+            .zip([ledger_strays, state_strays, snapshot_strays])
+    {
+        if let Some(file) = find_unreadable_file(directory, strays) {
+            return Err(files::file_error(setting, &file, ownership_advice(&file, config)));
         }
     }
     Ok(())
@@ -52,7 +57,7 @@ pub(crate) fn check(disk: &dyn Disk, config: &Config) -> Result {
 
 /// Finds a file in `directory` that belongs to this node but that the process cannot read. Starting the node once as
 /// another user, such as root, leaves such files.
-fn unreadable(directory: &Path, strays: fn(&[&str]) -> Vec<String>) -> Option<PathBuf> {
+fn find_unreadable_file(directory: &Path, strays: fn(&[&str]) -> Vec<String>) -> Option<PathBuf> {
     let entries = std::fs::read_dir(directory).ok()?;
     let names: Vec<String> = entries
         .flatten()
@@ -71,7 +76,7 @@ fn unreadable(directory: &Path, strays: fn(&[&str]) -> Vec<String>) -> Option<Pa
         };
         match accessat(CWD, &path, needed, AtFlags::EACCESS) {
             Err(Errno::ACCESS) => Some(path),
-            _ if path.is_dir() => unreadable(&path, |_| Vec::new()),
+            _ if path.is_dir() => find_unreadable_file(&path, |_| Vec::new()),
             _ => None,
         }
     })
@@ -80,7 +85,7 @@ fn unreadable(directory: &Path, strays: fn(&[&str]) -> Vec<String>) -> Option<Pa
 
 /// Returns an error message that says who owns an unreadable file, and gives the command that restores this user's
 /// access.
-fn foreign(file: &Path, config: &Config) -> String {
+fn ownership_advice(file: &Path, config: &Config) -> String {
     let user = geteuid().as_raw();
     let owner = std::fs::metadata(file).map_or(user, |found| found.uid());
     if owner == user {
@@ -111,7 +116,7 @@ fn settings(config: &Config) -> [(&'static str, &Path); 3] {
 }
 
 /// Returns `directory` if it exists, and otherwise its closest existing ancestor.
-fn existing(disk: &dyn Disk, directory: &Path) -> Result<PathBuf, DiskError> {
+fn closest_existing(disk: &dyn Disk, directory: &Path) -> Result<PathBuf, DiskError> {
     for path in directory.ancestors().filter(|path| !path.as_os_str().is_empty()) {
         if disk.exists(path)? {
             return Ok(path.to_owned());
@@ -121,31 +126,31 @@ fn existing(disk: &dyn Disk, directory: &Path) -> Result<PathBuf, DiskError> {
 }
 
 /// Builds the error for a directory that cannot be used, including advice on how to fix it.
-fn refused(setting: &str, directory: &Path, existing: &Path, why: &DiskError) -> NodeError {
+fn directory_error(setting: &str, directory: &Path, existing: &Path, why: &DiskError) -> NodeError {
     let DiskError::Io { source, .. } = why else {
-        return files::failed(setting, directory, why);
+        return files::file_error(setting, directory, why);
     };
     let advice = match source.kind() {
-        ErrorKind::PermissionDenied => permission(directory, existing),
+        ErrorKind::PermissionDenied => permission_advice(directory, existing),
         ErrorKind::ReadOnlyFilesystem => {
             "Mount the file system as writable, or choose a different directory".to_owned()
         }
         ErrorKind::NotADirectory => "Choose a different path, or move the file that is in the way".to_owned(),
-        _ => return files::failed(setting, directory, why),
+        _ => return files::file_error(setting, directory, why),
     };
     let place = if directory.is_relative() {
-        working_directory()
+        working_directory_hint()
     } else {
         String::new()
     };
-    files::failed(
+    files::file_error(
         setting,
         directory,
         format!("{why}{place}. Nothing was changed. {advice}"),
     )
 }
 
-fn permission(directory: &Path, existing: &Path) -> String {
+fn permission_advice(directory: &Path, existing: &Path) -> String {
     let user = geteuid().as_raw();
     let word = shell_path(&absolute(directory));
     match std::fs::metadata(existing) {
@@ -169,9 +174,9 @@ fn permission(directory: &Path, existing: &Path) -> String {
 pub(crate) fn log_strays(disk: &dyn Disk, config: &Config) {
     let [ledger, state, snapshots] = settings(config).map(|(_, directory)| directory);
     let found = [
-        (ledger, in_ledger as fn(&[&str]) -> Vec<String>),
-        (state, in_state),
-        (snapshots, in_snapshots),
+        (ledger, ledger_strays as fn(&[&str]) -> Vec<String>),
+        (state, state_strays),
+        (snapshots, snapshot_strays),
     ];
     for (directory, strays) in found {
         let names = disk.list(directory).unwrap_or_default();
@@ -197,19 +202,19 @@ pub(crate) fn log_strays(disk: &dyn Disk, config: &Config) {
     }
 }
 
-fn in_ledger(names: &[&str]) -> Vec<String> {
+fn ledger_strays(names: &[&str]) -> Vec<String> {
     chunk::strays(names).into_iter().map(str::to_owned).collect()
 }
 
-fn in_state(names: &[&str]) -> Vec<String> {
+fn state_strays(names: &[&str]) -> Vec<String> {
     names
         .iter()
-        .filter(|name| !Keystore::is_own(name))
+        .filter(|name| !Keystore::is_node_file(name))
         .map(|name| (*name).to_owned())
         .collect()
 }
 
-fn in_snapshots(names: &[&str]) -> Vec<String> {
+fn snapshot_strays(names: &[&str]) -> Vec<String> {
     let is_own = |name: &str| {
         name.starts_with("unfinished_") || name.trim_end_matches(".ignored").parse::<SnapshotName>().is_ok()
     };
@@ -250,8 +255,9 @@ pub(crate) fn create_parents(disk: &dyn Disk, path: &Path) -> Result {
     let path = parent(path);
     if !disk.exists(path)? {
         create_parents(disk, path)?;
-        disk.create_shared_dir(path)
-            .map_err(|why| files::failed("ledger.directory, node_state.directory, snapshots.directory", path, why))?;
+        disk.create_shared_dir(path).map_err(|why| {
+            files::file_error("ledger.directory, node_state.directory, snapshots.directory", path, why)
+        })?;
     }
     match disk.sync_dir(parent(path), "name of a directory above the ledger") {
         // Ignore the failure, because a previous start cannot have created anything in a directory that this process

@@ -37,14 +37,14 @@ pub(crate) fn check_working_directory(disk: &dyn Disk, config: &Config, here: &P
             let next = format!(
                 "cd {} && cgs node --config {}",
                 shell_path(&folder),
-                shell_path(&from(&folder, &here.join(file)))
+                shell_path(&path_from(&folder, &here.join(file)))
             );
             return Err(NodeError::OtherFolder {
                 found,
                 folder,
                 here: here.to_owned(),
                 next,
-                anew: anew(config),
+                anew: new_service_command(config),
             });
         }
     }
@@ -53,7 +53,7 @@ pub(crate) fn check_working_directory(disk: &dyn Disk, config: &Config, here: &P
 
 /// Returns a path to `file` that is valid from `folder`: just the file name if possible, and otherwise an absolute
 /// path.
-fn from(folder: &Path, file: &Path) -> PathBuf {
+fn path_from(folder: &Path, file: &Path) -> PathBuf {
     let name = file.file_name().map_or_else(|| file.to_owned(), PathBuf::from);
     if folder.join(&name).canonicalize().ok() == file.canonicalize().ok() {
         name
@@ -97,7 +97,7 @@ pub(crate) fn refuse_leftovers(disk: &dyn Disk, config: &Config) -> Result {
             certificate: absolute(&certificate),
             ledger: absolute(ledger),
             state: absolute(state),
-            anew: anew(config),
+            anew: new_service_command(config),
         }),
     }
 }
@@ -126,7 +126,7 @@ fn certificate(config: &Config) -> Option<PathBuf> {
 }
 
 /// Returns the command line that forces the creation of a new service.
-fn anew(config: &Config) -> String {
+fn new_service_command(config: &Config) -> String {
     let file = config.file.as_deref().unwrap_or(Path::new("node.json"));
     format!("cgs node --config {} --new-service", shell_path(file))
 }
@@ -154,13 +154,13 @@ fn other_directories(config: &Config, file: &Path, here: &Path) -> Vec<PathBuf> 
     if !folders.is_empty() {
         let is_at =
             |folder: &PathBuf| is_at_same_address(config, &folder.join(&config.ledger.directory)).unwrap_or(false);
-        folders.extend(of_named_files(config).into_iter().filter(is_at));
+        folders.extend(configured_file_directories(config).into_iter().filter(is_at));
     }
     folders
 }
 
 /// Returns the directories of the files that the configuration specifies by absolute path.
-fn of_named_files(config: &Config) -> BTreeSet<PathBuf> {
+fn configured_file_directories(config: &Config) -> BTreeSet<PathBuf> {
     let CommandKind::Start(start) = &config.command.kind else {
         return BTreeSet::new();
     };
@@ -201,7 +201,7 @@ fn is_at_same_address(config: &Config, directory: &Path) -> Result<bool, LedgerE
     let founding = entry::decode(&found.bytes)?;
     let nodes = founding.public.map(tables::NODES_INFO).into_iter().flatten();
     let mut records = nodes.filter_map(|(_, record)| serde_json::from_slice::<Value>(record.as_ref()?).ok());
-    let own = json!(Addresses::of(&config.network).rpc_interfaces);
+    let own = json!(Addresses::from_network(&config.network).rpc_interfaces);
     Ok(records.any(|record| record.get("rpc_interfaces") == Some(&own)))
 }
 

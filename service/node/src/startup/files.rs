@@ -8,7 +8,7 @@ use std::{
 
 use base64::prelude::*;
 use crypto::{Certificate, ExposedKey, shell_path};
-use handler::NotKept;
+use handler::StorableJsonError;
 use rustix::process::geteuid;
 use serde_json::Value;
 use strict_input::text::Access;
@@ -21,11 +21,11 @@ use crate::{
 
 /// Reads the text file that `setting` specifies.
 pub(crate) fn text(setting: &str, file: &Path) -> Result<String> {
-    read_text(file).map_err(|why| failed(setting, file, why))
+    read_text(file).map_err(|why| file_error(setting, file, why))
 }
 
 /// Builds the error for the file that `setting` specifies.
-pub(crate) fn failed(setting: &str, file: &Path, why: impl ToString) -> NodeError {
+pub(crate) fn file_error(setting: &str, file: &Path, why: impl ToString) -> NodeError {
     NodeError::File {
         setting: setting.to_owned(),
         file: file.to_owned(),
@@ -42,14 +42,14 @@ pub(crate) fn statement(config: &Config) -> Result<Option<String>> {
         return Ok(None);
     };
     let bytes = std::fs::read(file);
-    let bytes = bytes.map_err(|why| failed("command.join.code_transparent_statement_path", file, why))?;
+    let bytes = bytes.map_err(|why| file_error("command.join.code_transparent_statement_path", file, why))?;
     Ok(Some(BASE64_STANDARD.encode(bytes)))
 }
 
 /// Rejects a file that is destined for the ledger if a private key was `found` in it.
 pub(crate) fn check_public(setting: &str, file: &Path, found: Option<ExposedKey>) -> Result {
     let refused = |key| {
-        failed(
+        file_error(
             setting,
             file,
             format!("the file contains {key}, which would become public in the ledger"),
@@ -61,14 +61,14 @@ pub(crate) fn check_public(setting: &str, file: &Path, found: Option<ExposedKey>
 /// Reads the JSON file that `setting` specifies.
 pub(crate) fn json(setting: &str, file: &Path) -> Result<Value> {
     handler::from_unique_json(text(setting, file)?.as_bytes())
-        .map_err(|why| failed(setting, file, format!("invalid JSON: {why}")))
+        .map_err(|why| file_error(setting, file, format!("invalid JSON: {why}")))
 }
 
 /// Reads a JSON file that will be stored in the ledger. Numbers that would not keep their exact value are rejected.
-pub(crate) fn kept_json(setting: &str, file: &Path) -> Result<Value> {
-    handler::from_kept_json(text(setting, file)?.as_bytes()).map_err(|why| match why {
-        NotKept::Json(why) => failed(setting, file, format!("invalid JSON: {why}")),
-        NotKept::Number(number) => failed(setting, file, number),
+pub(crate) fn lossless_json(setting: &str, file: &Path) -> Result<Value> {
+    handler::from_storable_json(text(setting, file)?.as_bytes()).map_err(|why| match why {
+        StorableJsonError::Json(why) => file_error(setting, file, format!("invalid JSON: {why}")),
+        StorableJsonError::Number(number) => file_error(setting, file, number),
     })
 }
 
@@ -86,7 +86,7 @@ pub(crate) fn replace(setting: &str, file: &Path, content: impl AsRef<[u8]>) -> 
     }
     match strict_input::text::replace(&target, content.as_ref(), Access::Kept) {
         Err(why) if is_fixed(&why) => write(setting, file, content),
-        replaced => replaced.map_err(|why| failed(setting, file, why)),
+        replaced => replaced.map_err(|why| file_error(setting, file, why)),
     }
 }
 
@@ -101,12 +101,12 @@ fn is_fixed(why: &io::Error) -> bool {
 
 /// Writes the file that `setting` specifies, in place.
 pub(crate) fn write(setting: &str, file: &Path, content: impl AsRef<[u8]>) -> Result {
-    std::fs::write(file, content).map_err(|why| failed(setting, file, unwritten(file, &why)))
+    std::fs::write(file, content).map_err(|why| file_error(setting, file, write_error_message(file, &why)))
 }
 
 /// Returns a message that explains why a file cannot be written. For a permission error, the message includes the
 /// command that grants access.
-fn unwritten(file: &Path, why: &io::Error) -> String {
+fn write_error_message(file: &Path, why: &io::Error) -> String {
     if why.kind() != ErrorKind::PermissionDenied {
         return why.to_string();
     }
@@ -215,7 +215,7 @@ mod tests {
     fn unwritable_file_error_suggests_command() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("my certificate.pem");
-        let advice = || unwritten(&file, &io::Error::from(ErrorKind::PermissionDenied));
+        let advice = || write_error_message(&file, &io::Error::from(ErrorKind::PermissionDenied));
         let user = geteuid().as_raw();
         let word = format!("'{}'", file.display());
         assert!(

@@ -5,9 +5,9 @@ mod member;
 pub(crate) mod protocol;
 mod start;
 
-pub(crate) use client::find_living;
+pub(crate) use client::find_running_node;
 pub use client::published_addresses;
-pub(crate) use member::{announce_move, check_standing, generate_key, renew_record, send_record};
+pub(crate) use member::{announce_move, check_still_trusted, generate_key, renew_record, send_record};
 pub(super) use start::start;
 
 use std::{sync::Arc, time::Duration};
@@ -32,7 +32,7 @@ use crate::{
     keys::{certificates, encryption_key::EncryptionKey, keystore::Identity},
     readiness,
     startup::{
-        attestation::{Attested, Guest},
+        attestation::{AttestedNodeKey, Guest},
         files, node_record,
     },
 };
@@ -50,7 +50,7 @@ const NODES_PATH: &str = "/node/network/nodes";
 /// The result of being admitted to the service as a trusted node.
 pub(crate) struct Admission {
     /// The node's attested key and evidence, on SEV-SNP.
-    pub(crate) attested: Option<Attested>,
+    pub(crate) attested: Option<AttestedNodeKey>,
     pub(crate) keys: Keys,
 }
 
@@ -92,7 +92,7 @@ pub(crate) struct Applicant<'a> {
 struct Candidate {
     key: SigningKey,
     self_signed: Certificate,
-    attested: Option<Attested>,
+    attested: Option<AttestedNodeKey>,
     encryption_key: Arc<EncryptionKey>,
     request: JoinRequest,
 }
@@ -113,8 +113,8 @@ impl<'a> Applicant<'a> {
         const SETTING: &str = "command.service_certificate_file";
         let file = &config.command.service_certificate_file;
         let service =
-            Certificate::from_pem(&files::text(SETTING, file)?).map_err(|why| files::failed(SETTING, file, why))?;
-        let is_replacement = member::has_earlier_node(disk, config, guest.as_ref(), &service)?;
+            Certificate::from_pem(&files::text(SETTING, file)?).map_err(|why| files::file_error(SETTING, file, why))?;
+        let is_replacement = member::has_previous_node(disk, config, guest.as_ref(), &service)?;
         Ok(Self {
             config,
             command,
@@ -147,14 +147,17 @@ impl<'a> Applicant<'a> {
                     continue;
                 }
             };
-            targets.learn(&mut anonymous).await;
+            targets.refresh(&mut anonymous).await;
             let candidate = self.candidate(nonce).await?;
             let identity = Some((&candidate.key, &candidate.self_signed));
             let mut client = Client::new(&address, command.follow_redirect, &self.service, identity)?;
             let answer = client
                 .send(Method::POST, JOIN_PATH, Some(&json!(candidate.request)))
                 .await;
-            if let Some(info) = self.follow(&mut client, answer, &mut targets, &mut log).await? {
+            if let Some(info) = self
+                .poll_until_trusted(&mut client, answer, &mut targets, &mut log)
+                .await?
+            {
                 return self.admission(candidate, info, &client);
             }
             if client.address() == address {
@@ -175,9 +178,10 @@ impl<'a> Applicant<'a> {
             None => SigningKey::generate(config.node_certificate.curve)?,
             Some(attested) => attested.node_key()?,
         };
-        let quote = attested
-            .as_ref()
-            .map_or_else(|| Quote::of_virtual(key.public()), |attested| attested.quote.clone());
+        let quote = attested.as_ref().map_or_else(
+            || Quote::for_virtual_platform(key.public()),
+            |attested| attested.quote.clone(),
+        );
         let validity = Validity {
             from: certificates::valid_from(self.now),
             days: config.node_certificate.initial_validity_days,
@@ -195,9 +199,9 @@ impl<'a> Applicant<'a> {
             format_level: replication::FORMAT_LEVEL,
             keeps_encryption_key: true,
             node_data: node_data
-                .map(|file| files::kept_json("node_data_json_file", file))
+                .map(|file| files::lossless_json("node_data_json_file", file))
                 .transpose()?,
-            node_info_network: Addresses::of(&config.network),
+            node_info_network: Addresses::from_network(&config.network),
             nonce: attested
                 .as_ref()
                 .and_then(|attested| attested.nonce)
@@ -216,7 +220,7 @@ impl<'a> Applicant<'a> {
 
     /// Polls the status of a join request until the node is trusted. Returns `None` if the request never reached the
     /// service.
-    async fn follow(
+    async fn poll_until_trusted(
         &self,
         client: &mut Client,
         mut answer: client::Result<JoinResponse>,
@@ -236,7 +240,7 @@ impl<'a> Applicant<'a> {
                     );
                     is_waiting = true;
                     log.note(&status);
-                    targets.learn(client).await;
+                    targets.refresh(client).await;
                     tokio::time::sleep(self.command.retry_timeout).await;
                 }
                 Err(Failure::Refused { code, .. })
@@ -246,7 +250,7 @@ impl<'a> Applicant<'a> {
                 }
                 Err(failure) => {
                     self.wait(client, failure, log).await?;
-                    client.turn_to(targets.after(client.address()));
+                    client.set_address(targets.after(client.address()));
                 }
             }
             answer = client.send(Method::GET, JOIN_PATH, None).await;
@@ -367,7 +371,7 @@ impl Targets {
 
     /// Refreshes the list of node addresses from the service, at most once a minute. If the request fails, the known
     /// addresses are kept.
-    async fn learn(&mut self, client: &mut Client) {
+    async fn refresh(&mut self, client: &mut Client) {
         let is_due = self.learned.is_none_or(|at| at.elapsed() >= LOG_INTERVAL);
         if !self.may_change || !is_due {
             return;

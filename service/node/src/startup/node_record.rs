@@ -1,7 +1,7 @@
 //! Builds a node's ledger record, and reads the last signature that a node wrote.
 
 use crypto::{ExposedKey, cose::Sign1, issue};
-use governance::resume::KEEPS_KEY;
+use governance::resume::KEEPS_KEY_FIELD;
 use kv::{State, UNIT_KEY};
 use ledger::{signature, tables};
 use serde_json::{Value, json};
@@ -18,7 +18,7 @@ use crate::{
 /// ledger secrets only if there have been other nodes to send secrets.
 pub(crate) fn node(config: &Config, identity: &Identity, node: &NodeInfo, names: &[String]) -> Result<Value> {
     let subject = &config.node_certificate.subject_name;
-    let addresses = Addresses::of(&config.network);
+    let addresses = Addresses::from_network(&config.network);
     let mut record = json!({
         "certificate_signing_request": issue::signing_request(&identity.node_key, subject, names)?,
         "code_digest": node.quote.measurement,
@@ -31,7 +31,7 @@ pub(crate) fn node(config: &Config, identity: &Identity, node: &NodeInfo, names:
     if let (Some(file), Some(members)) = (&config.node_data_json_file, record.as_object_mut()) {
         members.insert("node_data".into(), files::json("node_data_json_file", file)?);
     }
-    if let (Some(pair), Some(members)) = (node.encryption_key.known(), record.as_object_mut()) {
+    if let (Some(pair), Some(members)) = (node.encryption_key.existing_pair(), record.as_object_mut()) {
         members.insert("encryption_pub_key".into(), pair.public.clone().into());
         keep_encryption_key(&mut record);
     }
@@ -49,7 +49,7 @@ pub(crate) fn add_format_level(record: &mut Value, level: u64) {
 /// Marks in a node's record that the node retains its encryption key for ledger secrets across restarts.
 pub(crate) fn keep_encryption_key(record: &mut Value) {
     if let Some(members) = record.as_object_mut() {
-        members.insert(KEEPS_KEY.into(), true.into());
+        members.insert(KEEPS_KEY_FIELD.into(), true.into());
     }
 }
 

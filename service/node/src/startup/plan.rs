@@ -16,7 +16,7 @@ use crate::{
         keystore::{Identity, Keystore, KeystoreError},
     },
     startup::{
-        attestation::{self, Attested, Guest, JoinPolicy},
+        attestation::{self, AttestedNodeKey, Guest, JoinPolicy},
         directories, existing, node_record,
     },
 };
@@ -40,7 +40,7 @@ impl Machine {
     /// Returns [`NodeError::Evidence`](crate::NodeError::Evidence) if the configured evidence source cannot be used.
     pub(crate) fn real(config: &Config) -> Result<Self> {
         let guest = Guest::find(&config.attestation)?;
-        attestation::announce(guest.as_ref());
+        attestation::warn_if_unprotected(guest.as_ref());
         Ok(Self {
             disk: Arc::new(RealDisk),
             segment_bytes: DEFAULT_SEGMENT_BYTES,
@@ -60,7 +60,7 @@ pub(crate) struct Plan<'a> {
     /// The SEV-SNP guest in which the node runs, if any.
     pub(crate) guest: Option<Guest>,
     /// The SEV-SNP node's key and evidence, set by [`Self::attest`].
-    pub(crate) attested: Option<Attested>,
+    pub(crate) attested: Option<AttestedNodeKey>,
     /// The connections to other nodes.
     pub(crate) links: Links,
     /// The node's subject alternative names.
@@ -71,7 +71,7 @@ pub(crate) struct Plan<'a> {
 
 /// The result of [`create`](super::create), [`restart`](super::restart) or [`recover`](super::recover), ready to be
 /// written to disk.
-pub(crate) struct Prepared {
+pub(crate) struct PreparedStartup {
     pub(crate) identity: Identity,
     /// Whether the keystore already contains `identity`.
     pub(crate) is_stored: bool,
@@ -125,7 +125,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Reseals the keystore from a previous start for the current firmware version.
-    pub(crate) fn renew(&self, keystore: &mut Keystore) -> Result<(), KeystoreError> {
+    pub(crate) fn reseal_keystore(&self, keystore: &mut Keystore) -> Result<(), KeystoreError> {
         match self.attested.as_ref().map(|attested| &attested.wrapping_key) {
             Some(Some(wrapping)) => keystore.renew(wrapping),
             _ => Ok(()),
@@ -178,9 +178,9 @@ impl<'a> Plan<'a> {
     ) -> NodeInfo {
         NodeInfo {
             node_id: identity.node_key.public().id(),
-            certificates: Certificates::new(CertificateSet::of(identity)),
+            certificates: Certificates::new(CertificateSet::from_identity(identity)),
             quote: match &self.attested {
-                None => Quote::of_virtual(identity.node_key.public()),
+                None => Quote::for_virtual_platform(identity.node_key.public()),
                 Some(attested) => attested.quote.clone(),
             },
             resume,

@@ -43,7 +43,7 @@ pub(crate) fn check_identity(state: &State, identity: &Identity, directory: &Pat
         state: directory.to_owned(),
         whose,
     };
-    let service = match certificates::of_service(state, identity) {
+    let service = match certificates::read_service_certificate(state, identity) {
         Err(CertificateError::OtherKey { .. }) => return Err(other("service")),
         found => found?,
     };

@@ -32,11 +32,11 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use tokio::task::JoinHandle;
 
 use super::{
-    ReadLedger, Started, create,
+    ReadLedger, StartedNode, create,
     directories::{self, has_ledger},
     files::{self, absolute},
     join, node_record,
-    plan::{Machine, Plan, Prepared},
+    plan::{Machine, Plan, PreparedStartup},
     recorded_service::{self, service_certificate},
     restart, write,
 };
@@ -49,7 +49,7 @@ use crate::{
         keystore::{Identity, Keystore, KeystoreError},
     },
 };
-pub(crate) use stored_keys::Intact;
+pub(crate) use stored_keys::IntactServiceState;
 use stored_keys::StoredKeys;
 
 /// Recovers the service in the ledger directory, or restarts it if its keys are intact.
@@ -58,7 +58,7 @@ pub(crate) async fn start(
     command: &Recover,
     machine: Machine,
     build_digest: JoinHandle<String>,
-) -> Result<Started> {
+) -> Result<StartedNode> {
     let config = plan.config;
     let disk = machine.disk.clone();
     let ledger = &config.ledger.directory;
@@ -93,8 +93,8 @@ pub(crate) async fn start(
     let ledger = replication::recover(plan.options(machine, mac_key, provisional), None)?;
     let before = ledger.committed();
     let has_files = Keystore::exists(&*disk, state)?;
-    check_is_new(config, earlier.as_ref(), &before.state, has_files)?;
-    check_no_other_answers(config, &before.state).await?;
+    check_not_already_recovered(config, earlier.as_ref(), &before.state, has_files)?;
+    check_no_node_is_running(config, &before.state).await?;
     keys.check_abandoned(&before.state, command, state)?;
 
     let build_digest = build_digest.await.unwrap_or_default();
@@ -135,7 +135,7 @@ pub(super) fn previous_identity(command: &Recover) -> Result<Option<Certificate>
         return Ok(None);
     };
     let read = Certificate::from_pem(&files::text(SETTING, file)?);
-    read.map(Some).map_err(|why| files::failed(SETTING, file, why))
+    read.map(Some).map_err(|why| files::file_error(SETTING, file, why))
 }
 
 fn validity(plan: &Plan<'_>, command: &Recover) -> Validity {
@@ -146,7 +146,13 @@ fn validity(plan: &Plan<'_>, command: &Recover) -> Validity {
 }
 
 /// Prepares the recovered service's first transaction. `state` holds the public tables from before that transaction.
-fn prepare(plan: &Plan<'_>, identity: Identity, state: &State, first: TxId, build_digest: String) -> Result<Prepared> {
+fn prepare(
+    plan: &Plan<'_>,
+    identity: Identity,
+    state: &State,
+    first: TxId,
+    build_digest: String,
+) -> Result<PreparedStartup> {
     let config = plan.config;
     let node = plan.describe(&identity, recorded_service::mode(state)?, build_digest, state.tx_id());
     let info = node_record::node(config, &identity, &node, &plan.names)?;
@@ -177,7 +183,7 @@ fn prepare(plan: &Plan<'_>, identity: Identity, state: &State, first: TxId, buil
         )?;
         Ok(PendingTransaction::new(tx, [0; 32]))
     };
-    Ok(Prepared {
+    Ok(PreparedStartup {
         identity,
         is_stored: false,
         node,
@@ -224,15 +230,15 @@ fn report_next_steps() {
 
 /// Replaces a startup error about lost keys or a lost Raft log with better advice if the service has other nodes. In
 /// that case, neither a backup nor a recovery is needed.
-pub(crate) async fn prefer_living_nodes(why: NodeError, config: &Config) -> NodeError {
-    if !is_loss(&why) {
+pub(crate) async fn suggest_rejoin_on_loss(why: NodeError, config: &Config) -> NodeError {
+    if !is_state_loss(&why) {
         return why;
     }
     let Some(state) = public_state(config) else {
         return why;
     };
-    match Living::find(config, &state).await {
-        Ok(Some(Living { address, join })) => NodeError::Replaceable {
+    match RunningServiceNode::find(config, &state).await {
+        Ok(Some(RunningServiceNode { address, join })) => NodeError::Replaceable {
             address,
             join,
             why: Box::new(why),
@@ -257,7 +263,12 @@ pub(super) fn public_state(config: &Config) -> Option<State> {
 /// # Errors
 /// Returns [`NodeError::Recovered`] if the recovery has already been completed. Also fails if the ledger belongs to a
 /// service other than `earlier`.
-fn check_is_new(config: &Config, earlier: Option<&Certificate>, state: &State, has_keys: bool) -> Result {
+fn check_not_already_recovered(
+    config: &Config,
+    earlier: Option<&Certificate>,
+    state: &State,
+    has_keys: bool,
+) -> Result {
     let present = service_certificate(state)?;
     let recovered = recovered_keys(state);
     let repeated = || NodeError::Recovered {
@@ -307,24 +318,24 @@ fn preparing_command(config: &Config) -> String {
 ///
 /// # Errors
 /// Returns [`NodeError::ServiceLives`] if such a node responds.
-async fn check_no_other_answers(config: &Config, state: &State) -> Result {
-    match Living::find(config, state).await? {
+async fn check_no_node_is_running(config: &Config, state: &State) -> Result {
+    match RunningServiceNode::find(config, state).await? {
         None => Ok(()),
-        Some(Living { address, join }) => Err(NodeError::ServiceLives { address, join }),
+        Some(RunningServiceNode { address, join }) => Err(NodeError::ServiceLives { address, join }),
     }
 }
 
 /// Another node of the service that is still running.
-struct Living {
+struct RunningServiceNode {
     address: String,
     /// The command that configures this machine to join as a new node.
     join: String,
 }
 
-impl Living {
+impl RunningServiceNode {
     /// Contacts the other nodes listed in the ledger's public tables, and returns one that responds.
     async fn find(config: &Config, state: &State) -> Result<Option<Self>> {
-        let Some(address) = join::find_living(config, &service_certificate(state)?, state).await? else {
+        let Some(address) = join::find_running_node(config, &service_certificate(state)?, state).await? else {
             return Ok(None);
         };
         let written = &config.command.service_certificate_file;
@@ -381,7 +392,7 @@ fn options_of(ledger: &Path, state: &Path) -> Options {
 
 /// Returns whether an error means that this node's keys or other state directory files are lost or do not match the
 /// ledger.
-fn is_loss(why: &NodeError) -> bool {
+fn is_state_loss(why: &NodeError) -> bool {
     use KeystoreError::{NoKey, OtherDay, OtherGuest, Sealed};
     matches!(
         why,
@@ -446,7 +457,7 @@ mod tests {
             file: Some("my service/node.json".into()),
             ..Config::parse(&config.to_string()).unwrap()
         };
-        check_is_new(&config, earlier, state, has_keys).map_err(|why| why.to_string())
+        check_not_already_recovered(&config, earlier, state, has_keys).map_err(|why| why.to_string())
     }
 
     #[test]

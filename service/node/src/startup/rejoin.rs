@@ -8,13 +8,13 @@ use std::{sync::Arc, time::Duration};
 use crypto::{AesKey, PublicKey};
 use governance::genesis::ResumeMode;
 use kv::{State, TxId};
-use replication::{GroupRole, MemberRole, Participation, Returning, member_role, open_member};
+use replication::{GroupRole, MemberRole, Participation, RejoinStatus, member_role, open_member};
 use tokio::{net::TcpListener, task::JoinHandle, time::Instant};
 
 use super::{
-    ReadLedger, ReadyNode, Started, join, node_record,
+    ReadLedger, ReadyNode, StartedNode, explain_ledger_error, join, node_record,
     plan::{self, Plan},
-    recorded_service, unreadable,
+    recorded_service,
 };
 use crate::{
     NodeError, Result,
@@ -35,10 +35,10 @@ use crate::{
 };
 
 /// Interval between checks of the Raft group's status.
-const LOOK_PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time without a primary after which the node asks whether it has been removed. Also the interval at which it asks
 /// again.
-const ASK_AFTER: Duration = Duration::from_secs(2);
+const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Timeout for asking the primary for its last committed transaction.
 const COMMITTED_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval at which an unchanged status is logged again.
@@ -78,7 +78,7 @@ pub(super) async fn start(
     member: Member,
     machine: Machine,
     build_digest: JoinHandle<String>,
-) -> Result<Started> {
+) -> Result<StartedNode> {
     let Member {
         mut keystore,
         mut identity,
@@ -86,23 +86,23 @@ pub(super) async fn start(
     let config = plan.config;
     let lock = machine.disk.lock(&config.state_directory.join("lock"))?;
     plan.attest(Some(&identity.node_key)).await?;
-    plan.renew(&mut keystore)?;
+    plan.reseal_keystore(&mut keystore)?;
     let StoredLedgerSecrets { secrets, next } = keystore.ledger_secrets()?;
     let keystore = Arc::new(keystore);
     let encryption_key = Arc::<EncryptionKey>::default();
-    encryption_key.keep_in(keystore.clone())?;
+    encryption_key.persist_in(keystore.clone())?;
     let prepared = next.clone().map_or_else(AesKey::generate, Ok)?;
-    let stored = StoredSecrets::of_earlier_process(keystore.clone(), secrets.clone(), prepared);
+    let stored = StoredSecrets::from_previous_process(keystore.clone(), secrets.clone(), prepared);
     let node_id = identity.node_key.public().id();
     let options = plan.options(machine, identity.mac_key, identity.service_certificate.clone());
     let opener = ReceivedSecrets::new(&node_id, &encryption_key, &stored);
     let opened =
         tokio::task::spawn_blocking(move || open_member(options, &secrets, next.as_slice(), Some(opener))).await;
     let opened = opened.map_err(|why| NodeError::Runtime(std::io::Error::other(why)))?;
-    let opened = opened.map_err(|why| unreadable(why, &keystore, config))?;
+    let opened = opened.map_err(|why| explain_ledger_error(why, &keystore, config))?;
     let expected = opened.expected_state().clone();
     let mode = recorded_service::mode(&expected)?;
-    take_certificates(&mut identity, &expected);
+    adopt_ledger_certificates(&mut identity, &expected);
     files::write_outputs(config, &identity)?;
     let config = Arc::new(keep_address(config, &expected, &node_id, &plan.links).await);
     let plan = Plan {
@@ -114,8 +114,8 @@ pub(super) async fn start(
 
     plan.links.need_others();
     plan.links
-        .expect(&identity, directory::others(&expected, &node_id), expected.tx_id());
-    plan.links.look_also_at(possible_addresses(&config, &expected));
+        .set_initial_nodes(&identity, directory::others(&expected, &node_id), expected.tx_id());
+    plan.links.set_address_hints(possible_addresses(&config, &expected));
     let transport = plan.links.open(&identity)?;
     tracing::info!(node = node_id, after = %opened.last(), "rejoining the service");
     let ready = ReadyNode {
@@ -128,7 +128,7 @@ pub(super) async fn start(
         lock,
     };
     let started = ready.enter_group(&plan, transport, Participation::Returns).await?;
-    let returned = Return {
+    let returned = ClusterRejoin {
         started: &started,
         config: &config,
         links: &plan.links,
@@ -139,17 +139,17 @@ pub(super) async fn start(
         let _ = started.replica.stop().await;
         return Err(why);
     }
-    plan.links.look_also_at(config.network.other_nodes.clone());
+    plan.links.set_address_hints(config.network.other_nodes.clone());
     Ok(started)
 }
 
 /// Replaces the stored certificates with the certificates in the ledger, because they may have been renewed since they
 /// were stored.
-fn take_certificates(identity: &mut Identity, state: &State) {
-    if let Ok(service) = certificates::of_service(state, identity) {
+fn adopt_ledger_certificates(identity: &mut Identity, state: &State) {
+    if let Ok(service) = certificates::read_service_certificate(state, identity) {
         identity.service_certificate = service;
     }
-    if let Ok(own) = certificates::of_node(state, identity, &identity.service_certificate) {
+    if let Ok(own) = certificates::read_node_certificate(state, identity, &identity.service_certificate) {
         identity.node_certificate = own;
     }
 }
@@ -178,20 +178,20 @@ async fn keep_address(config: &Config, expected: &State, node_id: &str, links: &
 }
 
 /// Waits for a restarted node to rejoin its service.
-struct Return<'a> {
-    started: &'a Started,
+struct ClusterRejoin<'a> {
+    started: &'a StartedNode,
     config: &'a Config,
     links: &'a Links,
     /// The state recovered from the node's own disk.
     expected: &'a State,
 }
 
-impl Return<'_> {
+impl ClusterRejoin<'_> {
     /// Waits until this node has caught up with everything that the service has committed.
     async fn wait(&self) -> Result {
         let begin = Instant::now();
         let mut logged: Option<(String, Instant)> = None;
-        let mut next_question = begin + ASK_AFTER;
+        let mut next_question = begin + REMOVAL_CHECK_INTERVAL;
         loop {
             if let Some(last) = self.committed().await {
                 let _ = tokio::time::timeout(COMMITTED_TIMEOUT, self.started.replica.wait_for_commit(last.seqno)).await;
@@ -206,15 +206,15 @@ impl Return<'_> {
                 }
             }
             if Instant::now() >= next_question {
-                let Started {
+                let StartedNode {
                     identity, node, names, ..
                 } = self.started;
-                join::check_standing(self.config, identity, self.expected).await?;
+                join::check_still_trusted(self.config, identity, self.expected).await?;
                 let announced = join::announce_move(self.config, identity, node, names, self.expected).await;
                 if let Err(why) = announced {
                     tracing::debug!(why, "no other node has accepted this node's new address yet");
                 }
-                next_question = Instant::now() + ASK_AFTER;
+                next_question = Instant::now() + REMOVAL_CHECK_INTERVAL;
                 let status = self.describe();
                 let is_new = logged
                     .as_ref()
@@ -229,7 +229,7 @@ impl Return<'_> {
                 ended = self.started.replica.stopped() => {
                     return Err(NodeError::Stopped(ended.err().unwrap_or_default()));
                 }
-                () = tokio::time::sleep(LOOK_PAUSE) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
         }
     }
@@ -267,7 +267,7 @@ impl Return<'_> {
             )
         };
         match self.started.replica.returning() {
-            Some(Returning {
+            Some(RejoinStatus {
                 ahead: Some(ahead),
                 has_leader: false,
                 ..

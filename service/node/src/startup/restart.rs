@@ -8,7 +8,7 @@ use crypto::{AesKey, Certificate};
 use governance::{
     ServiceContext, effects,
     genesis::ResumeMode,
-    resume::{self, CARRIED, RESUMES},
+    resume::{self, CARRIED_SECRET_FIELD, RESUMES},
     service::{self, ServiceStatus},
 };
 use kv::{State, Tx, UNIT_KEY};
@@ -22,10 +22,10 @@ use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
 use super::{
-    ReadLedger, Started,
+    ReadLedger, StartedNode,
     files::{self, absolute},
     recorded_service::{check_identity, is_recovering, mode},
-    recover::Intact,
+    recover::IntactServiceState,
     write,
 };
 use crate::{
@@ -36,19 +36,19 @@ use crate::{
     keys::{certificates, keystore::Identity, ledger_secrets::StoredSecrets},
     startup::{
         node_record,
-        plan::{Plan, Prepared},
+        plan::{Plan, PreparedStartup},
     },
 };
 
 /// Restarts a service from its stored keys. `claims` are the claims for the ledger's COSE signatures.
 pub(super) async fn start(
     mut plan: Plan<'_>,
-    intact: Intact,
+    intact: IntactServiceState,
     claims: CoseSignatures,
     lock: disk::Lock,
     build_digest: JoinHandle<String>,
-) -> Result<Started> {
-    let Intact {
+) -> Result<StartedNode> {
+    let IntactServiceState {
         keystore,
         identity,
         ledger,
@@ -79,7 +79,7 @@ fn prepare(
     before: &CommittedState,
     secrets: &LedgerSecrets,
     build_digest: String,
-) -> Result<Prepared> {
+) -> Result<PreparedStartup> {
     let config = plan.config;
     let state = &before.state;
     let last = before.state.tx_id();
@@ -99,7 +99,7 @@ fn prepare(
     let node = plan.describe(&identity, mode, build_digest, last);
     let tx = transaction(before, config, &identity, &node, &plan.names, secrets)?;
     tracing::info!(node = node.node_id, after = %last, "resuming the service");
-    Ok(Prepared {
+    Ok(PreparedStartup {
         identity,
         is_stored: false,
         node,
@@ -130,7 +130,8 @@ pub(crate) fn secrets(used: &LedgerSecrets, next: u64) -> Result<LedgerSecrets> 
 fn renew_certificate(identity: &mut Identity, config: &Config, state: &State, names: &[String], now: i64) -> Result {
     let validity = certificates::validity(config, state, now)?;
     let issued = certificates::endorse(identity, &identity.service_certificate, config, names, validity)?;
-    identity.node_certificate = certificates::still_good(state, identity, &issued, now).unwrap_or(issued);
+    identity.node_certificate =
+        certificates::reusable_node_certificate(state, identity, &issued, now).unwrap_or(issued);
     let self_signed = certificates::self_signed(identity, config, names, &identity.node_certificate)?;
     let period = |certificate: &Certificate| (certificate.not_before(), certificate.not_after());
     let is_same = period(&identity.self_signed) == period(&self_signed);
@@ -155,7 +156,7 @@ pub(crate) fn transaction(
     let latest = secrets.latest().ok_or(NodeError::NoSecret)?;
     let has_others = directory::others(&before.state, &node.node_id).next().is_some();
     let carried = match has_others {
-        true => resume::carry_secret(&mut tx, previous_of(secrets, latest)?, latest.key())?,
+        true => resume::encrypt_carried_secret(&mut tx, previous_of(secrets, latest)?, latest.key())?,
         false => None,
     };
     put_record(&mut tx, before, node, latest.version(), carried)?;
@@ -217,7 +218,7 @@ fn put_record(tx: &mut Tx, before: &CommittedState, node: &NodeInfo, version: u6
         "quoteFormat": node.quote.format,
     });
     if let (Some(carried), Some(members)) = (carried, record.as_object_mut()) {
-        members.insert(CARRIED.into(), carried.into());
+        members.insert(CARRIED_SECRET_FIELD.into(), carried.into());
     }
     tx.put(RESUMES, counter.to_string(), record.to_string());
     if node.resume == ResumeMode::Witnessed {
@@ -258,7 +259,7 @@ impl GroupRestart {
         let current = secrets.for_seqno(seqno).ok_or(NodeError::NoSecret)?;
         let next = self.stored.next(secrets)?;
         let mut tx = Tx::new(before.state.clone());
-        let carried = resume::carry_secret(&mut tx, current, &next)?;
+        let carried = resume::encrypt_carried_secret(&mut tx, current, &next)?;
         put_record(&mut tx, before, &self.node, seqno + 1, carried)?;
         let context = ServiceContext {
             ledger_secret: current,

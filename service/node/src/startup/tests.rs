@@ -93,16 +93,16 @@ impl Fixture {
         self.path("data/ledger.state").join(name)
     }
 
-    async fn start(&self) -> Result<Started, NodeError> {
+    async fn start(&self) -> Result<StartedNode, NodeError> {
         self.start_at(NOW).await
     }
 
     /// Starts the node with its clock at `now`, in Unix seconds.
-    pub(crate) async fn start_at(&self, now: i64) -> Result<Started, NodeError> {
+    pub(crate) async fn start_at(&self, now: i64) -> Result<StartedNode, NodeError> {
         self.start_with(&|_| Ok(()), now).await
     }
 
-    async fn start_with(&self, check_constitution: ConstitutionCheck<'_>, now: i64) -> Result<Started, NodeError> {
+    async fn start_with(&self, check_constitution: ConstitutionCheck<'_>, now: i64) -> Result<StartedNode, NodeError> {
         let config = self.parsed();
         let digest = tokio::task::spawn_blocking(String::new);
         start(
@@ -117,7 +117,12 @@ impl Fixture {
     }
 
     /// Starts a node that other nodes can connect to.
-    pub(crate) async fn start_linked(&self, config: Arc<Config>, links: Links, now: i64) -> Result<Started, NodeError> {
+    pub(crate) async fn start_linked(
+        &self,
+        config: Arc<Config>,
+        links: Links,
+        now: i64,
+    ) -> Result<StartedNode, NodeError> {
         let digest = tokio::task::spawn_blocking(String::new);
         start(self.machine(&config)?, &config, &|_| Ok(()), digest, links, now).await
     }
@@ -146,7 +151,7 @@ impl Fixture {
     }
 
     /// Attempts a start that must fail, asserts that it changed no files, and returns the error message.
-    pub(crate) async fn refused(&self) -> String {
+    pub(crate) async fn start_error(&self) -> String {
         let before = self.image();
         let why = self.start().await.map(|_| ()).unwrap_err().to_string();
         let after = self.image();
@@ -182,7 +187,7 @@ impl Fixture {
 }
 
 /// Opens the service as a vote would, which gives its member a recovery share.
-pub(crate) async fn open_service(started: &Started) {
+pub(crate) async fn open_service(started: &StartedNode) {
     let mut tx = Tx::new(started.replica.state());
     for (id, stored) in tx.entries(ledger::tables::MEMBERS_INFO) {
         let mut info: Value = serde_json::from_slice(&stored).unwrap();
@@ -227,7 +232,7 @@ async fn rejected_configuration_creates_no_files() {
         let (section, name) = setting.rsplit_once('/').unwrap();
         fixture.config.pointer_mut(section).unwrap()[name] = Value::Null;
         *fixture.config.pointer_mut(setting).unwrap() = value;
-        let why = fixture.refused().await;
+        let why = fixture.start_error().await;
         let full = setting
             .trim_start_matches('/')
             .replace("members/0", "members[0]")
@@ -285,7 +290,7 @@ async fn rejected_restart_changes_nothing() {
     let mut fixture = Fixture::new();
     fixture.run().await;
     fixture.config["node_data_json_file"] = json!(fixture.path("absent"));
-    assert!(fixture.refused().await.contains("absent"));
+    assert!(fixture.start_error().await.contains("absent"));
     fixture.config.as_object_mut().unwrap().remove("node_data_json_file");
     fixture.run().await;
 
@@ -294,7 +299,7 @@ async fn rejected_restart_changes_nothing() {
     recovered.run().await;
     // Changing the configuration afterwards does not change the resume mode.
     recovered.config["command"]["start"]["resume"] = json!("auto");
-    assert!(recovered.refused().await.contains("resume: recovery"));
+    assert!(recovered.start_error().await.contains("resume: recovery"));
 }
 
 /// If a service key could be reused, the owner of the disk could create a second service with different members under
@@ -308,7 +313,7 @@ async fn service_key_creates_only_one_service() {
 
     fixture.remove(&fixture.path("chunks/ledger"));
     fixture.remove(&fixture.state("log"));
-    assert!(fixture.refused().await.contains("Raft log"));
+    assert!(fixture.start_error().await.contains("Raft log"));
     // Simulate a start that was interrupted immediately after generating the keys.
     fixture.remove(&fixture.state("ledger_secrets.sealed"));
     assert_ne!(fixture.run().await, founded);
@@ -316,7 +321,7 @@ async fn service_key_creates_only_one_service() {
     fs::write(fixture.state("identity.sealed"), keys).unwrap();
     assert!(
         fixture
-            .refused()
+            .start_error()
             .await
             .contains("do not match the service in the ledger")
     );
@@ -327,17 +332,17 @@ async fn previous_service_files_are_not_overwritten() {
     let fixture = Fixture::new();
     fixture.run().await;
     fixture.remove(&fixture.state("identity.sealed"));
-    assert!(fixture.refused().await.contains("contains a ledger"));
+    assert!(fixture.start_error().await.contains("contains a ledger"));
     fixture.remove(&fixture.path("chunks/ledger"));
-    assert!(fixture.refused().await.contains("identity.sealed"));
+    assert!(fixture.start_error().await.contains("identity.sealed"));
     fixture.remove(&fixture.state("log"));
     fixture.remove(&fixture.state("sealing.key"));
-    assert!(fixture.refused().await.contains("ledger_secrets.sealed"));
+    assert!(fixture.start_error().await.contains("ledger_secrets.sealed"));
 
     let fixture = Fixture::new();
     fixture.run().await;
     fixture.remove(&fixture.path("data/ledger.state"));
-    assert!(fixture.refused().await.contains("Recover"));
+    assert!(fixture.start_error().await.contains("Recover"));
 }
 
 #[tokio::test]
@@ -349,20 +354,20 @@ async fn missing_or_outdated_sealed_files_are_rejected_by_name() {
     let today = fs::read(fixture.state("ledger_secrets.sealed")).unwrap();
 
     fs::write(fixture.state("ledger_secrets.sealed"), yesterday).unwrap();
-    let why = fixture.refused().await;
+    let why = fixture.start_error().await;
     assert!(
         why.contains("ledger_secrets.sealed: the file does not match the ledger"),
         "{why}"
     );
     fixture.remove(&fixture.state("ledger_secrets.sealed"));
-    assert!(fixture.refused().await.contains("ledger_secrets.sealed"));
+    assert!(fixture.start_error().await.contains("ledger_secrets.sealed"));
     fs::write(fixture.state("ledger_secrets.sealed"), today).unwrap();
 
     let key = fs::read(fixture.state("sealing.key")).unwrap();
     fixture.remove(&fixture.state("sealing.key"));
-    assert!(fixture.refused().await.contains("sealing key"));
+    assert!(fixture.start_error().await.contains("sealing key"));
     fs::write(fixture.state("sealing.key"), [7; 32]).unwrap();
-    assert!(fixture.refused().await.contains("identity.sealed"));
+    assert!(fixture.start_error().await.contains("identity.sealed"));
     fs::write(fixture.state("sealing.key"), key).unwrap();
     fixture.run().await;
 }
@@ -440,7 +445,7 @@ async fn node_data_with_private_key_is_rejected() {
     fs::write(&file, json!({ "tls": *key }).to_string()).unwrap();
     for is_founded in [false, true] {
         fixture.config["node_data_json_file"] = json!(file);
-        let why = fixture.refused().await;
+        let why = fixture.start_error().await;
         assert!(
             why.contains("node_data_json_file") && why.contains("(PEM) in tls"),
             "founded {is_founded}: {why}"

@@ -13,11 +13,11 @@ use tokio::{
 };
 
 use super::{
-    Group, GroupView, Timing,
+    Group, GroupView, RaftTiming,
     links::{GroupLinks, Peer, Seat},
-    members::{HAND_OVER, is_majority},
+    members::{HAND_OVER_TIMEOUT, is_majority},
     seat::end_doubt,
-    status::Names,
+    status::NodeIdLookup,
 };
 use crate::{
     failpoints::{self, Failpoint},
@@ -89,7 +89,7 @@ impl Elections {
     }
 
     fn publish(&self, now: &Metrics) {
-        let view = Names {
+        let view = NodeIdLookup {
             own: (self.links.id(), self.links.name()),
             members: now.membership_config.membership(),
         }
@@ -110,14 +110,14 @@ impl Elections {
             self.stop_leading();
             self.leads = Some(term);
         }
-        self.links.set_leads(term);
+        self.links.set_leader_term(term);
         let members: BTreeSet<u64> = now.membership_config.nodes().map(|(id, _)| *id).collect();
         if members.iter().all(|id| *id == self.links.id()) {
-            self.links.stop_asking();
+            self.links.stop_tracking_members();
             self.links.set_isolated(false);
             return None;
         }
-        self.links.begin_asking(&members);
+        self.links.track_members(&members);
         let silence = |id: u64| self.links.silence(id).unwrap_or(Duration::MAX);
         // Allow this node twice the timeout for its own response, because it may be busy. If it is the only voter, no
         // other node could take over.
@@ -138,13 +138,13 @@ impl Elections {
         }
         let lasts = |id: &u64| *id != own && silence(*id) >= timing.patience * 2;
         let missing = members.into_iter().filter(lasts).collect();
-        self.report(now, missing);
+        self.log_reachability_changes(now, missing);
         self.ping(now, term);
         Some(timing.heartbeat)
     }
 
     /// Logs which members have stopped or resumed responding.
-    fn report(&mut self, now: &Metrics, missing: BTreeSet<u64>) {
+    fn log_reachability_changes(&mut self, now: &Metrics, missing: BTreeSet<u64>) {
         let node = |id: &u64| {
             now.membership_config
                 .membership()
@@ -181,18 +181,18 @@ impl Elections {
                 }
                 let sent = Instant::now();
                 if raft.with_raft_state(|_| ()).await.is_ok() {
-                    links.record_answer(own, sent);
+                    links.record_response(own, sent);
                 }
             }));
         }
     }
 
     fn stop_leading(&mut self) {
-        self.links.set_leads(0);
+        self.links.set_leader_term(0);
         self.links.set_isolated(false);
         self.links.set_deposed(false);
         self.leads = None;
-        self.links.stop_asking();
+        self.links.stop_tracking_members();
         self.missing.clear();
     }
 
@@ -200,23 +200,23 @@ impl Elections {
     async fn follow(&mut self, now: &Metrics) -> Option<Duration> {
         self.stop_leading();
         let term = now.vote.leader_id.term;
-        let Timing { heartbeat, patience } = self.links.timing();
+        let RaftTiming { heartbeat, patience } = self.links.timing();
         if term > self.next_attempt.0 {
             // The term has advanced, so another node has started an election. Back off.
-            self.next_attempt = (term, Instant::now() + self.draw(heartbeat, patience));
+            self.next_attempt = (term, Instant::now() + self.random_duration(heartbeat, patience));
         }
         let last = self.raft.data_metrics().borrow().last_log;
         if self.links.seat() != Seat::Taken || self.links.prefers_longer(last) {
             return Some(heartbeat);
         }
-        let next_attempt = self.next_attempt.1.max(self.links.stands_from());
+        let next_attempt = self.next_attempt.1.max(self.links.earliest_election());
         let postponed = next_attempt.saturating_duration_since(Instant::now());
         if !postponed.is_zero() {
             return Some(postponed);
         }
-        let last_sign = self.links.last_sign_of_life();
+        let last_sign = self.links.last_leader_contact();
         if last_sign != self.patience.0 || self.patience.1.is_zero() {
-            self.patience = (last_sign, self.draw(patience, patience * 2));
+            self.patience = (last_sign, self.random_duration(patience, patience * 2));
         }
         let remaining = self.patience.1.saturating_sub(last_sign.elapsed());
         if !remaining.is_zero() {
@@ -224,7 +224,7 @@ impl Elections {
                 return Some(remaining.min(heartbeat));
             }
             // The other nodes notice the leader's absence at the same time, so add jitter.
-            sleep(self.draw(Duration::ZERO, heartbeat)).await;
+            sleep(self.random_duration(Duration::ZERO, heartbeat)).await;
         }
         let wins = failpoints::active(Failpoint::ElectionWithoutPoll) || self.would_win(now).await;
         // Another node may have started an election during the poll.
@@ -233,7 +233,7 @@ impl Elections {
             // The trigger fails only if openraft has stopped, in which case this task exits too.
             let _ = self.raft.trigger().elect().await;
         }
-        let pause = self.draw(heartbeat, patience);
+        let pause = self.random_duration(heartbeat, patience);
         self.next_attempt = (term + 1, Instant::now() + pause);
         Some(pause)
     }
@@ -259,7 +259,7 @@ impl Elections {
     }
 
     /// Returns a pseudo-random duration between `from` and `to`.
-    fn draw(&mut self, from: Duration, to: Duration) -> Duration {
+    fn random_duration(&mut self, from: Duration, to: Duration) -> Duration {
         if failpoints::active(Failpoint::PatienceNotRandom) {
             return to;
         }
@@ -276,7 +276,7 @@ impl Elections {
 impl Group {
     /// Campaigns to succeed the leader of `term`, which is handing over to this node. The election is retried, because
     /// the other nodes refuse to vote for a short time after the leader's last message.
-    pub(super) fn stand(&self, term: u64) {
+    pub(super) fn take_over(&self, term: u64) {
         // Ignore duplicate handover messages. A request for a newer term supersedes an attempt that is still running.
         if self.stands_after.fetch_max(term, Relaxed) >= term {
             return;
@@ -297,7 +297,8 @@ impl Group {
             }
             let has_leader = |now: &Metrics| now.vote.committed && now.vote.leader_id.term > term;
             let mut metrics = raft.server_metrics();
-            while begin.elapsed() < HAND_OVER && latest.load(Relaxed) == term && !has_leader(&metrics.borrow()) {
+            while begin.elapsed() < HAND_OVER_TIMEOUT && latest.load(Relaxed) == term && !has_leader(&metrics.borrow())
+            {
                 if raft.trigger().elect().await.is_err() {
                     break;
                 }

@@ -19,7 +19,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::node::{GroupNode, Participation, Timing};
+use super::node::{GroupNode, Participation, RaftTiming};
 use crate::{
     SubmitError, Transport, Unreachable,
     background::lock,
@@ -49,7 +49,7 @@ pub(crate) enum Seat {
 /// Status of a restarted node that is waiting for other nodes before it can resume.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Returning {
+pub struct RejoinStatus {
     /// The voters that have responded recently, each with the index of its last log entry.
     pub answering: BTreeMap<String, u64>,
     /// The voters that are not responding.
@@ -86,7 +86,7 @@ pub(crate) struct GroupLinks(Arc<Inner>);
 struct Inner {
     id: u64,
     name: String,
-    timing: Timing,
+    timing: RaftTiming,
     transport: Arc<dyn Transport>,
     runtime: Handle,
     /// For each Raft ID, the send time of the latest message that the peer responded to.
@@ -117,7 +117,7 @@ struct Inner {
     /// Whether the group may resume from its nodes' disks.
     may_resume: bool,
     /// The nodes that this node is waiting for before it participates fully again.
-    returning: watch::Sender<Option<Returning>>,
+    returning: watch::Sender<Option<RejoinStatus>>,
     /// The earliest time at which this node may start an election.
     stands_from: Mutex<Instant>,
     /// The last entry of a longer log on another node, and the deadline until which this node refuses to vote for
@@ -151,7 +151,7 @@ impl GroupLinks {
             large: AtomicU64::new(0),
             may_resume: node.restart_recorder.is_some(),
             seat: Mutex::new(if returns { Seat::Asks } else { Seat::Taken }),
-            returning: watch::Sender::new(returns.then(Returning::default)),
+            returning: watch::Sender::new(returns.then(RejoinStatus::default)),
             stands_from: Mutex::new(Instant::now()),
             longest: Mutex::default(),
             is_in_doubt: watch::Sender::new(returns),
@@ -175,12 +175,12 @@ impl GroupLinks {
     }
 
     /// Publishes which nodes this restarted node is waiting for.
-    pub(super) fn set_returning(&self, status: Option<Returning>) {
+    pub(super) fn set_returning(&self, status: Option<RejoinStatus>) {
         self.0.returning.send_replace(status);
     }
 
     /// Returns the nodes that this restarted node is waiting for, or `None` once it participates fully.
-    pub(crate) fn returning(&self) -> Option<Returning> {
+    pub(crate) fn returning(&self) -> Option<RejoinStatus> {
         self.0.returning.borrow().clone()
     }
 
@@ -203,7 +203,7 @@ impl GroupLinks {
     }
 
     /// Returns the earliest time at which this node may start an election.
-    pub(super) fn stands_from(&self) -> Instant {
+    pub(super) fn earliest_election(&self) -> Instant {
         *lock(&self.0.stands_from)
     }
 
@@ -221,7 +221,7 @@ impl GroupLinks {
 
     /// Schedules an election after `pause`, skipping the election timeout because this node knows that there is no
     /// leader.
-    pub(super) fn stand_after(&self, pause: Duration) {
+    pub(super) fn schedule_election(&self, pause: Duration) {
         let now = Instant::now();
         // Add jitter so that two nodes rarely start an election at the same moment. The Raft IDs of joining nodes are
         // random.
@@ -240,7 +240,7 @@ impl GroupLinks {
         &self.0.name
     }
 
-    pub(crate) fn timing(&self) -> Timing {
+    pub(crate) fn timing(&self) -> RaftTiming {
         self.0.timing
     }
 
@@ -253,19 +253,19 @@ impl GroupLinks {
     }
 
     /// Returns the send time of the latest message that node `id` responded to.
-    pub(super) fn last_answer(&self, id: u64) -> Option<Instant> {
+    pub(super) fn last_response(&self, id: u64) -> Option<Instant> {
         lock(&self.0.answers).get(&id).copied()
     }
 
     /// Records that node `id` responded to a message sent at `sent`.
-    pub(super) fn record_answer(&self, id: u64, sent: Instant) {
+    pub(super) fn record_response(&self, id: u64, sent: Instant) {
         let mut answers = lock(&self.0.answers);
         let last = answers.entry(id).or_insert(sent);
         *last = sent.max(*last);
     }
 
     /// Records that this leader is pinging `members`, and drops the response times of all other nodes.
-    pub(super) fn begin_asking(&self, members: &BTreeSet<u64>) {
+    pub(super) fn track_members(&self, members: &BTreeSet<u64>) {
         lock(&self.0.answers).retain(|id, _| members.contains(id));
         let mut asked = lock(&self.0.asked);
         asked.retain(|id, _| members.contains(id));
@@ -275,7 +275,7 @@ impl GroupLinks {
     }
 
     /// Stops tracking member liveness, because this node is not the leader or is the only member.
-    pub(super) fn stop_asking(&self) {
+    pub(super) fn stop_tracking_members(&self) {
         lock(&self.0.asked).clear();
     }
 
@@ -283,22 +283,22 @@ impl GroupLinks {
     /// count.
     pub(super) fn silence(&self, id: u64) -> Option<Duration> {
         let asked = lock(&self.0.asked).get(&id).copied()?;
-        let answered = self.last_answer(id).unwrap_or(asked);
+        let answered = self.last_response(id).unwrap_or(asked);
         Some(answered.max(asked).elapsed())
     }
 
     /// Returns when this node last heard from the leader.
-    pub(super) fn last_sign_of_life(&self) -> Instant {
+    pub(super) fn last_leader_contact(&self) -> Instant {
         *lock(&self.0.heard)
     }
 
     /// Records that this node has just heard from the leader.
-    pub(super) fn record_sign_of_life(&self) {
+    pub(super) fn record_leader_contact(&self) {
         *lock(&self.0.heard) = Instant::now();
     }
 
     /// Sets the term in which this node is the leader, or 0 if it is not the leader.
-    pub(super) fn set_leads(&self, term: u64) {
+    pub(super) fn set_leader_term(&self, term: u64) {
         self.0.leads.store(term, Relaxed);
     }
 
@@ -309,8 +309,8 @@ impl GroupLinks {
             .send_if_modified(|last| std::mem::replace(last, is_isolated) != is_isolated)
     }
 
-    /// Waits until this leader has had no responses from a majority for twice [`Timing::patience`].
-    pub(crate) async fn lost_majority(&self) {
+    /// Waits until this leader has had no responses from a majority for twice [`RaftTiming::patience`].
+    pub(crate) async fn wait_for_quorum_loss(&self) {
         let mut is_isolated = self.0.is_isolated.subscribe();
         loop {
             // The wait cannot fail, because the sender lives as long as this node.
@@ -329,7 +329,7 @@ impl GroupLinks {
 
     /// Returns the lock on the voter set. It serialises voter changes and blocks them while a new ledger secret is
     /// about to be committed.
-    pub(super) fn voters(&self) -> Arc<AsyncMutex<()>> {
+    pub(super) fn voters_lock(&self) -> Arc<AsyncMutex<()>> {
         self.0.voters.clone()
     }
 
@@ -386,7 +386,7 @@ impl GroupLinks {
 
     /// Records that other nodes are joining the group. This is never reset, because those nodes may not learn of later
     /// membership changes.
-    pub(super) fn set_accompanied(&self) {
+    pub(super) fn mark_not_alone(&self) {
         self.0.is_alone.store(false, Relaxed);
     }
 
@@ -419,7 +419,7 @@ impl GroupLinks {
         let (response, _) = message::decode(&answer)?;
         // A response from a node that follows another leader does not count towards this leader's quorum.
         if !matches!(response, Response::Election(false)) {
-            self.record_answer(to.id, sent);
+            self.record_response(to.id, sent);
         }
         Ok(response)
     }
@@ -428,32 +428,32 @@ impl GroupLinks {
     pub(super) async fn deliver(&self, to: &Peer, message: Message, body: &[u8]) -> Result<Response, Unreachable> {
         let whole = self.encode(message, body)?;
         if whole.len() <= PART_BYTES.1 {
-            self.repeat(to, whole).await
+            self.send_with_retries(to, whole).await
         } else {
             self.deliver_parts(to, &whole).await
         }
     }
 
-    async fn repeat(&self, to: &Peer, message: Bytes) -> Result<Response, Unreachable> {
+    async fn send_with_retries(&self, to: &Peer, message: Bytes) -> Result<Response, Unreachable> {
         let first = self.0.timing.heartbeat * 2;
         let mut limit = first;
         loop {
             tokio::select! {
                 biased;
                 done = self.send_encoded(to, message.clone()) => return done,
-                () = self.returns(to.id) => limit = first,
+                () = self.wait_for_reconnect(to.id) => limit = first,
                 () = sleep(limit) => limit = (limit * 2).min(MAX_WAIT),
             }
         }
     }
 
     /// Waits until a previously unresponsive node responds again. Any message sent during the outage was probably lost.
-    async fn returns(&self, id: u64) {
+    async fn wait_for_reconnect(&self, id: u64) {
         let mut was_silent = false;
         loop {
             sleep(self.0.timing.heartbeat).await;
             let answers = self
-                .last_answer(id)
+                .last_response(id)
                 .is_some_and(|sent| sent.elapsed() < self.0.timing.patience);
             if answers && was_silent {
                 return;
@@ -473,7 +473,7 @@ impl GroupLinks {
             let part = whole.get(offset..total.min(offset + size)).unwrap_or_default();
             let begin = Instant::now();
             let message = self.encode(Message::Part(Part { number, offset, total }), part)?;
-            match self.repeat(to, message).await {
+            match self.send_with_retries(to, message).await {
                 Ok(Response::Received(received)) if received > offset => (offset, failures) = (received.min(total), 0),
                 Ok(Response::Received(received)) => (offset, failures) = (received.min(total), failures + 1),
                 Ok(response) => return Ok(response),

@@ -32,13 +32,13 @@ use crate::{
 };
 
 /// How long a node keeps trying to become leader after being asked to take over.
-pub(super) const HAND_OVER: Duration = Duration::from_secs(3);
+pub(super) const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Maximum duration of a membership change.
-const CHANGE_LIMIT: Duration = Duration::from_secs(10);
+const MEMBERSHIP_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum time to wait for openraft to report a committed membership change after a newer term has begun.
-const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+const CHANGE_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Reason why a membership change or leadership handover failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -89,7 +89,7 @@ impl Group {
         self.write_own_name().await?;
         // Set this before the change, because the new node may apply a transaction and serve reads from it before this
         // node has applied it.
-        self.links.set_accompanied();
+        self.links.mark_not_alone();
         let node = BTreeMap::from([(raft_id(name), BasicNode { addr: name.to_owned() })]);
         self.change(ChangeMembers::AddNodes(node)).await
     }
@@ -101,14 +101,14 @@ impl Group {
         let changing = if failpoints::active(Failpoint::VotersNotLocked) {
             None
         } else {
-            let changing = self.links.voters().try_lock_owned();
+            let changing = self.links.voters_lock().try_lock_owned();
             let changing = changing.map_err(|_| GroupError::Busy)?;
             self.check_trusted(names, &shared.committed().state)?;
             Some(changing)
         };
         let ids = names
             .iter()
-            .map(|name| self.member(name))
+            .map(|name| self.member_raft_id(name))
             .collect::<Result<BTreeSet<_>, _>>()?;
         let own = self.links.id();
         let term = self.raft.server_metrics().borrow().vote.leader_id.term;
@@ -116,7 +116,7 @@ impl Group {
         write_members(&self.raft, &self.links, ChangeMembers::ReplaceAllVoters(ids), changing).await?;
         match names.first() {
             // This node remains leader until a successor is elected or it notices that it is no longer a voter.
-            Some(next) if leaves => self.ask_to_stand(next, term).await,
+            Some(next) if leaves => self.request_takeover(next, term).await,
             _ => Ok(()),
         }
     }
@@ -134,7 +134,7 @@ impl Group {
     /// Removes voters or learners from the group. Unknown nodes are ignored.
     pub(crate) async fn remove(&self, names: &BTreeSet<String>) -> Result<(), GroupError> {
         self.require_leader()?;
-        let gone: BTreeSet<u64> = names.iter().filter_map(|name| self.member(name).ok()).collect();
+        let gone: BTreeSet<u64> = names.iter().filter_map(|name| self.member_raft_id(name).ok()).collect();
         if gone.contains(&self.links.id()) {
             return Err(GroupError::IsLeader);
         }
@@ -152,7 +152,7 @@ impl Group {
     /// Transfers leadership to another voter. Transactions are rejected during the handover.
     pub(crate) async fn hand_over(&self, name: &str) -> Result<(), GroupError> {
         self.require_leader()?;
-        let id = self.member(name)?;
+        let id = self.member_raft_id(name)?;
         let now = self.raft.metrics().borrow().clone();
         if id == now.id {
             return Ok(());
@@ -160,7 +160,7 @@ impl Group {
         if !now.membership_config.voter_ids().any(|voter| voter == id) {
             return Err(GroupError::NotMember(name.to_owned()));
         }
-        let _hands_over = HandsOver::start(&self.links, id);
+        let _hands_over = HandOverGuard::start(&self.links, id);
         let term = now.current_term;
         let limit = self.links.timing().patience;
         let has_all = |now: &Metrics| {
@@ -169,14 +169,14 @@ impl Group {
         };
         self.wait(limit, has_all).await?;
         self.links.set_mute(true);
-        self.ask_to_stand(name, term).await?;
-        self.wait(HAND_OVER, |now| now.current_term != term).await
+        self.request_takeover(name, term).await?;
+        self.wait(HAND_OVER_TIMEOUT, |now| now.current_term != term).await
     }
 
     /// Asks a voter to start an election to succeed the leader of `term`.
-    async fn ask_to_stand(&self, name: &str, term: u64) -> Result<(), GroupError> {
+    async fn request_takeover(&self, name: &str, term: u64) -> Result<(), GroupError> {
         let to = Peer {
-            id: self.member(name)?,
+            id: self.member_raft_id(name)?,
             name: name.to_owned(),
         };
         let message = Message::Election(ElectionMessage::Stand { term });
@@ -203,7 +203,7 @@ impl Group {
     }
 
     /// Returns the Raft ID of the member with the given node ID.
-    fn member(&self, name: &str) -> Result<u64, GroupError> {
+    fn member_raft_id(&self, name: &str) -> Result<u64, GroupError> {
         if name == self.links.name() {
             return Ok(self.links.id());
         }
@@ -258,21 +258,21 @@ async fn write_members(
             _ = metrics.wait_for(|now| now.current_term != term) => {}
         }
         // A leader that has removed itself from the voters learns of its successor before openraft responds.
-        let done = timeout(ANSWER_LIMIT, changing).await;
+        let done = timeout(CHANGE_RESPONSE_TIMEOUT, changing).await;
         if matches!(done, Ok(Ok(_))) {
             Ok(())
         } else {
             Err(GroupError::Unconfirmed)
         }
     });
-    let done = timeout(CHANGE_LIMIT, writing)
+    let done = timeout(MEMBERSHIP_CHANGE_TIMEOUT, writing)
         .await
         .map_err(|_| GroupError::Unconfirmed)?;
     done.map_err(|_| GroupError::Stopping)?
 }
 
 /// Guard that blocks voter changes until it is dropped.
-pub(crate) type SettledVoters = OwnedMutexGuard<()>;
+pub(crate) type VoterSetGuard = OwnedMutexGuard<()>;
 
 /// Demotes every voter that `state` lists as removed, except this node (the leader).
 ///
@@ -285,12 +285,12 @@ pub(crate) type SettledVoters = OwnedMutexGuard<()>;
 ///
 /// # Errors
 /// Returns [`GroupError::NotLeader`] or [`GroupError::Stopping`].
-pub(crate) async fn take_votes_of_removed(
+pub(crate) async fn demote_removed_voters(
     raft: &Raft<TypeConfig>,
     links: &GroupLinks,
     state: &State,
-) -> Result<SettledVoters, GroupError> {
-    let settled = links.voters().lock_owned().await;
+) -> Result<VoterSetGuard, GroupError> {
+    let settled = links.voters_lock().lock_owned().await;
     let mut is_reported = false;
     loop {
         let now = raft.server_metrics().borrow().clone();
@@ -303,7 +303,7 @@ pub(crate) async fn take_votes_of_removed(
         if removed.is_empty() || left.is_empty() {
             return Ok(settled);
         }
-        let answering = links.answering(members, now.vote.leader_id.term).await;
+        let answering = links.responsive_voters(members, now.vote.leader_id.term).await;
         let eligible = |id: u64| EligibleMember {
             id,
             is_voter: true,
@@ -337,9 +337,9 @@ pub(crate) async fn take_votes_of_removed(
 }
 
 /// Guard for a handover in progress. Dropping it resumes leadership unless another node has taken over.
-struct HandsOver<'a>(&'a GroupLinks);
+struct HandOverGuard<'a>(&'a GroupLinks);
 
-impl<'a> HandsOver<'a> {
+impl<'a> HandOverGuard<'a> {
     /// Begins the handover, after which new transactions are rejected.
     fn start(links: &'a GroupLinks, successor: u64) -> Self {
         links.set_successor(Some(successor));
@@ -347,7 +347,7 @@ impl<'a> HandsOver<'a> {
     }
 }
 
-impl Drop for HandsOver<'_> {
+impl Drop for HandOverGuard<'_> {
     fn drop(&mut self) {
         self.0.set_successor(None);
         self.0.set_mute(false);
@@ -381,7 +381,7 @@ impl GroupLinks {
         let (Some(id), Some(node)) = (leader, node) else {
             return false;
         };
-        if self.last_sign_of_life().elapsed() < heartbeat * 3 {
+        if self.last_leader_contact().elapsed() < heartbeat * 3 {
             return false;
         }
         let ping = Message::Election(ElectionMessage::Ping {
@@ -403,7 +403,7 @@ impl GroupLinks {
     }
 
     /// Sends `question` to the other voters. Each task yields a voter's Raft ID and whether that voter agreed.
-    fn ask(&self, members: &Members, question: &ElectionMessage) -> JoinSet<(u64, bool)> {
+    fn poll_voters(&self, members: &Members, question: &ElectionMessage) -> JoinSet<(u64, bool)> {
         let mut asked = JoinSet::new();
         let voters: BTreeSet<u64> = members.voter_ids().filter(|id| *id != self.id()).collect();
         for (id, node) in members.nodes().filter(|(id, _)| voters.contains(id)) {
@@ -429,8 +429,8 @@ impl GroupLinks {
     }
 
     /// Pings the other voters as the leader of `term`. Returns the voters that respond promptly, plus this node.
-    async fn answering(&self, members: &Members, term: u64) -> BTreeSet<u64> {
-        let mut asked = self.ask(members, &ElectionMessage::Ping { term });
+    async fn responsive_voters(&self, members: &Members, term: u64) -> BTreeSet<u64> {
+        let mut asked = self.poll_voters(members, &ElectionMessage::Ping { term });
         let mut answering = BTreeSet::from([self.id()]);
         let answers = async {
             while let Some(answer) = asked.join_next().await {
@@ -443,7 +443,7 @@ impl GroupLinks {
 
     /// Sends `question` to the other voters. Returns whether a majority, counting this node, agrees within `limit`.
     pub(super) async fn ask_majority(&self, members: &Members, question: ElectionMessage, limit: Duration) -> bool {
-        let mut asked = self.ask(members, &question);
+        let mut asked = self.poll_voters(members, &question);
         let mut agree = BTreeSet::from([self.id()]);
         let answers = async {
             while !is_majority(members, |id| agree.contains(&id)) {

@@ -26,7 +26,7 @@ const MAX_AGE: Duration = Duration::from_secs(30);
 /// A completed message stays buffered for a while. If the response does not arrive in time, the sender repeats the last
 /// part, and the whole message is handled again.
 #[derive(Default)]
-pub(super) struct Parts(Mutex<VecDeque<PartialMessage>>);
+pub(super) struct PartsBuffer(Mutex<VecDeque<PartialMessage>>);
 
 struct PartialMessage {
     from: u64,
@@ -70,7 +70,7 @@ pub(super) enum Progress {
     Complete(Bytes),
 }
 
-impl Parts {
+impl PartsBuffer {
     /// Adds a part to the sender's buffered message. A part at the wrong offset is ignored, and the sender resumes
     /// after the bytes received so far.
     pub(super) fn add(&self, from: u64, part: Part, body: &[u8]) -> Result<Progress, MessageError> {
@@ -117,7 +117,7 @@ impl Parts {
 mod tests {
     use super::*;
 
-    fn add(parts: &Parts, from: u64, number: u64, offset: usize, body: &[u8]) -> Result<usize, Bytes> {
+    fn add(parts: &PartsBuffer, from: u64, number: u64, offset: usize, body: &[u8]) -> Result<usize, Bytes> {
         match parts
             .add(
                 from,
@@ -137,7 +137,7 @@ mod tests {
 
     #[tokio::test]
     async fn message_completes_once_all_parts_arrive() {
-        let parts = Parts::default();
+        let parts = PartsBuffer::default();
         assert_eq!(add(&parts, 1, 0, 0, b"ab"), Ok(2));
         assert_eq!(add(&parts, 1, 0, 0, b"ab"), Ok(2), "repeated");
         assert_eq!(add(&parts, 1, 0, 4, b"ef"), Ok(2), "too early");
@@ -152,7 +152,7 @@ mod tests {
 
     #[tokio::test]
     async fn buffers_one_message_per_recent_sender() {
-        let parts = Parts::default();
+        let parts = PartsBuffer::default();
         for from in 0..10 {
             assert_eq!(add(&parts, from, 0, 0, b"ab"), Ok(2));
         }

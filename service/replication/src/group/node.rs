@@ -26,7 +26,7 @@ pub enum Participation {
 
 /// Heartbeat interval and election timeout for a Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Timing {
+pub struct RaftTiming {
     /// Interval between the leader's heartbeats.
     pub heartbeat: Duration,
     /// Minimum election timeout. A node starts an election after hearing nothing from a leader for a random time
@@ -35,7 +35,7 @@ pub struct Timing {
     pub patience: Duration,
 }
 
-impl Default for Timing {
+impl Default for RaftTiming {
     fn default() -> Self {
         Self {
             heartbeat: Duration::from_millis(200),
@@ -50,7 +50,7 @@ pub struct GroupNode {
     pub node_id: String,
     /// Connections to the other nodes.
     pub transport: Arc<dyn Transport>,
-    pub timing: Timing,
+    pub timing: RaftTiming,
     pub participation: Participation,
     /// If set, the commit path runs on this runtime instead of a dedicated thread, so that simulated nodes share a
     /// clock.
@@ -104,7 +104,7 @@ impl GroupNode {
         Self {
             node_id: node_id.into(),
             transport,
-            timing: Timing::default(),
+            timing: RaftTiming::default(),
             participation,
             runtime: None,
             secret_opener: None,

@@ -14,7 +14,7 @@ use openraft::{
 };
 
 use super::{
-    Group, Timing,
+    Group, RaftTiming,
     links::{GroupLinks, Peer, Seat, Task},
     message_parts::Progress,
 };
@@ -53,7 +53,7 @@ impl Group {
             }
             Message::Election(message) => self.receive_election(message).await?,
             Message::File(request) => {
-                let (response, piece) = self.files.answer(request).await;
+                let (response, piece) = self.files.handle_request(request).await;
                 return message::encode(&Response::File(response), &piece);
             }
             Message::Part(_) => return Err(message::invalid("message parts cannot be nested")),
@@ -65,7 +65,7 @@ impl Group {
     fn record_leader(&self, leads: Option<u64>) {
         let term = self.raft.server_metrics().borrow().vote.leader_id.term;
         if leads.is_some_and(|leads| leads >= term) {
-            self.links.record_sign_of_life();
+            self.links.record_leader_contact();
         }
     }
 
@@ -144,7 +144,7 @@ impl Group {
             }
             ElectionMessage::Stand { term } => {
                 self.check_seat(true)?;
-                self.stand(term);
+                self.take_over(term);
                 Ok(Response::Election(true))
             }
             ElectionMessage::Return { node } => {
@@ -165,8 +165,8 @@ impl Group {
             return self.links.is_silent();
         }
         // Allow a margin, because the leader's last heartbeat may have reached the candidate slightly earlier.
-        let Timing { heartbeat, patience } = self.links.timing();
-        let hears_leader = self.links.last_sign_of_life().elapsed() < patience.saturating_sub(heartbeat / 2);
+        let RaftTiming { heartbeat, patience } = self.links.timing();
+        let hears_leader = self.links.last_leader_contact().elapsed() < patience.saturating_sub(heartbeat / 2);
         !hears_leader || self.links.leader_is_gone(&now).await
     }
 }
@@ -200,20 +200,20 @@ impl RaftNetworkFactory<TypeConfig> for GroupLinks {
 pub(crate) struct RaftLink {
     links: GroupLinks,
     to: Peer,
-    append: Option<Append>,
+    append: Option<InFlightAppend>,
 }
 
 /// An in-flight append request.
-struct Append {
+struct InFlightAppend {
     vote: Vote<u64>,
     prev: Option<LogId>,
     last: LogId,
     task: Task<Result<Response, Unreachable>>,
 }
 
-impl Append {
+impl InFlightAppend {
     /// Returns whether this in-flight append carries a prefix of the entries in `request`, which ends at `last`.
-    fn serves(&self, request: &AppendEntriesRequest<TypeConfig>, last: LogId) -> bool {
+    fn is_prefix_of(&self, request: &AppendEntriesRequest<TypeConfig>, last: LogId) -> bool {
         let is_beginning = self.prev == request.prev_log_id && self.last <= last;
         self.vote == request.vote && is_beginning && !failpoints::active(Failpoint::AppendBegunAnew)
     }
@@ -236,7 +236,11 @@ impl RaftLink {
             .spawn(async move { links.deliver(&to, Message::Raft(message), &body).await })
     }
 
-    fn start_append(&self, request: &AppendEntriesRequest<TypeConfig>, last: LogId) -> Result<Append, Unreachable> {
+    fn start_append(
+        &self,
+        request: &AppendEntriesRequest<TypeConfig>,
+        last: LogId,
+    ) -> Result<InFlightAppend, Unreachable> {
         let vote = request.vote;
         let prev = request.prev_log_id;
         let body = log::encode_entries(&request.entries).map_err(Unreachable::new)?;
@@ -248,7 +252,7 @@ impl RaftLink {
             },
             body,
         );
-        Ok(Append { vote, prev, last, task })
+        Ok(InFlightAppend { vote, prev, last, task })
     }
 
     async fn send_entries(
@@ -256,7 +260,7 @@ impl RaftLink {
         request: AppendEntriesRequest<TypeConfig>,
         last: LogId,
     ) -> Result<AppendEntriesResponse<u64>, Unreachable> {
-        let append = match self.append.take().filter(|append| append.serves(&request, last)) {
+        let append = match self.append.take().filter(|append| append.is_prefix_of(&request, last)) {
             Some(append) => append,
             None => self.start_append(&request, last)?,
         };

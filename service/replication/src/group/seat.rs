@@ -22,13 +22,13 @@ use tokio::{
 
 use super::{
     Group,
-    links::{GroupLinks, NodeAhead, Peer, Returning, Seat},
+    links::{GroupLinks, NodeAhead, Peer, RejoinStatus, Seat},
     members::{is_majority, is_needed},
 };
 use crate::{
     failpoints::{self, Failpoint},
     log::LogId,
-    message::{CommittedEnd, ElectionMessage, Message, Response, Standing, StandingRole},
+    message::{CommittedEnd, ElectionMessage, Message, PeerStanding, Response, StandingRole},
     types::TypeConfig,
 };
 
@@ -108,8 +108,8 @@ impl SeatKeeper {
                 self.links.set_seat(Seat::Taken);
                 return;
             }
-            let answers = ask(&self.links, &members).await;
-            self.note(&members, &answers);
+            let answers = query_standings(&self.links, &members).await;
+            self.publish_rejoin_status(&members, &answers);
             // The entries that this node previously acknowledged to a leader show what its disk has lost.
             self.owed = self
                 .owed
@@ -125,7 +125,7 @@ impl SeatKeeper {
                 asked_since = Instant::now();
                 continue;
             }
-            if self.goes_on(&members, &answers, asked_since.elapsed()) {
+            if self.must_resume_from_disk(&members, &answers, asked_since.elapsed()) {
                 self.resume(&answers);
                 return;
             }
@@ -134,9 +134,9 @@ impl SeatKeeper {
     }
 
     /// Publishes which voters this node is waiting for.
-    fn note(&self, members: &Membership<u64, BasicNode>, answers: &BTreeMap<u64, Standing>) {
+    fn publish_rejoin_status(&self, members: &Membership<u64, BasicNode>, answers: &BTreeMap<u64, PeerStanding>) {
         let own = self.links.id();
-        let mut status = Returning::default();
+        let mut status = RejoinStatus::default();
         for id in members.voter_ids().filter(|id| *id != own) {
             let name = members.get_node(&id).map(|node| node.addr.clone()).unwrap_or_default();
             match answers.get(&id) {
@@ -157,11 +157,11 @@ impl SeatKeeper {
     fn find_ahead(
         &self,
         members: &Membership<u64, BasicNode>,
-        answers: &BTreeMap<u64, Standing>,
+        answers: &BTreeMap<u64, PeerStanding>,
     ) -> Option<(u64, CommittedEnd)> {
         let ends = answers.iter().filter_map(|(id, answer)| Some((*id, answer.committed?)));
         let (id, end) = ends.max_by_key(|(_, end)| end.entry)?;
-        let votes = |id: u64, answer: &Standing| {
+        let votes = |id: u64, answer: &PeerStanding| {
             answer.role == StandingRole::Votes || members.voter_ids().any(|voter| voter == id)
         };
         let of_voters = answers.iter().filter(|(id, answer)| votes(**id, answer));
@@ -172,7 +172,7 @@ impl SeatKeeper {
 
     /// Receives log entries until this node has everything that the leader had when it responded. Returns `false` if
     /// contact with the leader is lost first.
-    async fn receive_log(&mut self, leader: &Standing) -> bool {
+    async fn receive_log(&mut self, leader: &PeerStanding) -> bool {
         let mut data = self.raft.data_metrics();
         let own = data.borrow().last_log;
         if leader.confirmed > own {
@@ -181,11 +181,11 @@ impl SeatKeeper {
             tracing::info!("found the primary; catching up on missed transactions");
         }
         self.owed = self.owed.max(leader.last);
-        self.links.record_sign_of_life();
+        self.links.record_leader_contact();
         self.links.set_seat(Seat::Receives);
         let timing = self.links.timing();
         while data.borrow_and_update().last_log < self.owed {
-            if self.links.last_sign_of_life().elapsed() > timing.patience * 2 {
+            if self.links.last_leader_contact().elapsed() > timing.patience * 2 {
                 return false;
             }
             if let Ok(Err(_)) = timeout(timing.heartbeat, data.changed()).await {
@@ -196,10 +196,10 @@ impl SeatKeeper {
     }
 
     /// Returns whether the group must resume from its nodes' disks, including this node's disk.
-    fn goes_on(
+    fn must_resume_from_disk(
         &self,
         members: &Membership<u64, BasicNode>,
-        answers: &BTreeMap<u64, Standing>,
+        answers: &BTreeMap<u64, PeerStanding>,
         waited: Duration,
     ) -> bool {
         if !self.links.may_resume() || self.find_ahead(members, answers).is_some() {
@@ -228,7 +228,7 @@ impl SeatKeeper {
         all_answer || waited > patience
     }
 
-    fn resume(&self, answers: &BTreeMap<u64, Standing>) {
+    fn resume(&self, answers: &BTreeMap<u64, PeerStanding>) {
         let own = self.raft.data_metrics().borrow().last_log;
         tracing::info!("the cluster has no primary; resuming from disk together with the other nodes");
         self.links.set_in_doubt(true);
@@ -241,7 +241,7 @@ impl SeatKeeper {
             None => self.links.prefer_log(longest, patience * 4),
         }
         self.links
-            .stand_after(if longest == own { Duration::ZERO } else { patience });
+            .schedule_election(if longest == own { Duration::ZERO } else { patience });
         self.links.set_seat(Seat::Taken);
     }
 }
@@ -250,7 +250,7 @@ impl SeatKeeper {
 /// log. Such a leader is the latest leader, so no later view can have been used before.
 pub(super) async fn end_doubt(raft: &Raft<TypeConfig>, links: &GroupLinks) {
     let members = raft.server_metrics().borrow().membership_config.clone();
-    let answers = ask(links, members.membership()).await;
+    let answers = query_standings(links, members.membership()).await;
     let leaders = answers.values().filter(|answer| answer.role == StandingRole::Leads);
     let last = leaders.map(|leader| leader.last).max();
     if last.is_some_and(|last| last <= raft.data_metrics().borrow().last_log) {
@@ -259,7 +259,7 @@ pub(super) async fn end_doubt(raft: &Raft<TypeConfig>, links: &GroupLinks) {
 }
 
 /// Queries the other members for their role and log position.
-async fn ask(links: &GroupLinks, members: &Membership<u64, BasicNode>) -> BTreeMap<u64, Standing> {
+async fn query_standings(links: &GroupLinks, members: &Membership<u64, BasicNode>) -> BTreeMap<u64, PeerStanding> {
     let mut asked = JoinSet::new();
     for (id, node) in members.nodes().filter(|(id, _)| **id != links.id()) {
         let own = links.clone();
@@ -291,18 +291,18 @@ async fn ask(links: &GroupLinks, members: &Membership<u64, BasicNode>) -> BTreeM
 
 impl Group {
     /// Reports this node's role and log position to the restarted peer `node`.
-    pub(super) async fn standing(&self, node: u64) -> Standing {
+    pub(super) async fn standing(&self, node: u64) -> PeerStanding {
         let now = self.raft.metrics().borrow().clone();
         let last = self.raft.data_metrics().borrow().last_log;
         let own = self.links.id();
-        let applied = self.catch_up.last();
+        let applied = self.catch_up.last_applied();
         let committed = now.last_applied.map(|entry| CommittedEnd {
             entry,
             view: applied.view,
             seqno: applied.seqno,
         });
         if self.links.seat() == Seat::Asks {
-            return Standing {
+            return PeerStanding {
                 role: StandingRole::Asks,
                 last,
                 confirmed: None,
@@ -312,7 +312,11 @@ impl Group {
         if now.state == ServerState::Leader {
             let patience = self.links.timing().patience;
             let follows = |id: u64| {
-                let answers = || self.links.last_answer(id).is_some_and(|sent| sent.elapsed() < patience);
+                let answers = || {
+                    self.links
+                        .last_response(id)
+                        .is_some_and(|sent| sent.elapsed() < patience)
+                };
                 id != node && (id == own || answers())
             };
             // If every majority includes this leader, no newer leader can have been elected without its vote.
@@ -330,7 +334,7 @@ impl Group {
             } else {
                 StandingRole::Votes
             };
-            return Standing {
+            return PeerStanding {
                 role,
                 last,
                 confirmed,
@@ -344,7 +348,7 @@ impl Group {
             StandingRole::Learns
         };
         let of_leader = self.standing_of_leader(node, now.current_leader).await;
-        of_leader.unwrap_or(Standing {
+        of_leader.unwrap_or(PeerStanding {
             role,
             last,
             confirmed: None,
@@ -354,7 +358,7 @@ impl Group {
 
     /// Queries the leader on behalf of a restarted node, which may not know the leader if the voters changed while it
     /// was down.
-    async fn standing_of_leader(&self, node: u64, leader: Option<u64>) -> Option<Standing> {
+    async fn standing_of_leader(&self, node: u64, leader: Option<u64>) -> Option<PeerStanding> {
         let leader = leader.filter(|leader| *leader != node && *leader != self.links.id())?;
         let members = self.raft.server_metrics().borrow().membership_config.clone();
         let name = members.membership().get_node(&leader)?.addr.clone();

@@ -89,15 +89,15 @@ pub struct GroupMember {
 }
 
 /// Maps Raft IDs to node IDs.
-pub(super) struct Names<'a> {
+pub(super) struct NodeIdLookup<'a> {
     pub(super) own: (u64, &'a str),
     pub(super) members: &'a Membership<u64, BasicNode>,
 }
 
-impl Names<'_> {
+impl NodeIdLookup<'_> {
     /// Returns the node ID for a Raft ID, or `None` if it is unknown. The group creator's node ID is unknown until
     /// other nodes join.
-    pub(super) fn of(&self, id: u64) -> Option<String> {
+    pub(super) fn node_id(&self, id: u64) -> Option<String> {
         if id == self.own.0 {
             return Some(self.own.1.to_owned());
         }
@@ -110,9 +110,9 @@ impl Names<'_> {
     pub(super) fn view(&self, now: &RaftServerMetrics<u64, BasicNode>) -> GroupView {
         GroupView {
             term: now.vote.leader_id.term,
-            leader: now.current_leader.and_then(|leader| self.of(leader)),
-            voters: self.members.voter_ids().filter_map(|id| self.of(id)).collect(),
-            learners: self.members.learner_ids().filter_map(|id| self.of(id)).collect(),
+            leader: now.current_leader.and_then(|leader| self.node_id(leader)),
+            voters: self.members.voter_ids().filter_map(|id| self.node_id(id)).collect(),
+            learners: self.members.learner_ids().filter_map(|id| self.node_id(id)).collect(),
         }
     }
 }
@@ -123,7 +123,7 @@ impl Group {
         let members = now.membership_config.membership();
         let id = self.links.id();
         let name = self.links.name();
-        let names = Names {
+        let names = NodeIdLookup {
             own: (id, name),
             members,
         };
@@ -136,7 +136,7 @@ impl Group {
         };
         let next = now.last_log_index.map_or(0, |last| last + 1);
         let member = |id: u64| {
-            let last_answer = self.links.last_answer(id).filter(|_| id != now.id);
+            let last_answer = self.links.last_response(id).filter(|_| id != now.id);
             let lag = replicated(&id).map(|has| next.saturating_sub(has.unwrap_or(0)));
             let is_voter = voters.contains(&id);
             let last_answer = last_answer.map(|at| Instant::now().saturating_duration_since(at));
@@ -156,7 +156,7 @@ impl Group {
         let hears_leader = if is_leader {
             has_quorum
         } else {
-            self.links.last_sign_of_life().elapsed() < patience
+            self.links.last_leader_contact().elapsed() < patience
         };
         GroupStatus {
             node_id: name.to_owned(),
@@ -164,10 +164,10 @@ impl Group {
             role: now.state.into(),
             term: now.current_term,
             view: view_of(now.current_term),
-            leader: now.current_leader.and_then(|leader| names.of(leader)),
+            leader: now.current_leader.and_then(|leader| names.node_id(leader)),
             members: members
                 .nodes()
-                .filter_map(|(id, _)| Some((names.of(*id)?, member(*id))))
+                .filter_map(|(id, _)| Some((names.node_id(*id)?, member(*id))))
                 .collect(),
             has_quorum,
             hears_leader,

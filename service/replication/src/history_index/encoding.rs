@@ -24,13 +24,13 @@ pub(crate) fn encode(entries: &ChunkEntries, writes: &ChunkWrites) -> Vec<u8> {
         .iter()
         .map(|position| writes.time_of(entries.start + u64::from(*position)));
     times.for_each(|time| out.extend_from_slice(&time.unwrap_or_default().0.to_le_bytes()));
-    count(&mut out, writes.writes.len());
+    write_count(&mut out, writes.writes.len());
     for (map, keys) in &writes.writes {
-        text(&mut out, map.as_bytes());
-        count(&mut out, keys.iter().count());
+        write_bytes(&mut out, map.as_bytes());
+        write_count(&mut out, keys.iter().count());
         for (key, positions) in keys.iter() {
-            text(&mut out, key);
-            numbers(&mut out, positions);
+            write_bytes(&mut out, key);
+            write_numbers(&mut out, positions);
         }
     }
     out
@@ -40,12 +40,12 @@ impl ChunkEntries {
     /// Encodes the first part of the index format, up to and including the signature positions.
     fn to_bytes(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(64 + 36 * self.leaves.len() + 8 * self.signatures.len());
-        count(&mut out, self.leaves.len());
+        write_count(&mut out, self.leaves.len());
         out.extend_from_slice(self.leaves.as_flattened());
         self.offsets
             .iter()
             .for_each(|offset| out.extend_from_slice(&offset.to_le_bytes()));
-        numbers(&mut out, &self.signatures);
+        write_numbers(&mut out, &self.signatures);
         out
     }
 
@@ -72,10 +72,10 @@ impl ChunkIndex {
             .for_each(|(position, time)| index.record_signature(*position, time));
         let mut writes = Writes::new();
         for _ in 0..cursor.count()? {
-            let map = std::str::from_utf8(cursor.text()?).ok()?.into();
+            let map = std::str::from_utf8(cursor.length_prefixed_bytes()?).ok()?.into();
             let mut keys = BTreeMap::new();
             for _ in 0..cursor.count()? {
-                keys.insert(cursor.text()?.into(), cursor.counted_numbers()?);
+                keys.insert(cursor.length_prefixed_bytes()?.into(), cursor.counted_numbers()?);
             }
             writes.insert(map, KeyWrites::Recorded(keys));
         }
@@ -92,20 +92,20 @@ impl ChunkIndex {
     }
 }
 
-fn count(out: &mut Vec<u8>, count: usize) {
+fn write_count(out: &mut Vec<u8>, count: usize) {
     // Counts fit in a `u32` because a chunk file is at most 4 GiB.
     out.extend_from_slice(&u32::try_from(count).unwrap_or(u32::MAX).to_le_bytes());
 }
 
-fn numbers(out: &mut Vec<u8>, numbers: &[u32]) {
-    count(out, numbers.len());
+fn write_numbers(out: &mut Vec<u8>, numbers: &[u32]) {
+    write_count(out, numbers.len());
     numbers
         .iter()
         .for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
 }
 
-fn text(out: &mut Vec<u8>, text: &[u8]) {
-    count(out, text.len());
+fn write_bytes(out: &mut Vec<u8>, text: &[u8]) {
+    write_count(out, text.len());
     out.extend_from_slice(text);
 }
 
@@ -134,7 +134,7 @@ impl<'a> Cursor<'a> {
         self.numbers(count)
     }
 
-    fn text(&mut self) -> Option<&'a [u8]> {
+    fn length_prefixed_bytes(&mut self) -> Option<&'a [u8]> {
         let length = self.count()?;
         self.take(length)
     }

@@ -29,12 +29,12 @@ fn look_up<T>(
 ) -> Result<Option<T>, NotIndexed> {
     Ok(match history.entries_at(seqno)? {
         None => None,
-        Some(FoundEntries::Open(entries)) => find(entries),
-        Some(FoundEntries::Complete(CompleteChunk {
+        Some(ContainingChunk::Open(entries)) => find(entries),
+        Some(ContainingChunk::Complete(CompleteChunk {
             entries: EntryTable::Held(entries),
             ..
         })) => find(entries),
-        Some(FoundEntries::Complete(_)) => panic!("moved to a file"),
+        Some(ContainingChunk::Complete(_)) => panic!("moved to a file"),
     })
 }
 
@@ -170,7 +170,7 @@ fn all(from: u64, to: u64) -> HistoryRange {
 }
 
 /// Builds an index with seven transactions per chunk, in which every third transaction writes the same key.
-fn written() -> HistoryIndex {
+fn history_with_writes() -> HistoryIndex {
     let mut history = HistoryIndex::default();
     for seqno in 1..=50 {
         if seqno % 7 == 1 {
@@ -186,7 +186,7 @@ fn written() -> HistoryIndex {
 
 #[test]
 fn writes_are_paged_from_either_end() {
-    let history = written();
+    let history = history_with_writes();
     for (from, to, limit) in [
         (1, 50, 3),
         (0, 99, 100),

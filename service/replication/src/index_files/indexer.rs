@@ -43,16 +43,16 @@ type KeepRunning<'a> = &'a dyn Fn() -> bool;
 
 /// Index of the ledger before the snapshot, consisting of its chunks and its Merkle block roots.
 #[derive(Default)]
-struct Prefix {
+struct IndexedPrefix {
     chunks: Vec<CompleteChunk>,
     roots: Vec<Digest>,
     blocks: BlockRoots,
 }
 
-impl Prefix {
+impl IndexedPrefix {
     /// Adds a chunk whose index file exists, or for which a write has at least been attempted.
     fn push(&mut self, ChunkIndex { entries, writes }: ChunkIndex) {
-        let (chunk, roots) = stored(&entries, &writes, &mut self.blocks);
+        let (chunk, roots) = to_stored_chunk(&entries, &writes, &mut self.blocks);
         self.chunks.push(chunk);
         self.roots.extend(roots);
     }
@@ -60,7 +60,11 @@ impl Prefix {
 
 /// Builds a [`CompleteChunk`] that holds only the digest of its entries. Also returns the roots of the Merkle blocks
 /// that those entries complete.
-fn stored(entries: &ChunkEntries, writes: &ChunkWrites, blocks: &mut BlockRoots) -> (CompleteChunk, Vec<Digest>) {
+fn to_stored_chunk(
+    entries: &ChunkEntries,
+    writes: &ChunkWrites,
+    blocks: &mut BlockRoots,
+) -> (CompleteChunk, Vec<Digest>) {
     let roots = blocks.append(entries.start(), entries.all_leaves());
     (
         CompleteChunk {
@@ -108,7 +112,7 @@ impl Indexer {
                 if !self.files.has(chunk.start(), chunk.last) {
                     self.files.write(entries, &chunk.writes);
                 }
-                let (chunk, roots) = stored(entries, &chunk.writes, &mut self.blocks);
+                let (chunk, roots) = to_stored_chunk(entries, &chunk.writes, &mut self.blocks);
                 shared.history_mut().set_stored(chunk, roots);
             }
             self.written = chunk.last;
@@ -130,7 +134,7 @@ impl Indexer {
         match catch_panic(ReplicationError::Panicked, || {
             self.read_prefix(&prefix, shared, (seqno, root), keep_running)
         }) {
-            Ok(Some(Prefix { chunks, roots, blocks })) => {
+            Ok(Some(IndexedPrefix { chunks, roots, blocks })) => {
                 shared.history_mut().insert_prefix(chunks, roots);
                 self.blocks = blocks;
             }
@@ -157,7 +161,7 @@ impl Indexer {
         shared: &ReplicaState,
         (seqno, root): (u64, Digest),
         keep_running: KeepRunning<'_>,
-    ) -> Result<Option<Prefix>> {
+    ) -> Result<Option<IndexedPrefix>> {
         match self.read_with_index_files(prefix, shared, root, keep_running)? {
             // At least one index file is wrong, so rebuild from the authoritative chunk files.
             Some(Err(RootMismatch)) => self.rebuild_from_chunks(prefix, shared, (seqno, root), keep_running),
@@ -174,9 +178,9 @@ impl Indexer {
         shared: &ReplicaState,
         root: Digest,
         keep_running: KeepRunning<'_>,
-    ) -> Result<Option<Result<Prefix, RootMismatch>>> {
+    ) -> Result<Option<Result<IndexedPrefix, RootMismatch>>> {
         let mut tree = Tree::new();
-        let mut indexed = Prefix::default();
+        let mut indexed = IndexedPrefix::default();
         for name in prefix {
             if !keep_running() {
                 return Ok(None);
@@ -209,9 +213,9 @@ impl Indexer {
         shared: &ReplicaState,
         (seqno, root): (u64, Digest),
         keep_running: KeepRunning<'_>,
-    ) -> Result<Option<Prefix>> {
+    ) -> Result<Option<IndexedPrefix>> {
         let mut tree = Tree::new();
-        let mut indexed = Prefix::default();
+        let mut indexed = IndexedPrefix::default();
         for name in prefix {
             if !keep_running() {
                 return Ok(None);
@@ -270,20 +274,20 @@ impl EntryTables {
             EntryTable::Held(entries) => return Ok(entries.clone()),
             EntryTable::Stored(digest) => digest,
         };
-        if let Some(entries) = self.known(chunk.start()) {
+        if let Some(entries) = self.get_cached(chunk.start()) {
             return Ok(entries);
         }
         let entries = Arc::new(self.read(chunk, digest)?);
-        keep(&mut lock(&self.recent), &entries);
+        insert_cached(&mut lock(&self.recent), &entries);
         Ok(entries)
     }
 
     /// Returns a chunk's entry table if it is cached, and marks it as most recently used. The table stays visible to
     /// concurrent queries throughout.
-    fn known(&self, start: u64) -> Option<Arc<ChunkEntries>> {
+    fn get_cached(&self, start: u64) -> Option<Arc<ChunkEntries>> {
         let mut recent = lock(&self.recent);
-        let entries = take(&mut recent, start)?;
-        keep(&mut recent, &entries);
+        let entries = take_cached(&mut recent, start)?;
+        insert_cached(&mut recent, &entries);
         Some(entries)
     }
 
@@ -311,15 +315,15 @@ impl EntryTables {
 }
 
 /// Removes and returns the cached entry table of the chunk that starts at `start`.
-fn take(recent: &mut Vec<Arc<ChunkEntries>>, start: u64) -> Option<Arc<ChunkEntries>> {
+fn take_cached(recent: &mut Vec<Arc<ChunkEntries>>, start: u64) -> Option<Arc<ChunkEntries>> {
     let at = recent.iter().position(|entries| entries.start() == start)?;
     Some(recent.remove(at))
 }
 
 /// Inserts an entry table at the front of the cache, and evicts the oldest tables that exceed the limit.
-fn keep(recent: &mut Vec<Arc<ChunkEntries>>, entries: &Arc<ChunkEntries>) {
+fn insert_cached(recent: &mut Vec<Arc<ChunkEntries>>, entries: &Arc<ChunkEntries>) {
     // A concurrent query may have cached the same table in the meantime.
-    take(recent, entries.start());
+    take_cached(recent, entries.start());
     recent.insert(0, entries.clone());
     let mut transactions = 0;
     recent.retain(|entries| {
@@ -344,14 +348,17 @@ mod tests {
         let mut recent = Vec::new();
         let starts = |recent: &[Arc<ChunkEntries>]| recent.iter().map(|entries| entries.start()).collect::<Vec<_>>();
         for start in [1, 2, 3, 4, 1] {
-            keep(&mut recent, &entries(start, MAX_RECENT / 3));
+            insert_cached(&mut recent, &entries(start, MAX_RECENT / 3));
         }
         assert_eq!(starts(&recent), [1, 4, 3]);
         assert_eq!(
-            (take(&mut recent, 4).is_some(), take(&mut recent, 4).is_some()),
+            (
+                take_cached(&mut recent, 4).is_some(),
+                take_cached(&mut recent, 4).is_some()
+            ),
             (true, false)
         );
-        keep(&mut recent, &entries(9, MAX_RECENT + 1));
+        insert_cached(&mut recent, &entries(9, MAX_RECENT + 1));
         assert_eq!(starts(&recent), [9], "one chunk is always kept");
     }
 }

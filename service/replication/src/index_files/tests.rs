@@ -168,7 +168,7 @@ impl TestLedger {
     #[track_caller]
     fn assert_indexed_after_start(&self) {
         let shared = self.start();
-        self.assert_answers(&shared);
+        self.assert_matches_in_memory_index(&shared);
         let found = shared.history();
         let last = self.history.last_seqno();
         assert_eq!(
@@ -195,7 +195,7 @@ impl TestLedger {
 
     /// Asserts that the index in `shared` returns the same results as a fully in-memory index.
     #[track_caller]
-    fn assert_answers(&self, shared: &Arc<ReplicaState>) {
+    fn assert_matches_in_memory_index(&self, shared: &Arc<ReplicaState>) {
         let found = self.reader(shared.clone());
         let expected = self.reader(self.shared(self.history.clone()));
         for seqno in 0..=self.history.last_seqno() + 1 {
@@ -352,7 +352,7 @@ fn moved_entries_are_read_back_and_checked() {
         (next, chunks) = (shared.history().complete_chunk_after(chunk.start()), chunks + 1);
     }
     assert_eq!(chunks, 4);
-    ledger.assert_answers(&shared);
+    ledger.assert_matches_in_memory_index(&shared);
     let file = &ledger.index()[3];
     let genuine = ledger.read(file);
     for other in [
@@ -362,11 +362,11 @@ fn moved_entries_are_read_back_and_checked() {
         Vec::new(),
     ] {
         ledger.put(file, &other);
-        ledger.assert_answers(&shared);
+        ledger.assert_matches_in_memory_index(&shared);
         assert_eq!(ledger.read(file).len(), genuine.len(), "it was made again");
     }
     ledger.disk.remove(file).unwrap();
-    ledger.assert_answers(&shared);
+    ledger.assert_matches_in_memory_index(&shared);
     // The fork's index file and chunk file are consistent with each other, but do not match what was committed.
     let chunk = &ledger.chunk_files()[3];
     ledger.put(file, &fork.read(file));

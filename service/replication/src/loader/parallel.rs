@@ -24,7 +24,7 @@ const BATCH_ENTRIES: usize = 4096;
 const QUEUED_BATCHES: usize = 1;
 
 /// Minimum number of entries per thread.
-const MIN_SHARE: usize = 16;
+const MIN_ENTRIES_PER_THREAD: usize = 16;
 
 /// A chunk file entry together with the result of preparing it.
 pub(crate) struct PreparedEntry<T> {
@@ -121,7 +121,7 @@ fn prepare_chunk<T: Send>(
                 Err(why) => end = Some(Err(ReplicationError::ledger(chunk, next, why))),
             }
         }
-        let prepared = in_parallel(&found, MIN_SHARE, |entry: &Positioned| PreparedEntry {
+        let prepared = in_parallel(&found, MIN_ENTRIES_PER_THREAD, |entry: &Positioned| PreparedEntry {
             chunk,
             seqno: entry.seqno,
             offset: entry.offset,

@@ -16,7 +16,7 @@ pub enum LogError {
     #[error(
         "{} is damaged at byte {offset}, after {}: {fault}. Nothing was changed. Check the disk, then restore the \
          ledger and state directories from the same backup",
-        file.display(), position(*index)
+        file.display(), describe_position(*index)
     )]
     Damaged {
         /// The segment file.
@@ -59,7 +59,7 @@ pub enum LogError {
     #[error(
         "{} is missing after {}, but a later segment exists. Nothing was changed. Restore the missing file. If it is \
          lost, restore the ledger and state directories from the same backup",
-        file.display(), position(*index)
+        file.display(), describe_position(*index)
     )]
     MissingSegment {
         /// The missing segment file.
@@ -125,7 +125,7 @@ pub enum LogError {
     },
 }
 
-fn position(index: Option<u64>) -> String {
+fn describe_position(index: Option<u64>) -> String {
     index.map_or_else(
         || "the start of the log".to_owned(),
         |index| format!("log entry {index}"),

@@ -4,10 +4,10 @@ use super::record::Reader;
 use crate::failpoints::{self, Failpoint};
 
 const MAGIC: [u8; 4] = *b"cgsF";
-const TAGGED: usize = 16;
-const HEADER: usize = 56;
-const CRC: usize = 4;
-const OVERHEAD: usize = HEADER + 32 + CRC;
+const TAGGED_LEN: usize = 16;
+const HEADER_LEN: usize = 56;
+const CRC_LEN: usize = 4;
+const OVERHEAD: usize = HEADER_LEN + 32 + CRC_LEN;
 /// Alignment of frames, in bytes.
 const ALIGN: usize = 8;
 
@@ -48,12 +48,12 @@ impl FrameKeys {
 
 /// A position in the frame chain, given by the last frame's number and MAC.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Chain {
+pub(super) struct ChainPosition {
     pub(super) number: u64,
     pub(super) mac: Digest,
 }
 
-impl Chain {
+impl ChainPosition {
     /// The position before a log's first frame.
     pub(super) const START: Self = Self {
         number: 0,
@@ -64,7 +64,7 @@ impl Chain {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Frame<'a> {
     /// The chain position that this frame claims to follow.
-    pub(super) after: Chain,
+    pub(super) after: ChainPosition,
     pub(super) body: &'a [u8],
     pub(super) mac: Digest,
     /// Size of the whole frame, in bytes.
@@ -72,8 +72,8 @@ pub(super) struct Frame<'a> {
 }
 
 impl Frame<'_> {
-    pub(super) fn chain(&self) -> Chain {
-        Chain {
+    pub(super) fn chain(&self) -> ChainPosition {
+        ChainPosition {
             number: self.after.number + 1,
             mac: self.mac,
         }
@@ -99,21 +99,21 @@ pub(super) fn frame_len(body: usize) -> usize {
 /// Resets the buffer for a new frame and reserves space for the header. The caller then appends the body.
 pub(super) fn start(frame: &mut Vec<u8>) {
     frame.clear();
-    frame.resize(HEADER, 0);
+    frame.resize(HEADER_LEN, 0);
 }
 
 /// Returns the body size of a frame that has not been sealed yet.
 pub(super) fn body_len(frame: &[u8]) -> usize {
-    frame.len().saturating_sub(HEADER)
+    frame.len().saturating_sub(HEADER_LEN)
 }
 
 /// Fills in the header, MAC and checksum of the frame that follows `after`, and returns the new chain position. The
 /// body must be shorter than 4 GiB.
-pub(super) fn seal(keys: &FrameKeys, after: Chain, frame: &mut Vec<u8>) -> Chain {
+pub(super) fn seal(keys: &FrameKeys, after: ChainPosition, frame: &mut Vec<u8>) -> ChainPosition {
     let padded = frame_len(body_len(frame)) - OVERHEAD;
-    frame.resize(HEADER + padded, 0);
+    frame.resize(HEADER_LEN + padded, 0);
     let number = after.number + 1;
-    let mut tagged = [0; TAGGED];
+    let mut tagged = [0; TAGGED_LEN];
     let len = u32::try_from(padded).unwrap_or(u32::MAX);
     fill(&mut tagged, &[&MAGIC, &len.to_le_bytes(), &number.to_le_bytes()]);
     fill(frame, &[&tagged, &keys.tag(&tagged), &after.mac]);
@@ -121,7 +121,7 @@ pub(super) fn seal(keys: &FrameKeys, after: Chain, frame: &mut Vec<u8>) -> Chain
     frame.extend(mac);
     let crc = crc32fast::hash(frame);
     frame.extend(crc.to_le_bytes());
-    Chain { number, mac }
+    ChainPosition { number, mac }
 }
 
 /// Copies consecutive fields to the start of `out`.
@@ -132,12 +132,12 @@ fn fill(out: &mut [u8], fields: &[&[u8]]) {
 
 /// Parses and authenticates the frame at the start of `bytes`.
 pub(super) fn read<'a>(keys: &FrameKeys, bytes: &'a [u8]) -> Result<Frame<'a>, Fault> {
-    let frame = match whole(bytes) {
+    let frame = match parse_unauthenticated(bytes) {
         Ok(frame) => frame,
         Err(_) if is_blank(bytes) => return Err(Fault::End),
         Err(fault) => return Err(Fault::Incomplete(fault)),
     };
-    if authentic(keys, bytes, &frame) || failpoints::active(Failpoint::TornFrameAccepted) {
+    if is_authentic(keys, bytes, &frame) || failpoints::active(Failpoint::TornFrameAccepted) {
         Ok(frame)
     } else {
         Err(Fault::Unauthentic)
@@ -152,46 +152,47 @@ pub(crate) fn is_blank(bytes: &[u8]) -> bool {
 }
 
 /// Returns the offset of the first authentic frame that is newer than `after`.
-pub(super) fn find(keys: &FrameKeys, bytes: &[u8], after: Chain) -> Option<usize> {
+pub(super) fn find(keys: &FrameKeys, bytes: &[u8], after: ChainPosition) -> Option<usize> {
     let is_frame = |bytes: &[u8]| {
         bytes.starts_with(&MAGIC)
-            && (keys.accepts_any || tagged(keys, bytes))
-            && whole(bytes).is_ok_and(|frame| frame.after.number >= after.number && authentic(keys, bytes, &frame))
+            && (keys.accepts_any || has_valid_tag(keys, bytes))
+            && parse_unauthenticated(bytes)
+                .is_ok_and(|frame| frame.after.number >= after.number && is_authentic(keys, bytes, &frame))
     };
     (0..bytes.len())
         .step_by(ALIGN)
         .find(|at| bytes.get(*at..).is_some_and(is_frame))
 }
 
-fn authentic(keys: &FrameKeys, bytes: &[u8], frame: &Frame<'_>) -> bool {
+fn is_authentic(keys: &FrameKeys, bytes: &[u8], frame: &Frame<'_>) -> bool {
     if keys.accepts_any {
         return true;
     }
-    let signed = bytes.get(..HEADER + frame.body.len()).unwrap_or_default();
-    tagged(keys, bytes) && equal(&keys.mac(signed), &frame.mac)
+    let signed = bytes.get(..HEADER_LEN + frame.body.len()).unwrap_or_default();
+    has_valid_tag(keys, bytes) && constant_time_eq(&keys.mac(signed), &frame.mac)
 }
 
-fn tagged(keys: &FrameKeys, bytes: &[u8]) -> bool {
+fn has_valid_tag(keys: &FrameKeys, bytes: &[u8]) -> bool {
     let mut reader = Reader(bytes);
-    match (reader.bytes(TAGGED), reader.array::<8>()) {
-        (Some(head), Some(tag)) => equal(&keys.tag(head), &tag),
+    match (reader.bytes(TAGGED_LEN), reader.array::<8>()) {
+        (Some(head), Some(tag)) => constant_time_eq(&keys.tag(head), &tag),
         _ => false,
     }
 }
 
 /// Compares two byte slices in constant time.
-fn equal(a: &[u8], b: &[u8]) -> bool {
+fn constant_time_eq(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && a.iter().zip(b).fold(0, |differs, (a, b)| differs | (a ^ b)) == 0
 }
 
 /// Parses a frame and performs the checks that do not require a key.
-fn whole(bytes: &[u8]) -> Result<Frame<'_>, &'static str> {
+fn parse_unauthenticated(bytes: &[u8]) -> Result<Frame<'_>, &'static str> {
     let mut reader = Reader(bytes);
     if reader.array() != Some(MAGIC) {
         return Err("expected the start of a frame");
     }
-    let (frame, crc) = fields(reader).ok_or("the file ends in the middle of a frame")?;
-    let checked = bytes.get(..frame.len - CRC).unwrap_or_default();
+    let (frame, crc) = parse_fields(reader).ok_or("the file ends in the middle of a frame")?;
+    let checked = bytes.get(..frame.len - CRC_LEN).unwrap_or_default();
     if failpoints::active(Failpoint::TornFrameAccepted) {
         return Ok(frame);
     }
@@ -202,11 +203,11 @@ fn whole(bytes: &[u8]) -> Result<Frame<'_>, &'static str> {
 }
 
 /// Parses the fields after the magic number without validating them. Returns the frame and its stored checksum.
-fn fields(mut reader: Reader<'_>) -> Option<(Frame<'_>, u32)> {
+fn parse_fields(mut reader: Reader<'_>) -> Option<(Frame<'_>, u32)> {
     let len = usize::try_from(reader.u32()?).ok()?;
     let number = reader.u64()?;
     let _tag: [u8; 8] = reader.array()?;
-    let after = Chain {
+    let after = ChainPosition {
         number: number.saturating_sub(1),
         mac: reader.array()?,
     };
@@ -237,7 +238,7 @@ mod tests {
         let mut frame = Vec::new();
         start(&mut frame);
         frame.extend(body);
-        let after = Chain {
+        let after = ChainPosition {
             number: 41,
             mac: [9; 32],
         };
@@ -270,7 +271,7 @@ mod tests {
     fn wrong_key_is_distinguished_from_damage() {
         let bytes = sealed(b"records");
         assert_eq!(read(&FrameKeys::new(&[8; 32]), &bytes), Err(Fault::Unauthentic));
-        assert_eq!(find(&FrameKeys::new(&[8; 32]), &bytes, Chain::START), None);
+        assert_eq!(find(&FrameKeys::new(&[8; 32]), &bytes, ChainPosition::START), None);
     }
 
     #[test]
@@ -287,7 +288,7 @@ mod tests {
     fn find_returns_only_newer_frames() {
         let mut bytes = vec![0xee; 64];
         bytes.extend(sealed(b"records")); // number 42
-        let after = |number| Chain { number, mac: [0; 32] };
+        let after = |number| ChainPosition { number, mac: [0; 32] };
         assert_eq!(find(&keys(), &bytes, after(40)), Some(64));
         assert_eq!(find(&keys(), &bytes, after(41)), Some(64));
         assert_eq!(find(&keys(), &bytes, after(42)), None);
@@ -298,11 +299,11 @@ mod tests {
         fn frame_round_trips(body in prop::collection::vec(any::<u8>(), 0..300), trailing in prop::collection::vec(any::<u8>(), 0..50)) {
             let mut bytes = sealed(&body);
             prop_assert_eq!(bytes.len(), frame_len(body.len()));
-            let chain = Chain { number: 42, mac: bytes[bytes.len() - 36..bytes.len() - 4].try_into().unwrap() };
+            let chain = ChainPosition { number: 42, mac: bytes[bytes.len() - 36..bytes.len() - 4].try_into().unwrap() };
             bytes.extend(trailing);
             let frame = read(&keys(), &bytes).unwrap();
             prop_assert_eq!(frame.chain(), chain);
-            prop_assert_eq!(frame.after, Chain { number: 41, mac: [9; 32] });
+            prop_assert_eq!(frame.after, ChainPosition { number: 41, mac: [9; 32] });
             prop_assert_eq!(&frame.body[..body.len()], &body[..]);
             prop_assert!(frame.body[body.len()..].iter().all(|byte| *byte == 0));
             prop_assert_eq!(frame.len % 8, 0);

@@ -9,7 +9,7 @@ use super::{LogEntry, LogError, LogId, Result, Vote};
 ///
 /// Invariant: the indexes in `entries` are contiguous and start right after the last purged entry.
 #[derive(Debug, Default)]
-pub(super) struct Memory {
+pub(super) struct LogMemory {
     vote: Option<Vote>,
     committed: Option<LogId>,
     purged: Option<LogId>,
@@ -19,7 +19,7 @@ pub(super) struct Memory {
     entries: VecDeque<LogEntry>,
 }
 
-impl Memory {
+impl LogMemory {
     pub(super) fn at_segment(summary: Summary) -> Self {
         let absent = summary
             .last
@@ -80,7 +80,7 @@ impl Memory {
         self.slice(range).cloned().collect()
     }
 
-    /// Like [`Memory::range`], but stops at `limit` total bytes. The first entry is always included.
+    /// Like [`LogMemory::range`], but stops at `limit` total bytes. The first entry is always included.
     pub(super) fn range_limited(&self, range: &impl RangeBounds<u64>, limit: usize) -> Vec<LogEntry> {
         let mut bytes = 0;
         let within = |entry: &&LogEntry| {

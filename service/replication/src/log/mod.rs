@@ -65,7 +65,7 @@ use disk::Disk;
 pub use error::LogError;
 use error::Result;
 pub(crate) use frame::is_blank;
-use memory::Memory;
+use memory::LogMemory;
 pub use open::ScannedLog;
 pub(crate) use open::UnauthenticatedLog;
 use record::Record;
@@ -92,7 +92,7 @@ pub const DEFAULT_SEGMENT_BYTES: u64 = 16 * 1024 * 1024;
 pub const MAX_FRAME_BYTES: usize = 64 * 1024 * 1024;
 
 /// Entries that are appended together share frames of up to this size. A larger entry is written in its own frame.
-const FRAME_BYTES: usize = 8 * 1024 * 1024;
+const TARGET_FRAME_BYTES: usize = 8 * 1024 * 1024;
 
 /// Options for opening a Raft log.
 pub struct LogOptions {
@@ -156,11 +156,11 @@ pub struct TornFrame {
 /// A failed write or sync poisons the log. All later writes fail with [`LogError::Poisoned`], and the process must
 /// stop.
 pub struct SegmentLog {
-    memory: Shared,
+    memory: SharedLogMemory,
     writer: Writer,
 }
 
-type Shared = Arc<RwLock<Memory>>;
+type SharedLogMemory = Arc<RwLock<LogMemory>>;
 
 impl SegmentLog {
     /// Opens the log in `dir`, or creates a log if there are no segments. All entries in the returned log are durable.
@@ -223,7 +223,7 @@ impl SegmentLog {
         Ok(Self::new(memory, writer, None))
     }
 
-    fn new(memory: Memory, writer: Writer, torn_frame: Option<TornFrame>) -> (Self, RecoveryReport) {
+    fn new(memory: LogMemory, writer: Writer, torn_frame: Option<TornFrame>) -> (Self, RecoveryReport) {
         let opened = RecoveryReport {
             torn_frame,
             segments: writer.closed.len() + 1,
@@ -271,7 +271,7 @@ impl SegmentLog {
         let mut bytes = 0;
         for entry in entries {
             let size = record::size_hint(&entry);
-            if bytes + size > FRAME_BYTES && !frame.is_empty() {
+            if bytes + size > TARGET_FRAME_BYTES && !frame.is_empty() {
                 self.write(std::mem::take(&mut frame))?;
                 bytes = 0;
             }
@@ -313,11 +313,11 @@ impl SegmentLog {
         Ok(())
     }
 
-    fn memory(&self) -> RwLockReadGuard<'_, Memory> {
+    fn memory(&self) -> RwLockReadGuard<'_, LogMemory> {
         self.memory.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn memory_mut(&self) -> RwLockWriteGuard<'_, Memory> {
+    fn memory_mut(&self) -> RwLockWriteGuard<'_, LogMemory> {
         self.memory.write().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -8,10 +8,10 @@ use disk::Disk;
 
 use super::{
     LogEntry, LogError, LogId, LogOptions, RecoveryReport, Result, SegmentLog, TornFrame,
-    frame::{self, Chain, Fault, FrameKeys},
-    memory::Memory,
+    frame::{self, ChainPosition, Fault, FrameKeys},
+    memory::LogMemory,
     record::{self, Record},
-    segment::{self, Active, Closed, PREAMBLE, VERSION, Writer},
+    segment::{self, ActiveSegment, ClosedSegment, PREAMBLE, VERSION, Writer},
 };
 use crate::failpoints::{self, Failpoint};
 
@@ -62,9 +62,9 @@ pub(super) fn read_unauthenticated(disk: &dyn Disk, dir: &Path) -> Result<Unauth
 }
 
 /// Creates a log with its first segment.
-pub(super) fn create(disk: Arc<dyn Disk>, dir: PathBuf, options: &LogOptions) -> Result<(Memory, Writer)> {
+pub(super) fn create(disk: Arc<dyn Disk>, dir: PathBuf, options: &LogOptions) -> Result<(LogMemory, Writer)> {
     make_directory(&*disk, &dir)?;
-    let memory = Memory::default();
+    let memory = LogMemory::default();
     let keys = FrameKeys::new(&options.mac_key);
     let writer = Writer::create(disk, dir, keys, options.segment_bytes, memory.summary())?;
     Ok((memory, writer))
@@ -76,10 +76,10 @@ fn make_directory(disk: &dyn Disk, dir: &Path) -> Result {
     if !disk.exists(dir)? {
         disk.create_dir(dir)?;
     }
-    sync_name(disk, dir)
+    sync_parent_dir(disk, dir)
 }
 
-fn sync_name(disk: &dyn Disk, dir: &Path) -> Result {
+fn sync_parent_dir(disk: &dyn Disk, dir: &Path) -> Result {
     Ok(disk.sync_dir(disk::parent(dir), "directory of the raft log")?)
 }
 
@@ -89,7 +89,7 @@ pub struct ScannedLog {
     dir: PathBuf,
     keys: FrameKeys,
     segment_bytes: u64,
-    replayed: Replayed,
+    replayed: ReplayOutcome,
 }
 
 impl ScannedLog {
@@ -128,7 +128,7 @@ impl ScannedLog {
             segment_bytes,
             replayed,
         } = self;
-        sync_name(&*disk, &dir)?;
+        sync_parent_dir(&*disk, &dir)?;
         let (memory, mut writer, cut) = replayed.resume(disk, dir, keys, segment_bytes)?;
         writer.remove_purged(memory.purged().map(|purged| purged.index))?;
         Ok(SegmentLog::new(memory, writer, cut))
@@ -140,9 +140,9 @@ struct Replay<'a> {
     disk: &'a dyn Disk,
     dir: &'a Path,
     keys: &'a FrameKeys,
-    chain: Chain,
-    memory: Memory,
-    segments: Vec<Closed>,
+    chain: ChainPosition,
+    memory: LogMemory,
+    segments: Vec<ClosedSegment>,
     /// Offset at which the last segment's valid frames end. A torn frame, if any, starts here.
     end: u64,
     torn_frame: Option<TornFrame>,
@@ -163,8 +163,8 @@ impl<'a> Replay<'a> {
             disk,
             dir,
             keys,
-            chain: Chain::START,
-            memory: Memory::default(),
+            chain: ChainPosition::START,
+            memory: LogMemory::default(),
             segments: Vec::new(),
             end: 0,
             torn_frame: None,
@@ -172,7 +172,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    fn run(mut self, numbers: &[u64]) -> Result<Replayed> {
+    fn run(mut self, numbers: &[u64]) -> Result<ReplayOutcome> {
         self.segments(numbers)?;
         let last = numbers.last().copied().unwrap_or(0);
         let Self {
@@ -184,7 +184,7 @@ impl<'a> Replay<'a> {
             last_frame,
             ..
         } = self;
-        Ok(Replayed {
+        Ok(ReplayOutcome {
             number: last,
             chain,
             memory,
@@ -208,7 +208,7 @@ impl<'a> Replay<'a> {
                 });
             }
             let bytes = self.disk.read(&path)?;
-            self.segments.push(Closed {
+            self.segments.push(ClosedSegment {
                 path: path.clone(),
                 last: None,
             });
@@ -285,7 +285,7 @@ impl<'a> Replay<'a> {
         }
         if is_first {
             self.chain = frame.after;
-            self.memory = Memory::at_segment(*summary);
+            self.memory = LogMemory::at_segment(*summary);
         } else if *summary != self.memory.summary() {
             return Err(self.damaged(here, "the segment does not follow the previous segment"));
         }
@@ -298,7 +298,7 @@ impl<'a> Replay<'a> {
             Ok(frame) => frame,
             Err(Fault::End) => return Ok(false),
             Err(Fault::Unauthentic) => return Err(self.damaged(here, "a frame failed authentication")),
-            Err(Fault::Incomplete(fault)) => return self.incomplete(here, is_last, fault).map(|()| false),
+            Err(Fault::Incomplete(fault)) => return self.handle_incomplete_frame(here, is_last, fault).map(|()| false),
         };
         if is_last
             && failpoints::active(Failpoint::ValidFrameTruncated)
@@ -341,7 +341,7 @@ impl<'a> Replay<'a> {
 
     /// Handles an incomplete frame. At the end of the log it is accepted as torn by a crash, but if other frames follow
     /// it is reported as damage.
-    fn incomplete(&mut self, here: &ReadPosition<'_>, is_last: bool, fault: &'static str) -> Result {
+    fn handle_incomplete_frame(&mut self, here: &ReadPosition<'_>, is_last: bool, fault: &'static str) -> Result {
         if !is_last || frame::find(self.keys, here.rest(), self.chain).is_some() {
             return Err(self.damaged(here, fault));
         }
@@ -375,17 +375,17 @@ impl<'a> ReadPosition<'a> {
 }
 
 /// Result of replaying all segments.
-struct Replayed {
+struct ReplayOutcome {
     number: u64,
-    chain: Chain,
-    memory: Memory,
-    segments: Vec<Closed>,
+    chain: ChainPosition,
+    memory: LogMemory,
+    segments: Vec<ClosedSegment>,
     end: u64,
     torn_frame: Option<TornFrame>,
     last_frame: Option<(u64, Vec<u8>)>,
 }
 
-impl Replayed {
+impl ReplayOutcome {
     /// Opens the last segment for writing.
     ///
     /// If the previous process was killed before a sync, its entries may exist only in the page cache, so they are
@@ -398,7 +398,7 @@ impl Replayed {
         dir: PathBuf,
         keys: FrameKeys,
         segment_bytes: u64,
-    ) -> Result<(Memory, Writer, Option<TornFrame>)> {
+    ) -> Result<(LogMemory, Writer, Option<TornFrame>)> {
         let last = self.segments.pop();
         let path = segment::path(&dir, self.number);
         let mut file = disk.open(&path)?;
@@ -415,7 +415,7 @@ impl Replayed {
         file.sync_data("reopened segment of the raft log")?;
         disk.sync_dir(&dir, "reopened directory of the raft log")?;
         let size = file.len()?;
-        let active = Active {
+        let active = ActiveSegment {
             file,
             path,
             number: self.number,

@@ -174,8 +174,8 @@ fn decode_entry(kind: u8, reader: &mut Reader<'_>) -> Option<LogEntry> {
     let log_id = decode_id(reader)?;
     let payload = match kind {
         BLANK => EntryPayload::Blank,
-        BATCH => EntryPayload::Normal(Batch(Bytes::copy_from_slice(reader.counted()?))),
-        MEMBERSHIP => EntryPayload::Membership(serde_json::from_slice(reader.counted()?).ok()?),
+        BATCH => EntryPayload::Normal(Batch(Bytes::copy_from_slice(reader.length_prefixed()?))),
+        MEMBERSHIP => EntryPayload::Membership(serde_json::from_slice(reader.length_prefixed()?).ok()?),
         _ => return None,
     };
     Some(LogEntry { log_id, payload })
@@ -217,7 +217,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads length-prefixed bytes.
-    pub(super) fn counted(&mut self) -> Option<&'a [u8]> {
+    pub(super) fn length_prefixed(&mut self) -> Option<&'a [u8]> {
         let count = self.u32()?;
         self.bytes(usize::try_from(count).ok()?)
     }

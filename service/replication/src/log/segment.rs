@@ -11,7 +11,7 @@ use disk::{Disk, DiskFile, FileAhead};
 
 use super::{
     LogError, MAX_FRAME_BYTES, Result,
-    frame::{self, Chain, FrameKeys},
+    frame::{self, ChainPosition, FrameKeys},
     record::{self, Reader, Record, Summary},
 };
 use crate::failpoints::{self, Failpoint};
@@ -25,21 +25,21 @@ pub(super) const PREAMBLE: usize = 16;
 const MAGIC: [u8; 12] = *b"cgs raft log";
 
 /// Maximum capacity, in bytes, of the frame buffer that is reused between writes.
-const KEPT_BUFFER: usize = 1 << 20;
+const MAX_RETAINED_BUFFER: usize = 1 << 20;
 
 /// File name suffix for a segment that is still being created.
-const UNFINISHED: &str = ".new";
+const UNFINISHED_SUFFIX: &str = ".new";
 
 /// A segment file that is full and no longer written to.
 #[derive(Debug)]
-pub(super) struct Closed {
+pub(super) struct ClosedSegment {
     pub(super) path: PathBuf,
     /// Index of the segment's last entry that has not been truncated.
     pub(super) last: Option<u64>,
 }
 
 /// The segment file that is being written.
-pub(super) struct Active {
+pub(super) struct ActiveSegment {
     pub(super) file: Box<dyn DiskFile>,
     pub(super) path: PathBuf,
     pub(super) number: u64,
@@ -51,9 +51,9 @@ pub(super) struct Active {
     pub(super) last: Option<u64>,
 }
 
-impl Active {
-    pub(super) fn close(self) -> Closed {
-        Closed {
+impl ActiveSegment {
+    pub(super) fn close(self) -> ClosedSegment {
+        ClosedSegment {
             path: self.path,
             last: self.last,
         }
@@ -133,7 +133,7 @@ pub(super) fn path(dir: &Path, number: u64) -> PathBuf {
 
 /// Returns the temporary path of a segment that is still being created.
 fn unfinished(dir: &Path, number: u64) -> PathBuf {
-    dir.join(name(number) + UNFINISHED)
+    dir.join(name(number) + UNFINISHED_SUFFIX)
 }
 
 fn name(number: u64) -> String {
@@ -164,9 +164,9 @@ pub(super) struct Writer {
     pub(super) dir: PathBuf,
     pub(super) keys: FrameKeys,
     pub(super) segment_bytes: u64,
-    pub(super) chain: Chain,
-    pub(super) closed: VecDeque<Closed>,
-    pub(super) active: Active,
+    pub(super) chain: ChainPosition,
+    pub(super) closed: VecDeque<ClosedSegment>,
+    pub(super) active: ActiveSegment,
     /// The next segment's file, which is created once the active segment is half full. Otherwise clients would have to
     /// wait while the new file is zero-filled.
     pub(super) next: Option<FileAhead>,
@@ -185,8 +185,8 @@ impl Writer {
         segment_bytes: u64,
         summary: Summary,
     ) -> Result<Self> {
-        let (first, chain) = first_frame(&keys, Chain::START, 1, summary)?;
-        let active = Active::create(&*disk, &dir, 1, segment_bytes.max(first_len(&first)), &first, None)?;
+        let (first, chain) = first_frame(&keys, ChainPosition::START, 1, summary)?;
+        let active = ActiveSegment::create(&*disk, &dir, 1, segment_bytes.max(first_len(&first)), &first, None)?;
         Ok(Self {
             disk,
             dir,
@@ -203,11 +203,11 @@ impl Writer {
 
     /// Writes and syncs `records` as one frame. `summary` describes the log before these records.
     pub(super) fn write(&mut self, records: &[Record], summary: Summary) -> Result {
-        self.usable()?;
+        self.check_not_poisoned()?;
         let mut frame = mem::take(&mut self.buffer);
         encode(records, &mut frame)?;
         let result = self.write_frame(&mut frame, summary);
-        if frame.capacity() <= KEPT_BUFFER {
+        if frame.capacity() <= MAX_RETAINED_BUFFER {
             self.buffer = frame;
         }
         self.poison(result)?;
@@ -217,7 +217,7 @@ impl Writer {
 
     /// Deletes the oldest segments whose entries are all purged. The purge record must already be durable.
     pub(super) fn remove_purged(&mut self, upto: Option<u64>) -> Result {
-        self.usable()?;
+        self.check_not_poisoned()?;
         while self.closed.front().is_some_and(|segment| segment.last <= upto) {
             let Some(segment) = self.closed.pop_front() else { break };
             // Each removal is synced, because a gap between the remaining segments would look like a lost file.
@@ -270,7 +270,7 @@ impl Writer {
         let number = self.active.number + 1;
         let (first, chain) = first_frame(&self.keys, self.chain, number, summary)?;
         let size = self.segment_bytes.max(first_len(&first) + len);
-        let active = Active::create(&*self.disk, &self.dir, number, size, &first, self.next.take())?;
+        let active = ActiveSegment::create(&*self.disk, &self.dir, number, size, &first, self.next.take())?;
         self.chain = chain;
         self.closed
             .push_back(std::mem::replace(&mut self.active, active).close());
@@ -280,7 +280,7 @@ impl Writer {
         Ok(())
     }
 
-    fn usable(&self) -> Result {
+    fn check_not_poisoned(&self) -> Result {
         self.poisoned
             .as_ref()
             .map_or(Ok(()), |first| Err(LogError::Poisoned { first: first.clone() }))
@@ -291,7 +291,12 @@ impl Writer {
     }
 }
 
-fn first_frame(keys: &FrameKeys, after: Chain, number: u64, summary: Summary) -> Result<(Vec<u8>, Chain)> {
+fn first_frame(
+    keys: &FrameKeys,
+    after: ChainPosition,
+    number: u64,
+    summary: Summary,
+) -> Result<(Vec<u8>, ChainPosition)> {
     let mut frame = Vec::new();
     encode(&[Record::Segment { number, summary }], &mut frame)?;
     let chain = frame::seal(keys, after, &mut frame);

@@ -5,18 +5,18 @@ use std::sync::{Arc, PoisonError};
 use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
 use openraft::{AnyError, OptionalSend, RaftLogReader, StorageError, StorageIOError};
 
-use super::{LogEntry, LogError, LogId, SegmentLog, Shared, Vote};
+use super::{LogEntry, LogError, LogId, SegmentLog, SharedLogMemory, Vote};
 use crate::types::TypeConfig;
 
 /// Maximum total size of the entries sent to a peer in one message, unless a single entry is larger.
-const READ_BYTES: usize = 4 * 1024 * 1024;
+const MAX_READ_BYTES: usize = 4 * 1024 * 1024;
 
 type Result<T> = std::result::Result<T, StorageError<u64>>;
 
 /// Reads a [`SegmentLog`]'s entries from memory, concurrently with the writer.
 #[derive(Clone)]
 pub struct LogReader {
-    memory: Shared,
+    memory: SharedLogMemory,
 }
 
 impl LogReader {
@@ -35,7 +35,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<LogEntry>> {
-        Ok(self.read(&(start..end), READ_BYTES))
+        Ok(self.read(&(start..end), MAX_READ_BYTES))
     }
 }
 
@@ -48,7 +48,7 @@ impl RaftLogReader<TypeConfig> for SegmentLog {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<LogEntry>> {
-        Ok(self.memory().range_limited(&(start..end), READ_BYTES))
+        Ok(self.memory().range_limited(&(start..end), MAX_READ_BYTES))
     }
 }
 

@@ -92,7 +92,7 @@ fn appended_entries_share_frames_up_to_limit() {
     let disk = SimDisk::new();
     let (mut log, _) = open(&disk, 1 << 20).unwrap();
     let before = disk.operations();
-    let large = Bytes::from(vec![1; FRAME_BYTES / 2 - 100]);
+    let large = Bytes::from(vec![1; TARGET_FRAME_BYTES / 2 - 100]);
     log.append_entries((0..3).map(|index| entry(1, index, large.clone())).collect())
         .unwrap();
     let grown: u64 = 2 * 6; // each of the two frames is longer than a segment: create, write, sync, rename, sync, frame
@@ -229,7 +229,7 @@ fn failed_sync_poisons_log() {
 
 #[test]
 fn reads_for_peers_are_limited_by_size() {
-    let mut memory = Memory::default();
+    let mut memory = LogMemory::default();
     (5..10).for_each(|index| memory.apply(Record::Entry(entry(1, index, vec![0; 100]))));
     let read = |range, limit| -> Vec<u64> {
         memory

@@ -17,11 +17,11 @@ use crate::{
     checkpoint::{self, Checkpoint, CheckpointFile, ChunkEnd},
     group::CREATOR,
     log::{LogId, SegmentLog, Vote},
-    store::{RebuiltChunk, RebuiltChunks, ignore, rename},
+    store::{RebuiltChunk, RebuiltChunks, mark_ignored, rename},
 };
 
 /// Temporary name for a chunk file that is being written. It deliberately does not parse as a chunk name.
-const UNFINISHED: &str = "unfinished_chunk";
+const UNFINISHED_CHUNK_NAME: &str = "unfinished_chunk";
 
 /// Ends the ledger at seqno `last`. Afterwards, all transactions up to `last` are in complete chunk files, and files
 /// with later transactions are marked as ignored.
@@ -31,7 +31,7 @@ pub(super) fn complete_ledger(disk: &dyn Disk, directory: &Path, last: u64, chun
     names.retain(|name: &ChunkName| !name.ignored);
     names.sort();
     let (kept, later): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| name.start <= last);
-    ignore(disk, directory, &later)?;
+    mark_ignored(disk, directory, &later)?;
     // These files are left over from a previous recovery that did finish.
     let in_recovery: Vec<_> = kept.iter().filter(|name| name.recovery).collect();
     for name in &in_recovery {
@@ -69,7 +69,7 @@ fn write_complete(disk: &dyn Disk, directory: &Path, chunk: &RebuiltChunk, last:
     checkpoint::entry_offsets(&chunk.entries)
         .iter()
         .for_each(|position| bytes.extend_from_slice(&position.to_le_bytes()));
-    let unfinished = directory.join(UNFINISHED);
+    let unfinished = directory.join(UNFINISHED_CHUNK_NAME);
     if disk.exists(&unfinished)? {
         disk.remove(&unfinished)?;
     }

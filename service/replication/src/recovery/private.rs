@@ -24,7 +24,7 @@ pub(crate) fn read(history: &HistoryReader, latest: AesKey, progress: &(dyn Fn(u
     let missing = shared.missing_private().ok_or_else(nothing)?;
     let last = missing.last.seqno;
     let failed = |why: LedgerError| ReplicationError::ledger("secret chain", last, why);
-    let earlier = earlier_secrets(latest, &missing.records).map_err(failed)?;
+    let earlier = previous_secrets(latest, &missing.records).map_err(failed)?;
     check_latest(history, last, &earlier)?;
     let mut state = State::default();
     let each = |entry: PreparedEntry<Option<(TxId, WriteSet)>>| {
@@ -47,7 +47,7 @@ pub(crate) fn read(history: &HistoryReader, latest: AesKey, progress: &(dyn Fn(u
 }
 
 /// Returns the ledger secrets of all previous services, decrypting the secret chain with `latest`.
-fn earlier_secrets(latest: AesKey, records: &[(u64, HistoricalSecret)]) -> Result<LedgerSecrets, LedgerError> {
+fn previous_secrets(latest: AesKey, records: &[(u64, HistoricalSecret)]) -> Result<LedgerSecrets, LedgerError> {
     if records.is_empty() {
         return LedgerSecrets::from_keys([(1, latest)]);
     }

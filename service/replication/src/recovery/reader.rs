@@ -16,7 +16,7 @@ use ledger::{
 };
 use openraft::EntryPayload;
 
-use super::Discarded;
+use super::DiscardedTail;
 use crate::{
     ReplicationError, Result, checkpoint,
     loader::{PreparedEntry, scan},
@@ -43,7 +43,7 @@ pub(super) struct PublicReader {
     unopened: Option<Box<BeforeUnopened>>,
     /// The last transaction covered by a verified signature.
     verified: TxId,
-    rests: Vec<Rest>,
+    rests: Vec<UnusableTail>,
 }
 
 /// The replay state just before the first transaction of a recovered service that has not been opened yet.
@@ -53,7 +53,7 @@ struct BeforeUnopened {
 }
 
 /// Trailing data in a file that recovery cannot use.
-struct Rest {
+struct UnusableTail {
     /// Seqno of the last usable transaction at the time this data was found.
     after: u64,
     file: String,
@@ -182,7 +182,7 @@ impl PublicReader {
             self.unopened = None;
             return Ok(());
         }
-        let Some(before) = ServiceInfo::of(&self.replay.state)? else {
+        let Some(before) = ServiceInfo::from_state(&self.replay.state)? else {
             return Ok(());
         };
         if self.unopened.is_some() || before.certificate()?.spki_der() == service.certificate()?.spki_der() {
@@ -213,7 +213,7 @@ impl PublicReader {
                 self.chunks.complete(name.start - 1);
                 used = self.take_groups(entries)?;
             }
-            self.note_rest(name, entries.get(used..).unwrap_or_default());
+            self.record_unusable_tail(name, entries.get(used..).unwrap_or_default());
         }
         self.read_log(&state_directory.join("log"))?;
         let checkpoint = state_directory.join("covered");
@@ -252,12 +252,12 @@ impl PublicReader {
             } else {
                 0
             };
-            self.note_rest(RAFT_LOG, content.entries.get(used..).unwrap_or_default());
+            self.record_unusable_tail(RAFT_LOG, content.entries.get(used..).unwrap_or_default());
         }
         if let Some(LogError::Damaged { file, offset, .. }) = &damage {
             let bytes = self.disk.read(file)?;
             let from = usize::try_from(*offset).unwrap_or(usize::MAX);
-            self.note_rest(file.display(), bytes.get(from..).unwrap_or_default());
+            self.record_unusable_tail(file.display(), bytes.get(from..).unwrap_or_default());
         } else if let Some(damage) = damage {
             tracing::warn!(%damage, "the previous Raft log is incomplete");
         }
@@ -312,7 +312,7 @@ impl PublicReader {
     }
 
     /// Records unusable trailing bytes for the report, unless they are all zeros, as a crash would leave them.
-    fn note_rest(&mut self, file: impl ToString, bytes: &[u8]) {
+    fn record_unusable_tail(&mut self, file: impl ToString, bytes: &[u8]) {
         let Some(end) = bytes.iter().rposition(|byte| *byte != 0) else {
             return;
         };
@@ -322,7 +322,7 @@ impl PublicReader {
             last = entry::decode(found).map(|entry| entry.tx_id).ok().or(last);
             rest = remaining;
         }
-        self.rests.push(Rest {
+        self.rests.push(UnusableTail {
             after: self.replay.last().seqno,
             file: file.to_string(),
             bytes: end as u64 + 1,
@@ -346,12 +346,12 @@ impl PublicReader {
 
     /// Discards the transactions of any service that was never opened. Returns the replayed ledger, the incomplete
     /// chunks, the last view and the discarded tail.
-    pub(super) fn finish(mut self) -> Result<(Replay, RebuiltChunks, u64, Option<Discarded>)> {
+    pub(super) fn finish(mut self) -> Result<(Replay, RebuiltChunks, u64, Option<DiscardedTail>)> {
         let end = self.replay.last();
         let mut dropped = Vec::new();
         if let Some(before) = self.unopened.take() {
             let last = before.replay.last().seqno;
-            dropped.push(Rest {
+            dropped.push(UnusableTail {
                 after: last,
                 file: format!("chunk files starting at seqno {}", last + 1),
                 bytes: self.bytes - before.bytes,
@@ -374,7 +374,7 @@ impl PublicReader {
         dropped.extend(self.rests.into_iter().filter(|rest| rest.after >= last));
         let views = dropped.iter().filter_map(|rest| rest.last).map(|last| last.view);
         let last_view = views.fold(end.view, u64::max);
-        let discarded = (!dropped.is_empty()).then(|| Discarded {
+        let discarded = (!dropped.is_empty()).then(|| DiscardedTail {
             bytes: dropped.iter().map(|rest| rest.bytes).sum(),
             last: dropped.iter().filter_map(|rest| rest.last).max(),
             files: dropped.into_iter().map(|rest| rest.file).collect(),

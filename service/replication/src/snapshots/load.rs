@@ -10,7 +10,7 @@ use ledger::{
 };
 
 use super::SnapshotOptions;
-use crate::{ReplicationError, Result, replay::ROOT_OF_SIGNATURE, store::FileCursor};
+use crate::{ReplicationError, Result, replay::SIGNATURE_ROOT_FIELD, store::FileCursor};
 
 /// A snapshot that has been verified in isolation, but not yet against the ledger.
 pub(crate) struct LoadedSnapshot {
@@ -192,7 +192,7 @@ impl BaseSnapshot {
             ReplicationError::Ledger {
                 source: source @ LedgerError::Differs { field, .. },
                 ..
-            } if !self.is_verified && field == ROOT_OF_SIGNATURE => self.invalid(source),
+            } if !self.is_verified && field == SIGNATURE_ROOT_FIELD => self.invalid(source),
             why => why,
         }
     }

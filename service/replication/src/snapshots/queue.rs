@@ -56,14 +56,14 @@ pub(crate) struct SnapshotJob {
 
 /// Passes snapshot requests from the commit thread to the writer. At most one request is queued at a time.
 pub(crate) struct SnapshotQueue {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<SnapshotQueueState>,
     wake: Condvar,
     status: watch::Sender<SnapshotStatus>,
     closed: AtomicBool,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct SnapshotQueueState {
     /// Whether a request will be queued once its batch is committed.
     is_announced: bool,
     job: Option<SnapshotJob>,
@@ -191,7 +191,7 @@ impl SnapshotQueue {
         self.closed.load(SeqCst)
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+    fn waiting(&self) -> MutexGuard<'_, SnapshotQueueState> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

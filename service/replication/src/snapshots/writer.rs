@@ -30,13 +30,13 @@ use crate::{
 const RESERVED_BYTES: u64 = 64 << 20;
 
 /// File name prefix for incomplete snapshots.
-const UNFINISHED: &str = "unfinished_";
+const UNFINISHED_PREFIX: &str = "unfinished_";
 
 /// Bytes written between syncs. This limits the burst of writes that concurrent commits have to wait for.
 const SYNC_EVERY: u64 = 16 << 20;
 
 /// Label for syncs of a snapshot file's contents.
-const CONTENT: &str = "content of a snapshot";
+const CONTENT_SYNC_LABEL: &str = "content of a snapshot";
 
 /// Reason why a snapshot was abandoned.
 #[derive(Debug, thiserror::Error)]
@@ -268,7 +268,7 @@ impl<'a> UnfinishedFile<'a> {
         seqno: u64,
         queue: &'a SnapshotQueue,
     ) -> Result<Self, DiskError> {
-        let path = directory.join(format!("{UNFINISHED}{seqno}"));
+        let path = directory.join(format!("{UNFINISHED_PREFIX}{seqno}"));
         if disk.exists(&path)? {
             disk.remove(&path)?;
         }
@@ -287,7 +287,7 @@ impl<'a> UnfinishedFile<'a> {
     /// Appends the receipt, syncs the file and renames it. The snapshot is durable when this returns.
     pub(super) fn finish(mut self, name: SnapshotName, receipt: &[u8]) -> Result<u64, DiskError> {
         self.file.write_at(self.written, receipt)?;
-        self.file.sync_all(CONTENT)?;
+        self.file.sync_all(CONTENT_SYNC_LABEL)?;
         self.disk.rename(&self.path, &self.directory.join(name.to_string()))?;
         self.disk.sync_dir(self.directory, "name of a snapshot")?;
         Ok(self.written + receipt.len() as u64)
@@ -297,7 +297,7 @@ impl<'a> UnfinishedFile<'a> {
         self.file.write_at(self.written, bytes)?;
         self.written += bytes.len() as u64;
         if self.written - self.synced >= SYNC_EVERY {
-            self.file.sync_data(CONTENT)?;
+            self.file.sync_data(CONTENT_SYNC_LABEL)?;
             self.synced = self.written;
         }
         Ok(())
@@ -344,7 +344,11 @@ pub(crate) fn remove_old(disk: &dyn Disk, directory: &Path, max_files: Option<No
 
 /// Deletes incomplete snapshot files left by this process or previous processes.
 fn remove_unfinished(disk: &dyn Disk, directory: &Path) -> Result<(), DiskError> {
-    for name in disk.list(directory)?.iter().filter(|name| name.starts_with(UNFINISHED)) {
+    for name in disk
+        .list(directory)?
+        .iter()
+        .filter(|name| name.starts_with(UNFINISHED_PREFIX))
+    {
         disk.remove(&directory.join(name))?;
     }
     Ok(())

@@ -274,7 +274,7 @@ impl Applier {
                 log_id,
             )?;
         }
-        if self.store.is_recovering() && service::recovers_since(&batch.committed.state).is_none() {
+        if self.store.is_recovering() && service::recovery_start_seqno(&batch.committed.state).is_none() {
             self.store.end_recovery()?;
         }
         self.shared.set_chunk_bytes(self.store.chunk_bytes());

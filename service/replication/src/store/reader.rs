@@ -91,7 +91,7 @@ impl EntryReader {
             name,
             file,
             length: None,
-            window: Window::default(),
+            window: ReadWindow::default(),
             loaded: 0,
         })
     }
@@ -110,7 +110,7 @@ pub(crate) struct ChunkFile {
     file: Box<dyn DiskFile>,
     /// The file length, cached on first use. An incomplete chunk may have grown since then.
     length: Option<u64>,
-    window: Window,
+    window: ReadWindow,
     loaded: usize,
 }
 
@@ -167,7 +167,7 @@ impl ChunkFile {
         Ok(entry.into())
     }
 
-    fn window_at(&mut self, offset: u64) -> Result<Window, LedgerError> {
+    fn window_at(&mut self, offset: u64) -> Result<ReadWindow, LedgerError> {
         let length = match self.length {
             Some(length) => length,
             None => *self.length.insert(self.file.len()?),
@@ -178,12 +178,12 @@ impl ChunkFile {
 
 /// A read buffer that holds the most recently read part of a chunk file.
 #[derive(Default)]
-struct Window {
+struct ReadWindow {
     start: u64,
     bytes: Bytes,
 }
 
-impl Window {
+impl ReadWindow {
     /// Window size in bytes, enough for a few dozen entries.
     const SIZE: u64 = 16 << 10;
 

@@ -22,7 +22,7 @@ use crate::{
 
 /// Successive timeouts for fetching one part of a file. After each timeout, unresponsive nodes are asked again, because
 /// the message may have been lost.
-const PIECE_TIMEOUTS: [Duration; 4] = [
+const PART_TIMEOUTS: [Duration; 4] = [
     Duration::from_secs(1),
     Duration::from_secs(2),
     Duration::from_secs(4),
@@ -30,16 +30,16 @@ const PIECE_TIMEOUTS: [Duration; 4] = [
 ];
 
 /// Delay before retrying all nodes.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Temporary name for a snapshot file that is being downloaded. A leftover file is deleted at the next startup.
-const UNFINISHED: &str = "unfinished_fetched";
+const UNFINISHED_SNAPSHOT_NAME: &str = "unfinished_fetched";
 
 /// Maximum number of attempts to fetch one part of a file. Attempts are one second apart.
 const MAX_ATTEMPTS: u32 = 60;
 
 /// Part of a complete chunk file, as received from another node.
-pub(crate) struct ChunkPiece {
+pub(crate) struct ChunkPart {
     /// Last seqno of the chunk.
     pub(crate) last: u64,
     /// File offset at which the chunk's entries end.
@@ -91,9 +91,9 @@ impl FileSource {
     }
 
     /// Fetches entry data from a complete chunk, starting at `position`. Returns at least one byte.
-    pub(crate) async fn chunk(&mut self, position: ChunkPosition) -> Result<ChunkPiece, TransferError> {
+    pub(crate) async fn chunk(&mut self, position: ChunkPosition) -> Result<ChunkPart, TransferError> {
         let read = |response, entries: Bytes| match response {
-            FileResponse::Chunk { last, end } if !entries.is_empty() => Some(ChunkPiece { last, end, entries }),
+            FileResponse::Chunk { last, end } if !entries.is_empty() => Some(ChunkPart { last, end, entries }),
             _ => None,
         };
         let file = format!("the chunk file that begins with seqno {}", position.start);
@@ -146,7 +146,7 @@ impl FileSource {
             }
             tracing::info!(file, attempt, error = %why, "no node responded while fetching the ledger; retrying");
             attempt += 1;
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
@@ -159,7 +159,7 @@ impl FileSource {
     ) -> Result<T, String> {
         let mut nodes = self.nodes.clone();
         let mut last = "no other node is known".to_owned();
-        for limit in PIECE_TIMEOUTS {
+        for limit in PART_TIMEOUTS {
             let mut silent = Vec::new();
             for node in nodes {
                 let sent = self.send(&node, message, limit).await;
@@ -315,7 +315,7 @@ impl Fetcher<'_> {
             .parse()
             .map_err(|why| ReplicationError::ledger("snapshot", 0, why))?;
         let path = directory.join(name.to_string());
-        let unfinished = directory.join(UNFINISHED);
+        let unfinished = directory.join(UNFINISHED_SNAPSHOT_NAME);
         if self.disk.exists(&path)? {
             return Ok(());
         }
@@ -349,15 +349,15 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::Sending;
+    use crate::ResponseFuture;
 
     /// A transport that drops the first message to the node `here`, and all messages to other nodes, as if they were
     /// down.
     #[derive(Default)]
-    struct Lossy(AtomicBool);
+    struct LossyTransport(AtomicBool);
 
-    impl Transport for Lossy {
-        fn send(&self, node: String, _: Bytes) -> Sending {
+    impl Transport for LossyTransport {
+        fn send(&self, node: String, _: Bytes) -> ResponseFuture {
             if node != "here" || !self.0.swap(true, Relaxed) {
                 return Box::pin(pending());
             }
@@ -372,7 +372,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn lost_message_is_retried_quickly_when_other_nodes_are_down() {
         let nodes = ["here", "gone", "gone too"].map(str::to_owned).to_vec();
-        let mut source = FileSource::new(Arc::new(Lossy::default()), nodes);
+        let mut source = FileSource::new(Arc::new(LossyTransport::default()), nodes);
         let began = Instant::now();
         assert_eq!(source.overview().await.unwrap().last, 7);
         assert!(began.elapsed() <= Duration::from_secs(3), "{:?}", began.elapsed());

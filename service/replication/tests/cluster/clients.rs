@@ -112,7 +112,7 @@ impl Client {
         let is_answered = match self.random.u64(..20) {
             0 => self.rekey(&replica).await,
             1..=4 => self.read(&replica, key).await,
-            5..=7 => self.decide(&replica, key).await,
+            5..=7 => self.read_then_confirm(&replica, key).await,
             8..=12 => self.write(&replica, key, true).await,
             _ => self.write(&replica, key, false).await,
         };
@@ -130,7 +130,7 @@ impl Client {
         self.clock.fetch_add(1, Relaxed) + 1
     }
 
-    fn note(&self, key: u8, action: Action, called: u64, is_answered: bool) {
+    fn record_operation(&self, key: u8, action: Action, called: u64, is_answered: bool) {
         let answered = is_answered.then(|| self.now());
         self.observed.lock().unwrap().history.push(Operation {
             key,
@@ -145,13 +145,13 @@ impl Client {
         let Ok(Ok(current)) = timeout(REQUEST_TIMEOUT, replica.read_linearizable()).await else {
             return false;
         };
-        self.note(key, Action::Read(value(&current.state, key)), called, true);
+        self.record_operation(key, Action::Read(value(&current.state, key)), called, true);
         true
     }
 
     /// Reads the way a governance decision does, by reading the leader's local state first and confirming leadership
     /// afterwards. Requests wait for a leader, so the first requests reach a leader that has only just been elected.
-    async fn decide(&self, replica: &Replica, key: u8) -> bool {
+    async fn read_then_confirm(&self, replica: &Replica, key: u8) -> bool {
         let id = replica.group().node_id;
         let mut group = replica.watch_group();
         let leads = group.wait_for(|group| group.leader.as_ref() == Some(&id));
@@ -165,7 +165,7 @@ impl Client {
         let accepts = |confirmed| confirmed == view || failpoints::active(Failpoint::EarlierViewAccepted);
         let is_current = matches!(confirmed, Ok(Ok(confirmed)) if accepts(confirmed));
         if is_current {
-            self.note(key, Action::Read(value(&known.state, key)), called, true);
+            self.record_operation(key, Action::Read(value(&known.state, key)), called, true);
         }
         is_current
     }
@@ -196,14 +196,14 @@ impl Client {
         };
         match answer {
             Ok(Ok(tx_id)) => {
-                self.note(key, action, called, true);
+                self.record_operation(key, action, called, true);
                 self.observed.lock().unwrap().written.push((key, new, tx_id));
                 true
             }
             // A conflicting transaction has no effect, so it is not recorded in the history.
             Ok(Err(SubmitError::Conflict { .. })) => true,
             _ => {
-                self.note(key, action, called, false);
+                self.record_operation(key, action, called, false);
                 false
             }
         }

@@ -39,13 +39,13 @@ impl Invariants<'_> {
                 .map_err(|why| format!("node {id}: {why}"))?;
         }
         linearizability::check(&self.observed.history)?;
-        let chunks = same_files(&nodes)?;
+        let chunks = check_same_files(&nodes)?;
         for (id, node) in &nodes {
-            self.check_answers(&node.replica)
+            self.check_acknowledged_writes(&node.replica)
                 .map_err(|why| format!("node {id}: {why}"))?;
         }
-        same_history(&nodes)?;
-        let copies = same_snapshots(&nodes)?;
+        check_same_history(&nodes)?;
+        let copies = check_same_snapshots(&nodes)?;
         let Node { replica, disk } = &nodes[0].1;
         let verified = verify(disk, LEDGER, self.cluster.service_certificate(), &replica.secrets())?;
         if verified < last {
@@ -60,7 +60,7 @@ impl Invariants<'_> {
         }
         Ok(Summary {
             copies,
-            ..self.done(views, chunks)
+            ..self.summary(views, chunks)
         })
     }
 
@@ -71,7 +71,7 @@ impl Invariants<'_> {
             metrics(&node)
                 .running_state
                 .map_err(|why| format!("node {id} has stopped: {why}"))?;
-            let answer = timeout(TIMEOUT, node.replica.submit(ending(&node.replica))).await;
+            let answer = timeout(TIMEOUT, node.replica.submit(chunk_ending_transaction(&node.replica))).await;
             let answer = answer.map_err(|_| format!("node {id} does not answer"))?;
             if let Err(SubmitError::Stopping) = answer {
                 return Err(format!("node {id} has stopped: {:?}", node.replica.stopped().await));
@@ -86,7 +86,12 @@ impl Invariants<'_> {
             loop {
                 if let Some(id) = self.cluster.leader() {
                     let replica = self.cluster.node(id).replica;
-                    if let Ok(Ok(tx_id)) = timeout(Duration::from_secs(2), replica.submit(ending(&replica))).await {
+                    if let Ok(Ok(tx_id)) = timeout(
+                        Duration::from_secs(2),
+                        replica.submit(chunk_ending_transaction(&replica)),
+                    )
+                    .await
+                    {
                         return tx_id.seqno + 1;
                     }
                 }
@@ -99,7 +104,7 @@ impl Invariants<'_> {
     }
 
     /// Checks that every acknowledged write is committed under its transaction ID.
-    fn check_answers(&self, replica: &Replica) -> Result<(), String> {
+    fn check_acknowledged_writes(&self, replica: &Replica) -> Result<(), String> {
         for (key, value, tx_id) in &self.observed.written {
             if replica.status(*tx_id) != Status::Committed {
                 return Err(format!(
@@ -117,7 +122,7 @@ impl Invariants<'_> {
         Ok(())
     }
 
-    fn done(&self, views: u64, chunks: u64) -> Summary {
+    fn summary(&self, views: u64, chunks: u64) -> Summary {
         let reads = self
             .observed
             .history
@@ -143,14 +148,14 @@ impl Invariants<'_> {
 }
 
 /// Returns a transaction that ends its chunk.
-fn ending(replica: &Replica) -> PendingTransaction {
+fn chunk_ending_transaction(replica: &Replica) -> PendingTransaction {
     let mut tx = Tx::new(replica.committed().state.clone());
     tx.put("public:test.end", "key", "value");
     PendingTransaction::new(tx, [0; 32]).with_chunk_after()
 }
 
 /// Checks that all nodes' ledger directories are byte-identical, and returns the number of files.
-fn same_files(nodes: &[(u64, Node)]) -> Result<u64, String> {
+fn check_same_files(nodes: &[(u64, Node)]) -> Result<u64, String> {
     let mut first: Option<BTreeMap<String, Vec<u8>>> = None;
     for (id, node) in nodes {
         let directory = Path::new(LEDGER);
@@ -174,7 +179,7 @@ fn same_files(nodes: &[(u64, Node)]) -> Result<u64, String> {
 }
 
 /// Checks that snapshots held by more than one node are identical, and returns their number.
-fn same_snapshots(nodes: &[(u64, Node)]) -> Result<u64, String> {
+fn check_same_snapshots(nodes: &[(u64, Node)]) -> Result<u64, String> {
     let mut known = BTreeMap::<String, (u64, Vec<u8>)>::new();
     let mut copies = 0;
     for (id, node) in nodes {
@@ -199,7 +204,7 @@ fn same_snapshots(nodes: &[(u64, Node)]) -> Result<u64, String> {
 }
 
 /// Checks that all nodes return the same write history for each key.
-fn same_history(nodes: &[(u64, Node)]) -> Result<(), String> {
+fn check_same_history(nodes: &[(u64, Node)]) -> Result<(), String> {
     let range = HistoryRange {
         from: 1,
         to: u64::MAX,

@@ -35,7 +35,7 @@ pub(crate) fn check(history: &[Operation]) -> Result<(), String> {
         keys.entry(operation.key).or_default().push(*operation);
     }
     for (key, operations) in keys {
-        let operations = relevant(operations);
+        let operations = relevant_operations(operations);
         if !is_linearizable(&operations) {
             return Err(format!("the history is not linearizable for key {key}: {operations:?}"));
         }
@@ -44,20 +44,20 @@ pub(crate) fn check(history: &[Operation]) -> Result<(), String> {
 }
 
 /// Removes operations that received no response and whose value was never read, because they cannot affect the result.
-fn relevant(mut operations: Vec<Operation>) -> Vec<Operation> {
+fn relevant_operations(mut operations: Vec<Operation>) -> Vec<Operation> {
     let seen: HashSet<Value> = operations
         .iter()
-        .filter_map(|operation| required(operation.action))
+        .filter_map(|operation| required_value(operation.action))
         .collect();
     operations.retain(|operation| {
-        operation.answered.is_some() || written(operation.action).is_some_and(|v| seen.contains(&v))
+        operation.answered.is_some() || written_value(operation.action).is_some_and(|v| seen.contains(&v))
     });
     operations.sort_by_key(|operation| operation.called);
     operations
 }
 
 /// Returns the register value that an action requires, if any.
-fn required(action: Action) -> Option<Value> {
+fn required_value(action: Action) -> Option<Value> {
     match action {
         Action::Read(value) | Action::Swap(value, _) => value,
         Action::Write(_) => None,
@@ -65,7 +65,7 @@ fn required(action: Action) -> Option<Value> {
 }
 
 /// Returns the value that an action writes, if any.
-fn written(action: Action) -> Option<Value> {
+fn written_value(action: Action) -> Option<Value> {
     match action {
         Action::Read(_) => None,
         Action::Write(value) | Action::Swap(_, value) => Some(value),
@@ -82,9 +82,9 @@ fn apply(action: Action, value: Option<Value>) -> Option<Option<Value>> {
 }
 
 /// Bit set of the operations that have been linearized.
-type Done = [u64; 4];
+type OperationSet = [u64; 4];
 
-fn has(done: &Done, index: usize) -> bool {
+fn has(done: &OperationSet, index: usize) -> bool {
     done[index / 64] >> (index % 64) & 1 == 1
 }
 
@@ -96,7 +96,7 @@ fn is_linearizable(operations: &[Operation]) -> bool {
         operations.len()
     );
     let mut visited = HashSet::new();
-    let mut waiting = vec![(Done::default(), None)];
+    let mut waiting = vec![(OperationSet::default(), None)];
     while let Some((done, value)) = waiting.pop() {
         let open = || operations.iter().enumerate().filter(|(index, _)| !has(&done, *index));
         // An operation cannot be ordered before another operation that completed before it was invoked.

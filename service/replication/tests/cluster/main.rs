@@ -35,7 +35,7 @@ mod simulation;
 mod voters;
 mod wire;
 
-use seeds::all;
+use seeds::run_seeds;
 use simulation::simulate;
 
 /// Number of seeds that is enough to detect every failpoint.
@@ -43,12 +43,15 @@ const SEEDS: u64 = 200;
 
 #[test]
 fn network_faults_lose_no_acknowledged_write() {
-    println!("{:?}", all("network_faults_lose_no_acknowledged_write", 5, simulate));
+    println!(
+        "{:?}",
+        run_seeds("network_faults_lose_no_acknowledged_write", 5, simulate)
+    );
 }
 
 #[test]
 fn simulations_are_reproducible_by_seed() {
-    all("simulations_are_reproducible_by_seed", 1, |seed| {
+    run_seeds("simulations_are_reproducible_by_seed", 1, |seed| {
         let first = simulate(seed)?;
         let again = simulate(seed)?;
         if first.trace != again.trace {

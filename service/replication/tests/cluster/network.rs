@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use fastrand::Rng;
 use replication::{
-    Replica, Sending, Transport, Unreachable,
+    Replica, ResponseFuture, Transport, Unreachable,
     inspect::{MessageKind, kind_of},
     types::Batch,
 };
@@ -20,7 +20,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{nodes::id_of, seeds::one_in, simulation::Summary, wire::Wire};
+use crate::{nodes::id_of, seeds::one_in, simulation::Summary, wire::WireObserver};
 
 /// Conditions on all links. One in `lost` messages is lost and one in `twice` is duplicated (0 means never). Each
 /// message is delayed by up to `delay` milliseconds.
@@ -44,7 +44,7 @@ struct State {
     gone: BTreeSet<u64>,
     /// Directed links that are cut.
     cuts: BTreeSet<(u64, u64)>,
-    wire: Wire,
+    wire: WireObserver,
     /// Running hash of what happened to every message, used to check reproducibility.
     trace: u64,
     messages: u64,
@@ -69,7 +69,7 @@ impl Network {
             nodes: BTreeMap::new(),
             gone: BTreeSet::new(),
             cuts: BTreeSet::new(),
-            wire: Wire::default(),
+            wire: WireObserver::default(),
             trace: 0,
             messages: 0,
             snapshots: 0,
@@ -84,9 +84,9 @@ impl Network {
     }
 
     /// Returns the transport through which node `id` sends messages.
-    pub(crate) fn of(&self, id: u64) -> Access {
+    pub(crate) fn transport_for(&self, id: u64) -> SimTransport {
         self.state().gone.remove(&id);
-        Access {
+        SimTransport {
             network: self.clone(),
             id,
         }
@@ -207,12 +207,12 @@ impl State {
 
 /// One node's transport on the simulated network.
 #[derive(Clone)]
-pub(crate) struct Access {
+pub(crate) struct SimTransport {
     network: Network,
     id: u64,
 }
 
-impl Access {
+impl SimTransport {
     /// Delivers a message, whether or not the sender is still waiting for the response.
     fn carry(&self, to: u64, message: Bytes, answer: Option<oneshot::Sender<Result<Bytes, Unreachable>>>) {
         let network = self.network.clone();
@@ -231,16 +231,16 @@ impl Access {
     }
 }
 
-impl Transport for Access {
+impl Transport for SimTransport {
     /// Sends a message, possibly twice. If no response arrives, the future never resolves and the sender must time out.
-    fn send(&self, node: String, message: Bytes) -> Sending {
+    fn send(&self, node: String, message: Bytes) -> ResponseFuture {
         let to = id_of(&node);
         let access = self.clone();
         Box::pin(async move {
             let (answer, answered) = oneshot::channel();
             let again = {
                 let mut state = access.network.state();
-                state.wire.note(&message);
+                state.wire.record_message(&message);
                 state.is_repeated()
             };
             access.carry(to, message.clone(), Some(answer));

@@ -19,8 +19,8 @@ use ledger::{
 };
 use openraft::{BasicNode, RaftMetrics, ServerState};
 use replication::{
-    CommittedState, GroupNode, OpenedLedger, Participation, PendingTransaction, Replica, RestartRecorder, SecretOpener,
-    Timing,
+    CommittedState, GroupNode, OpenedLedger, Participation, PendingTransaction, RaftTiming, Replica, RestartRecorder,
+    SecretOpener,
     failpoints::{self, Failpoint},
     fetch_ledger, open_fetched, open_member,
 };
@@ -222,7 +222,7 @@ impl Cluster {
                 .filter(|other| *other != id)
                 .map(name_of)
                 .collect();
-            let access = Arc::new(self.network().of(id));
+            let access = Arc::new(self.network().transport_for(id));
             fetch_ledger(&options, access, others, &|_| ())
                 .await
                 .map_err(|why| why.to_string())?;
@@ -251,7 +251,7 @@ impl Cluster {
             ..
         } = &*self.0;
         let node = GroupNode {
-            timing: Timing {
+            timing: RaftTiming {
                 heartbeat: Duration::from_millis(50),
                 patience: Duration::from_millis(250),
             },
@@ -259,7 +259,7 @@ impl Cluster {
             secret_opener: Some(Arc::new(Opener(name_of(id)))),
             restart_recorder: Some(Arc::new(Recorder)),
             max_log_bytes: *max_log_bytes,
-            ..GroupNode::new(name_of(id), Arc::new(network.of(id)), participation)
+            ..GroupNode::new(name_of(id), Arc::new(network.transport_for(id)), participation)
         };
         let replica = opened
             .start_in_group(node, secrets, keys.signer())
@@ -300,15 +300,15 @@ impl Cluster {
 
     /// Marks nodes as removed in the ledger. They remain members of the Raft group.
     pub(crate) async fn retire(&self, ids: &[u64]) -> Result<(), String> {
-        let (replica, tx) = self.retiring(ids)?;
+        let (replica, tx) = self.retire_transaction(ids)?;
         let done = replica.submit(PendingTransaction::new(tx, [0; 32])).await;
         done.map(drop).map_err(|why| why.to_string())
     }
 
     /// Marks nodes as removed in the ledger, and rekeys to a secret that they do not receive. They remain members of
     /// the Raft group.
-    pub(crate) async fn leave_out(&self, ids: &[u64]) -> Result<(), String> {
-        let (replica, mut tx) = self.retiring(ids)?;
+    pub(crate) async fn retire_and_rekey(&self, ids: &[u64]) -> Result<(), String> {
+        let (replica, mut tx) = self.retire_transaction(ids)?;
         let secrets = replica.secrets();
         let current = secrets.for_seqno(tx.base().tx_id().seqno + 1);
         let next = AesKey::generate().unwrap();
@@ -322,7 +322,7 @@ impl Cluster {
     }
 
     /// Returns the leader, and a transaction on the leader's state that marks the nodes as removed.
-    fn retiring(&self, ids: &[u64]) -> Result<(Replica, Tx), String> {
+    fn retire_transaction(&self, ids: &[u64]) -> Result<(Replica, Tx), String> {
         let leader = self.leader().ok_or("there is no leader")?;
         let replica = self.node(leader).replica;
         let mut tx = Tx::new(replica.committed().state.clone());
@@ -332,7 +332,7 @@ impl Cluster {
     }
 
     /// Waits until a leader commits a transaction, and returns that leader's ID.
-    pub(crate) async fn accepts(&self) -> Result<u64, String> {
+    pub(crate) async fn wait_for_working_leader(&self) -> Result<u64, String> {
         let accepted = async {
             loop {
                 if let Some(leader) = self.leader() {
@@ -353,7 +353,7 @@ impl Cluster {
 
     /// Removes a node and its disk, and adds a new node in its place.
     pub(crate) async fn replace(&self, lost: u64, random: &mut Rng) -> Result<(), String> {
-        self.all_return().await?;
+        self.wait_until_all_caught_up().await?;
         self.network().disconnect(lost);
         let gone = self.nodes().remove(&lost).unwrap();
         // Kill the node instead of stopping it, because it cannot complete pending requests without a quorum.
@@ -372,7 +372,7 @@ impl Cluster {
 
     /// Waits until every node has rejoined and has all committed transactions. While a rolled-back disk is missing
     /// transactions, no other disk may be lost.
-    pub(crate) async fn all_return(&self) -> Result<(), String> {
+    pub(crate) async fn wait_until_all_caught_up(&self) -> Result<(), String> {
         let committed = |node: &Node| node.replica.committed().state.tx_id().seqno;
         let last = self.nodes().values().map(committed).max();
         let all_return = async {
@@ -400,7 +400,7 @@ impl Cluster {
 
     /// Kills the given nodes simultaneously and returns their disks. If `power_loss` holds a seed, the disks also
     /// suffer a power loss.
-    pub(crate) async fn end_processes(&self, ids: &[u64], power_loss: Option<u64>) -> Result<Vec<DiskCopy>, String> {
+    pub(crate) async fn kill_nodes(&self, ids: &[u64], power_loss: Option<u64>) -> Result<Vec<DiskCopy>, String> {
         let mut left = Vec::new();
         for id in ids {
             self.network().disconnect(*id);
@@ -422,7 +422,7 @@ impl Cluster {
     }
 
     /// Restarts a node from the given disk.
-    pub(crate) async fn start_again(&self, id: u64, copy: DiskCopy) -> Result<(), String> {
+    pub(crate) async fn restart_node(&self, id: u64, copy: DiskCopy) -> Result<(), String> {
         let DiskCopy { disk, secrets } = copy;
         let options = self.0.keys.options(Arc::new(disk.clone()), DIRECTORY, CHUNK);
         let opener = Arc::new(Opener(name_of(id))) as Arc<dyn SecretOpener>;

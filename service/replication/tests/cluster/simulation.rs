@@ -22,7 +22,7 @@ use crate::{
 /// The service keys, which all seeds share because generating them takes longer than a simulation.
 pub(crate) static KEYS: LazyLock<Keys> = LazyLock::new(Keys::new);
 /// Maximum duration of a simulation, in simulated time.
-const LIMIT: Duration = Duration::from_secs(3600);
+const SIMULATION_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Counts of simulated events, which show that a test exercised what it was meant to.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -78,7 +78,7 @@ pub(crate) fn simulate(seed: u64) -> Result<Summary, String> {
         .start_paused(true)
         .build()
         .unwrap();
-    let all = async { timeout(LIMIT, run(Rng::with_seed(seed))).await };
+    let all = async { timeout(SIMULATION_TIMEOUT, run(Rng::with_seed(seed))).await };
     let result = catch_unwind(AssertUnwindSafe(|| runtime.block_on(all)));
     let result = result.unwrap_or_else(|_| Ok(Err("panic".into())));
     result.unwrap_or_else(|_| Err("the simulation does not end".into()))
@@ -148,7 +148,7 @@ async fn inject_fault(cluster: &Cluster, random: &mut Rng) -> Result<Summary, St
             return Ok(Summary { replaced: 1, ..done });
         }
         8 | 9 => done.restarted = restart(cluster, random).await?,
-        10 => done.put_back = put_back(cluster, random).await?,
+        10 => done.put_back = roll_back_disk(cluster, random).await?,
         _ => network.event(format!("{conditions:?}")),
     }
     sleep(Duration::from_millis(100 + random.u64(..1600))).await;
@@ -165,24 +165,24 @@ async fn restart(cluster: &Cluster, random: &mut Rng) -> Result<u64, String> {
     ids.truncate(1 + random.usize(..ids.len()));
     if cluster.nodes().values().any(|node| node.replica.returning().is_some()) {
         cluster.network().heal();
-        cluster.all_return().await?;
+        cluster.wait_until_all_caught_up().await?;
     }
     let power_loss = one_in(random, 2).then(|| random.u64(..));
     cluster
         .network()
         .event(format!("{ids:?} end, power loss {}", power_loss.is_some()));
-    let disks = cluster.end_processes(&ids, power_loss).await?;
+    let disks = cluster.kill_nodes(&ids, power_loss).await?;
     for (id, disk) in ids.iter().zip(disks) {
         sleep(Duration::from_millis(random.u64(..300))).await;
         cluster.network().event(format!("{id} starts again"));
-        cluster.start_again(*id, disk).await?;
+        cluster.restart_node(*id, disk).await?;
     }
     Ok(ids.len() as u64)
 }
 
 /// Rolls back one node's disk while the other nodes keep running. The leader is then lost as soon as the rolled-back
 /// node has found it.
-async fn put_back(cluster: &Cluster, random: &mut Rng) -> Result<u64, String> {
+async fn roll_back_disk(cluster: &Cluster, random: &mut Rng) -> Result<u64, String> {
     let network = cluster.network();
     network.heal();
     network.set_conditions(LinkConditions {
@@ -201,10 +201,10 @@ async fn put_back(cluster: &Cluster, random: &mut Rng) -> Result<u64, String> {
         isolate(cluster, *late, true, true);
     }
     sleep(Duration::from_millis(100 + random.u64(..600))).await;
-    cluster.end_processes(&[node], None).await?;
+    cluster.kill_nodes(&[node], None).await?;
     network.heal();
     network.event(format!("the disk of {node} is put back"));
-    cluster.start_again(node, earlier).await?;
+    cluster.restart_node(node, earlier).await?;
     let replica = cluster.node(node).replica;
     let begin = Instant::now();
     while replica.returning().is_some_and(|returning| !returning.has_leader) && begin.elapsed() < Duration::from_secs(5)
@@ -270,13 +270,13 @@ async fn restarted_learner_queries_peers_first() {
     assert!(!cluster.node(copy).replica.group().members[&name_of(copy)].is_voter);
 
     isolate(&cluster, copy, true, true);
-    for disk in cluster.end_processes(&[copy], None).await.unwrap() {
-        cluster.start_again(copy, disk).await.unwrap();
+    for disk in cluster.kill_nodes(&[copy], None).await.unwrap() {
+        cluster.restart_node(copy, disk).await.unwrap();
     }
     sleep(Duration::from_millis(100)).await;
     assert!(cluster.node(copy).replica.returning().is_some(), "it has asked nobody");
     cluster.network().heal();
-    cluster.all_return().await.unwrap();
+    cluster.wait_until_all_caught_up().await.unwrap();
     cluster.network().end();
 }
 
@@ -311,17 +311,17 @@ async fn restart_while_removing_most(seed: u64) -> Result<bool, String> {
     let left = ids.remove(random.usize(..ids.len()));
     cluster.retire(&ids).await?;
     ids.push(left);
-    let disks = cluster.end_processes(&ids, None).await?;
+    let disks = cluster.kill_nodes(&ids, None).await?;
     for (id, disk) in ids.into_iter().zip(disks) {
-        cluster.start_again(id, disk).await?;
+        cluster.restart_node(id, disk).await?;
     }
-    let leader = cluster.accepts().await;
+    let leader = cluster.wait_for_working_leader().await;
     cluster.network().end();
     leader.map(|leader| leader == left)
 }
 
 /// Returns a cluster with one voter and one learner, and their IDs.
-async fn voter_with_copy() -> (Cluster, u64, u64) {
+async fn voter_with_learner() -> (Cluster, u64, u64) {
     let mut random = Rng::with_seed(0);
     let network = Network::new(random.fork());
     let cluster = Cluster::bootstrap(&KEYS, &mut random, network).await.unwrap();
@@ -333,7 +333,7 @@ async fn voter_with_copy() -> (Cluster, u64, u64) {
     let copy = others.remove(0);
     let gone = others.iter().map(|id| name_of(*id)).collect();
     replica.remove_members(&gone).await.unwrap();
-    cluster.end_processes(&others, None).await.unwrap();
+    cluster.kill_nodes(&others, None).await.unwrap();
     others.iter().for_each(|id| drop(cluster.nodes().remove(id)));
     sleep(Duration::from_secs(1)).await;
     (cluster, first, copy)
@@ -343,38 +343,38 @@ async fn voter_with_copy() -> (Cluster, u64, u64) {
 /// stop.
 #[tokio::test(start_paused = true)]
 async fn rolled_back_voter_does_not_resume_while_learner_is_ahead() {
-    let (cluster, first, copy) = voter_with_copy().await;
+    let (cluster, first, copy) = voter_with_learner().await;
     let earlier = cluster.copy_disk(first);
-    cluster.accepts().await.unwrap();
+    cluster.wait_for_working_leader().await.unwrap();
     sleep(Duration::from_secs(1)).await;
     let last = cluster.node(copy).replica.committed().state.tx_id();
-    let newest = cluster.end_processes(&[first], None).await.unwrap().remove(0);
+    let newest = cluster.kill_nodes(&[first], None).await.unwrap().remove(0);
 
-    cluster.start_again(first, earlier).await.unwrap();
+    cluster.restart_node(first, earlier).await.unwrap();
     sleep(Duration::from_secs(120)).await;
     let ahead = cluster.node(first).replica.returning().unwrap().ahead.unwrap();
     assert_eq!((ahead.node, ahead.last), (name_of(copy), last));
     assert_eq!(cluster.node(copy).replica.committed().state.tx_id(), last);
 
-    cluster.end_processes(&[first], None).await.unwrap();
-    cluster.start_again(first, newest).await.unwrap();
-    assert_eq!(cluster.accepts().await.unwrap(), first);
-    cluster.all_return().await.unwrap();
+    cluster.kill_nodes(&[first], None).await.unwrap();
+    cluster.restart_node(first, newest).await.unwrap();
+    assert_eq!(cluster.wait_for_working_leader().await.unwrap(), first);
+    cluster.wait_until_all_caught_up().await.unwrap();
     cluster.network().end();
 }
 
 /// The learner restarted together with the voter, and learns from the voter that it has lost no entries.
 #[tokio::test(start_paused = true)]
 async fn learner_that_takes_over_records_no_extra_restart() {
-    let (cluster, first, copy) = voter_with_copy().await;
+    let (cluster, first, copy) = voter_with_learner().await;
     // The learner resumes from its disk on its own, so it cannot know whether the disk was rolled back.
-    let mut disks = cluster.end_processes(&[first, copy], None).await.unwrap();
-    cluster.start_again(copy, disks.pop().unwrap()).await.unwrap();
+    let mut disks = cluster.kill_nodes(&[first, copy], None).await.unwrap();
+    cluster.restart_node(copy, disks.pop().unwrap()).await.unwrap();
     while cluster.node(copy).replica.returning().is_some() {
         sleep(Duration::from_millis(1)).await;
     }
-    cluster.start_again(first, disks.pop().unwrap()).await.unwrap();
-    assert_eq!(cluster.accepts().await.unwrap(), first);
+    cluster.restart_node(first, disks.pop().unwrap()).await.unwrap();
+    assert_eq!(cluster.wait_for_working_leader().await.unwrap(), first);
     let restart = |id| {
         let committed = cluster.node(id).replica.committed();
         committed.state.get("public:test.resumes", b"last").unwrap().written
@@ -383,7 +383,7 @@ async fn learner_that_takes_over_records_no_extra_restart() {
     let replica = cluster.node(first).replica;
     replica.set_voters(&[first, copy].map(name_of).into()).await.unwrap();
     replica.hand_over(&name_of(copy)).await.unwrap();
-    assert_eq!(cluster.accepts().await.unwrap(), copy);
+    assert_eq!(cluster.wait_for_working_leader().await.unwrap(), copy);
     assert_eq!(restart(copy), restarted);
     cluster.network().end();
 }

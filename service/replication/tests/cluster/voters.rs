@@ -18,13 +18,13 @@ use crate::{
 };
 
 /// Maximum duration of a scenario, in simulated time.
-const LIMIT: Duration = Duration::from_secs(20);
+const SCENARIO_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Checks that a scenario passes in every variant, and that at least one variant fails once the failpoint `bug` is
 /// enabled.
 async fn check<F: Future<Output = Result<(), String>>>(variants: &[u64], bug: Failpoint, run: impl Fn(u64) -> F) {
     let run = async |variant: u64| {
-        let done = timeout(LIMIT, run(variant)).await;
+        let done = timeout(SCENARIO_TIMEOUT, run(variant)).await;
         done.unwrap_or_else(|_| Err("it does not end".into()))
     };
     for variant in variants {
@@ -60,11 +60,11 @@ async fn start(seed: u64) -> (Cluster, u64, Vec<u64>) {
 #[tokio::test(start_paused = true)]
 async fn nodes_excluded_from_rekey_do_not_become_voters() {
     let steps = [0, 1, 2, 3, 4, 6, 8, 12];
-    check(&steps, Failpoint::VotersNotLocked, name_voters_during_a_removal).await;
+    check(&steps, Failpoint::VotersNotLocked, set_voters_during_removal).await;
 }
 
 /// Removes all nodes except the leader, and concurrently tries to make them voters after yielding `steps` times.
-async fn name_voters_during_a_removal(steps: u64) -> Result<(), String> {
+async fn set_voters_during_removal(steps: u64) -> Result<(), String> {
     let (cluster, leader, others) = start(0).await;
     let replica = cluster.node(leader).replica;
     replica.set_voters(&[name_of(leader)].into()).await.unwrap();
@@ -75,8 +75,8 @@ async fn name_voters_during_a_removal(steps: u64) -> Result<(), String> {
         }
         replica.set_voters(&all).await
     };
-    let (left_out, named) = tokio::join!(cluster.leave_out(&others), naming);
-    let accepted = cluster.accepts().await;
+    let (left_out, named) = tokio::join!(cluster.retire_and_rekey(&others), naming);
+    let accepted = cluster.wait_for_working_leader().await;
     cluster.network().end();
     left_out
         .and(accepted)
@@ -97,8 +97,8 @@ async fn remove_while_others_are_down(seed: u64) -> Result<(), String> {
     for down in left.iter().take(others.len() / 2) {
         isolate(&cluster, *down, true, true);
     }
-    let left_out = cluster.leave_out(&[*removed]).await;
-    let accepted = cluster.accepts().await;
+    let left_out = cluster.retire_and_rekey(&[*removed]).await;
+    let accepted = cluster.wait_for_working_leader().await;
     cluster.network().end();
     left_out.and(accepted).map(drop)
 }
@@ -108,25 +108,25 @@ async fn remove_while_others_are_down(seed: u64) -> Result<(), String> {
 #[tokio::test(start_paused = true)]
 async fn handover_right_after_restart_records_no_second_restart() {
     let delays = [0, 20, 60, 120];
-    check(&delays, Failpoint::SuccessorNotTold, hand_over_after_a_start).await;
+    check(&delays, Failpoint::SuccessorNotTold, hand_over_after_restart).await;
 }
 
 /// Restarts all nodes, and makes the leader hand over after `delay` milliseconds.
-async fn hand_over_after_a_start(delay: u64) -> Result<(), String> {
+async fn hand_over_after_restart(delay: u64) -> Result<(), String> {
     let (cluster, ..) = start(0).await;
     let ids = cluster.ids();
-    let disks = cluster.end_processes(&ids, None).await?;
+    let disks = cluster.kill_nodes(&ids, None).await?;
     for (id, disk) in ids.iter().zip(disks) {
-        cluster.start_again(*id, disk).await?;
+        cluster.restart_node(*id, disk).await?;
     }
-    let first = cluster.accepts().await?;
-    cluster.all_return().await?;
+    let first = cluster.wait_for_working_leader().await?;
+    cluster.wait_until_all_caught_up().await?;
     sleep(Duration::from_millis(delay)).await;
     let restarted = last_restart(&cluster, first);
     let next = ids.into_iter().find(|id| *id != first).unwrap();
     let replica = cluster.node(first).replica;
     replica.hand_over(&name_of(next)).await.map_err(|why| why.to_string())?;
-    let leader = cluster.accepts().await?;
+    let leader = cluster.wait_for_working_leader().await?;
     let last = last_restart(&cluster, next);
     cluster.network().end();
     if (leader, last) == (next, restarted) {

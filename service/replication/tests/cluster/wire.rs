@@ -14,16 +14,16 @@ const HEADER: usize = 17;
 /// Records each entry's digest by transaction ID. The ID determines the IV, so two digests for one ID mean that an IV
 /// was reused.
 #[derive(Default)]
-pub(crate) struct Wire {
+pub(crate) struct WireObserver {
     entries: BTreeMap<TxId, Digest>,
     /// Observed batches, keyed by first transaction. `None` once a batch has been taken.
     batches: BTreeMap<TxId, Option<Batch>>,
     wrong: Option<String>,
 }
 
-impl Wire {
+impl WireObserver {
     /// Records the ledger entries in a message.
-    pub(crate) fn note(&mut self, message: &Bytes) {
+    pub(crate) fn record_message(&mut self, message: &Bytes) {
         for batch in batches_in(message) {
             if let Err(why) = self.batch(&batch) {
                 self.wrong.get_or_insert(why);

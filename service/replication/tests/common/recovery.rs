@@ -12,7 +12,7 @@ use ledger::{
     signature::NodeSignature,
     tables,
 };
-use replication::{Discarded, PendingTransaction, Replica, ReplicationError, SubmitError, recover};
+use replication::{DiscardedTail, PendingTransaction, Replica, ReplicationError, SubmitError, recover};
 use serde_json::{Value, json};
 
 use super::{Keys, put_record};
@@ -28,11 +28,11 @@ fn text(json: &Value, member: &str) -> String {
 }
 
 /// A recovered ledger whose new service has not yet restored the private tables.
-pub(crate) struct Recovering {
+pub(crate) struct RecoveryInProgress {
     pub(crate) replica: Replica,
     /// The previous service's last transaction.
     pub(crate) last: TxId,
-    pub(crate) discarded: Option<Discarded>,
+    pub(crate) discarded: Option<DiscardedTail>,
 }
 
 impl Keys {
@@ -91,7 +91,7 @@ impl Keys {
         directory: &str,
         chunk_size: u64,
         previous: Option<&Certificate>,
-    ) -> Result<Recovering, ReplicationError> {
+    ) -> Result<RecoveryInProgress, ReplicationError> {
         let recovered = recover(self.options(disk, directory, chunk_size), previous)?;
         let last = recovered.last();
         let last_view = recovered.last_view();
@@ -102,7 +102,7 @@ impl Keys {
         let mut tx = Tx::new(replica.committed().state.clone());
         self.create(&mut tx, TxId::new(replica.view(), last.seqno + 1));
         match replica.submit(PendingTransaction::new(tx, [0; 32])).await {
-            Ok(_) => Ok(Recovering {
+            Ok(_) => Ok(RecoveryInProgress {
                 replica,
                 last,
                 discarded,
@@ -156,14 +156,14 @@ impl Keys {
             self.secrets.latest().unwrap().key(),
             Some(created.seqno),
         );
-        self.endorse_earlier(&mut tx, &state, created);
+        self.endorse_previous_identity(&mut tx, &state, created);
         self.prepared_secret = Some(AesKey::generate().unwrap());
         let transaction = PendingTransaction::new(tx, [0; 32]).with_chunk_after().with_snapshot();
         replica.submit(transaction).await.map_err(|why| why.to_string())
     }
 
     /// Endorses the previous service identity, which is the identity that signed the last endorsement.
-    fn endorse_earlier(&self, tx: &mut Tx, state: &State, created: TxId) {
+    fn endorse_previous_identity(&self, tx: &mut Tx, state: &State, created: TxId) {
         let table = tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT;
         let Some(link) = value(state, table) else { return };
         let earlier = PublicKey::from_spki_der(&STANDARD.decode(text(&link, "endorsing_key")).unwrap()).unwrap();

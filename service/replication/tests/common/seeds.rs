@@ -35,7 +35,7 @@ pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> T {
 }
 
 /// Interval between progress messages.
-const PROGRESS: Duration = Duration::from_secs(10);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Returns whether the seeds were selected by an environment variable.
 pub(crate) fn are_selected() -> bool {
@@ -63,7 +63,7 @@ fn number(name: &str) -> Option<u64> {
 
 /// Runs the default seeds `0..usual`, or the seeds selected by `SEEDS`, `FROM` or `SEED`, and sums the results. On
 /// failure, panics with the smallest failing seed and the command to reproduce it.
-pub(crate) fn all<T: Default + Send + std::ops::AddAssign>(
+pub(crate) fn run_seeds<T: Default + Send + std::ops::AddAssign>(
     test: &str,
     usual: u64,
     run: impl Fn(u64) -> Result<T, String> + Sync,
@@ -146,7 +146,7 @@ fn search<T: Default + Send + std::ops::AddAssign>(
 /// Periodically prints the progress of a long run.
 fn report_progress(last_report: &Mutex<Instant>, seed: u64, seeds: &Range<u64>) {
     let mut last_report = last_report.lock().unwrap();
-    if last_report.elapsed() >= PROGRESS {
+    if last_report.elapsed() >= PROGRESS_INTERVAL {
         *last_report = Instant::now();
         println!("seed {seed}: {} of {}", seed - seeds.start, seeds.end - seeds.start);
     }

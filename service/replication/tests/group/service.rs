@@ -14,7 +14,7 @@ use fastrand::Rng;
 use kv::{Tx, TxId};
 use ledger::secrets::LedgerSecrets;
 use replication::{
-    GroupNode, Participation, PendingTransaction, Replica, Sending, SubmitError, Transport, Unreachable,
+    GroupNode, Participation, PendingTransaction, Replica, ResponseFuture, SubmitError, Transport, Unreachable,
 };
 use tokio::{
     runtime::Handle,
@@ -96,10 +96,10 @@ impl Switchboard {
 }
 
 /// One node's transport through the switchboard.
-struct Line(Switchboard, String);
+struct SwitchboardTransport(Switchboard, String);
 
-impl Transport for Line {
-    fn send(&self, node: String, message: Bytes) -> Sending {
+impl Transport for SwitchboardTransport {
+    fn send(&self, node: String, message: Bytes) -> ResponseFuture {
         let board = self.0.clone();
         let from = self.1.clone();
         Box::pin(async move {
@@ -162,7 +162,11 @@ impl Service {
         let disk = SimDisk::new();
         disk.create_dir(Path::new("/node")).unwrap();
         let opened = KEYS.open(Arc::new(disk), "/node", u64::MAX).unwrap();
-        let mut node = GroupNode::new(name, Arc::new(Line(self.board.clone(), name.to_owned())), participation);
+        let mut node = GroupNode::new(
+            name,
+            Arc::new(SwitchboardTransport(self.board.clone(), name.to_owned())),
+            participation,
+        );
         node.runtime = Some(Handle::current());
         let secrets = LedgerSecrets::from_keys([(1, self.secret.clone())]).unwrap();
         let replica = opened.start_in_group(node, secrets, KEYS.signer()).await.unwrap();

@@ -11,15 +11,15 @@ use replication::failpoints::Failpoint;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    seeds::{all, find_failing, sample_step},
+    seeds::{find_failing, run_seeds, sample_step},
     service::{Service, put},
 };
 
 const NODES: [&str; 5] = ["a", "b", "c", "d", "e"];
 /// Maximum time without a leader while a majority is connected.
-const WITHOUT_LEADER: Duration = Duration::from_secs(5);
+const MAX_LEADERLESS_TIME: Duration = Duration::from_secs(5);
 /// Maximum duration of a simulation, in simulated time.
-const LIMIT: Duration = Duration::from_secs(3600);
+const SIMULATION_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Counts of simulated events.
 #[derive(Debug, Default, Clone, Copy)]
@@ -44,7 +44,7 @@ impl std::ops::AddAssign for Summary {
 fn there_is_a_leader_soon_and_a_healthy_one_stays() {
     println!(
         "{:?}",
-        all("there_is_a_leader_soon_and_a_healthy_one_stays", 5, simulate)
+        run_seeds("there_is_a_leader_soon_and_a_healthy_one_stays", 5, simulate)
     );
 }
 
@@ -68,7 +68,7 @@ fn simulate(seed: u64) -> Result<Summary, String> {
         .start_paused(true)
         .build()
         .unwrap();
-    let run = async { timeout(LIMIT, run(Rng::with_seed(seed))).await };
+    let run = async { timeout(SIMULATION_TIMEOUT, run(Rng::with_seed(seed))).await };
     let result = catch_unwind(AssertUnwindSafe(|| runtime.block_on(run)));
     result
         .unwrap_or_else(|_| Ok(Err("panic".into())))
@@ -92,7 +92,7 @@ async fn run(mut random: Rng) -> Result<Summary, String> {
         let result = match event {
             0 => simulation.minority_returns(&leader).await,
             1 | 2 => simulation.leader_is_lost(&leader).await,
-            3 => simulation.all_are_alone().await,
+            3 => simulation.isolate_all_nodes().await,
             _ => simulation.leader_hands_over(&leader).await,
         };
         result.map_err(|why| format!("round {round}, event {event}: {why}"))?;
@@ -125,7 +125,7 @@ impl Simulation {
                 sleep(Duration::from_millis(10)).await;
             }
         };
-        timeout(WITHOUT_LEADER, settled)
+        timeout(MAX_LEADERLESS_TIME, settled)
             .await
             .map_err(|_| "the nodes do not agree on a leader".to_owned())
     }
@@ -176,7 +176,7 @@ impl Simulation {
                 sleep(Duration::from_millis(10)).await;
             }
         };
-        let written = timeout(WITHOUT_LEADER, written).await;
+        let written = timeout(MAX_LEADERLESS_TIME, written).await;
         written.map_err(|_| format!("no leader after {leader}, deaf {is_deaf}, dumb {is_dumb}"))?;
         self.done.elections += 1;
         self.done.longest = self.done.longest.max(begin.elapsed().as_millis());
@@ -185,7 +185,7 @@ impl Simulation {
     }
 
     /// Isolates every node, and checks that no node accepts transactions.
-    async fn all_are_alone(&mut self) -> Result<(), String> {
+    async fn isolate_all_nodes(&mut self) -> Result<(), String> {
         NODES.into_iter().for_each(|name| self.service.board.isolate(name));
         sleep(Duration::from_secs(2)).await;
         self.pause(10_000).await;

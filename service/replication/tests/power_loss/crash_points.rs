@@ -8,14 +8,14 @@ use fastrand::Rng;
 use crate::{
     nonces::Nonces,
     process::Step,
-    seeds::{all, are_selected, block_on},
+    seeds::{are_selected, block_on, run_seeds},
     simulation::{Simulation, Summary, SyncFault},
 };
 
 /// Large enough that chunks end only where the script says, which keeps the disk operations reproducible.
 const CHUNK: u64 = 1 << 20;
 /// Number of random crash outcomes to test for each operation.
-const SURVIVALS: u64 = 3;
+const OUTCOMES_PER_CRASH: u64 = 3;
 
 /// A script that covers everything a process does: single- and multi-transaction batches, rekeys, chunk completion and,
 /// from the second chunk onwards, deletion of Raft log segments.
@@ -115,8 +115,8 @@ pub(crate) fn crash_point(seed: u64, sync_fault: SyncFault) -> Result<Summary, S
             // in the recorded trace.
             return Ok(sum);
         }
-        for survival in 0..SURVIVALS {
-            let mut random = Rng::with_seed(seed * SURVIVALS + survival);
+        for survival in 0..OUTCOMES_PER_CRASH {
+            let mut random = Rng::with_seed(seed * OUTCOMES_PER_CRASH + survival);
             let left = if survival == 0 {
                 disk.copy()
             } else {
@@ -192,7 +192,7 @@ pub(crate) fn killed_after_rename(seed: u64, sync_fault: SyncFault) -> Result<Su
 fn renames_seen_by_a_restart_are_durable() {
     println!(
         "{:?}",
-        all("renames_seen_by_a_restart_are_durable", 20, |seed| killed_after_rename(
+        run_seeds("renames_seen_by_a_restart_are_durable", 20, |seed| killed_after_rename(
             seed,
             SyncFault::None
         ))
@@ -229,11 +229,11 @@ fn a_crash_at_any_operation_loses_no_acknowledged_transaction() {
     }
     assert!(!operations().is_multiple_of(STRIDE), "the seeds cover every operation");
     let seeds = operations() / 10;
-    let done = all(
+    let done = run_seeds(
         "a_crash_at_any_operation_loses_no_acknowledged_transaction",
         seeds,
         |seed| crash_point(seed, SyncFault::None),
     );
     println!("{done:?}");
-    assert!(are_selected() || done.crashes * 10 > seeds * SURVIVALS * 9);
+    assert!(are_selected() || done.crashes * 10 > seeds * OUTCOMES_PER_CRASH * 9);
 }

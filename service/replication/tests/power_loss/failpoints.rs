@@ -32,7 +32,7 @@ const FAILPOINTS: [Failpoint; 13] = [
 ];
 
 /// Syncs that must complete before the next disk operation, not just before the next response.
-const ORDERED: [&str; 4] = [
+const ORDERED_SYNCS: [&str; 4] = [
     "entries and positions of a complete chunk",
     "new segment of the raft log",
     "content of a replaced file",
@@ -50,9 +50,9 @@ fn look_for(what: &str, tests: [Search<'_>; 3], missed: &mut Vec<String>) {
     missed.push(what.to_owned());
 }
 
-type Found = Option<(u64, String)>;
+type FailingSeed = Option<(u64, String)>;
 /// A test's name, its number of seeds, and the function that searches those seeds.
-type Search<'a> = (&'a str, u64, &'a dyn Fn(u64) -> Found);
+type Search<'a> = (&'a str, u64, &'a dyn Fn(u64) -> FailingSeed);
 
 #[test]
 fn enabled_failpoints_are_detected() {
@@ -61,7 +61,7 @@ fn enabled_failpoints_are_detected() {
         let by_seed = |seeds| find_failing(Some(failpoint), seeds, |seed| random_simulation(seed, SyncFault::None));
         let everywhere = |seeds| find_failing(Some(failpoint), seeds, |seed| crash_point(seed, SyncFault::None));
         let by_error = |seeds| find_failing(Some(failpoint), seeds, failed_operation);
-        let tests: [(_, _, &dyn Fn(u64) -> Found); 3] = [
+        let tests: [(_, _, &dyn Fn(u64) -> FailingSeed); 3] = [
             ("by seed", SEEDS, &by_seed),
             ("everywhere", 330, &everywhere),
             ("by error", 990, &by_error),
@@ -82,7 +82,7 @@ fn every_sync_is_necessary_and_in_order() {
     let omitted = syncs
         .into_iter()
         .map(|what| ("omitted", what, SyncFault::Omitted(what)));
-    let delayed = ORDERED
+    let delayed = ORDERED_SYNCS
         .into_iter()
         .map(|what| ("delayed", what, SyncFault::Delayed(what)));
     let mut missed = Vec::new();
@@ -95,7 +95,7 @@ fn every_sync_is_necessary_and_in_order() {
         let killed = |seeds| find_failing(None, seeds, |seed| killed_after_rename(seed, sync_fault));
         let by_seed = |seeds| find_failing(None, seeds, |seed| random_simulation(seed, sync_fault));
         let everywhere = |seeds| find_failing(None, seeds, |seed| crash_point(seed, sync_fault));
-        let tests: [(_, _, &dyn Fn(u64) -> Found); 3] = [
+        let tests: [(_, _, &dyn Fn(u64) -> FailingSeed); 3] = [
             ("after a rename", 200, &killed),
             ("by seed", SEEDS, &by_seed),
             ("everywhere", 4000, &everywhere),

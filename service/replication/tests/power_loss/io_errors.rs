@@ -8,7 +8,7 @@ use crate::{
     common::write,
     crash_points::{SCENARIOS, SCRIPT, crash_point_of, operations},
     process::{has_failed, must_stop},
-    seeds::{all, block_on},
+    seeds::{block_on, run_seeds},
     service::DIRECTORY,
     simulation::{Simulation, Summary},
 };
@@ -48,7 +48,7 @@ async fn run(simulation: Simulation, fault: DiskFault, random: &mut Rng) -> Resu
                 "the process stopped though {failures:?} is not a reason to stop: {why}"
             ));
         }
-        Err(why) if !says_why(why) => return Err(format!("the reason does not say what failed: {why}")),
+        Err(why) if !mentions_injected_fault(why) => return Err(format!("the reason does not say what failed: {why}")),
         _ => {}
     }
     let mut done = Summary::default();
@@ -72,7 +72,7 @@ async fn run(simulation: Simulation, fault: DiskFault, random: &mut Rng) -> Resu
     Ok(done)
 }
 
-fn says_why(why: &str) -> bool {
+fn mentions_injected_fault(why: &str) -> bool {
     let why = why.to_lowercase();
     ["injected by the test", "no space", "storage"]
         .iter()
@@ -88,7 +88,7 @@ fn start_without_space(service: &crate::service::Service, disk: &SimDisk) -> Res
         .open(std::sync::Arc::new(full.clone()), DIRECTORY, service.chunk_size)
     {
         let why = why.to_string();
-        if !says_why(&why) {
+        if !mentions_injected_fault(&why) {
             return Err(format!("the refusal on a full disk does not say so: {why}"));
         }
     }
@@ -103,7 +103,7 @@ fn start_without_space(service: &crate::service::Service, disk: &SimDisk) -> Res
 const READS: u64 = 41;
 
 /// Fails a single disk read. Startup must report the error and succeed on the next attempt.
-fn failed_reading(seed: u64) -> Result<Summary, String> {
+fn failed_read(seed: u64) -> Result<Summary, String> {
     let simulation = SCENARIOS[1].begin();
     simulation.disk.fail_read_after(seed * 18 % READS);
     let Simulation {
@@ -136,7 +136,7 @@ fn failed_reading(seed: u64) -> Result<Summary, String> {
 fn an_io_error_at_any_operation_is_reported_and_recoverable() {
     println!(
         "{:?}",
-        all(
+        run_seeds(
             "an_io_error_at_any_operation_is_reported_and_recoverable",
             operations() / 10,
             failed_operation
@@ -148,7 +148,7 @@ fn an_io_error_at_any_operation_is_reported_and_recoverable() {
 fn an_io_error_at_any_read_is_recoverable() {
     println!(
         "{:?}",
-        all("an_io_error_at_any_read_is_recoverable", 16, failed_reading)
+        run_seeds("an_io_error_at_any_read_is_recoverable", 16, failed_read)
     );
 }
 
@@ -183,5 +183,5 @@ fn idle_process_stops_after_disk_error() {
             .unwrap()
             .unwrap_err()
     });
-    assert!(says_why(&why), "{why}");
+    assert!(mentions_injected_fault(&why), "{why}");
 }

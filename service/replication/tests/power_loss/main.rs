@@ -23,12 +23,12 @@ mod seeds;
 mod service;
 mod simulation;
 
-use seeds::all;
+use seeds::run_seeds;
 use simulation::{SyncFault, random_simulation};
 
 #[test]
 fn random_crashes_lose_no_acknowledged_transaction() {
-    let done = all("random_crashes_lose_no_acknowledged_transaction", 40, |seed| {
+    let done = run_seeds("random_crashes_lose_no_acknowledged_transaction", 40, |seed| {
         random_simulation(seed, SyncFault::None)
     });
     println!("{done:?}");

@@ -25,7 +25,7 @@ pub(crate) struct Nonces(BTreeMap<([u8; 32], Vec<u8>), crypto::Digest>);
 
 impl Nonces {
     /// Records everything that a process has encrypted, whether or not it is durable.
-    pub(crate) fn note(&mut self, disk: &SimDisk, secrets: &LedgerSecrets) -> Result<(), String> {
+    pub(crate) fn record_disk(&mut self, disk: &SimDisk, secrets: &LedgerSecrets) -> Result<(), String> {
         let disk = disk.copy();
         let directory = Path::new(LEDGER);
         if !disk.exists(&Path::new(STATE).join("log")).map_err(text)? {

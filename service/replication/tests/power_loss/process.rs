@@ -54,14 +54,14 @@ impl Step {
 
 /// How a process ended.
 #[derive(Debug)]
-pub(crate) struct End {
+pub(crate) struct ProcessOutcome {
     /// Whether the process completed its script.
     pub(crate) finished: bool,
     /// The error, if the process stopped on its own or failed to start.
     pub(crate) stopped: Result<(), String>,
 }
 
-type Answer = Result<TxId, SubmitError>;
+type SubmitResult = Result<TxId, SubmitError>;
 
 impl Service {
     /// Starts a process on `disk` and runs it until the script ends or a disk error occurs. Returns an error if an
@@ -71,15 +71,15 @@ impl Service {
         disk: &SimDisk,
         script: &[Step],
         nonces: &mut Nonces,
-    ) -> Result<End, String> {
+    ) -> Result<ProcessOutcome, String> {
         self.processes += 1;
         let processes = self.processes;
         let started = with_timeout(self.keys.start(Arc::new(disk.clone()), DIRECTORY, self.chunk_size)).await?;
         let replica = match started {
             Ok(replica) => replica,
             Err(why) => {
-                nonces.note(disk, &self.keys.secrets)?;
-                return Ok(End {
+                nonces.record_disk(disk, &self.keys.secrets)?;
+                return Ok(ProcessOutcome {
                     finished: false,
                     stopped: Err(why.to_string()),
                 });
@@ -93,10 +93,10 @@ impl Service {
         let mut finished = true;
         for (number, step) in script.iter().enumerate() {
             let failed = must_stop(disk);
-            let before = self.answered();
+            let before = self.acknowledged_count();
             finished = self.step(&replica, *step, &format!("{processes}-{number}")).await?;
             settle(&replica, disk).await?;
-            if failed && self.answered() > before {
+            if failed && self.acknowledged_count() > before {
                 return Err(format!("{step:?} was answered after the disk had failed"));
             }
             if !finished {
@@ -107,11 +107,11 @@ impl Service {
         self.check_receipts(&replica, disk)?;
         let stopped = with_timeout(replica.stop()).await?;
         let secrets = replica.secrets();
-        nonces.note(disk, &secrets)?;
+        nonces.record_disk(disk, &secrets)?;
         if finished {
             self.keys.secrets = (*secrets).clone();
         }
-        Ok(End { finished, stopped })
+        Ok(ProcessOutcome { finished, stopped })
     }
 
     async fn step(&mut self, replica: &Replica, step: Step, name: &str) -> Result<bool, String> {
@@ -133,7 +133,7 @@ impl Service {
             Step::EndChunk => {
                 let transaction = self.write(replica, name).with_chunk_after();
                 let answers = batch(replica, vec![transaction]).await?;
-                self.take(&[name.to_owned()], &answers)
+                self.record_results(&[name.to_owned()], &answers)
             }
             Step::Receipt => {
                 if let Some(tx_id) = self.writes.values().max().copied() {
@@ -165,7 +165,7 @@ impl Service {
         let answers = batch(replica, transactions).await?;
         let (first, rest) = answers.split_at(before.len());
         let (rekeyed, last) = rest.split_at(rekeys);
-        let mut all = self.take(before, first)?;
+        let mut all = self.record_results(before, first)?;
         for answer in rekeyed {
             match answer {
                 Ok(tx_id) => self.rekeys.push(*tx_id),
@@ -173,11 +173,11 @@ impl Service {
                 Err(why) => return Err(format!("a rekey was refused: {why}")),
             }
         }
-        Ok(self.take(after, last)? && all)
+        Ok(self.record_results(after, last)? && all)
     }
 
     /// Records the acknowledged writes, and returns whether all writes were acknowledged.
-    fn take(&mut self, keys: &[String], answers: &[Answer]) -> Result<bool, String> {
+    fn record_results(&mut self, keys: &[String], answers: &[SubmitResult]) -> Result<bool, String> {
         let mut all = true;
         for (key, answer) in keys.iter().zip(answers) {
             match answer {
@@ -211,9 +211,9 @@ pub(crate) fn has_failed(disk: &SimDisk) -> bool {
 }
 
 /// Submits all transactions in one batch, by queueing them while holding an exclusive slot.
-async fn batch(replica: &Replica, transactions: Vec<PendingTransaction>) -> Result<Vec<Answer>, String> {
+async fn batch(replica: &Replica, transactions: Vec<PendingTransaction>) -> Result<Vec<SubmitResult>, String> {
     let slot = with_timeout(replica.exclusive_slot(TIMEOUT)).await?;
-    let mut waiting: Vec<Pin<Box<dyn Future<Output = Answer>>>> = Vec::new();
+    let mut waiting: Vec<Pin<Box<dyn Future<Output = SubmitResult>>>> = Vec::new();
     let mut answers = Vec::new();
     for transaction in transactions {
         waiting.push(Box::pin(replica.submit(transaction)));

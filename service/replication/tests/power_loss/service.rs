@@ -78,7 +78,7 @@ impl Service {
         }
     }
 
-    pub(crate) fn answered(&self) -> usize {
+    pub(crate) fn acknowledged_count(&self) -> usize {
         self.writes.len() + self.rekeys.len()
     }
 
@@ -86,12 +86,12 @@ impl Service {
     pub(crate) fn check(&self, disk: &SimDisk) -> Result<TxId, String> {
         let opened = self.keys.open(Arc::new(disk.clone()), DIRECTORY, self.chunk_size);
         let opened = opened.map_err(|why| format!("the start is refused: {why}"))?;
-        self.check_answers(&opened)?;
+        self.check_acknowledged(&opened)?;
         self.check_origin(opened.state())?;
         Ok(opened.last())
     }
 
-    fn check_answers(&self, opened: &OpenedLedger) -> Result<(), String> {
+    fn check_acknowledged(&self, opened: &OpenedLedger) -> Result<(), String> {
         let state = opened.state();
         let last = opened.last();
         if let Some((key, tx_id)) = self

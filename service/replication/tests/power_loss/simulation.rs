@@ -155,7 +155,7 @@ impl Simulation {
         Ok(Summary {
             processes: self.service.processes,
             crashes: self.crashes,
-            answered: self.service.answered() as u64,
+            answered: self.service.acknowledged_count() as u64,
             rekeys: self.service.rekeys.len() as u64,
             receipts: self.service.receipts.len() as u64,
         })

@@ -129,7 +129,7 @@ impl DiskFile for StallingFile {
 }
 
 /// Starts a service whose disk stalls while the first transaction is being written.
-async fn stalled() -> (
+async fn start_stalled_service() -> (
     Arc<Gate>,
     Replica,
     tokio::task::JoinHandle<std::result::Result<TxId, SubmitError>>,
@@ -172,7 +172,7 @@ fn submit(
 async fn requests_over_queue_limit_fail_immediately_and_others_commit() {
     const MAX_WAITING: usize = PENDING.slots;
     const WRITERS: usize = MAX_WAITING + 2000;
-    let (gate, replica, first) = stalled().await;
+    let (gate, replica, first) = start_stalled_service().await;
     let mut writers = JoinSet::new();
     for number in 0..WRITERS {
         let (replica, transaction) = (replica.clone(), small_write(&replica, &number.to_string()));
@@ -228,7 +228,7 @@ async fn requests_over_queue_limit_fail_immediately_and_others_commit() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queued_transactions_are_bounded_by_memory() {
-    let (gate, replica, first) = stalled().await;
+    let (gate, replica, first) = start_stalled_service().await;
     let mut waiting = JoinSet::new();
     let mut refused = 0;
     for _ in 0..60 {
@@ -250,7 +250,7 @@ async fn queued_transactions_are_bounded_by_memory() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transactions_of_disconnected_clients_are_dropped() {
-    let (gate, replica, first) = stalled().await;
+    let (gate, replica, first) = start_stalled_service().await;
     let gone = submit(&replica, small_write(&replica, "gone"));
     let stays = submit(&replica, small_write(&replica, "stays"));
     tokio::time::sleep(Duration::from_millis(50)).await;

@@ -11,12 +11,12 @@ use crate::common::Keys;
 
 const CHUNK: u64 = 32 * 1024;
 const WRITES: u64 = 6_000;
-const AT_ONCE: u64 = 250;
+const CONCURRENT_WRITES: u64 = 250;
 
 /// Writes key `p` many times and key `q` occasionally. Returns the IDs of the transactions that wrote `p`.
 async fn fill(replica: &Replica) -> Vec<TxId> {
     let mut written = Vec::new();
-    for begin in (0..WRITES).step_by(AT_ONCE as usize) {
+    for begin in (0..WRITES).step_by(CONCURRENT_WRITES as usize) {
         let state = replica.committed().state.clone();
         let one = |number: u64| {
             let mut tx = Tx::new(state.clone());
@@ -27,7 +27,7 @@ async fn fill(replica: &Replica) -> Vec<TxId> {
             let replica = replica.clone();
             tokio::spawn(async move { replica.submit(PendingTransaction::new(tx, [0; 32])).await.unwrap() })
         };
-        for one in (begin..begin + AT_ONCE).map(one).collect::<Vec<_>>() {
+        for one in (begin..begin + CONCURRENT_WRITES).map(one).collect::<Vec<_>>() {
             written.push(one.await.unwrap());
         }
     }
@@ -35,7 +35,7 @@ async fn fill(replica: &Replica) -> Vec<TxId> {
 }
 
 /// Reads all writes to `key`, page by page.
-fn paged(replica: &Replica, key: &str, limit: usize, order: ScanOrder) -> Vec<(u64, u64)> {
+fn read_all_pages(replica: &Replica, key: &str, limit: usize, order: ScanOrder) -> Vec<(u64, u64)> {
     let last = replica.committed().state.tx_id().seqno;
     let mut range = HistoryRange {
         from: 1,
@@ -74,15 +74,15 @@ fn check(replica: &Replica, keys: &Keys, written: &[TxId]) {
         .collect();
     // Transactions submitted concurrently are ordered arbitrarily.
     expected.sort_unstable();
-    assert!(paged(replica, "p", 100, ScanOrder::OldestFirst) == expected);
+    assert!(read_all_pages(replica, "p", 100, ScanOrder::OldestFirst) == expected);
     let newest_first: Vec<_> = expected.iter().rev().copied().collect();
-    assert!(paged(replica, "p", 333, ScanOrder::NewestFirst) == newest_first);
+    assert!(read_all_pages(replica, "p", 333, ScanOrder::NewestFirst) == newest_first);
     let others: Vec<_> = expected
         .iter()
         .filter(|(_, number)| number % 10 == 0)
         .copied()
         .collect();
-    assert!(paged(replica, "q", 7, ScanOrder::OldestFirst) == others);
+    assert!(read_all_pages(replica, "q", 7, ScanOrder::OldestFirst) == others);
     for tx_id in written.iter().step_by(997) {
         let found = receipt::verify(&replica.receipt(*tx_id).unwrap(), keys.service_certificate()).unwrap();
         assert_eq!(found.tx_id, Some(*tx_id));

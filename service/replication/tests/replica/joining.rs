@@ -23,8 +23,8 @@ use ledger::{
     tables,
 };
 use replication::{
-    Background, FetchProgress, GroupNode, OpenedLedger, Participation, PendingTransaction, Replica, ReplicationError,
-    SecretOpener, Sending, Timing, Transport, Unreachable,
+    Background, FetchProgress, GroupNode, OpenedLedger, Participation, PendingTransaction, RaftTiming, Replica,
+    ReplicationError, ResponseFuture, SecretOpener, Transport, Unreachable,
     failpoints::{self, Failpoint},
     fetch_ledger, format_level, open, open_fetched, raise_format,
 };
@@ -48,7 +48,7 @@ struct Connections {
 }
 
 impl Transport for Connections {
-    fn send(&self, node: String, message: Bytes) -> Sending {
+    fn send(&self, node: String, message: Bytes) -> ResponseFuture {
         let found = self.nodes.lock().unwrap().get(&node).cloned();
         let number = self.sent.fetch_add(1, Relaxed);
         let fails_at = self.fails_at.load(Relaxed);
@@ -68,9 +68,9 @@ fn name(number: u64) -> String {
 
 /// Returns a node configuration with a long election timeout, because the test machine may be busy.
 fn node(number: u64, connections: &Connections, participation: Participation) -> GroupNode {
-    let timing = Timing {
+    let timing = RaftTiming {
         patience: Duration::from_secs(10),
-        ..Timing::default()
+        ..RaftTiming::default()
     };
     GroupNode {
         timing,

@@ -195,7 +195,7 @@ async fn newer_snapshot_reveals_ledger_rollback() {
 }
 
 /// Returns the path of the only snapshot.
-fn only(disk: &SimDisk) -> PathBuf {
+fn only_snapshot(disk: &SimDisk) -> PathBuf {
     let mut all = files(disk);
     assert_eq!(all.len(), 1, "{all:?}");
     all.remove(0)
@@ -210,7 +210,7 @@ fn put(disk: &SimDisk, file: &Path, bytes: &[u8]) {
 }
 
 /// Opens the ledger, and returns its Merkle root and the seqno of the snapshot that was used.
-fn begun(keys: &Keys, disk: &SimDisk) -> Result<([u8; 32], Option<u64>), String> {
+fn open_root_and_snapshot(keys: &Keys, disk: &SimDisk) -> Result<([u8; 32], Option<u64>), String> {
     let opened = keys
         .open(Arc::new(disk.clone()), DIRECTORY, CHUNK)
         .map_err(|why| why.to_string())?;
@@ -218,7 +218,7 @@ fn begun(keys: &Keys, disk: &SimDisk) -> Result<([u8; 32], Option<u64>), String>
 }
 
 /// Runs a process that writes `value` `times` times, requests a snapshot, and writes once more.
-async fn go_on(keys: &mut Keys, disk: &SimDisk, value: &str, times: usize) {
+async fn run_with_snapshot(keys: &mut Keys, disk: &SimDisk, value: &str, times: usize) {
     let replica = start(keys, disk).await;
     for _ in 0..times {
         replica
@@ -246,12 +246,15 @@ async fn snapshot_from_fork_is_rejected_with_file_name() {
         let drawn = crypto::AesKey::generate().unwrap();
         keys.next_secret = Some(drawn.clone());
         fork_keys.next_secret = same_secret.then_some(drawn);
-        go_on(&mut keys, &disk, "ours", 1).await;
-        go_on(&mut fork_keys, &fork, "theirs", times).await;
-        let good = begun(&keys, &disk).unwrap();
-        assert!(begun(&fork_keys, &fork).unwrap().1 >= good.1, "it is the newest one");
-        let ours = only(&disk);
-        let theirs = only(&fork);
+        run_with_snapshot(&mut keys, &disk, "ours", 1).await;
+        run_with_snapshot(&mut fork_keys, &fork, "theirs", times).await;
+        let good = open_root_and_snapshot(&keys, &disk).unwrap();
+        assert!(
+            open_root_and_snapshot(&fork_keys, &fork).unwrap().1 >= good.1,
+            "it is the newest one"
+        );
+        let ours = only_snapshot(&disk);
+        let theirs = only_snapshot(&fork);
         assert_eq!(ours == theirs, times == 1);
         let genuine = disk.read(&ours).unwrap();
         put(&disk, &theirs, &fork.read(&theirs).unwrap());
@@ -265,7 +268,7 @@ async fn snapshot_from_fork_is_rejected_with_file_name() {
         assert!(why.contains(expected), "{why}");
         disk.remove(&theirs).unwrap();
         put(&disk, &ours, &genuine);
-        assert_eq!(begun(&keys, &disk).unwrap(), good);
+        assert_eq!(open_root_and_snapshot(&keys, &disk).unwrap(), good);
     }
 }
 
@@ -274,14 +277,14 @@ async fn state_does_not_depend_on_snapshot_used() {
     let (disk, mut keys) = new();
     let replica = start(&mut keys, &disk).await;
     let first = snapshot(&replica, "first").await;
-    let older = only(&disk);
+    let older = only_snapshot(&disk);
     let second = snapshot(&replica, "second").await;
     let third = replica
         .submit(write(replica.committed().state.clone(), "third", b"v"))
         .await
         .unwrap();
     replica.stop().await.unwrap();
-    let (root, begins) = begun(&keys, &disk).unwrap();
+    let (root, begins) = open_root_and_snapshot(&keys, &disk).unwrap();
     assert_eq!(begins, Some(second.seqno + 1));
     for expected in [Some(first.seqno + 1), None] {
         let newest = files(&disk)
@@ -299,7 +302,10 @@ async fn state_does_not_depend_on_snapshot_used() {
     let replica = start(&mut keys, &disk).await;
     snapshot(&replica, "fourth").await;
     replica.stop().await.unwrap();
-    assert!(begun(&keys, &disk).unwrap().1.is_some(), "snapshots are taken again");
+    assert!(
+        open_root_and_snapshot(&keys, &disk).unwrap().1.is_some(),
+        "snapshots are taken again"
+    );
 }
 
 /// The rekey precedes the snapshot, so only the rekey record in the snapshot's state identifies the right secret.
@@ -327,14 +333,14 @@ async fn snapshot_after_rekey_opens_only_with_prepared_secret() {
 }
 
 /// A ledger that is about to write a snapshot.
-struct Scene {
+struct SnapshotFixture {
     disk: SimDisk,
     replica: Replica,
     keys: Keys,
     before: TxId,
 }
 
-impl Scene {
+impl SnapshotFixture {
     async fn new() -> Self {
         let (disk, mut keys) = new();
         let replica = start(&mut keys, &disk).await;
@@ -351,7 +357,7 @@ impl Scene {
     }
 
     /// Requests a snapshot, and returns the acknowledged transactions.
-    async fn ask(&self) -> Vec<(&'static str, TxId)> {
+    async fn request_snapshot(&self) -> Vec<(&'static str, TxId)> {
         let transaction = write(self.replica.committed().state.clone(), "asked", b"v").with_snapshot();
         let answered = self.replica.submit(transaction).await.ok();
         [("before", self.before)]
@@ -383,9 +389,9 @@ impl Scene {
 
 /// Returns the index and description of each disk operation involved in writing a snapshot.
 async fn steps() -> Vec<(u64, String)> {
-    let scene = Scene::new().await;
+    let scene = SnapshotFixture::new().await;
     let before = scene.disk.operations();
-    scene.ask().await;
+    scene.request_snapshot().await;
     assert_eq!(scene.replica.wait_for_snapshots().await.taken, 1);
     let trace = scene.disk.trace();
     scene.replica.stop().await.unwrap();
@@ -398,9 +404,9 @@ async fn steps() -> Vec<(u64, String)> {
 
 #[tokio::test]
 async fn snapshots_reserve_disk_space_for_the_ledger() {
-    let scene = Scene::new().await;
+    let scene = SnapshotFixture::new().await;
     scene.disk.set_free_bytes(64 << 20);
-    scene.ask().await;
+    scene.request_snapshot().await;
     let status = scene.replica.wait_for_snapshots().await;
     assert_eq!((status.taken, status.failures), (0, 1));
     assert!(
@@ -420,9 +426,9 @@ async fn snapshots_reserve_disk_space_for_the_ledger() {
 async fn disk_errors_while_writing_a_snapshot_do_not_stop_the_node() {
     for (at, step) in steps().await {
         for fault in [DiskFault::InputOutput, DiskFault::ShortWrite, DiskFault::NoSpace] {
-            let scene = Scene::new().await;
+            let scene = SnapshotFixture::new().await;
             scene.disk.fail_operation(at, fault);
-            let mut answered = scene.ask().await;
+            let mut answered = scene.request_snapshot().await;
             let status = scene.replica.wait_for_snapshots().await;
             let failures = scene.disk.failures();
             assert!(
@@ -461,17 +467,17 @@ async fn crash_while_writing_snapshot_never_corrupts_restart() {
         let mut found = 0;
         let mut lost = 0;
         for at in steps.iter().map(|(at, _)| *at).chain([u64::MAX]) {
-            let scene = Scene::new().await;
+            let scene = SnapshotFixture::new().await;
             if let Some(what) = omitted {
                 scene.disk.ignore_syncs(what);
             }
             let answered = if at == u64::MAX {
-                let answered = scene.ask().await;
+                let answered = scene.request_snapshot().await;
                 assert_eq!(scene.replica.wait_for_snapshots().await.taken, 1);
                 answered
             } else {
                 scene.disk.fail_after(at);
-                let answered = scene.ask().await;
+                let answered = scene.request_snapshot().await;
                 let _ = scene.replica.stop().await;
                 answered
             };
@@ -505,9 +511,9 @@ async fn incomplete_snapshot_with_final_name_is_rejected() {
     let mut refused = 0;
     let mut whole = 0;
     for (at, step) in steps().await {
-        let mut scene = Scene::new().await;
+        let mut scene = SnapshotFixture::new().await;
         scene.disk.fail_after(at);
-        let answered = scene.ask().await;
+        let answered = scene.request_snapshot().await;
         let _ = scene.replica.stop().await;
         let left = scene.disk.restart();
         let is_unfinished = |file: &PathBuf| file.to_str().unwrap().contains("unfinished_");

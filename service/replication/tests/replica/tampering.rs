@@ -28,7 +28,7 @@ use crate::common::{Keys, all_writes, has, write};
 const CHUNK: u64 = 8 * 1024;
 
 /// The contents of every file and subdirectory in a directory.
-type Image = BTreeMap<PathBuf, Option<Vec<u8>>>;
+type DirectoryImage = BTreeMap<PathBuf, Option<Vec<u8>>>;
 
 struct TestLedger {
     root: TempDir,
@@ -99,8 +99,8 @@ impl TestLedger {
     }
 }
 
-fn image(directory: &Path) -> Image {
-    let mut found = Image::new();
+fn image(directory: &Path) -> DirectoryImage {
+    let mut found = DirectoryImage::new();
     for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
@@ -113,7 +113,7 @@ fn image(directory: &Path) -> Image {
     found
 }
 
-fn restore(image: &Image) {
+fn restore(image: &DirectoryImage) {
     for (path, bytes) in image {
         match bytes {
             None => fs::create_dir_all(path).unwrap(),

@@ -6,7 +6,7 @@ use std::{
     rc::Rc,
 };
 
-use crate::wire::{self, Failure, Finished, FromHost, PROTOCOL, Question, ToHost};
+use crate::wire::{self, CallOutput, Failure, FromHost, HostRequest, PROTOCOL, ToHost};
 
 /// The script host's connection to the service over standard input and output. Clones share the streams, because table
 /// functions send requests while the main loop is running a script.
@@ -17,7 +17,7 @@ pub(super) struct Pipe {
 }
 
 impl Pipe {
-    pub(super) fn standard() -> Self {
+    pub(super) fn from_stdio() -> Self {
         let ends = (BufReader::new(io::stdin()), io::stdout());
         Self {
             ends: Rc::new(RefCell::new(ends)),
@@ -38,7 +38,7 @@ impl Pipe {
         }
     }
 
-    pub(super) fn answer(&self, answer: std::result::Result<Finished, Failure>) -> io::Result<()> {
+    pub(super) fn send_result(&self, answer: std::result::Result<CallOutput, Failure>) -> io::Result<()> {
         if self.broken.get() {
             return Err(ErrorKind::BrokenPipe.into());
         }
@@ -47,12 +47,12 @@ impl Pipe {
 
     /// Sends a request to the service and waits for the response. After an error, the pipe is permanently marked as
     /// broken.
-    pub(super) fn ask(&self, question: Question) -> io::Result<ToHost> {
+    pub(super) fn ask(&self, question: HostRequest) -> io::Result<ToHost> {
         self.track(self.send(&FromHost::Ask(question)).and_then(|()| self.receive()))
     }
 
     /// Receives the next page of a table's entries.
-    pub(super) fn more(&self) -> io::Result<ToHost> {
+    pub(super) fn next_page(&self) -> io::Result<ToHost> {
         self.track(self.receive())
     }
 

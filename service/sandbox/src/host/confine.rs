@@ -12,30 +12,30 @@ use rustix::{
 use crate::limits;
 
 /// Amount added to the nice value, so that the service has scheduling priority over its script hosts.
-const NICE: i32 = 10;
+const NICE_INCREMENT: i32 = 10;
 
 /// Applies all restrictions except the process limit, so that the worker thread can still be started.
 pub(super) fn confine() -> Result<()> {
     set_no_new_privs(true)?;
-    nice(NICE)?;
-    limit(Resource::Cpu, limits::CPU_SECONDS)?;
-    limit(Resource::As, limits::ADDRESS_SPACE)?;
-    limit(Resource::Data, limits::DATA)?;
-    limit(Resource::Core, 0)?;
+    nice(NICE_INCREMENT)?;
+    set_limit(Resource::Cpu, limits::MAX_CPU_SECONDS)?;
+    set_limit(Resource::As, limits::MAX_ADDRESS_SPACE_BYTES)?;
+    set_limit(Resource::Data, limits::MAX_DATA_SEGMENT_BYTES)?;
+    set_limit(Resource::Core, 0)?;
     // The core size limit does not apply to core dumps that are piped to a program (see core(5)).
     set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
-    limit(Resource::Fsize, 0)?;
+    set_limit(Resource::Fsize, 0)?;
     // The open descriptors (two pipes and the null device) remain usable, but no new file or socket can be opened, even
     // after an existing descriptor is closed.
-    limit(Resource::Nofile, 0)
+    set_limit(Resource::Nofile, 0)
 }
 
 /// Prevents the creation of further threads and processes. The kernel does not enforce this limit for root.
-pub(super) fn no_more_processes() -> Result<()> {
-    limit(Resource::Nproc, 0)
+pub(super) fn forbid_new_processes() -> Result<()> {
+    set_limit(Resource::Nproc, 0)
 }
 
-fn limit(resource: Resource, value: u64) -> Result<()> {
+fn set_limit(resource: Resource, value: u64) -> Result<()> {
     setrlimit(
         resource,
         Rlimit {
@@ -55,16 +55,16 @@ pub(super) struct CpuDeadline(Duration);
 impl CpuDeadline {
     /// Returns the deadline that is reached after a further `time` of CPU time.
     pub(super) fn after(time: Duration) -> Self {
-        Self(used().saturating_add(time))
+        Self(process_cpu_time().saturating_add(time))
     }
 
-    pub(super) fn is_over(self) -> bool {
-        used() >= self.0
+    pub(super) fn has_passed(self) -> bool {
+        process_cpu_time() >= self.0
     }
 }
 
 /// Returns the CPU time that this process has used so far.
-fn used() -> Duration {
+fn process_cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     let nanoseconds = u32::try_from(time.tv_nsec).unwrap_or_default();
     Duration::new(u64::try_from(time.tv_sec).unwrap_or_default(), nanoseconds)
@@ -80,9 +80,9 @@ mod tests {
     fn cpu_deadline_counts_cpu_time_but_not_sleep() {
         let deadline = CpuDeadline::after(Duration::from_secs(3600));
         thread::sleep(Duration::from_millis(5));
-        assert!(!deadline.is_over());
+        assert!(!deadline.has_passed());
         let deadline = CpuDeadline::after(Duration::from_millis(2));
-        while !deadline.is_over() {
+        while !deadline.has_passed() {
             black_box((0..1000_u64).sum::<u64>());
         }
     }

@@ -45,7 +45,7 @@ pub(super) fn is_encryption_key(pem: &str) -> bool {
 }
 
 /// Verifies a signature, using SHA-256 as the digest. `scheme` is the algorithm name from the JavaScript API.
-pub(super) fn is_signature(scheme: &str, key: &str, signature: &[u8], message: &[u8]) -> Result<bool, String> {
+pub(super) fn verify_signature(scheme: &str, key: &str, signature: &[u8], message: &[u8]) -> Result<bool, String> {
     let verified = PeerPublicKey::from_pem(key).and_then(|key| {
         let scheme = match (scheme, key.as_ecdsa()) {
             ("RSA-PSS", _) => Scheme::RsaPss(Hash::Sha256),
@@ -65,17 +65,17 @@ pub(super) fn is_signature(scheme: &str, key: &str, signature: &[u8], message: &
 /// Parses JSON produced by a script, and checks that it is shallow enough to be nested inside a protocol frame.
 pub(super) fn parse(text: &str) -> Result<Value, String> {
     let value = serde_json::from_str(text).map_err(|error| error.to_string())?;
-    if nesting(&value) > limits::NESTING {
-        return Err(format!("it is nested more than {} levels deep", limits::NESTING));
+    if nesting_depth(&value) > limits::MAX_NESTING {
+        return Err(format!("it is nested more than {} levels deep", limits::MAX_NESTING));
     }
     Ok(value)
 }
 /// Returns the maximum nesting depth of arrays and objects in `value`. The recursion is bounded by serde_json's own
 /// depth limit.
-fn nesting(value: &Value) -> usize {
+fn nesting_depth(value: &Value) -> usize {
     let deepest = match value {
-        Value::Array(items) => items.iter().map(nesting).max(),
-        Value::Object(members) => members.values().map(nesting).max(),
+        Value::Array(items) => items.iter().map(nesting_depth).max(),
+        Value::Object(members) => members.values().map(nesting_depth).max(),
         _ => return 0,
     };
     deepest.unwrap_or(0) + 1

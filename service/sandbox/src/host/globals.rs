@@ -113,7 +113,7 @@ fn set_effect_functions<'js>(
         });
         "deleteSecrets" (member: String) => script.push(Effect::DeleteSecrets { member });
         "openService" (previous: Value<'js>, next: String) => {
-            script.push(Effect::TransitionServiceToOpen { previous: optional(&previous)?, next })
+            script.push(Effect::TransitionServiceToOpen { previous: optional_string(&previous)?, next })
         };
         "setTokenKeys" (issuer: String, jwks: String) => match crypto_checks::parse(&jwks) {
             Ok(jwks) => script.push(Effect::SetJwtPublicSigningKeys { issuer, jwks }),
@@ -124,9 +124,9 @@ fn set_effect_functions<'js>(
             let (evaluating, now_ms, deadline) =
                 script.session.with(|state| (state.evaluating, state.now_ms, state.deadline));
             if evaluating {
-                return Err(script.not_evaluated("ccf.gov"));
+                return Err(script.unavailable_during_load("ccf.gov"));
             }
-            script.unless_failed(check_constitution(&text, now_ms, deadline))
+            script.throw_on_error(check_constitution(&text, now_ms, deadline))
         };
         "random" () => script.session.with(|state| state.random.next());
     }
@@ -140,20 +140,20 @@ fn set_conversions<'js>(host: &Object<'js>, session: &Session) -> Result<()> {
             String::from_utf8(text.0).map_err(|_| Exception::throw_type(&script.ctx, "the bytes are not UTF-8 text"))
         };
         "digest" (data: Bytes) => script.buffer(&crypto::sha256(&data.0));
-        "pemToId" (pem: String) => script.unless_failed(crypto_checks::pem_to_id(&pem));
+        "pemToId" (pem: String) => script.throw_on_error(crypto_checks::pem_to_id(&pem));
         "tcbPolicy" (cpuid: String, version: String) => {
-            script.unless_failed(TcbPolicy::of(&cpuid, &version))?.to_object(&script.ctx)
+            script.throw_on_error(TcbPolicy::from_hex(&cpuid, &version))?.to_object(&script.ctx)
         };
         "pemToJwk" (kty: String, pem: String, kid: Value<'js>) => {
-            let jwk = jwk::from_pem(&kty, &pem, optional(&kid)?);
-            script.unless_failed(jwk.map_err(|text| format!("Failed to convert pem to jwk: {text}")))
+            let jwk = jwk::from_pem(&kty, &pem, optional_string(&kid)?);
+            script.throw_on_error(jwk.map_err(|text| format!("Failed to convert pem to jwk: {text}")))
         };
         "jwkToPem" (kty: String, jwk: String) => {
             let pem = jwk::to_pem(&kty, &jwk);
-            script.unless_failed(pem.map_err(|text| format!("Failed to convert jwk to pem: {text}")))
+            script.throw_on_error(pem.map_err(|text| format!("Failed to convert jwk to pem: {text}")))
         };
         "verify" (scheme: String, key: String, signature: Bytes, message: Bytes) => {
-            script.unless_failed(crypto_checks::is_signature(&scheme, &key, &signature.0, &message.0))
+            script.throw_on_error(crypto_checks::verify_signature(&scheme, &key, &signature.0, &message.0))
         };
     }
     host.set("isBundle", Func::from(|pem: String| crypto_checks::is_bundle(&pem)))?;
@@ -177,7 +177,7 @@ impl<'js> Script<'js> {
     /// Runs a table operation, and throws a JavaScript exception if it is refused.
     fn use_tables<T>(&self, work: impl FnOnce(&mut Tables) -> std::result::Result<T, Refusal>) -> Result<T> {
         if self.session.with(|state| state.evaluating) {
-            return Err(self.not_evaluated("ccf.kv"));
+            return Err(self.unavailable_during_load("ccf.kv"));
         }
         let done = self.session.with(|state| work(&mut state.tables));
         done.map_err(|refusal| match refusal {
@@ -191,12 +191,12 @@ impl<'js> Script<'js> {
             .session
             .with(|state| state.evaluating || state.context != Context::Apply)
         {
-            return Err(self.not_evaluated("ccf.node"));
+            return Err(self.unavailable_during_load("ccf.node"));
         }
-        self.unless_failed(self.session.push_effect(effect))
+        self.throw_on_error(self.session.push_effect(effect))
     }
 
-    fn not_evaluated(&self, what: &str) -> Error {
+    fn unavailable_during_load(&self, what: &str) -> Error {
         Exception::throw_message(
             &self.ctx,
             &format!("{what} cannot be used while the module is evaluated"),
@@ -204,7 +204,7 @@ impl<'js> Script<'js> {
     }
 
     /// Converts an error message into a JavaScript exception.
-    fn unless_failed<T>(&self, result: std::result::Result<T, String>) -> Result<T> {
+    fn throw_on_error<T>(&self, result: std::result::Result<T, String>) -> Result<T> {
         result.map_err(|text| Exception::throw_message(&self.ctx, &text))
     }
 
@@ -214,7 +214,7 @@ impl<'js> Script<'js> {
 }
 
 /// Converts an optional string argument, mapping `undefined` to `None`.
-fn optional(value: &Value<'_>) -> Result<Option<String>> {
+fn optional_string(value: &Value<'_>) -> Result<Option<String>> {
     (!value.is_undefined()).then(|| value.get()).transpose()
 }
 
@@ -237,7 +237,7 @@ fn whole_days(ctx: &Ctx<'_>, days: f64) -> Result<u32> {
 /// `js_runtime_options`.
 fn maximum_runtime_options<'js>(ctx: &Ctx<'js>) -> Result<Object<'js>> {
     let most = Object::new(ctx.clone())?;
-    let limits = RuntimeLimits::MOST;
+    let limits = RuntimeLimits::MAX;
     most.set("max_heap_bytes", limits.heap_bytes())?;
     most.set("max_stack_bytes", limits.stack_bytes())?;
     most.set(

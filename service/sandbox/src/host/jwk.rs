@@ -40,25 +40,25 @@ pub(super) fn from_pem(kty: &str, pem: &str, kid: Option<String>) -> Result<Stri
 /// Converts a JWK of type `kty` to PEM.
 pub(super) fn to_pem(kty: &str, jwk: &str) -> Result<String, String> {
     let jwk = from_unique_json(jwk.as_bytes()).map_err(|why| why.to_string())?;
-    if member(&jwk, "kty")? != kty {
+    if jwk_string(&jwk, "kty")? != kty {
         return Err(format!("\"kty\" must be \"{kty}\""));
     }
     let parts = match kty {
         EC => KeyParts::Ec {
-            curve: curve(&Curve::ALL.map(|curve| (curve.name(), curve)), &jwk)?,
-            x: bytes(&jwk, "x")?,
-            y: bytes(&jwk, "y")?,
+            curve: jwk_curve(&Curve::ALL.map(|curve| (curve.name(), curve)), &jwk)?,
+            x: jwk_bytes(&jwk, "x")?,
+            y: jwk_bytes(&jwk, "y")?,
         },
         RSA => KeyParts::Rsa {
-            n: bytes(&jwk, "n")?,
-            e: bytes(&jwk, "e")?,
+            n: jwk_bytes(&jwk, "n")?,
+            e: jwk_bytes(&jwk, "e")?,
         },
         _ => {
-            let x = bytes(&jwk, "x")?
+            let x = jwk_bytes(&jwk, "x")?
                 .try_into()
                 .map_err(|_| "\"x\" must have 32 bytes".to_owned())?;
             KeyParts::Okp {
-                curve: curve(&OKP_CURVES, &jwk)?,
+                curve: jwk_curve(&OKP_CURVES, &jwk)?,
                 x,
             }
         }
@@ -71,8 +71,8 @@ fn okp_name(curve: OkpCurve) -> &'static str {
     named.map_or("", |(name, _)| *name)
 }
 
-fn curve<T: Copy>(curves: &[(&str, T)], jwk: &Value) -> Result<T, String> {
-    let wanted = member(jwk, "crv")?;
+fn jwk_curve<T: Copy>(curves: &[(&str, T)], jwk: &Value) -> Result<T, String> {
+    let wanted = jwk_string(jwk, "crv")?;
     let found = curves.iter().find(|(name, _)| *name == wanted).map(|(_, curve)| *curve);
     found.ok_or_else(|| {
         let known: Vec<&str> = curves.iter().map(|(name, _)| *name).collect();
@@ -80,14 +80,14 @@ fn curve<T: Copy>(curves: &[(&str, T)], jwk: &Value) -> Result<T, String> {
     })
 }
 
-fn bytes(jwk: &Value, name: &str) -> Result<Vec<u8>, String> {
-    let text = member(jwk, name)?;
+fn jwk_bytes(jwk: &Value, name: &str) -> Result<Vec<u8>, String> {
+    let text = jwk_string(jwk, name)?;
     BASE64_URL_SAFE_NO_PAD
         .decode(text)
         .map_err(|_| format!("\"{name}\" is not base64url without padding"))
 }
 
-fn member<'a>(jwk: &'a Value, name: &str) -> Result<&'a str, String> {
+fn jwk_string<'a>(jwk: &'a Value, name: &str) -> Result<&'a str, String> {
     jwk.get(name)
         .and_then(Value::as_str)
         .ok_or_else(|| format!("\"{name}\" must be a string"))

@@ -19,7 +19,7 @@ use rquickjs::{
 };
 
 use crate::{
-    Call, Context, DEFAULT_CONSTITUTION, Effect, is_earlier_constitution, limits,
+    Call, Context, DEFAULT_CONSTITUTION, Effect, is_previous_constitution, limits,
     wire::{Failure, ToHost},
 };
 use channel::Pipe;
@@ -49,8 +49,8 @@ pub fn script_host_main() -> ExitCode {
 
 /// Serves calls. Returns true at the end of the input and false on a protocol error.
 fn serve() -> bool {
-    let pipe = Pipe::standard();
-    if confine::no_more_processes().is_err() || pipe.greet().is_err() {
+    let pipe = Pipe::from_stdio();
+    if confine::forbid_new_processes().is_err() || pipe.greet().is_err() {
         return false;
     }
     let mut module = CompiledModule::default();
@@ -59,9 +59,9 @@ fn serve() -> bool {
             Ok(Some(ToHost::Module(text))) => module = CompiledModule::new(text),
             Ok(Some(ToHost::Run { call, time_ms, known })) => {
                 let mut state = CallState::new(&call, pipe.clone(), time_ms);
-                state.tables.know(known);
+                state.tables.set_prefetched(known);
                 let answer = script::run(state, &mut module, &call);
-                if pipe.answer(answer).is_err() {
+                if pipe.send_result(answer).is_err() {
                     return false;
                 }
             }
@@ -138,14 +138,14 @@ impl Session {
     /// Returns an exception message if the script exceeds the limit on the number or size of effects.
     fn push_effect(&self, effect: Effect) -> Result<(), String> {
         self.with(|state| {
-            if state.effects.len() >= limits::EFFECTS {
-                return Err(format!("a script may trigger at most {} things", limits::EFFECTS));
+            if state.effects.len() >= limits::MAX_EFFECTS {
+                return Err(format!("a script may trigger at most {} things", limits::MAX_EFFECTS));
             }
             state.effect_bytes += effect.size();
-            if state.effect_bytes > limits::WRITE_BYTES {
+            if state.effect_bytes > limits::MAX_WRITE_BYTES {
                 return Err(format!(
                     "what a script triggers may have at most {} bytes",
-                    limits::WRITE_BYTES
+                    limits::MAX_WRITE_BYTES
                 ));
             }
             state.effects.push(effect);
@@ -178,7 +178,7 @@ impl CompiledModule {
     fn new(text: String) -> Self {
         // The built-in constitutions never mutate their own objects during a call. Other modules, which members supply,
         // might do so, and therefore get a new interpreter for every call.
-        let is_stateless = text == DEFAULT_CONSTITUTION || is_earlier_constitution(&text);
+        let is_stateless = text == DEFAULT_CONSTITUTION || is_previous_constitution(&text);
         Self {
             text,
             bytecode: None,

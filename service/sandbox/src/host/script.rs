@@ -11,7 +11,7 @@ use rquickjs::{
 
 use crate::{
     Call, RuntimeLimits, limits,
-    wire::{Failure, Finished},
+    wire::{CallOutput, Failure},
 };
 
 use super::{
@@ -20,7 +20,7 @@ use super::{
 
 /// The JavaScript built-ins available to scripts. `performance` (a clock) and `WeakRef` (which exposes garbage
 /// collection) are omitted because they would make results non-deterministic.
-type Language = (
+type AllowedIntrinsics = (
     Date,
     Eval,
     RegExpCompiler,
@@ -33,7 +33,7 @@ type Language = (
 );
 
 /// Runs `call` against a fresh module state.
-pub(super) fn run(state: CallState, module: &mut CompiledModule, call: &Call) -> Result<Finished, Failure> {
+pub(super) fn run(state: CallState, module: &mut CompiledModule, call: &Call) -> Result<CallOutput, Failure> {
     if module.is_stateless {
         return run_stateless(module, state, call);
     }
@@ -49,10 +49,10 @@ pub(super) fn run(state: CallState, module: &mut CompiledModule, call: &Call) ->
 }
 
 /// Builds a call's result by taking the table writes and effects out of the session.
-fn finish(session: &Session, value: serde_json::Value) -> Finished {
+fn finish(session: &Session, value: serde_json::Value) -> CallOutput {
     session.with(|state| {
         let tables = std::mem::replace(&mut state.tables, Tables::new(state.context, None));
-        Finished {
+        CallOutput {
             value,
             writes: tables.into_writes(),
             effects: std::mem::take(&mut state.effects),
@@ -61,7 +61,7 @@ fn finish(session: &Session, value: serde_json::Value) -> Finished {
 }
 
 /// Runs a call of a stateless module, reusing the cached interpreter for the same table access context if there is one.
-fn run_stateless(module: &mut CompiledModule, state: CallState, call: &Call) -> Result<Finished, Failure> {
+fn run_stateless(module: &mut CompiledModule, state: CallState, call: &Call) -> Result<CallOutput, Failure> {
     // The module name must match too, because it appears in stack traces.
     let fits = |kept: &EvaluatedModule| kept.limits == call.limits && kept.name == call.module_name;
     let at = module.evaluated.iter().position(|kept| kept.access == call.context);
@@ -74,14 +74,14 @@ fn run_stateless(module: &mut CompiledModule, state: CallState, call: &Call) -> 
         None => EvaluatedModule::new(Session::new(state), module, call)?,
     };
     let value = evaluated.call(call)?;
-    let has_read_little = evaluated.has_read_little(call);
+    let has_read_little = evaluated.is_small_call(call);
     let finished = finish(&evaluated.session, value);
     // Discard the interpreter after a failed or large call. Otherwise cache it with a low GC threshold, so that the
     // next call frees this call's cyclic garbage early. The memory available to a call then does not depend on previous
     // calls.
     if has_read_little {
         let runtime = evaluated.interpreter.context.runtime();
-        runtime.set_gc_threshold(limits::KEPT_HEAP_BYTES);
+        runtime.set_gc_threshold(limits::REUSE_GC_THRESHOLD_BYTES);
         module.evaluated.push(evaluated);
     }
     Ok(finished)
@@ -137,13 +137,13 @@ impl EvaluatedModule {
         })
     }
 
-    fn has_read_little(&self, call: &Call) -> bool {
+    fn is_small_call(&self, call: &Call) -> bool {
         let arguments: usize = call
             .arguments
             .iter()
             .map(|value| value.as_str().map_or(0, str::len))
             .sum();
-        arguments + self.session.with(|state| state.tables.cached_bytes()) <= limits::KEPT_BYTES
+        arguments + self.session.with(|state| state.tables.cached_bytes()) <= limits::MAX_BYTES_FOR_REUSE
     }
 }
 
@@ -166,12 +166,12 @@ impl Interpreter {
         let current = Rc::clone(&deadline);
         let flag = Rc::clone(&interrupted);
         runtime.set_interrupt_handler(Some(Box::new(move || {
-            let over = current.get().is_over();
+            let over = current.get().has_passed();
             flag.set(flag.get() || over);
             over
         })));
         Ok(Self {
-            context: Context::custom::<Language>(&runtime).map_err(|_| Failure::MemoryLimit)?,
+            context: Context::custom::<AllowedIntrinsics>(&runtime).map_err(|_| Failure::MemoryLimit)?,
             deadline,
             interrupted,
         })
@@ -203,7 +203,7 @@ impl Interpreter {
     ) -> Result<T, Failure> {
         self.deadline.set(session.deadline());
         let result = self.context.with(|ctx| work(&ctx));
-        let timed_out = self.interrupted.get() || session.deadline().is_over();
+        let timed_out = self.interrupted.get() || session.deadline().has_passed();
         if timed_out { Err(Failure::TimeLimit) } else { result }
     }
 }
@@ -228,13 +228,13 @@ fn load<'js>(
 }
 
 fn invoke<'js>(ctx: &Ctx<'js>, exports: &Object<'js>, call: &Call) -> Result<serde_json::Value, Failure> {
-    let function = exported(exports, &call.function)?;
+    let function = exported_function(exports, &call.function)?;
     let arguments = arguments(ctx, &call.arguments).catch(ctx)?;
     let result: Value<'js> = function.call_arg(arguments).catch(ctx)?;
     to_json(ctx, result, &call.function)
 }
 
-fn exported<'js>(exports: &Object<'js>, name: &str) -> Result<Function<'js>, Failure> {
+fn exported_function<'js>(exports: &Object<'js>, name: &str) -> Result<Function<'js>, Failure> {
     let value: Option<Value<'js>> = exports.get(name).ok();
     value
         .and_then(Value::into_function)
@@ -260,9 +260,9 @@ fn to_json<'js>(ctx: &Ctx<'js>, value: Value<'js>, function: &str) -> Result<ser
         return Ok(serde_json::Value::Null);
     };
     let text = text.to_string().catch(ctx)?;
-    if text.len() > limits::VALUE_BYTES {
+    if text.len() > limits::MAX_VALUE_BYTES {
         let length = text.len();
-        let most = limits::VALUE_BYTES;
+        let most = limits::MAX_VALUE_BYTES;
         return Err(Failure::threw(format!(
             "RangeError: {function} returned {length} bytes, at most {most} are allowed"
         )));
@@ -277,9 +277,9 @@ impl From<CaughtError<'_>> for Failure {
         match error {
             CaughtError::Exception(exception) => {
                 let trace = exception.stack().filter(|trace| !trace.is_empty());
-                threw(&exception.into_value(), trace)
+                failure_from_exception(&exception.into_value(), trace)
             }
-            CaughtError::Value(value) => threw(&value, None),
+            CaughtError::Value(value) => failure_from_exception(&value, None),
             CaughtError::Error(Error::Allocation) => Self::MemoryLimit,
             CaughtError::Error(Error::WouldBlock) => Self::threw("the module waits for a promise that nobody keeps"),
             CaughtError::Error(error) => Self::threw(format!("Error: {error}")),
@@ -287,7 +287,7 @@ impl From<CaughtError<'_>> for Failure {
     }
 }
 
-fn threw(value: &Value<'_>, trace: Option<String>) -> Failure {
+fn failure_from_exception(value: &Value<'_>, trace: Option<String>) -> Failure {
     let reason = value
         .get::<Coerced<String>>()
         .map_or_else(|_| "an exception without a text".to_owned(), |text| text.0);
@@ -295,12 +295,12 @@ fn threw(value: &Value<'_>, trace: Option<String>) -> Failure {
         return Failure::MemoryLimit;
     }
     Failure::Threw {
-        reason: shortened(reason, limits::REASON_BYTES),
-        trace: trace.map(|trace| shortened(trace, limits::TRACE_BYTES)),
+        reason: truncate_with_ellipsis(reason, limits::MAX_REASON_BYTES),
+        trace: trace.map(|trace| truncate_with_ellipsis(trace, limits::MAX_TRACE_BYTES)),
     }
 }
 
-fn shortened(mut text: String, most: usize) -> String {
+fn truncate_with_ellipsis(mut text: String, most: usize) -> String {
     if text.len() > most {
         text.truncate(text.floor_char_boundary(most));
         text.push('…');
@@ -309,7 +309,8 @@ fn shortened(mut text: String, most: usize) -> String {
 }
 
 /// The functions that a constitution must export, with the allowed parameter counts.
-const EXPORTS: [(&str, RangeInclusive<usize>); 3] = [("validate", 1..=1), ("resolve", 3..=4), ("apply", 2..=2)];
+const REQUIRED_EXPORTS: [(&str, RangeInclusive<usize>); 3] =
+    [("validate", 1..=1), ("resolve", 3..=4), ("apply", 2..=2)];
 
 /// Checks that `text` is a module with the exports that a constitution requires. The module is loaded in a separate
 /// interpreter, isolated from the calling script.
@@ -320,7 +321,7 @@ fn check_constitution(text: &str, now_ms: i64, deadline: CpuDeadline) -> Result<
         .run(&session, |ctx, _| {
             let declared = declare_text(ctx, "constitution", text)?;
             let module = evaluate(ctx, declared)?;
-            EXPORTS
+            REQUIRED_EXPORTS
                 .iter()
                 .try_for_each(|(name, parameters)| check_export(&module, name, parameters))
         })

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::{
     CertificateRequest, Context, limits,
     table_access::{access, context_name, reserved_prefix},
-    wire::{Blob, Question, ToHost},
+    wire::{Blob, HostRequest, ToHost},
 };
 
 use super::channel::Pipe;
@@ -30,7 +30,7 @@ pub(super) struct Tables {
     pipe: Option<Pipe>,
     tables: BTreeMap<String, Table>,
     /// Responses that the service prefetched and sent along with the call.
-    known: Vec<(Question, ToHost)>,
+    known: Vec<(HostRequest, ToHost)>,
     reads: usize,
     read_bytes: usize,
     certificates: usize,
@@ -61,7 +61,7 @@ impl Tables {
 
     /// Stores the prefetched responses that arrived with the call. They count towards the read limits only when the
     /// script requests them, so prefetching does not affect the limits.
-    pub(super) fn know(&mut self, known: Vec<(Question, ToHost)>) {
+    pub(super) fn set_prefetched(&mut self, known: Vec<(HostRequest, ToHost)>) {
         self.known = known;
     }
 
@@ -104,7 +104,7 @@ impl Tables {
     /// Returns all entries ordered by key, including the script's own writes.
     pub(super) fn entries(&mut self, method: &str, table: &str) -> Result<Entries<'_>, Refusal> {
         self.check(method, table, true)?;
-        self.complete(table)?;
+        self.fetch_all(table)?;
         let Some(view) = self.tables.get(table) else {
             return Ok(Vec::new());
         };
@@ -118,12 +118,12 @@ impl Tables {
 
     pub(super) fn written(&mut self, table: &str, key: &[u8]) -> Result<Option<u64>, Refusal> {
         self.check("getVersionOfPreviousWrite", table, true)?;
-        match self.ask(Question::Written {
+        match self.ask(HostRequest::Written {
             table: table.to_owned(),
             key: Blob(key.to_vec()),
         })? {
             ToHost::Written(seqno) => Ok(seqno),
-            _ => Err(no_answer()),
+            _ => Err(no_response_error()),
         }
     }
 
@@ -152,21 +152,21 @@ impl Tables {
             return Err(Refusal::Type("certificates are made in apply only".to_owned()));
         }
         self.certificates += 1;
-        if self.certificates > limits::CERTIFICATES {
-            let most = limits::CERTIFICATES;
+        if self.certificates > limits::MAX_CERTIFICATES {
+            let most = limits::MAX_CERTIFICATES;
             return Err(Refusal::Other(format!(
                 "a script may ask for at most {most} certificates"
             )));
         }
-        if wanted.size() > limits::CERTIFICATE_REQUEST_BYTES {
-            let most = limits::CERTIFICATE_REQUEST_BYTES;
+        if wanted.size() > limits::MAX_CERTIFICATE_REQUEST_BYTES {
+            let most = limits::MAX_CERTIFICATE_REQUEST_BYTES;
             return Err(Refusal::Other(format!(
                 "a certificate may be asked for with at most {most} bytes"
             )));
         }
-        match self.ask(Question::Certificate(wanted))? {
+        match self.ask(HostRequest::Certificate(wanted))? {
             ToHost::Certificate(made) => made.map_err(Refusal::Other),
-            _ => Err(no_answer()),
+            _ => Err(no_response_error()),
         }
     }
 
@@ -183,7 +183,7 @@ impl Tables {
     fn check(&self, method: &str, table: &str, read: bool) -> Result<(), Refusal> {
         Self::check_name(table)?;
         let access = access(self.context, table);
-        if if read { access.reads() } else { access.writes() } {
+        if if read { access.can_read() } else { access.can_write() } {
             return Ok(());
         }
         Err(Refusal::Type(format!(
@@ -196,10 +196,10 @@ impl Tables {
 
     fn write(&mut self, table: &str, key: Vec<u8>, value: Option<Vec<u8>>) -> Result<(), Refusal> {
         self.written_bytes += key.len() + value.as_ref().map_or(0, Vec::len);
-        if self.written_bytes > limits::WRITE_BYTES {
+        if self.written_bytes > limits::MAX_WRITE_BYTES {
             return Err(Refusal::Other(format!(
                 "a script may write at most {} bytes",
-                limits::WRITE_BYTES
+                limits::MAX_WRITE_BYTES
             )));
         }
         self.tables
@@ -211,81 +211,81 @@ impl Tables {
     }
 
     fn fetch(&mut self, table: &str, key: &[u8]) -> Result<Option<Vec<u8>>, Refusal> {
-        let answer = self.ask(Question::Get {
+        let answer = self.ask(HostRequest::Get {
             table: table.to_owned(),
             key: Blob(key.to_vec()),
         })?;
-        self.count(answer.table_bytes())?;
+        self.charge_read(answer.table_bytes())?;
         match answer {
             ToHost::Value(value) => Ok(value.map(|value| value.0)),
-            _ => Err(no_answer()),
+            _ => Err(no_response_error()),
         }
     }
 
     /// Fetches the whole table unless it is cached.
-    fn complete(&mut self, table: &str) -> Result<(), Refusal> {
+    fn fetch_all(&mut self, table: &str) -> Result<(), Refusal> {
         if self.tables.get(table).is_some_and(|view| view.complete) {
             return Ok(());
         }
         let mut cached = BTreeMap::new();
         let mut bytes = 0;
-        let mut page = self.ask(Question::Entries {
+        let mut page = self.ask(HostRequest::Entries {
             table: table.to_owned(),
         })?;
         loop {
             bytes += page.table_bytes();
             let ToHost::Entries { items, more } = page else {
-                return Err(no_answer());
+                return Err(no_response_error());
             };
             cached.extend(items.into_iter().map(|(key, value)| (key.0, Some(value.0))));
             if !more {
                 break;
             }
-            page = self.pipe()?.more().map_err(|_| no_answer())?;
+            page = self.pipe()?.next_page().map_err(|_| no_response_error())?;
         }
-        self.count(bytes)?;
+        self.charge_read(bytes)?;
         let view = self.tables.entry(table.to_owned()).or_default();
         view.cached = cached;
         view.complete = true;
         Ok(())
     }
 
-    fn ask(&mut self, question: Question) -> Result<ToHost, Refusal> {
+    fn ask(&mut self, question: HostRequest) -> Result<ToHost, Refusal> {
         self.reads += 1;
-        if self.reads > limits::READS {
+        if self.reads > limits::MAX_READS {
             return Err(Refusal::Other(format!(
                 "a script may read tables at most {} times",
-                limits::READS
+                limits::MAX_READS
             )));
         }
         if let Some(at) = self.known.iter().position(|(known, _)| *known == question) {
             return Ok(self.known.swap_remove(at).1);
         }
-        let answer = self.pipe()?.ask(question).map_err(|_| no_answer())?;
+        let answer = self.pipe()?.ask(question).map_err(|_| no_response_error())?;
         if matches!(answer, ToHost::TooMuch) {
-            self.count(usize::MAX)?;
+            self.charge_read(usize::MAX)?;
         }
         Ok(answer)
     }
 
     /// Adds `bytes` to the total read by this call. Once the limit is exceeded, all later reads also fail.
-    fn count(&mut self, bytes: usize) -> Result<(), Refusal> {
+    fn charge_read(&mut self, bytes: usize) -> Result<(), Refusal> {
         self.read_bytes = self.read_bytes.saturating_add(bytes);
-        if self.read_bytes <= limits::READ_BYTES {
+        if self.read_bytes <= limits::MAX_READ_BYTES {
             return Ok(());
         }
         Err(Refusal::Other(format!(
             "a script may read at most {} bytes of tables",
-            limits::READ_BYTES
+            limits::MAX_READ_BYTES
         )))
     }
 
     fn pipe(&self) -> Result<&Pipe, Refusal> {
-        self.pipe.as_ref().ok_or_else(no_answer)
+        self.pipe.as_ref().ok_or_else(no_response_error)
     }
 }
 
-fn no_answer() -> Refusal {
+fn no_response_error() -> Refusal {
     Refusal::Other("the service did not answer".to_owned())
 }
 
@@ -298,13 +298,16 @@ mod tests {
         let mut tables = Tables::new(Context::ReadOnly, None);
         let table = "public:ccf.gov.x";
         let answer = |key: &[u8]| {
-            let question = Question::Get {
+            let question = HostRequest::Get {
                 table: table.to_owned(),
                 key: Blob(key.to_vec()),
             };
-            (question, ToHost::Value(Some(Blob(vec![0; limits::READ_BYTES / 2 + 1]))))
+            (
+                question,
+                ToHost::Value(Some(Blob(vec![0; limits::MAX_READ_BYTES / 2 + 1]))),
+            )
         };
-        tables.know([b"a", b"b", b"c"].map(|key| answer(key)).into());
+        tables.set_prefetched([b"a", b"b", b"c"].map(|key| answer(key)).into());
         assert!(tables.get("get", table, b"b").unwrap().is_some());
         assert!(tables.get("get", table, b"b").unwrap().is_some());
         let refused = Refusal::Other("a script may read at most 33554432 bytes of tables".to_owned());

@@ -25,10 +25,10 @@ impl TcbPolicy {
     ///
     /// # Errors
     /// Returns a message to throw as an exception in the script.
-    pub(super) fn of(cpuid: &str, version: &str) -> Result<Self, String> {
-        let bytes: [u8; 8] = digits("TCB version", version)?;
+    pub(super) fn from_hex(cpuid: &str, version: &str) -> Result<Self, String> {
+        let bytes: [u8; 8] = decode_hex("TCB version", version)?;
         let hexstring = version.to_ascii_lowercase();
-        match family(u32::from_be_bytes(digits("CPUID", cpuid)?)) {
+        match family(u32::from_be_bytes(decode_hex("CPUID", cpuid)?)) {
             MILAN_AND_GENOA => {
                 let [microcode, snp, _, _, _, _, tee, boot_loader] = bytes;
                 Ok(Self {
@@ -73,7 +73,7 @@ impl TcbPolicy {
     }
 }
 
-fn digits<const N: usize>(name: &str, text: &str) -> Result<[u8; N], String> {
+fn decode_hex<const N: usize>(name: &str, text: &str) -> Result<[u8; N], String> {
     let mut bytes = [0; N];
     hex::decode_to_slice(text, &mut bytes)
         .map(|()| bytes)
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn tcb_versions_are_parsed_by_cpu_family() {
-        let milan = TcbPolicy::of("00a00f11", "D315000000000804").unwrap();
+        let milan = TcbPolicy::from_hex("00a00f11", "D315000000000804").unwrap();
         let expected = TcbPolicy {
             boot_loader: 4,
             fmc: None,
@@ -101,7 +101,7 @@ mod tests {
             tee: 8,
         };
         assert_eq!(milan, expected);
-        assert_eq!(TcbPolicy::of("00a10f11", "d315000000000804"), Ok(expected));
+        assert_eq!(TcbPolicy::from_hex("00a10f11", "d315000000000804"), Ok(expected));
         let turin = TcbPolicy {
             boot_loader: 2,
             fmc: Some(1),
@@ -110,12 +110,12 @@ mod tests {
             snp: 4,
             tee: 3,
         };
-        assert_eq!(TcbPolicy::of("00b00f21", "5000000004030201"), Ok(turin));
+        assert_eq!(TcbPolicy::from_hex("00b00f21", "5000000004030201"), Ok(turin));
     }
 
     #[test]
     fn unknown_cpu_families_and_malformed_hex_are_rejected() {
-        let refusal = |cpuid, version| TcbPolicy::of(cpuid, version).unwrap_err();
+        let refusal = |cpuid, version| TcbPolicy::from_hex(cpuid, version).unwrap_err();
         let ends = "is of family 17; known are 19 (Milan, Genoa) and 1a (Turin)";
         assert_eq!(
             refusal("00800f11", "d315000000000004"),

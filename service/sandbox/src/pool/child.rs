@@ -12,8 +12,8 @@ use std::{
 use super::{
     PoolOptions,
     cpu_time::CpuClock,
-    protocol::{self, LastQuestions, ProtocolError},
-    watchdog::{KillReason, Process, Shared, Watchdog, lock},
+    protocol::{self, PrefetchHints, ProtocolError},
+    watchdog::{KillReason, Process, Watchdog, WatchdogHandle, lock},
 };
 use crate::{
     Budget, Call, ScriptError, ScriptOutcome, Tables, limits,
@@ -31,12 +31,12 @@ const SCRIPT_SIGNALS: [i32; 7] = [4, 5, 6, 7, 8, 11, 24];
 /// A running script host. Dropping it kills the process.
 pub(super) struct ScriptHost {
     process: Process,
-    watchdog: Arc<Shared>,
+    watchdog: Arc<WatchdogHandle>,
     to: ChildStdin,
     from: BufReader<ChildStdout>,
     /// Source of the only module that this process runs, or `None` before the first call.
     module: Option<Arc<str>>,
-    last_questions: LastQuestions,
+    last_questions: PrefetchHints,
     /// See [`PoolOptions::patience`].
     patience: Duration,
     clock: CpuClock,
@@ -154,7 +154,7 @@ impl ScriptHost {
                 tracing::error!(violation, "killing a script host that violated the protocol");
                 ScriptError::host(format!("the script host violated the protocol: {violation}"))
             }
-            (None, None) => self.crash(),
+            (None, None) => self.classify_exit(),
         }
     }
 
@@ -167,7 +167,7 @@ impl ScriptHost {
 
     /// Classifies an unexpected exit. A crash caused by the script counts as the script's failure, whereas an external
     /// kill is a retryable service error.
-    fn crash(&self) -> ScriptError {
+    fn classify_exit(&self) -> ScriptError {
         let status = self.exit_status();
         match status.and_then(|status| status.signal()) {
             Some(signal) if !SCRIPT_SIGNALS.contains(&signal) => ScriptError::host(format!(
@@ -209,7 +209,7 @@ fn exit_text(status: Option<ExitStatus>) -> String {
     status.map_or_else(|| "it closed its pipes".to_owned(), |status| status.to_string())
 }
 
-fn spawn(options: &PoolOptions, watchdog: Arc<Shared>) -> Result<ScriptHost, ScriptError> {
+fn spawn(options: &PoolOptions, watchdog: Arc<WatchdogHandle>) -> Result<ScriptHost, ScriptError> {
     let failed = |why: String| ScriptError::host(format!("failed to start {}: {why}", options.program.display()));
     let mut process = Command::new(&options.program)
         .args(&options.args)
@@ -231,13 +231,13 @@ fn spawn(options: &PoolOptions, watchdog: Arc<Shared>) -> Result<ScriptHost, Scr
         return Err(failed("no pipes".to_owned()));
     };
     Ok(ScriptHost {
-        clock: CpuClock::of(process.id()),
+        clock: CpuClock::for_pid(process.id()),
         process: Arc::new(Mutex::new(process)),
         watchdog,
         to,
         from: BufReader::new(from),
         module: None,
-        last_questions: LastQuestions::default(),
+        last_questions: PrefetchHints::default(),
         patience: options.patience,
         cpu_time: None,
         usable: true,

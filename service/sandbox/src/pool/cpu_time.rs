@@ -14,7 +14,7 @@ const STAT_BYTES: usize = 1024;
 pub(super) struct CpuClock(Option<File>);
 
 impl CpuClock {
-    pub(super) fn of(pid: u32) -> Self {
+    pub(super) fn for_pid(pid: u32) -> Self {
         Self(File::open(format!("/proc/{pid}/stat")).ok())
     }
 
@@ -23,13 +23,13 @@ impl CpuClock {
     pub(super) fn used(&self) -> Option<Duration> {
         let mut stat = [0; STAT_BYTES];
         let length = self.0.as_ref()?.read_at(&mut stat, 0).ok()?;
-        parse(std::str::from_utf8(stat.get(..length)?).ok()?)
+        parse_cpu_time(std::str::from_utf8(stat.get(..length)?).ok()?)
     }
 }
 
 /// Returns the sum of fields 14 (`utime`) and 15 (`stime`) of a `stat` line. Field 2 is the process name in
 /// parentheses, which can contain any character.
-fn parse(stat: &str) -> Option<Duration> {
+fn parse_cpu_time(stat: &str) -> Option<Duration> {
     let (_, fields) = stat.rsplit_once(')')?;
     let mut times = fields.split_ascii_whitespace().skip(11).map(str::parse::<u32>);
     let ticks = times.next()?.ok()?.checked_add(times.next()?.ok()?)?;
@@ -45,12 +45,12 @@ mod tests {
     #[test]
     fn process_names_may_contain_parentheses_and_spaces() {
         let line = "7 (a) R 1 (b) S 2 2 2 0 -1 0 99 0 0 0 250 17 0 0 20 0 1";
-        assert_eq!(parse(line), Some(Duration::from_millis(2670)));
+        assert_eq!(parse_cpu_time(line), Some(Duration::from_millis(2670)));
         assert_eq!(
             (
-                parse(""),
-                parse("7 (a) S 1 2"),
-                parse("7 (a) S 2 2 2 0 -1 0 99 0 0 0 x 17")
+                parse_cpu_time(""),
+                parse_cpu_time("7 (a) S 1 2"),
+                parse_cpu_time("7 (a) S 2 2 2 0 -1 0 99 0 0 0 x 17")
             ),
             (None, None, None)
         );
@@ -58,18 +58,18 @@ mod tests {
 
     #[test]
     fn cpu_time_of_busy_process_grows() {
-        let clock = CpuClock::of(std::process::id());
+        let clock = CpuClock::for_pid(std::process::id());
         let before = clock.used().unwrap();
         while clock.used().unwrap() < before + TICK * 3 {
             std::hint::black_box((0..100_000_u64).sum::<u64>());
         }
-        assert_eq!(CpuClock::of(u32::MAX).used(), None);
+        assert_eq!(CpuClock::for_pid(u32::MAX).used(), None);
     }
 
     #[test]
     fn reaped_process_has_no_cpu_time() {
         let mut process = Command::new("sleep").arg("60").spawn().unwrap();
-        let clock = CpuClock::of(process.id());
+        let clock = CpuClock::for_pid(process.id());
         assert!(clock.used().is_some());
         process.kill().unwrap();
         process.wait().unwrap();

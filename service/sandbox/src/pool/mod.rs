@@ -15,7 +15,7 @@ use std::{
 
 use crate::{Budget, Call, Engine, ScriptError, ScriptOutcome, Tables, limits};
 use child::ScriptHost;
-use protocol::{LastQuestions, ProtocolError};
+use protocol::{PrefetchHints, ProtocolError};
 use queue::Queue;
 use watchdog::Watchdog;
 
@@ -25,7 +25,7 @@ use watchdog::Watchdog;
 /// Returns the error that [`Pool`] would return for a script host with this output.
 pub fn run_recorded(call: &Call, host_output: &[u8], tables: &mut dyn Tables) -> Result<ScriptOutcome, ScriptError> {
     let mut from = host_output;
-    let mut last = LastQuestions::default();
+    let mut last = PrefetchHints::default();
     match protocol::run_call(&mut std::io::sink(), &mut from, call, tables, Duration::ZERO, &mut last) {
         Ok(answer) => answer.map_err(ScriptError::from),
         Err(ProtocolError::Closed) => Err(ScriptError::host("the script host closed its output unexpectedly")),
@@ -94,7 +94,10 @@ impl Pool {
             let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
             idle.push(host);
             if idle.len() > self.options.size.saturating_add(1) {
-                let is_short = |host: &ScriptHost| host.module().is_some_and(|text| text.len() <= limits::SHORT_MODULE);
+                let is_short = |host: &ScriptHost| {
+                    host.module()
+                        .is_some_and(|text| text.len() <= limits::SHORT_MODULE_BYTES)
+                };
                 let retired = idle.iter().position(is_short).unwrap_or_default();
                 Some(idle.remove(retired))
             } else {

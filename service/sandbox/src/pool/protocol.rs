@@ -9,7 +9,7 @@ use std::{
 use crate::{
     Call, CertificateRequest, Context, ScriptOutcome, TableWrite, Tables, limits,
     table_access::access,
-    wire::{self, Blob, CallToHost, Failure, Finished, FromHost, Question, ToHost},
+    wire::{self, Blob, CallOutput, CallToHost, Failure, FromHost, HostRequest, ToHost},
 };
 
 /// The reason why a script host did not return a result.
@@ -31,14 +31,14 @@ pub(super) fn send_module(to: &mut impl Write, text: &str) -> Result<(), Protoco
 /// round trip costs both processes more than most responses do. If a prefetched response goes unused, its only effect
 /// is an extra read in the transaction.
 #[derive(Default)]
-pub(super) struct LastQuestions {
+pub(super) struct PrefetchHints {
     /// The function, table access context and seed that the remembered requests belong to. The seed identifies the
     /// proposal.
     subject: Option<(String, Context, [u8; 32])>,
-    questions: Vec<Question>,
+    questions: Vec<HostRequest>,
 }
 
-impl LastQuestions {
+impl PrefetchHints {
     fn begin(&mut self, call: &Call) {
         let subject = Some((call.function.clone(), call.context, call.seed));
         if self.subject != subject {
@@ -49,31 +49,31 @@ impl LastQuestions {
 
     /// Remembers a request whose response was `bytes` long, unless the two are too large together. Scripts control the
     /// size of both.
-    fn note(&mut self, question: Question, bytes: usize) {
+    fn remember(&mut self, question: HostRequest, bytes: usize) {
         let length = match &question {
-            Question::Get { table, key } => table.len() + key.0.len(),
-            Question::Entries { table } => table.len(),
-            Question::Written { .. } | Question::Certificate(_) => return,
+            HostRequest::Get { table, key } => table.len() + key.0.len(),
+            HostRequest::Entries { table } => table.len(),
+            HostRequest::Written { .. } | HostRequest::Certificate(_) => return,
         };
-        if length + bytes <= limits::AHEAD_BYTES && self.questions.len() < limits::AHEAD {
+        if length + bytes <= limits::MAX_PREFETCH_BYTES && self.questions.len() < limits::MAX_PREFETCHED {
             self.questions.push(question);
         }
     }
 
     /// Returns the current responses to the remembered requests, omitting any that have grown too large.
-    fn answers(&self, tables: &mut dyn Tables) -> Vec<(&Question, ToHost)> {
+    fn prefetch(&self, tables: &mut dyn Tables) -> Vec<(&HostRequest, ToHost)> {
         let mut answers = Vec::new();
         for question in &self.questions {
             let answer = match question {
-                Question::Get { table, key } => ToHost::Value(tables.get(table, &key.0).map(Blob)),
-                Question::Entries { table } => {
+                HostRequest::Get { table, key } => ToHost::Value(tables.get(table, &key.0).map(Blob)),
+                HostRequest::Entries { table } => {
                     let entries = tables.entries(table).into_iter();
                     let items = entries.map(|(key, value)| (Blob(key), Blob(value))).collect();
                     ToHost::Entries { items, more: false }
                 }
-                Question::Written { .. } | Question::Certificate(_) => continue,
+                HostRequest::Written { .. } | HostRequest::Certificate(_) => continue,
             };
-            if answer.table_bytes() <= limits::AHEAD_BYTES {
+            if answer.table_bytes() <= limits::MAX_PREFETCH_BYTES {
                 answers.push((question, answer));
             }
         }
@@ -89,7 +89,7 @@ pub(super) fn run_call(
     call: &Call,
     tables: &mut dyn Tables,
     time: Duration,
-    last: &mut LastQuestions,
+    last: &mut PrefetchHints,
 ) -> Result<Result<ScriptOutcome, Failure>, ProtocolError> {
     let time_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     last.begin(call);
@@ -98,16 +98,16 @@ pub(super) fn run_call(
         &CallToHost::Run {
             call,
             time_ms,
-            known: &last.answers(tables),
+            known: &last.prefetch(tables),
         },
     )?;
-    let mut requests = Requests::new(call.context);
+    let mut requests = HostRequestHandler::new(call.context);
     loop {
         match wire::receive(from)? {
             FromHost::Ask(question) => {
                 let before = requests.bytes;
                 requests.answer(to, &question, tables)?;
-                last.note(question, requests.bytes.saturating_sub(before));
+                last.remember(question, requests.bytes.saturating_sub(before));
             }
             FromHost::Done(finished) => return validate(finished, call.context).map(Ok),
             FromHost::Failed(failure) => return Ok(Err(failure)),
@@ -117,14 +117,14 @@ pub(super) fn run_call(
 }
 
 /// Serves a script host's requests during one call and enforces the per-call limits.
-struct Requests {
+struct HostRequestHandler {
     context: Context,
     reads: usize,
     bytes: usize,
     certificates: usize,
 }
 
-impl Requests {
+impl HostRequestHandler {
     fn new(context: Context) -> Self {
         Self {
             context,
@@ -137,32 +137,32 @@ impl Requests {
     fn answer(
         &mut self,
         to: &mut impl Write,
-        question: &Question,
+        question: &HostRequest,
         tables: &mut dyn Tables,
     ) -> Result<(), ProtocolError> {
         self.reads += 1;
-        if self.reads > limits::READS {
+        if self.reads > limits::MAX_READS {
             return Err(violation("too many requests"));
         }
         match question {
-            Question::Get { table, key } => {
+            HostRequest::Get { table, key } => {
                 self.check_table(table)?;
                 let value = tables.get(table, &key.0).map(Blob);
-                let allowed = self.count(value.as_ref().map_or(0, |value| value.0.len()));
+                let allowed = self.charge_read(value.as_ref().map_or(0, |value| value.0.len()));
                 Ok(wire::send(
                     to,
                     &if allowed { ToHost::Value(value) } else { ToHost::TooMuch },
                 )?)
             }
-            Question::Written { table, key } => {
+            HostRequest::Written { table, key } => {
                 self.check_table(table)?;
                 Ok(wire::send(to, &ToHost::Written(tables.written(table, &key.0)))?)
             }
-            Question::Entries { table } => {
+            HostRequest::Entries { table } => {
                 self.check_table(table)?;
-                self.list(to, tables.entries(table))
+                self.send_entries(to, tables.entries(table))
             }
-            Question::Certificate(wanted) => {
+            HostRequest::Certificate(wanted) => {
                 self.check_certificate(wanted)?;
                 Ok(wire::send(to, &ToHost::Certificate(tables.certificate(wanted)))?)
             }
@@ -170,7 +170,7 @@ impl Requests {
     }
 
     fn check_table(&self, table: &str) -> Result<(), ProtocolError> {
-        if access(self.context, table).reads() {
+        if access(self.context, table).can_read() {
             Ok(())
         } else {
             Err(violation(&format!("no read access to table {table}")))
@@ -183,15 +183,15 @@ impl Requests {
         if self.context != Context::Apply {
             return Err(violation("certificate request outside of apply"));
         }
-        if self.certificates > limits::CERTIFICATES || wanted.size() > limits::CERTIFICATE_REQUEST_BYTES {
+        if self.certificates > limits::MAX_CERTIFICATES || wanted.size() > limits::MAX_CERTIFICATE_REQUEST_BYTES {
             return Err(violation("too many or too large certificate requests"));
         }
         Ok(())
     }
 
     /// Sends a table's entries in pages, to keep each frame below the size limit.
-    fn list(&mut self, to: &mut impl Write, entries: Vec<(Vec<u8>, Vec<u8>)>) -> Result<(), ProtocolError> {
-        if !self.count(entries.iter().map(|(key, value)| key.len() + value.len()).sum()) {
+    fn send_entries(&mut self, to: &mut impl Write, entries: Vec<(Vec<u8>, Vec<u8>)>) -> Result<(), ProtocolError> {
+        if !self.charge_read(entries.iter().map(|(key, value)| key.len() + value.len()).sum()) {
             return Ok(wire::send(to, &ToHost::TooMuch)?);
         }
         let mut page = Vec::new();
@@ -199,7 +199,7 @@ impl Requests {
         for (key, value) in entries {
             size += key.len() + value.len();
             page.push((Blob(key), Blob(value)));
-            if size >= limits::PAGE {
+            if size >= limits::PAGE_BYTES {
                 size = 0;
                 wire::send(
                     to,
@@ -220,26 +220,27 @@ impl Requests {
     }
 
     /// Adds `bytes` to the total read by this call, and returns whether the total is within the limit.
-    fn count(&mut self, bytes: usize) -> bool {
+    fn charge_read(&mut self, bytes: usize) -> bool {
         self.bytes = self.bytes.saturating_add(bytes);
-        self.bytes <= limits::READ_BYTES
+        self.bytes <= limits::MAX_READ_BYTES
     }
 }
 
-fn validate(finished: Finished, context: Context) -> Result<ScriptOutcome, ProtocolError> {
+fn validate(finished: CallOutput, context: Context) -> Result<ScriptOutcome, ProtocolError> {
     let size: usize = finished
         .writes
         .iter()
         .map(|(_, key, value)| key.0.len() + value.as_ref().map_or(0, |v| v.0.len()))
         .sum();
     let asked: usize = finished.effects.iter().map(crate::Effect::size).sum();
-    if size > limits::WRITE_BYTES || asked > limits::WRITE_BYTES || finished.effects.len() > limits::EFFECTS {
+    if size > limits::MAX_WRITE_BYTES || asked > limits::MAX_WRITE_BYTES || finished.effects.len() > limits::MAX_EFFECTS
+    {
         return Err(violation("writes or effects over the limit"));
     }
     if let Some((table, ..)) = finished
         .writes
         .iter()
-        .find(|(table, ..)| !access(context, table).writes())
+        .find(|(table, ..)| !access(context, table).can_write())
     {
         return Err(violation(&format!("no write access to table {table}")));
     }
@@ -275,14 +276,14 @@ impl From<io::Error> for ProtocolError {
 mod tests {
     use super::*;
 
-    struct Everything;
+    struct PermissiveTables;
 
-    impl Tables for Everything {
+    impl Tables for PermissiveTables {
         fn get(&mut self, _: &str, _: &[u8]) -> Option<Vec<u8>> {
             Some(b"secret".to_vec())
         }
         fn entries(&mut self, _: &str) -> Vec<(Vec<u8>, Vec<u8>)> {
-            vec![(b"k".to_vec(), vec![0; limits::PAGE]); 3]
+            vec![(b"k".to_vec(), vec![0; limits::PAGE_BYTES]); 3]
         }
         fn written(&mut self, _: &str, _: &[u8]) -> Option<u64> {
             None
@@ -316,9 +317,9 @@ mod tests {
             &mut to,
             &mut from.as_slice(),
             &call(context),
-            &mut Everything,
+            &mut PermissiveTables,
             Duration::ZERO,
-            &mut LastQuestions::default(),
+            &mut PrefetchHints::default(),
         ) {
             Err(ProtocolError::Violation(violation)) => Some(violation),
             Err(ProtocolError::Closed) | Ok(_) => None,
@@ -335,16 +336,16 @@ mod tests {
             &mut to,
             &mut std::io::empty(),
             &module,
-            &mut Everything,
+            &mut PermissiveTables,
             Duration::ZERO,
-            &mut LastQuestions::default(),
+            &mut PrefetchHints::default(),
         );
         assert!((1..1000).contains(&to.len()), "{} bytes", to.len());
     }
 
     #[test]
     fn next_call_on_same_proposal_includes_prefetched_responses() {
-        let mut last = LastQuestions::default();
+        let mut last = PrefetchHints::default();
         let mut answered = |seed: u8, messages: &[FromHost]| {
             let mut from = Vec::new();
             for message in messages {
@@ -359,7 +360,7 @@ mod tests {
                 &mut to,
                 &mut from.as_slice(),
                 &call,
-                &mut Everything,
+                &mut PermissiveTables,
                 Duration::ZERO,
                 &mut last,
             );
@@ -368,23 +369,23 @@ mod tests {
                 _ => panic!("no call"),
             }
         };
-        let long = FromHost::Ask(Question::Entries {
+        let long = FromHost::Ask(HostRequest::Entries {
             table: "public:ccf.gov.x".to_owned(),
         });
         assert_eq!(answered(1, &[get("public:ccf.gov.x"), long]), 0);
         assert_eq!(answered(1, &[get("public:ccf.gov.y")]), 1);
         assert_eq!(answered(1, &[]), 2);
         assert_eq!(answered(2, &[]), 0, "another proposal");
-        let long_key = FromHost::Ask(Question::Get {
+        let long_key = FromHost::Ask(HostRequest::Get {
             table: "public:ccf.gov.x".to_owned(),
-            key: Blob(vec![0; limits::AHEAD_BYTES]),
+            key: Blob(vec![0; limits::MAX_PREFETCH_BYTES]),
         });
         assert_eq!(answered(2, &[long_key]), 0);
         assert_eq!(answered(2, &[]), 0, "a long question is not repeated");
     }
 
     fn get(table: &str) -> FromHost {
-        FromHost::Ask(Question::Get {
+        FromHost::Ask(HostRequest::Get {
             table: table.to_owned(),
             key: Blob(Vec::new()),
         })
@@ -396,7 +397,7 @@ mod tests {
         } else {
             vec![(table.to_owned(), Blob(vec![1]), None)]
         };
-        FromHost::Done(Finished {
+        FromHost::Done(CallOutput {
             value: serde_json::Value::Null,
             writes,
             effects,
@@ -460,7 +461,7 @@ mod tests {
             (Context::ReadOnly, renew(), Some("certificate request outside of apply")),
             (
                 Context::Apply,
-                endorse(limits::CERTIFICATE_REQUEST_BYTES + 1),
+                endorse(limits::MAX_CERTIFICATE_REQUEST_BYTES + 1),
                 Some("too many or too large certificate requests"),
             ),
             (Context::Apply, endorse(10), None),
@@ -473,7 +474,7 @@ mod tests {
             ),
             (
                 Context::Apply,
-                done("", vec![keys(limits::WRITE_BYTES)]),
+                done("", vec![keys(limits::MAX_WRITE_BYTES)]),
                 Some("writes or effects over the limit"),
             ),
             (
@@ -487,7 +488,7 @@ mod tests {
     }
 
     fn endorse(length: usize) -> FromHost {
-        FromHost::Ask(Question::Certificate(CertificateRequest::Endorsed {
+        FromHost::Ask(HostRequest::Certificate(CertificateRequest::Endorsed {
             request: "x".repeat(length),
             valid_from: String::new(),
             days: 1,
@@ -495,7 +496,7 @@ mod tests {
     }
 
     fn renew() -> FromHost {
-        FromHost::Ask(Question::Certificate(CertificateRequest::Network {
+        FromHost::Ask(HostRequest::Certificate(CertificateRequest::Network {
             valid_from: String::new(),
             days: 1,
         }))
@@ -509,7 +510,7 @@ mod tests {
 
     #[test]
     fn certificate_requests_are_limited() {
-        let most = limits::CERTIFICATES;
+        let most = limits::MAX_CERTIFICATES;
         let asking = |many: usize| {
             let made: Vec<FromHost> = (0..many).map(|_| renew()).collect();
             violation_in(Context::Apply, &made)
@@ -519,7 +520,7 @@ mod tests {
             asking(most + 1).as_deref(),
             Some("too many or too large certificate requests")
         );
-        let mut requests = Requests::new(Context::ReadOnly);
+        let mut requests = HostRequestHandler::new(Context::ReadOnly);
         let mut to = Vec::new();
         let wanted = CertificateRequest::Network {
             valid_from: String::new(),
@@ -527,7 +528,7 @@ mod tests {
         };
         assert!(
             requests
-                .answer(&mut to, &Question::Certificate(wanted), &mut Everything)
+                .answer(&mut to, &HostRequest::Certificate(wanted), &mut PermissiveTables)
                 .is_err()
         );
         assert!(to.is_empty(), "no certificate outside of apply");
@@ -535,7 +536,7 @@ mod tests {
 
     #[test]
     fn requests_are_limited() {
-        let many: Vec<FromHost> = (0..=limits::READS).map(|_| get("public:ccf.gov.x")).collect();
+        let many: Vec<FromHost> = (0..=limits::MAX_READS).map(|_| get("public:ccf.gov.x")).collect();
         assert_eq!(
             violation_in(Context::ReadOnly, &many).as_deref(),
             Some("too many requests")
@@ -544,16 +545,16 @@ mod tests {
 
     #[test]
     fn table_bytes_are_limited() {
-        let mut requests = Requests::new(Context::ReadOnly);
+        let mut requests = HostRequestHandler::new(Context::ReadOnly);
         let mut sent = 0;
         for _ in 0..40 {
             let mut to = Vec::new();
-            let question = Question::Entries {
+            let question = HostRequest::Entries {
                 table: "public:ccf.gov.x".to_owned(),
             };
-            assert!(requests.answer(&mut to, &question, &mut Everything).is_ok());
+            assert!(requests.answer(&mut to, &question, &mut PermissiveTables).is_ok());
             sent += to.len();
         }
-        assert!(sent < limits::READ_BYTES / 2 * 3, "{sent} bytes sent");
+        assert!(sent < limits::MAX_READ_BYTES / 2 * 3, "{sent} bytes sent");
     }
 }

@@ -27,20 +27,20 @@ pub(super) type Process = Arc<Mutex<Child>>;
 /// A thread that kills each guarded process at its deadline. Killing a process closes its pipes, so no blocked read or
 /// write outlives the deadline.
 pub(super) struct Watchdog {
-    shared: Arc<Shared>,
+    shared: Arc<WatchdogHandle>,
     thread: Option<JoinHandle<()>>,
 }
 
 /// State shared between the watchdog thread and the owners of the guarded processes.
 #[derive(Default)]
-pub(super) struct Shared {
+pub(super) struct WatchdogHandle {
     state: Mutex<WatchdogState>,
     changed: Condvar,
 }
 
 #[derive(Default)]
 struct WatchdogState {
-    guarded: HashMap<u64, Guarded>,
+    guarded: HashMap<u64, GuardedProcess>,
     next_id: u64,
     /// When the watchdog thread next wakes up on a timer, or `None` if it is waiting only for a notification.
     wakeup: Option<Instant>,
@@ -49,7 +49,7 @@ struct WatchdogState {
     stop: bool,
 }
 
-struct Guarded {
+struct GuardedProcess {
     process: Process,
     limit: Limit,
     next_check: Instant,
@@ -81,13 +81,13 @@ pub(super) enum KillReason {
 
 /// Keeps a process under the watchdog's time limit until this guard is dropped.
 pub(super) struct Guard {
-    shared: Arc<Shared>,
+    shared: Arc<WatchdogHandle>,
     id: u64,
 }
 
 impl Watchdog {
     pub(super) fn start() -> Result<Self, ScriptError> {
-        let shared = Arc::<Shared>::default();
+        let shared = Arc::<WatchdogHandle>::default();
         let thread = thread::Builder::new()
             .name("script-watchdog".to_owned())
             .spawn({
@@ -107,7 +107,7 @@ impl Watchdog {
     }
 
     /// Returns the handle that process owners use to guard and kill their processes.
-    pub(super) fn shared(&self) -> Arc<Shared> {
+    pub(super) fn shared(&self) -> Arc<WatchdogHandle> {
         Arc::clone(&self.shared)
     }
 }
@@ -123,7 +123,7 @@ impl Guard {
     }
 }
 
-impl Shared {
+impl WatchdogHandle {
     /// Kills `process` after `time` of wall-clock time, unless the returned guard is dropped first.
     pub(super) fn guard_wall_clock(self: &Arc<Self>, process: &Process, time: Duration) -> Guard {
         self.guard(process, Limit::WallClock, time)
@@ -159,7 +159,7 @@ impl Shared {
         let next_check = Instant::now() + time;
         state.guarded.insert(
             id,
-            Guarded {
+            GuardedProcess {
                 process: Arc::clone(process),
                 limit,
                 next_check,
@@ -260,7 +260,7 @@ impl Limit {
             return Err(KillReason::TimeLimit);
         };
         // If CPU time cannot be measured, apply the limit to wall-clock time, in which case it has already expired.
-        let (Some(before), Some(so_far)) = (before, CpuClock::of(*pid).used()) else {
+        let (Some(before), Some(so_far)) = (before, CpuClock::for_pid(*pid).used()) else {
             return Err(KillReason::TimeLimit);
         };
         let left = time.saturating_sub(so_far.saturating_sub(*before));
@@ -274,7 +274,7 @@ impl Limit {
     }
 }
 
-/// Locks a process handle. Only the final reaping in [`Shared::run`] blocks while holding this lock.
+/// Locks a process handle. Only the final reaping in [`WatchdogHandle::run`] blocks while holding this lock.
 pub(super) fn lock(process: &Process) -> MutexGuard<'_, Child> {
     process.lock().unwrap_or_else(PoisonError::into_inner)
 }

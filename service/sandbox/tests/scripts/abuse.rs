@@ -10,14 +10,19 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use sandbox::{Budget, Call, Context, Engine, Pool, PoolOptions, ScriptError, Tables};
 use serde_json::json;
 
-use crate::common::{Memory, body, options, pool, run, threw};
+use crate::common::{MemoryTables, body, options, pool, run, threw};
 
 /// Runs an abusive script, and checks that the pool still works afterwards.
 fn abuse(text: &str) -> Result<sandbox::ScriptOutcome, ScriptError> {
     let pool = pool();
     let mut budget = Budget::new(Duration::from_millis(300));
-    let result = pool.run("m", &body(text), &mut Memory::default(), &mut budget);
-    let normal = pool.run("m", &body("return 1"), &mut Memory::default(), &mut Budget::default());
+    let result = pool.run("m", &body(text), &mut MemoryTables::default(), &mut budget);
+    let normal = pool.run(
+        "m",
+        &body("return 1"),
+        &mut MemoryTables::default(),
+        &mut Budget::default(),
+    );
     assert_eq!(normal.unwrap().value, json!(1), "the pool must still work after {text}");
     result
 }
@@ -27,7 +32,7 @@ fn run_with_ample_time(pool: &Pool, call: &Call) -> Result<sandbox::ScriptOutcom
     pool.run(
         "m",
         call,
-        &mut Memory::default(),
+        &mut MemoryTables::default(),
         &mut Budget::new(Duration::from_secs(20)),
     )
 }
@@ -110,11 +115,11 @@ fn results_reads_and_writes_are_limited() {
 fn d41_scripts_of_one_request_share_budget() {
     let pool = pool();
     let mut budget = Budget::new(Duration::from_millis(300));
-    let result = pool.run("m", &body("for (;;);"), &mut Memory::default(), &mut budget);
+    let result = pool.run("m", &body("for (;;);"), &mut MemoryTables::default(), &mut budget);
     assert_eq!(result, Err(ScriptError::TimeLimit));
     assert!(budget.remaining().is_zero());
     assert_eq!(
-        pool.run("m", &body("return 1"), &mut Memory::default(), &mut budget),
+        pool.run("m", &body("return 1"), &mut MemoryTables::default(), &mut budget),
         Err(ScriptError::TimeLimit)
     );
 }
@@ -133,7 +138,7 @@ fn abusive_calls_of_one_member_do_not_delay_another() {
                 };
                 scope.spawn(move || {
                     let mut budget = Budget::new(Duration::from_millis(60));
-                    pool.run("abuser", &body(text), &mut Memory::default(), &mut budget)
+                    pool.run("abuser", &body(text), &mut MemoryTables::default(), &mut budget)
                 })
             })
             .collect();
@@ -181,7 +186,7 @@ fn full_queue_rejects_scripts() {
         pool.run(
             who,
             &body("for (;;);"),
-            &mut Memory::default(),
+            &mut MemoryTables::default(),
             &mut Budget::new(Duration::from_millis(400)),
         )
     };
@@ -261,7 +266,7 @@ fn hosts_are_killed_with_their_pool() {
     let endless = pool.run(
         "m",
         &body("for (;;);"),
-        &mut Memory::default(),
+        &mut MemoryTables::default(),
         &mut Budget::new(Duration::from_millis(50)),
     );
     assert_eq!(endless, Err(ScriptError::TimeLimit));
@@ -324,9 +329,10 @@ fn external_signals_are_not_script_failures() {
         );
         options.program = "/bin/sh".into();
         options.args = vec!["-c".into(), script.into()];
-        let result = Pool::new(options)
-            .unwrap()
-            .run("m", &body(""), &mut Memory::default(), &mut Budget::default());
+        let result =
+            Pool::new(options)
+                .unwrap()
+                .run("m", &body(""), &mut MemoryTables::default(), &mut Budget::default());
         assert_eq!(result.err().unwrap().is_scripts_fault(), is_scripts_fault, "{signal}");
     }
 }
@@ -350,7 +356,7 @@ fn exit_during_call_is_script_failure() {
     options.args = vec!["-c".into(), script.into()];
     let result = Pool::new(options)
         .unwrap()
-        .run("m", &body(""), &mut Memory::default(), &mut Budget::default());
+        .run("m", &body(""), &mut MemoryTables::default(), &mut Budget::default());
     assert_eq!(
         result,
         Err(ScriptError::Crashed {
@@ -372,7 +378,7 @@ fn d41_stopped_host_does_not_consume_budget() {
             thread::sleep(limit * 2);
             kill_process(host, Signal::CONT).unwrap();
         });
-        let result = pool.run("m", &body("return 7;"), &mut Memory::default(), &mut budget);
+        let result = pool.run("m", &body("return 7;"), &mut MemoryTables::default(), &mut budget);
         assert_eq!(result.unwrap().value, 7);
         assert!(started.elapsed() > limit, "the host was not stopped");
     });
@@ -389,7 +395,7 @@ fn host_without_cpu_time_reports_starvation() {
     let mut budget = Budget::new(Duration::from_millis(10));
     let result = Pool::new(options)
         .unwrap()
-        .run("m", &body(""), &mut Memory::default(), &mut budget);
+        .run("m", &body(""), &mut MemoryTables::default(), &mut budget);
     assert_eq!(result, Err(ScriptError::Starved));
     assert!(!ScriptError::Starved.is_scripts_fault() && !ScriptError::Starved.is_limit());
 }

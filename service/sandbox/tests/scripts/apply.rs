@@ -3,7 +3,9 @@
 use sandbox::{Effect, ScriptError, TableWrite};
 use serde_json::{Value, json};
 
-use crate::common::consortium::{Consortium, ONLY, action, certificate, consortium, contract, document, only};
+use crate::common::consortium::{
+    Consortium, SINGLETON_KEY, action, certificate, consortium, contract, document, single_action,
+};
 
 const HEX: &str = "0000000000000000000000000000000000000000000000000000000000000000";
 
@@ -12,10 +14,10 @@ fn members_are_set_and_removed() {
     let (mut consortium, _) = consortium();
     consortium
         .tables
-        .put("public:ccf.internal.signatures", &ONLY, br#"{"root":"abcd"}"#);
+        .put("public:ccf.internal.signatures", &SINGLETON_KEY, br#"{"root":"abcd"}"#);
     let (pem, id) = certificate();
     let (rsa, _) = crypto::wrap::generate_rsa_pair().unwrap();
-    let set = only(
+    let set = single_action(
         "set_member",
         json!({"cert": pem, "encryption_pub_key": rsa, "member_data": {"n": 1}, "recovery_role": "Owner"}),
     );
@@ -30,7 +32,9 @@ fn members_are_set_and_removed() {
         r#"{"member_data":{"n":1},"recovery_role":"Owner","status":"Accepted"}"#
     );
     assert_eq!(consortium.get("members.acks", &id), json!({"state_digest": "abcd"}));
-    consortium.apply(&only("set_member", json!({"cert": pem}))).unwrap();
+    consortium
+        .apply(&single_action("set_member", json!({"cert": pem})))
+        .unwrap();
     assert_eq!(
         consortium.raw("members.info", id.as_bytes()).unwrap(),
         r#"{"status":"Accepted"}"#
@@ -39,7 +43,7 @@ fn members_are_set_and_removed() {
     consortium.put("history", &id, &json!({}));
     recovery_member(&mut consortium, "r", "Participant");
     let outcome = consortium
-        .apply(&only("remove_member", json!({"member_id": id})))
+        .apply(&single_action("remove_member", json!({"member_id": id})))
         .unwrap();
     assert_eq!(
         outcome.effects,
@@ -51,7 +55,7 @@ fn members_are_set_and_removed() {
     }
     assert_eq!(
         consortium
-            .apply(&only("remove_member", json!({"member_id": HEX})))
+            .apply(&single_action("remove_member", json!({"member_id": HEX})))
             .unwrap()
             .writes,
         []
@@ -66,7 +70,10 @@ fn renewed_member_is_found_by_current_certificate() {
         .tables
         .put("public:ccf.gov.members.certs", b"first", pem.as_bytes());
     consortium
-        .apply(&only("set_member", json!({"cert": pem, "member_data": {"n": 1}})))
+        .apply(&single_action(
+            "set_member",
+            json!({"cert": pem, "member_data": {"n": 1}}),
+        ))
         .unwrap();
     let expected = r#"{"member_data":{"n":1},"status":"Accepted"}"#;
     assert_eq!(consortium.raw("members.info", b"first").as_deref(), Some(expected));
@@ -82,7 +89,7 @@ fn member_data_is_replaced_entirely() {
         &json!({"member_data": {"x": 1}, "recovery_role": "Owner", "status": "Active"}),
     );
     consortium
-        .apply(&only(
+        .apply(&single_action(
             "set_member_data",
             json!({"member_id": "m", "member_data": {"y": 2}}),
         ))
@@ -110,7 +117,7 @@ fn users_are_set_and_removed() {
     let (mut consortium, _) = consortium();
     let (pem, id) = certificate();
     consortium
-        .apply(&only("set_user", json!({"cert": pem, "user_data": {"t": 1}})))
+        .apply(&single_action("set_user", json!({"cert": pem, "user_data": {"t": 1}})))
         .unwrap();
     assert_eq!(consortium.raw("users.certs", id.as_bytes()), Some(pem));
     assert_eq!(
@@ -118,10 +125,15 @@ fn users_are_set_and_removed() {
         r#"{"user_data":{"t":1}}"#
     );
     consortium
-        .apply(&only("set_user_data", json!({"user_id": id, "user_data": {"t": 2}})))
+        .apply(&single_action(
+            "set_user_data",
+            json!({"user_id": id, "user_data": {"t": 2}}),
+        ))
         .unwrap();
     assert_eq!(consortium.get("users.info", &id), json!({"user_data": {"t": 2}}));
-    consortium.apply(&only("remove_user", json!({"user_id": id}))).unwrap();
+    consortium
+        .apply(&single_action("remove_user", json!({"user_id": id})))
+        .unwrap();
     assert_eq!(consortium.raw("users.certs", id.as_bytes()), None);
     assert_eq!(consortium.raw("users.info", id.as_bytes()), None);
 }
@@ -145,8 +157,8 @@ fn actions_cannot_make_service_unrecoverable() {
     let (mut consortium, _) = consortium();
     recovery_member(&mut consortium, "r", "Participant");
     recovery_member(&mut consortium, "s", "Participant");
-    let threshold = |n: u32| only("set_recovery_threshold", json!({"recovery_threshold": n}));
-    let remove = |id: &str| only("remove_member", json!({"member_id": id}));
+    let threshold = |n: u32| single_action("set_recovery_threshold", json!({"recovery_threshold": n}));
+    let remove = |id: &str| single_action("remove_member", json!({"member_id": id}));
     let too_few = |n: u32, t: u32| {
         format!("Error: The number of active recovery members ({n}) would be less than the recovery threshold ({t})")
     };
@@ -155,7 +167,10 @@ fn actions_cannot_make_service_unrecoverable() {
         consortium.apply(&threshold(2)).unwrap().effects,
         [Effect::RefreshRecoveryShares]
     );
-    assert_eq!(consortium.get_only("service.config"), json!({"recovery_threshold": 2}));
+    assert_eq!(
+        consortium.get_singleton("service.config"),
+        json!({"recovery_threshold": 2})
+    );
     assert_eq!(consortium.apply(&threshold(2)).unwrap().effects, []);
     assert_eq!(reason(consortium.apply(&remove("r"))), too_few(1, 2));
     consortium.apply(&threshold(1)).unwrap();
@@ -171,15 +186,15 @@ fn actions_cannot_make_service_unrecoverable() {
 #[test]
 fn default_recovery_threshold_follows_share_holders() {
     let (mut consortium, pem) = consortium();
-    let threshold = |consortium: &Consortium| consortium.get_only("service.config")["recovery_threshold"].clone();
-    consortium.put_only("service.config", &json!({"recovery_threshold": 1}));
-    consortium.put_only("recovery_threshold_follows", &json!(true));
+    let threshold = |consortium: &Consortium| consortium.get_singleton("service.config")["recovery_threshold"].clone();
+    consortium.put_singleton("service.config", &json!({"recovery_threshold": 1}));
+    consortium.put_singleton("recovery_threshold_follows", &json!(true));
     consortium.service("Opening", &pem);
     for id in ["r", "s", "t"] {
         recovery_member(&mut consortium, id, "Participant");
     }
     consortium
-        .apply(&only(
+        .apply(&single_action(
             "transition_service_to_open",
             json!({"next_service_identity": pem}),
         ))
@@ -187,16 +202,19 @@ fn default_recovery_threshold_follows_share_holders() {
     assert_eq!(threshold(&consortium), 2);
     consortium.service("Open", &pem);
     consortium
-        .apply(&only("remove_member", json!({"member_id": "r"})))
+        .apply(&single_action("remove_member", json!({"member_id": "r"})))
         .unwrap();
     assert_eq!(threshold(&consortium), 2);
     consortium
-        .apply(&only("remove_member", json!({"member_id": "s"})))
+        .apply(&single_action("remove_member", json!({"member_id": "s"})))
         .unwrap();
     assert_eq!(threshold(&consortium), 1);
     // A vote fixes the threshold even if it sets the current value.
     consortium
-        .apply(&only("set_recovery_threshold", json!({"recovery_threshold": 1})))
+        .apply(&single_action(
+            "set_recovery_threshold",
+            json!({"recovery_threshold": 1}),
+        ))
         .unwrap();
     assert!(consortium.raw("recovery_threshold_follows", &[0; 8]).is_none());
 }
@@ -204,7 +222,7 @@ fn default_recovery_threshold_follows_share_holders() {
 #[test]
 fn opening_service_checks_preconditions() {
     let (mut consortium, pem) = consortium();
-    let open = |args: Value| only("transition_service_to_open", args);
+    let open = |args: Value| single_action("transition_service_to_open", args);
     consortium.service("Opening", &pem);
     assert!(
         reason(consortium.apply(&open(json!({"next_service_identity": pem})))).contains("active recovery members (0)")
@@ -223,7 +241,7 @@ fn opening_service_checks_preconditions() {
     consortium.service("Recovering", &pem);
     assert!(reason(consortium.apply(&open(json!({"next_service_identity": pem})))).contains("requires the previous"));
     assert!(reason(consortium.apply(&both)).contains("not that of the ledger"));
-    consortium.put_only("service.previous_service_identity", &json!(other));
+    consortium.put_singleton("service.previous_service_identity", &json!(other));
     assert_eq!(consortium.apply(&both).unwrap().effects, [effect(Some(other))]);
 }
 
@@ -234,9 +252,9 @@ fn new_constitution_is_stored_verbatim_and_drops_open_proposals() {
     consortium.record("old", &json!([contract("y")]), "Rejected");
     let text = "// é\nexport function validate(p) {}";
     consortium
-        .apply(&only("set_constitution", json!({"constitution": text})))
+        .apply(&single_action("set_constitution", json!({"constitution": text})))
         .unwrap();
-    assert_eq!(consortium.get_only("constitution"), json!(text));
+    assert_eq!(consortium.get_singleton("constitution"), json!(text));
     assert_eq!(consortium.get("proposals_info", "open")["state"], "Dropped");
     assert_eq!(consortium.get("proposals_info", "open")["proposer_id"], "p");
     assert_eq!(consortium.get("proposals_info", "old")["state"], "Rejected");
@@ -260,7 +278,7 @@ fn contracts_and_their_settings_are_recorded() {
         ("set_deployment_info", "info", "deployment_info"),
     ] {
         consortium
-            .apply(&only(
+            .apply(&single_action(
                 name,
                 json!({"contractId": "c", field: {"data": {"i": 1}, "more": 2}}),
             ))
@@ -274,7 +292,9 @@ fn contracts_and_their_settings_are_recorded() {
         ("telemetry", "disabled"),
     ] {
         let name = format!("set_contract_runtime_options_{}_{what}", status.trim_end_matches('d'));
-        consortium.apply(&only(&name, json!({"contractId": "c"}))).unwrap();
+        consortium
+            .apply(&single_action(&name, json!({"contractId": "c"})))
+            .unwrap();
         assert_eq!(
             consortium.get(&format!("contracts_{what}_status"), "c"),
             json!({"status": status})
@@ -287,7 +307,7 @@ fn options_and_limits_are_recorded() {
     let (mut consortium, _) = consortium();
     let option = "autoapprove-constitution-proposal";
     consortium
-        .apply(&only(
+        .apply(&single_action(
             "set_cgs_runtime_options",
             json!({"option": option, "status": "enabled"}),
         ))
@@ -298,17 +318,17 @@ fn options_and_limits_are_recorded() {
     );
     let options = json!({"max_heap_bytes": 1, "max_stack_bytes": 2, "max_execution_time_ms": 3});
     consortium
-        .apply(&only("set_js_runtime_options", options.clone()))
+        .apply(&single_action("set_js_runtime_options", options.clone()))
         .unwrap();
-    assert_eq!(consortium.get_only("js_runtime_options"), options);
+    assert_eq!(consortium.get_singleton("js_runtime_options"), options);
     consortium
-        .apply(&only(
+        .apply(&single_action(
             "set_service_configuration",
             json!({"recent_cose_proposals_window_size": 7, "recovery_threshold": null}),
         ))
         .unwrap();
     assert_eq!(
-        consortium.get_only("service.config"),
+        consortium.get_singleton("service.config"),
         json!({"recovery_threshold": 1, "recent_cose_proposals_window_size": 7})
     );
 }
@@ -337,10 +357,10 @@ fn service_actions_become_effects() {
 #[test]
 fn d32_first_decision_by_active_member_marks_consortium_formed() {
     let (mut consortium, _) = consortium();
-    let nothing = only("assert_service_identity", json!({}));
+    let nothing = single_action("assert_service_identity", json!({}));
     let mark = TableWrite {
         table: "public:ccf.gov.cgs_consortium".to_owned(),
-        key: ONLY.to_vec(),
+        key: SINGLETON_KEY.to_vec(),
         value: Some(br#"{"formed":true}"#.to_vec()),
     };
     assert_eq!(consortium.apply(&nothing).unwrap().writes, [mark]);

@@ -5,7 +5,7 @@ use std::{thread, time::Duration};
 use sandbox::{Call, Context, Effect, ScriptError};
 use serde_json::{Value, json};
 
-use crate::common::{Memory, body, call, pool, run, run_in, threw};
+use crate::common::{MemoryTables, body, call, pool, run, run_in, threw};
 
 fn value(text: &str) -> Value {
     run(&body(text)).unwrap().value
@@ -80,7 +80,7 @@ fn repeated_calls_behave_like_first_call() {
                 export function f(text) { calls += 1; if (text === '!') throw new Error(`${calls}`); \
                 return [calls, word.test(text), f.toString().length] }";
     let mut call = call(text);
-    let ask = |call: &Call| run_in(&pool, call, &mut Memory::default());
+    let ask = |call: &Call| run_in(&pool, call, &mut MemoryTables::default());
     for name in ["test[0]", "test[0]", "another name", "test[0]"] {
         name.clone_into(&mut call.module_name);
         call.arguments = vec![json!("word")];
@@ -146,7 +146,10 @@ fn calls_share_no_state() {
     let pool = pool();
     let call = call("let n = 0; export function f() { globalThis.m = (globalThis.m ?? 0) + 1; return ++n + m }");
     for _ in 0..3 {
-        assert_eq!(run_in(&pool, &call, &mut Memory::default()).unwrap().value, json!(2));
+        assert_eq!(
+            run_in(&pool, &call, &mut MemoryTables::default()).unwrap().value,
+            json!(2)
+        );
     }
 }
 
@@ -321,7 +324,7 @@ fn scripts_cannot_access_the_system() {
 /// makes the source unrecognised, so that each call gets a new interpreter for comparison.
 #[test]
 fn reused_interpreters_give_same_results_as_new_ones() {
-    let mut tables = Memory::default();
+    let mut tables = MemoryTables::default();
     let member = json!({"member_data": {}, "status": "Active"}).to_string();
     tables.put("public:ccf.gov.members.info", b"a", member.as_bytes());
     let next = json!({"from": "2026-01-01T00:00:00Z", "claims": {}, "proposalId": "p"}).to_string();

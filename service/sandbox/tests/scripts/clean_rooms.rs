@@ -3,9 +3,9 @@
 
 use serde_json::{Value, json};
 
-use crate::common::consortium::{Consortium, consortium, only};
+use crate::common::consortium::{Consortium, consortium, single_action};
 
-const NAMES_OF_OBJECTS: [&str; 6] = [
+const OBJECT_PROTOTYPE_NAMES: [&str; 6] = [
     "constructor",
     "__proto__",
     "toString",
@@ -27,8 +27,11 @@ fn invitation(id: &str, change: &str, claims: Value) -> Value {
 }
 
 /// Applies an action and returns its error message, if any.
-fn failure(consortium: &mut Consortium, name: &str, args: Value) -> Option<String> {
-    consortium.apply(&only(name, args)).err().map(|error| error.to_string())
+fn apply_error(consortium: &mut Consortium, name: &str, args: Value) -> Option<String> {
+    consortium
+        .apply(&single_action(name, args))
+        .err()
+        .map(|error| error.to_string())
 }
 
 #[test]
@@ -102,7 +105,7 @@ fn policy_actions_reject_invalid_arguments() {
     ] {
         let expected = Some(format!("Error: {expected}"));
         assert_eq!(
-            consortium.fault("set_clean_room_policy", args.clone()),
+            consortium.validation_error("set_clean_room_policy", args.clone()),
             expected,
             "{args}"
         );
@@ -116,25 +119,32 @@ fn policy_actions_reject_invalid_arguments() {
         add(Some(json!("jwt")), json!({"sub": ["s"], "iss": "i"})),
         policy("1234", "remove", None, json!({"x-ms-ver": "2"})),
     ] {
-        assert_eq!(consortium.fault("set_clean_room_policy", args.clone()), None, "{args}");
+        assert_eq!(
+            consortium.validation_error("set_clean_room_policy", args.clone()),
+            None,
+            "{args}"
+        );
     }
 }
 
 #[test]
 fn d15_only_listed_claim_names_are_allowed() {
     let (mut consortium, _) = consortium();
-    for name in NAMES_OF_OBJECTS {
+    for name in OBJECT_PROTOTYPE_NAMES {
         // Parse the claims from a string, because `json!` does not accept every name.
         let claims: Value = serde_json::from_str(&format!(r#"{{"{name}": "x"}}"#)).unwrap();
         for kind in ["snp-caci", "jwt", "snp-cvm"] {
             let args = policy("1234", "add", Some(json!(kind)), claims.clone());
             let expected = format!("Error: The claim '{name}' is not an allowed {kind} claim");
-            assert_eq!(consortium.fault("set_clean_room_policy", args), Some(expected));
+            assert_eq!(
+                consortium.validation_error("set_clean_room_policy", args),
+                Some(expected)
+            );
         }
         let expected = format!("Error: The claim '{name}' is not an allowed claim");
         let args = invitation("i", "add", claims);
         assert_eq!(
-            consortium.fault("set_user_invitation_by_jwt_claims", args),
+            consortium.validation_error("set_user_invitation_by_jwt_claims", args),
             Some(expected)
         );
     }
@@ -145,7 +155,7 @@ fn d27_policy_can_require_uvm_endorsements() {
     let (mut consortium, _) = consortium();
     let claims = json!({"uvm_endorsements-did": "d", "uvm_endorsements-feed": "f", "uvm_endorsements-svn": "100"});
     assert_eq!(
-        consortium.fault("set_clean_room_policy", policy("1234", "add", None, claims)),
+        consortium.validation_error("set_clean_room_policy", policy("1234", "add", None, claims)),
         None
     );
 }
@@ -158,7 +168,7 @@ fn d37_policies_cannot_be_empty() {
         ("set_user_invitation_by_jwt_claims", invitation("i", "add", Value::Null)),
     ] {
         assert_eq!(
-            consortium.fault(name, args),
+            consortium.validation_error(name, args),
             Some("Error: claims must be an object".to_owned())
         );
     }
@@ -182,7 +192,7 @@ fn policy_values_are_added_and_removed() {
     ] {
         let args = policy("1234", change, None, claims.clone());
         assert_eq!(
-            failure(&mut consortium, "set_clean_room_policy", args),
+            apply_error(&mut consortium, "set_clean_room_policy", args),
             None,
             "{change} {claims}"
         );
@@ -196,13 +206,13 @@ fn absent_policy_values_cannot_be_removed() {
     let args = |change: &str, value: &str| policy("1234", change, Some(json!("jwt")), json!({"sub": value}));
     let name = "set_clean_room_policy";
     assert_eq!(
-        failure(&mut consortium, name, args("remove", "a")).unwrap(),
+        apply_error(&mut consortium, name, args("remove", "a")).unwrap(),
         "Error: Cannot remove values of sub because the key does not exist in the clean room policy claims"
     );
     let both = policy("1234", "add", Some(json!("jwt")), json!({"sub": ["a", "b"]}));
-    assert_eq!(failure(&mut consortium, name, both), None);
+    assert_eq!(apply_error(&mut consortium, name, both), None);
     assert_eq!(
-        failure(&mut consortium, name, args("remove", "c")).unwrap(),
+        apply_error(&mut consortium, name, args("remove", "c")).unwrap(),
         "Error: Trying to remove value 'c' from a,b and it does not exist"
     );
     assert_eq!(consortium.get("policies.cleanroom-1234", "sub"), json!(["a", "b"]));
@@ -242,13 +252,13 @@ fn invitation_actions_reject_invalid_arguments() {
         ),
     ] {
         assert_eq!(
-            consortium.fault(name, args.clone()),
+            consortium.validation_error(name, args.clone()),
             Some(format!("Error: {expected}")),
             "{name} {args}"
         );
     }
     assert_eq!(
-        consortium.fault(set, invitation("i", "add", json!({"upn": "u", "tid": ["t"]}))),
+        consortium.validation_error(set, invitation("i", "add", json!({"upn": "u", "tid": ["t"]}))),
         None
     );
 }
@@ -258,11 +268,11 @@ fn invitation_is_created_and_updated() {
     let (mut consortium, _) = consortium();
     let set = "set_user_invitation_by_jwt_claims";
     assert_eq!(
-        failure(&mut consortium, set, invitation("i", "add", json!({"upn": "a"}))),
+        apply_error(&mut consortium, set, invitation("i", "add", json!({"upn": "a"}))),
         None
     );
     assert_eq!(
-        failure(
+        apply_error(
             &mut consortium,
             set,
             invitation("i", "add", json!({"upn": ["b"], "tid": "t"}))
@@ -275,11 +285,11 @@ fn invitation_is_created_and_updated() {
     );
     assert_eq!(consortium.get("user_invitations-i", "upn"), json!(["a", "b"]));
     assert_eq!(
-        failure(&mut consortium, set, invitation("i", "remove", json!({"sub": "s"}))).unwrap(),
+        apply_error(&mut consortium, set, invitation("i", "remove", json!({"sub": "s"}))).unwrap(),
         "Error: Cannot remove values of sub because the key does not exist in the invitation claims"
     );
     assert_eq!(
-        failure(&mut consortium, set, invitation("i", "remove", json!({"tid": "t"}))),
+        apply_error(&mut consortium, set, invitation("i", "remove", json!({"tid": "t"}))),
         None
     );
     assert_eq!(consortium.get("user_invitations-i", "tid"), Value::Null);
@@ -295,7 +305,7 @@ fn d11_removing_invitation_removes_its_acceptance() {
     consortium.put("accepted_user_invitations", "i", &json!({}));
     consortium.tables.put(accepted, b"i", br#"{"status":"Accepted"}"#);
     consortium.tables.put(accepted, b"j", br#"{"status":"Accepted"}"#);
-    let remove = |id: &str| only("remove_user_invitation_by_jwt_claims", json!({"invitationId": id}));
+    let remove = |id: &str| single_action("remove_user_invitation_by_jwt_claims", json!({"invitationId": id}));
     consortium.apply(&remove("i")).unwrap();
     for table in ["user_invitations", "accepted_user_invitations"] {
         assert_eq!(consortium.get(table, "i"), Value::Null, "{table}");
@@ -361,7 +371,7 @@ fn identity_actions_reject_invalid_arguments() {
         ),
     ] {
         assert_eq!(
-            consortium.fault(name, args.clone()),
+            consortium.validation_error(name, args.clone()),
             Some(format!("Error: {expected}")),
             "{name} {args}"
         );
@@ -374,7 +384,7 @@ fn accepting_identity_consumes_its_invitation() {
     let data = json!({"tenantId": "t", "identifier": "a", "more": 1});
     let identity = |invitation: Value| {
         let args = json!({"id": "u", "accountType": "microsoft", "invitationId": invitation, "data": data});
-        only("set_user_identity", args)
+        single_action("set_user_identity", args)
     };
     consortium.apply(&identity(Value::Null)).unwrap();
     assert_eq!(
@@ -388,11 +398,11 @@ fn accepting_identity_consumes_its_invitation() {
     );
     assert_eq!(consortium.get("accepted_user_invitations", "i"), json!({}));
     consortium
-        .apply(&only("remove_user_identity", json!({"id": "u"})))
+        .apply(&single_action("remove_user_identity", json!({"id": "u"})))
         .unwrap();
     assert_eq!(consortium.get("user_identities", "u"), Value::Null);
     consortium
-        .apply(&only("remove_user_identity", json!({"id": "u"})))
+        .apply(&single_action("remove_user_identity", json!({"id": "u"})))
         .unwrap();
 }
 
@@ -490,7 +500,7 @@ fn key_actions_reject_invalid_arguments() {
         ),
     ] {
         assert_eq!(
-            consortium.fault(name, args.clone()),
+            consortium.validation_error(name, args.clone()),
             Some(format!("Error: {expected}")),
             "{name} {args}"
         );
@@ -500,7 +510,7 @@ fn key_actions_reject_invalid_arguments() {
         "signing_enable_rotate_signing_key",
     ] {
         for args in [json!({}), Value::Null] {
-            assert_eq!(consortium.fault(name, args), None, "{name}");
+            assert_eq!(consortium.validation_error(name, args), None, "{name}");
         }
     }
 }
@@ -517,15 +527,17 @@ fn signing_keys_are_enabled_once_and_rotated() {
     ] {
         let (mut consortium, _) = consortium();
         let raw = |consortium: &Consortium, key: &str| consortium.raw(table, key.as_bytes());
-        consortium.apply(&only(rotate, json!({}))).unwrap();
+        consortium.apply(&single_action(rotate, json!({}))).unwrap();
         assert_eq!(raw(&consortium, "generateSigningKeyRequestId"), None);
-        consortium.apply(&only(enable, json!({"kid": "k"}))).unwrap();
-        consortium.apply(&only(enable, json!({"kid": "other"}))).unwrap();
+        consortium.apply(&single_action(enable, json!({"kid": "k"}))).unwrap();
+        consortium
+            .apply(&single_action(enable, json!({"kid": "other"})))
+            .unwrap();
         assert_eq!(raw(&consortium, "enabled").as_deref(), Some("true"));
         assert_eq!(raw(&consortium, "generateSigningKeyKid").as_deref(), Some("k"));
         assert_eq!(raw(&consortium, "generateSigningKeyRequestId").as_deref(), Some("1"));
         for _ in 0..9 {
-            consortium.apply(&only(rotate, json!({}))).unwrap();
+            consortium.apply(&single_action(rotate, json!({}))).unwrap();
         }
         assert_eq!(raw(&consortium, "generateSigningKeyRequestId").as_deref(), Some("10"));
     }
@@ -534,12 +546,12 @@ fn signing_keys_are_enabled_once_and_rotated() {
 #[test]
 fn d53_replacing_compromised_token_key_records_first_safe_key() {
     let (mut consortium, _) = consortium();
-    let replace = only("oidc_issuer_replace_compromised_signing_key", json!({}));
+    let replace = single_action("oidc_issuer_replace_compromised_signing_key", json!({}));
     let since = |consortium: &Consortium| consortium.raw("oidc_issuer", b"compromisedBefore");
     consortium.apply(&replace).unwrap();
     assert_eq!(since(&consortium), None, "there is no key");
     consortium
-        .apply(&only("enable_oidc_issuer", json!({"kid": "k"})))
+        .apply(&single_action("enable_oidc_issuer", json!({"kid": "k"})))
         .unwrap();
     consortium.apply(&replace).unwrap();
     assert_eq!(since(&consortium).as_deref(), Some("2"));
@@ -553,7 +565,10 @@ fn d53_replacing_compromised_token_key_records_first_safe_key() {
 fn issuer_url_is_set_by_vote() {
     let (mut consortium, _) = consortium();
     consortium
-        .apply(&only("set_oidc_issuer_url", json!({"issuer_url": "https://i"})))
+        .apply(&single_action(
+            "set_oidc_issuer_url",
+            json!({"issuer_url": "https://i"}),
+        ))
         .unwrap();
     assert_eq!(
         consortium.raw("oidc_issuer", b"issuerUrl").as_deref(),
@@ -566,7 +581,10 @@ fn d24_token_lifetime_is_set_by_vote() {
     let (mut consortium, _) = consortium();
     for seconds in [60, 86_400] {
         consortium
-            .apply(&only("set_oidc_token_lifetime", json!({"maximum_seconds": seconds})))
+            .apply(&single_action(
+                "set_oidc_token_lifetime",
+                json!({"maximum_seconds": seconds}),
+            ))
             .unwrap();
         assert_eq!(
             consortium.raw("oidc_issuer", b"maximumTokenLifetime"),
@@ -578,8 +596,8 @@ fn d24_token_lifetime_is_set_by_vote() {
 #[test]
 fn contract_ca_is_enabled_once_and_rotated() {
     let (mut consortium, _) = consortium();
-    let enable = only("enable_ca", json!({"contractId": "1234"}));
-    let rotate = only("ca_enable_rotate_signing_key", json!({"contractId": "1234"}));
+    let enable = single_action("enable_ca", json!({"contractId": "1234"}));
+    let rotate = single_action("ca_enable_rotate_signing_key", json!({"contractId": "1234"}));
     assert!(consortium.apply(&rotate).is_err());
     consortium.apply(&enable).unwrap();
     consortium.apply(&rotate).unwrap();
@@ -588,7 +606,7 @@ fn contract_ca_is_enabled_once_and_rotated() {
         consortium.raw("ca", b"1234").unwrap(),
         r#"{"enabled":"true","requestId":"2"}"#
     );
-    let replace = only("ca_replace_compromised_signing_key", json!({"contractId": "1234"}));
+    let replace = single_action("ca_replace_compromised_signing_key", json!({"contractId": "1234"}));
     consortium.apply(&replace).unwrap();
     consortium.apply(&rotate).unwrap();
     assert_eq!(
@@ -602,7 +620,10 @@ fn d23_token_algorithm_and_rotation_delay_are_set_by_vote() {
     let (mut consortium, _) = consortium();
     for algorithm in ["RS256", "PS256"] {
         consortium
-            .apply(&only("set_oidc_token_algorithm", json!({"algorithm": algorithm})))
+            .apply(&single_action(
+                "set_oidc_token_algorithm",
+                json!({"algorithm": algorithm}),
+            ))
             .unwrap();
         assert_eq!(
             consortium.raw("oidc_issuer", b"tokenAlgorithm").as_deref(),
@@ -611,7 +632,7 @@ fn d23_token_algorithm_and_rotation_delay_are_set_by_vote() {
     }
     for seconds in [0, 2_592_000] {
         consortium
-            .apply(&only("set_oidc_key_waiting_time", json!({"seconds": seconds})))
+            .apply(&single_action("set_oidc_key_waiting_time", json!({"seconds": seconds})))
             .unwrap();
         assert_eq!(
             consortium.raw("oidc_issuer", b"keyWaitingTime"),

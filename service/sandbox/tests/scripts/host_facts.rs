@@ -5,7 +5,7 @@ use std::time::Duration;
 use sandbox::{Budget, Call, Engine, RuntimeLimits, ScriptError, ScriptOutcome};
 use serde_json::json;
 
-use crate::common::{Memory, body, call, pool, run, threw};
+use crate::common::{MemoryTables, body, call, pool, run, threw};
 
 #[test]
 fn tcb_versions_become_policies() {
@@ -128,7 +128,7 @@ fn run_with_ample_time(call: &Call) -> Result<ScriptOutcome, ScriptError> {
     pool().run(
         "member",
         call,
-        &mut Memory::default(),
+        &mut MemoryTables::default(),
         &mut Budget::new(Duration::from_secs(20)),
     )
 }
@@ -147,7 +147,7 @@ fn voted_memory_limits_apply() {
             matches!(refused, ScriptError::MemoryLimit | ScriptError::Threw { .. }),
             "{refused:?}"
         );
-        call.limits = RuntimeLimits::MOST;
+        call.limits = RuntimeLimits::MAX;
         assert_eq!(run_with_ample_time(&call).unwrap().value, json!(value));
     }
 }
@@ -163,7 +163,7 @@ fn raised_limits_are_enforced() {
         "let a = []; for (let i = 0; i < 1e5; i++) a = [a]; return a",
     ] {
         let mut call = body(text);
-        call.limits = RuntimeLimits::MOST;
+        call.limits = RuntimeLimits::MAX;
         let refused = run_with_ample_time(&call).unwrap_err();
         assert!(
             matches!(refused, ScriptError::MemoryLimit | ScriptError::Threw { .. }),

@@ -5,7 +5,7 @@ use sandbox::{
 };
 use serde_json::json;
 
-use crate::common::{Memory, body, pool, run, run_in, threw};
+use crate::common::{MemoryTables, body, pool, run, run_in, threw};
 
 /// A mock issuer that returns placeholder certificates and rejects long validity periods.
 #[derive(Default)]
@@ -148,7 +148,7 @@ fn issuer_key_changes_become_ordered_effects() {
 fn latest_ledger_secret_seqno_comes_from_last_rekey() {
     let table = "public:ccf.internal.historical_encrypted_ledger_secret";
     let latest = |record: Option<&str>| {
-        let mut tables = Memory::default();
+        let mut tables = MemoryTables::default();
         if let Some(record) = record {
             tables.put(table, &[0; 8], record.as_bytes());
         }
@@ -175,14 +175,14 @@ fn oversized_and_deeply_nested_effects_throw() {
         "ccf.setJwtPublicSigningKeys('i', {}, 'x'.repeat(5e6)); ccf.setJwtPublicSigningKeys('i', {}, 'x'.repeat(5e6))";
     // On some CPUs, processing strings this large takes longer than the default time limit.
     let call = Call {
-        limits: RuntimeLimits::MOST,
+        limits: RuntimeLimits::MAX,
         ..apply(big)
     };
     let outcome = pool().run(
         "member",
         &call,
-        &mut Memory::default(),
-        &mut Budget::new(RuntimeLimits::MOST.time()),
+        &mut MemoryTables::default(),
+        &mut Budget::new(RuntimeLimits::MAX.time()),
     );
     assert_eq!(
         threw(outcome),

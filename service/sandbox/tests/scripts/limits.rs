@@ -5,7 +5,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{MAX_CERTIFICATE_BYTES, MAX_CERTIFICATES, MAX_PEM_BYTES};
 use serde_json::{Value, json};
 
-use crate::common::consortium::{consortium, only};
+use crate::common::consortium::{consortium, single_action};
 
 fn pem(tag: &str, der: &[u8]) -> String {
     format!("-----BEGIN {tag}-----\n{}\n-----END {tag}-----\n", STANDARD.encode(der))
@@ -35,18 +35,18 @@ fn certificates_in_proposals_have_limits() {
         ),
     ];
     for (action, argument, args) in actions {
-        assert_eq!(consortium.fault(action, args(&one)), None);
+        assert_eq!(consortium.validation_error(action, args(&one)), None);
         for text in &texts {
             let expected = format!("Error: {argument} must be a valid X509 certificate (bundle) in PEM format");
             assert_eq!(
-                consortium.fault(action, args(text)),
+                consortium.validation_error(action, args(text)),
                 Some(expected),
                 "{action} {text:.100}"
             );
         }
     }
     // A lone surrogate is valid JSON only in JavaScript, and must be rejected as a certificate.
-    let halved = only("set_user", json!({"cert": "HERE"}))
+    let halved = single_action("set_user", json!({"cert": "HERE"}))
         .to_string()
         .replace("HERE", "\\ud800");
     let refused = consortium.validate_text(&format!(r#"{{"actions":{halved}}}"#)).unwrap();
@@ -65,7 +65,7 @@ fn encryption_keys_in_proposals_have_limits() {
         "\0".repeat(1000),
         one.clone(),
     ] {
-        let fault = consortium.fault("set_member", json!({"cert": one, "encryption_pub_key": key}));
+        let fault = consortium.validation_error("set_member", json!({"cert": one, "encryption_pub_key": key}));
         assert_eq!(
             fault.unwrap(),
             "Error: encryption_pub_key must be an RSA public key in PEM format"

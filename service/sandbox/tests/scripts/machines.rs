@@ -3,7 +3,7 @@
 use sandbox::CertificateRequest;
 use serde_json::{Value, json};
 
-use crate::common::consortium::{Consortium, ONLY, consortium, only};
+use crate::common::consortium::{Consortium, SINGLETON_KEY, consortium, single_action};
 
 const NODE: &str = "1111111111111111111111111111111111111111111111111111111111111111";
 const OTHER: &str = "2222222222222222222222222222222222222222222222222222222222222222";
@@ -12,7 +12,10 @@ const FROM: &str = "261124034750Z";
 const CPU: &str = "00a00f11";
 
 fn failure(consortium: &mut Consortium, name: &str, args: Value) -> Option<String> {
-    consortium.apply(&only(name, args)).err().map(|error| error.to_string())
+    consortium
+        .apply(&single_action(name, args))
+        .err()
+        .map(|error| error.to_string())
 }
 
 /// Returns a consortium with a node that has submitted a certificate signing request.
@@ -24,7 +27,7 @@ fn with_node(status: &str) -> Consortium {
 }
 
 /// Returns the certificate request that the constitution made for a node, if any.
-fn endorsed(consortium: &Consortium, id: &str) -> Option<CertificateRequest> {
+fn requested_certificate(consortium: &Consortium, id: &str) -> Option<CertificateRequest> {
     let asked = consortium.raw("nodes.endorsed_certificates", id.as_bytes())?;
     Some(serde_json::from_str(&asked).unwrap())
 }
@@ -59,7 +62,7 @@ fn node_actions_reject_invalid_arguments() {
             ),
         ] {
             assert_eq!(
-                consortium.fault(name, args),
+                consortium.validation_error(name, args),
                 Some(format!("Error: {expected}")),
                 "{name}"
             );
@@ -70,7 +73,7 @@ fn node_actions_reject_invalid_arguments() {
 #[test]
 fn invalid_validity_periods_are_rejected() {
     let (mut consortium, _) = consortium();
-    consortium.put_only("service.config", &json!({"maximum_node_certificate_validity_days": 90}));
+    consortium.put_singleton("service.config", &json!({"maximum_node_certificate_validity_days": 90}));
     for (name, most) in [
         ("transition_node_to_trusted", 90),
         ("set_node_certificate_validity", 90),
@@ -95,13 +98,17 @@ fn invalid_validity_periods_are_rejected() {
             (args(json!(most + 1)), &long),
         ] {
             assert_eq!(
-                consortium.fault(name, args.clone()),
+                consortium.validation_error(name, args.clone()),
                 Some(format!("Error: {expected}")),
                 "{name} {args}"
             );
         }
         for days in [json!(1), json!(most), Value::Null] {
-            assert_eq!(consortium.fault(name, args(days.clone())), None, "{name} {days}");
+            assert_eq!(
+                consortium.validation_error(name, args(days.clone())),
+                None,
+                "{name} {days}"
+            );
         }
     }
 }
@@ -124,13 +131,13 @@ fn pending_nodes_are_admitted() {
             "status": "Trusted",
         })
     );
-    assert_eq!(endorsed(&consortium, NODE), endorsement(30));
+    assert_eq!(requested_certificate(&consortium, NODE), endorsement(30));
     // Admitting the node again changes nothing.
     assert_eq!(
         failure(&mut consortium, "transition_node_to_trusted", admit(json!(60))),
         None
     );
-    assert_eq!(endorsed(&consortium, NODE), endorsement(30));
+    assert_eq!(requested_certificate(&consortium, NODE), endorsement(30));
     let unknown = json!({"node_id": UNKNOWN, "valid_from": FROM});
     assert_eq!(
         failure(&mut consortium, "transition_node_to_trusted", unknown).unwrap(),
@@ -142,31 +149,33 @@ fn pending_nodes_are_admitted() {
 fn admitted_node_gets_latest_secret_and_maximum_validity() {
     let mut consortium = with_node("Pending");
     let chain = br#"{"next_version":40}"#;
+    consortium.tables.put(
+        "public:ccf.internal.historical_encrypted_ledger_secret",
+        &SINGLETON_KEY,
+        chain,
+    );
+    consortium.put_singleton("service.config", &json!({"maximum_node_certificate_validity_days": 90}));
     consortium
-        .tables
-        .put("public:ccf.internal.historical_encrypted_ledger_secret", &ONLY, chain);
-    consortium.put_only("service.config", &json!({"maximum_node_certificate_validity_days": 90}));
-    consortium
-        .apply(&only(
+        .apply(&single_action(
             "transition_node_to_trusted",
             json!({"node_id": NODE, "valid_from": FROM}),
         ))
         .unwrap();
     assert_eq!(consortium.get("nodes.info", NODE)["ledger_secret_seqno"], 40);
-    assert_eq!(endorsed(&consortium, NODE), endorsement(90));
+    assert_eq!(requested_certificate(&consortium, NODE), endorsement(90));
 }
 
 #[test]
 fn removed_nodes_cannot_be_admitted_again() {
     let mut consortium = with_node("Retired");
     consortium
-        .apply(&only(
+        .apply(&single_action(
             "transition_node_to_trusted",
             json!({"node_id": NODE, "valid_from": FROM}),
         ))
         .unwrap();
     assert_eq!(consortium.get("nodes.info", NODE)["status"], "Retired");
-    assert_eq!(endorsed(&consortium, NODE), None);
+    assert_eq!(requested_certificate(&consortium, NODE), None);
 }
 
 #[test]
@@ -198,12 +207,15 @@ fn node_data_is_replaced() {
         (Value::Null, Value::Null),
     ] {
         consortium
-            .apply(&only("set_node_data", json!({"node_id": NODE, "node_data": given})))
+            .apply(&single_action(
+                "set_node_data",
+                json!({"node_id": NODE, "node_data": given}),
+            ))
             .unwrap();
         assert_eq!(consortium.get("nodes.info", NODE)["node_data"], expected);
     }
     consortium
-        .apply(&only("set_node_data", json!({"node_id": NODE})))
+        .apply(&single_action("set_node_data", json!({"node_id": NODE})))
         .unwrap();
     assert_eq!(consortium.get("nodes.info", NODE).get("node_data"), None);
     assert_eq!(
@@ -218,7 +230,7 @@ fn node_certificate_is_renewed() {
     let args = |id: &str, days: u32| json!({"node_id": id, "valid_from": FROM, "validity_period_days": days});
     let mut consortium = with_node("Trusted");
     assert_eq!(failure(&mut consortium, renew, args(NODE, 7)), None);
-    assert_eq!(endorsed(&consortium, NODE), endorsement(7));
+    assert_eq!(requested_certificate(&consortium, NODE), endorsement(7));
     let refused = |consortium: &mut Consortium, id: &str, days| failure(consortium, renew, args(id, days)).unwrap();
     assert_eq!(
         refused(&mut consortium, UNKNOWN, 7),
@@ -254,28 +266,31 @@ fn all_node_certificates_are_renewed() {
         &json!({"certificate_signing_request": "CSR", "status": "Retired"}),
     );
     consortium
-        .apply(&only("set_all_nodes_certificate_validity", json!({"valid_from": FROM})))
+        .apply(&single_action(
+            "set_all_nodes_certificate_validity",
+            json!({"valid_from": FROM}),
+        ))
         .unwrap();
-    assert_eq!(endorsed(&consortium, NODE), endorsement(365));
-    assert_eq!(endorsed(&consortium, OTHER), endorsement(365));
-    assert_eq!(endorsed(&consortium, UNKNOWN), None);
+    assert_eq!(requested_certificate(&consortium, NODE), endorsement(365));
+    assert_eq!(requested_certificate(&consortium, OTHER), endorsement(365));
+    assert_eq!(requested_certificate(&consortium, UNKNOWN), None);
 }
 
 #[test]
 fn service_certificate_is_renewed() {
     let (mut consortium, _) = consortium();
     let renew = "set_service_certificate_validity";
-    let mut info = consortium.get_only("service.info");
+    let mut info = consortium.get_singleton("service.info");
     let args = |days: u32| json!({"valid_from": FROM, "validity_period_days": days});
     assert!(failure(&mut consortium, renew, args(366)).is_some());
-    assert_eq!(consortium.get_only("service.info"), info);
+    assert_eq!(consortium.get_singleton("service.info"), info);
     assert_eq!(failure(&mut consortium, renew, args(100)), None);
     let asked = CertificateRequest::Network {
         valid_from: FROM.to_owned(),
         days: 100,
     };
     info["cert"] = json!(serde_json::to_string(&asked).unwrap());
-    assert_eq!(consortium.get_only("service.info"), info);
+    assert_eq!(consortium.get_singleton("service.info"), info);
 }
 
 #[test]
@@ -410,19 +425,25 @@ fn join_policy_actions_reject_invalid_arguments() {
         ),
     ] {
         assert_eq!(
-            consortium.fault(name, args.clone()),
+            consortium.validation_error(name, args.clone()),
             Some(format!("Error: {expected}")),
             "{name} {args}"
         );
     }
     let unknown = consortium
-        .fault("set_snp_minimum_tcb_version_hex", tcb("00000000", "d315000000000004"))
+        .validation_error("set_snp_minimum_tcb_version_hex", tcb("00000000", "d315000000000004"))
         .unwrap();
     assert!(unknown.contains("family"), "{unknown}");
-    assert_eq!(consortium.fault("add_snp_host_data", host(digest, "abc")), None);
-    assert_eq!(consortium.fault("add_snp_uvm_endorsement", uvm(json!("100"))), None);
     assert_eq!(
-        consortium.fault("set_snp_minimum_tcb_version_hex", tcb(CPU, "d315000000000004")),
+        consortium.validation_error("add_snp_host_data", host(digest, "abc")),
+        None
+    );
+    assert_eq!(
+        consortium.validation_error("add_snp_uvm_endorsement", uvm(json!("100"))),
+        None
+    );
+    assert_eq!(
+        consortium.validation_error("set_snp_minimum_tcb_version_hex", tcb(CPU, "d315000000000004")),
         None
     );
 }
@@ -457,10 +478,10 @@ fn join_policies_are_added_and_removed() {
         let mut args = more;
         args[field] = json!("ab");
         consortium
-            .apply(&only(&format!("add_{subject}"), args.clone()))
+            .apply(&single_action(&format!("add_{subject}"), args.clone()))
             .unwrap();
         assert_eq!(consortium.get(table, "ab"), expected, "{subject}");
-        let remove = only(&format!("remove_{subject}"), args);
+        let remove = single_action(&format!("remove_{subject}"), args);
         consortium.apply(&remove).unwrap();
         assert_eq!(consortium.get(table, "ab"), Value::Null, "{subject}");
         assert_eq!(consortium.apply(&remove).unwrap().writes, [], "{subject}");
@@ -478,7 +499,10 @@ fn uvm_endorsements_are_stored_by_issuer_and_feed() {
             "remove_snp_uvm_endorsement"
         };
         consortium
-            .apply(&only(name, json!({"did": "did:x", "feed": feed, "svn": "100"})))
+            .apply(&single_action(
+                name,
+                json!({"did": "did:x", "feed": feed, "svn": "100"}),
+            ))
             .unwrap();
         consortium.raw(table, b"did:x")
     };
@@ -504,11 +528,13 @@ fn uvm_endorsements_are_stored_by_issuer_and_feed() {
 fn minimum_tcb_versions_are_stored_by_cpuid() {
     let (mut consortium, _) = consortium();
     let set = json!({"cpuid": CPU, "tcb_version": "d315000000000804"});
-    consortium.apply(&only("set_snp_minimum_tcb_version_hex", set)).unwrap();
+    consortium
+        .apply(&single_action("set_snp_minimum_tcb_version_hex", set))
+        .unwrap();
     let expected = json!({"boot_loader": 4, "hexstring": "d315000000000804", "microcode": 211, "snp": 21, "tee": 8});
     assert_eq!(consortium.get("nodes.snp.tcb_versions", CPU), expected);
     consortium
-        .apply(&only("remove_snp_minimum_tcb_version", json!({"cpuid": CPU})))
+        .apply(&single_action("remove_snp_minimum_tcb_version", json!({"cpuid": CPU})))
         .unwrap();
     assert_eq!(consortium.get("nodes.snp.tcb_versions", CPU), Value::Null);
 }
@@ -542,8 +568,8 @@ fn widening_join_policy_drops_other_proposals() {
         ("set_user_data", json!({"user_id": NODE}), false),
     ] {
         for expected in [if ends { "Dropped" } else { "Open" }, "Open"] {
-            consortium.record("theirs", &only("set_user_data", json!({})), "Open");
-            consortium.apply(&only(name, args.clone())).unwrap();
+            consortium.record("theirs", &single_action("set_user_data", json!({})), "Open");
+            consortium.apply(&single_action(name, args.clone())).unwrap();
             assert_eq!(consortium.get("proposals_info", "theirs")["state"], expected, "{name}");
         }
     }

@@ -6,17 +6,17 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use crate::common::{
-    consortium::{Consortium, action, certificate, only},
+    consortium::{Consortium, action, certificate, single_action},
     operated::{
-        CPU, Case, FORMER, NODE, STATES, STRANGER, TRUSTED, admit, bundle, cases, member, member_data, operated,
-        remove_uvm, set_member, tcb, threshold, uvm,
+        CPU, Case, NODE, STATES, TRUSTED, WRONG_HOST_DATA_NODE, WRONG_MEASUREMENT_NODE, admit, bundle, cases,
+        consortium_with_operator, member, member_data, remove_uvm, set_member, tcb, threshold, uvm,
     },
 };
 
 #[test]
 fn d32_operators_decide_routine_actions_alone() {
-    let mut before = operated();
-    let mut after = operated();
+    let mut before = consortium_with_operator();
+    let mut after = consortium_with_operator();
     after.member("c", "Active", json!({}));
     let word = |alone: bool| if alone { "Accepted" } else { "Open" };
     for (action, alone_before, alone_after) in cases() {
@@ -47,7 +47,7 @@ fn d32_operators_decide_routine_actions_alone() {
 
 #[test]
 fn d32_operator_rights_are_independent_of_service_status() {
-    let mut consortium = operated();
+    let mut consortium = consortium_with_operator();
     consortium.member("c", "Active", json!({}));
     for state in STATES {
         consortium.service(state, "x");
@@ -64,7 +64,7 @@ fn d32_operator_rights_are_independent_of_service_status() {
 
 #[test]
 fn d32_one_privileged_action_requires_vote_on_whole_proposal() {
-    let mut consortium = operated();
+    let mut consortium = consortium_with_operator();
     consortium.member("c", "Active", json!({}));
     let (lawful, unlawful): (Vec<_>, Vec<_>) = cases().into_iter().partition(|(_, _, alone)| *alone);
     let all = |cases: &[Case]| cases.iter().map(|(action, _, _)| action.clone()).collect::<Vec<_>>();
@@ -78,7 +78,7 @@ fn d32_one_privileged_action_requires_vote_on_whole_proposal() {
 
 #[test]
 fn d32_removing_and_re_adding_does_not_bypass_vote() {
-    let mut consortium = operated();
+    let mut consortium = consortium_with_operator();
     consortium.member("c", "Active", json!({}));
     consortium.service("Open", "x");
     // Within one proposal, actions are compared with the state before the proposal. A removed value can be added back
@@ -105,11 +105,11 @@ fn d32_removing_and_re_adding_does_not_bypass_vote() {
         "Open"
     );
     consortium
-        .apply(&only("remove_ca_cert_bundle", json!({"name": "bundle"})))
+        .apply(&single_action("remove_ca_cert_bundle", json!({"name": "bundle"})))
         .unwrap();
     assert_eq!(consortium.resolve("o", &json!([bundle("bundle", "PEM")]), ""), "Open");
     consortium
-        .apply(&only("remove_snp_minimum_tcb_version", json!({"cpuid": CPU})))
+        .apply(&single_action("remove_snp_minimum_tcb_version", json!({"cpuid": CPU})))
         .unwrap();
     assert_eq!(
         consortium.resolve("o", &json!([tcb(CPU, "ffffffffffffffff")]), ""),
@@ -119,7 +119,7 @@ fn d32_removing_and_re_adding_does_not_bypass_vote() {
 
 #[test]
 fn d32_operators_cannot_lower_minimum_version() {
-    let mut consortium = operated();
+    let mut consortium = consortium_with_operator();
     consortium.member("c", "Active", json!({}));
     consortium.service("Opening", "x");
     consortium
@@ -135,10 +135,10 @@ fn d32_operators_cannot_lower_minimum_version() {
 
 #[test]
 fn d32_only_widening_policy_drops_other_proposals() {
-    let mut consortium = operated();
+    let mut consortium = consortium_with_operator();
     consortium.member("c", "Active", json!({}));
     let state = |consortium: &Consortium| consortium.get("proposals_info", "theirs")["state"].clone();
-    consortium.record("theirs", &only("set_user_data", json!({})), "Open");
+    consortium.record("theirs", &single_action("set_user_data", json!({})), "Open");
     // Widening is judged against the state before the proposal. Otherwise an operator could drop other members'
     // proposals at will.
     consortium
@@ -161,7 +161,7 @@ fn d32_only_widening_policy_drops_other_proposals() {
 
 #[test]
 fn d32_nodes_are_checked_against_current_join_policy() {
-    let mut consortium = operated();
+    let mut consortium = consortium_with_operator();
     consortium.member("c", "Active", json!({}));
     assert_eq!(consortium.resolve("o", &json!([admit(NODE)]), ""), "Accepted");
     consortium.put("nodes.virtual.measurements", "measurement", &json!("Retired"));
@@ -171,7 +171,7 @@ fn d32_nodes_are_checked_against_current_join_policy() {
 
 #[test]
 fn d32_operator_cannot_admit_node_without_attested_claims() {
-    let mut consortium = operated();
+    let mut consortium = consortium_with_operator();
     consortium.member("c", "Active", json!({}));
     consortium.put("nodes.virtual.measurements", "undefined", &json!("AllowedToJoin"));
     for claims in [
@@ -198,7 +198,7 @@ fn d32_snp_nodes_are_checked_claim_by_claim() {
         "tcb_version": "d315000000000004",
         "uvm_endorsement": {"did": "did:known", "feed": "feed", "svn": "100"},
     });
-    let mut consortium = operated();
+    let mut consortium = consortium_with_operator();
     consortium.member("c", "Active", json!({}));
     consortium.put("nodes.snp.host_data", &host_data, &json!(""));
     let admits = |consortium: &mut Consortium, claims: &Value| {
@@ -229,12 +229,12 @@ fn d32_snp_nodes_are_checked_claim_by_claim() {
 
 #[test]
 fn d32_consortium_stays_formed_without_active_members() {
-    let mut consortium = operated();
+    let mut consortium = consortium_with_operator();
     consortium.member("c", "Active", json!({}));
     let grant = json!([member(json!({"isOperator": true}))]);
     assert_eq!(consortium.resolve("o", &grant, ""), "Open");
     consortium
-        .apply(&only("set_user_data", json!({"user_id": "u"})))
+        .apply(&single_action("set_user_data", json!({"user_id": "u"})))
         .unwrap();
     consortium.member("c", "Accepted", json!({}));
     assert_eq!(
@@ -248,14 +248,14 @@ fn d32_consortium_stays_formed_without_active_members() {
 #[test]
 fn d32_consortium_stays_formed_after_last_member_leaves() {
     let (pem, id) = certificate();
-    let set = |data: Value| only("set_member", json!({"cert": pem, "member_data": data}));
+    let set = |data: Value| single_action("set_member", json!({"cert": pem, "member_data": data}));
     for last in [
         set(json!({})),
         set(json!({"isOperator": true})),
-        only("remove_member", json!({"member_id": id})),
+        single_action("remove_member", json!({"member_id": id})),
         json!([member_data(&id, json!({"isOperator": true}))]),
     ] {
-        let mut consortium = operated();
+        let mut consortium = consortium_with_operator();
         consortium.member(&id, "Active", json!({}));
         consortium.service("Opening", &pem);
         consortium.apply(&last).unwrap();
@@ -282,7 +282,7 @@ fn d32_operators_cannot_make_invited_members_operators() {
         (Some(json!({"isRecoveryOperator": true})), "Open"),
         (Some(json!({"cgsRoles": {"contractOperator": "true"}})), "Open"),
     ] {
-        let mut consortium = operated();
+        let mut consortium = consortium_with_operator();
         let (pem, id) = certificate();
         if let Some(data) = &known {
             consortium.member(&id, "Accepted", data.clone());
@@ -306,7 +306,7 @@ fn d32_operators_cannot_make_invited_members_operators() {
 /// If a proposal's actions require different roles, no single role covers the proposal, so it needs a vote.
 #[test]
 fn d32_rights_of_several_roles_are_not_combined() {
-    let mut consortium = operated();
+    let mut consortium = consortium_with_operator();
     consortium.member("c", "Active", json!({}));
     let roles = json!({"cgsOperator": "true", "contractOperator": "true"});
     consortium.member("o", "Active", json!({"isOperator": true, "cgsRoles": roles}));
@@ -338,9 +338,9 @@ fn d32_rights_of_several_roles_are_not_combined() {
 /// proposer and every service status.
 #[test]
 fn d07_new_constitution_needs_all_members_in_every_status() {
-    let rules = only("set_constitution", json!({"constitution": "x"}));
+    let rules = single_action("set_constitution", json!({"constitution": "x"}));
     for state in STATES {
-        let mut consortium = operated();
+        let mut consortium = consortium_with_operator();
         consortium.member("d", "Accepted", json!({}));
         consortium.member("g", "Active", json!({"cgsRoles": {"cgsOperator": "true"}}));
         consortium.service(state, "x");
@@ -405,7 +405,7 @@ const REMOVE_ONLY: [&str; 9] = [
 ];
 
 impl TrustSettings {
-    fn of(consortium: &Consortium) -> Self {
+    fn from_consortium(consortium: &Consortium) -> Self {
         let table = |name: &str| {
             consortium
                 .tables
@@ -437,7 +437,7 @@ impl TrustSettings {
         Self {
             feeds,
             minimums: table("nodes.snp.tcb_versions").into_iter().map(minimum).collect(),
-            threshold: consortium.get_only("service.config")["recovery_threshold"]
+            threshold: consortium.get_singleton("service.config")["recovery_threshold"]
                 .as_u64()
                 .unwrap(),
             records: REMOVE_ONLY.iter().flat_map(|name| records(name)).collect(),
@@ -468,7 +468,7 @@ impl TrustSettings {
 }
 
 fn trusted_nodes(consortium: &Consortium) -> Vec<&str> {
-    let nodes = [NODE, STRANGER, FORMER, TRUSTED].into_iter();
+    let nodes = [NODE, WRONG_HOST_DATA_NODE, WRONG_MEASUREMENT_NODE, TRUSTED].into_iter();
     nodes
         .filter(|id| consortium.get("nodes.info", id)["status"] == "Trusted")
         .collect()
@@ -485,11 +485,11 @@ proptest! {
         proposals in prop::collection::vec(
             prop::collection::vec(prop::sample::select(cases()), 1..4), 1..25),
     ) {
-        let mut consortium = operated();
+        let mut consortium = consortium_with_operator();
         consortium.member("c", "Active", json!({}));
         consortium.service(state, "x");
-        consortium.record("theirs", &only("set_user_data", json!({})), "Open");
-        let mut before = TrustSettings::of(&consortium);
+        consortium.record("theirs", &single_action("set_user_data", json!({})), "Open");
+        let mut before = TrustSettings::from_consortium(&consortium);
         for proposal in proposals {
             let actions = json!(proposal.into_iter().map(|(action, _, _)| action).collect::<Vec<_>>());
             if consortium.resolve("o", &actions, "o+ r+") != "Accepted" {
@@ -497,7 +497,7 @@ proptest! {
             }
             // A failed `apply` changes nothing, so its error does not matter here.
             let _failed = consortium.apply(&actions).is_err();
-            let now = TrustSettings::of(&consortium);
+            let now = TrustSettings::from_consortium(&consortium);
             prop_assert!(now.is_within(&before), "{actions}");
             prop_assert!(trusted_nodes(&consortium).iter().all(|id| [NODE, TRUSTED].contains(id)), "{actions}");
             prop_assert_eq!(&consortium.get("proposals_info", "theirs")["state"], "Open", "{}", actions);

@@ -2,16 +2,16 @@
 
 use serde_json::{Value, json};
 
-use crate::common::consortium::{Consortium, action, contract, document, only};
+use crate::common::consortium::{Consortium, action, contract, document, single_action};
 
 /// Returns a proposal to which no special voting rules apply.
-fn plain() -> Value {
-    only("set_user_data", json!({"user_id": "u", "user_data": {}}))
+fn ordinary_proposal() -> Value {
+    single_action("set_user_data", json!({"user_id": "u", "user_data": {}}))
 }
 
 #[test]
 fn unanimity_counts_active_voting_members() {
-    let mut consortium = Consortium::of(&["a", "b", "c"]);
+    let mut consortium = Consortium::with_members(&["a", "b", "c"]);
     consortium.member("o", "Active", json!({"isOperator": true}));
     consortium.member("r", "Active", json!({"isRecoveryOperator": true}));
     consortium.member("g", "Active", json!({"cgsRoles": {"cgsOperator": "true"}}));
@@ -27,13 +27,17 @@ fn unanimity_counts_active_voting_members() {
         ("a+ b+ i+", "Open"),
         ("a- b- c-", "Open"),
     ] {
-        assert_eq!(consortium.resolve("a", &plain(), votes), expected, "{votes}");
+        assert_eq!(
+            consortium.resolve("a", &ordinary_proposal(), votes),
+            expected,
+            "{votes}"
+        );
     }
 }
 
 #[test]
 fn contracts_require_votes_of_invited_members() {
-    let mut consortium = Consortium::of(&["a", "b"]);
+    let mut consortium = Consortium::with_members(&["a", "b"]);
     consortium.member("i", "Accepted", json!({}));
     assert_eq!(consortium.resolve("a", &json!([contract("x")]), "a+ b+"), "Open");
     assert_eq!(consortium.resolve("a", &json!([document("x")]), "a+ b+"), "Accepted");
@@ -53,11 +57,15 @@ fn roles_require_exact_values() {
         json!([]),
         Value::Null,
     ] {
-        let mut consortium = Consortium::of(&["a"]);
+        let mut consortium = Consortium::with_members(&["a"]);
         consortium.member("b", "Active", data.clone());
-        assert_eq!(consortium.resolve("a", &plain(), "a+"), "Open", "{data} is counted");
         assert_eq!(
-            consortium.resolve("a", &plain(), "a+ b+"),
+            consortium.resolve("a", &ordinary_proposal(), "a+"),
+            "Open",
+            "{data} is counted"
+        );
+        assert_eq!(
+            consortium.resolve("a", &ordinary_proposal(), "a+ b+"),
             "Accepted",
             "{data} is counted"
         );
@@ -67,31 +75,31 @@ fn roles_require_exact_values() {
 #[test]
 fn d07_empty_electorate_is_not_unanimous() {
     let mut nobody = Consortium::new();
-    assert_eq!(nobody.resolve("p", &plain(), ""), "Open");
+    assert_eq!(nobody.resolve("p", &ordinary_proposal(), ""), "Open");
     nobody.member("o", "Active", json!({"isRecoveryOperator": true}));
     nobody.member("i", "Accepted", json!({}));
-    assert_eq!(nobody.resolve("o", &plain(), "o+ i+"), "Open");
+    assert_eq!(nobody.resolve("o", &ordinary_proposal(), "o+ i+"), "Open");
     assert_eq!(nobody.resolve("o", &json!([contract("x")]), "o+"), "Open");
 }
 
 #[test]
 fn d18_ballots_of_removed_members_are_ignored() {
-    let mut consortium = Consortium::of(&["a", "b"]);
-    assert_eq!(consortium.resolve("a", &plain(), "a+ b+ gone-"), "Accepted");
-    assert_eq!(consortium.resolve("a", &plain(), "a+ gone+"), "Open");
+    let mut consortium = Consortium::with_members(&["a", "b"]);
+    assert_eq!(consortium.resolve("a", &ordinary_proposal(), "a+ b+ gone-"), "Accepted");
+    assert_eq!(consortium.resolve("a", &ordinary_proposal(), "a+ gone+"), "Open");
     assert_eq!(
         consortium.resolve("a", &json!([contract("x")]), "a+ b+ gone-"),
         "Accepted"
     );
-    assert_eq!(consortium.resolve("gone", &plain(), "a+ b+"), "Accepted");
+    assert_eq!(consortium.resolve("gone", &ordinary_proposal(), "a+ b+"), "Accepted");
 }
 
 #[test]
 fn d18_removing_member_needs_no_certificate() {
-    let mut consortium = Consortium::of(&["a", "b"]);
+    let mut consortium = Consortium::with_members(&["a", "b"]);
     consortium.member("o", "Active", json!({"isOperator": true}));
     consortium.member("p", "Active", json!({"isOperator": true}));
-    let remove = |id: &str| only("remove_member", json!({"member_id": id}));
+    let remove = |id: &str| single_action("remove_member", json!({"member_id": id}));
     assert_eq!(consortium.resolve("a", &remove("b"), "a+"), "Open");
     assert_eq!(consortium.resolve("a", &remove("b"), "a+ b+"), "Accepted");
     assert_eq!(consortium.resolve("o", &remove("b"), ""), "Open");
@@ -102,7 +110,7 @@ fn d18_removing_member_needs_no_certificate() {
 
 #[test]
 fn d20_member_activation_can_complete_decision() {
-    let mut consortium = Consortium::of(&["a"]);
+    let mut consortium = Consortium::with_members(&["a"]);
     consortium.member("i", "Accepted", json!({}));
     let proposal = json!([contract("x")]);
     assert_eq!(consortium.resolve("a", &proposal, "a+"), "Open");
@@ -112,7 +120,7 @@ fn d20_member_activation_can_complete_decision() {
 
 #[test]
 fn any_member_can_veto_contract_actions() {
-    let mut consortium = Consortium::of(&["a", "b"]);
+    let mut consortium = Consortium::with_members(&["a", "b"]);
     consortium.member("o", "Active", json!({"isOperator": true}));
     consortium.member("i", "Accepted", json!({}));
     for (name, vetoable) in [
@@ -125,7 +133,7 @@ fn any_member_can_veto_contract_actions() {
         ("set_constitution", false),
         ("set_member", false),
     ] {
-        let proposal = only(name, json!({"contractId": "x"}));
+        let proposal = single_action(name, json!({"contractId": "x"}));
         let expected = if vetoable { "Rejected" } else { "Open" };
         for vote in ["a-", "o-", "i-", "a+ b-"] {
             assert_eq!(consortium.resolve("a", &proposal, vote), expected, "{name} {vote}");
@@ -134,7 +142,7 @@ fn any_member_can_veto_contract_actions() {
     for proposal in [
         json!([contract("x")]),
         json!([document("x")]),
-        json!([plain()[0], document("x")]),
+        json!([ordinary_proposal()[0], document("x")]),
     ] {
         assert_eq!(consortium.resolve("a", &proposal, "a+ b+ o-"), "Rejected");
     }
@@ -142,7 +150,7 @@ fn any_member_can_veto_contract_actions() {
 
 #[test]
 fn contracts_cannot_be_mixed_with_other_actions_or_repeated() {
-    let mut consortium = Consortium::of(&["a"]);
+    let mut consortium = Consortium::with_members(&["a"]);
     consortium.put("accepted_contracts", "accepted", &json!({}));
     consortium.record("other", &json!([contract("pending"), contract("pending2")]), "Open");
     consortium.record("old", &json!([contract("withdrawn")]), "Withdrawn");
@@ -150,7 +158,7 @@ fn contracts_cannot_be_mixed_with_other_actions_or_repeated() {
     for (actions, expected) in [
         (json!([contract("x")]), "Accepted"),
         (json!([contract("x"), contract("y")]), "Accepted"),
-        (json!([contract("x"), plain()[0]]), "Rejected"),
+        (json!([contract("x"), ordinary_proposal()[0]]), "Rejected"),
         (json!([document("x"), contract("x")]), "Rejected"),
         (json!([contract("x"), contract("x")]), "Rejected"),
         (json!([contract("accepted")]), "Rejected"),
@@ -170,11 +178,14 @@ fn contracts_cannot_be_mixed_with_other_actions_or_repeated() {
 
 #[test]
 fn documents_are_decided_once() {
-    let mut consortium = Consortium::of(&["a"]);
+    let mut consortium = Consortium::with_members(&["a"]);
     consortium.put("accepted_member_documents", "accepted", &json!({}));
     consortium.record("other", &json!([document("pending"), contract("c")]), "Open");
     for (actions, expected) in [
-        (json!([document("x"), document("y"), plain()[0]]), "Accepted"),
+        (
+            json!([document("x"), document("y"), ordinary_proposal()[0]]),
+            "Accepted",
+        ),
         (json!([document("x"), document("x")]), "Rejected"),
         (json!([document("accepted")]), "Rejected"),
         (json!([document("pending")]), "Rejected"),
@@ -186,7 +197,7 @@ fn documents_are_decided_once() {
 
 #[test]
 fn d05_resolved_proposals_do_not_block_new_ones() {
-    let mut consortium = Consortium::of(&["a"]);
+    let mut consortium = Consortium::with_members(&["a"]);
     for (number, state) in ["Accepted", "Rejected", "Withdrawn", "Failed", "Dropped"]
         .into_iter()
         .enumerate()
@@ -213,20 +224,20 @@ fn add_long_history(consortium: &mut Consortium) {
 
 #[test]
 fn d05_decisions_work_with_long_history() {
-    let mut consortium = Consortium::of(&["a"]);
+    let mut consortium = Consortium::with_members(&["a"]);
     add_long_history(&mut consortium);
     consortium.record("other", &json!([contract("y")]), "Open");
     assert_eq!(consortium.resolve("a", &json!([contract("x")]), "a+"), "Accepted");
     assert_eq!(consortium.resolve("a", &json!([contract("y")]), "a+"), "Rejected");
     consortium
-        .apply(&only("set_constitution", json!({"constitution": "x"})))
+        .apply(&single_action("set_constitution", json!({"constitution": "x"})))
         .unwrap();
     assert_eq!(consortium.get("proposals_info", "other")["state"], "Dropped");
 }
 
 #[test]
 fn disabling_option_requires_no_vote() {
-    let mut consortium = Consortium::of(&["a", "b"]);
+    let mut consortium = Consortium::with_members(&["a", "b"]);
     let off = |option: &str| {
         action(
             &format!("set_contract_runtime_options_disable_{option}"),
@@ -246,7 +257,7 @@ fn disabling_option_requires_no_vote() {
 
 #[test]
 fn d06_proposal_without_actions_is_never_accepted() {
-    let mut consortium = Consortium::of(&["a"]);
+    let mut consortium = Consortium::with_members(&["a"]);
     consortium.member("o", "Active", json!({"isOperator": true}));
     consortium.member(
         "g",
@@ -260,10 +271,13 @@ fn d06_proposal_without_actions_is_never_accepted() {
 
 #[test]
 fn d32_applications_cannot_be_installed() {
-    let mut consortium = Consortium::of(&["a"]);
+    let mut consortium = Consortium::with_members(&["a"]);
     consortium.member("g", "Active", json!({"cgsRoles": {"cgsOperator": "true"}}));
     consortium.enable("autoapprove-jsapp-proposal");
-    assert_eq!(consortium.resolve("g", &only("set_js_app", json!({})), ""), "Open");
+    assert_eq!(
+        consortium.resolve("g", &single_action("set_js_app", json!({})), ""),
+        "Open"
+    );
 }
 
 #[test]
@@ -287,11 +301,11 @@ fn delegated_decisions_need_role_and_option() {
         ),
     ];
     for (role, name, option) in cases {
-        let mut consortium = Consortium::of(&["a"]);
+        let mut consortium = Consortium::with_members(&["a"]);
         consortium.member("g", "Active", json!({"cgsRoles": {role: "true"}}));
         consortium.member("o", "Active", json!({"isOperator": true}));
-        let proposal = only(name, json!({"contractId": "x"}));
-        let mixed = json!([proposal[0], plain()[0]]);
+        let proposal = single_action(name, json!({"contractId": "x"}));
+        let mixed = json!([proposal[0], ordinary_proposal()[0]]);
         assert_eq!(
             consortium.resolve("g", &proposal, ""),
             "Open",
@@ -321,9 +335,9 @@ fn delegated_decisions_need_role_and_option() {
 
 #[test]
 fn veto_overrides_delegated_decision() {
-    let mut consortium = Consortium::of(&["a"]);
+    let mut consortium = Consortium::with_members(&["a"]);
     consortium.member("g", "Active", json!({"cgsRoles": {"contractOperator": "true"}}));
     consortium.enable("autoapprove-deploymentspec-proposal");
-    let proposal = only("set_deployment_spec", json!({"contractId": "x"}));
+    let proposal = single_action("set_deployment_spec", json!({"contractId": "x"}));
     assert_eq!(consortium.resolve("g", &proposal, "a-"), "Rejected");
 }

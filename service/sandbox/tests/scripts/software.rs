@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::common::consortium::{Consortium, consortium, only};
+use crate::common::consortium::{Consortium, consortium, single_action};
 
 const RULES: &str = "software_rules";
 
@@ -19,28 +19,32 @@ fn repeated_withdrawal_persists_into_successor_contract() {
     let (mut consortium, _) = consortium();
     let ours = json!({"contractId": "1234"});
     consortium
-        .apply(&only("withdraw_software", release("1234", 7)))
+        .apply(&single_action("withdraw_software", release("1234", 7)))
         .unwrap();
-    consortium.record("restore", &only("restore_software", release("1234", 7)), "Open");
-    consortium.record("other", &only("restore_software", release("5678", 7)), "Open");
-    consortium.record("admit", &only("admit_software", ours.clone()), "Open");
+    consortium.record(
+        "restore",
+        &single_action("restore_software", release("1234", 7)),
+        "Open",
+    );
+    consortium.record("other", &single_action("restore_software", release("5678", 7)), "Open");
+    consortium.record("admit", &single_action("admit_software", ours.clone()), "Open");
     consortium
-        .apply(&only("withdraw_software", release("1234", 7)))
+        .apply(&single_action("withdraw_software", release("1234", 7)))
         .unwrap();
     let states = ["restore", "other", "admit"].map(|proposal| state(&consortium, proposal));
     assert_eq!(states, ["Dropped", "Open", "Open"]);
-    consortium.apply(&only("hold_software", ours.clone())).unwrap();
+    consortium.apply(&single_action("hold_software", ours.clone())).unwrap();
     assert_eq!(state(&consortium, "admit"), "Dropped");
 
     let next = json!({"data": 1, "terms": {"replaces": "1234"}});
     let next = json!({"contractId": "next", "contract": next});
-    consortium.apply(&only("set_contract", next)).unwrap();
+    consortium.apply(&single_action("set_contract", next)).unwrap();
     let rules = consortium.get(RULES, "next");
     assert_eq!(
         (&rules["heldBy"], &rules["withdrawn"][0]["svn"]),
         (&json!("P"), &json!(7))
     );
-    let why = consortium.fault("hold_software", ours).unwrap();
+    let why = consortium.validation_error("hold_software", ours).unwrap();
     assert!(why.contains("was replaced by 'next'"), "{why}");
 }
 
@@ -52,7 +56,7 @@ fn software_withdrawal_limit_is_per_proposer() {
         let withdrawn: Vec<Value> = (0..100).map(withdrawal).collect();
         consortium.put(RULES, "1234", &json!({ "withdrawn": withdrawn }));
         // The test consortium records `p` as the proposer of every proposal.
-        let result = consortium.apply(&only("withdraw_software", release("1234", 200)));
+        let result = consortium.apply(&single_action("withdraw_software", release("1234", 200)));
         assert_eq!(result.is_err(), is_full, "{proposer}");
     }
 }
@@ -68,7 +72,7 @@ fn publisher_did_accepts_any_sha2_ca_fingerprint() {
         ("sha1", 27, false),
     ] {
         let issuer = format!("did:x509:0:{hash}:{}::subject:CN:helio", "a".repeat(length));
-        let why = consortium.fault("set_statement_publisher", json!({ "issuer": issuer }));
+        let why = consortium.validation_error("set_statement_publisher", json!({ "issuer": issuer }));
         assert_eq!(why.is_none(), is_name, "{issuer}: {why:?}");
     }
 }

@@ -3,13 +3,13 @@
 use sandbox::{Context, TableWrite};
 use serde_json::json;
 
-use crate::common::{Memory, body, pool, run, run_in, threw};
+use crate::common::{MemoryTables, body, pool, run, run_in, threw};
 
 const GOV: &str = "public:ccf.gov.x";
 
 #[test]
 fn scripts_read_their_own_writes() {
-    let mut tables = Memory::default();
+    let mut tables = MemoryTables::default();
     tables.put(GOV, b"a", b"1");
     tables.put(GOV, b"b", b"2");
     let text = "
@@ -46,7 +46,7 @@ fn scripts_read_their_own_writes() {
 
 #[test]
 fn clear_removes_all_entries() {
-    let mut tables = Memory::default();
+    let mut tables = MemoryTables::default();
     tables.put(GOV, b"a", b"1");
     let mut call = body(
         "const t = ccf.kv['public:ccf.gov.x']; t.set(ccf.strToBuf('b'), ccf.strToBuf('')); t.clear(); return t.size",
@@ -60,7 +60,7 @@ fn clear_removes_all_entries() {
 
 #[test]
 fn arbitrary_bytes_round_trip_through_tables() {
-    let mut tables = Memory::default();
+    let mut tables = MemoryTables::default();
     let bytes: Vec<u8> = (0..=255).cycle().take(100_000).collect();
     tables.put(GOV, &bytes[..300], &bytes);
     let mut call = body(
@@ -79,7 +79,7 @@ fn arbitrary_bytes_round_trip_through_tables() {
 
 #[test]
 fn large_tables_are_sent_in_pages() {
-    let mut tables = Memory::default();
+    let mut tables = MemoryTables::default();
     for number in 0..60_u32 {
         tables.put(GOV, &number.to_be_bytes(), &vec![7; 100_000]);
     }
@@ -102,14 +102,14 @@ fn prefetched_records_reflect_current_tables() {
         "const t = ccf.kv['public:ccf.gov.x'], k = ccf.strToBuf; const a = t.get(k('a')); \
          return [a && ccf.bufToStr(a), t.size, t.has(k('b'))]",
     );
-    let mut tables = Memory::default();
-    let ask = |tables: &Memory| run_in(&pool, &call, &mut tables.clone());
+    let mut tables = MemoryTables::default();
+    let ask = |tables: &MemoryTables| run_in(&pool, &call, &mut tables.clone());
     assert_eq!(ask(&tables).unwrap().value, json!([null, 0, false]));
     tables.put(GOV, b"a", b"1");
     assert_eq!(ask(&tables).unwrap().value, json!(["1", 1, false]));
     tables.put(GOV, b"b", b"2");
     assert_eq!(ask(&tables).unwrap().value, json!(["1", 2, true]));
-    assert_eq!(ask(&Memory::default()).unwrap().value, json!([null, 0, false]));
+    assert_eq!(ask(&MemoryTables::default()).unwrap().value, json!([null, 0, false]));
 }
 
 #[test]

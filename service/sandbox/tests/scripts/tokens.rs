@@ -3,7 +3,7 @@
 use sandbox::Effect;
 use serde_json::{Value, json};
 
-use crate::common::consortium::{Consortium, action, certificate, consortium, only};
+use crate::common::consortium::{Consortium, action, certificate, consortium, single_action};
 
 /// Converts a PEM certificate to an `x5c` value (RFC 7517 section 4.7).
 fn x5c(pem: &str) -> String {
@@ -28,7 +28,10 @@ fn keys_of(issuer: &str) -> Value {
 }
 
 fn failure(consortium: &mut Consortium, name: &str, args: Value) -> Option<String> {
-    consortium.apply(&only(name, args)).err().map(|error| error.to_string())
+    consortium
+        .apply(&single_action(name, args))
+        .err()
+        .map(|error| error.to_string())
 }
 
 #[test]
@@ -119,7 +122,7 @@ fn issuer_actions_reject_invalid_arguments() {
         ),
     ] {
         assert_eq!(
-            consortium.fault(name, args.clone()),
+            consortium.validation_error(name, args.clone()),
             Some(format!("Error: {expected}")),
             "{name} {args}"
         );
@@ -131,7 +134,7 @@ fn issuer_actions_reject_invalid_arguments() {
         refresh("https://x"),
         refresh("https://x:8443/tenant/v2.0"),
     ] {
-        assert_eq!(consortium.fault(set, args.clone()), None, "{args}");
+        assert_eq!(consortium.validation_error(set, args.clone()), None, "{args}");
     }
 }
 
@@ -200,7 +203,7 @@ fn invalid_issuer_keys_are_rejected() {
     ] {
         let expected = Some(format!("Error: {expected}"));
         assert_eq!(
-            consortium.fault("set_jwt_public_signing_keys", args.clone()),
+            consortium.validation_error("set_jwt_public_signing_keys", args.clone()),
             expected,
             "{args}"
         );
@@ -211,7 +214,7 @@ fn invalid_issuer_keys_are_rejected() {
         json!({"kid": "k", "kty": "EC", "crv": "P-256", "x": "AA", "y": "AA"}),
     ] {
         assert_eq!(
-            consortium.fault("set_jwt_public_signing_keys", keys(key.clone())),
+            consortium.validation_error("set_jwt_public_signing_keys", keys(key.clone())),
             None,
             "{key}"
         );
@@ -223,15 +226,18 @@ fn ca_bundles_are_stored_by_name() {
     let (mut consortium, pem) = consortium();
     for name in ["b", "__proto__"] {
         consortium
-            .apply(&only("set_ca_cert_bundle", json!({"name": name, "cert_bundle": pem})))
+            .apply(&single_action(
+                "set_ca_cert_bundle",
+                json!({"name": name, "cert_bundle": pem}),
+            ))
             .unwrap();
         assert_eq!(consortium.get("tls.ca_cert_bundles", name), json!(pem));
         consortium
-            .apply(&only("remove_ca_cert_bundle", json!({"name": name})))
+            .apply(&single_action("remove_ca_cert_bundle", json!({"name": name})))
             .unwrap();
         assert_eq!(consortium.get("tls.ca_cert_bundles", name), Value::Null);
         consortium
-            .apply(&only("remove_ca_cert_bundle", json!({"name": name})))
+            .apply(&single_action("remove_ca_cert_bundle", json!({"name": name})))
             .unwrap();
     }
 }
@@ -254,7 +260,7 @@ fn unknown_issuer_fields_are_dropped() {
         r#"{"issuer":"https://i","auto_refresh":true,"ca_cert_bundle_name":"b"}"#
     );
     consortium
-        .apply(&only(
+        .apply(&single_action(
             "set_jwt_issuer",
             json!({"issuer": "https://i", "auto_refresh": false}),
         ))
@@ -281,7 +287,7 @@ fn setting_keys_requires_existing_issuer() {
 
 /// Applies an action and returns its effects.
 fn effects(consortium: &mut Consortium, name: &str, args: Value) -> Vec<Effect> {
-    consortium.apply(&only(name, args)).unwrap().effects
+    consortium.apply(&single_action(name, args)).unwrap().effects
 }
 
 fn set_keys(issuer: &str, jwks: &Value) -> [Effect; 1] {
@@ -323,7 +329,9 @@ fn issuer_names_can_match_object_prototype_properties() {
     for issuer in ["constructor", "__proto__"] {
         let args = json!({"issuer": issuer});
         assert!(failure(&mut consortium, "set_jwt_public_signing_keys", keys_of(issuer)).is_some());
-        consortium.apply(&only("set_jwt_issuer", args.clone())).unwrap();
+        consortium
+            .apply(&single_action("set_jwt_issuer", args.clone()))
+            .unwrap();
         assert_eq!(consortium.get("jwt.issuers", issuer), args);
         assert_eq!(
             failure(&mut consortium, "set_jwt_public_signing_keys", keys_of(issuer)),
@@ -342,17 +350,21 @@ fn token_audiences_are_set_for_each_issuer() {
         "Error: issuer https://i not found"
     );
     let issuer = json!({"issuer": "https://i"});
-    consortium.apply(&only("set_jwt_issuer", issuer.clone())).unwrap();
-    consortium.apply(&only(set, of(json!(["a", "b"])))).unwrap();
-    consortium.apply(&only("set_jwt_issuer", issuer.clone())).unwrap();
+    consortium
+        .apply(&single_action("set_jwt_issuer", issuer.clone()))
+        .unwrap();
+    consortium.apply(&single_action(set, of(json!(["a", "b"])))).unwrap();
+    consortium
+        .apply(&single_action("set_jwt_issuer", issuer.clone()))
+        .unwrap();
     assert_eq!(
         consortium.get("jwt.issuer_audiences", "https://i"),
         json!(["a", "b"]),
         "setting the issuer again keeps the audiences"
     );
-    consortium.apply(&only(set, of(json!([])))).unwrap();
+    consortium.apply(&single_action(set, of(json!([])))).unwrap();
     assert_eq!(consortium.get("jwt.issuer_audiences", "https://i"), Value::Null);
-    consortium.apply(&only(set, of(json!(["a"])))).unwrap();
-    consortium.apply(&only("remove_jwt_issuer", issuer)).unwrap();
+    consortium.apply(&single_action(set, of(json!(["a"])))).unwrap();
+    consortium.apply(&single_action("remove_jwt_issuer", issuer)).unwrap();
     assert_eq!(consortium.get("jwt.issuer_audiences", "https://i"), Value::Null);
 }

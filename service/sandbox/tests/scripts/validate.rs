@@ -255,7 +255,7 @@ fn validation_errors_identify_argument() {
     ];
     for (name, args, expected) in cases {
         assert_eq!(
-            consortium.fault(name, args.clone()).as_deref(),
+            consortium.validation_error(name, args.clone()).as_deref(),
             Some(expected),
             "{name} {args}"
         );
@@ -304,7 +304,7 @@ fn valid_arguments_are_accepted() {
             json!({"max_heap_bytes": 1, "max_stack_bytes": 1, "max_execution_time_ms": 1}),
         ),
     ] {
-        assert_eq!(consortium.fault(name, args.clone()), None, "{name} {args}");
+        assert_eq!(consortium.validation_error(name, args.clone()), None, "{name} {args}");
     }
     assert_eq!(consortium.validate(&json!([{"name": "trigger_ledger_chunk"}])), None);
 }
@@ -362,7 +362,7 @@ fn d06_proposal_without_actions_is_rejected() {
 fn d02_js_app_actions_are_rejected() {
     let (mut consortium, _) = consortium();
     for name in ["set_js_app", "remove_js_app", "refresh_js_app_bytecode_cache"] {
-        let fault = consortium.fault(name, json!({"bundle": {}})).unwrap();
+        let fault = consortium.validation_error(name, json!({"bundle": {}})).unwrap();
         assert!(
             fault.starts_with("Error: the application is built into the attested node"),
             "{fault}"
@@ -374,7 +374,7 @@ fn d02_js_app_actions_are_rejected() {
 fn unsupported_actions_are_refused() {
     let (mut consortium, _) = consortium();
     for args in [json!({}), json!({"interfaces": ["x"]}), Value::Null] {
-        let fault = consortium.fault("trigger_acme_refresh", args).unwrap();
+        let fault = consortium.validation_error("trigger_acme_refresh", args).unwrap();
         assert!(
             fault.starts_with("Error: the service does not obtain certificates by ACME"),
             "{fault}"
@@ -394,7 +394,7 @@ fn d03_unusable_constitutions_are_rejected() {
         ),
     ] {
         let fault = consortium
-            .fault("set_constitution", json!({"constitution": text}))
+            .validation_error("set_constitution", json!({"constitution": text}))
             .unwrap();
         assert!(
             fault.starts_with("Error: the constitution is not valid: ") && fault.contains(expected),
@@ -415,7 +415,7 @@ fn d37_records_without_data_field_are_rejected() {
         for value in [Value::Null, json!({}), json!([])] {
             let args = json!({"contractId": "1234", "documentId": "d", field: value});
             let expected = format!("Error: {field} must be an object with a field 'data'");
-            assert_eq!(consortium.fault(name, args), Some(expected));
+            assert_eq!(consortium.validation_error(name, args), Some(expected));
         }
     }
 }

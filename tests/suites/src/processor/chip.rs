@@ -11,12 +11,12 @@ use rcgen::{
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 /// Path of the publicly known root key that test builds trust.
-const ROOT_KEY: &str = concat!(
+const ROOT_KEY_PATH: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/../../tests/data/attestation/simulated/root_privk.pem"
 );
 /// Length in bytes of the signed part of a report. The signature follows this part.
-const SIGNED: usize = 0x2a0;
+const SIGNED_LENGTH: usize = 0x2a0;
 /// The boot loader, TEE, SNP firmware and microcode versions.
 const TCB: [u8; 8] = [4, 0, 0, 0, 0, 0, 0x18, 0xdb];
 const CHIP_ID: [u8; 64] = [0x11; 64];
@@ -50,21 +50,21 @@ impl Default for Claims {
 impl Chip {
     /// Creates a chip with a certificate chain like AMD's, except that all keys use P-384.
     pub(super) fn new() -> Result<Self> {
-        let root_key = SigningKey::from_pem(&std::fs::read_to_string(ROOT_KEY)?)?;
-        let mut root = authority("ARK-Milan");
+        let root_key = SigningKey::from_pem(&std::fs::read_to_string(ROOT_KEY_PATH)?)?;
+        let mut root = ca_params("ARK-Milan");
         root.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
-        let root_certificate = root.self_signed(&pair(&root_key)?)?;
+        let root_certificate = root.self_signed(&to_key_pair(&root_key)?)?;
 
         let intermediate_key = SigningKey::generate(Curve::P384)?;
-        let intermediate = authority("SEV-Milan");
-        let issuer = Issuer::from_params(&root, pair(&root_key)?);
-        let intermediate_certificate = intermediate.signed_by(&pair(&intermediate_key)?, &issuer)?;
+        let intermediate = ca_params("SEV-Milan");
+        let issuer = Issuer::from_params(&root, to_key_pair(&root_key)?);
+        let intermediate_certificate = intermediate.signed_by(&to_key_pair(&intermediate_key)?, &issuer)?;
 
         let key = SigningKey::generate(Curve::P384)?;
-        let mut chip = named("SEV-VCEK");
+        let mut chip = params_with_common_name("SEV-VCEK");
         chip.custom_extensions = extensions();
-        let issuer = Issuer::from_params(&intermediate, pair(&intermediate_key)?);
-        let certificate = chip.signed_by(&pair(&key)?, &issuer)?;
+        let issuer = Issuer::from_params(&intermediate, to_key_pair(&intermediate_key)?);
+        let certificate = chip.signed_by(&to_key_pair(&key)?, &issuer)?;
         let chain = [
             certificate.pem(),
             intermediate_certificate.pem(),
@@ -90,8 +90,11 @@ impl Chip {
         put(0x188, &[0x19, 0x01]);
         put(0x1a0, &CHIP_ID);
         put(0x1e0, &claims.committed);
-        let signature = self.key.sign(&report[..SIGNED])?;
-        for (at, number) in [(SIGNED, &signature[..48]), (SIGNED + 72, &signature[48..])] {
+        let signature = self.key.sign(&report[..SIGNED_LENGTH])?;
+        for (at, number) in [
+            (SIGNED_LENGTH, &signature[..48]),
+            (SIGNED_LENGTH + 72, &signature[48..]),
+        ] {
             report[at..at + 48].copy_from_slice(number);
             report[at..at + 48].reverse();
         }
@@ -115,21 +118,21 @@ fn extensions() -> Vec<CustomExtension> {
     ]
 }
 
-fn named(name: &str) -> CertificateParams {
+fn params_with_common_name(name: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
     params
 }
 
-fn authority(name: &str) -> CertificateParams {
-    let mut params = named(name);
+fn ca_params(name: &str) -> CertificateParams {
+    let mut params = params_with_common_name(name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     params
 }
 
-fn pair(key: &SigningKey) -> Result<KeyPair> {
+fn to_key_pair(key: &SigningKey) -> Result<KeyPair> {
     let der = key.to_pkcs8_der()?;
     Ok(KeyPair::from_pkcs8_der_and_sign_algo(
         &der.as_slice().into(),

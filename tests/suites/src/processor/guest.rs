@@ -22,11 +22,11 @@ pub fn guest_evidence(bound: &[u8]) -> Result<Value> {
     let certificates: Vec<Value> = certificates
         .map(|(name, certificate)| json!({"cert_type": name, "data": certificate.der()}))
         .collect();
-    Ok(json!({"attestation_report": fields(&report), "cert_chain": certificates}))
+    Ok(json!({"attestation_report": report_to_json(&report), "cert_chain": certificates}))
 }
 
 /// Converts a version 3 attestation report to JSON fields (AMD 56860, "ATTESTATION_REPORT").
-fn fields(report: &[u8]) -> Value {
+fn report_to_json(report: &[u8]) -> Value {
     let bytes = |at: usize, length: usize| &report[at..at + length];
     let number = |at: usize, length: usize| {
         let little_endian = bytes(at, length).iter().rev();

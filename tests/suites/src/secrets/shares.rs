@@ -9,13 +9,13 @@ use super::single_value;
 use crate::Result;
 use crate::chunks::Entry;
 
-const SHARES: &str = "public:ccf.internal.recovery_shares";
+const SHARES_TABLE: &str = "public:ccf.internal.recovery_shares";
 const LIMBS: usize = 10;
 /// The prime modulus of the secret-sharing field, 2^31 - 1.
 const PRIME: u64 = (1 << 31) - 1;
 
 /// A set of recovery shares that one ledger transaction issued.
-pub struct Issued {
+pub struct RecoveryShareSet {
     /// Sequence number of the transaction that issued the shares.
     pub seqno: u64,
     encrypted: BTreeMap<String, Vec<u8>>,
@@ -33,7 +33,7 @@ fn decode(value: &Value) -> Result<Vec<u8>> {
     Ok(STANDARD.decode(value.as_str().ok_or("it is not text")?)?)
 }
 
-impl Issued {
+impl RecoveryShareSet {
     /// Returns all share sets in a ledger, oldest first.
     ///
     /// # Errors
@@ -41,7 +41,7 @@ impl Issued {
     pub fn all(entries: &[Entry]) -> Result<Vec<Self>> {
         let mut all = Vec::new();
         for entry in entries {
-            let Some(record) = single_value(entry, SHARES)? else {
+            let Some(record) = single_value(entry, SHARES_TABLE)? else {
                 continue;
             };
             let shares = record["encrypted_shares"].as_object().ok_or("no encrypted shares")?;
@@ -103,7 +103,7 @@ impl Issued {
     /// If the shares yield the wrong key.
     pub fn unwrap(&self, shares: &[Share]) -> Result<[u8; 32]> {
         let secret: Vec<u8> = (0..LIMBS)
-            .flat_map(|limb| at_zero(shares, limb).to_le_bytes()[..4].to_vec())
+            .flat_map(|limb| interpolate_at_zero(shares, limb).to_le_bytes()[..4].to_vec())
             .collect();
         let wrapping = AesKey::from_bytes(crypto::hkdf_sha256(&secret, b"", &secret)?)?;
         Ok(wrapping.open_blob(b"", &self.wrapped)?.as_slice().try_into()?)
@@ -112,18 +112,18 @@ impl Issued {
 
 /// Evaluates the polynomial through the shares at 0 by Lagrange interpolation. A single share yields its own value,
 /// which is the secret if the holder is a recovery owner or the threshold is one.
-fn at_zero(shares: &[Share], limb: usize) -> u64 {
+fn interpolate_at_zero(shares: &[Share], limb: usize) -> u64 {
     let term = |share: &Share| {
         let others = shares.iter().filter(|other| other.x != share.x);
         others.fold(share.y[limb] % PRIME, |product, other| {
             let difference = (other.x + PRIME - share.x) % PRIME;
-            product * other.x % PRIME * power(difference, PRIME - 2) % PRIME
+            product * other.x % PRIME * mod_pow(difference, PRIME - 2) % PRIME
         })
     };
     shares.iter().map(term).sum::<u64>() % PRIME
 }
 
-fn power(base: u64, exponent: u64) -> u64 {
+fn mod_pow(base: u64, exponent: u64) -> u64 {
     (0..64).rev().fold(1, |result, bit| {
         let squared = result * result % PRIME;
         if exponent >> bit & 1 == 1 {
@@ -148,9 +148,9 @@ mod tests {
 
     #[test]
     fn interpolation_needs_threshold_number_of_shares() {
-        assert_eq!(at_zero(&[point(1), point(2), point(3)], 0), 5);
-        assert_eq!(at_zero(&[point(9), point(1), point(4)], 7), 5);
-        assert_ne!(at_zero(&[point(1), point(2)], 0), 5);
-        assert_eq!(power(3, PRIME - 2) * 3 % PRIME, 1);
+        assert_eq!(interpolate_at_zero(&[point(1), point(2), point(3)], 0), 5);
+        assert_eq!(interpolate_at_zero(&[point(9), point(1), point(4)], 7), 5);
+        assert_ne!(interpolate_at_zero(&[point(1), point(2)], 0), 5);
+        assert_eq!(mod_pow(3, PRIME - 2) * 3 % PRIME, 1);
     }
 }

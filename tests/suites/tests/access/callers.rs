@@ -70,7 +70,7 @@ pub fn callers(world: &World) -> Result<[Caller<'_>; CALLERS]> {
 impl Caller<'_> {
     /// Sends an application request. Every caller sends the same signed body, and clean rooms also attach their
     /// evidence.
-    pub async fn ask(&self, world: &World, method: Method, path: &str, said: &Value) -> Result<Answer> {
+    pub async fn send_app_request(&self, world: &World, method: Method, path: &str, said: &Value) -> Result<Answer> {
         if method != Method::POST && method != Method::PUT {
             return self.api.send(method, path, "application/json", Vec::new()).await;
         }
@@ -88,7 +88,13 @@ impl Caller<'_> {
     }
 
     /// Sends a governance request, signed if the caller has a key.
-    pub async fn sign(&self, kind: &str, proposal: Option<&str>, path: &str, said: &Value) -> Result<Answer> {
+    pub async fn send_governance_request(
+        &self,
+        kind: &str,
+        proposal: Option<&str>,
+        path: &str,
+        said: &Value,
+    ) -> Result<Answer> {
         let said = said.to_string().into_bytes();
         match self.certificate {
             Some(signer) => self.api.post_signed(path, signer.sign(kind, proposal, &said)?).await,

@@ -29,7 +29,7 @@ async fn d51_members_only_governance_closes_non_public_routes() -> Result<()> {
 }
 
 /// Calls every route as every kind of caller, and compares the outcomes with the access table.
-async fn sweep(world: &World, is_members_only: bool) -> Result<()> {
+async fn check_access_table(world: &World, is_members_only: bool) -> Result<()> {
     let rows = rows(is_members_only)?;
     let known: BTreeSet<String> = rows.iter().map(|row| row.route.clone()).collect();
     assert_eq!(
@@ -130,7 +130,7 @@ async fn events_and_key_releases_are_streamed_live() -> Result<()> {
 }
 
 /// Returns all routes in the OpenAPI description.
-async fn served(world: &World) -> Result<BTreeSet<String>> {
+async fn served_routes(world: &World) -> Result<BTreeSet<String>> {
     let mut routes = BTreeSet::new();
     for actor in ["app", "gov", "node"] {
         let document = world
@@ -152,7 +152,7 @@ async fn served(world: &World) -> Result<BTreeSet<String>> {
 }
 
 /// Returns the values to substitute for the `<name>` placeholders in the access table.
-async fn words(world: &World) -> Result<BTreeMap<String, String>> {
+async fn placeholder_values(world: &World) -> Result<BTreeMap<String, String>> {
     let api = world.node.api(None)?;
     let node = api.get("/node/network/nodes/self").await?.json()?["node_id"].clone();
     let identity = json!({"id": "u2", "accountType": "microsoft", "data": {"tenantId": "t1"}});
@@ -194,7 +194,7 @@ async fn words(world: &World) -> Result<BTreeMap<String, String>> {
         .collect())
 }
 
-async fn ask(world: &World, row: &Row, caller: &Caller<'_>, words: &BTreeMap<String, String>) -> Result<Answer> {
+async fn call_route(world: &World, row: &Row, caller: &Caller<'_>, words: &BTreeMap<String, String>) -> Result<Answer> {
     let (method, template) = row.route.split_once(' ').ok_or("a route without path")?;
     let mut path = format!("{template}{}", row.query);
     for (name, value) in &row.parameters {
@@ -222,7 +222,7 @@ async fn ask(world: &World, row: &Row, caller: &Caller<'_>, words: &BTreeMap<Str
 }
 
 /// Returns the signed message type that a governance route expects.
-fn signed_as(template: &str) -> Option<&'static str> {
+fn message_type(template: &str) -> Option<&'static str> {
     let kinds = [
         (":create", "proposal"),
         (":withdraw", "withdrawal"),

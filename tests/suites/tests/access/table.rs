@@ -40,7 +40,7 @@ pub fn rows(is_members_only: bool) -> Result<Vec<Row>> {
         .collect()
 }
 
-fn row(line: &str, usual: &BTreeMap<String, String>, is_members_only: bool) -> Option<Row> {
+fn parse_row(line: &str, usual: &BTreeMap<String, String>, is_members_only: bool) -> Option<Row> {
     let mut parts = line.splitn(4, '|').map(str::trim);
     let mut words = parts.next()?.split_whitespace();
     let route = format!("{} {}", words.next()?, words.next()?);

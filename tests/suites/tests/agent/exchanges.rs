@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use suites::{Answer, Result, repository};
 
 /// Values of the `$name` variables in the recorded exchanges, keyed by name.
-pub type Words = BTreeMap<String, String>;
+pub type ExchangeVariables = BTreeMap<String, String>;
 
 /// A request and its expected response.
 pub struct Exchange {
@@ -23,13 +23,13 @@ pub struct Exchange {
 }
 
 /// The recorded exchanges, and every `az cleanroom governance` command in file order.
-pub struct Recorded {
+pub struct RecordedExchanges {
     pub exchanges: Vec<Exchange>,
     pub commands: Vec<String>,
 }
 
 /// Loads the recorded exchanges from `tests/data/agent-api.txt`.
-pub fn recorded() -> Result<Recorded> {
+pub fn load_exchanges() -> Result<Recorded> {
     let text = std::fs::read_to_string(repository().join("tests/data/agent-api.txt"))?;
     let mut lines = text.lines().filter(|line| !line.starts_with('#'));
     let mut recorded = Recorded {
@@ -54,7 +54,7 @@ pub fn recorded() -> Result<Recorded> {
     Ok(recorded)
 }
 
-fn exchange(request: &str, answer: &str, command: Option<String>) -> Result<Exchange> {
+fn parse_exchange(request: &str, answer: &str, command: Option<String>) -> Result<Exchange> {
     let mut words = request.splitn(4, ' ');
     let mut word = || {
         words
@@ -185,7 +185,7 @@ fn compare_members(
     }
 }
 
-fn is_like(shape: &str, found: &Value, words: &mut Words) -> bool {
+fn matches_shape(shape: &str, found: &Value, words: &mut Words) -> bool {
     match (shape, found) {
         ("any", _) | ("text", Value::String(_)) | ("number", Value::Number(_)) => true,
         (_, Value::String(found)) => match (shape.strip_prefix('='), shape.strip_prefix('$')) {

@@ -44,7 +44,7 @@ impl Agents {
 }
 
 /// Returns the initial values of the variables that the recorded exchanges use.
-fn words(world: &World) -> Result<Words> {
+fn initial_variables(world: &World) -> Result<Words> {
     let members = ["ana", "ben", "cem"]
         .into_iter()
         .zip(world.consortium.members.iter().map(|member| member.id.clone()));
@@ -119,7 +119,7 @@ struct Row {
 }
 
 /// Returns the substrings of `text` that are enclosed in backticks.
-fn quoted(text: &str) -> Vec<String> {
+fn code_spans(text: &str) -> Vec<String> {
     text.split('`').skip(1).step_by(2).map(str::to_owned).collect()
 }
 
@@ -150,7 +150,7 @@ fn table() -> Result<Vec<Row>> {
 }
 
 /// Returns whether the exchange's request matches the route template.
-fn is_for(exchange: &Exchange, route: &str) -> bool {
+fn matches_route(exchange: &Exchange, route: &str) -> bool {
     let path = exchange
         .path
         .split('?')

@@ -11,11 +11,11 @@ use suites::chunks::{self, Entry};
 use suites::forge::{Tables, entry_with, write_like};
 use suites::{Node, Result};
 
-const SIGNATURES: &str = "public:ccf.internal.signatures";
-const TREE: &str = "public:ccf.internal.tree";
+const SIGNATURES_TABLE: &str = "public:ccf.internal.signatures";
+const TREE_TABLE: &str = "public:ccf.internal.tree";
 
 /// The service and node keys that sign the ledger.
-pub struct Keys {
+pub struct LedgerSigningKeys {
     service: SigningKey,
     node: SigningKey,
 }

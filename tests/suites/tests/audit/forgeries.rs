@@ -17,7 +17,7 @@ const RELEASES: &str = "public:cgs.releases";
 
 /// Forgeries that the audit must detect at the forged transaction. Each entry is a name, the modification, and text
 /// that the first reported contradiction must contain.
-const AT_THE_PLACE: [(&str, Forge<'static>, &str); 7] = [
+const LOCATABLE_FORGERIES: [(&str, Forge<'static>, &str); 7] = [
     ("a vote", &a_vote, "final_votes"),
     ("a ballot", &a_ballot, "ballots"),
     ("a state digest", &a_state_digest, "state digest"),
@@ -32,7 +32,7 @@ const AT_THE_PLACE: [(&str, Forge<'static>, &str); 7] = [
 ];
 
 /// Applies each forgery both with and without the service's keys, and checks that the audit report locates it.
-pub fn are_named(node: &Node, copies: &Path) -> Result<()> {
+pub fn assert_audit_locates_all(node: &Node, copies: &Path) -> Result<()> {
     let keys = Keys::steal(node)?;
     for (number, (name, forge, says)) in AT_THE_PLACE.iter().enumerate() {
         for (who, keys) in [("nobody", None), ("service", Some(&keys))] {
@@ -107,7 +107,7 @@ fn change(tables: &mut Tables, table: &str, change: impl Fn(&mut Value) -> Optio
     })
 }
 
-fn a_vote(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
+fn forge_vote(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
     change(tables, INFO, |record| {
         *record["final_votes"]
             .as_object_mut()?
@@ -117,7 +117,7 @@ fn a_vote(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
     })
 }
 
-fn a_ballot(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
+fn forge_ballot(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
     change(tables, INFO, |record| {
         *record["ballots"].as_object_mut()?.values_mut().next()? = "export function vote() { return 1 > 2 }".into();
         Some(())
@@ -125,7 +125,7 @@ fn a_ballot(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
 }
 
 /// Replaces the state digest that a member acknowledged.
-fn a_state_digest(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
+fn forge_state_digest(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
     tables.get("public:ccf.gov.members.info")?;
     change(tables, ACKS, |record| {
         record["state_digest"] = "ab".repeat(32).into();
@@ -135,7 +135,7 @@ fn a_state_digest(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
 
 /// Adds a constitution change to a transaction that only records a member's request for a state digest, and so contains
 /// no member signature.
-fn rules_beside_a_digest(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
+fn inject_constitution(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
     let record: Value = serde_json::from_slice(tables.get(ACKS)?.values().next()?.as_ref()?).ok()?;
     record.get("cose_sign1_req").is_none().then_some(())?;
     let rules = Some(br#""export function resolve() { return 'Accepted' }""#.to_vec());
@@ -143,7 +143,7 @@ fn rules_beside_a_digest(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Optio
     Some(())
 }
 
-fn a_state(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
+fn forge_proposal_state(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
     change(tables, INFO, |record| {
         let is_accepted = record["state"] == "Accepted";
         record["state"] = "Rejected".into();
@@ -151,28 +151,28 @@ fn a_state(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
     })
 }
 
-fn the_constitution(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
+fn forge_constitution(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
     change(tables, CONSTITUTION, |text| {
         *text = format!("{}\n", text.as_str()?).into();
         Some(())
     })
 }
 
-fn a_release(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
+fn forge_release(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
     change(tables, RELEASES, |record| {
         record["evidenceDigest"] = "cd".repeat(32).into();
         Some(())
     })
 }
 
-fn a_release_that_fits(tables: &mut Tables, claims: &mut Option<[u8; 32]>) -> Option<()> {
+fn forge_release_and_claims_digest(tables: &mut Tables, claims: &mut Option<[u8; 32]>) -> Option<()> {
     a_release(tables, claims)?;
     let record = tables[RELEASES].values().next()?.as_ref()?;
     *claims = Some(crypto::sha256(record));
     Some(())
 }
 
-fn an_event(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
+fn forge_event(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
     change(tables, EVENTS, |record| {
         record["data"] = "nothing happened".into();
         Some(())

@@ -25,7 +25,7 @@ fn audit(ledger: &Path, certificate: &Path, file: &Path) -> Result<(Finished, Va
 }
 
 /// Builds the history to audit: accepts and executes a contract, and passes several other proposals.
-async fn live(node: &mut Node, consortium: &Consortium, newcomer: &Member) -> Result<()> {
+async fn build_history(node: &mut Node, consortium: &Consortium, newcomer: &Member) -> Result<()> {
     consortium.bring_to_life(node).await?;
     let anybody = node.api(None)?;
     let rules = constitution(node)?;
@@ -114,7 +114,7 @@ async fn live(node: &mut Node, consortium: &Consortium, newcomer: &Member) -> Re
 }
 
 /// Adds and activates an operator, which is a member without voting rights.
-async fn take_in(newcomer: &Member, consortium: &Consortium, anybody: &Api) -> Result<()> {
+async fn add_operator(newcomer: &Member, consortium: &Consortium, anybody: &Api) -> Result<()> {
     let certificate = std::fs::read_to_string(&newcomer.certificate_file)?;
     let arguments = json!({"cert": certificate, "member_data": {"identifier": "eve", "isOperator": true}});
     consortium.pass(anybody, &[action("set_member", &arguments)]).await?;
@@ -160,7 +160,7 @@ fn constitution(node: &Node) -> Result<String> {
     Ok(serde_json::from_slice(text)?)
 }
 
-fn tells(report: &Value, consortium: &Consortium) {
+fn assert_report_contents(report: &Value, consortium: &Consortium) {
     assert_eq!(report["agrees"], true, "{}", report["contradictions"]);
     assert_eq!(
         (&report["contract"]["state"], &report["contract"]["text"]),
@@ -217,7 +217,7 @@ fn tells(report: &Value, consortium: &Consortium) {
 }
 
 /// Checks that the HTML report escapes content written by the parties and loads no external resources.
-fn page_is_safe(ledger: &Path, certificate: &Path, file: &Path) -> Result<()> {
+fn assert_html_report_is_safe(ledger: &Path, certificate: &Path, file: &Path) -> Result<()> {
     let (finished, _) = audit(ledger, certificate, file)?;
     assert_eq!(finished.code, 0, "{finished:?}");
     let page = std::fs::read_to_string(file)?;
@@ -229,7 +229,7 @@ fn page_is_safe(ledger: &Path, certificate: &Path, file: &Path) -> Result<()> {
     Ok(())
 }
 
-fn asks_for_what_there_is(ledger: &Path, certificate: &Path, member: &Path) -> Result<()> {
+fn assert_unknown_inputs_are_rejected(ledger: &Path, certificate: &Path, member: &Path) -> Result<()> {
     let run = |certificate: &Path, contract: &str| audit_report(ledger, certificate, &["--contract", contract]);
     let unknown = run(certificate, "trail")?;
     assert_eq!(unknown.code, 1, "{unknown:?}");

@@ -42,7 +42,7 @@ impl CleanRoom {
         )
     }
 
-    fn shows(&self) -> Value {
+    fn attested_body(&self) -> Value {
         let key = json!({"publicKey": STANDARD.encode(&self.public)});
         json!({"platform": "snp-caci", "attestation": self.attestation, "encrypt": key})
     }
@@ -53,14 +53,14 @@ impl CleanRoom {
             reqwest::Method::POST,
             path,
             "application/json",
-            self.shows().to_string().into_bytes(),
+            self.attested_body().to_string().into_bytes(),
         )
         .await
     }
 
-    fn signs(&self, data: &Value) -> Result<Value> {
+    fn signed_body(&self, data: &Value) -> Result<Value> {
         let data = data.to_string();
-        let mut body = self.shows();
+        let mut body = self.attested_body();
         body["sign"] = json!({
             "publicKey": STANDARD.encode(&self.public),
             "signature": STANDARD.encode(self.key.sign_pss(data.as_bytes())?),
@@ -70,15 +70,15 @@ impl CleanRoom {
     }
 
     /// Delegates access to a secret to clean rooms that have the given claims.
-    pub async fn let_in(&self, api: &Api, contract: &str, secret: &str, claims: &Value) -> Result<Answer> {
+    pub async fn delegate_secret(&self, api: &Api, contract: &str, secret: &str, claims: &Value) -> Result<Answer> {
         let path = format!("/app/contracts/{contract}/cleanroompolicy/delegates/secrets/{secret}");
-        api.put(&path, &self.signs(&json!({"type": "add", "claims": claims}))?)
+        api.put(&path, &self.signed_body(&json!({"type": "add", "claims": claims}))?)
             .await
     }
 
     /// Signs an event and submits it to the service.
     pub async fn report(&self, api: &Api, contract: &str, data: &Value) -> Result<Answer> {
-        let mut body = self.signs(data)?;
+        let mut body = self.signed_body(data)?;
         body["timestamp"] = "1796000000000".into();
         api.put(&format!("/app/contracts/{contract}/events"), &body).await
     }

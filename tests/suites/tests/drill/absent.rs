@@ -6,7 +6,7 @@ use suites::{API_VERSION, Node, Result, action, recompute, wait_until_recovered}
 use crate::drill::lost::{CONTRACT, Lost, SECRET, lost};
 
 /// Recovers the service with only the first two of its three members.
-async fn recover_without_the_third(lost: &Lost, node: &Node) -> Result<()> {
+async fn recover_without_third_member(lost: &Lost, node: &Node) -> Result<()> {
     let consortium = lost.consortium();
     consortium.consent(node, &lost.identity).await?;
     let api = node.api(None)?;
@@ -64,7 +64,7 @@ async fn d46_recovery_by_two_members_preserves_absent_members_say() -> Result<()
 
 /// Signs a statement about a rollback as `member`, with the state digest in the JSON field `field`. Returns the
 /// response status.
-async fn state(lost: &Lost, node: &Node, member: usize, field: &str) -> Result<u16> {
+async fn sign_rollback_statement(lost: &Lost, node: &Node, member: usize, field: &str) -> Result<u16> {
     let (api, member) = (node.api(None)?, &lost.consortium().members[member]);
     let path = |verb: &str| format!("/gov/members/state-digests/{}:{verb}?{API_VERSION}", member.id);
     let request = member.sign("state_digest", None, b"")?;
@@ -109,7 +109,7 @@ async fn d57_member_accepting_rollback_must_still_confirm_consents() -> Result<(
     both_audits_accept(&node)
 }
 
-fn both_audits_accept(node: &Node) -> Result<()> {
+fn assert_both_audits_pass(node: &Node) -> Result<()> {
     recompute(&node.ledger(), &[])?.succeeded("recompute.mjs")?;
     let report = node.directory().join("report.json").display().to_string();
     let audited = suites::audit_report(&node.ledger(), &node.service_certificate(), &["--file", &report])?;

@@ -9,7 +9,7 @@ use crate::drill::lost::{Lost, lost};
 /// Default number of kills. Set `CGS_KILLS` to override it.
 const KILLS: u64 = 6;
 /// Maximum delay between the start of a recovery step and the kill, in milliseconds.
-const LATEST: u64 = 400;
+const MAX_KILL_DELAY_MS: u64 = 400;
 
 /// A recovery step during which the node can be killed.
 #[derive(Debug, Clone, Copy)]
@@ -58,7 +58,7 @@ async fn recovery_survives_kills_at_random_moments() -> Result<()> {
 
 /// Starts the node, performs the recovery steps before `last`, and kills the node during `last`. Returns `true` without
 /// killing the node if the service is already open, because a previous kill came too late.
-async fn has_finished(node: &mut Node, last: Step, moment: Duration) -> Result<bool> {
+async fn kill_during_step(node: &mut Node, last: Step, moment: Duration) -> Result<bool> {
     let lost = lost().await?;
     if matches!(last, Step::Start) {
         node.spawn()?;
@@ -79,7 +79,7 @@ async fn has_finished(node: &mut Node, last: Step, moment: Duration) -> Result<b
     Ok(false)
 }
 
-async fn take(lost: &Lost, node: &Node, step: Step) -> Result<()> {
+async fn perform_step(lost: &Lost, node: &Node, step: Step) -> Result<()> {
     let consortium = lost.consortium();
     let api = node.api(None)?;
     let submit = async |member: usize| {

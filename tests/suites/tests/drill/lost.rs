@@ -22,7 +22,7 @@ const CHUNK: &str = "60KB";
 static LOST: OnceCell<Lost> = OnceCell::const_new();
 
 /// The remains of a lost service: copies of its ledger, and the files held by its members and relying parties.
-pub(crate) struct Lost {
+pub(crate) struct LostService {
     directory: PathBuf,
     pub(crate) keys: KeyFolder,
     /// The members and the clean room. The node is stopped and its directory has been deleted.
@@ -35,7 +35,7 @@ pub(crate) struct Lost {
 }
 
 /// Returns the shared lost-service fixture, building it on first use.
-pub(crate) async fn lost() -> Result<&'static Lost> {
+pub(crate) async fn lost_service() -> Result<&'static Lost> {
     LOST.get_or_try_init(Lost::create).await
 }
 
@@ -148,7 +148,7 @@ impl Lost {
     }
 
     /// Returns the directory with a ledger copy that lacks the last transactions.
-    pub(crate) fn cut_ledger(&self) -> PathBuf {
+    pub(crate) fn truncated_ledger(&self) -> PathBuf {
         self.directory.join("cut")
     }
 
@@ -274,7 +274,7 @@ impl Lost {
     }
 
     /// Copies each member's profile directory into `directory`, and returns the new paths.
-    pub(crate) fn profiles(&self, directory: &Path) -> Result<Vec<PathBuf>> {
+    pub(crate) fn copy_profiles(&self, directory: &Path) -> Result<Vec<PathBuf>> {
         let copy = |name: &str| {
             let copy = directory.join("profiles").join(name);
             copy_directory(&self.directory.join("profiles").join(name), &copy)?;

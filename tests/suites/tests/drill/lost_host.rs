@@ -64,7 +64,7 @@ async fn members_recover_service_with_cli() -> Result<()> {
 
 /// Confirms the recovery as each member. Key releases after the last backup are not counted, so a contract with limits
 /// releases nothing until every party has signed.
-async fn confirm(lost: &Lost, node: &Node, profiles: &[PathBuf]) -> Result<()> {
+async fn confirm_recovery(lost: &Lost, node: &Node, profiles: &[PathBuf]) -> Result<()> {
     assert_eq!(lost.limited_secret(node).await?, "RecoveryNotConfirmed");
     for profiles in profiles {
         cgs(profiles, &["service", "verify", "--accept", "virtual-platform"])?.succeeded("cgs service verify")?;
@@ -97,7 +97,7 @@ fn prepare(profiles: &Path, backup: &Path, directory: &Path) -> Result<Node> {
 }
 
 /// Runs the same command for all members concurrently, because some commands wait for the other members.
-fn at_once(profiles: &[PathBuf], arguments: &[&str]) -> Vec<Result<Finished>> {
+fn run_concurrently(profiles: &[PathBuf], arguments: &[&str]) -> Vec<Result<Finished>> {
     std::thread::scope(|scope| {
         let running: Vec<_> = profiles
             .iter()

@@ -9,7 +9,7 @@ const WRITERS: usize = 8;
 /// Number of acknowledged writes before the node is killed.
 const WRITES: usize = 60;
 /// File name of the previous service certificate, which is stored next to the new certificate.
-const EARLIER: &str = "previous_service_cert.pem";
+const PREVIOUS_CERTIFICATE_FILE: &str = "previous_service_cert.pem";
 
 /// The machine reboots under load. Its disk survives, but the keys on the disk can no longer be unsealed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -12,7 +12,7 @@ use crate::drill::lost::lost;
 const FORKED: i32 = 11;
 
 /// Runs `cgs member recover` to submit a member's recovery share.
-fn help_to_recover(profiles: &Path, node: &Node) -> Result<Finished> {
+fn run_member_recover(profiles: &Path, node: &Node) -> Result<Finished> {
     cgs(profiles, &["member", "recover", "--no-wait", "--url", &node.url()])
 }
 

@@ -12,13 +12,13 @@ use suites::{Dice, Result, cgs, copy_directory, scratch};
 use crate::drill::lost::lost;
 
 /// Default number of recovery drills. Set `CGS_REHEARSALS` to override it.
-const REHEARSALS: u64 = 3;
+const DRILL_COUNT: u64 = 3;
 
 /// Exit code when too few members have completed a recovery drill, which is the case in this test.
 const NOT_AS_EXPECTED: i32 = 13;
 
 /// Truncates the ledger at a random byte, as if the last backup had been interrupted there.
-fn cut(ledger: &Path, dice: &mut Dice) -> Result<()> {
+fn truncate_ledger(ledger: &Path, dice: &mut Dice) -> Result<()> {
     let mut files: Vec<(u64, PathBuf)> = Vec::new();
     for file in fs::read_dir(ledger)? {
         let file = file?.path();

@@ -11,12 +11,12 @@ const CHANGED: [&str; 2] = ["GET /gov/members/proposals", "GET /gov/service/join
 
 /// Returns the path of the archived node directory from the first software version. The path comes from `CGS_RELEASED`,
 /// and defaults to a location next to the repository.
-fn first_release() -> PathBuf {
+fn first_version_archive() -> PathBuf {
     std::env::var_os("CGS_RELEASED").map_or_else(|| stored_by("3f34a2b"), PathBuf::from)
 }
 
 /// Returns the path, next to the repository, of the archived node directory from the given software version.
-fn stored_by(release: &str) -> PathBuf {
+fn archive_path(release: &str) -> PathBuf {
     repository().join(format!("../shared/testdata/compat/{release}.tar.xz"))
 }
 

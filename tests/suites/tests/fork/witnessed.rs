@@ -5,7 +5,7 @@ use suites::{API_VERSION, Api, CleanRoom, Member, audit_report, recompute};
 
 use super::*;
 
-const SECRET: &str = "/app/contracts/c/secrets/data";
+const SECRET_PATH: &str = "/app/contracts/c/secrets/data";
 
 /// Confirms a restart as a member whose client has pinned the transaction `seen`. Like the real client, signs only if
 /// the service still has that receipt. Returns whether the member signed.
@@ -37,7 +37,7 @@ async fn pin(api: &Api, transaction: Option<String>) -> Result<(String, Value)> 
 }
 
 /// Requests a secret as the clean room. Returns the secret, or the error code if the request is rejected.
-async fn ask(api: &Api, room: &CleanRoom, secret: &str) -> Result<String> {
+async fn request_secret(api: &Api, room: &CleanRoom, secret: &str) -> Result<String> {
     let answer = api
         .post_json(&format!("/app/contracts/c/secrets/{secret}"), &room.request())
         .await?;
@@ -121,7 +121,7 @@ async fn d31_rolled_back_service_releases_nothing_to_clean_rooms() -> Result<()>
 }
 
 /// Checks that both audit implementations accept the ledger of a service whose restart was confirmed.
-fn recomputed(node: &Node) -> Result<()> {
+fn assert_both_audits_pass(node: &Node) -> Result<()> {
     recompute(&node.ledger(), &["--ids"])?.succeeded("recompute.mjs")?;
     let file = node.directory().join("report.json");
     let name = file.display().to_string();

@@ -9,7 +9,7 @@ use suites::{
 };
 
 /// A timeout longer than any key refresh takes.
-const SOON: Duration = Duration::from_secs(60);
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(60);
 const TENANT: &str = "t1";
 
 struct World {
@@ -58,7 +58,7 @@ impl World {
     }
 
     /// Returns the number of successful and failed key refreshes.
-    async fn counts(&self) -> Result<(u64, u64)> {
+    async fn refresh_counts(&self) -> Result<(u64, u64)> {
         let counts = self.get("/node/jwt_keys/refresh/metrics").await?;
         let number = |name: &str| counts[name].as_u64().ok_or_else(|| format!("{name} in {counts}"));
         assert_eq!(number("attempts")?, number("successes")? + number("failures")?);
@@ -69,7 +69,7 @@ impl World {
     async fn wait_for_counts(&self, what: &str, enough: impl Fn((u64, u64)) -> bool) -> Result<(u64, u64)> {
         let asked = Instant::now();
         loop {
-            let counts = self.counts().await?;
+            let counts = self.refresh_counts().await?;
             if enough(counts) {
                 return Ok(counts);
             }
@@ -82,7 +82,7 @@ impl World {
 
     /// Waits for a successful key refresh that started after this call.
     async fn wait_for_refresh(&self) -> Result<()> {
-        let (before, _) = self.counts().await?;
+        let (before, _) = self.refresh_counts().await?;
         // Wait for two successes, because a refresh may already be in progress.
         self.wait_for_counts("a refresh", |(successes, _)| successes >= before + 2)
             .await
@@ -96,12 +96,12 @@ impl World {
     }
 
     /// Lists contracts, authenticating with `token`.
-    async fn ask(&self, token: &str) -> Result<Told> {
+    async fn list_contracts(&self, token: &str) -> Result<Told> {
         self.ask_at(&self.node, token).await
     }
 
     /// Lists contracts on the given node, authenticating with `token`.
-    async fn ask_at(&self, node: &Node, token: &str) -> Result<Told> {
+    async fn list_contracts_on(&self, node: &Node, token: &str) -> Result<Told> {
         let trusted = Certificate::from_pem(&std::fs::read(self.node.service_certificate())?)?;
         let client = Client::builder().tls_certs_only([trusted]).build()?;
         let request = client.get(format!("{}/app/contracts", node.url())).bearer_auth(token);
@@ -119,8 +119,8 @@ impl World {
     }
 
     /// Asserts that the service rejects `token`, and returns the reason.
-    async fn refusal(&self, token: &str) -> Result<String> {
-        let told = self.ask(token).await?;
+    async fn rejection_reason(&self, token: &str) -> Result<String> {
+        let told = self.list_contracts(token).await?;
         assert_eq!(told.status, 401, "{}", told.body);
         Ok(told.body["error"]["details"][2]["message"]
             .as_str()
@@ -129,7 +129,7 @@ impl World {
     }
 }
 
-struct Told {
+struct TokenAuthResponse {
     status: u16,
     challenge: Option<String>,
     body: Value,

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use suites::{Consortium, Finished, Node, Result, action, cgs_binary, open_service, run};
 
 /// A three-member service, plus a fourth member whose key is under test.
-struct Stage {
+struct KeyFixture {
     directory: PathBuf,
     node: Node,
     consortium: Consortium,
@@ -21,7 +21,7 @@ struct Stage {
 }
 
 impl Stage {
-    async fn set(name: &str) -> Result<Self> {
+    async fn set_up(name: &str) -> Result<Self> {
         let (directory, node, consortium) = open_service(name).await?;
         Ok(Self {
             directory,
@@ -43,7 +43,7 @@ impl Stage {
     }
 
     /// Runs a `cgs` command as the member, without checking its exit code.
-    fn ask(&self, arguments: &[&str]) -> Result<Finished> {
+    fn try_run(&self, arguments: &[&str]) -> Result<Finished> {
         let mut command = Command::new(cgs_binary());
         command
             .args(["--profile-dir", &self.path("profiles")])
@@ -53,7 +53,7 @@ impl Stage {
     }
 
     fn run(&self, arguments: &[&str]) -> Result<String> {
-        self.ask(arguments)?.succeeded(&arguments.join(" "))
+        self.try_run(arguments)?.succeeded(&arguments.join(" "))
     }
 
     fn json(&self, arguments: &[&str]) -> Result<Value> {
@@ -63,8 +63,8 @@ impl Stage {
     }
 
     /// Runs a command that must fail with `text` in its error message, and returns the complete output.
-    fn refuse(&self, arguments: &[&str], text: &str) -> Result<String> {
-        let finished = self.ask(arguments)?;
+    fn expect_failure(&self, arguments: &[&str], text: &str) -> Result<String> {
+        let finished = self.try_run(arguments)?;
         assert!(
             finished.code != 0 && finished.stderr.contains(text),
             "{text:?}: {finished:?}"
@@ -97,13 +97,13 @@ impl Stage {
             .await?;
         self.log_in("ada", &["--member-cert", "ada_cert.pem", "--member-key", key])?;
         // A node on the virtual platform cannot attest its software, so verification fails.
-        assert_eq!(self.ask(&["service", "verify"])?.code, 12);
+        assert_eq!(self.try_run(&["service", "verify"])?.code, 12);
         self.run(&["member", "activate"])?;
         Ok(())
     }
 
     /// Proposes and votes as the member under test. Its vote is required because the proposals need unanimous approval.
-    async fn take_part(&self) -> Result<()> {
+    async fn propose_and_vote(&self) -> Result<()> {
         let api = self.node.api(None)?;
         let proposed = self.json(&["signing", "enable", "--vote"])?;
         let proposal = &proposed["proposal"];

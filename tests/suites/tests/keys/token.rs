@@ -10,9 +10,9 @@ use suites::{Result, run, scratch};
 use crate::keys::{Stage, has_plain_key};
 
 /// Environment variable with the path of the SoftHSM2 module, if it differs from Debian's default.
-const MODULE: &str = "CGS_SOFTHSM2";
+const MODULE_ENV: &str = "CGS_SOFTHSM2";
 /// Environment variable with the path of SoftHSM2's configuration file. Each process reads the file only once.
-const CONFIGURATION: &str = "SOFTHSM2_CONF";
+const CONFIGURATION_ENV: &str = "SOFTHSM2_CONF";
 const PIN: &str = "864213";
 
 /// Creates a token labelled `cgs` in the directory that the SoftHSM2 configuration specifies.

@@ -16,7 +16,7 @@ impl Stage {
     }
 
     /// Creates a contract, which only succeeds if the caller is authenticated as a member.
-    fn work(&self, contract: &str) -> Result<String> {
+    fn create_contract(&self, contract: &str) -> Result<String> {
         std::fs::write(self.directory.join("contract.json"), "{}")?;
         self.run(&["contract", "create", contract, "--file", "contract.json"])
     }

@@ -15,8 +15,8 @@ const HOST_DATA: [u8; 32] = [0x88; 32];
 const ACCEPTS_EVERYTHING: &str = "export function validate(input) { return { valid: true }; }
 export function resolve(proposal, proposer, votes) { return 'Accepted'; }
 export function apply(proposal, id) {}";
-const LIMIT: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(50);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A service with three voting members and one operator, which cannot vote.
 struct Service {
@@ -63,12 +63,12 @@ impl Service {
     }
 
     /// Starts a node that attests with `processor` and requests to join the service.
-    fn apply(&self, name: &str, processor: &Processor) -> Result<Node> {
+    fn spawn_joining_node(&self, name: &str, processor: &Processor) -> Result<Node> {
         self.apply_with(name, processor, None)
     }
 
-    /// Like [`Self::apply`], but the node also presents a signed statement about its host data.
-    fn apply_with(&self, name: &str, processor: &Processor, statement: Option<PathBuf>) -> Result<Node> {
+    /// Like [`Self::spawn_joining_node`], but the node also presents a signed statement about its host data.
+    fn spawn_joining_node_with(&self, name: &str, processor: &Processor, statement: Option<PathBuf>) -> Result<Node> {
         let target = self.first.url().trim_start_matches("https://").to_owned();
         let attestation = Some(processor.settings());
         let settings = Settings {
@@ -84,7 +84,7 @@ impl Service {
     }
 
     /// Waits for a pending node whose ID is not `known`, and returns its ID.
-    async fn pending(&self, known: &str) -> Result<String> {
+    async fn wait_for_pending_node(&self, known: &str) -> Result<String> {
         let api = self.first.api(None)?;
         let started = Instant::now();
         while started.elapsed() < LIMIT {
@@ -122,13 +122,13 @@ impl Service {
 }
 
 /// Returns the `set_member` arguments that add `member` as an operator.
-fn becomes_operator(member: &Member) -> Result<Value> {
+fn operator_arguments(member: &Member) -> Result<Value> {
     let certificate = std::fs::read_to_string(&member.certificate_file)?;
     Ok(json!({"cert": certificate, "member_data": {"identifier": member.name, "isOperator": true}}))
 }
 
 /// Returns actions that would admit the operator's chosen node or give the operator more power.
-fn loosening(accomplice: &Member) -> Result<Vec<Value>> {
+fn policy_weakening_actions(accomplice: &Member) -> Result<Vec<Value>> {
     let measurement = json!({"measurement": hex::encode(MEASUREMENT)});
     let host_data = json!({"host_data": hex::encode(HOST_DATA), "security_policy": ""});
     let endorsement = json!({"did": "did:x509:0:sha256:operator", "feed": "of-the-operator", "svn": "1"});
@@ -145,7 +145,7 @@ fn loosening(accomplice: &Member) -> Result<Vec<Value>> {
 }
 
 /// Waits until the node's application is ready.
-async fn ready(node: &mut Node) -> Result<()> {
+async fn wait_until_ready(node: &mut Node) -> Result<()> {
     let started = Instant::now();
     while !node
         .api(None)?
@@ -168,7 +168,7 @@ fn has_keys(node: &Node) -> bool {
 
 /// Checks that the operator cannot pass any action that would admit its chosen node, whether on its own or combined
 /// with a permitted action.
-async fn cannot_loosen_the_policy(service: &Service, api: &Api) -> Result<()> {
+async fn assert_operator_cannot_weaken_policy(service: &Service, api: &Api) -> Result<()> {
     let policy = format!("/gov/service/join-policy?{API_VERSION}");
     let voted = api.get(&policy).await?.json()?;
     for attempt in loosening(&Member::create(service.keys.path(), "accomplice")?)? {
@@ -238,7 +238,7 @@ async fn d32_operator_alone_cannot_admit_node_outside_join_policy() -> Result<()
 }
 
 /// Waits until the service has rejected the node's join request, and returns the end of the node's log.
-async fn refusal(node: &mut Node) -> Result<String> {
+async fn wait_for_rejection(node: &mut Node) -> Result<String> {
     let started = Instant::now();
     while !node.has_ended()? && started.elapsed() < LIMIT {
         tokio::time::sleep(POLL).await;

@@ -36,13 +36,13 @@ impl Reply {
 /// Sends requests to a node as the Confidential Containers client does, with credentials in headers and no client
 /// certificate.
 #[derive(Clone)]
-pub struct Wire {
+pub struct KbsClient {
     url: String,
     client: Client,
 }
 
 impl Wire {
-    pub fn to(node: &Node) -> Result<Self> {
+    pub fn for_node(node: &Node) -> Result<Self> {
         Self::trusting(node, &std::fs::read_to_string(node.service_certificate())?)
     }
 
@@ -94,7 +94,7 @@ impl Wire {
 
 /// Returns the 48 bytes that evidence must bind: the SHA-384 hash of the canonical JSON of the nonce, the key and any
 /// additional evidence.
-pub fn bound(attestation: &Value) -> Vec<u8> {
+pub fn binding_digest(attestation: &Value) -> Vec<u8> {
     let mut bound = attestation["runtime-data"].clone();
     bound["additional-evidence"] = attestation["tee-evidence"]["additional_evidence"].clone();
     bound.sort_all_objects();

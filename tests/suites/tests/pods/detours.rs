@@ -24,7 +24,7 @@ use crate::pods::client::{Pod, Wire, sample};
 use crate::sidecar::place::Sidecar;
 
 /// Maximum duration of a round while nodes fail and return. The remaining nodes elect a primary within two seconds.
-const ROUND_LIMIT: Duration = Duration::from_secs(8);
+const ROUND_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The clean room's workload. For each line of input, it uses every kind of resource once.
 const PROGRAM: &str = r#"
@@ -46,21 +46,21 @@ for line in sys.stdin:
 "#;
 
 /// A TCP proxy between a sidecar and a node that can drop a response after the node has received the request.
-struct LossyLine {
+struct LossyProxy {
     url: String,
     answers: Arc<Answers>,
 }
 
 /// Counts the response chunks that the proxy forwards.
 #[derive(Default)]
-struct Answers {
+struct ResponseChunks {
     carried: AtomicUsize,
     /// Number of the chunk at which the proxy drops the connection, or 0 to never drop it.
     lost: AtomicUsize,
 }
 
 impl LossyLine {
-    async fn to(node: &Node) -> Result<Self> {
+    async fn for_node(node: &Node) -> Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let url = format!("https://{}", listener.local_addr()?);
         let target = node.url().trim_start_matches("https://").to_owned();
@@ -77,7 +77,7 @@ impl LossyLine {
     }
 }
 
-async fn carry(near: TcpStream, far: TcpStream, answers: Arc<Answers>) -> std::io::Result<()> {
+async fn relay(near: TcpStream, far: TcpStream, answers: Arc<Answers>) -> std::io::Result<()> {
     let (mut from_near, mut to_near) = near.into_split();
     let (mut from_far, mut to_far) = far.into_split();
     let asking = tokio::spawn(async move { tokio::io::copy(&mut from_near, &mut to_far).await });
@@ -131,7 +131,7 @@ impl Program {
 }
 
 /// Encrypts two files as the first member, and grants the contract access to them.
-fn bring_data(group: &Group, home: &Path) -> Result<()> {
+fn encrypt_and_grant_data(group: &Group, home: &Path) -> Result<()> {
     let store = home.join("store");
     fs::create_dir_all(&store)?;
     let profiles = home.join("profiles");
@@ -184,7 +184,7 @@ async fn agree(group: &Group) -> Result<()> {
 }
 
 /// Checks that a node serves the pod's resource and approves dstack's boot request.
-async fn answers_others(wire: &Wire, pod: &Pod) -> Result<()> {
+async fn assert_serves_pod_and_dstack(wire: &Wire, pod: &Pod) -> Result<()> {
     let resource = pod.get(wire, "c/key/1").await?.body(200)?;
     assert!(resource["ciphertext"].is_string(), "{resource}");
     let digest = "ab".repeat(32);

@@ -12,7 +12,7 @@ use crate::pods::client::{Wire, bound};
 
 /// Responses that deliberately differ from the recording, as (recording name, recorded status, expected status,
 /// reason).
-const BETTER: [(&str, u16, u16, &str); 3] = [
+const INTENDED_DIFFERENCES: [(&str, u16, u16, &str); 3] = [
     (
         "policy-refused",
         401,
@@ -108,7 +108,7 @@ impl Player<'_> {
     }
 
     /// Replaces the recorded server's values in `value` with the values that the node issued.
-    fn replaced(&self, value: &str) -> String {
+    fn substitute(&self, value: &str) -> String {
         self.given
             .iter()
             .fold(value.to_owned(), |value, (theirs, ours)| value.replace(theirs, ours))
@@ -120,7 +120,7 @@ impl Player<'_> {
         let recorded: Value = serde_json::from_str(body)?;
         let pointer = "/tee-evidence/primary_evidence/report_data";
         let was_bound = recorded.pointer(pointer) == Some(&STANDARD.encode(bound(&recorded)).into());
-        let mut sent: Value = serde_json::from_str(&self.replaced(body))?;
+        let mut sent: Value = serde_json::from_str(&self.substitute(body))?;
         if was_bound {
             let again = STANDARD.encode(bound(&sent));
             *sent.pointer_mut(pointer).ok_or("no report data")? = again.into();
@@ -208,7 +208,7 @@ async fn responses_match_recordings_except_intended_differences() -> Result<()> 
 }
 
 /// Opens answers as the client does, and with the npm package `jose`.
-pub fn open(directory: &Path, answers: &[Value]) -> Result<()> {
+pub fn decrypt_responses(directory: &Path, answers: &[Value]) -> Result<()> {
     let file = directory.join("answers.json");
     std::fs::write(&file, json!(answers).to_string())?;
     run(Command::new(python())
@@ -222,7 +222,7 @@ pub fn open(directory: &Path, answers: &[Value]) -> Result<()> {
 }
 
 /// Installs the `jose` npm package under `target/`, unless it is already there.
-fn jose() -> Result<std::path::PathBuf> {
+fn install_jose() -> Result<std::path::PathBuf> {
     let folder = python()
         .ancestors()
         .find(|folder| folder.ends_with("target"))

@@ -12,7 +12,7 @@ use crate::sidecar::place::{Got, Sidecar};
 const APP: &str = "0123456789abcdef0123456789abcdef01234567";
 
 /// A clean room, a pod and a dstack application, all admitted by the policy of contract `c`.
-struct Ways {
+struct AccessPaths {
     world: World,
     wire: Wire,
     sidecar: Sidecar,
@@ -54,7 +54,7 @@ fn encrypted_data(world: &World) -> Result<String> {
 }
 
 /// The outcome for each access path: the response status, and whether the response contained the resource.
-type Given = BTreeMap<&'static str, (u16, bool)>;
+type AccessOutcomes = BTreeMap<&'static str, (u16, bool)>;
 
 impl Ways {
     async fn prepare() -> Result<Self> {
@@ -98,7 +98,7 @@ impl Ways {
     }
 
     /// Sends a request through every access path.
-    async fn walk(&self) -> Result<Given> {
+    async fn request_all(&self) -> Result<Given> {
         let mut given = Given::new();
         let has = |got: &Got, name: &str| {
             let body: Value = serde_json::from_str(&got.body).unwrap_or_default();

@@ -15,7 +15,7 @@ pub fn arguments(world: &mut World, name: &str) -> crate::recompute::Result<Valu
     Ok(Value::Null)
 }
 
-type Found = crate::recompute::Result<Option<Value>>;
+type GeneratedArguments = crate::recompute::Result<Option<Value>>;
 
 fn people(world: &mut World, name: &str) -> Found {
     let number = world.dice.below(6);

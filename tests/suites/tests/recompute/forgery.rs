@@ -15,7 +15,7 @@ const HISTORY: &str = "public:ccf.gov.cose_history";
 const INFO: &str = "public:ccf.gov.proposals_info";
 const MEMBERS: &str = "public:ccf.gov.members.info";
 /// Tables that the service itself writes when it records a decision.
-const BY_THE_SERVICE: [&str; 4] = [
+const SERVICE_WRITTEN_TABLES: [&str; 4] = [
     HISTORY,
     INFO,
     "public:ccf.gov.cose_recent_proposals",
@@ -69,7 +69,7 @@ const FORGERIES: [Forgery; 9] = [
 ];
 
 /// Applies each forgery to a copy of the ledger, and checks that `recompute.mjs` locates it.
-pub fn is_named(ledger: &Path, copies: &Path) -> Result<()> {
+pub fn assert_forgeries_are_located(ledger: &Path, copies: &Path) -> Result<()> {
     let entries = chunks::read(ledger)?;
     for (number, Forgery { name, forge }) in FORGERIES.iter().enumerate() {
         let copy = copies.join(number.to_string());
@@ -93,7 +93,7 @@ pub fn is_named(ledger: &Path, copies: &Path) -> Result<()> {
 
 /// For each kind of recorded request, removes the payload in a copy of the ledger. Checks that `recompute.mjs` still
 /// replays the decision, because the transaction contains the same content.
-pub fn requests_without_payload_are_read(ledger: &Path, copies: &Path) -> Result<()> {
+pub fn assert_detached_payloads_are_accepted(ledger: &Path, copies: &Path) -> Result<()> {
     let entries = chunks::read(ledger)?;
     let kinds: [fn(&mut Tables) -> Option<String>; 3] = [
         |tables| detach(tables, "proposal"),
@@ -123,7 +123,11 @@ fn detach(tables: &mut Tables, kind: &str) -> Option<String> {
 
 /// Copies the ledger up to and including the first transaction that `forge` can modify. Returns that transaction's
 /// sequence number and the expected finding.
-pub fn make(entries: &[Entry], forge: fn(&mut Tables) -> Option<String>, copy: &Path) -> Result<Option<(u64, String)>> {
+pub fn write_forged_ledger(
+    entries: &[Entry],
+    forge: fn(&mut Tables) -> Option<String>,
+    copy: &Path,
+) -> Result<Option<(u64, String)>> {
     std::fs::create_dir_all(copy)?;
     // Skip the first transaction, which is not a decision.
     for (at, entry) in entries.iter().enumerate().skip(1) {
@@ -141,7 +145,7 @@ pub fn make(entries: &[Entry], forge: fn(&mut Tables) -> Option<String>, copy: &
 // ---- Forgeries ----
 
 /// Applies `change` to the first proposal record for which it returns `Some`.
-fn record(tables: &mut Tables, change: impl Fn(&mut Value) -> Option<()>) -> Option<()> {
+fn change_proposal_record(tables: &mut Tables, change: impl Fn(&mut Value) -> Option<()>) -> Option<()> {
     tables.get_mut(INFO)?.values_mut().find_map(|value| {
         let mut record: Value = serde_json::from_slice(value.as_ref()?).ok()?;
         change(&mut record)?;
@@ -150,7 +154,7 @@ fn record(tables: &mut Tables, change: impl Fn(&mut Value) -> Option<()>) -> Opt
     })
 }
 
-fn a_final_vote(tables: &mut Tables) -> Option<String> {
+fn forge_final_vote(tables: &mut Tables) -> Option<String> {
     record(tables, |record| {
         let vote = record["final_votes"]
             .as_object_mut()?
@@ -162,7 +166,7 @@ fn a_final_vote(tables: &mut Tables) -> Option<String> {
     Some("final_votes".into())
 }
 
-fn a_state(tables: &mut Tables) -> Option<String> {
+fn forge_state(tables: &mut Tables) -> Option<String> {
     record(tables, |record| {
         let is_accepted = record["state"] == "Accepted";
         record["state"] = "Rejected".into();
@@ -171,7 +175,7 @@ fn a_state(tables: &mut Tables) -> Option<String> {
     Some("state".into())
 }
 
-fn a_vote_failure(tables: &mut Tables) -> Option<String> {
+fn forge_vote_failure(tables: &mut Tables) -> Option<String> {
     record(tables, |record| {
         let failure = record["vote_failures"].as_object_mut()?.values_mut().next()?;
         failure["reason"] = "Error: something else".into();
@@ -180,7 +184,7 @@ fn a_vote_failure(tables: &mut Tables) -> Option<String> {
     Some("vote_failures".into())
 }
 
-fn a_ballot(tables: &mut Tables) -> Option<String> {
+fn forge_ballot(tables: &mut Tables) -> Option<String> {
     record(tables, |record| {
         let ballot = record["ballots"].as_object_mut()?.values_mut().next()?;
         *ballot = "export function vote() { return 1 > 0 }".into();
@@ -189,7 +193,7 @@ fn a_ballot(tables: &mut Tables) -> Option<String> {
     Some("ballots".into())
 }
 
-fn what_was_applied(tables: &mut Tables) -> Option<String> {
+fn forge_applied_write(tables: &mut Tables) -> Option<String> {
     tables.get(INFO)?;
     let applied = |name: &&String| name.starts_with("public:ccf.gov.") && !BY_THE_SERVICE.contains(&name.as_str());
     let name = tables.keys().find(applied)?.clone();
@@ -202,7 +206,7 @@ fn what_was_applied(tables: &mut Tables) -> Option<String> {
     Some(name)
 }
 
-fn something_more(tables: &mut Tables) -> Option<String> {
+fn add_member_to_decision(tables: &mut Tables) -> Option<String> {
     tables.get(INFO)?;
     let key = "ef".repeat(32).into_bytes();
     let value = br#"{"member_data":{},"status":"Active"}"#.to_vec();
@@ -210,7 +214,7 @@ fn something_more(tables: &mut Tables) -> Option<String> {
     Some(MEMBERS.into())
 }
 
-fn a_constitution(tables: &mut Tables) -> Option<String> {
+fn forge_constitution(tables: &mut Tables) -> Option<String> {
     tables.get(INFO)?;
     let value = tables.get_mut(CONSTITUTION)?.values_mut().next()?.as_mut()?;
     let text: String = serde_json::from_slice(value).ok()?;
@@ -218,14 +222,14 @@ fn a_constitution(tables: &mut Tables) -> Option<String> {
     Some(CONSTITUTION.into())
 }
 
-fn a_request(tables: &mut Tables) -> Option<String> {
+fn forge_request(tables: &mut Tables) -> Option<String> {
     let value = tables.get_mut(HISTORY)?.values_mut().next()?.as_mut()?;
     let middle = value.len() / 2;
     value[middle] = if value[middle] == b'A' { b'B' } else { b'A' };
     Some("signed request".into())
 }
 
-fn a_member_by_itself(tables: &mut Tables) -> Option<String> {
+fn add_member_without_decision(tables: &mut Tables) -> Option<String> {
     if tables.contains_key(INFO) {
         return None;
     }

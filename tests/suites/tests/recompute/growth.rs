@@ -14,7 +14,7 @@ const PROPOSALS: usize = 60;
 const MAX_MIB: u64 = 200;
 
 /// A Python script that runs a program and prints the peak memory of its largest process, in KiB.
-const MEASURED: &str = "import resource, subprocess, sys
+const PEAK_MEMORY_SCRIPT: &str = "import resource, subprocess, sys
 subprocess.run(sys.argv[1:], check=True, stdout=sys.stderr)
 print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)";
 
@@ -56,6 +56,6 @@ fn audit_scripts_are_isolated_from_each_other() -> Result<()> {
         .map(drop)
 }
 
-fn number(variable: &str, default: usize) -> Result<usize> {
+fn env_number(variable: &str, default: usize) -> Result<usize> {
     Ok(std::env::var(variable).map_or(Ok(default), |text| text.parse())?)
 }

@@ -9,8 +9,8 @@ use suites::{API_VERSION, Api, Consortium, Group, Idp, KeyFolder, Node, Settings
 use crate::recompute::{Result, audited};
 
 /// A timeout longer than both the interval between certificate expiry checks and any key refresh.
-const SOON: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(50);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[tokio::test]
 async fn both_audits_accept_node_joins_failures_and_recovery() -> Result<()> {
@@ -62,7 +62,7 @@ async fn both_audits_accept_node_joins_failures_and_recovery() -> Result<()> {
     audited(complete(&group)?)
 }
 
-fn anybody(group: &Group) -> Result<Api> {
+fn anonymous_api(group: &Group) -> Result<Api> {
     group.nodes.first().ok_or("no node runs")?.1.api(None)
 }
 
@@ -159,7 +159,7 @@ async fn rekey(group: &Group) -> Result<()> {
 }
 
 /// Kills the primary, lets another node take over, and restarts the former primary at a different address.
-async fn lose_the_primary(group: &mut Group) -> Result<()> {
+async fn fail_over_primary(group: &mut Group) -> Result<()> {
     let primary = group.primary().await?;
     let (id, mut lost) = group.nodes.remove(primary);
     lost.kill()?;
@@ -175,7 +175,7 @@ async fn lose_the_primary(group: &mut Group) -> Result<()> {
 }
 
 /// Kills the last node permanently and votes to remove it, then waits until its retirement is committed.
-async fn lose_a_node(group: &mut Group) -> Result<()> {
+async fn retire_last_node(group: &mut Group) -> Result<()> {
     let lost = group.kill(group.nodes.len() - 1)?;
     group.forget(&lost).await?;
     let api = anybody(group)?;
@@ -204,7 +204,7 @@ async fn start_all_again(group: &mut Group) -> Result<()> {
 
 /// Returns a node whose ledger starts at the first transaction. The other nodes' ledgers start at the snapshot from
 /// which they joined.
-fn complete(group: &Group) -> Result<&Node> {
+fn node_with_full_ledger(group: &Group) -> Result<&Node> {
     for (_, node) in &group.nodes {
         let mut files = std::fs::read_dir(node.ledger())?.flatten().map(|file| file.file_name());
         if files.any(|name| name == "ledger_1" || name.to_string_lossy().starts_with("ledger_1-")) {

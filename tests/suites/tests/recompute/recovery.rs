@@ -82,7 +82,7 @@ async fn audits_replay_recovery_and_detect_forged_steps() -> Result<()> {
 
 /// Checks that a certificate from before a recovery cannot verify the transactions after it. Only the members' votes
 /// vouch for the new identity.
-fn an_earlier_certificate_is_named(node: &Node, earlier: &Path) -> Result<()> {
+fn assert_previous_certificate_is_reported(node: &Node, earlier: &Path) -> Result<()> {
     let mut verification = Command::new(cgs_binary());
     let told = run(verification
         .args(["ledger", "verify"])
@@ -174,7 +174,7 @@ fn is_status(tables: &Tables, status: &str) -> bool {
     info["status"] == status
 }
 
-fn forged_steps_are_named(node: &Node, copies: &Path, earlier: &Path) -> Result<()> {
+fn assert_forged_steps_are_detected(node: &Node, copies: &Path, earlier: &Path) -> Result<()> {
     let entries = chunks::read(&node.ledger())?;
     for (number, (name, forge)) in FORGERIES.iter().enumerate() {
         let copy = copies.join(number.to_string());

@@ -58,14 +58,14 @@ async fn audit_detects_removal_by_wrong_member() -> Result<()> {
 }
 
 /// Replaces the author of a removed draft.
-fn a_draft(tables: &mut Tables) -> Option<String> {
+fn forge_draft_author(tables: &mut Tables) -> Option<String> {
     tables.get(CONTRACTS)?.values().any(Option::is_none).then_some(())?;
     change(tables, AUTHORS, "id")?;
     Some("public:contracts[c]".into())
 }
 
 /// Replaces the ID of the member that deleted a secret.
-fn a_secret(tables: &mut Tables) -> Option<String> {
+fn forge_secret_deleter(tables: &mut Tables) -> Option<String> {
     change(tables, DELETED, "id")?;
     Some("_s of contract c".into())
 }

@@ -78,7 +78,7 @@ export function validate(input) {
 pub const COUNT: usize = CHANGES.len();
 
 /// Returns the variant of the default constitution `shipped` that `number` selects.
-pub fn changed(shipped: &str, number: usize) -> String {
+pub fn variant(shipped: &str, number: usize) -> String {
     let Change { of, text } = &CHANGES[number % COUNT];
     let renamed = shipped.replace(&format!("export function {of}("), "function original(");
     assert!(renamed != shipped, "the shipped constitution has no function {of}");

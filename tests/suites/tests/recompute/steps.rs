@@ -13,11 +13,11 @@ use crate::recompute::{
 };
 
 /// When more than this many proposals are open, some are withdrawn.
-const MANY_OPEN: usize = 10;
+const MAX_OPEN_PROPOSALS: usize = 10;
 
 impl World {
     /// Takes random steps until the history has grown by `decisions` decisions.
-    pub async fn go_on(&mut self, decisions: usize) -> Result<()> {
+    pub async fn run_decisions(&mut self, decisions: usize) -> Result<()> {
         let until = self.told.decisions + decisions;
         while self.told.decisions < until {
             self.step().await?;
@@ -35,20 +35,20 @@ impl World {
             if self.is_open {
                 return Ok(());
             }
-            self.go_on(1).await?;
+            self.run_decisions(1).await?;
         }
         Err("nobody could open the service".into())
     }
 
     /// Votes until a different constitution is accepted.
-    pub async fn change_the_rules(&mut self) -> Result<()> {
+    pub async fn change_constitution(&mut self) -> Result<()> {
         for _ in 0..20 {
             let constitution = json!({"constitution": self.another_constitution()});
             self.pass(&[action("set_constitution", &constitution)]).await?;
             if self.told.accepted.contains("set_constitution") {
                 return Ok(());
             }
-            self.go_on(1).await?;
+            self.run_decisions(1).await?;
         }
         Err("nobody could change the constitution".into())
     }
@@ -124,7 +124,7 @@ impl World {
     }
 
     /// Has each active member vote on a proposal until it is resolved.
-    pub async fn push(&mut self, id: &str) -> Result<()> {
+    pub async fn vote_until_resolved(&mut self, id: &str) -> Result<()> {
         for member in self.active_members() {
             if !self.open.iter().any(|open| open.id == id) {
                 break;
@@ -140,7 +140,7 @@ impl World {
     }
 
     /// Withdraws one proposal, and rejects a second proposal on which one ballot throws an error.
-    pub async fn disagree(&mut self) -> Result<()> {
+    pub async fn withdraw_and_reject(&mut self) -> Result<()> {
         let founders = self.founders();
         let document = arguments(self, "set_member_document")?;
         let document = [action("set_member_document", &document)];
@@ -227,14 +227,14 @@ impl World {
         Ok(self.open.iter().any(|open| open.id == id).then_some(id))
     }
 
-    async fn push_something(&mut self) -> Result<()> {
+    async fn resolve_random_proposal(&mut self) -> Result<()> {
         match self.some_open() {
-            Some((id, _)) => self.push(&id).await,
+            Some((id, _)) => self.vote_until_resolved(&id).await,
             None => Ok(()),
         }
     }
 
-    async fn vote_somehow(&mut self) -> Result<()> {
+    async fn cast_random_ballot(&mut self) -> Result<()> {
         let (Some((id, _)), Some(member)) = (self.some_open(), self.active_member()) else {
             return Ok(());
         };
@@ -299,7 +299,7 @@ impl World {
         Ok(())
     }
 
-    async fn activate_somebody(&mut self) -> Result<()> {
+    async fn activate_random_member(&mut self) -> Result<()> {
         let waiting: Vec<String> = self.with_status("Accepted");
         if waiting.is_empty() {
             return Ok(());

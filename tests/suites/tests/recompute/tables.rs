@@ -13,7 +13,7 @@ use crate::recompute::{Result, recompute};
 
 /// Tables that can change without a governance decision, grouped by who writes them. Any table not listed here must be
 /// guarded by both audits: [`audit::ungoverned_writes`] and `ungoverned-writes.mjs`.
-const FREE: [(&str, &[&str]); 6] = [
+const UNGOVERNED_TABLES: [(&str, &[&str]); 6] = [
     (
         "nodes, when they join, start and renew certificates and secrets",
         &[
@@ -77,7 +77,7 @@ const FREE: [(&str, &[&str]); 6] = [
 ];
 
 /// Tables whose records only `cgs audit report` verifies.
-const JUDGED_ONCE: [&str; 6] = [
+const SINGLE_AUDIT_TABLES: [&str; 6] = [
     "public:ccf.gov.nodes.endorsed_certificates",
     "public:ccf.internal.signatures",
     "public:cgs.resumes",
@@ -139,7 +139,7 @@ fn seqnos(found: &Value) -> BTreeSet<u64> {
 }
 
 /// Returns every public table name that appears as a string literal in the service's source code.
-fn named_in_sources() -> Result<BTreeSet<String>> {
+fn table_names_in_sources() -> Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     for name in CRATES {
         collect(&repository().join(name).join("src"), &mut names)?;

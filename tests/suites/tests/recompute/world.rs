@@ -9,12 +9,12 @@ use suites::{API_VERSION, Answer, Api, Dice, KeyFolder, Member, Node};
 use crate::recompute::{Result, ballots, deck::Deck, rules};
 
 /// Unix timestamp of the first request. Each later request is up to a few seconds after the previous request.
-const BEGINNING: i64 = 1_700_000_000;
+const START_TIME: i64 = 1_700_000_000;
 /// Maximum number of attempts while the node is overloaded. `PAUSE` is the delay between attempts.
-const TRIES: u32 = 20;
-const PAUSE: Duration = Duration::from_millis(500);
+const MAX_ATTEMPTS: u32 = 20;
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Maximum number of members in addition to the founders.
-const MOST_NEWCOMERS: usize = 4;
+const MAX_NEWCOMERS: usize = 4;
 
 /// The state of one randomly generated governance history.
 pub struct World {
@@ -39,7 +39,7 @@ pub struct World {
     pub told: Told,
 }
 
-pub struct Open {
+pub struct OpenProposal {
     pub id: String,
     pub proposer: String,
     pub ballots: BTreeMap<String, String>,
@@ -49,7 +49,7 @@ pub struct Open {
 
 /// Statistics about a generated governance history.
 #[derive(Default)]
-pub struct Told {
+pub struct HistoryStats {
     /// Number of requests that made or prepared a decision.
     pub decisions: usize,
     pub refused: usize,
@@ -61,7 +61,7 @@ pub struct Told {
 
 impl World {
     /// Creates the state for a new service whose three founding members are not yet active.
-    pub async fn found(dice: Dice, keys: KeyFolder, node: &Node) -> Result<Self> {
+    pub async fn for_new_service(dice: Dice, keys: KeyFolder, node: &Node) -> Result<Self> {
         let api = node.api(None)?;
         let shipped = api.get(&format!("/gov/service/constitution?{API_VERSION}")).await?.body;
         let shipped = String::from_utf8(shipped.to_vec())?;
@@ -129,7 +129,7 @@ impl World {
 
     /// Counts a response in the statistics, and returns the proposal state if the request succeeded. A rejected request
     /// is acceptable, but a server error is not.
-    pub fn took(&mut self, answer: Answer) -> Result<Option<Value>> {
+    pub fn record_response(&mut self, answer: Answer) -> Result<Option<Value>> {
         match answer.status {
             200 => {
                 self.told.decisions += 1;
@@ -143,7 +143,7 @@ impl World {
         }
     }
 
-    pub fn follow(&mut self, state: &Value) {
+    pub fn track_proposal_state(&mut self, state: &Value) {
         let now = state["proposalState"].as_str().unwrap_or_default();
         *self.told.states.entry(now.to_owned()).or_default() += 1;
         if now == "Open" {
@@ -160,7 +160,7 @@ impl World {
     }
 
     /// Refreshes the members, the open proposals and the service status from the node.
-    pub async fn look_around(&mut self) -> Result<()> {
+    pub async fn refresh(&mut self) -> Result<()> {
         let members = self
             .api
             .get(&format!("/gov/service/members?{API_VERSION}"))
@@ -227,7 +227,7 @@ impl World {
     }
 
     /// Sorts member IDs by member name, because the IDs differ between runs with the same seed.
-    pub fn by_name(&self, mut members: Vec<String>) -> Vec<String> {
+    pub fn sort_by_name(&self, mut members: Vec<String>) -> Vec<String> {
         members.sort_by_key(|id| self.known.get(id).map(|member| &member.name));
         members
     }
@@ -249,7 +249,7 @@ impl World {
         self.statuses.get(member).is_some_and(|current| current == status)
     }
 
-    pub fn some_open(&mut self) -> Option<(String, String)> {
+    pub fn random_open_proposal(&mut self) -> Option<(String, String)> {
         if self.open.is_empty() {
             return None;
         }
@@ -259,7 +259,7 @@ impl World {
 
     /// Returns the ID of a random non-founding member, or an unknown ID. If `founder_too` is set, occasionally returns
     /// the first founder, who is able to recover the service.
-    pub fn somebody(&mut self, founder_too: bool) -> String {
+    pub fn random_member_id(&mut self, founder_too: bool) -> String {
         if founder_too && self.dice.chance(5) {
             return self.founders()[0].clone();
         }
@@ -269,7 +269,7 @@ impl World {
             .filter(|id| !self.founders.contains(id))
             .cloned()
             .collect();
-        let choices = self.by_name(choices);
+        let choices = self.sort_by_name(choices);
         if choices.is_empty() || self.dice.chance(10) {
             "cd".repeat(32)
         } else {
@@ -302,7 +302,7 @@ impl World {
             .filter(|id| !self.founders.contains(id))
             .cloned()
             .collect();
-        let others = self.by_name(others);
+        let others = self.sort_by_name(others);
         let again = others.len() >= MOST_NEWCOMERS || (!others.is_empty() && self.dice.chance(20));
         let id = if again {
             self.dice.pick(&others).clone()
@@ -357,7 +357,7 @@ impl World {
 }
 
 /// Returns the names of the actions that a constitution defines.
-fn names_of_actions(constitution: &str) -> Vec<String> {
+fn action_names(constitution: &str) -> Vec<String> {
     let list = constitution
         .split_once("const ACTIONS = new Map([")
         .map_or("", |(_, list)| list);

@@ -12,7 +12,7 @@ use suites::{Api, Consortium, Member, Node, Result, Settings, action, read_ledge
 pub(crate) const OWNER: usize = 3;
 
 /// A service with one recovery owner and three members that each hold one share.
-pub(crate) struct Circle {
+pub(crate) struct RecoveryConsortium {
     pub(crate) consortium: Consortium,
     /// Private encryption keys, keyed by member ID.
     pub(crate) keys: BTreeMap<String, String>,
@@ -21,7 +21,7 @@ pub(crate) struct Circle {
 
 impl Circle {
     /// Starts a new service with a recovery threshold of two.
-    pub(crate) async fn found(name: &str) -> Result<Self> {
+    pub(crate) async fn start(name: &str) -> Result<Self> {
         let directory = scratch(name)?;
         let mut members = Vec::new();
         let mut keys = BTreeMap::new();
@@ -55,9 +55,9 @@ impl Circle {
         })
     }
 
-    /// Like [`Self::found`], but also opens the service.
+    /// Like [`Self::start`], but also opens the service.
     pub(crate) async fn open(name: &str) -> Result<Self> {
-        let circle = Self::found(name).await?;
+        let circle = Self::start(name).await?;
         circle.consortium.bring_to_life(&circle.node).await?;
         Ok(circle)
     }
@@ -103,14 +103,14 @@ impl Circle {
     }
 
     /// Unwraps the ledger secret of a share set with the recovery owner's share.
-    pub(crate) fn owned(&self, issued: &Issued) -> Result<[u8; 32]> {
+    pub(crate) fn unwrap_as_owner(&self, issued: &Issued) -> Result<[u8; 32]> {
         issued.unwrap(&[self.share(issued, OWNER)?])
     }
 
     /// Decrypts the whole ledger as the recovery owner, and checks that no (key, IV) pair is used twice.
     pub(crate) fn read_all(&self) -> Result<(Vec<Entry>, Secrets)> {
         let entries = self.entries()?;
-        let secrets = Secrets::walk(&entries, self.owned(&Issued::last(&entries)?)?)?;
+        let secrets = Secrets::walk(&entries, self.unwrap_as_owner(&Issued::last(&entries)?)?)?;
         let mut used = BTreeSet::new();
         for entry in &entries {
             secrets.open(entry)?;

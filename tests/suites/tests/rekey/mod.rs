@@ -10,7 +10,7 @@ use suites::chunks::Entry;
 use suites::secrets::{Issued, open_with};
 use suites::{API_VERSION, Dice, Member, Node, Result, Settings, action, copy_directory};
 
-const ROUNDS_OF_KILLS: u64 = 10;
+const KILL_ROUNDS: u64 = 10;
 
 fn seqno(transaction: &str) -> Result<u64> {
     Ok(transaction.split('.').nth(1).ok_or("no transaction id")?.parse()?)

@@ -165,7 +165,7 @@ async fn both_audits_detect_forged_budget_total() -> Result<()> {
 }
 
 /// Checks that an auditor's older copy of the ledger exposes the forgery, because the ledger must extend that copy.
-fn an_earlier_copy_tells(node: &Node, ledger: &Path, forged: &Path) -> Result<()> {
+fn assert_older_copy_exposes_forgery(node: &Node, ledger: &Path, forged: &Path) -> Result<()> {
     for (of, code) in [(ledger, 0), (forged, 11)] {
         let mut verification = Command::new(cgs_binary());
         verification.args(["ledger", "verify"]).arg(of);
@@ -178,7 +178,7 @@ fn an_earlier_copy_tells(node: &Node, ledger: &Path, forged: &Path) -> Result<()
 
 /// Lowers the first charge as an attacker with the service's keys would, keeping the total consistent with the charge
 /// record.
-fn a_smaller_sum(tables: &mut Tables, claims: &mut Option<[u8; 32]>) -> Option<()> {
+fn forge_smaller_charge(tables: &mut Tables, claims: &mut Option<[u8; 32]>) -> Option<()> {
     let record = tables.get_mut(CHARGES)?.values_mut().next()?;
     let forged = String::from_utf8(record.clone()?)
         .ok()?

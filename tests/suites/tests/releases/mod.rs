@@ -16,14 +16,14 @@ use suites::{CleanRoom, Consortium, KeyFolder, Node, Result, Settings, action, s
 const CONTRACT: &str = "joint";
 
 /// An open service with a contract and a clean room that satisfies the contract's policy.
-struct Stage {
+struct ReleaseFixture {
     node: Node,
     consortium: Consortium,
     room: CleanRoom,
 }
 
 impl Stage {
-    async fn set(name: &str) -> Result<Self> {
+    async fn prepare(name: &str) -> Result<Self> {
         let directory = scratch(name)?;
         let keys = KeyFolder::generate(&directory.join("keys"))?;
         let consortium = Consortium::of(&keys)?;
@@ -48,7 +48,7 @@ impl Stage {
     }
 
     /// Generates the OIDC issuer key that the members approved.
-    async fn make_key(&self) -> Result<Value> {
+    async fn generate_issuer_key(&self) -> Result<Value> {
         let member = self.node.api(Some(self.consortium.first()))?;
         member
             .post("/app/oidc/generateSigningKey")

@@ -9,14 +9,17 @@ use suites::{Result, python, repository, run};
 /// The outcome of verifying a token.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    Accepted { subject: String, key: String },
+    Accepted {
+        subject: String,
+        key: String,
+    },
     /// The token was rejected, with the given reason.
     Refused(String),
 }
 
 /// Verifies a token with the Python packages `authlib` and `PyJWT`, and returns the verdict on which both agree.
 /// Neither package caches anything between calls.
-pub(crate) fn judge(issuer: &str, certificate: &Path, audience: &str, token: &str) -> Result<Verdict> {
+pub(crate) fn verify_token(issuer: &str, certificate: &Path, audience: &str, token: &str) -> Result<Verdict> {
     let mut command = Command::new(python());
     command.arg(repository().join("tests/interop/relying_party.py"));
     command

@@ -18,7 +18,7 @@ const FEED: &str = "helio/room";
 const LEDGER: &str = "ledger.example";
 
 /// A software publisher and the transparency ledger that registers its statements.
-struct Maker {
+struct TestPublisher {
     publisher: Publisher,
     ledger: Ledger,
     digest: Vec<u8>,
@@ -47,7 +47,7 @@ impl Maker {
 }
 
 /// A contract between Ada and Birch with one secret, and the publisher of the software that its clean room runs.
-struct Scene {
+struct SoftwareFixture {
     stage: Stage,
     maker: Maker,
     secret: String,
@@ -56,7 +56,7 @@ struct Scene {
 }
 
 impl Scene {
-    async fn set() -> Result<Self> {
+    async fn start() -> Result<Self> {
         let stage = Stage::set("releases-software").await?;
         let [ada, birch, _] = &stage.consortium.members[..] else {
             return Err("there are three members".into());
@@ -85,7 +85,7 @@ impl Scene {
     }
 
     /// Runs `cgs` as Ada, and returns the JSON output.
-    fn told(&self, arguments: &[&str]) -> Result<Value> {
+    fn run_json(&self, arguments: &[&str]) -> Result<Value> {
         let arguments = [arguments, &["--output", "json"]].concat();
         let said = cgs(&self.stage.node.directory().join("cli"), &arguments)?.succeeded(&arguments.join(" "))?;
         Ok(serde_json::from_str(&said)?)
@@ -98,7 +98,7 @@ impl Scene {
         let trust = ["software", "trust", LEDGER, "--keys", &keys, "--vote"];
         let replace = ["policy", "replace", "ours", "--statement", &self.file, "--vote"];
         for (arguments, others) in [(trust, vec![1, 2]), (replace, vec![1])] {
-            let proposed = self.told(&arguments)?;
+            let proposed = self.run_json(&arguments)?;
             let id = proposed["proposal"]["proposalId"].as_str().unwrap_or_default();
             for other in others {
                 let api = self.stage.node.api(None)?;
@@ -109,7 +109,7 @@ impl Scene {
     }
 
     /// Requests the secret with a signed software statement. Returns the secret's value, or the error code and message.
-    async fn ask(&self, statement: &[u8]) -> Result<String> {
+    async fn request_secret(&self, statement: &[u8]) -> Result<String> {
         let room = &self.stage.room;
         let mut request = room.request();
         request["softwareStatements"] = json!([STANDARD.encode(statement)]);
@@ -149,7 +149,7 @@ impl Scene {
             (other_feed, "VerifySnpAttestationFailed"),
             (maker.release(6)?, "VerifySnpAttestationFailed"),
         ] {
-            let answer = self.ask(&statement).await?;
+            let answer = self.request_secret(&statement).await?;
             assert!(answer.contains(refusal), "{refusal}: {answer}");
         }
         Ok(())

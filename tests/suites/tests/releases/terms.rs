@@ -44,7 +44,7 @@ pub(super) async fn agree(stage: &Stage, id: &str, terms: &Value) -> Result<()> 
 }
 
 /// Requests a secret as the clean room. Returns the secret's value, or the error code if the request is rejected.
-async fn ask(room: &CleanRoom, api: &Api, contract: &str, secret: &str) -> Result<String> {
+async fn request_secret(room: &CleanRoom, api: &Api, contract: &str, secret: &str) -> Result<String> {
     let answer = api
         .post_json(&format!("/app/contracts/{contract}/secrets/{secret}"), &room.request())
         .await?;
@@ -110,7 +110,7 @@ async fn terms_are_enforced_from_draft_to_renewal() -> Result<()> {
 }
 
 /// Returns the time `seconds` from now, in the RFC 3339 format that contract terms use.
-fn in_seconds(seconds: u64) -> Result<String> {
+fn timestamp_after(seconds: u64) -> Result<String> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
     let time = rcgen::date_time_ymd(1970, 1, 1) + now + Duration::from_secs(seconds);
     let date = time.date();

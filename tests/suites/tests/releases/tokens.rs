@@ -30,12 +30,12 @@ impl Stage {
         self.room.unwrap(&answer)
     }
 
-    fn judged(&self, audience: &str, token: &str) -> Result<Verdict> {
+    fn verify(&self, audience: &str, token: &str) -> Result<Verdict> {
         judge(&self.issuer(), &self.node.service_certificate(), audience, token)
     }
 
-    fn key_of(&self, token: &str) -> Result<String> {
-        match self.judged(AUDIENCE, token)? {
+    fn signing_key_id(&self, token: &str) -> Result<String> {
+        match self.verify(AUDIENCE, token)? {
             Verdict::Accepted { subject, key } if subject == CONTRACT => Ok(key),
             other => Err(format!("{other:?}").into()),
         }
@@ -74,7 +74,7 @@ async fn d23_relying_parties_verify_tokens_across_key_rotation() -> Result<()> {
     refuse_what_is_not_theirs(&stage, &after).await
 }
 
-async fn refuse_what_is_not_theirs(stage: &Stage, token: &str) -> Result<()> {
+async fn assert_invalid_tokens_are_rejected(stage: &Stage, token: &str) -> Result<()> {
     let refused = |verdict: Verdict| matches!(verdict, Verdict::Refused(_));
     assert!(refused(stage.judged("another-audience", token)?));
     let (signed, signature) = token.rsplit_once('.').ok_or("a token has three parts")?;

@@ -20,14 +20,14 @@ const SECRET: &str = "the key to the data";
 
 /// State shared by all clean rooms in the test.
 #[derive(Default)]
-struct Course {
+struct WithdrawalProgress {
     releases: AtomicUsize,
     /// Set once the service has responded to the consent withdrawal.
     is_withdrawn: AtomicBool,
 }
 
 /// A clean room that alternately requests the secret and checks consent, until both are denied.
-struct Asking {
+struct PollingCleanRoom {
     api: Api,
     room: Arc<CleanRoom>,
     secret: String,
@@ -166,7 +166,7 @@ async fn check_records(stage: &Stage, member: &Api, released: &[u64]) -> Result<
 }
 
 /// Returns the key release records, keyed by sequence number.
-async fn listed(member: &Api) -> Result<BTreeMap<u64, Value>> {
+async fn list_releases(member: &Api) -> Result<BTreeMap<u64, Value>> {
     let mut records = BTreeMap::new();
     let mut next = Some(format!(
         "/app/contracts/{CONTRACT}/releases?from_seqno=1&max_seqno_per_page=300"
@@ -187,7 +187,7 @@ async fn listed(member: &Api) -> Result<BTreeMap<u64, Value>> {
 
 /// Saves the receipt of the transaction that recorded a key release, after checking that its claims digest matches the
 /// record.
-async fn keep_receipt(member: &Api, mut record: Value, folder: &Path) -> Result<()> {
+async fn save_receipt(member: &Api, mut record: Value, folder: &Path) -> Result<()> {
     let members = record.as_object_mut().ok_or("a record is an object")?;
     members.shift_remove("seqno");
     let id = members

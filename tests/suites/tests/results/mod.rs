@@ -21,7 +21,7 @@ const EVENT: &str = "step seven saw the patient of bed twelve";
 const RESULT: &str = "0.25,-1.5,0.125 are the weights of the adapter";
 
 /// A three-member service in which the hospital and the model owner are the parties to a contract.
-struct Stage {
+struct ResultsFixture {
     directory: PathBuf,
     node: Node,
     consortium: Consortium,
@@ -31,7 +31,7 @@ struct Stage {
 const PROFILES: [&str; 3] = ["hospital", "owner", "bank"];
 
 impl Stage {
-    async fn set(name: &str) -> Result<Self> {
+    async fn create(name: &str) -> Result<Self> {
         let directory = scratch(name)?;
         let keys = KeyFolder::generate(&directory.join("keys"))?;
         let consortium = Consortium::of(&keys)?;
@@ -70,17 +70,17 @@ impl Stage {
     }
 
     /// Runs a `cgs` command with the given profile, without checking its exit code.
-    fn ask(&self, profile: &str, arguments: &[&str]) -> Result<Finished> {
+    fn attempt(&self, profile: &str, arguments: &[&str]) -> Result<Finished> {
         cgs(&self.file("profiles"), &[&["--profile", profile], arguments].concat())
     }
 
     fn run(&self, profile: &str, arguments: &[&str]) -> Result<String> {
-        self.ask(profile, arguments)?.succeeded(&arguments.join(" "))
+        self.attempt(profile, arguments)?.succeeded(&arguments.join(" "))
     }
 
     /// Runs a command that must fail with `text` in its error message.
-    fn refuse(&self, profile: &str, arguments: &[&str], text: &str) -> Result<()> {
-        let finished = self.ask(profile, arguments)?;
+    fn expect_refusal(&self, profile: &str, arguments: &[&str], text: &str) -> Result<()> {
+        let finished = self.attempt(profile, arguments)?;
         assert!(
             finished.code != 0 && finished.stderr.contains(text),
             "{text:?}: {finished:?}"
@@ -141,7 +141,7 @@ impl Stage {
     }
 
     /// Returns the concatenated responses to everything that a member that is not a party can read.
-    async fn public_answers(&self) -> Result<Vec<u8>> {
+    async fn non_party_responses(&self) -> Result<Vec<u8>> {
         let bank = self.node.api(Some(&self.consortium.members[2]))?;
         let mut answers = Vec::new();
         let contract = format!("/app/contracts/{CONTRACT}");
@@ -216,7 +216,7 @@ async fn results_need_approval_and_sealed_text_never_leaks() -> Result<()> {
 
 /// Checks that terms can specify who reviews a result first, even if the contract was accepted without that term.
 /// Drafts under which no reviewer could go first are rejected.
-fn d44_a_recipient_looks_first(stage: &Stage, room: &Sidecar) -> Result<()> {
+fn d44_check_first_reviewer(stage: &Stage, room: &Sidecar) -> Result<()> {
     let [hospital, owner] = [0, 1].map(|at| stage.consortium.members[at].id.as_str());
     let extend = ["contract", "extend", CONTRACT, "--first-reviewer", owner, "--vote"];
     stage.run("hospital", &extend)?;
@@ -253,7 +253,7 @@ fn d44_a_recipient_looks_first(stage: &Stage, room: &Sidecar) -> Result<()> {
 }
 
 /// Checks that all result review steps can be listed and streamed from the beginning.
-async fn steps_are_listed(stage: &Stage) -> Result<()> {
+async fn assert_steps_are_listed(stage: &Stage) -> Result<()> {
     let member = stage.node.api(Some(&stage.consortium.members[0]))?;
     let path = format!("/app/contracts/{CONTRACT}/resultsteps?from_seqno=1");
     let listed = member.get(&path).await?.expect_status(200)?.json()?;
@@ -281,7 +281,7 @@ async fn steps_are_listed(stage: &Stage) -> Result<()> {
 }
 
 /// Checks that no confidential content appears in the ledger, snapshots, logs or public responses.
-async fn nothing_leaks(stage: &Stage) -> Result<()> {
+async fn assert_nothing_leaks(stage: &Stage) -> Result<()> {
     let api = stage.node.api(None)?;
     stage
         .consortium
@@ -305,7 +305,7 @@ async fn nothing_leaks(stage: &Stage) -> Result<()> {
 }
 
 /// Checks that both audits replay the result review steps and detect a forged approval.
-async fn audits_follow(stage: &mut Stage) -> Result<()> {
+async fn assert_audits_verify_steps(stage: &mut Stage) -> Result<()> {
     let keys = forger::Keys::steal(&stage.node)?;
     stage.node.stop().await?;
     let ledger = stage.node.ledger();
@@ -341,7 +341,7 @@ async fn audits_follow(stage: &mut Stage) -> Result<()> {
 }
 
 /// Replaces the first approval with one that the reviewer did not sign.
-fn an_approval(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
+fn forge_approval(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
     let results = tables.get_mut(&format!("public:cgs.results-{CONTRACT}"))?;
     let value = results.values_mut().next()?;
     let mut record: Value = serde_json::from_slice(value.as_ref()?).ok()?;

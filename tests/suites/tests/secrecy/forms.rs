@@ -9,11 +9,11 @@ use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use suites::Result;
 
 /// Minimum length of a searchable secret in bytes. Shorter secrets would match by chance.
-const SHORTEST: usize = 16;
+const MIN_SECRET_LENGTH: usize = 16;
 
 /// The leading bytes of PKCS#8 private keys (RFC 5958): version, algorithm and curve. Public keys do not match, because
 /// they have no version field.
-const BEGINNINGS: [(&str, &[u8]); 3] = [
+const PRIVATE_KEY_PREFIXES: [(&str, &[u8]); 3] = [
     (
         "any RSA key",
         b"\x02\x01\x00\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00\x04",
@@ -94,7 +94,7 @@ impl Canaries {
 
 /// Returns the encodings of a secret: raw bytes, hex, base64 at each alignment, and Rust's `Debug` format for a byte
 /// slice.
-fn forms(secret: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
+fn encodings(secret: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
     let list = format!("{secret:?}");
     let mut forms = vec![
         ("as it is", secret.to_vec()),

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use suites::secrets::Secrets;
 use suites::{API_VERSION, KeyFolder, Node, Result, Settings, World, action, scratch};
 
-const SOON: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test]
 async fn secrets_never_appear_in_files_or_responses() -> Result<()> {
@@ -115,7 +115,7 @@ pub(crate) async fn take_snapshot(world: &World, directory: &Path) -> Result<()>
 }
 
 /// Checks that the node and its script hosts cannot write core dumps.
-fn check_limits(node: &Node) -> Result<()> {
+fn assert_core_dumps_disabled(node: &Node) -> Result<()> {
     let pid = node.pid().ok_or("the node does not run")?;
     let mut processes = vec![pid.to_string()];
     for task in std::fs::read_dir(format!("/proc/{pid}/task"))? {
@@ -140,7 +140,7 @@ fn check_limits(node: &Node) -> Result<()> {
 
 /// Decrypts the ledger as a disaster recovery would, and adds its private contents to `canaries`. Returns the number of
 /// private keys found.
-fn add_what_the_ledger_hides(world: &World, keys: &KeyFolder, canaries: &mut Canaries) -> Result<usize> {
+fn add_ledger_secrets(world: &World, keys: &KeyFolder, canaries: &mut Canaries) -> Result<usize> {
     let entries = world.node.read_ledger()?;
     let secrets = Secrets::recover(&entries, &keys.share_key()?)?;
     for (number, secret) in secrets.all().enumerate() {

@@ -74,7 +74,7 @@ async fn pass(world: &World, action: &Value, value: &Value) -> Result<String> {
     Ok(id)
 }
 
-async fn values_of(world: &World, proposal: &str) -> Result<Value> {
+async fn personal_data(world: &World, proposal: &str) -> Result<Value> {
     let path = format!("/gov/members/proposals/{proposal}/personal-data?{API_VERSION}");
     Ok(world.member()?.get(&path).await?.expect_status(200)?.json()?["value"].clone())
 }
@@ -90,7 +90,7 @@ async fn claims(world: &World) -> Result<Value> {
 }
 
 /// Sends invalid requests, because their contents are logged and often quoted in error messages.
-async fn make_mistakes(world: &World) -> Result<()> {
+async fn send_invalid_requests(world: &World) -> Result<()> {
     let (digest, value) = seal("invitation", "ana", "email", ANA);
     let (_, other) = seal("invitation", "ana", "email", BOB);
     let mut forged = value.clone();
@@ -119,7 +119,7 @@ async fn make_mistakes(world: &World) -> Result<()> {
 }
 
 /// Proposes an invitation for Bob, then withdraws the proposal.
-async fn change_the_mind(world: &World) -> Result<()> {
+async fn invite_and_withdraw(world: &World) -> Result<()> {
     let (digest, value) = seal("invitation", "bob", "email", BOB);
     let proposed = propose(world, &invite("bob", &digest), &json!([value]))
         .await?
@@ -143,7 +143,7 @@ async fn change_the_mind(world: &World) -> Result<()> {
 }
 
 /// Invites Ana, who accepts with her token and becomes a named user.
-async fn take_in(world: &World) -> Result<Vec<String>> {
+async fn onboard_user(world: &World) -> Result<Vec<String>> {
     let (digest, value) = seal("invitation", "ana", "email", ANA);
     let invited = pass(world, &invite("ana", &digest), &value).await?;
     let accept = async |email: &str| {
@@ -170,7 +170,7 @@ async fn take_in(world: &World) -> Result<Vec<String>> {
 }
 
 /// Returns everything that an unauthenticated caller can read about these proposals.
-async fn public_answers(world: &World, proposals: &[String]) -> Result<Vec<u8>> {
+async fn public_responses(world: &World, proposals: &[String]) -> Result<Vec<u8>> {
     let api = world.node.api(None)?;
     let mut told = Vec::new();
     for id in proposals {

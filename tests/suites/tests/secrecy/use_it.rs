@@ -14,7 +14,7 @@ use crate::secrecy::share;
 const SECRETS: &str = "/app/contracts/c/secrets";
 
 /// Returns a recognisable secret that is unique to `whose`.
-pub fn value_of(whose: &str) -> String {
+pub fn canary_value(whose: &str) -> String {
     format!("canary {}", hex::encode(crypto::sha256(whose.as_bytes())))
 }
 
@@ -54,7 +54,7 @@ pub async fn store(world: &World, canaries: &mut Canaries) -> Result<()> {
 }
 
 /// Sends invalid requests, because their contents are logged and often quoted in error messages.
-pub async fn make_mistakes(world: &World, canaries: &mut Canaries) -> Result<()> {
+pub async fn send_invalid_requests(world: &World, canaries: &mut Canaries) -> Result<()> {
     let api = world.member()?;
     let value = value_of("clumsy one");
     canaries.add("secret of the clumsy one", &value);
@@ -134,7 +134,7 @@ pub async fn release(world: &World, canaries: &mut Canaries) -> Result<()> {
 }
 
 /// Reads every endpoint as a member, a user and an unknown caller, and returns all response bodies.
-pub async fn look_everywhere(world: &World) -> Result<Vec<u8>> {
+pub async fn read_all_endpoints(world: &World) -> Result<Vec<u8>> {
     let user = world.node.api(None)?.with_token(&world.token(&json!({}))?);
     let callers = [world.member()?, world.node.api(Some(&world.stranger))?, user];
     let mut told = Vec::new();

@@ -9,7 +9,7 @@ use suites::{Result, World, action, cgs, run};
 use crate::sidecar::place::Sidecar;
 
 /// Runs a command that must succeed, and returns its JSON output.
-fn ask(profiles: &Path, arguments: &[&str]) -> Result<Value> {
+fn run_json(profiles: &Path, arguments: &[&str]) -> Result<Value> {
     let said = cgs(profiles, &[arguments, &["--output", "json"]].concat())?.succeeded(&arguments.join(" "))?;
     Ok(serde_json::from_str(&said)?)
 }
@@ -107,7 +107,7 @@ async fn clean_room_opens_member_data_by_name() -> Result<()> {
 }
 
 /// Sends a range request with curl, and returns the response's status, `Content-Range` header and body.
-fn part(sidecar: &Sidecar, path: &str, range: &str) -> Result<(u16, Option<String>, String)> {
+fn get_range(sidecar: &Sidecar, path: &str, range: &str) -> Result<(u16, Option<String>, String)> {
     let got = sidecar.curl(&[path, "--header", &format!("range: {range}")])?;
     let range = got
         .headers

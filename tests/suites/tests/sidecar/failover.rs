@@ -7,7 +7,7 @@ use suites::{Group, KeyFolder, Node, Result, Settings, World, scratch};
 use super::{CONTRACT, place::Sidecar};
 
 /// Maximum time for the sidecar to fail over. The remaining nodes elect a primary within two seconds.
-const FAILOVER_LIMIT: Duration = Duration::from_secs(5);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tokio::test]
 async fn sidecar_fails_over_when_configured_node_dies() -> Result<()> {

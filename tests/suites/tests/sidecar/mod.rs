@@ -23,7 +23,7 @@ use suites::{
 const CONTRACT: [&str; 2] = ["--contract", "c"];
 
 /// Asserts that a response has the same structure as the recorded Azure CGS response.
-fn check(got: &Value, area: &str, exchange: &str) -> Result<()> {
+fn assert_matches_recording(got: &Value, area: &str, exchange: &str) -> Result<()> {
     assert_eq!(shape(got), shape(&recorded(area, exchange)?), "{area} {exchange}");
     Ok(())
 }

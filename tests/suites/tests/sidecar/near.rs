@@ -9,18 +9,18 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-pub struct Near {
+pub struct MockJsonServer {
     pub port: u16,
     asked: Arc<Mutex<Vec<Value>>>,
 }
 
 impl Near {
-    pub async fn answering(answer: &Value) -> Result<Self> {
+    pub async fn responding_with(answer: &Value) -> Result<Self> {
         Self::at(0, answer).await
     }
 
     /// Starts the server on `port`, or on a free port if `port` is 0.
-    pub async fn at(port: u16, answer: &Value) -> Result<Self> {
+    pub async fn on_port(port: u16, answer: &Value) -> Result<Self> {
         let listener = TcpListener::bind(("127.0.0.1", port)).await?;
         let port = listener.local_addr()?.port();
         let asked = Arc::default();
@@ -36,12 +36,12 @@ impl Near {
     }
 
     /// Returns the JSON request bodies received so far.
-    pub fn asked(&self) -> Vec<Value> {
+    pub fn received_bodies(&self) -> Vec<Value> {
         self.asked.lock().expect("no panic").clone()
     }
 }
 
-async fn give(stream: TcpStream, answer: &str, asked: &Mutex<Vec<Value>>) -> Result<()> {
+async fn handle_connection(stream: TcpStream, answer: &str, asked: &Mutex<Vec<Value>>) -> Result<()> {
     let mut stream = BufReader::new(stream);
     let mut line = String::new();
     let mut length = 0;

@@ -9,13 +9,13 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use suites::{Node, Result, Running, evidence, run, sidecar_binary, wait_for_text};
 
-const READY_WITHIN: Duration = Duration::from_secs(60);
-const STOP_WITHIN: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(10);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// An HTTP response received by curl.
 #[derive(Debug)]
-pub struct Got {
+pub struct CurlResponse {
     pub status: u16,
     pub headers: String,
     pub body: String,
@@ -96,7 +96,7 @@ impl Sidecar {
     }
 
     /// Waits until the sidecar's log contains `text`.
-    pub fn has_logged(&self, text: &str) -> Result<()> {
+    pub fn wait_for_log(&self, text: &str) -> Result<()> {
         wait_for_text(|| self.log(), text)
     }
 
@@ -110,7 +110,7 @@ impl Sidecar {
         self.answering(|_| true)
     }
 
-    fn answering(mut self, enough: impl Fn(&Got) -> bool) -> Result<Self> {
+    fn wait_for_response(mut self, enough: impl Fn(&Got) -> bool) -> Result<Self> {
         let started = Instant::now();
         loop {
             if self.has_ended()? || started.elapsed() > READY_WITHIN {
@@ -123,7 +123,7 @@ impl Sidecar {
         }
     }
 
-    fn has_ended(&mut self) -> Result<bool> {
+    fn has_exited(&mut self) -> Result<bool> {
         Ok(self.process.0.try_wait()?.is_some())
     }
 

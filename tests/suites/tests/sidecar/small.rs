@@ -13,7 +13,7 @@ use std::{
 use serde_json::{Value, json};
 use suites::{CleanRoom, Result, Running, action, cgs, evidence, open_service, run, sidecar_binary};
 
-const READY_WITHIN: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// A workload that calls the sidecar using only shell builtins.
 const PROGRAM: &str = r#"
 ask() {
@@ -29,7 +29,7 @@ struct Images(PathBuf);
 
 impl Images {
     /// Builds an image that contains `programs` and their shared libraries, and returns the image reference.
-    fn make(&self, name: &str, programs: &[(&Path, &str)], command: &[&str]) -> Result<String> {
+    fn build(&self, name: &str, programs: &[(&Path, &str)], command: &[&str]) -> Result<String> {
         let root = self.0.with_file_name(format!("{name}.files"));
         let mut files: Vec<(PathBuf, String)> = Vec::new();
         for (from, to) in programs {

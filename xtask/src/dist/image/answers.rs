@@ -11,9 +11,8 @@ use super::{Image, Wheel};
 use crate::{
     Result,
     dist::{
-        digest, git,
+        command_output, digest, git,
         libraries::{self, Package},
-        said,
     },
     places::{install_once, repository, succeed, target},
 };
@@ -34,7 +33,7 @@ const SOURCES: [&str; 2] = ["packages/python/src/", "packages/answers/src/"];
 const PLATFORM: &str = "manylinux_2_28_x86_64";
 
 /// Python modules that are omitted because they need libraries that the query engine does not use, such as OpenSSL.
-const LEFT_OUT: [&str; 14] = [
+const EXCLUDED_MODULES: [&str; 14] = [
     "_bz2",
     "_crypt",
     "_curses",
@@ -52,7 +51,7 @@ const LEFT_OUT: [&str; 14] = [
 ];
 
 /// Name prefixes of the modules that only Python's own tests use.
-const FOR_TESTS: [&str; 4] = ["_test", "_ctypes_test", "_xx", "xx"];
+const TEST_MODULE_PREFIXES: [&str; 4] = ["_test", "_ctypes_test", "_xx", "xx"];
 
 /// Builds the query engine image. If the published dependencies cannot be downloaded, prints a notice and returns
 /// `None`.
@@ -74,12 +73,17 @@ pub(in crate::dist) fn image() -> Result<Option<Image>> {
             sources.push((name, repository().join(file)));
         }
     }
-    of(&python, &wheels, &folder.join("unpacked"), &sources).map(Some)
+    assemble_image(&python, &wheels, &folder.join("unpacked"), &sources).map(Some)
 }
 
 /// Builds the image from `wheels`, which are unpacked into `folder`, and from `sources`. Each source is a module's path
 /// relative to the package directory, paired with its file.
-pub(super) fn of(python: &str, wheels: &[PathBuf], folder: &Path, sources: &[(String, PathBuf)]) -> Result<Image> {
+pub(super) fn assemble_image(
+    python: &str,
+    wheels: &[PathBuf],
+    folder: &Path,
+    sources: &[(String, PathBuf)],
+) -> Result<Image> {
     let program = format!("/usr/bin/python{python}");
     // `-I` isolates Python, so neither the host's environment variables nor files in the working directory affect what
     // is loaded. `-B` prevents writing bytecode.
@@ -142,7 +146,8 @@ fn interpreter(version: &str, program: &str) -> Result<Vec<Package>> {
     let is_needed = |file: &str| {
         let module = Path::new(file).file_name().unwrap_or_default().to_string_lossy();
         let module = module.split('.').next().unwrap_or_default();
-        let is_unused = LEFT_OUT.contains(&module) || FOR_TESTS.iter().any(|start| module.starts_with(start));
+        let is_unused =
+            EXCLUDED_MODULES.contains(&module) || TEST_MODULE_PREFIXES.iter().any(|start| module.starts_with(start));
         let is_native = file.contains("/lib-dynload/");
         file == program || (file.starts_with(&library) && !(is_native && is_unused))
     };
@@ -188,7 +193,7 @@ fn fetch(python: &str, requirements: &Path, folder: &Path) -> Result<()> {
 fn unpack(wheel: &Path, folder: &Path) -> Result<()> {
     let mut python = Command::new(PYTHON);
     python.args(["-m", "zipfile", "--extract"]);
-    said(python.arg(wheel).arg(folder))?;
+    command_output(python.arg(wheel).arg(folder))?;
     let is_elsewhere = |entry: &&PathBuf| entry.extension().is_some_and(|end| end == "data");
     match entries(folder)?.iter().find(is_elsewhere) {
         Some(data) => Err(format!("{} is for other places, which the image does not have", data.display()).into()),

@@ -11,9 +11,8 @@ use crate::{
     dist::{
         Release,
         archive::Tree,
-        digest,
+        command_output, digest,
         json::{Json, timestamp},
-        said,
     },
     places::repository,
 };
@@ -113,7 +112,7 @@ impl Image {
 
     /// Returns the OCI labels that registries and tools display for the image.
     fn labels(&self, release: &Release) -> Result<Json> {
-        let revision = said(
+        let revision = command_output(
             Command::new("git")
                 .current_dir(repository())
                 .args(["rev-parse", "HEAD"]),

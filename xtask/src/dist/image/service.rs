@@ -14,7 +14,7 @@ pub(in crate::dist) fn image(kind: Binary, binary: &Path) -> Result<Image> {
     image.files.copy(PROGRAM, binary, 0o755);
     image.install(libraries::packages_of([binary])?)?;
     // Use the certificates from the Debian package, because the build machine's trust store may contain other CAs.
-    let authorities = libraries::authorities()?;
+    let authorities = libraries::ca_certificates()?;
     let certificates = authorities
         .files
         .iter()

@@ -13,11 +13,11 @@ use super::*;
 use crate::{
     binaries::Binary,
     bubblewrap, debian,
-    dist::{digest, libraries, said},
+    dist::{command_output, digest, libraries},
     tools::UMOCI,
 };
 
-const STARTS_WITHIN: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Exit code of `cgs service verify` when the node matches expectations but its platform provides no evidence.
 const NOT_VERIFIABLE: i32 = 12;
@@ -44,9 +44,9 @@ impl Drop for Temporary {
 }
 
 /// A process that is killed on drop.
-struct Running(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Running {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         // The process may already have exited.
         let _ = self.0.kill();
@@ -60,7 +60,7 @@ fn images_of_same_binary_are_identical() {
     let images = ["one.tar", "other.tar"].map(|name| directory.0.join(name));
     for image in &images {
         let made = service::image(Binary::Full, Path::new("/bin/true")).unwrap();
-        made.write(image, &Release::of_last_commit().unwrap()).unwrap();
+        made.write(image, &Release::from_last_commit().unwrap()).unwrap();
     }
     let [one, other] = images.map(|image| digest(&image).unwrap());
     assert_eq!(one, other);
@@ -77,7 +77,7 @@ fn wheel(directory: &Path, name: &str, files: &[(&str, &str)]) -> PathBuf {
          with zipfile.ZipFile(sys.argv[1], 'w') as wheel:\n    \
              [wheel.writestr(*one) for one in zip(sys.argv[2::2], sys.argv[3::2])]",
     ]);
-    said(
+    command_output(
         python
             .arg(&wheel)
             .args(files.iter().flat_map(|(name, text)| [name, text])),
@@ -102,7 +102,7 @@ fn query_engine_image_depends_only_on_package_contents() {
         fs::create_dir_all(&place).unwrap();
         let wheels = [wheel(&place, "library", files)];
         let sources = [("answers/__main__.py".to_owned(), main.clone())];
-        let image = answers::of(&version, &wheels, &place.join("unpacked"), &sources).unwrap();
+        let image = answers::assemble_image(&version, &wheels, &place.join("unpacked"), &sources).unwrap();
         assert_eq!(
             (image.wheels[0].name.as_str(), image.wheels[0].version.as_str()),
             ("library", "1.2")
@@ -116,7 +116,7 @@ fn query_engine_image_depends_only_on_package_contents() {
     let different = make("different", &[("library/__init__.py", "answer = 43"), other]);
     assert_eq!(digest(&one).unwrap(), digest(&same).unwrap());
     assert_ne!(digest(&one).unwrap(), digest(&different).unwrap());
-    let list = said(Command::new("tar").arg("-tf").arg(&one)).unwrap();
+    let list = command_output(Command::new("tar").arg("-tf").arg(&one)).unwrap();
     for (file, is_there) in [
         ("usr/lib/python3/dist-packages/answers/__main__.py", true),
         ("usr/share/doc/libc6/copyright", true),
@@ -141,12 +141,12 @@ fn query_engine_image_runs_its_entry_point() {
         &[("library/__init__.py", "answer = 42")],
     )];
     let sources = [("answers/__main__.py".to_owned(), main)];
-    let image = answers::of(&version, &wheels, &directory.0.join("unpacked"), &sources).unwrap();
+    let image = answers::assemble_image(&version, &wheels, &directory.0.join("unpacked"), &sources).unwrap();
     let layer = directory.0.join("layer.tar");
     image.files.write(&layer, 0).unwrap();
     let root = directory.0.join("root");
     fs::create_dir_all(&root).unwrap();
-    said(Command::new("tar").arg("-xf").arg(&layer).arg("-C").arg(&root)).unwrap();
+    command_output(Command::new("tar").arg("-xf").arg(&layer).arg("-C").arg(&root)).unwrap();
     let program = format!("/usr/bin/python{version}");
     let volume = directory.0.as_path();
     let mut answers = container(
@@ -156,7 +156,7 @@ fn query_engine_image_runs_its_entry_point() {
         &program,
         &["-I", "-B", "-m", "answers"],
     );
-    assert_eq!(said(&mut answers).unwrap(), "42");
+    assert_eq!(command_output(&mut answers).unwrap(), "42");
 }
 
 #[test]
@@ -167,14 +167,14 @@ fn image_identifies_distribution_for_scanners() {
         file("ubuntu", "24.04").unwrap().1,
         "DISTRIB_ID=Ubuntu\nDISTRIB_RELEASE=24.04\n"
     );
-    let system = libraries::authorities().unwrap().distribution;
+    let system = libraries::ca_certificates().unwrap().distribution;
     let (path, text) = file(&system.0, &system.1).unwrap();
     let directory = Temporary::new("release-file");
     let layer = directory.0.join("layer.tar");
     let image = service::image(Binary::Full, Path::new("/bin/true")).unwrap();
     image.files.write(&layer, 0).unwrap();
     assert_eq!(
-        said(Command::new("tar").arg("-xOf").arg(layer).arg(path)).unwrap(),
+        command_output(Command::new("tar").arg("-xOf").arg(layer).arg(path)).unwrap(),
         text.trim_end()
     );
 }
@@ -230,20 +230,20 @@ fn container(bwrap: &Path, root: &Path, volume: &Path, program: &str, command: &
 }
 
 /// Builds the image for the binary under test, and unpacks it with the independent tool umoci.
-fn unpacked(kind: Binary, binary: &Path, umoci: &Path, directory: &Path) -> PathBuf {
+fn build_and_unpack(kind: Binary, binary: &Path, umoci: &Path, directory: &Path) -> PathBuf {
     let stripped = directory.join("cgs");
     let image = directory.join("image.tar");
     let layout = directory.join("layout");
     let root = directory.join("root");
-    said(Command::new("strip").arg("-o").arg(&stripped).arg(binary)).unwrap();
+    command_output(Command::new("strip").arg("-o").arg(&stripped).arg(binary)).unwrap();
     let made = service::image(kind, &stripped).unwrap();
-    made.write(&image, &Release::of_last_commit().unwrap()).unwrap();
+    made.write(&image, &Release::from_last_commit().unwrap()).unwrap();
     if kind == Binary::Full {
         let described = describe(&stripped, &image, "table").unwrap();
         assert!(described.contains("digests:  sha256:"), "{described}");
     }
     fs::create_dir_all(&layout).unwrap();
-    said(Command::new("tar").arg("-xf").arg(&image).arg("-C").arg(&layout)).unwrap();
+    command_output(Command::new("tar").arg("-xf").arg(&image).arg("-C").arg(&layout)).unwrap();
     let mut unpack = Command::new(umoci);
     unpack
         .args(["raw", "unpack", "--image"])
@@ -251,7 +251,7 @@ fn unpacked(kind: Binary, binary: &Path, umoci: &Path, directory: &Path) -> Path
     if !debian::is_root() {
         unpack.arg("--rootless");
     }
-    said(unpack.arg(&root)).unwrap();
+    command_output(unpack.arg(&root)).unwrap();
     assert_eq!(
         digest(&root.join(service::PROGRAM)).unwrap(),
         digest(&stripped).unwrap()
@@ -265,24 +265,24 @@ fn unpacked_image_runs_node_on_read_only_root() {
     let tools = ["CGS_BIN", bubblewrap::VARIABLE, UMOCI];
     let [binary, bwrap, umoci] = tools.map(|tool| PathBuf::from(std::env::var_os(tool).expect(tool)));
     let directory = Temporary::new("unpacked-image");
-    let root = unpacked(Binary::Full, &binary, &umoci, &directory.0);
+    let root = build_and_unpack(Binary::Full, &binary, &umoci, &directory.0);
     let [node_root, sidecar_root] =
         [(Binary::Node, "CGS_NODE_BIN"), (Binary::Sidecar, "CGS_SIDECAR_BIN")].map(|(kind, variable)| {
             let place = directory.0.join(kind.name());
             fs::create_dir_all(&place).unwrap();
             let binary = PathBuf::from(std::env::var_os(variable).expect(variable));
-            unpacked(kind, &binary, &umoci, &place)
+            build_and_unpack(kind, &binary, &umoci, &place)
         });
     let volume = directory.0.join("volume");
     fs::create_dir_all(&volume).unwrap();
     if debian::is_root() {
         chown(&volume, Some(USER), Some(USER)).unwrap();
     }
-    let run = |words: &[&str]| said(&mut container(&bwrap, &root, &volume, "cgs", words));
+    let run = |words: &[&str]| command_output(&mut container(&bwrap, &root, &volume, "cgs", words));
 
     assert!(run(&["sidecar", "--help"]).unwrap().contains("clean room"));
     let mut sidecar = container(&bwrap, &sidecar_root, &volume, "cgs", &["sidecar", "--help"]);
-    assert!(said(&mut sidecar).unwrap().contains("clean room"));
+    assert!(command_output(&mut sidecar).unwrap().contains("clean room"));
     let refused = run(&["node", "init", "/service", "--founder", "ada"])
         .unwrap_err()
         .to_string();
@@ -297,11 +297,11 @@ fn unpacked_image_runs_node_on_read_only_root() {
     node.stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(File::create(&log).unwrap());
-    let _running = Running(node.spawn().unwrap());
+    let _running = KillOnDrop(node.spawn().unwrap());
     let started = Instant::now();
     while !fs::read_to_string(&log).unwrap().contains("serving") {
         assert!(
-            started.elapsed() < STARTS_WITHIN,
+            started.elapsed() < START_TIMEOUT,
             "{}",
             fs::read_to_string(&log).unwrap()
         );

@@ -12,11 +12,11 @@ use supervisor::Mutex;
 use crate::{call::Call, endpoints::relay::parse, reply::Failure};
 
 /// Actions that change a JavaScript application installed by the members.
-const HOSTED: [&str; 3] = ["set_js_app", "remove_js_app", "refresh_js_app_bytecode_cache"];
+const JS_APP_ACTIONS: [&str; 3] = ["set_js_app", "remove_js_app", "refresh_js_app_bytecode_cache"];
 
 /// Maximum time between the first proposal of `service deploy` and its refused application proposal, for both to count
 /// as one deployment.
-const DEPLOYMENT_LIMIT: Duration = Duration::from_secs(600);
+const MAX_DEPLOYMENT_DURATION: Duration = Duration::from_secs(600);
 
 const ADVICE: &str = "This service has no JavaScript application to install or upgrade. The application is built into \
      the nodes and is ready once the members have opened the service (`cgs service open`). The only step of `service \
@@ -51,7 +51,7 @@ pub(crate) async fn propose(call: &Call) -> Result<Answer, Failure> {
         .filter_map(|action| action.text("name"))
         .collect();
     // Only a service with a built-in application responds to the `version` endpoint.
-    if names.iter().any(|name| HOSTED.contains(name))
+    if names.iter().any(|name| JS_APP_ACTIONS.contains(name))
         && call.upstream.app(Method::GET, "version", Body::Empty).await.is_ok()
     {
         let begun = take(&service);
@@ -82,10 +82,10 @@ fn proposal_id(answer: &Answer) -> Option<String> {
 /// Records a proposal if it continues the `service deploy` sequence. Any other proposal resets the sequence.
 fn remember(service: String, action: &Value, id: String) {
     let mut deployment = DEPLOYMENT.lock();
-    *deployment = following(deployment.take(), service, action, id);
+    *deployment = advance_deployment(deployment.take(), service, action, id);
 }
 
-fn following(begun: Option<Deployment>, service: String, action: &Value, id: String) -> Option<Deployment> {
+fn advance_deployment(begun: Option<Deployment>, service: String, action: &Value, id: String) -> Option<Deployment> {
     match action.text("name")? {
         "set_constitution" => Some(Deployment {
             service,
@@ -118,7 +118,8 @@ fn limits() -> Value {
 /// Takes the recorded deployment. Returns it only if it is complete, recent and for this service.
 fn take(service: &str) -> Option<Deployment> {
     let begun = DEPLOYMENT.lock().take()?;
-    let is_complete = begun.limits.is_some() && begun.service == service && begun.started.elapsed() < DEPLOYMENT_LIMIT;
+    let is_complete =
+        begun.limits.is_some() && begun.service == service && begun.started.elapsed() < MAX_DEPLOYMENT_DURATION;
     is_complete.then_some(begun)
 }
 
@@ -155,7 +156,7 @@ mod tests {
         let constitution = json!({"name": "set_constitution", "args": {"constitution": "text"}});
         let options = json!({"name": "set_js_runtime_options", "args": limits()});
         let next = |begun: Option<Deployment>, service: &str, action: &Value| {
-            following(begun, service.into(), action, action["name"].as_str().unwrap().into())
+            advance_deployment(begun, service.into(), action, action["name"].as_str().unwrap().into())
         };
         let begun = next(None, "a", &constitution);
         assert_eq!(begun.as_ref().unwrap().constitution, "set_constitution");

@@ -20,21 +20,22 @@ use super::{MailError, MailSecurity, MailSettings, TIMEOUT, sign_in::Credential}
 
 /// SMTP reply codes that concern the client rather than one recipient (RFC 4954 section 6, and 421 from RFC 5321
 /// section 3.8).
-const ABOUT_CLIENT: [&str; 8] = ["421", "432", "454", "500", "530", "534", "535", "538"];
+const CLIENT_ERROR_CODES: [&str; 8] = ["421", "432", "454", "500", "530", "534", "535", "538"];
 
 /// Maximum length of a quoted server reply, in characters.
-const MAX_SAID_CHARS: usize = 300;
+const MAX_REPLY_CHARS: usize = 300;
 
 /// Minimum length of a substring match between a word in a server reply and a secret for the word to be redacted.
 const MIN_SECRET_CHARS: usize = 4;
 
 /// Suggested alternatives for when the mail server does not accept passwords.
-const INSTEAD_OF_PASSWORD: &str = "Microsoft 365 and Google do not accept passwords from applications: configure \
+const PASSWORD_ALTERNATIVES_HINT: &str = "Microsoft 365 and Google do not accept passwords from applications: configure \
      mail.microsoft or mail.google to authenticate with a token (XOAUTH2). You can also use your organisation's mail \
      relay or a webhook";
 
 /// Hint about the mailbox permission that token authentication needs.
-const NEEDS: &str = "The application needs permission to send from this mailbox. See \"Member agent\" in the manual";
+const TOKEN_PERMISSION_HINT: &str =
+    "The application needs permission to send from this mailbox. See \"Member agent\" in the manual";
 
 /// An SMTP connection that is ready to send.
 pub(super) struct Connection(AsyncSmtpConnection);
@@ -61,10 +62,10 @@ impl Connection {
             _ => None,
         };
         let connecting = AsyncSmtpConnection::connect_tokio1(address, Some(TIMEOUT), &greeting, outer_tls, None);
-        let mut connection = connecting.await.map_err(|why| not_greeted(&why, name))?;
+        let mut connection = connecting.await.map_err(|why| greeting_error(&why, name))?;
         if settings.security == MailSecurity::StartTls {
             let begun = connection.starttls(tls()?, &greeting).await;
-            begun.map_err(|why| not_greeted(&why, name))?;
+            begun.map_err(|why| greeting_error(&why, name))?;
         }
         match credential {
             Some(Credential::Password { user, password }) => {
@@ -79,9 +80,11 @@ impl Connection {
     pub(super) async fn send(&mut self, message: &Message) -> Result<(), MailError> {
         let sent = self.0.send(message.envelope(), &message.formatted()).await;
         sent.map(drop).map_err(|why| match why.status() {
-            Some(code) if !ABOUT_CLIENT.contains(&code.to_string().as_str()) => MailError::Refused(said(&why, &[])),
-            Some(_) => MailError::Unusable(format!("the server is not accepting mail: {}", said(&why, &[]))),
-            None => MailError::Unusable(unanswered(&why)),
+            Some(code) if !CLIENT_ERROR_CODES.contains(&code.to_string().as_str()) => {
+                MailError::Refused(format_reply(&why, &[]))
+            }
+            Some(_) => MailError::Unusable(format!("the server is not accepting mail: {}", format_reply(&why, &[]))),
+            None => MailError::Unusable(describe_connection_error(&why)),
         })
     }
 
@@ -94,7 +97,7 @@ async fn with_password(connection: &mut AsyncSmtpConnection, user: &str, passwor
     let ways = [Mechanism::Plain, Mechanism::Login];
     if connection.server_info().get_auth_mechanism(&ways).is_none() {
         return Err(MailError::Unusable(format!(
-            "the server does not support password authentication. {INSTEAD_OF_PASSWORD}"
+            "the server does not support password authentication. {PASSWORD_ALTERNATIVES_HINT}"
         )));
     }
     let credentials = Credentials::new(user.to_owned(), password.to_owned());
@@ -106,7 +109,7 @@ async fn with_password(connection: &mut AsyncSmtpConnection, user: &str, passwor
     let signed_in = connection.auth(&ways, &credentials).await;
     signed_in
         .map(drop)
-        .map_err(|why| not_signed_in(&why, &secrets, INSTEAD_OF_PASSWORD))
+        .map_err(|why| authentication_error(&why, &secrets, PASSWORD_ALTERNATIVES_HINT))
 }
 
 async fn with_token(connection: &mut AsyncSmtpConnection, user: &str, token: &str) -> Result<(), MailError> {
@@ -119,7 +122,7 @@ async fn with_token(connection: &mut AsyncSmtpConnection, user: &str, token: &st
         Zeroizing::new(token.to_owned()),
         Zeroizing::new(BASE64_STANDARD.encode(format!("user={user}\x01auth=Bearer {token}\x01\x01"))),
     ];
-    let refused = |why: Error| not_signed_in(&why, &secrets, NEEDS);
+    let refused = |why: Error| authentication_error(&why, &secrets, TOKEN_PERMISSION_HINT);
     let credentials = Credentials::new(user.to_owned(), token.to_owned());
     let command = Auth::new(Mechanism::Xoauth2, credentials, None).map_err(refused)?;
     let answer = connection.command(command).await.map_err(refused)?;
@@ -132,27 +135,27 @@ async fn with_token(connection: &mut AsyncSmtpConnection, user: &str, token: &st
 }
 
 /// Converts a failure before authentication into a `MailError`.
-fn not_greeted(why: &Error, name: &str) -> MailError {
+fn greeting_error(why: &Error, name: &str) -> MailError {
     MailError::Unusable(match why.status() {
         Some(_) => format!(
             "the server rejected the greeting from {name}: {}. Set mail.greeting to use a different name",
-            said(why, &[])
+            format_reply(why, &[])
         ),
-        None => unanswered(why),
+        None => describe_connection_error(why),
     })
 }
 
 /// Converts an authentication failure with any reply code into a `MailError`. `hint` suggests what else to try.
-fn not_signed_in(why: &Error, secrets: &[Zeroizing<String>], hint: &str) -> MailError {
+fn authentication_error(why: &Error, secrets: &[Zeroizing<String>], hint: &str) -> MailError {
     MailError::Unusable(match why.status() {
-        Some(_) => format!("authentication failed: {}. {hint}", said(why, secrets)),
-        None => unanswered(why),
+        Some(_) => format!("authentication failed: {}. {hint}", format_reply(why, secrets)),
+        None => describe_connection_error(why),
     })
 }
 
 /// Describes a failure for which there is no SMTP reply.
-fn unanswered(why: &Error) -> String {
-    if is_about_tls(why) {
+fn describe_connection_error(why: &Error) -> String {
+    if is_tls_error(why) {
         "the server's certificate is not trusted or does not match its host name: to trust a private CA, set ca_file"
             .to_owned()
     } else if why.is_client() {
@@ -163,7 +166,7 @@ fn unanswered(why: &Error) -> String {
 }
 
 /// Returns `true` if the TLS handshake failed, which surfaces as an I/O error on the stream.
-fn is_about_tls(why: &Error) -> bool {
+fn is_tls_error(why: &Error) -> bool {
     let mut cause = why.source();
     while let Some(error) = cause {
         let stream = error.downcast_ref::<io::Error>();
@@ -177,7 +180,7 @@ fn is_about_tls(why: &Error) -> bool {
 
 /// Formats the code and text of an SMTP error reply as one terminal-safe line. Some servers echo what the client sent,
 /// so words that match `secrets` are redacted.
-fn said(why: &Error, secrets: &[Zeroizing<String>]) -> String {
+fn format_reply(why: &Error, secrets: &[Zeroizing<String>]) -> String {
     let code = why.status().map(|code| code.to_string()).unwrap_or_default();
     let text = why.source().map(ToString::to_string).unwrap_or_default();
     let is_secret = |word: &str| {
@@ -191,6 +194,6 @@ fn said(why: &Error, secrets: &[Zeroizing<String>]) -> String {
         .map(|word| if is_secret(word) { "…" } else { word });
     let line = words.fold(code, |line, word| line + " " + word);
     let is_visible = |character: &char| character.escape_debug().count() == 1 || "'\"\\".contains(*character);
-    let line: String = line.chars().filter(is_visible).take(MAX_SAID_CHARS).collect();
+    let line: String = line.chars().filter(is_visible).take(MAX_REPLY_CHARS).collect();
     line.trim_end_matches('.').to_owned()
 }

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use signer::{AccessToken, Application, ApplicationCredential, ServiceAccount};
 use supervisor::Mutex;
 
-use super::{MailError, MailSettings, secret_in, text_in};
+use super::{MailError, MailSettings, read_secret_file, read_text_file};
 use crate::{AgentError, error::Result};
 
 /// OAuth scope for an application that sends mail without a signed-in user (Microsoft, "Authenticate an IMAP, POP or
@@ -18,7 +18,7 @@ const MICROSOFT_SCOPE: &str = "https://outlook.office365.com/.default";
 const GOOGLE_SCOPE: &str = "https://mail.google.com/";
 
 /// Number of seconds before expiry at which an access token is replaced.
-const MARGIN: i64 = 300;
+const TOKEN_EXPIRY_MARGIN: i64 = 300;
 
 /// The `mail.microsoft` settings: a Microsoft Entra application that may send from the mailbox. It authenticates with a
 /// client secret or a certificate.
@@ -93,9 +93,9 @@ impl MicrosoftApplication {
                 let wrong = |file: &PathBuf, why: String| {
                     AgentError::Setting(format!("mail.microsoft: {}: {why}", file.display()))
                 };
-                let text = text_in(certificate).map_err(|why| wrong(certificate, why))?;
+                let text = read_text_file(certificate).map_err(|why| wrong(certificate, why))?;
                 let parsed = Certificate::from_pem(&text).map_err(|why| wrong(certificate, why.to_string()))?;
-                let text = text_in(key).map_err(|why| wrong(key, why))?;
+                let text = read_text_file(key).map_err(|why| wrong(key, why))?;
                 let opened = RsaKey::from_pem(&text).map_err(|why| wrong(key, why.to_string()))?;
                 ApplicationCredential::Certificate(parsed, Box::new(opened))
             }
@@ -116,7 +116,7 @@ impl MicrosoftApplication {
 impl GoogleAccount {
     fn open(&self) -> Result<ServiceAccount> {
         let wrong = |why: String| AgentError::Setting(format!("mail.google: {}: {why}", self.key_file.display()));
-        let text = text_in(&self.key_file).map_err(wrong)?;
+        let text = read_text_file(&self.key_file).map_err(wrong)?;
         ServiceAccount::from_json(&text).map_err(|why| wrong(why.to_string()))
     }
 }
@@ -176,7 +176,7 @@ fn secret(what: &str, variable: Option<&str>, file: Option<&PathBuf>) -> Result<
             let secret = env::var(name);
             Zeroizing::new(secret.map_err(|_| missing(format!("the environment variable {name} is not set")))?)
         }
-        (None, Some(file)) => secret_in(file).map_err(|why| missing(format!("{}: {why}", file.display())))?,
+        (None, Some(file)) => read_secret_file(file).map_err(|why| missing(format!("{}: {why}", file.display())))?,
         (None, None) => return Ok(None),
     };
     if secret.is_empty() {
@@ -209,7 +209,7 @@ impl SignIn {
             let password = settings.password().map_err(unusable)?;
             return Ok(password.map(|password| Credential::Password { user, password }));
         }
-        if let Some(token) = self.kept() {
+        if let Some(token) = self.cached_token() {
             return Ok(Some(Credential::Token { user, token }));
         }
         let issued = match (&settings.microsoft, &settings.google) {
@@ -229,10 +229,11 @@ impl SignIn {
         Ok(Some(Credential::Token { user, token }))
     }
 
-    fn kept(&self) -> Option<Zeroizing<String>> {
+    fn cached_token(&self) -> Option<Zeroizing<String>> {
         let kept = self.0.lock();
-        let is_fresh =
-            |token: &&AccessToken| i64::try_from(token.expires).is_ok_and(|end| end > client::now() + MARGIN);
+        let is_fresh = |token: &&AccessToken| {
+            i64::try_from(token.expires).is_ok_and(|end| end > client::now() + TOKEN_EXPIRY_MARGIN)
+        };
         kept.as_ref().filter(is_fresh).map(|token| token.text.clone())
     }
 

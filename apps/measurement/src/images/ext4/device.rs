@@ -9,12 +9,12 @@ use crypto::{Digest, sha256_parts};
 
 use super::{BLOCK, MAX_BLOCKS};
 use crate::images::{Error, Result};
-pub(crate) use inode::{Description, Inode, store_time};
+pub(crate) use inode::{Inode, InodeMetadata, store_time};
 
 const SALT: [u8; 32] = [0; 32];
 
 /// Number of digests per hash tree block.
-const DIGESTS: usize = BLOCK / 32;
+const DIGESTS_PER_BLOCK: usize = BLOCK / 32;
 
 /// Size of an inode, in bytes.
 pub(super) const INODE: usize = 256;
@@ -32,7 +32,7 @@ pub(super) const BLOCK_DEVICE: u16 = 0o060_000;
 pub(super) const PIPE: u16 = 0o010_000;
 
 /// An append-only block device that hashes blocks instead of storing them.
-pub(super) struct Device {
+pub(super) struct HashingDevice {
     /// The bytes written so far to the current block.
     partial: Vec<u8>,
     /// Block digests for the current group. A group is the set of blocks whose digests share one hash tree block.
@@ -57,11 +57,11 @@ fn join(digests: &[Digest]) -> Digest {
     digest(&block)
 }
 
-impl Device {
+impl HashingDevice {
     pub(super) fn new() -> Self {
         Self {
             partial: Vec::with_capacity(BLOCK),
-            group: Vec::with_capacity(DIGESTS),
+            group: Vec::with_capacity(DIGESTS_PER_BLOCK),
             is_open: false,
             groups: Vec::new(),
             open: BTreeMap::new(),
@@ -71,7 +71,7 @@ impl Device {
 
     /// Returns the number of complete blocks, which is also the next block's index.
     pub(super) fn blocks(&self) -> u32 {
-        u32::try_from(self.groups.len() * DIGESTS + self.group.len()).unwrap_or(u32::MAX)
+        u32::try_from(self.groups.len() * DIGESTS_PER_BLOCK + self.group.len()).unwrap_or(u32::MAX)
     }
 
     pub(super) fn write(&mut self, mut bytes: &[u8]) -> Result<()> {
@@ -122,12 +122,12 @@ impl Device {
     /// Replaces a block that was appended by [`Self::write_open`].
     pub(super) fn replace(&mut self, at: u32, block: &[u8; BLOCK]) {
         let at = usize::try_from(at).unwrap_or(usize::MAX);
-        let digests = if at / DIGESTS == self.groups.len() {
+        let digests = if at / DIGESTS_PER_BLOCK == self.groups.len() {
             Some(&mut self.group)
         } else {
-            self.open.get_mut(&(at / DIGESTS))
+            self.open.get_mut(&(at / DIGESTS_PER_BLOCK))
         };
-        if let Some(old) = digests.and_then(|digests| digests.get_mut(at % DIGESTS)) {
+        if let Some(old) = digests.and_then(|digests| digests.get_mut(at % DIGESTS_PER_BLOCK)) {
             *old = digest(block);
         }
     }
@@ -137,14 +137,14 @@ impl Device {
             return Err(Error::TooLarge("more than 128 GiB".into()));
         }
         self.group.push(block);
-        if self.group.len() == DIGESTS {
+        if self.group.len() == DIGESTS_PER_BLOCK {
             self.complete();
         }
         Ok(())
     }
 
     fn complete(&mut self) {
-        let group = std::mem::replace(&mut self.group, Vec::with_capacity(DIGESTS));
+        let group = std::mem::replace(&mut self.group, Vec::with_capacity(DIGESTS_PER_BLOCK));
         if std::mem::take(&mut self.is_open) {
             self.open.insert(self.groups.len(), group);
             self.groups.push(Digest::default());
@@ -165,7 +165,7 @@ impl Device {
         }
         let mut level = self.groups;
         while level.len() > 1 {
-            level = level.chunks(DIGESTS).map(join).collect();
+            level = level.chunks(DIGESTS_PER_BLOCK).map(join).collect();
         }
         level.first().copied().unwrap_or_default()
     }
@@ -194,7 +194,7 @@ mod tests {
             let image: Vec<u8> = (0..blocks)
                 .flat_map(|at: u32| at.to_le_bytes().repeat(BLOCK / 4))
                 .collect();
-            let mut device = Device::new();
+            let mut device = HashingDevice::new();
             // Use an odd chunk size, so that writes cross block boundaries.
             image.chunks(5000).for_each(|piece| device.write(piece).unwrap());
             assert_eq!(device.blocks(), blocks);
@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn open_blocks_can_be_replaced_at_any_time() {
         for blocks in [1, 200, 20_000] {
-            let mut device = Device::new();
+            let mut device = HashingDevice::new();
             let first = device.write_open(&[1; BLOCK]).unwrap();
             device.skip(blocks).unwrap();
             let second = device.write_open(&[2; BLOCK]).unwrap();
@@ -222,8 +222,8 @@ mod tests {
 
     #[test]
     fn image_size_is_limited_to_128_gib() {
-        let mut device = Device::new();
-        device.groups = vec![Digest::default(); MAX_BLOCKS as usize / DIGESTS];
+        let mut device = HashingDevice::new();
+        device.groups = vec![Digest::default(); MAX_BLOCKS as usize / DIGESTS_PER_BLOCK];
         assert!(device.write(&[0; BLOCK]).unwrap_err().to_string().contains("128 GiB"));
     }
 }

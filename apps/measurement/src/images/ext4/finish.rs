@@ -5,7 +5,7 @@ use crypto::Digest;
 use super::{
     BLOCK, DESCRIPTOR_BLOCKS, GROUP_BLOCKS, Record,
     device::INODE,
-    low,
+    low_16_bits,
     system::{FIRST, FileSystem, ImageResult, ROOT},
 };
 use crate::images::{Error, Result};
@@ -112,7 +112,7 @@ impl FileSystem {
         }
         self.end_block(left)?;
         let size = u64::from(self.device.blocks() - start) * BLOCK as u64;
-        self.fill(number, start, size)
+        self.set_extents(number, start, size)
     }
 
     /// Fills the rest of a directory block with an empty record.
@@ -182,9 +182,9 @@ impl FileSystem {
                 record.put_u32(at, layout.bitmaps + 2 * group);
                 record.put_u32(at + 4, layout.bitmaps + 2 * group + 1);
                 record.put_u32(at + 8, layout.table + group * layout.groups.table_blocks());
-                record.put_u16(at + 12, low(usage.free_blocks));
-                record.put_u16(at + 14, low(usage.free_inodes));
-                record.put_u16(at + 16, low(usage.directories));
+                record.put_u16(at + 12, low_16_bits(usage.free_blocks));
+                record.put_u16(at + 14, low_16_bits(usage.free_inodes));
+                record.put_u16(at + 16, low_16_bits(usage.directories));
                 group += 1;
             }
             self.device.replace(block, &record.0);

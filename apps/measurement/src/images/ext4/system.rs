@@ -3,12 +3,13 @@
 use super::{
     Attributes, BLOCK, Record, Values,
     device::{
-        BLOCK_DEVICE, CHARACTER_DEVICE, DIRECTORY, Description, Device, FILE, Inode, PIPE, SYMBOLIC_LINK, store_time,
+        BLOCK_DEVICE, CHARACTER_DEVICE, DIRECTORY, FILE, HashingDevice, Inode, InodeMetadata, PIPE, SYMBOLIC_LINK,
+        store_time,
     },
 };
 use crate::images::{
     Error, Result,
-    tar::{Archive, EntryKind, Skip, TarEntry, parts_of},
+    tar::{Archive, EntryKind, Skip, TarEntry, path_components},
 };
 
 /// The root directory's inode number.
@@ -39,7 +40,7 @@ const OPAQUE: &[u8] = b".wh..wh..opq";
 
 /// A layer's ext4 file system while it is being built.
 pub(crate) struct FileSystem {
-    pub(super) device: Device,
+    pub(super) device: HashingDevice,
     /// Inode number `n` is at index `n - 1`. Reserved inodes are empty.
     inodes: Vec<Inode>,
     text: usize,
@@ -48,14 +49,14 @@ pub(crate) struct FileSystem {
 impl FileSystem {
     pub(crate) fn new() -> Result<Self> {
         let mut system = Self {
-            device: Device::new(),
+            device: HashingDevice::new(),
             inodes: Vec::new(),
             text: 0,
         };
         system.inodes.resize_with(FIRST as usize - 1, Inode::default);
-        let root = Description {
+        let root = InodeMetadata {
             mode: DIRECTORY | 0o755,
-            ..Description::default()
+            ..InodeMetadata::default()
         };
         *system.inode(ROOT)? = Inode {
             description: root,
@@ -66,9 +67,9 @@ impl FileSystem {
         for _ in 0..=super::DESCRIPTOR_BLOCKS {
             system.device.write_open(&[0; BLOCK])?;
         }
-        let lost = Description {
+        let lost = InodeMetadata {
             mode: DIRECTORY | 0o700,
-            ..Description::default()
+            ..InodeMetadata::default()
         };
         system.create(ROOT, b"lost+found", lost, Values::new())?;
         Ok(system)
@@ -80,38 +81,45 @@ impl FileSystem {
         self.count(entry)?;
         let path = clean(&entry.name).map_err(refused)?;
         let Some((name, parents)) = path.split_last() else {
-            return self.add_root(entry).map_err(|why| named(entry, why));
+            return self.add_root(entry).map_err(|why| attach_entry_name(entry, why));
         };
-        let parent = self.parents(parents).map_err(|why| named(entry, why))?;
+        let parent = self
+            .ensure_directories(parents)
+            .map_err(|why| attach_entry_name(entry, why))?;
         let last = entry.name.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
         if last == OPAQUE {
-            return self.hide_all(parent).map_err(|why| named(entry, why));
+            return self.mark_opaque(parent).map_err(|why| attach_entry_name(entry, why));
         }
         if let Some(hidden) = last.strip_prefix(WHITEOUT) {
             if matches!(hidden, b"" | b"." | b"..") {
                 return Err(refused("the whiteout entry does not specify a file".into()));
             }
-            let device = Description {
+            let device = InodeMetadata {
                 mode: CHARACTER_DEVICE,
-                ..Description::default()
+                ..InodeMetadata::default()
             };
             return self
                 .create(parent, hidden, device, Values::new())
                 .map(drop)
-                .map_err(|why| named(entry, why));
+                .map_err(|why| attach_entry_name(entry, why));
         }
         if entry.kind == EntryKind::HardLink {
-            return self.link(parent, name, &entry.target).map_err(|why| named(entry, why));
+            return self
+                .link(parent, name, &entry.target)
+                .map_err(|why| attach_entry_name(entry, why));
         }
         let number = self
             .create(parent, name, describe(entry), values(entry))
-            .map_err(|why| named(entry, why))?;
+            .map_err(|why| attach_entry_name(entry, why))?;
         match entry.kind {
-            EntryKind::SymbolicLink => self.point(number, &entry.target).map_err(|why| named(entry, why)),
+            EntryKind::SymbolicLink => self
+                .set_symlink_target(number, &entry.target)
+                .map_err(|why| attach_entry_name(entry, why)),
             EntryKind::File if entry.size > 0 => {
                 let start = self.device.blocks();
-                archive.content(|piece| self.device.write(piece))?;
-                self.fill(number, start, entry.size).map_err(|why| named(entry, why))
+                archive.read_content(|piece| self.device.write(piece))?;
+                self.set_extents(number, start, entry.size)
+                    .map_err(|why| attach_entry_name(entry, why))
             }
             _ => Ok(()),
         }
@@ -138,12 +146,12 @@ impl FileSystem {
         if entry.kind != EntryKind::Directory {
             return Err("the root must be a directory".into());
         }
-        self.describe(ROOT, describe(entry), values(entry))
+        self.set_metadata(ROOT, describe(entry), values(entry))
     }
 
     /// Returns the inode number of the directory at `path`. Missing directories along the path are created with their
     /// parent's metadata.
-    fn parents(&mut self, path: &[&[u8]]) -> ImageResult<u32> {
+    fn ensure_directories(&mut self, path: &[&[u8]]) -> ImageResult<u32> {
         let mut directory = ROOT;
         for name in path {
             let parent = self.inode(directory)?;
@@ -151,19 +159,19 @@ impl FileSystem {
             directory = match next {
                 Some(next) => next,
                 None => {
-                    let like = parent.description.read_again();
+                    let like = parent.description.round_trip_times();
                     self.create(directory, name, like, Values::new())?
                 }
             };
             if !self.inode(directory)?.is_directory() {
-                return Err(format!("{} is not a directory", crate::images::shown(name)).into());
+                return Err(format!("{} is not a directory", crate::images::quote_name(name)).into());
             }
         }
         Ok(directory)
     }
 
     /// Creates a directory entry, or updates its metadata if it already exists.
-    fn create(&mut self, parent: u32, name: &[u8], description: Description, values: Values) -> ImageResult<u32> {
+    fn create(&mut self, parent: u32, name: &[u8], description: InodeMetadata, values: Values) -> ImageResult<u32> {
         if name.len() > MAX_NAME_BYTES {
             return Err(format!("a name is longer than {MAX_NAME_BYTES} bytes").into());
         }
@@ -175,7 +183,7 @@ impl FileSystem {
                 return Err("a directory and another entry have the same name".into());
             }
             if is_directory || inode.links < 2 {
-                self.describe(number, description, values)?;
+                self.set_metadata(number, description, values)?;
                 return Ok(number);
             }
             // The file has other hard links, which continue to refer to the old inode.
@@ -191,7 +199,7 @@ impl FileSystem {
             links: if is_directory { 2 } else { 1 },
             ..Inode::default()
         });
-        self.describe(number, description, values)?;
+        self.set_metadata(number, description, values)?;
         let parent = self.inode(parent)?;
         parent.children.insert(name.into(), number);
         parent.links += u32::from(is_directory);
@@ -200,7 +208,7 @@ impl FileSystem {
 
     /// Sets an inode's metadata and extended attributes. Existing in-inode attributes are preserved unless `values`
     /// replaces them.
-    fn describe(&mut self, number: u32, description: Description, mut values: Values) -> ImageResult {
+    fn set_metadata(&mut self, number: u32, description: InodeMetadata, mut values: Values) -> ImageResult {
         let inode = self.inode(number)?;
         if inode.has_extents {
             return Err("a non-empty file appears more than once".into());
@@ -230,7 +238,7 @@ impl FileSystem {
     }
 
     /// Marks a directory as opaque, which hides its contents in lower layers.
-    fn hide_all(&mut self, directory: u32) -> ImageResult {
+    fn mark_opaque(&mut self, directory: u32) -> ImageResult {
         let inode = self.inode(directory)?;
         let mut values = inode
             .attributes
@@ -238,8 +246,8 @@ impl FileSystem {
             .map(|attributes| attributes.all())
             .unwrap_or_default();
         values.insert(b"trusted.overlay.opaque".to_vec(), b"y".to_vec());
-        let description = inode.description.read_again();
-        self.describe(directory, description, values)
+        let description = inode.description.round_trip_times();
+        self.set_metadata(directory, description, values)
     }
 
     /// Adds a hard link to an existing file.
@@ -254,7 +262,12 @@ impl FileSystem {
                 return Err("a hard link would replace an entry's only name".into());
             }
         }
-        let missing = || format!("the link target {} is not in this layer", crate::images::shown(target));
+        let missing = || {
+            format!(
+                "the link target {} is not in this layer",
+                crate::images::quote_name(target)
+            )
+        };
         let mut number = ROOT;
         for name in clean(target)? {
             number = self.inode(number)?.children.get(name).copied().ok_or_else(missing)?;
@@ -274,11 +287,11 @@ impl FileSystem {
         Ok(())
     }
 
-    fn point(&mut self, number: u32, target: &[u8]) -> ImageResult {
+    fn set_symlink_target(&mut self, number: u32, target: &[u8]) -> ImageResult {
         if target.len() > SHORT_TARGET_BYTES {
             let start = self.device.blocks();
             self.device.write(target)?;
-            return self.fill(number, start, target.len() as u64);
+            return self.set_extents(number, start, target.len() as u64);
         }
         let mut data = Record::new();
         data.put(0, target);
@@ -288,7 +301,7 @@ impl FileSystem {
     }
 
     /// Sets an inode's content to the blocks from `start` up to the device's current position.
-    pub(super) fn fill(&mut self, number: u32, start: u32, size: u64) -> ImageResult {
+    pub(super) fn set_extents(&mut self, number: u32, start: u32, size: u64) -> ImageResult {
         self.device.pad()?;
         let blocks = self.device.blocks() - start;
         let extents = blocks.div_ceil(EXTENT_BLOCKS);
@@ -364,7 +377,7 @@ impl From<Failure> for Error {
     }
 }
 
-fn named(entry: &TarEntry, failure: Failure) -> Error {
+fn attach_entry_name(entry: &TarEntry, failure: Failure) -> Error {
     match failure {
         Failure::Refused(why) => Error::entry(&entry.name, why),
         Failure::Layer(why) => why,
@@ -376,10 +389,10 @@ fn clean(path: &[u8]) -> std::result::Result<Vec<&[u8]>, String> {
     if path.len() > MAX_PATH_BYTES {
         return Err(format!("a path is longer than {MAX_PATH_BYTES} bytes"));
     }
-    Ok(parts_of(path))
+    Ok(path_components(path))
 }
 
-fn describe(entry: &TarEntry) -> Description {
+fn describe(entry: &TarEntry) -> InodeMetadata {
     let kind = match entry.kind {
         EntryKind::File | EntryKind::HardLink => FILE,
         EntryKind::SymbolicLink => SYMBOLIC_LINK | 0o777,
@@ -388,7 +401,7 @@ fn describe(entry: &TarEntry) -> Description {
         EntryKind::Directory => DIRECTORY,
         EntryKind::Pipe => PIPE,
     };
-    Description {
+    InodeMetadata {
         mode: kind | entry.mode,
         owner: entry.owner,
         group: entry.group,
@@ -415,7 +428,7 @@ fn put_extents<const SIZE: usize>(record: &mut Record<SIZE>, maximum: u16, start
     while first < blocks {
         let length = (blocks - first).min(EXTENT_BLOCKS);
         record.put_u32(at, first);
-        record.put_u16(at + 4, super::low(length));
+        record.put_u16(at + 4, super::low_16_bits(length));
         record.put_u32(at + 8, start + first);
         at += 12;
         entries += 1;

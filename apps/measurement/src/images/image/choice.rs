@@ -5,17 +5,17 @@ use std::collections::HashMap;
 use serde::Deserialize;
 
 use super::{Store, parse};
-use crate::images::{Error, Result, shown};
+use crate::images::{Error, Result, quote_name};
 
 /// Maximum nesting depth of image indexes (manifest lists).
 const MAX_DEPTH: usize = 4;
 /// Maximum number of manifests in a file.
 const MAX_MANIFESTS: usize = 1000;
 /// Maximum number of image names listed in an error message.
-const SHOWN_NAMES: usize = 10;
+const MAX_NAMES_IN_ERROR: usize = 10;
 
 /// An image found in a file: the paths of its configuration and layers, plus its digests and names.
-pub(super) struct Choice {
+pub(super) struct ImageCandidate {
     pub(super) config: String,
     pub(super) layers: Vec<String>,
     pub(super) digests: Vec<String>,
@@ -24,7 +24,7 @@ pub(super) struct Choice {
 
 /// An image index (manifest list) or an image manifest.
 #[derive(Deserialize)]
-struct Document {
+struct IndexOrManifest {
     #[serde(default)]
     manifests: Option<Vec<Descriptor>>,
     #[serde(default)]
@@ -56,15 +56,15 @@ struct Platform {
 /// An entry in the `manifest.json` that `docker save` writes.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Saved {
+struct DockerSaveEntry {
     config: String,
     #[serde(default)]
     repo_tags: Option<Vec<String>>,
     layers: Vec<String>,
 }
 
-impl Choice {
-    pub(super) fn of(store: &Store, name: Option<&str>) -> Result<Self> {
+impl ImageCandidate {
+    pub(super) fn select(store: &Store, name: Option<&str>) -> Result<Self> {
         Self::choose(Self::all(store)?, name)
     }
 
@@ -79,17 +79,17 @@ impl Choice {
             return Err(Error::image("the archive", why));
         }
         let mut images = if store.has("index.json") {
-            listed(store)?
+            images_in_index(store)?
         } else {
             Vec::new()
         };
         if !store.has("manifest.json") {
             return Ok(images);
         }
-        let saved: Vec<Saved> = parse(&store.text("manifest.json")?, "manifest.json")?;
+        let saved: Vec<DockerSaveEntry> = parse(&store.read_small_file("manifest.json")?, "manifest.json")?;
         for saved in saved.into_iter().map(Self::from) {
             match images.iter_mut().find(|image| image.config == saved.config) {
-                Some(known) => known.complete(saved),
+                Some(known) => known.merge_saved(saved),
                 // Skip an image for another platform only if there is an `index.json`. Otherwise keep it, so that the
                 // caller gets the more helpful wrong-platform error.
                 None if store.has("index.json") && !is_for_this_platform(store, &saved.config)? => {}
@@ -101,7 +101,7 @@ impl Choice {
 
     /// Merges in the information that only `manifest.json` provides: Docker's short image names and, if they are
     /// missing, the layers.
-    fn complete(&mut self, saved: Self) {
+    fn merge_saved(&mut self, saved: Self) {
         if self.layers.is_empty() {
             self.layers = saved.layers;
         }
@@ -114,10 +114,10 @@ impl Choice {
     }
 
     fn choose(mut images: Vec<Self>, name: Option<&str>) -> Result<Self> {
-        let known: Vec<String> = images.iter().map(Self::label).take(SHOWN_NAMES).collect();
+        let known: Vec<String> = images.iter().map(Self::label).take(MAX_NAMES_IN_ERROR).collect();
         let known = known.join(", ");
         if let Some(name) = name {
-            images.retain(|image| image.is_called(name));
+            images.retain(|image| image.matches_name(name));
         }
         match (images.pop(), images.is_empty(), name) {
             (Some(image), true, _) => Ok(image),
@@ -126,7 +126,7 @@ impl Choice {
                 format!("several images were found. Specify one of them ({known})"),
             )),
             (None, _, Some(name)) if !known.is_empty() => {
-                let name = shown(name.as_bytes());
+                let name = quote_name(name.as_bytes());
                 Err(Error::image(
                     "the archive",
                     format!("no image {name} was found for linux on amd64. Available images: {known}"),
@@ -137,20 +137,20 @@ impl Choice {
     }
 
     /// Returns whether `name` identifies this image. `name` can be a name, a digest or a reference with a digest.
-    pub(super) fn is_called(&self, name: &str) -> bool {
+    pub(super) fn matches_name(&self, name: &str) -> bool {
         let digest = name.rsplit_once('@').map_or(name, |(_, digest)| digest);
         self.digests.iter().any(|own| own == digest) || self.names.iter().any(|own| own == name)
     }
 
     fn label(&self) -> String {
         let label = self.names.first().or(self.digests.first()).unwrap_or(&self.config);
-        shown(label.as_bytes())
+        quote_name(label.as_bytes())
     }
 }
 
-impl From<Saved> for Choice {
-    fn from(saved: Saved) -> Self {
-        let Saved {
+impl From<DockerSaveEntry> for ImageCandidate {
+    fn from(saved: DockerSaveEntry) -> Self {
+        let DockerSaveEntry {
             config,
             repo_tags,
             layers,
@@ -166,20 +166,20 @@ impl From<Saved> for Choice {
 
 /// Returns whether the image configuration at `config` is for `linux/amd64`.
 fn is_for_this_platform(store: &Store, config: &str) -> Result<bool> {
-    let platform: Platform = parse(&store.text(config)?, config)?;
-    Ok(platform.is_this())
+    let platform: Platform = parse(&store.read_small_file(config)?, config)?;
+    Ok(platform.is_linux_amd64())
 }
 
 /// Returns the `linux/amd64` images listed in an OCI layout's `index.json`.
-fn listed(store: &Store) -> Result<Vec<Choice>> {
-    let index: Document = parse(&store.text("index.json")?, "index.json")?;
+fn images_in_index(store: &Store) -> Result<Vec<ImageCandidate>> {
+    let index: IndexOrManifest = parse(&store.read_small_file("index.json")?, "index.json")?;
     let mut waiting: Vec<(Descriptor, Vec<String>, Vec<String>)> = index
         .manifests
         .unwrap_or_default()
         .into_iter()
         .map(|entry| (entry, Vec::new(), Vec::new()))
         .collect();
-    let mut images: Vec<Choice> = Vec::new();
+    let mut images: Vec<ImageCandidate> = Vec::new();
     let mut seen = 0;
     while let Some((descriptor, mut digests, mut names)) = waiting.pop() {
         seen += 1;
@@ -189,8 +189,8 @@ fn listed(store: &Store) -> Result<Vec<Choice>> {
         if !descriptor.may_run() {
             continue;
         }
-        let file = blob(&descriptor.digest)?;
-        let document: Document = parse(&store.text(&file)?, &file)?;
+        let file = blob_path(&descriptor.digest)?;
+        let document: IndexOrManifest = parse(&store.read_small_file(&file)?, &file)?;
         digests.insert(0, descriptor.digest.clone());
         names.extend(descriptor.names());
         if let Some(manifests) = document.manifests {
@@ -200,16 +200,19 @@ fn listed(store: &Store) -> Result<Vec<Choice>> {
                     .map(|child| (child, digests.clone(), names.clone())),
             );
         } else if let Some(config) = document.config {
-            if !config.is_of_image() {
+            if !config.is_image_config() {
                 continue;
             }
             let layers = document.layers.unwrap_or_default();
-            let layers = layers.iter().map(|layer| blob(&layer.digest)).collect::<Result<_>>()?;
+            let layers = layers
+                .iter()
+                .map(|layer| blob_path(&layer.digest))
+                .collect::<Result<_>>()?;
             match images.iter_mut().find(|image| image.digests.first() == digests.first()) {
                 // The image was already found under another name.
                 Some(known) => known.names.append(&mut names),
-                None => images.push(Choice {
-                    config: blob(&config.digest)?,
+                None => images.push(ImageCandidate {
+                    config: blob_path(&config.digest)?,
                     layers,
                     digests,
                     names,
@@ -223,7 +226,7 @@ fn listed(store: &Store) -> Result<Vec<Choice>> {
 }
 
 impl Platform {
-    fn is_this(&self) -> bool {
+    fn is_linux_amd64(&self) -> bool {
         (self.os.as_str(), self.architecture.as_str()) == ("linux", "amd64")
     }
 }
@@ -237,16 +240,18 @@ impl Descriptor {
             .iter()
             .flatten()
             .any(|(key, _)| key == "vnd.docker.reference.type");
-        !is_about_another && self.platform.as_ref().is_none_or(Platform::is_this)
+        !is_about_another && self.platform.as_ref().is_none_or(Platform::is_linux_amd64)
     }
 
     /// Returns whether the descriptor refers to an image configuration. Signatures and SBOMs use other media types.
-    fn is_of_image(&self) -> bool {
-        const KNOWN: [&str; 2] = [
+    fn is_image_config(&self) -> bool {
+        const IMAGE_CONFIG_TYPES: [&str; 2] = [
             "application/vnd.oci.image.config.v1+json",
             "application/vnd.docker.container.image.v1+json",
         ];
-        self.media_type.as_deref().is_none_or(|kind| KNOWN.contains(&kind))
+        self.media_type
+            .as_deref()
+            .is_none_or(|kind| IMAGE_CONFIG_TYPES.contains(&kind))
     }
 
     fn names(&self) -> Vec<String> {
@@ -263,8 +268,8 @@ impl Descriptor {
 }
 
 /// Returns the path of the blob with the given digest.
-fn blob(digest: &str) -> Result<String> {
+fn blob_path(digest: &str) -> Result<String> {
     let hex = digest.strip_prefix("sha256:").filter(|hex| crypto::is_sha256(hex));
-    let hex = hex.ok_or_else(|| Error::image(shown(digest.as_bytes()), "not a SHA-256 digest"))?;
+    let hex = hex.ok_or_else(|| Error::image(quote_name(digest.as_bytes()), "not a SHA-256 digest"))?;
     Ok(format!("blobs/sha256/{hex}"))
 }

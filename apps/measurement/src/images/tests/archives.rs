@@ -20,7 +20,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    pub(super) fn of(flag: u8, name: &'a str, target: &'a str) -> Self {
+    pub(super) fn without_content(flag: u8, name: &'a str, target: &'a str) -> Self {
         Self {
             name,
             flag,

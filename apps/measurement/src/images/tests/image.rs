@@ -135,7 +135,7 @@ fn docker_save_archive_is_read() {
     let write = |config: &str, target: &str| {
         let entries = [
             Entry::file("1/layer.tar", &layer),
-            Entry::of(b'2', "2/layer.tar", target),
+            Entry::without_content(b'2', "2/layer.tar", target),
             Entry::file("c.json", config.as_bytes()),
             Entry::file("manifest.json", manifest.as_bytes()),
         ];

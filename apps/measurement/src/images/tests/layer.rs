@@ -7,18 +7,18 @@ use flate2::{Compression, write::GzEncoder};
 use proptest::prelude::*;
 
 use super::archives::{Entry, archive, record};
-use crate::images::{Measured, Result, measure};
+use crate::images::{LayerMeasurement, Result, measure};
 
 fn samples() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/deployment/layers")
 }
 
-fn of(entries: &[Entry]) -> Result<Measured> {
+fn measure_entries(entries: &[Entry]) -> Result<LayerMeasurement> {
     measure(&*archive(entries))
 }
 
-fn refusal(entries: &[Entry]) -> String {
-    of(entries).unwrap_err().to_string()
+fn measure_error(entries: &[Entry]) -> String {
+    measure_entries(entries).unwrap_err().to_string()
 }
 
 #[test]
@@ -55,22 +55,22 @@ fn compression_does_not_affect_measurement() {
 
 #[test]
 fn any_layer_change_alters_root_hash() {
-    let base = of(&[Entry::file("a", b"1"), Entry::of(b'5', "d", "")])
+    let base = measure_entries(&[Entry::file("a", b"1"), Entry::without_content(b'5', "d", "")])
         .unwrap()
         .root_hash;
     for other in [
-        vec![Entry::file("a", b"2"), Entry::of(b'5', "d", "")],
-        vec![Entry::file("b", b"1"), Entry::of(b'5', "d", "")],
-        vec![Entry::file("a", b"1"), Entry::of(b'5', "e", "")],
+        vec![Entry::file("a", b"2"), Entry::without_content(b'5', "d", "")],
+        vec![Entry::file("b", b"1"), Entry::without_content(b'5', "d", "")],
+        vec![Entry::file("a", b"1"), Entry::without_content(b'5', "e", "")],
         vec![Entry::file("a", b"1")],
-        vec![Entry::file("a", b"1"), Entry::of(b'6', "d", "")],
+        vec![Entry::file("a", b"1"), Entry::without_content(b'6', "d", "")],
         vec![
             Entry::file("a", b"1"),
-            Entry::of(b'5', "d", ""),
-            Entry::of(b'1', "c", "a"),
+            Entry::without_content(b'5', "d", ""),
+            Entry::without_content(b'1', "c", "a"),
         ],
     ] {
-        assert_ne!(of(&other).unwrap().root_hash, base);
+        assert_ne!(measure_entries(&other).unwrap().root_hash, base);
     }
 }
 
@@ -93,9 +93,12 @@ fn long_names_measure_equally_in_all_tar_formats() {
         },
         Entry::file("short", b"1"),
     ];
-    let expected = of(&pax).unwrap().root_hash;
-    assert_eq!(of(&gnu).unwrap().root_hash, expected);
-    assert_ne!(of(&[Entry::file("short", b"1")]).unwrap().root_hash, expected);
+    let expected = measure_entries(&pax).unwrap().root_hash;
+    assert_eq!(measure_entries(&gnu).unwrap().root_hash, expected);
+    assert_ne!(
+        measure_entries(&[Entry::file("short", b"1")]).unwrap().root_hash,
+        expected
+    );
 }
 
 #[test]
@@ -109,7 +112,7 @@ fn xattrs_in_separate_block_can_be_overwritten() {
                 ..Entry::file("x", records)
             }
             .bytes(),
-            Entry::of(b'5', "d", "").bytes(),
+            Entry::without_content(b'5', "d", "").bytes(),
         ];
         bytes.concat()
     };
@@ -133,16 +136,22 @@ fn conflicting_entries_are_rejected_by_name() {
         (vec![file(), file()], "\"a\": a non-empty file appears more than once"),
         (vec![file(), Entry::file("a/b", b"")], "\"a\" is not a directory"),
         (
-            vec![file(), Entry::of(b'5', "a", "")],
+            vec![file(), Entry::without_content(b'5', "a", "")],
             "\"a\": a directory and another entry",
         ),
-        (vec![Entry::of(b'1', "l", "gone")], "\"gone\" is not in this layer"),
         (
-            vec![Entry::of(b'5', "d", ""), Entry::of(b'1', "l", "d")],
+            vec![Entry::without_content(b'1', "l", "gone")],
+            "\"gone\" is not in this layer",
+        ),
+        (
+            vec![
+                Entry::without_content(b'5', "d", ""),
+                Entry::without_content(b'1', "l", "d"),
+            ],
             "\"l\": the link target is a directory",
         ),
         (
-            vec![file(), Entry::of(b'1', "a", "a")],
+            vec![file(), Entry::without_content(b'1', "a", "a")],
             "\"a\": a hard link would replace",
         ),
         (
@@ -155,15 +164,18 @@ fn conflicting_entries_are_rejected_by_name() {
         ),
         (vec![Entry::file("/", b"1")], "the root must be a directory"),
         (
-            vec![Entry::of(b'S', "s", "")],
+            vec![Entry::without_content(b'S', "s", "")],
             "\"s\": the entry type 'S' is not supported",
         ),
         (
-            vec![Entry::of(b'5', "a\u{1b}[31m", ""), Entry::file("a\u{1b}[31m", b"")],
+            vec![
+                Entry::without_content(b'5', "a\u{1b}[31m", ""),
+                Entry::file("a\u{1b}[31m", b""),
+            ],
             "\"a\\u{1b}[31m\"",
         ),
     ] {
-        let error = refusal(&entries);
+        let error = measure_error(&entries);
         assert!(error.contains(part), "{error:?}, not {part:?}");
     }
 }
@@ -175,7 +187,7 @@ fn overlong_names_and_paths_are_rejected() {
         ("d/".repeat(3000), "longer than 4096"),
     ] {
         let records = record("path", path.as_bytes());
-        let error = refusal(&[
+        let error = measure_error(&[
             Entry {
                 flag: b'x',
                 ..Entry::file("x", &records)
@@ -226,13 +238,13 @@ fn corrupt_archive_error_reports_location() {
 }
 
 /// A reader that produces an endless stream of empty tar entries.
-struct Endless(u64, Vec<u8>);
+struct EndlessArchive(u64, Vec<u8>);
 
-impl Read for Endless {
+impl Read for EndlessArchive {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
         if self.1.is_empty() {
             self.0 += 1;
-            self.1 = Entry::of(
+            self.1 = Entry::without_content(
                 b'5',
                 &format!("{}/a/b/c/d/e/f/g/h/i/j/k/l/m/n/o/p/q/r/s/t/u/v/w/x/y/z", self.0),
                 "",
@@ -248,7 +260,7 @@ impl Read for Endless {
 
 #[test]
 fn layer_with_endless_entries_is_rejected() {
-    let error = measure(Endless(0, Vec::new())).unwrap_err().to_string();
+    let error = measure(EndlessArchive(0, Vec::new())).unwrap_err().to_string();
     assert!(error.contains("too large: more than 1000000 files"), "{error}");
 }
 

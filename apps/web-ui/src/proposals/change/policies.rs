@@ -8,11 +8,11 @@ use protocol::{
 };
 use serde_json::{Map, Value};
 
-use super::{Part, key, marked, paired};
+use super::{ChangeSection, key, mark_change, pair_up};
 use crate::{
     assessment::warning,
     error_page::Result,
-    policy::{self, Alternative},
+    policy::{self, EvidenceRequirements},
     proposals::details::ProposalDetails,
     text::escape,
 };
@@ -30,7 +30,7 @@ pub(super) struct ChangedPolicy {
 }
 
 /// One policy requirement in plain language with its underlying claim, both as HTML with changes highlighted.
-struct Line {
+struct RequirementLine {
     /// Whether the requirement is unchanged.
     is_same: bool,
     sentence: String,
@@ -38,16 +38,16 @@ struct Line {
 }
 
 /// The requirements for one kind of evidence, with changes highlighted.
-struct Group {
+struct RequirementGroup {
     /// The group's heading, as HTML.
     title: String,
-    lines: Vec<Line>,
+    lines: Vec<RequirementLine>,
 }
 
 #[derive(Template)]
 #[template(path = "claims.html")]
-struct Groups {
-    groups: Vec<Group>,
+struct PolicyChangeView {
+    groups: Vec<RequirementGroup>,
     mistakes: Vec<String>,
 }
 
@@ -77,7 +77,7 @@ pub(super) async fn load(details: &ProposalDetails, service: &Service) -> Result
 /// Returns sections for the signed policy actions that `changed` does not cover: those in decided proposals, and those
 /// that currently change nothing. The latter still matter, because they would restore claims that another proposal
 /// removes first.
-pub(super) fn without_effect(details: &ProposalDetails, changed: &[ChangedPolicy]) -> Result<Vec<Part>> {
+pub(super) fn without_effect(details: &ProposalDetails, changed: &[ChangedPolicy]) -> Result<Vec<ChangeSection>> {
     let is_open = details.proposal.is_open();
     // If the effect is unknown, the page shows the actions verbatim instead.
     if is_open && details.known_effect().is_none() {
@@ -102,14 +102,18 @@ pub(super) fn without_effect(details: &ProposalDetails, changed: &[ChangedPolicy
             "remove" => format!("Removed from the policy for {contract}"),
             _ => format!("Replaced the policy for {contract}"),
         };
-        parts.push(Part::new("Attestation policy", note, policy::html(claims)?));
+        parts.push(ChangeSection::new("Attestation policy", note, policy::html(claims)?));
     }
     Ok(parts)
 }
 
 /// Returns a section that describes the difference between two policies for a contract, with lint warnings for the new
 /// policy. Returns `None` if they are identical.
-pub(crate) fn policy_part(contract: &str, before: Map<String, Value>, after: Map<String, Value>) -> Option<Part> {
+pub(crate) fn policy_part(
+    contract: &str,
+    before: Map<String, Value>,
+    after: Map<String, Value>,
+) -> Option<ChangeSection> {
     let mistakes = workflows::policy_lint::check_policy(&after);
     ChangedPolicy::new(contract, before, after).part(&mistakes)
 }
@@ -119,7 +123,7 @@ pub(crate) fn proposed_policy_part(
     contract: &str,
     before: Map<String, Value>,
     after: Map<String, Value>,
-) -> Option<Part> {
+) -> Option<ChangeSection> {
     ChangedPolicy::new(contract, before, after).part(&[])
 }
 
@@ -150,19 +154,19 @@ impl ChangedPolicy {
     }
 
     /// Returns a section that describes the policy change in plain language, or `None` if nothing changes.
-    pub(super) fn part(&self, mistakes: &[String]) -> Option<Part> {
+    pub(super) fn part(&self, mistakes: &[String]) -> Option<ChangeSection> {
         if self.before == self.after {
             return None;
         }
         let is_first = self.before.is_empty();
         let new = policy::alternatives(&self.after);
         let kept = new.len();
-        let pairs = paired(policy::alternatives(&self.before), new, |old, new| {
+        let pairs = pair_up(policy::alternatives(&self.before), new, |old, new| {
             old.title == new.title
         });
-        let groups: Vec<Group> = pairs
+        let groups: Vec<RequirementGroup> = pairs
             .iter()
-            .map(|(before, after)| Group::new(before.as_ref(), after.as_ref(), is_first))
+            .map(|(before, after)| RequirementGroup::new(before.as_ref(), after.as_ref(), is_first))
             .collect();
         let lines = || groups.iter().flat_map(|group| &group.lines);
         let changes = lines().filter(|line| !line.is_same).count();
@@ -188,8 +192,8 @@ impl ChangedPolicy {
         };
         let mistakes = mistakes.iter().map(|mistake| warning(mistake)).collect();
         // Rendering this template cannot fail.
-        let body = Groups { groups, mistakes }.render().unwrap_or_default();
-        Some(Part::new(
+        let body = PolicyChangeView { groups, mistakes }.render().unwrap_or_default();
+        Some(ChangeSection::new(
             "Attestation policy",
             format!("{from}{count}{rule}"),
             Safe(body),
@@ -203,14 +207,14 @@ impl ChangedPolicy {
     }
 }
 
-impl Group {
+impl RequirementGroup {
     /// Compares the previous and new requirements for one kind of evidence.
-    fn new(before: Option<&Alternative>, after: Option<&Alternative>, is_first: bool) -> Self {
+    fn new(before: Option<&EvidenceRequirements>, after: Option<&EvidenceRequirements>, is_first: bool) -> Self {
         let old = before.map(sentences).unwrap_or_default();
         let new = after.map(sentences).unwrap_or_default();
-        let lines = paired(old, new, |old, new| old.claim == new.claim)
+        let lines = pair_up(old, new, |old, new| old.claim == new.claim)
             .iter()
-            .map(|(before, after)| Line::new(before.as_ref(), after.as_ref(), is_first))
+            .map(|(before, after)| RequirementLine::new(before.as_ref(), after.as_ref(), is_first))
             .collect();
         let title = after
             .or(before)
@@ -225,13 +229,13 @@ impl Group {
     }
 }
 
-impl Line {
+impl RequirementLine {
     fn new(before: Option<&Sentence>, after: Option<&Sentence>, is_new: bool) -> Self {
         let is_same = before == after;
         let both = |part: fn(&Sentence) -> &String| match (before.map(part), after.map(part)) {
             (Some(before), Some(after)) if before == after => after.clone(),
             (None, Some(after)) if is_new => after.clone(),
-            (before, after) => marked(before.map(String::as_str), after.map(String::as_str)),
+            (before, after) => mark_change(before.map(String::as_str), after.map(String::as_str)),
         };
         Self {
             is_same,
@@ -250,7 +254,7 @@ struct Sentence {
     proof: String,
 }
 
-fn sentences(alternative: &Alternative) -> Vec<Sentence> {
+fn sentences(alternative: &EvidenceRequirements) -> Vec<Sentence> {
     let claims = alternative.claims.iter();
     claims
         .map(|claim| Sentence {
@@ -267,7 +271,7 @@ mod tests {
 
     use super::*;
 
-    fn part(before: &Value, after: &Value) -> Option<Part> {
+    fn part(before: &Value, after: &Value) -> Option<ChangeSection> {
         let claims = |value: &Value| value.as_object().unwrap().clone();
         policy_part("trial", claims(before), claims(after))
     }

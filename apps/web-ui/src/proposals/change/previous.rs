@@ -5,7 +5,7 @@ use client::{Action, Proposal};
 use futures_util::future::join_all;
 use serde_json::{Map, Value, json};
 
-use super::{Part, address, policies, policy_part, text::has_text};
+use super::{ChangeSection, policies, policy_part, proposal_url, text::has_text};
 use crate::{
     context::PageContext,
     document_view::{self, TimeLimit},
@@ -17,7 +17,7 @@ use crate::{
 const MAX_COMPARED: usize = 10;
 
 /// The action arguments that identify an action's subject.
-const SUBJECTS: [&str; 9] = [
+const SUBJECT_ARGS: [&str; 9] = [
     "cert",
     "contractId",
     "member_id",
@@ -32,7 +32,7 @@ const SUBJECTS: [&str; 9] = [
 /// Returns a key for matching actions across proposals: the action's name and subject.
 fn subject(action: &Action) -> String {
     let named = |name: &&str| action.args.as_ref()?.get(*name).cloned();
-    let subject = SUBJECTS.iter().find_map(named);
+    let subject = SUBJECT_ARGS.iter().find_map(named);
     // An action without a subject argument matches only actions with identical arguments.
     let subject = subject.unwrap_or_else(|| json!(action.args));
     format!("{} {subject}", action.name)
@@ -45,7 +45,7 @@ fn subjects(actions: &[&Action]) -> Vec<String> {
 
 /// Returns the actions that are not compared through draft versions. They are sorted by subject, because two proposals
 /// may list them in different orders.
-fn others(actions: &[Action]) -> Vec<&Action> {
+fn comparable_actions(actions: &[Action]) -> Vec<&Action> {
     let is_other = |action: &&Action| !has_text(action) && action.name != "assert_service_identity";
     let mut others: Vec<&Action> = actions.iter().filter(is_other).collect();
     others.sort_by_cached_key(|action| subject(action));
@@ -53,8 +53,12 @@ fn others(actions: &[Action]) -> Vec<&Action> {
 }
 
 /// Returns sections that compare an open proposal with the last unsuccessful proposal on the same subject.
-pub(super) async fn parts(details: &ProposalDetails, visit: &PageContext, limit: TimeLimit) -> Result<Vec<Part>> {
-    let now = others(&details.actions);
+pub(super) async fn parts(
+    details: &ProposalDetails,
+    visit: &PageContext,
+    limit: TimeLimit,
+) -> Result<Vec<ChangeSection>> {
+    let now = comparable_actions(&details.actions);
     if !details.proposal.is_open() || now.is_empty() {
         return Ok(Vec::new());
     }
@@ -67,24 +71,29 @@ pub(super) async fn parts(details: &ProposalDetails, visit: &PageContext, limit:
     let wanted = subjects(&now);
     for (proposal, actions) in ended.iter().zip(actions) {
         let actions = actions?;
-        let before = others(&actions);
+        let before = comparable_actions(&actions);
         if subjects(&before) == wanted {
-            return Ok(compared(proposal, &before, &now, limit));
+            return Ok(comparison_sections(proposal, &before, &now, limit));
         }
     }
     Ok(Vec::new())
 }
 
-fn compared(proposal: &Proposal, before: &[&Action], now: &[&Action], limit: TimeLimit) -> Vec<Part> {
+fn comparison_sections(
+    proposal: &Proposal,
+    before: &[&Action],
+    now: &[&Action],
+    limit: TimeLimit,
+) -> Vec<ChangeSection> {
     let state = proposal.state.to_lowercase();
     let link = format!(
         "<p class=\"note\"><a href=\"{}\">View the {state} proposal</a></p>",
-        address(&proposal.id)
+        proposal_url(&proposal.id)
     );
     let title = "Compared with the previous proposal";
     if before == now {
         let note = format!("This is identical to the {state} proposal");
-        return vec![Part::new(title, note, askama::filters::Safe(link))];
+        return vec![ChangeSection::new(title, note, askama::filters::Safe(link))];
     }
     let note = format!("Differences from the {state} proposal are highlighted");
     let is_policy = |action: &&Action| action.name == policies::ACTION;
@@ -97,13 +106,13 @@ fn compared(proposal: &Proposal, before: &[&Action], now: &[&Action], limit: Tim
         let part = policy_part("", claims(before), claims(now)).filter(|_| is_policy(now));
         let part = part.unwrap_or_else(|| {
             let [before, now] = [before, now].map(|action| json!(action.args));
-            Part::new(
+            ChangeSection::new(
                 title,
                 "",
                 document_view::difference(Some(&before), Some(&now), limit).changed,
             )
         });
-        parts.push(Part {
+        parts.push(ChangeSection {
             title: title.to_owned(),
             note: note.clone(),
             ..part
@@ -123,10 +132,15 @@ mod tests {
         Action::new("set_cgs_runtime_options", json!({"option": option, "status": status}))
     }
 
-    fn compared_with(before: &[Action], now: &[Action]) -> Vec<Part> {
+    fn compared_with(before: &[Action], now: &[Action]) -> Vec<ChangeSection> {
         let proposal = json!({"proposalId": "ab", "proposalState": "Rejected", "proposerId": "m"});
         let proposal: Proposal = serde_json::from_value(proposal).unwrap();
-        compared(&proposal, &others(before), &others(now), TimeLimit::new())
+        comparison_sections(
+            &proposal,
+            &comparable_actions(before),
+            &comparable_actions(now),
+            TimeLimit::new(),
+        )
     }
 
     #[test]
@@ -151,8 +165,14 @@ mod tests {
     fn proposals_match_by_action_and_subject() {
         let before = [option("a", "enabled"), option("b", "enabled")];
         let now = [option("b", "disabled"), option("a", "enabled")];
-        assert_eq!(subjects(&others(&before)), subjects(&others(&now)));
+        assert_eq!(
+            subjects(&comparable_actions(&before)),
+            subjects(&comparable_actions(&now))
+        );
         assert_eq!(compared_with(&before, &now).len(), 1);
-        assert_ne!(subjects(&others(&before[..1])), subjects(&others(&now[..1])));
+        assert_ne!(
+            subjects(&comparable_actions(&before[..1])),
+            subjects(&comparable_actions(&now[..1]))
+        );
     }
 }

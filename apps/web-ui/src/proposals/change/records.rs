@@ -4,12 +4,12 @@ use askama::{Template, filters::Safe};
 use client::{Action, Names, Write};
 use protocol::tables::CONTRACT_TERMS;
 use serde_json::Value;
-use workflows::Records;
+use workflows::RecordDescriber;
 
 use super::{
-    Part,
+    ChangeSection,
     policies::{self, ChangedPolicy},
-    text::{Text, has_text},
+    text::{ProposedText, has_text},
 };
 use crate::{
     document_view::{self, TimeLimit},
@@ -24,7 +24,7 @@ const MAX_BYTES: usize = 6000;
 const MAX_WHOLE_BYTES: usize = 30_000;
 
 /// A changed record and its diff.
-struct Item {
+struct RecordDiff {
     title: Safe<String>,
     sheet: Safe<String>,
     is_long: bool,
@@ -35,8 +35,8 @@ struct Item {
 
 #[derive(Template)]
 #[template(path = "records.html")]
-struct Items {
-    items: Vec<Item>,
+struct RecordsView {
+    items: Vec<RecordDiff>,
     /// The proposal's effects other than record changes.
     effects: Vec<String>,
 }
@@ -45,30 +45,30 @@ struct Items {
 /// them in plain language.
 pub(super) fn part(
     details: &ProposalDetails,
-    texts: &[Text],
+    texts: &[ProposedText],
     policies: &[ChangedPolicy],
     names: &Names,
     (is_first, is_explained): (bool, bool),
     limit: TimeLimit,
-) -> Result<Option<Part>> {
+) -> Result<Option<ChangeSection>> {
     let items = match details.known_effect() {
         Some(effect) => {
-            let records = Records::new(names, effect);
+            let records = RecordDescriber::new(names, effect);
             let is_shown = |write: &&Write| {
                 write.table == CONTRACT_TERMS
                     || is_personal(write, details)
                     || texts.iter().any(|text| text.covers(write))
                     || policies.iter().any(|policy| policy.covers(write))
             };
-            let ended = effect.writes.iter().filter(|write| ends_proposal(write)).count();
+            let ended = effect.writes.iter().filter(|write| drops_other_proposal(write)).count();
             let writes = effect
                 .writes
                 .iter()
-                .filter(|write| !is_shown(write) && !ends_proposal(write));
+                .filter(|write| !is_shown(write) && !drops_other_proposal(write));
             let mut effects: Vec<String> = effect
                 .effects
                 .iter()
-                .map(|name| workflows::effect(name).to_owned())
+                .map(|name| workflows::describe_effect(name).to_owned())
                 .collect();
             match ended {
                 0 => {}
@@ -77,8 +77,8 @@ pub(super) fn part(
                     "the {more} other open proposals are dropped without a decision"
                 )),
             }
-            Items {
-                items: writes.map(|write| of_record(write, &records, limit)).collect(),
+            RecordsView {
+                items: writes.map(|write| item_for_write(write, &records, limit)).collect(),
                 effects,
             }
         }
@@ -88,8 +88,8 @@ pub(super) fn part(
             let is_past_policy = |action: &Action| !details.proposal.is_open() && action.name == policies::ACTION;
             let is_other = |action: &&Action| !has_text(action) && !is_past_policy(action);
             let others = details.actions.iter().filter(is_other);
-            Items {
-                items: others.map(|action| of_action(action, names)).collect(),
+            RecordsView {
+                items: others.map(|action| item_for_action(action, names)).collect(),
                 effects: Vec::new(),
             }
         }
@@ -106,17 +106,17 @@ pub(super) fn part(
     if is_explained {
         // The description above explains these records, so collapse them. They remain available for technical review.
         let summary = ("Show each changed record".to_owned(), html);
-        return Ok(Some(Part {
+        return Ok(Some(ChangeSection {
             rest: Some(summary),
-            ..Part::new("Ledger changes", count, Safe(String::new()))
+            ..ChangeSection::new("Ledger changes", count, Safe(String::new()))
         }));
     }
     let title = if is_first { "The change" } else { "Other changes" };
-    Ok(Some(Part::new(title, count, html)))
+    Ok(Some(ChangeSection::new(title, count, html)))
 }
 
 /// Returns whether a write drops another open proposal.
-fn ends_proposal(write: &Write) -> bool {
+fn drops_other_proposal(write: &Write) -> bool {
     let state = write.after.as_ref().and_then(|after| after.get("state"));
     write.table == "public:ccf.gov.proposals_info" && state.is_some_and(|state| state == "Dropped")
 }
@@ -135,8 +135,8 @@ fn is_personal(write: &Write, details: &ProposalDetails) -> bool {
         && values.is_some_and(|values| values.iter().all(is_known))
 }
 
-fn of_record(write: &Write, records: &Records<'_>, limit: TimeLimit) -> Item {
-    let record = records.of(write);
+fn item_for_write(write: &Write, records: &RecordDescriber<'_>, limit: TimeLimit) -> RecordDiff {
+    let record = records.describe(write);
     let subject = match (&record.member, &record.key) {
         (Some(member), _) => format!(" {}", name(member)),
         (None, Some(key)) => format!(" {}", name(if crypto::is_sha256(key) { short(key) } else { key })),
@@ -150,23 +150,23 @@ fn of_record(write: &Write, records: &Records<'_>, limit: TimeLimit) -> Item {
     let title = Safe(format!("{change}: {}{subject}", escape(record.kind)));
     let difference = document_view::difference(write.before.as_ref(), write.after.as_ref(), limit);
     let whole = difference.rest.filter(|whole| whole.0.len() <= MAX_WHOLE_BYTES);
-    Item {
+    RecordDiff {
         whole,
-        ..Item::new(title, difference.changed, workflows::remarks(write))
+        ..RecordDiff::new(title, difference.changed, workflows::remarks(write))
     }
 }
 
 /// Shows an action with its arguments. This is used for decided proposals, whose effect can no longer be previewed.
-fn of_action(action: &Action, names: &Names) -> Item {
+fn item_for_action(action: &Action, names: &Names) -> RecordDiff {
     let request = workflows::request(std::slice::from_ref(action), names).capitalized();
     let sheet = action
         .args
         .as_ref()
         .map_or_else(|| Safe(String::new()), document_view::document);
-    Item::new(phrase(&request), sheet, Vec::new())
+    RecordDiff::new(phrase(&request), sheet, Vec::new())
 }
 
-impl Item {
+impl RecordDiff {
     fn new(title: Safe<String>, sheet: Safe<String>, remarks: Vec<String>) -> Self {
         Self {
             is_long: sheet.0.len() > MAX_BYTES,

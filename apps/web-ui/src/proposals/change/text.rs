@@ -6,7 +6,7 @@ use protocol::{JsonFields as _, tables::CONTRACT_TERMS, terms::key::REPLACES};
 use serde_json::Value;
 use workflows::TextKind;
 
-use super::{Part, key};
+use super::{ChangeSection, key};
 use crate::{
     document_view::{self, TimeLimit},
     drafts::TextPages as _,
@@ -14,7 +14,7 @@ use crate::{
     proposals::{change, details::ProposalDetails},
     read_marks::{
         self, LastRead,
-        sealed::{SealedClauses, Unread},
+        sealed::{SealedChanges, SealedClauses},
     },
     service::rules::Difference,
     state::Site,
@@ -26,7 +26,7 @@ use crate::{
 const MAX_REST_BYTES: usize = 40_000;
 
 /// A contract, document or constitution contained in a proposal.
-pub(super) struct Text {
+pub(super) struct ProposedText {
     title: &'static str,
     /// The table and key of the record that will hold the text once it is accepted.
     record: (&'static str, Option<String>),
@@ -36,7 +36,7 @@ pub(super) struct Text {
     /// The version that the viewer last read, if it differs from the proposed version.
     read: Option<LastRead>,
     /// For sealed text, its clauses and the changes since the viewer last saw it.
-    sealed: Option<(SealedClauses, Option<Unread>)>,
+    sealed: Option<(SealedClauses, Option<SealedChanges>)>,
     /// The URL of the draft's page, and the proposed version.
     version: Option<(String, String)>,
     /// The proposed text, or `None` if it is sealed and the viewer is not a party.
@@ -45,24 +45,30 @@ pub(super) struct Text {
 }
 
 /// Loads the text in a proposal's actions, along with the text being replaced.
-pub(super) async fn load(details: &ProposalDetails, site: &Site, service: &Service) -> Result<Vec<Text>, ClientError> {
+pub(super) async fn load(
+    details: &ProposalDetails,
+    site: &Site,
+    service: &Service,
+) -> Result<Vec<ProposedText>, ClientError> {
     let mut texts = Vec::new();
     for action in &details.actions {
         let Some(mut text) = read(action, details.proposal.is_open(), service).await? else {
             continue;
         };
         if let Some(draft) = draft(action).filter(|_| details.proposal.is_open()) {
-            let past = read_marks::past(draft.id, service).await?;
+            let past = read_marks::load_history(draft.id, service).await?;
             text.read = site
                 .readings()
-                .of(draft.id, service)
+                .for_draft(draft.id, service)
                 .last_read(&past, draft.version)
                 .await?;
-            text.sealed = sealed(action).zip(text.after.as_ref()).map(|(contract, after)| {
-                let sealed = SealedClauses::new(contract, after);
-                let unread = sealed.unread(site.agent(), service, after);
-                (sealed, unread)
-            });
+            text.sealed = sealed_contract_id(action)
+                .zip(text.after.as_ref())
+                .map(|(contract, after)| {
+                    let sealed = SealedClauses::new(contract, after);
+                    let unread = sealed.unread(site.agent(), service, after);
+                    (sealed, unread)
+                });
             text.version = Some((draft.address, draft.version.to_owned()));
         }
         texts.push(text);
@@ -71,14 +77,14 @@ pub(super) async fn load(details: &ProposalDetails, site: &Site, service: &Servi
 }
 
 /// The draft that an action proposes.
-struct Draft<'a> {
+struct ProposedDraft<'a> {
     id: DraftId<'a>,
     version: &'a str,
     /// URL of the draft's page.
     address: String,
 }
 
-fn draft(action: &Action) -> Option<Draft<'_>> {
+fn draft(action: &Action) -> Option<ProposedDraft<'_>> {
     let args = action.args.as_ref()?;
     let text = |value: &'static str| args.text(value);
     let (id, whole, address) = match action.name.as_str() {
@@ -102,7 +108,7 @@ fn draft(action: &Action) -> Option<Draft<'_>> {
         }
         _ => return None,
     };
-    Some(Draft {
+    Some(ProposedDraft {
         id,
         version: whole.text("version")?,
         address,
@@ -110,16 +116,16 @@ fn draft(action: &Action) -> Option<Draft<'_>> {
 }
 
 /// Returns the contract's name if the action proposes a sealed contract.
-fn sealed(action: &Action) -> Option<&str> {
+fn sealed_contract_id(action: &Action) -> Option<&str> {
     let args = action.args.as_ref().filter(|_| action.name == "set_contract")?;
     sealed_commitment(args.get("contract")?.get("data")?)?;
     args.text("contractId")
 }
 
 /// Records that the viewer has been shown the draft versions in a proposal.
-pub(super) fn note_shown(details: &ProposalDetails, site: &Site, service: &Service) {
+pub(super) fn mark_shown(details: &ProposalDetails, site: &Site, service: &Service) {
     for draft in details.actions.iter().filter_map(draft) {
-        site.readings().of(draft.id, service).note(draft.version);
+        site.readings().for_draft(draft.id, service).mark_shown(draft.version);
     }
 }
 
@@ -131,7 +137,7 @@ pub(super) fn has_text(action: &Action) -> bool {
     )
 }
 
-async fn read(action: &Action, is_open: bool, service: &Service) -> Result<Option<Text>, ClientError> {
+async fn read(action: &Action, is_open: bool, service: &Service) -> Result<Option<ProposedText>, ClientError> {
     let Some(args) = action.args.as_ref().filter(|_| has_text(action)) else {
         return Ok(None);
     };
@@ -142,7 +148,7 @@ async fn read(action: &Action, is_open: bool, service: &Service) -> Result<Optio
             .cloned()
             .unwrap_or_default()
     };
-    let text = |title, record, before, after| Text {
+    let text = |title, record, before, after| ProposedText {
         title,
         record,
         replaces: None,
@@ -159,14 +165,14 @@ async fn read(action: &Action, is_open: bool, service: &Service) -> Result<Optio
             let terms = args.get("contract").and_then(|contract| contract.get("terms"));
             let replaces = terms.and_then(|terms| terms.text(REPLACES));
             let before = match replaces {
-                Some(earlier) => open(earlier, service.contract(earlier).await?.data, service).await?,
+                Some(earlier) => unseal(earlier, service.contract(earlier).await?.data, service).await?,
                 None => None,
             };
-            let after = open(&id, data("contract"), service).await?;
+            let after = unseal(&id, data("contract"), service).await?;
             let record = ("accepted_contracts", Some(id));
             let terms = Some(terms.cloned().unwrap_or_default());
             let replaces = replaces.map(str::to_owned);
-            Text {
+            ProposedText {
                 replaces,
                 terms,
                 ..text("The text", record, before, after)
@@ -194,7 +200,7 @@ async fn read(action: &Action, is_open: bool, service: &Service) -> Result<Optio
 
 /// Returns a contract's text. Sealed text is fetched and verified against the commitment in `data`, and is `None` if
 /// the viewer is not a party.
-async fn open(contract: &str, data: Value, service: &Service) -> Result<Option<Value>, ClientError> {
+async fn unseal(contract: &str, data: Value, service: &Service) -> Result<Option<Value>, ClientError> {
     if sealed_commitment(&data).is_none() {
         return Ok(Some(data));
     }
@@ -209,7 +215,7 @@ async fn open(contract: &str, data: Value, service: &Service) -> Result<Option<V
 }
 
 /// Returns a section for a new constitution. It is source code, so it is compared line by line.
-fn rules(before: Option<&Value>, after: &Value) -> Part {
+fn constitution_section(before: Option<&Value>, after: &Value) -> ChangeSection {
     let text = |value: Option<&Value>| value.and_then(Value::as_str).unwrap_or_default().to_owned();
     let difference = Difference::new(&text(before), &text(Some(after)));
     let mut body = format!(
@@ -239,10 +245,10 @@ fn rules(before: Option<&Value>, after: &Value) -> Part {
     let note = format!(
         "{added} {lines} added, {removed} removed{more}. The rules (the constitution) determine who can do what."
     );
-    Part::new("The rules", note, Safe(body))
+    ChangeSection::new("The rules", note, Safe(body))
 }
 
-impl Text {
+impl ProposedText {
     /// Returns the key of the record that will hold the text.
     pub(super) fn id(&self) -> Option<&str> {
         self.record.1.as_deref()
@@ -250,22 +256,22 @@ impl Text {
 
     /// Returns the sections for this text: first the changes since the viewer last read it, then the differences from
     /// the text that it replaces.
-    pub(super) fn parts(&self, limit: TimeLimit) -> Vec<Part> {
+    pub(super) fn parts(&self, limit: TimeLimit) -> Vec<ChangeSection> {
         let Some(after) = &self.after else {
             let body = Safe("<p>Only the parties and their clean rooms can read this text.</p>".to_owned());
-            return vec![Part::new(self.title, "Sealed", body)];
+            return vec![ChangeSection::new(self.title, "Sealed", body)];
         };
-        let mut parts: Vec<Part> = self.since_read(after, limit).into_iter().collect();
+        let mut parts: Vec<ChangeSection> = self.since_read(after, limit).into_iter().collect();
         let has_read = !parts.is_empty();
         match &self.before {
-            Some(before) if self.record.0 == "constitution" => parts.push(rules(Some(before), after)),
+            Some(before) if self.record.0 == "constitution" => parts.push(constitution_section(Some(before), after)),
             Some(before) if has_read => {
                 let compared = self.part(before, after, "", limit);
                 let title = format!(
                     "Compared with {}",
                     self.replaces.as_deref().unwrap_or("the current text")
                 );
-                parts.push(Part { title, ..compared });
+                parts.push(ChangeSection { title, ..compared });
             }
             Some(before) => {
                 let mut part = self.part(before, after, "", limit);
@@ -276,7 +282,7 @@ impl Text {
                 parts.push(part);
             }
             None if has_read => {}
-            None => parts.push(Part::new(self.title, "", document_view::document(after))),
+            None => parts.push(ChangeSection::new(self.title, "", document_view::document(after))),
         }
         if let Some(part) = parts.first_mut() {
             part.body.0 += &self.links().unwrap_or_default();
@@ -286,14 +292,18 @@ impl Text {
     }
 
     /// Highlights the changes since the viewer last read this text. Returns `None` on the first reading.
-    fn since_read(&self, after: &Value, limit: TimeLimit) -> Option<Part> {
+    fn since_read(&self, after: &Value, limit: TimeLimit) -> Option<ChangeSection> {
         if let Some(read) = self.read.as_ref().filter(|read| read.has_text()) {
             let since = format!(" since {}", read.since());
             return Some(self.part(&read.draft.data, after, &since, limit));
         }
         let (_, unread) = self.sealed.as_ref()?;
         let unread = unread.as_ref()?;
-        Some(Part::new(self.title, unread.note(), Safe(unread.text.html.0.clone())))
+        Some(ChangeSection::new(
+            self.title,
+            unread.summary(),
+            Safe(unread.text.html.0.clone()),
+        ))
     }
 
     /// Returns links to the full text and to the draft's version comparison.
@@ -313,7 +323,7 @@ impl Text {
 
     /// Returns a section that compares two versions of the text. `since` is appended to the sentence that counts the
     /// changes.
-    fn part(&self, before: &Value, after: &Value, since: &str, limit: TimeLimit) -> Part {
+    fn part(&self, before: &Value, after: &Value, since: &str, limit: TimeLimit) -> ChangeSection {
         let difference = document_view::difference(Some(before), Some(after), limit);
         let changes = difference.changes;
         let total = difference.total;
@@ -321,30 +331,30 @@ impl Text {
         let note = match (changes, since) {
             (0, "") => "No changes.".to_owned(),
             (0, since) => format!("Unchanged{since}"),
-            (_, "") => difference.count(after),
-            (_, since) => document_view::changed(changes, total, units) + since,
+            (_, "") => difference.summary(after),
+            (_, since) => document_view::format_change_count(changes, total, units) + since,
         };
         if changes == 0 {
-            return Part::new(self.title, note, document_view::document(after));
+            return ChangeSection::new(self.title, note, document_view::document(after));
         }
         let rest = difference.rest.filter(|rest| rest.0.len() <= MAX_REST_BYTES);
         let heading = match total.saturating_sub(changes) {
             1 => "Show the unchanged text".to_owned(),
             same => format!("Show {same} unchanged {units}"),
         };
-        Part {
+        ChangeSection {
             rest: rest.map(|rest| (heading, rest)),
-            ..Part::new(self.title, note, difference.changed)
+            ..ChangeSection::new(self.title, note, difference.changed)
         }
     }
 
     /// Returns a warning section if a sealed contract could not be deployed once accepted. The general action checks
     /// cover unsealed contracts, but see only the digest of sealed text.
-    pub(super) fn mistake(&self, is_open: bool) -> Option<Part> {
+    pub(super) fn deployment_warning(&self, is_open: bool) -> Option<ChangeSection> {
         let after = self.after.as_ref().filter(|_| is_open && self.sealed.is_some())?;
         let why = deployment::mistake(after)?;
         let body = format!("<p class=\"no\">{}.</p>", escape(&why));
-        Some(Part::new(
+        Some(ChangeSection::new(
             "This contract cannot be deployed",
             "The text cannot be changed once the contract is accepted",
             Safe(body),
@@ -362,7 +372,7 @@ impl Text {
 
     /// Returns the sections for a contract's terms: first the changes since the viewer last read them, then the
     /// differences from the contract being replaced.
-    pub(super) fn terms(&self, details: &ProposalDetails, names: &Names) -> Result<Vec<Part>> {
+    pub(super) fn terms(&self, details: &ProposalDetails, names: &Names) -> Result<Vec<ChangeSection>> {
         let Some(after) = &self.terms else {
             return Ok(Vec::new());
         };
@@ -372,7 +382,7 @@ impl Text {
             let none = Value::Object(serde_json::Map::new());
             let before = read.draft.terms.as_ref().unwrap_or(&none);
             let after = after.unwrap_or(&none);
-            let mut part = change::part("Terms", Some(before), Some(after), names)?;
+            let mut part = change::terms_section("Terms", Some(before), Some(after), names)?;
             part.note = if before == after {
                 format!("Unchanged since {}", read.since())
             } else {
@@ -390,7 +400,7 @@ impl Text {
             (_, true) if details.actions.len() == 1 => "Terms".to_owned(),
             (_, true) => "Contract terms".to_owned(),
         };
-        parts.push(change::part(&title, before, after, names)?);
+        parts.push(change::terms_section(&title, before, after, names)?);
         Ok(parts)
     }
 

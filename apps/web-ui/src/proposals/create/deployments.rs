@@ -5,28 +5,28 @@ use askama::filters::Safe;
 use attestation::EvidenceKind;
 use client::{Action, ContractState};
 use deployment::{
-    Files, Generated, Order, Release, ReleaseError,
+    Files, GenerateInput, GeneratedDeployment, Release, ReleaseError,
     answers::{self, ReleaseImages},
     change_policy,
 };
 use protocol::JsonFields as _;
 use serde_json::{Map, Value, json};
 use workflows::{
-    policy_change::{MAKER, Operation, PolicyChange},
+    policy_change::{Operation, PolicyChange, SOFTWARE_PUBLISHER},
     policy_lint::{HOST_DATA, container_policy::ContainerPolicy},
 };
 
-use super::{Problem, fields::Fields};
+use super::{ProposeError, fields::ProposalFields};
 use crate::{
     context::PageContext, error_page::Result, findings, policy, proposals::change::proposed_policy_part, text::escape,
 };
 
 /// The first byte of a signed statement: CBOR tag 18 (COSE_Sign1).
-const SIGNED: u8 = 0xd2;
+const COSE_SIGN1_TAG: u8 = 0xd2;
 
 /// The deployment template and policy changes parsed from the uploaded files.
 #[derive(Debug, Default)]
-struct Chosen {
+struct UploadedDeployment {
     template: Option<Value>,
     /// The policy change that admits the template's containers.
     of_template: Option<PolicyChange>,
@@ -35,17 +35,17 @@ struct Chosen {
 }
 
 /// Returns the actions that set a contract's deployment and admit that deployment's clean rooms.
-pub(super) async fn actions(fields: &Fields, visit: &PageContext) -> Result<Vec<Action>, Problem> {
+pub(super) async fn actions(fields: &ProposalFields, visit: &PageContext) -> Result<Vec<Action>, ProposeError> {
     let contract = fields.required("of", "a contract")?;
     let service = visit.service();
     let (state, policy) = tokio::join!(service.contract(&contract), service.policy(&contract));
     let accepted = state?;
     if accepted.state != ContractState::Accepted {
-        return Err(Problem::input(
+        return Err(ProposeError::input(
             "The contract must be accepted before you can propose a deployment.",
         ));
     }
-    let mut chosen = Chosen::default();
+    let mut chosen = UploadedDeployment::default();
     match (fields.text("registry"), ReleaseImages::installed()) {
         ("", _) | (_, None) => {
             for (name, content) in fields.contents() {
@@ -54,42 +54,42 @@ pub(super) async fn actions(fields: &Fields, visit: &PageContext) -> Result<Vec<
         }
         (registry, Some(images)) => {
             let connection = service.connection();
-            let order = Order {
+            let order = GenerateInput {
                 contract: &contract,
                 data: &accepted.data,
                 endpoint: connection.url(),
                 certificate: &connection.service().to_pem(),
             };
-            let room = answers_room(&order, images, registry, fields.contents())?;
+            let room = generate_query_engine(&order, images, registry, fields.contents())?;
             chosen.add("the template", room.template.as_bytes())?;
             chosen.add("the policy", room.attestation_policy.as_bytes())?;
         }
     }
     let actions = chosen.actions(&contract, policy?.claims);
     if actions.is_empty() {
-        return Err(Problem::input("Choose a template, a policy or both."));
+        return Err(ProposeError::input("Choose a template, a policy or both."));
     }
     Ok(actions)
 }
 
 /// Returns whether this build knows the container images for the query engine's clean room.
-pub(crate) fn has_answers_room() -> bool {
+pub(crate) fn has_query_engine_images() -> bool {
     ReleaseImages::installed().is_some()
 }
 
 /// Generates the deployment for the query engine's clean room. `chosen` holds the files of an Azure clean room release,
 /// uploaded individually or as a folder.
-fn answers_room<'a>(
-    order: &Order<'_>,
+fn generate_query_engine<'a>(
+    order: &GenerateInput<'_>,
     images: &ReleaseImages,
     registry: &str,
     chosen: impl Iterator<Item = (&'a str, &'a [u8])>,
-) -> Result<Generated, Problem> {
+) -> Result<GeneratedDeployment, ProposeError> {
     let files: Files = chosen
         .map(|(name, content)| (name_in_release(name), content.to_vec()))
         .collect();
     let release = Release::read_agent(&files, None).map_err(|why| {
-        Problem::input(match why {
+        ProposeError::input(match why {
             ReleaseError::Missing(artifacts) => {
                 let copies: Vec<String> = artifacts
                     .iter()
@@ -107,7 +107,7 @@ fn answers_room<'a>(
         })
     })?;
     answers::generate(order, images, registry, &release).map_err(|why| {
-        Problem::input(format!(
+        ProposeError::input(format!(
             "The clean room for answering questions could not be generated: {why}."
         ))
     })
@@ -123,13 +123,13 @@ fn name_in_release(name: &str) -> String {
     }
 }
 
-impl Chosen {
+impl UploadedDeployment {
     /// Adds an uploaded file, detecting its type from its content.
-    fn add(&mut self, name: &str, content: &[u8]) -> Result<(), Problem> {
+    fn add(&mut self, name: &str, content: &[u8]) -> Result<(), ProposeError> {
         // COSE_Sign1 messages begin with this tag.
-        if content.first() == Some(&SIGNED) {
-            let change = PolicyChange::of_statement(content);
-            self.change(change.map_err(|why| Problem::input(format!("{name} {why}.")))?);
+        if content.first() == Some(&COSE_SIGN1_TAG) {
+            let change = PolicyChange::from_statement(content);
+            self.merge_change(change.map_err(|why| ProposeError::input(format!("{name} {why}.")))?);
             return Ok(());
         }
         match serde_json::from_slice(content) {
@@ -137,30 +137,30 @@ impl Chosen {
                 self.template = Some(template.into());
                 // A template embeds its container policy, whose digest a clean room attests to.
                 let policy = ContainerPolicy::find(content).ok();
-                self.of_template = policy.map(|policy| PolicyChange::of_host_data(&policy.host_data));
+                self.of_template = policy.map(|policy| PolicyChange::for_host_data(&policy.host_data));
             }
             // Ignore the input file from which Azure's tool generated the container policy.
             Ok(Value::Object(input)) if input.contains_key("containers") => {}
             Ok(Value::Object(claims)) => {
                 let change = PolicyChange::read(claims, EvidenceKind::of_unnamed().name);
-                let change = change.and_then(known);
-                self.change(change.map_err(|why| Problem::input(format!("{name} {why}.")))?);
+                let change = change.and_then(require_known_claims);
+                self.merge_change(change.map_err(|why| ProposeError::input(format!("{name} {why}.")))?);
             }
             _ => {
                 let policy = ContainerPolicy::find(content).map_err(|why| {
-                    Problem::input(format!(
+                    ProposeError::input(format!(
                         "{name} is not a template or a policy: {why}. To create these files, run `cgs deployment \
                          generate`."
                     ))
                 })?;
-                self.change(PolicyChange::of_host_data(&policy.host_data));
+                self.merge_change(PolicyChange::for_host_data(&policy.host_data));
             }
         }
         Ok(())
     }
 
     /// Merges a policy change into any existing change with the same evidence kind and operation.
-    fn change(&mut self, change: PolicyChange) {
+    fn merge_change(&mut self, change: PolicyChange) {
         let same =
             |existing: &&mut PolicyChange| existing.operation == change.operation && existing.kind == change.kind;
         match self.changes.iter_mut().find(same) {
@@ -173,7 +173,7 @@ impl Chosen {
     /// policy file takes precedence over the template's.
     fn actions(mut self, contract: &str, mut policy: Map<String, Value>) -> Vec<Action> {
         let names_software = |change: &PolicyChange| {
-            [HOST_DATA, MAKER]
+            [HOST_DATA, SOFTWARE_PUBLISHER]
                 .iter()
                 .any(|claim| change.claims.contains_key(*claim))
         };
@@ -187,8 +187,8 @@ impl Chosen {
             actions.push(Action::new("set_deployment_spec", spec));
         }
         for change in self.changes {
-            for change in change.adapted(&policy) {
-                policy = change.applied(policy);
+            for change in change.adapt_to(&policy) {
+                policy = change.apply_to(policy);
                 actions.push(change.action(contract));
             }
         }
@@ -197,7 +197,7 @@ impl Chosen {
 }
 
 /// Rejects a policy change that contains a claim which no clean room can attest to.
-fn known(change: PolicyChange) -> Result<PolicyChange, String> {
+fn require_known_claims(change: PolicyChange) -> Result<PolicyChange, String> {
     let is_unknown = |claim: &&String| EvidenceKind::of_claim(claim).is_none();
     let unknown = change.claims.keys().find(is_unknown).cloned();
     match unknown {
@@ -213,7 +213,7 @@ fn known(change: PolicyChange) -> Result<PolicyChange, String> {
 
 /// Renders whether a proposed deployment matches its contract, and what its clean rooms must attest to. Returns `None`
 /// for other proposals.
-pub(super) async fn judged(actions: &[Action], visit: &PageContext) -> Result<Option<Safe<String>>> {
+pub(super) async fn render_deployment_check(actions: &[Action], visit: &PageContext) -> Result<Option<Safe<String>>> {
     let arguments = |name: &'static str| {
         let named = actions.iter().filter(move |action| action.name == name);
         named.filter_map(|action| action.args.as_ref())
@@ -298,20 +298,21 @@ mod tests {
             ("release/sidecar-digests.yaml", list.as_bytes()),
             ("release/skr-policy.yaml", agent.as_bytes()),
         ];
-        let order = Order {
+        let order = GenerateInput {
             contract: "study",
             data: &json!("Ada and Birch count people."),
             endpoint: "https://cgs.example",
             certificate: "the certificate",
         };
-        let Ok(room) = answers_room(&order, &images, "registry.example/cgs", files.into_iter()) else {
+        let Ok(room) = generate_query_engine(&order, &images, "registry.example/cgs", files.into_iter()) else {
             panic!("no clean room")
         };
         let template: Value = serde_json::from_str(&room.template).unwrap();
         let policy: Value = serde_json::from_str(&room.attestation_policy).unwrap();
         let proposed = changes(&[template, policy], &json!({}));
         assert_eq!(proposed[0][2][HOST_DATA], room.host_data.as_str());
-        let Err(Problem::Input(why)) = answers_room(&order, &images, "registry.example/cgs", files.into_iter().take(1))
+        let Err(ProposeError::Input(why)) =
+            generate_query_engine(&order, &images, "registry.example/cgs", files.into_iter().take(1))
         else {
             panic!("no problem")
         };
@@ -327,7 +328,7 @@ mod tests {
 
     /// Returns the arguments of the policy changes that uploading `files` would propose.
     fn changes(files: &[Value], present: &Value) -> Vec<Value> {
-        let mut chosen = Chosen::default();
+        let mut chosen = UploadedDeployment::default();
         for file in files {
             assert!(chosen.add("a.json", file.to_string().as_bytes()).is_ok(), "{file}");
         }
@@ -341,12 +342,12 @@ mod tests {
 
     #[test]
     fn uploaded_files_are_recognised_by_content() {
-        let mut chosen = Chosen::default();
+        let mut chosen = UploadedDeployment::default();
         assert!(chosen.add("b.json", br#"{"resources": []}"#).is_ok());
         assert!(chosen.template.is_some());
         assert!(chosen.add("d.json", br#"{"version": "1.0", "containers": []}"#).is_ok());
         assert!(chosen.changes.is_empty());
-        let Err(Problem::Input(why)) = chosen.add("c.txt", b"hello") else {
+        let Err(ProposeError::Input(why)) = chosen.add("c.txt", b"hello") else {
             panic!("no problem")
         };
         assert!(why.starts_with("c.txt is not a template"), "{why}");
@@ -354,7 +355,7 @@ mod tests {
             (&br#"{"a": 1}"#[..], "e.json is not a template"),
             (br#"{"oid": ["u"], "pcr99": [1]}"#, "\"pcr99\""),
         ] {
-            let Err(Problem::Input(why)) = chosen.add("e.json", content) else {
+            let Err(ProposeError::Input(why)) = chosen.add("e.json", content) else {
                 panic!("no problem")
             };
             assert!(why.contains(said), "{why}");

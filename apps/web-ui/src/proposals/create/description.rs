@@ -6,13 +6,13 @@ mod service;
 use client::{Action, Member, Names, NodeRecord, UserIdentity};
 use serde::Serialize;
 use serde_json::Value;
-use workflows::check::{Finding, check_actions};
+use workflows::check::{ProposalFinding, check_actions};
 
 use crate::{context::PageContext, error_page::Result, proposals::change::finding_sentence};
 
 /// A plain-language description of a proposal.
 #[derive(Debug, Default, PartialEq, Serialize)]
-pub(super) struct Words {
+pub(super) struct ProposalDescription {
     /// The consequences of acceptance, one sentence each.
     pub(super) follows: Vec<String>,
     /// Possible mistakes, one sentence each.
@@ -38,7 +38,7 @@ pub(super) enum SignedValue {
 
 /// The current service state that a proposal's actions refer to.
 #[derive(Default)]
-struct Records<'a> {
+struct CurrentRecords<'a> {
     me: Option<&'a str>,
     members: &'a [Member],
     names: Names,
@@ -47,9 +47,9 @@ struct Records<'a> {
     recovery_threshold: u64,
 }
 
-impl<'a> Records<'a> {
+impl<'a> CurrentRecords<'a> {
     /// Fetches only the records needed to describe `actions`.
-    async fn of(visit: &'a PageContext, actions: &[Action]) -> client::Result<Self> {
+    async fn fetch(visit: &'a PageContext, actions: &[Action]) -> client::Result<Self> {
         let service = visit.service();
         let has = |names: &[&str]| actions.iter().any(|action| names.contains(&action.name.as_str()));
         let mut records = Self {
@@ -76,9 +76,9 @@ impl<'a> Records<'a> {
     }
 }
 
-impl Words {
-    pub(super) async fn of(visit: &PageContext, actions: &[Action]) -> Result<Self> {
-        let records = Records::of(visit, actions).await?;
+impl ProposalDescription {
+    pub(super) async fn for_actions(visit: &PageContext, actions: &[Action]) -> Result<Self> {
+        let records = CurrentRecords::fetch(visit, actions).await?;
         let mut words = Self::default();
         for action in actions {
             words.describe(action, &records);
@@ -88,20 +88,20 @@ impl Words {
 
     /// Describes and checks the actions that the viewer is about to propose. Also returns the first error that prevents
     /// proposing them, if any.
-    pub(super) async fn checked(visit: &PageContext, actions: &[Action]) -> Result<(Self, Option<String>)> {
-        let mut words = Self::of(visit, actions).await?;
+    pub(super) async fn with_checks(visit: &PageContext, actions: &[Action]) -> Result<(Self, Option<String>)> {
+        let mut words = Self::for_actions(visit, actions).await?;
         let findings = check_actions(actions, visit.service()).await?;
-        let (errors, others): (Vec<_>, Vec<_>) = findings.into_iter().partition(Finding::is_error);
+        let (errors, others): (Vec<_>, Vec<_>) = findings.into_iter().partition(ProposalFinding::is_error);
         words.warnings.extend(others.iter().map(finding_sentence));
         Ok((words, errors.first().map(finding_sentence)))
     }
 
     /// Describes an action, listing any arguments that the description does not otherwise cover.
-    fn describe(&mut self, action: &Action, records: &Records<'_>) {
+    fn describe(&mut self, action: &Action, records: &CurrentRecords<'_>) {
         let arguments = action.args.as_ref().unwrap_or(&Value::Null);
         let known = workflows::consequences(&action.name).filter(|known| !known.is_shown_whole);
-        self.of_members(&action.name, arguments, records);
-        let Some(known) = known.filter(|_| self.of_service(&action.name, arguments, records)) else {
+        self.describe_member_action(&action.name, arguments, records);
+        let Some(known) = known.filter(|_| self.describe_service_action(&action.name, arguments, records)) else {
             self.untold.push(action.name.clone());
             return;
         };
@@ -118,19 +118,19 @@ impl Words {
         }
         self.follows.extend(known.follows.iter().cloned());
         let given = arguments.as_object().into_iter().flatten();
-        for (name, value) in given.filter(|(name, value)| !known.tell(name) && !value.is_null()) {
+        for (name, value) in given.filter(|(name, value)| !known.covers_argument(name) && !value.is_null()) {
             self.text("Also", format!("{name}: {value}"));
         }
     }
 
     /// Returns whether none of the actions has a description.
-    pub(super) fn is_silent(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.follows.is_empty() && self.warnings.is_empty() && self.facts.is_empty() && self.change.is_none()
     }
 
     /// Keeps only the signed values, for a decided proposal. Consequences and warnings depend on the state before the
     /// decision, so they are dropped.
-    pub(super) fn of_past(self) -> Self {
+    pub(super) fn into_signed_values(self) -> Self {
         let mut past = Self {
             facts: self.facts,
             untold: self.untold,
@@ -142,7 +142,7 @@ impl Words {
         past
     }
 
-    fn follows(&mut self, sentence: impl Into<String>) {
+    fn add_consequence(&mut self, sentence: impl Into<String>) {
         self.follows.push(sentence.into());
     }
 
@@ -160,7 +160,7 @@ impl Words {
 }
 
 /// Returns a string argument, or an empty string if it is missing.
-fn text<'a>(arguments: &'a Value, name: &str) -> &'a str {
+fn string_argument<'a>(arguments: &'a Value, name: &str) -> &'a str {
     arguments.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 
@@ -178,15 +178,15 @@ mod tests {
         serde_json::from_value(member).unwrap()
     }
 
-    pub(super) fn words(name: &str, arguments: &Value, members: &[Member]) -> Words {
-        let records = Records {
+    pub(super) fn words(name: &str, arguments: &Value, members: &[Member]) -> ProposalDescription {
+        let records = CurrentRecords {
             me: Some("a"),
             members,
             names: Names::new(members),
             recovery_threshold: 2,
-            ..Records::default()
+            ..CurrentRecords::default()
         };
-        let mut words = Words::default();
+        let mut words = ProposalDescription::default();
         words.describe(&Action::new(name, arguments.clone()), &records);
         words
     }
@@ -218,7 +218,7 @@ mod tests {
     fn decided_proposal_keeps_only_signed_values() {
         let members = [member("a", "ada", "")];
         let data = json!({"member_id": "a", "member_data": {"identifier": "Ada Hospital"}});
-        let past = words("set_member_data", &data, &members).of_past();
+        let past = words("set_member_data", &data, &members).into_signed_values();
         assert!(past.follows.is_empty() && past.change.is_none());
         assert!(format!("{:?}", past.facts).contains("Ada Hospital"));
     }

@@ -5,22 +5,22 @@ use std::path::Path;
 use axum::extract::{FromRequest, Request};
 use crypto::{KeyFile, KeyFileError};
 
-use super::Problem;
+use super::ProposeError;
 use crate::{
     error_page::{Refusal, Result},
-    form::{File, Files, Form},
-    saved_input::has_files,
+    form::{Form, MultipartForm, UploadedFile},
+    saved_input::is_multipart,
     state::Site,
 };
 
 /// A form's text fields and uploaded files, by field name.
 #[derive(Debug, Default)]
-pub(crate) struct Fields {
+pub(crate) struct ProposalFields {
     texts: Vec<(String, String)>,
-    files: Vec<File>,
+    files: Vec<UploadedFile>,
 }
 
-impl From<Vec<(String, String)>> for Fields {
+impl From<Vec<(String, String)>> for ProposalFields {
     fn from(texts: Vec<(String, String)>) -> Self {
         Self {
             texts,
@@ -29,21 +29,21 @@ impl From<Vec<(String, String)>> for Fields {
     }
 }
 
-impl FromRequest<Site> for Fields {
+impl FromRequest<Site> for ProposalFields {
     type Rejection = Refusal;
 
     async fn from_request(request: Request, site: &Site) -> Result<Self> {
-        if !has_files(request.headers()) {
+        if !is_multipart(request.headers()) {
             return Form::<Vec<(String, String)>>::from_request(request, site)
                 .await
                 .map(|Form(texts)| texts.into());
         }
-        let (texts, files) = Files::from_request(request, site).await?.into_parts();
+        let (texts, files) = MultipartForm::from_request(request, site).await?.into_parts();
         Ok(Self { texts, files })
     }
 }
 
-impl Fields {
+impl ProposalFields {
     /// Returns a text field's trimmed value, or an empty string if it is missing.
     pub(crate) fn text(&self, name: &str) -> &str {
         self.texts
@@ -53,9 +53,9 @@ impl Fields {
     }
 
     /// Returns a required text field. `what` describes it in the error message, for example "a name".
-    pub(super) fn required(&self, name: &str, what: &str) -> Result<String, Problem> {
+    pub(super) fn required(&self, name: &str, what: &str) -> Result<String, ProposeError> {
         match self.text(name) {
-            "" => Err(Problem::input(format!("Enter {what}."))),
+            "" => Err(ProposeError::input(format!("Enter {what}."))),
             text => Ok(text.to_owned()),
         }
     }
@@ -68,7 +68,7 @@ impl Fields {
 
     /// Returns the certificates and public keys in the uploaded files, or in the `kept` field that preserves them from
     /// a previous submission. Any private keys are discarded here.
-    pub(super) fn keys(&self) -> Result<Vec<KeyFile>, Problem> {
+    pub(super) fn keys(&self) -> Result<Vec<KeyFile>, ProposeError> {
         let kept = self.text("kept");
         let kept =
             (self.files.is_empty() && !kept.is_empty()).then_some(("the previously selected file", kept.as_bytes()));
@@ -78,14 +78,14 @@ impl Fields {
                 let why = format!(
                     "{name} is an invitation to the service, not a certificate. Ask for the .pem file instead."
                 );
-                return Err(Problem::input(why));
+                return Err(ProposeError::input(why));
             }
             let closed = || Err("export it without a passphrase".to_owned());
-            KeyFile::read(Path::new(name), content, &closed).map_err(|why| unreadable(name, &why))
+            KeyFile::read(Path::new(name), content, &closed).map_err(|why| unusable_file_error(name, &why))
         };
         let files = chosen.chain(kept).map(read).collect::<Result<Vec<_>, _>>()?;
         if files.is_empty() {
-            Err(Problem::input("Choose a certificate file."))
+            Err(ProposeError::input("Choose a certificate file."))
         } else {
             Ok(files)
         }
@@ -114,7 +114,7 @@ fn is_invitation(content: &[u8]) -> bool {
 }
 
 /// Describes why a key file is unusable, omitting the error's suggestions for terminal commands.
-pub(super) fn unreadable(name: &str, why: &KeyFileError) -> Problem {
+pub(super) fn unusable_file_error(name: &str, why: &KeyFileError) -> ProposeError {
     let why = why.to_string();
     let is_for_people = |part: &&str| {
         !["openssl", "ssh-keygen", "cgs "]
@@ -127,25 +127,25 @@ pub(super) fn unreadable(name: &str, why: &KeyFileError) -> Problem {
     } else {
         parts.join(". ")
     };
-    Problem::input(format!("{name} cannot be used: {}.", why.trim_end_matches('.')))
+    ProposeError::input(format!("{name} cannot be used: {}.", why.trim_end_matches('.')))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn problem(result: Result<Vec<KeyFile>, Problem>) -> String {
+    fn problem(result: Result<Vec<KeyFile>, ProposeError>) -> String {
         match result {
-            Err(Problem::Input(why)) => why,
+            Err(ProposeError::Input(why)) => why,
             _ => panic!("no problem"),
         }
     }
 
     #[test]
     fn error_identifies_file_that_is_not_key() {
-        let file = |content: &'static str| Fields {
+        let file = |content: &'static str| ProposalFields {
             texts: Vec::new(),
-            files: vec![File::new("file", "ada.pem", content.as_bytes())],
+            files: vec![UploadedFile::new("file", "ada.pem", content.as_bytes())],
         };
         let why = problem(file("hello").keys());
         assert!(
@@ -153,7 +153,7 @@ mod tests {
             "{why}"
         );
         assert!(!format!("{:?}", file("secret")).contains("secret"));
-        assert!(problem(Fields::default().keys()).contains("Choose a certificate file"));
+        assert!(problem(ProposalFields::default().keys()).contains("Choose a certificate file"));
         let invitation = file(r#"{"url": "https://a", "service_certificate": "-----BEGIN CERTIFICATE-----"}"#);
         assert!(problem(invitation.keys()).contains("is an invitation"));
     }
@@ -164,7 +164,7 @@ mod tests {
                       PRIVATE KEY-----\n";
         let read = KeyFile::read(Path::new("a b.pem"), sealed.as_bytes(), &|| Err(String::new()));
         let why = read.and_then(|keys| keys.certificate().cloned()).unwrap_err();
-        let Problem::Input(shown) = unreadable("a b.pem", &why) else {
+        let ProposeError::Input(shown) = unusable_file_error("a b.pem", &why) else {
             panic!("no problem")
         };
         assert!(!shown.contains("openssl"), "{shown}");

@@ -2,18 +2,18 @@
 
 use askama::{Template, filters::Safe};
 
-use super::description::{SignedValue, Words};
+use super::description::{ProposalDescription, SignedValue};
 use crate::{context::PageContext, document_view::TimeLimit, error_page::Result, proposals::details::ProposalDetails};
 
 #[derive(Template)]
 #[template(path = "propose/meaning.html")]
-struct Meaning<'a> {
-    words: &'a Words,
+struct DescriptionView<'a> {
+    words: &'a ProposalDescription,
     limit: TimeLimit,
 }
 
 /// A proposal's rendered plain-language description.
-pub(crate) struct Meant {
+pub(crate) struct RenderedDescription {
     pub(crate) title: &'static str,
     pub(crate) html: Safe<String>,
     /// Whether the description covers every action, so that the reader need not inspect the changed records.
@@ -22,11 +22,14 @@ pub(crate) struct Meant {
 
 /// Describes a proposal in plain language. Returns `None` if its text or policies need no further explanation. For a
 /// decided proposal, only the signed values are described.
-pub(crate) async fn meaning(details: &ProposalDetails, visit: &PageContext) -> Result<Option<Meant>> {
+pub(crate) async fn render_description(
+    details: &ProposalDetails,
+    visit: &PageContext,
+) -> Result<Option<RenderedDescription>> {
     let is_open = details.proposal.is_open();
-    let mut words = Words::of(visit, &details.actions).await?;
+    let mut words = ProposalDescription::for_actions(visit, &details.actions).await?;
     if !is_open {
-        words = words.of_past();
+        words = words.into_signed_values();
     }
     // Personal values that are kept out of the ledger appear here only as digests. Omit them, because another section
     // shows the values.
@@ -34,14 +37,14 @@ pub(crate) async fn meaning(details: &ProposalDetails, visit: &PageContext) -> R
     words
         .facts
         .retain(|(_, shown)| !matches!(shown, SignedValue::Text(text) if is_digest(text)));
-    if words.is_silent() {
+    if words.is_empty() {
         return Ok(None);
     }
     let limit = TimeLimit::new();
-    let html = Meaning { words: &words, limit }.render()?;
+    let html = DescriptionView { words: &words, limit }.render()?;
     let title = if is_open { "What this means" } else { "What was signed" };
     let is_shown = |name: &String| workflows::consequences(name).is_some_and(|known| known.is_shown_whole);
-    Ok(Some(Meant {
+    Ok(Some(RenderedDescription {
         title,
         html: Safe(html),
         is_complete: words.untold.iter().all(is_shown),

@@ -5,45 +5,45 @@ use crypto::{Certificate, KeyFile, random_bytes};
 use serde_json::{Map, Value, json};
 
 use super::{
-    Problem,
-    fields::{Fields, unreadable},
+    ProposeError,
+    fields::{ProposalFields, unusable_file_error},
 };
 use crate::context::PageContext;
 
 /// The only account type in the default constitution. It has no effect for users.
-const ACCOUNT: &str = "microsoft";
+const ACCOUNT_TYPE: &str = "microsoft";
 
 /// Returns the actions for the proposal form or link `what`, or `None` if this module does not handle it.
 pub(super) async fn actions(
     what: &str,
-    fields: &mut Fields,
+    fields: &mut ProposalFields,
     visit: &PageContext,
-) -> Result<Option<Vec<Action>>, Problem> {
+) -> Result<Option<Vec<Action>>, ProposeError> {
     let service = visit.service();
     let of = fields.text("of").to_owned();
     let action = match what {
-        "member" => member(fields, visit)?,
-        "member-data" => member_data(fields, visit)?,
+        "member" => member_action(fields, visit)?,
+        "member-data" => member_data_action(fields, visit)?,
         "member-removal" => {
             let member = visit.member(&of)?;
             Action::new("remove_member", json!({ "member_id": member.id }))
         }
-        "user" => user(fields, visit).await?,
+        "user" => user_action(fields, visit).await?,
         "user-removal" => {
-            known(service.users().await?.iter().map(|user| user.id.as_str()), &of)?;
+            require_known_id(service.users().await?.iter().map(|user| user.id.as_str()), &of)?;
             Action::new("remove_user", json!({ "user_id": of }))
         }
-        "identity" => identity(fields, visit).await?,
+        "identity" => identity_action(fields, visit).await?,
         "identity-removal" => {
-            known(
+            require_known_id(
                 service.user_identities().await?.iter().map(|user| user.id.as_str()),
                 &of,
             )?;
             Action::new("remove_user_identity", json!({ "id": of }))
         }
-        "invitation" => invitation(fields, visit).await?,
+        "invitation" => invitation_action(fields, visit).await?,
         "invitation-removal" => {
-            known(
+            require_known_id(
                 service.user_invitations().await?.iter().map(|open| open.id.as_str()),
                 &of,
             )?;
@@ -54,24 +54,24 @@ pub(super) async fn actions(
     Ok(Some(vec![action]))
 }
 
-fn known<'a>(mut all: impl Iterator<Item = &'a str>, id: &str) -> Result<(), Problem> {
+fn require_known_id<'a>(mut all: impl Iterator<Item = &'a str>, id: &str) -> Result<(), ProposeError> {
     if all.any(|known| known == id) {
         Ok(())
     } else {
-        Err(Problem::input("This user or invitation no longer exists."))
+        Err(ProposeError::input("This user or invitation no longer exists."))
     }
 }
 
 /// Extracts the certificate and the recovery share encryption key from the uploaded files, and preserves both in the
 /// form for resubmission.
-fn certified(fields: &mut Fields) -> Result<(Certificate, Option<String>), Problem> {
+fn read_member_keys(fields: &mut ProposalFields) -> Result<(Certificate, Option<String>), ProposeError> {
     let files = fields.keys()?;
     let certificate = files.iter().find_map(|file| file.member_certificate().ok());
     let Some(certificate) = certificate.cloned() else {
         let why = files.first().and_then(|file| file.member_certificate().err());
         return Err(why.map_or_else(
-            || Problem::input("Choose a certificate file."),
-            |why| unreadable(fields.file_name(), &why),
+            || ProposeError::input("Choose a certificate file."),
+            |why| unusable_file_error(fields.file_name(), &why),
         ));
     };
     let share_key = files.iter().find_map(|file: &KeyFile| file.encryption_key().ok());
@@ -79,17 +79,17 @@ fn certified(fields: &mut Fields) -> Result<(Certificate, Option<String>), Probl
     Ok((certificate, share_key))
 }
 
-fn member(fields: &mut Fields, visit: &PageContext) -> Result<Action, Problem> {
-    let (certificate, share_key) = certified(fields)?;
+fn member_action(fields: &mut ProposalFields, visit: &PageContext) -> Result<Action, ProposeError> {
+    let (certificate, share_key) = read_member_keys(fields)?;
     let name = fields.required("name", "a name")?;
     if certificate.spki_der() == visit.service().connection().service().spki_der() {
         let why = "This is the service certificate. Ask the new member for its own certificate.";
-        return Err(Problem::input(why));
+        return Err(ProposeError::input(why));
     }
     let id = certificate.id();
     let is_operator = !fields.text("operator").is_empty();
     if let Some(known) = visit.members.iter().find(|member| member.id == id) {
-        check_same(known, &name, share_key.is_some())?;
+        check_existing_member(known, &name, share_key.is_some())?;
     }
     let mut data = Map::from_iter([("identifier".to_owned(), Value::from(name))]);
     if is_operator {
@@ -104,23 +104,23 @@ fn member(fields: &mut Fields, visit: &PageContext) -> Result<Action, Problem> {
 
 /// Guards against accidentally overwriting an existing member. A member is identified by its certificate, so proposing
 /// the same certificate replaces that member's record.
-fn check_same(known: &Member, name: &str, with_share: bool) -> Result<(), Problem> {
+fn check_existing_member(known: &Member, name: &str, with_share: bool) -> Result<(), ProposeError> {
     match known.name() {
-        Some(other) if other != name => Err(Problem::input(format!(
+        Some(other) if other != name => Err(ProposeError::input(format!(
             "This certificate belongs to {other}, which is already a member. {name} needs its own certificate."
         ))),
-        _ if known.public_encryption_key.is_some() && !with_share => Err(Problem::input(format!(
+        _ if known.public_encryption_key.is_some() && !with_share => Err(ProposeError::input(format!(
             "{name} is already a member and would lose its recovery share. Select its encryption key as well."
         ))),
         _ => Ok(()),
     }
 }
 
-fn member_data(fields: &Fields, visit: &PageContext) -> Result<Action, Problem> {
+fn member_data_action(fields: &ProposalFields, visit: &PageContext) -> Result<Action, ProposeError> {
     let member = visit.member(fields.text("of"))?;
     let data = changed_data(fields)?;
     if data == member.member_data {
-        return Err(Problem::input("You have not made any changes."));
+        return Err(ProposeError::input("You have not made any changes."));
     }
     Ok(Action::new(
         "set_member_data",
@@ -129,7 +129,7 @@ fn member_data(fields: &Fields, visit: &PageContext) -> Result<Action, Problem> 
 }
 
 /// Returns the initial field values for the form that edits a member's data.
-pub(crate) fn data_fields(member: &Member) -> Fields {
+pub(crate) fn data_fields(member: &Member) -> ProposalFields {
     let mut rest = member.member_data.as_object().cloned().unwrap_or_default();
     rest.remove("isOperator");
     rest.remove("identifier");
@@ -145,11 +145,11 @@ pub(crate) fn data_fields(member: &Member) -> Fields {
         ("operator", operator),
         ("data", &rest),
     ];
-    Fields::from(fields.map(|(name, text)| (name.to_owned(), text.to_owned())).to_vec())
+    ProposalFields::from(fields.map(|(name, text)| (name.to_owned(), text.to_owned())).to_vec())
 }
 
 /// Builds a member's data from the form: the name, the operator flag and the remaining JSON.
-fn changed_data(fields: &Fields) -> Result<Value, Problem> {
+fn changed_data(fields: &ProposalFields) -> Result<Value, ProposeError> {
     let name = fields.required("name", "a name")?;
     let rest = if fields.text("data").is_empty() {
         "{}"
@@ -157,7 +157,7 @@ fn changed_data(fields: &Fields) -> Result<Value, Problem> {
         fields.text("data")
     };
     let mut data: Map<String, Value> = serde_json::from_str(rest)
-        .map_err(|why| Problem::input(format!("“Other data” must be a JSON object enclosed in braces: {why}.")))?;
+        .map_err(|why| ProposeError::input(format!("“Other data” must be a JSON object enclosed in braces: {why}.")))?;
     // Some services store member names in `name` instead of `identifier`.
     if data.get("name").is_none_or(|known| *known != name) {
         data.insert("identifier".into(), name.into());
@@ -168,21 +168,21 @@ fn changed_data(fields: &Fields) -> Result<Value, Problem> {
     Ok(data.into())
 }
 
-async fn user(fields: &mut Fields, visit: &PageContext) -> Result<Action, Problem> {
+async fn user_action(fields: &mut ProposalFields, visit: &PageContext) -> Result<Action, ProposeError> {
     let files = fields.keys()?;
     let certificate = files.iter().find_map(|file| file.certificate().ok()).cloned();
-    let certificate = certificate.ok_or_else(|| Problem::input("This file does not contain a certificate."))?;
+    let certificate = certificate.ok_or_else(|| ProposeError::input("This file does not contain a certificate."))?;
     let id = certificate.id();
     if visit.service().users().await?.iter().any(|user| user.id == id) {
-        return Err(Problem::input("A user with this certificate already exists."));
+        return Err(ProposeError::input("A user with this certificate already exists."));
     }
     Ok(Action::new("set_user", json!({ "cert": certificate.to_pem() })))
 }
 
 /// Returns the action that admits a token-authenticated user, who either accepted an invitation or comes from another
 /// issuer.
-async fn identity(fields: &Fields, visit: &PageContext) -> Result<Action, Problem> {
-    let mut arguments = Map::from_iter([("accountType".to_owned(), Value::from(ACCOUNT))]);
+async fn identity_action(fields: &ProposalFields, visit: &PageContext) -> Result<Action, ProposeError> {
+    let mut arguments = Map::from_iter([("accountType".to_owned(), Value::from(ACCOUNT_TYPE))]);
     let mut name = Some(fields.text("name").to_owned()).filter(|name| !name.is_empty());
     let (id, tenant) = match fields.text("invitation") {
         "" => {
@@ -195,7 +195,7 @@ async fn identity(fields: &Fields, visit: &PageContext) -> Result<Action, Proble
                 .issuers
                 .contains_key(&issuer)
             {
-                return Err(Problem::input(format!("{issuer} is not a trusted issuer.")));
+                return Err(ProposeError::input(format!("{issuer} is not a trusted issuer.")));
             }
             (fields.required("subject", "the user ID")?, issuer)
         }
@@ -204,7 +204,7 @@ async fn identity(fields: &Fields, visit: &PageContext) -> Result<Action, Proble
             arguments.insert("invitationId".into(), invitation.into());
             let user = found
                 .user_info
-                .ok_or_else(|| Problem::input("The invitation has not been accepted yet."))?;
+                .ok_or_else(|| ProposeError::input("The invitation has not been accepted yet."))?;
             let account = found
                 .claims
                 .get("preferred_username")
@@ -219,23 +219,23 @@ async fn identity(fields: &Fields, visit: &PageContext) -> Result<Action, Proble
     Ok(Action::new("set_user_identity", arguments.into()))
 }
 
-async fn invitation(fields: &Fields, visit: &PageContext) -> Result<Action, Problem> {
+async fn invitation_action(fields: &ProposalFields, visit: &PageContext) -> Result<Action, ProposeError> {
     let account = fields.required("account", "the user's sign-in name")?;
     let known = visit.service().user_invitations().await?;
     let id = new_id(fields.text("role"), &known)?;
     let claims = json!({ "preferred_username": [account] });
-    let arguments = json!({ "invitationId": id, "type": "add", "accountType": ACCOUNT, "claims": claims });
+    let arguments = json!({ "invitationId": id, "type": "add", "accountType": ACCOUNT_TYPE, "claims": claims });
     Ok(Action::new("set_user_invitation_by_jwt_claims", arguments))
 }
 
 /// Returns an unused ID for a new invitation. Reusing an ID would make one invitation valid for both users.
-fn new_id(role: &str, known: &[UserInvitation]) -> Result<String, Problem> {
+fn new_id(role: &str, known: &[UserInvitation]) -> Result<String, ProposeError> {
     if role.is_empty() {
-        let random = random_bytes::<4>().map_err(|why| Problem::Refused(client::ClientError::from(why).into()))?;
+        let random = random_bytes::<4>().map_err(|why| ProposeError::Refused(client::ClientError::from(why).into()))?;
         return Ok(format!("user-{}", hex::encode(random)));
     }
     if known.iter().any(|existing| existing.id == role) {
-        return Err(Problem::input(format!(
+        return Err(ProposeError::input(format!(
             "An invitation named “{role}” already exists. Choose another role."
         )));
     }
@@ -246,9 +246,9 @@ fn new_id(role: &str, known: &[UserInvitation]) -> Result<String, Problem> {
 mod tests {
     use super::*;
 
-    fn why<T>(result: Result<T, Problem>) -> String {
+    fn why<T>(result: Result<T, ProposeError>) -> String {
         match result {
-            Err(Problem::Input(why)) => why,
+            Err(ProposeError::Input(why)) => why,
             _ => String::new(),
         }
     }
@@ -260,9 +260,9 @@ mod tests {
             "recoveryRole": "Participant", "status": "Active",
         });
         let known: Member = serde_json::from_value(known).unwrap();
-        assert!(why(check_same(&known, "bank", true)).contains("belongs to uni"));
-        assert!(why(check_same(&known, "uni", false)).contains("lose its recovery share"));
-        assert_eq!(why(check_same(&known, "uni", true)), "");
+        assert!(why(check_existing_member(&known, "bank", true)).contains("belongs to uni"));
+        assert!(why(check_existing_member(&known, "uni", false)).contains("lose its recovery share"));
+        assert_eq!(why(check_existing_member(&known, "uni", true)), "");
     }
 
     #[test]

@@ -5,15 +5,15 @@ use crypto::Certificate;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::{Problem, fields::Fields};
+use super::{ProposeError, fields::ProposalFields};
 use crate::{context::PageContext, service::DELEGATIONS};
 
 /// Returns the actions for the proposal form or link `what`, or `None` if this module does not handle it.
 pub(super) async fn actions(
     what: &str,
-    fields: &mut Fields,
+    fields: &mut ProposalFields,
     visit: &PageContext,
-) -> Result<Option<Vec<Action>>, Problem> {
+) -> Result<Option<Vec<Action>>, ProposeError> {
     let service = visit.service();
     let of = fields.text("of").to_owned();
     let action = match what {
@@ -24,14 +24,14 @@ pub(super) async fn actions(
                 json!({ "next_service_identity": certificate }),
             )
         }
-        "service-certificate" => Action::new("set_service_certificate_validity", from_now()),
-        "machine-certificates" => Action::new("set_all_nodes_certificate_validity", from_now()),
+        "service-certificate" => Action::new("set_service_certificate_validity", validity_from_now()),
+        "machine-certificates" => Action::new("set_all_nodes_certificate_validity", validity_from_now()),
         "machine" | "machine-removal" => {
             if !service.nodes().await?.iter().any(|node| node.id == of) {
-                return Err(Problem::input("This node does not exist."));
+                return Err(ProposeError::input("This node does not exist."));
             }
             let (name, mut arguments) = match what {
-                "machine" => ("transition_node_to_trusted", from_now()),
+                "machine" => ("transition_node_to_trusted", validity_from_now()),
                 _ => ("remove_node", json!({})),
             };
             if let Some(arguments) = arguments.as_object_mut() {
@@ -45,7 +45,7 @@ pub(super) async fn actions(
                 .parse()
                 .ok()
                 .filter(|shares| (1..=254).contains(shares))
-                .ok_or_else(|| Problem::input("The number of recovery shares must be between 1 and 254."))?;
+                .ok_or_else(|| ProposeError::input("The number of recovery shares must be between 1 and 254."))?;
             Action::new("set_recovery_threshold", json!({ "recovery_threshold": shares }))
         }
         "recovery-shares" => Action {
@@ -54,7 +54,7 @@ pub(super) async fn actions(
         },
         "delegation-end" => {
             if !DELEGATIONS.iter().any(|delegation| delegation.option == of) {
-                return Err(Problem::input("This option does not exist."));
+                return Err(ProposeError::input("This option does not exist."));
             }
             Action::new("set_cgs_runtime_options", json!({ "option": of, "status": "disabled" }))
         }
@@ -62,8 +62,9 @@ pub(super) async fn actions(
             let digest = fields.text("digest");
             let status = service.software(&of).await?;
             let release = status.releases.iter().find(|version| version.digest == digest);
-            let release = release
-                .ok_or_else(|| Problem::input("None of this contract's clean rooms has run this software version."))?;
+            let release = release.ok_or_else(|| {
+                ProposeError::input("None of this contract's clean rooms has run this software version.")
+            })?;
             let arguments = json!({
                 "contractId": of, "digest": digest, "issuer": release.issuer, "feed": release.feed, "svn": release.svn,
             });
@@ -73,13 +74,13 @@ pub(super) async fn actions(
         "software-admission" => Action::new("admit_software", json!({ "contractId": of })),
         "token-address" => {
             let url = fields.text("url").trim_end_matches('/');
-            check_address(url)?;
+            issuer_host(url)?;
             Action::new("set_oidc_issuer_url", json!({ "issuer_url": url }))
         }
-        "issuer" => return issuer(fields, visit).await.map(Some),
+        "issuer" => return issuer_actions(fields, visit).await.map(Some),
         "audiences" | "issuer-removal" => {
             if !service.token_issuers().await?.issuers.contains_key(&of) {
-                return Err(Problem::input("This issuer does not exist."));
+                return Err(ProposeError::input("This issuer does not exist."));
             }
             match what {
                 "audiences" => audiences(&of, &fields.required("audience", "an audience")?),
@@ -92,7 +93,7 @@ pub(super) async fn actions(
 }
 
 /// Returns validity arguments for the maximum period, backdated by a few minutes to allow for slow clocks.
-fn from_now() -> Value {
+fn validity_from_now() -> Value {
     let from = Timestamp::from_second(client::now() - 300).unwrap_or(Timestamp::UNIX_EPOCH);
     // CCF expects the X.509 UTCTime format.
     json!({ "valid_from": from.strftime("%y%m%d%H%M%SZ").to_string() })
@@ -108,7 +109,7 @@ fn audiences(issuer: &str, list: &str) -> Action {
 
 /// Returns the actions that trust a token issuer whose keys the service fetches, including the CA certificates for the
 /// issuer's server.
-async fn issuer(fields: &mut Fields, visit: &PageContext) -> Result<Vec<Action>, Problem> {
+async fn issuer_actions(fields: &mut ProposalFields, visit: &PageContext) -> Result<Vec<Action>, ProposeError> {
     let files = fields.keys()?;
     let bundle: String = files
         .iter()
@@ -116,7 +117,7 @@ async fn issuer(fields: &mut Fields, visit: &PageContext) -> Result<Vec<Action>,
         .map(Certificate::to_pem)
         .collect();
     if bundle.is_empty() {
-        return Err(Problem::input("This file does not contain a certificate."));
+        return Err(ProposeError::input("This file does not contain a certificate."));
     }
     fields.set("kept", bundle.clone());
     let issuer = fields.required("issuer", "the issuer URL")?;
@@ -124,13 +125,13 @@ async fn issuer(fields: &mut Fields, visit: &PageContext) -> Result<Vec<Action>,
         "audience",
         "an audience, so that tokens issued for other services are rejected",
     )?;
-    let host = check_address(&issuer)?;
+    let host = issuer_host(&issuer)?;
     let known = visit.service().token_issuers().await?;
     if known.issuers.contains_key(&issuer) {
-        return Err(Problem::input("This issuer is already trusted."));
+        return Err(ProposeError::input("This issuer is already trusted."));
     }
     if known.ca_cert_bundles.get(host).is_some_and(|other| *other != bundle) {
-        return Err(Problem::input(format!(
+        return Err(ProposeError::input(format!(
             "Different CA certificates are already registered for {host}, and other issuers depend on them."
         )));
     }
@@ -143,13 +144,13 @@ async fn issuer(fields: &mut Fields, visit: &PageContext) -> Result<Vec<Action>,
 }
 
 /// Validates an issuer URL and returns its host.
-fn check_address(issuer: &str) -> Result<&str, Problem> {
+fn issuer_host(issuer: &str) -> Result<&str, ProposeError> {
     let host = issuer
         .strip_prefix("https://")
         .and_then(|rest| rest.split('/').next())
         .unwrap_or_default();
     if host.is_empty() || issuer.contains(['?', '#', '@']) || issuer.contains(char::is_whitespace) {
-        return Err(Problem::input(
+        return Err(ProposeError::input(
             "The URL must start with https:// and must not contain a query string.",
         ));
     }
@@ -163,7 +164,7 @@ mod tests {
     #[test]
     fn issuer_url_is_validated() {
         assert_eq!(
-            check_address("https://login.example:8443/tenant").ok(),
+            issuer_host("https://login.example:8443/tenant").ok(),
             Some("login.example:8443")
         );
         for bad in [
@@ -175,13 +176,13 @@ mod tests {
             "https://user@a",
             "",
         ] {
-            assert!(check_address(bad).is_err(), "{bad}");
+            assert!(issuer_host(bad).is_err(), "{bad}");
         }
     }
 
     #[test]
     fn certificate_validity_starts_now() {
-        let from = from_now()["valid_from"].as_str().unwrap().to_owned();
+        let from = validity_from_now()["valid_from"].as_str().unwrap().to_owned();
         assert_eq!((from.len(), from.ends_with('Z')), (13, true), "{from}");
         assert!(from.starts_with(&Timestamp::now().strftime("%y").to_string()), "{from}");
     }

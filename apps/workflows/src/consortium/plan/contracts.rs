@@ -4,25 +4,25 @@ use client::{Action, ContractState};
 use protocol::terms::{Limit, Terms, TermsDocument};
 use serde_json::{Map, Value, json};
 
-use super::{DraftBelow, EntryKind, Missing, Obstacle, PlannedEntry, Step, same};
+use super::{EntryKind, Obstacle, OverwrittenDraft, PlannedEntry, Prerequisite, Step, same};
 use crate::{
     CurrentText, Seal,
-    consortium::{Consortium, Present, PresentContract, WantedContract, WantedDocument},
+    consortium::{Consortium, CurrentContract, CurrentState, WantedContract, WantedDocument},
     policy_change::{Operation, PolicyChange},
     terms::extension::ContractExtension,
 };
 
-pub(super) fn of_contract(wanted: &WantedContract, all: &Consortium, present: &Present) -> PlannedEntry {
+pub(super) fn plan_contract(wanted: &WantedContract, all: &Consortium, present: &CurrentState) -> PlannedEntry {
     let mut entry = PlannedEntry::new(EntryKind::Contract, &wanted.id);
     match present.contracts.get(&wanted.id) {
         Some(known) if known.text.seal != Seal::None => entry.step = Step::Blocked(Obstacle::Sealed),
-        Some(known) if known.is_accepted() => of_accepted(&mut entry, wanted, known),
-        known => of_draft(&mut entry, wanted, known.map(|known| &known.text), all, present),
+        Some(known) if known.is_accepted() => plan_accepted_contract(&mut entry, wanted, known),
+        known => plan_draft_contract(&mut entry, wanted, known.map(|known| &known.text), all, present),
     }
     entry
 }
 
-pub(super) fn of_option(option: &str, contract: &str, present: &Present) -> PlannedEntry {
+pub(super) fn plan_option(option: &str, contract: &str, present: &CurrentState) -> PlannedEntry {
     let mut entry = PlannedEntry::new(EntryKind::Option, &format!("{contract}/{option}"));
     let known = present.contracts.get(contract).filter(|known| known.is_accepted());
     if known.is_some_and(|known| known.options.contains(option)) {
@@ -35,12 +35,12 @@ pub(super) fn of_option(option: &str, contract: &str, present: &Present) -> Plan
     entry.actions.push(switch("enable"));
     entry.undone_by = Some(switch("disable"));
     if known.is_none() {
-        entry.step = Step::Later(vec![Missing::Contract(contract.to_owned())]);
+        entry.step = Step::Later(vec![Prerequisite::Contract(contract.to_owned())]);
     }
     entry
 }
 
-pub(super) fn of_document(wanted: &WantedDocument, present: &Present) -> PlannedEntry {
+pub(super) fn plan_document(wanted: &WantedDocument, present: &CurrentState) -> PlannedEntry {
     let mut entry = PlannedEntry::new(EntryKind::Document, &wanted.id);
     let known = present.documents.get(&wanted.id);
     let is_same = |known: &CurrentText| {
@@ -54,25 +54,25 @@ pub(super) fn of_document(wanted: &WantedDocument, present: &Present) -> Planned
     let arguments = json!({ "documentId": wanted.id, "document": document });
     entry.actions.push(Action::new("set_member_document", arguments));
     if let Some(known) = known.filter(|known| !is_same(known)) {
-        entry.differ("text", same::data(&known.data), same::data(&wanted.data));
+        entry.add_difference("text", same::data(&known.data), same::data(&wanted.data));
         if known.state == ContractState::Accepted {
             entry.actions.clear();
             entry.step = Step::Blocked(Obstacle::Text);
             return entry;
         }
-        entry.below = Some(DraftBelow::new(known));
+        entry.below = Some(OverwrittenDraft::new(known));
     }
     if !present
         .contracts
         .get(&wanted.contract)
-        .is_some_and(PresentContract::is_accepted)
+        .is_some_and(CurrentContract::is_accepted)
     {
-        entry.step = Step::Later(vec![Missing::Contract(wanted.contract.clone())]);
+        entry.step = Step::Later(vec![Prerequisite::Contract(wanted.contract.clone())]);
     }
     entry
 }
 
-impl DraftBelow {
+impl OverwrittenDraft {
     fn new(text: &CurrentText) -> Self {
         Self {
             text: text.clone(),
@@ -83,12 +83,12 @@ impl DraftBelow {
 }
 
 /// Plans a contract that has not been accepted yet. Its draft is written and then proposed together with its policy.
-fn of_draft(
+fn plan_draft_contract(
     entry: &mut PlannedEntry,
     wanted: &WantedContract,
     known: Option<&CurrentText>,
     all: &Consortium,
-    present: &Present,
+    present: &CurrentState,
 ) {
     let terms = wanted.terms.clone().unwrap_or_else(|| json!({}));
     let contract = json!({ "data": wanted.data, "terms": terms });
@@ -98,7 +98,7 @@ fn of_draft(
     if terms != json!({}) {
         entry.actions.extend(policy_actions(wanted, Operation::Add));
         if !wanted.policy.is_empty() {
-            entry.differ("policy", Value::Null, whole_policy(wanted).into());
+            entry.add_difference("policy", Value::Null, whole_policy(wanted).into());
         }
     }
     if let Some(known) = known {
@@ -106,13 +106,13 @@ fn of_draft(
         let has_same_terms = same::terms(&known_terms) == same::terms(&terms);
         let has_same_text = same::data(&known.data) == same::data(&wanted.data);
         if !has_same_text {
-            entry.differ("text", same::data(&known.data), same::data(&wanted.data));
+            entry.add_difference("text", same::data(&known.data), same::data(&wanted.data));
         }
         if !has_same_terms {
-            entry.differ("terms", same::terms(&known_terms), same::terms(&terms));
+            entry.add_difference("terms", same::terms(&known_terms), same::terms(&terms));
         }
         if !(has_same_terms && has_same_text) {
-            entry.below = Some(DraftBelow::new(known));
+            entry.below = Some(OverwrittenDraft::new(known));
         }
     }
     let others = present.contracts.iter().filter(|(_, other)| other.is_accepted());
@@ -129,20 +129,25 @@ fn of_draft(
         let in_text = all.members.iter().find(|member| member.id == *id);
         let name = in_text.map(|member| member.name.as_str());
         let known = present.member(id).and_then(client::Member::name);
-        Missing::Member(name.or(known).unwrap_or(id).to_owned())
+        Prerequisite::Member(name.or(known).unwrap_or(id).to_owned())
     });
-    let mut missing: Vec<Missing> = named.collect();
-    let is_accepted = |id: &&String| present.contracts.get(*id).is_some_and(PresentContract::is_accepted);
-    missing.extend(replaced.filter(|id| !is_accepted(id)).cloned().map(Missing::Contract));
+    let mut missing: Vec<Prerequisite> = named.collect();
+    let is_accepted = |id: &&String| present.contracts.get(*id).is_some_and(CurrentContract::is_accepted);
+    missing.extend(
+        replaced
+            .filter(|id| !is_accepted(id))
+            .cloned()
+            .map(Prerequisite::Contract),
+    );
     if !missing.is_empty() {
         entry.step = Step::Later(missing);
     }
 }
 
 /// Plans changes to an accepted contract. Its terms can be extended and its policy replaced.
-fn of_accepted(entry: &mut PlannedEntry, wanted: &WantedContract, known: &PresentContract) {
+fn plan_accepted_contract(entry: &mut PlannedEntry, wanted: &WantedContract, known: &CurrentContract) {
     if same::data(&known.text.data) != same::data(&wanted.data) {
-        entry.differ("text", same::data(&known.text.data), same::data(&wanted.data));
+        entry.add_difference("text", same::data(&known.text.data), same::data(&wanted.data));
         entry.step = Step::Blocked(Obstacle::Text);
     }
     let in_force = known
@@ -154,7 +159,7 @@ fn of_accepted(entry: &mut PlannedEntry, wanted: &WantedContract, known: &Presen
     let [before, after] = [&in_force.normalize().into(), &terms].map(same::terms);
     if before != after {
         entry.replaced.push(before.clone());
-        entry.differ("terms", before, after);
+        entry.add_difference("terms", before, after);
         let wanted_terms = TermsDocument::read(&terms).unwrap_or_default();
         match extension(&wanted.id, &in_force, &wanted_terms) {
             Some(extension) => entry.actions.push(extension),
@@ -172,14 +177,16 @@ fn of_accepted(entry: &mut PlannedEntry, wanted: &WantedContract, known: &Presen
         entry.actions.extend(policy_actions(wanted, operation));
         let scheduled = known.next_policy.as_ref().map(|next| (&next.from, &next.proposal_id));
         entry.replaced.push(json!([before, scheduled]));
-        entry.differ("policy", if is_first { Value::Null } else { before }, after);
+        entry.add_difference("policy", if is_first { Value::Null } else { before }, after);
     }
 }
 
 /// Merges the claims from all parts of the desired policy.
 fn whole_policy(wanted: &WantedContract) -> Map<String, Value> {
     let parts = wanted.policy.iter();
-    parts.fold(Map::new(), |policy, part| with(part, Operation::Add).applied(policy))
+    parts.fold(Map::new(), |policy, part| {
+        with_operation(part, Operation::Add).apply_to(policy)
+    })
 }
 
 /// Returns the actions that set the desired policy. Only the first action uses the operation `first`, and the rest are
@@ -187,11 +194,11 @@ fn whole_policy(wanted: &WantedContract) -> Map<String, Value> {
 fn policy_actions(wanted: &WantedContract, first: Operation) -> impl Iterator<Item = Action> {
     wanted.policy.iter().enumerate().map(move |(at, part)| {
         let operation = if at == 0 { first } else { Operation::Add };
-        with(part, operation).action(&wanted.id)
+        with_operation(part, operation).action(&wanted.id)
     })
 }
 
-fn with(part: &PolicyChange, operation: Operation) -> PolicyChange {
+fn with_operation(part: &PolicyChange, operation: Operation) -> PolicyChange {
     PolicyChange {
         operation,
         ..part.clone()

@@ -8,7 +8,7 @@ use proptest::{collection::vec, prelude::*, sample::subsequence};
 
 use super::*;
 use crate::{
-    consortium::{PresentContract, WantedContract, WantedDocument},
+    consortium::{CurrentContract, WantedContract, WantedDocument},
     policy_change::PolicyChange,
 };
 
@@ -20,8 +20,8 @@ fn record<T: serde::de::DeserializeOwned>(value: Value) -> T {
 }
 
 /// Returns the state of a service without members.
-fn empty() -> Present {
-    Present {
+fn empty() -> CurrentState {
+    CurrentState {
         members: Vec::new(),
         recovery_threshold: 1,
         issuers: record(json!({})),
@@ -81,7 +81,7 @@ fn sample() -> Consortium {
     }
 }
 
-impl Present {
+impl CurrentState {
     /// Applies an action to the mock state, as if it had been accepted.
     fn accept(&mut self, action: &Action) {
         let args = action.args.clone().unwrap();
@@ -104,7 +104,7 @@ impl Present {
             "set_contract" => {
                 let contract = accepted("contractId", &args, "contract");
                 let status = json!({"time": "", "live": true, "terms": args["contract"]["terms"]});
-                let contract = PresentContract {
+                let contract = CurrentContract {
                     text: contract,
                     status: Some(record::<TermsStatus>(status)),
                     policy: Map::new(),
@@ -126,7 +126,7 @@ impl Present {
                     None if name == "extend_contract" => extend(contract, &args),
                     None => {
                         let change = PolicyChange::read(args.as_object().unwrap().clone(), "").unwrap();
-                        contract.policy = change.applied(contract.policy.clone());
+                        contract.policy = change.apply_to(contract.policy.clone());
                     }
                 }
             }
@@ -153,7 +153,7 @@ impl Present {
     }
 
     /// Adds a proposal in the given state to the mock history.
-    fn decided(&mut self, state: &str, actions: &[Action], seqno: u64) {
+    fn add_proposal(&mut self, state: &str, actions: &[Action], seqno: u64) {
         let proposal = json!({
             "proposalId": format!("{seqno}"), "proposalState": state, "proposerId": "ada", "finalVotes": {"ada": true, "birch": false},
         });
@@ -174,7 +174,7 @@ fn accepted(id: &str, args: &Value, part: &str) -> CurrentText {
     record(text)
 }
 
-fn extend(contract: &mut PresentContract, args: &Value) {
+fn extend(contract: &mut CurrentContract, args: &Value) {
     let terms = contract.status.as_mut().unwrap().terms.as_mut().unwrap();
     if let Some(until) = args["validUntil"].as_str() {
         terms.valid_until = Some(until.to_owned());
@@ -196,10 +196,13 @@ fn entries_wait_for_their_prerequisites() {
     for name in ["ada", "https://login.example", "recovery-threshold"] {
         assert_eq!(*step(&plan, name), Step::Propose, "{name}");
     }
-    let parties = ["birch", "ada"].map(|name| Missing::Member(name.into()));
+    let parties = ["birch", "ada"].map(|name| Prerequisite::Member(name.into()));
     assert_eq!(*step(&plan, "trial"), Step::Later(parties.into()));
     for name in ["annex", "trial/logging"] {
-        assert_eq!(*step(&plan, name), Step::Later(vec![Missing::Contract("trial".into())]));
+        assert_eq!(
+            *step(&plan, name),
+            Step::Later(vec![Prerequisite::Contract("trial".into())])
+        );
     }
     assert!(!present.apply(&wanted).differs());
 }
@@ -267,13 +270,13 @@ fn rejected_or_undone_entries_are_not_proposed_again() {
     present.apply(&wanted);
     let removal = Action::new("remove_member", json!({"member_id": "cedar", "recovery_keys": {}}));
     present.members.retain(|member| member.id != "cedar");
-    present.decided("Accepted", &[removal], 7);
+    present.add_proposal("Accepted", &[removal], 7);
     let stop = Action::new(
         "set_contract_runtime_options_disable_logging",
         json!({"contractId": "trial"}),
     );
     present.contracts.get_mut("trial").unwrap().options.clear();
-    present.decided("Accepted", &[stop], 8);
+    present.add_proposal("Accepted", &[stop], 8);
     wanted
         .contracts
         .push(contract("pilot", "pilot", json!({"parties": ["ada"]})));
@@ -284,7 +287,7 @@ fn rejected_or_undone_entries_are_not_proposed_again() {
         .find(|entry| entry.name == "pilot")
         .unwrap()
         .actions;
-    present.decided("Rejected", pilot, 9);
+    present.add_proposal("Rejected", pilot, 9);
 
     let plan = Plan::new(&wanted, &[], &present);
     for (name, proposal, by) in [
@@ -331,7 +334,7 @@ fn only_proposals_with_identical_effect_match_entry() {
     let same = Action::new("set_contract", json!({"contractId": "pilot", "contract": contract}));
     let open = |actions: &[Action]| {
         let mut present = present.clone();
-        present.decided("Open", actions, 9);
+        present.add_proposal("Open", actions, 9);
         Plan::new(&wanted, &[], &present)
     };
     let in_vote = open(std::slice::from_ref(&same));
@@ -358,9 +361,9 @@ fn entry<'a>(plan: &'a Plan, name: &str) -> &'a PlannedEntry {
 }
 
 /// Returns the plan entry `name` as planned while a proposal with `actions` is open.
-fn with_open(wanted: &Consortium, present: &Present, name: &str, actions: &[Action]) -> PlannedEntry {
+fn with_open(wanted: &Consortium, present: &CurrentState, name: &str, actions: &[Action]) -> PlannedEntry {
     let mut present = present.clone();
-    present.decided("Open", actions, 9);
+    present.add_proposal("Open", actions, 9);
     entry(&Plan::new(wanted, &[], &present), name).clone()
 }
 
@@ -394,7 +397,7 @@ fn issuers_sharing_bundle_do_not_block_each_other() {
     });
     let before = Plan::new(&wanted, &[], &present);
     for (issuer, id) in wanted.issuers.iter().zip(8..) {
-        present.decided("Open", &entry(&before, &issuer.url).actions, id);
+        present.add_proposal("Open", &entry(&before, &issuer.url).actions, id);
     }
     let plan = Plan::new(&wanted, &[], &present);
     assert_eq!(*step(&plan, "https://login.example"), Step::InVote(vec!["8".into()]));
@@ -496,7 +499,7 @@ fn plan_number_covers_every_replaced_value() {
         .zip(1..)
         .filter(|(entry, _)| entry.step == Step::Propose)
     {
-        present.decided("Open", &entry.actions, id);
+        present.add_proposal("Open", &entry.actions, id);
     }
     assert_eq!(Plan::new(&wanted, &[], &present).number(), reviewed.number());
 }
@@ -512,7 +515,7 @@ fn action_error_blocks_entry() {
 }
 
 /// Generates consortium files that list all the members and vary in everything else.
-fn texts() -> impl Strategy<Value = Consortium> {
+fn arbitrary_consortium() -> impl Strategy<Value = Consortium> {
     let terms = (subsequence(NAMES.to_vec(), 1..=3), 2028..2031u16, 1..4u64).prop_map(|(parties, year, most)| {
         json!({"parties": parties, "validUntil": format!("{year}-01-01T00:00:00Z"), "limits": [{"kind": "token", "most": most}]})
     });
@@ -554,7 +557,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
-    fn applied_plan_leaves_no_difference(first in texts(), second in texts()) {
+    fn applied_plan_leaves_no_difference(first in arbitrary_consortium(), second in arbitrary_consortium()) {
         let mut present = empty();
         let plan = present.apply(&first);
         prop_assert!(!plan.differs(), "{plan:#?}");

@@ -8,7 +8,7 @@ const MEASUREMENT: &str = "x-ms-sevsnpvm-launchmeasurement";
 const DID: &str = "uvm_endorsements-did";
 const FEED: &str = "uvm_endorsements-feed";
 
-fn delegated(kind: &str, voted: &Value, delegate: &Value) -> Result<Value, DelegationError> {
+fn effective_policy(kind: &str, voted: &Value, delegate: &Value) -> Result<Value, DelegationError> {
     let kind = EvidenceKind::named(kind).unwrap();
     kind.delegated_policy(voted.as_object().unwrap(), delegate.as_object().unwrap())
         .map(Value::from)
@@ -25,13 +25,13 @@ fn d55_platform_claims_are_inherited_and_cannot_be_replaced() {
             |claim: &&str| stages.contains(claim) || settings.contains(claim) || claim.contains("-software-");
         for claim in claims.filter(|claim| !is_workload(claim)) {
             let voted = json!({workload: ["voted"], claim: ["2"]});
-            let policy = delegated(kind.name, &voted, &json!({workload: ["other"]})).unwrap();
+            let policy = effective_policy(kind.name, &voted, &json!({workload: ["other"]})).unwrap();
             assert_eq!((&policy[workload], &policy[claim]), (&json!(["other"]), &json!(["2"])));
 
-            let loosened = delegated(kind.name, &voted, &json!({workload: ["other"], claim: ["1"]}));
+            let loosened = effective_policy(kind.name, &voted, &json!({workload: ["other"], claim: ["1"]}));
             match kind.form(claim).unwrap() {
                 ClaimForm::Version | ClaimForm::Age(_) => assert_eq!(loosened.unwrap()[claim], json!(["2", "1"])),
-                _ if claim.ends_with(LEDGERS) => assert_eq!(loosened.unwrap()[claim], json!(["2 1"])),
+                _ if claim.ends_with(LEDGERS_SUFFIX) => assert_eq!(loosened.unwrap()[claim], json!(["2 1"])),
                 _ => assert!(matches!(loosened, Err(DelegationError::Conflict { .. })), "{claim}"),
             }
         }
@@ -43,7 +43,7 @@ fn d55_delegate_can_narrow_but_not_widen_inherited_claim() {
     let voted = json!({"tdx-rtmr1": ["a"], "tdx-tcb-status": ["UpToDate", "SWHardeningNeeded"]});
     let delegate = json!({"tdx-rtmr1": ["b"], "tdx-tcb-status": ["UpToDate", "OutOfDate"]});
     assert_eq!(
-        delegated("tdx", &voted, &delegate),
+        effective_policy("tdx", &voted, &delegate),
         Ok(json!({"tdx-rtmr1": ["b"], "tdx-tcb-status": ["UpToDate"]}))
     );
 }
@@ -52,10 +52,10 @@ fn d55_delegate_can_narrow_but_not_widen_inherited_claim() {
 fn d55_delegate_cannot_disable_default_endorser() {
     let voted = json!({HOST_DATA: ["a"]});
     assert_eq!(
-        delegated("snp-caci", &voted, &json!({HOST_DATA: ["b"], MEASUREMENT: ["m"]})),
+        effective_policy("snp-caci", &voted, &json!({HOST_DATA: ["b"], MEASUREMENT: ["m"]})),
         Ok(json!({HOST_DATA: ["b"], MEASUREMENT: ["m"], DID: [AZURE_ISSUER], FEED: [AZURE_FEED]}))
     );
-    let own_endorser = delegated("snp-caci", &voted, &json!({HOST_DATA: ["b"], DID: ["did:x509:own"]}));
+    let own_endorser = effective_policy("snp-caci", &voted, &json!({HOST_DATA: ["b"], DID: ["did:x509:own"]}));
     assert!(matches!(own_endorser, Err(DelegationError::Conflict { claim, .. }) if claim == DID));
 }
 
@@ -63,23 +63,23 @@ fn d55_delegate_cannot_disable_default_endorser() {
 fn d55_launch_measurement_is_workload_only_without_host_data() {
     let other = json!({MEASUREMENT: ["other"]});
     let image = json!({MEASUREMENT: ["m"]});
-    assert_eq!(delegated("snp-caci", &image, &other), Ok(other.clone()));
+    assert_eq!(effective_policy("snp-caci", &image, &other), Ok(other.clone()));
     assert_eq!(
-        delegated("snp-caci", &image, &json!({HOST_DATA: ["b"]})),
+        effective_policy("snp-caci", &image, &json!({HOST_DATA: ["b"]})),
         Ok(json!({MEASUREMENT: ["m"], HOST_DATA: ["b"]}))
     );
-    assert!(delegated("snp-caci", &json!({MEASUREMENT: ["m"], HOST_DATA: ["a"]}), &other).is_err());
+    assert!(effective_policy("snp-caci", &json!({MEASUREMENT: ["m"], HOST_DATA: ["a"]}), &other).is_err());
 }
 
 #[test]
 fn d55_delegate_inherits_boot_stages_that_measure_its_workload() {
     let voted = json!({"pcr4": ["a"], "pcr7": ["a"], "pcr11": ["a"], "pcr12": ["a"]});
     assert_eq!(
-        delegated("snp-cvm", &voted, &json!({"pcr11": ["b"]})),
+        effective_policy("snp-cvm", &voted, &json!({"pcr11": ["b"]})),
         Ok(json!({"pcr4": ["a"], "pcr7": ["a"], "pcr11": ["b"], "pcr12": ["a"]}))
     );
     assert_eq!(
-        delegated("snp-cvm", &voted, &json!({"pcr4": ["b"], "pcr12": ["b"]})),
+        effective_policy("snp-cvm", &voted, &json!({"pcr4": ["b"], "pcr12": ["b"]})),
         Ok(json!({"pcr4": ["b"], "pcr7": ["a"], "pcr12": ["b"]}))
     );
 }
@@ -87,7 +87,7 @@ fn d55_delegate_inherits_boot_stages_that_measure_its_workload() {
 #[test]
 fn d55_delegate_without_workload_inherits_voted_workload() {
     let delegate = json!({"x-ms-sevsnpvm-is-debuggable": [false]});
-    let policy = delegated("snp-caci", &json!({HOST_DATA: ["a"]}), &delegate).unwrap();
+    let policy = effective_policy("snp-caci", &json!({HOST_DATA: ["a"]}), &delegate).unwrap();
     assert_eq!(policy[HOST_DATA], json!(["a"]));
 }
 
@@ -101,14 +101,14 @@ fn d55_digests_and_signed_versions_replace_each_other() {
     };
     let voted = release("agent", json!([5]), "voted");
     let digest = json!({"nitro-pcr0": ["b"]});
-    assert_eq!(delegated("nitro", &voted, &digest), Ok(digest.clone()));
-    assert_eq!(delegated("nitro", &digest, &voted), Ok(voted.clone()));
+    assert_eq!(effective_policy("nitro", &voted, &digest), Ok(digest.clone()));
+    assert_eq!(effective_policy("nitro", &digest, &voted), Ok(voted.clone()));
     assert_eq!(
-        delegated("nitro", &voted, &release("agent", json!([1]), "own")),
+        effective_policy("nitro", &voted, &release("agent", json!([1]), "own")),
         Ok(release("agent", json!([5, 1]), "voted own"))
     );
     assert_eq!(
-        delegated("nitro", &voted, &release("worker", json!([1]), "voted")),
+        effective_policy("nitro", &voted, &release("worker", json!([1]), "voted")),
         Ok(release("worker", json!([1]), "voted"))
     );
 }
@@ -119,16 +119,19 @@ fn d55_delegate_cannot_drop_publisher_vouching_for_firmware() {
     let voted = json!({ISSUER: ["voted"]});
     let digests = json!({"tdx-mrtd": ["m"], "tdx-rtmr1": ["b"], "tdx-rtmr2": ["c"]});
     let own_release = json!({ISSUER: ["own"]});
-    assert_eq!(delegated("tdx", &voted, &digests).unwrap()[ISSUER], json!(["voted"]));
+    assert_eq!(
+        effective_policy("tdx", &voted, &digests).unwrap()[ISSUER],
+        json!(["voted"])
+    );
     assert!(matches!(
-        delegated("tdx", &voted, &own_release),
+        effective_policy("tdx", &voted, &own_release),
         Err(DelegationError::Conflict { .. })
     ));
 
     let pinned = json!({ISSUER: ["voted"], "tdx-mrtd": ["m"]});
-    assert_eq!(delegated("tdx", &pinned, &digests), Ok(digests.clone()));
+    assert_eq!(effective_policy("tdx", &pinned, &digests), Ok(digests.clone()));
     assert_eq!(
-        delegated("tdx", &pinned, &own_release),
+        effective_policy("tdx", &pinned, &own_release),
         Ok(json!({ISSUER: ["own"], "tdx-mrtd": ["m"]}))
     );
 }
@@ -137,8 +140,8 @@ fn d55_delegate_cannot_drop_publisher_vouching_for_firmware() {
 fn d55_delegate_requires_voted_policy_for_its_evidence_kind() {
     let (voted, delegate) = (json!({HOST_DATA: ["a"]}), json!({"pcr4": ["b"]}));
     assert_eq!(
-        delegated("snp-cvm", &voted, &delegate),
+        effective_policy("snp-cvm", &voted, &delegate),
         Err(DelegationError::KindNotVoted("snp-cvm"))
     );
-    assert_eq!(delegated("snp-caci", &voted, &delegate), Ok(json!({})));
+    assert_eq!(effective_policy("snp-caci", &voted, &delegate), Ok(json!({})));
 }

@@ -7,10 +7,10 @@ use std::{
 
 use ::agent::{Agent, AgentError, Settings, busy_profile};
 use serde_json::json;
-use web_desk::{Config, Desk, DeskError, EXAMPLE, verify_record};
-use web_ui::Act;
+use web_desk::{Config, Desk, DeskError, EXAMPLE, verify_audit_log};
+use web_ui::FormPermission;
 
-use super::{directory_of, failed};
+use super::{agent_directory, agent_error};
 use crate::{
     context::Context,
     error::{CliError, Result},
@@ -78,12 +78,12 @@ pub(super) fn init(args: &InitArgs, context: &Context) -> Result {
 
 pub(super) async fn check(args: &CheckArgs, context: &Context) -> Result {
     let file = &args.config;
-    let config = Config::read(file).map_err(refused)?;
+    let config = Config::read(file).map_err(usage_error)?;
     let profile = context.profiles()?.load(&config.profile);
     profile.map_err(|why| in_file(file, &format!("profile: {why}")))?;
     let found = web_desk::check(&config, !args.offline).await;
-    let mut found = found.map_err(|why| refused_by(file, why))?;
-    found.extend(config.reminders.test(args.offline).await.map_err(failed)?);
+    let mut found = found.map_err(|why| config_error(file, why))?;
+    found.extend(config.reminders.test(args.offline).await.map_err(agent_error)?);
     context.show(&json!({ "valid": true, "found": found }), || {
         format!(
             "{}\nnext: cgs agent serve --config {}",
@@ -94,9 +94,9 @@ pub(super) async fn check(args: &CheckArgs, context: &Context) -> Result {
 }
 
 pub(super) fn verify(args: &VerifyArgs, context: &Context) -> Result {
-    let verified = verify_record(&args.record).map_err(|why| match why {
+    let verified = verify_audit_log(&args.record).map_err(|why| match why {
         why @ DeskError::Record { .. } => CliError::NotAsExpected(why.to_string()),
-        why => refused(why),
+        why => usage_error(why),
     })?;
     let value = json!({
         "entries": verified.entries,
@@ -119,7 +119,7 @@ pub(super) fn verify(args: &VerifyArgs, context: &Context) -> Result {
 
 /// Runs the team portal until a signal arrives. `settings` applies the command-line options that also affect a portal.
 pub(super) async fn serve(file: &Path, context: &Context, settings: impl FnOnce(Settings) -> Settings) -> Result {
-    let config = Config::read(file).map_err(refused)?;
+    let config = Config::read(file).map_err(usage_error)?;
     if context.chosen_profile().is_some_and(|name| name != config.profile) {
         let why = format!(
             "{} already specifies the profile {:?}. Remove --profile",
@@ -130,18 +130,18 @@ pub(super) async fn serve(file: &Path, context: &Context, settings: impl FnOnce(
     }
     logging::start_for_server(context.output.is_json())?;
     let profiles = context.profiles()?;
-    let own = Settings::new(directory_of(profiles, Some(&config.profile)));
+    let own = Settings::new(agent_directory(profiles, Some(&config.profile)));
     let own = own
         .with_reminders(config.reminders.clone())
         .with_page(format!("{}/ui", config.public_url.trim_end_matches('/')));
     let mut own = settings(own.for_profile(profiles.clone(), config.profile.clone()));
-    if config.two_people.contains(&Act::Confirmations) {
+    if config.two_people.contains(&FormPermission::Confirmations) {
         // Without this setting, the agent would confirm restarts automatically.
         own = own.for_pages_only();
     }
     let profile = config.profile.clone();
     // A member who joined through the web UI may still be running that agent, which uses a different directory.
-    if busy_profile(&directory_of(profiles, None)).is_some_and(|busy| busy == profile) {
+    if busy_profile(&agent_directory(profiles, None)).is_some_and(|busy| busy == profile) {
         return Err(in_file(
             file,
             &format!(
@@ -155,31 +155,36 @@ pub(super) async fn serve(file: &Path, context: &Context, settings: impl FnOnce(
             "profile: {profile} is in use by another team portal, an agent or `cgs ui`. Stop that process, or create \
              a separate profile for the portal with `cgs login`"
         )),
-        why => failed(why),
+        why => agent_error(why),
     })?;
     let tools = web_ui::Tools {
-        auditor: Some(Arc::new(crate::commands::audit::web::PageAudits)),
+        auditor: Some(Arc::new(crate::commands::audit::web::WebUiAuditor)),
         founder: None,
-        trial: Some(Arc::new(crate::support::query_engine::PageTrials::default())),
+        trial: Some(Arc::new(crate::support::query_engine::AnalysisTestRunner::default())),
     };
     let address = config.public_url.clone();
     let listener = web_desk::listen(&config).await;
-    let listener = listener.map_err(|why| refused_by(file, why))?;
+    let listener = listener.map_err(|why| config_error(file, why))?;
     let desk = Desk::open(config, agent, tools).await;
-    let desk = desk.map_err(|why| refused_by(file, why))?;
+    let desk = desk.map_err(|why| config_error(file, why))?;
     tracing::info!("the team portal is available at {address}");
-    serve_until_stopped(|stop| async { web_desk::serve(listener, desk, stop.requested()).await.map_err(refused) }).await
+    serve_until_stopped(|stop| async {
+        web_desk::serve(listener, desk, stop.requested())
+            .await
+            .map_err(usage_error)
+    })
+    .await
 }
 
-fn refused(why: DeskError) -> CliError {
+fn usage_error(why: DeskError) -> CliError {
     CliError::Usage(why.to_string())
 }
 
 /// Converts a portal error into a CLI error, adding the file name if a setting is at fault.
-fn refused_by(file: &Path, why: DeskError) -> CliError {
+fn config_error(file: &Path, why: DeskError) -> CliError {
     match why {
         DeskError::Setting(why) => in_file(file, &why),
-        why => refused(why),
+        why => usage_error(why),
     }
 }
 

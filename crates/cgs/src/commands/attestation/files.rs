@@ -13,7 +13,7 @@ use crate::{
 
 /// Files beside evidence that comes alone.
 #[derive(Debug, Clone, Default, clap::Args)]
-pub(crate) struct Beside {
+pub(crate) struct SupportingFiles {
     /// The certificates for a raw report, in PEM or DER: an AMD VCEK or VLEK, with or without its chain, or a GPU's
     /// certificates
     #[arg(long, value_name = "FILE")]
@@ -24,7 +24,7 @@ pub(crate) struct Beside {
     collateral: Option<PathBuf>,
 }
 
-impl Beside {
+impl SupportingFiles {
     /// Returns `true` if a certificate chain or collateral was specified.
     pub(crate) fn is_given(&self) -> bool {
         self.chain.is_some() || self.collateral.is_some()
@@ -32,10 +32,10 @@ impl Beside {
 }
 
 /// Parsed evidence, or the reason why it is malformed.
-pub(crate) type Parsed = Result<Box<dyn ParsedEvidence>, Rejection>;
+pub(crate) type EvidenceParseResult = Result<Box<dyn ParsedEvidence>, Rejection>;
 
 /// Reads evidence in any supported format. Malformed evidence is reported in the verdict rather than as an error.
-pub(crate) fn read(file: &Path, beside: &Beside) -> Result<Parsed> {
+pub(crate) fn read(file: &Path, beside: &SupportingFiles) -> Result<EvidenceParseResult> {
     let bytes = files::bytes(file)?;
     let shown = file.display();
     let needed = EvidenceKind::needed_beside(&bytes);
@@ -54,7 +54,7 @@ pub(crate) fn read(file: &Path, beside: &Beside) -> Result<Parsed> {
         bail!("{shown} is a raw report without certificates. Pass its certificates with --chain");
     }
     let document = match &beside.collateral {
-        Some(source) => Some(document(source, &bytes)?),
+        Some(source) => Some(load_collateral(source, &bytes)?),
         None => None,
     };
     if let (None, Some(needed)) = (&document, needed) {
@@ -69,7 +69,7 @@ pub(crate) fn read(file: &Path, beside: &Beside) -> Result<Parsed> {
 }
 
 /// Adds NVIDIA's reference values to a GPU attestation report.
-fn with_references(report: Parsed, source: &Path) -> Result<Parsed> {
+fn with_references(report: EvidenceParseResult, source: &Path) -> Result<EvidenceParseResult> {
     let Ok(report) = report else { return Ok(report) };
     let evidence = report.to_json();
     let Some(list) = evidence.get("evidence").filter(|evidence| evidence.is_array()) else {
@@ -85,7 +85,7 @@ fn with_references(report: Parsed, source: &Path) -> Result<Parsed> {
 }
 
 /// Reads the collateral for evidence from a file, or fetches Intel's collateral if `source` is a URL.
-fn document(source: &Path, evidence: &[u8]) -> Result<Vec<u8>> {
+fn load_collateral(source: &Path, evidence: &[u8]) -> Result<Vec<u8>> {
     let url = source.to_str().filter(|text| text.contains("://"));
     let Some(url) = url else {
         return Ok(files::plain(files::bytes(source)?));
@@ -94,7 +94,7 @@ fn document(source: &Path, evidence: &[u8]) -> Result<Vec<u8>> {
     let quote = quote.ok_or_else(|| usage!("{url} provides collateral only for Intel TDX quotes"))?;
     let fetch = || -> Result<Collateral, String> {
         let service = IntelService::at(url).map_err(|why| why.to_string())?;
-        let runtime = crate::online().map_err(|why| why.to_string())?;
+        let runtime = crate::async_runtime().map_err(|why| why.to_string())?;
         runtime
             .block_on(service.collateral(&quote))
             .map_err(|why| why.to_string())
@@ -108,10 +108,10 @@ fn document(source: &Path, evidence: &[u8]) -> Result<Vec<u8>> {
 }
 
 /// An attestation policy and its name.
-pub(super) type Named = (String, Map<String, Value>);
+pub(super) type NamedPolicy = (String, Map<String, Value>);
 
 /// Reads the policy in a file, along with each delegate's policy including its inherited claims.
-pub(super) fn policies(file: &Path) -> Result<Vec<Named>> {
+pub(super) fn policies(file: &Path) -> Result<Vec<NamedPolicy>> {
     let mut object = files::object(file)?;
     let delegates = object.remove("delegates").unwrap_or_default();
     let inactive = object.remove("inactiveDelegates").unwrap_or_default();

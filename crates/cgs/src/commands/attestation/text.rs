@@ -10,7 +10,7 @@ use ::attestation::{
 use serde_json::Value;
 
 use super::verdict::{Outcome, Verdict, reason};
-use crate::output::{Table, set_in, short};
+use crate::output::{Table, indent_continuation_lines, short};
 
 const PASSED: &str = "✓";
 
@@ -19,7 +19,7 @@ const FAILED: &str = "✗";
 const NOT_REACHED: &str = "·";
 
 /// Formats a verdict. Passed checks and CPU details are shown only if `verbose` is set.
-pub(super) fn of(verdict: &Verdict, file: &Path, verbose: bool) -> String {
+pub(super) fn format_verdict(verdict: &Verdict, file: &Path, verbose: bool) -> String {
     let mut parts = vec![head(verdict, file)];
     if verbose || verdict.failed().is_some() {
         parts.push(checks(verdict, verbose));
@@ -73,7 +73,12 @@ fn checks(verdict: &Verdict, verbose: bool) -> String {
             Outcome::NotReached => (NOT_REACHED, "not reached".to_owned()),
         };
         // Writing to a String cannot fail.
-        let _ = writeln!(text, "{mark} {:22} {}", check.name(), set_in(&more, 25));
+        let _ = writeln!(
+            text,
+            "{mark} {:22} {}",
+            check.name(),
+            indent_continuation_lines(&more, 25)
+        );
     }
     section("checks", &text)
 }
@@ -122,10 +127,10 @@ pub(crate) fn policy(explained: &Explanation) -> String {
             "{} {}{}",
             mark(alternative.met),
             alternative.name,
-            verdict_of(alternative, is_closest)
+            alternative_suffix(alternative, is_closest)
         );
         for claim in &alternative.claims {
-            let _ = writeln!(text, "  {} {}", mark(claim.met), claim_of(claim));
+            let _ = writeln!(text, "  {} {}", mark(claim.met), format_claim(claim));
         }
     }
     section(
@@ -138,7 +143,7 @@ pub(crate) fn policy(explained: &Explanation) -> String {
     )
 }
 
-fn verdict_of(alternative: &Alternative, is_closest: bool) -> &'static str {
+fn alternative_suffix(alternative: &Alternative, is_closest: bool) -> &'static str {
     match (alternative.met, alternative.claims.is_empty(), is_closest) {
         (true, ..) => "",
         (false, true, _) => ": can never be met, because it has no requirements for this kind of evidence",
@@ -147,7 +152,7 @@ fn verdict_of(alternative: &Alternative, is_closest: bool) -> &'static str {
     }
 }
 
-fn claim_of(claim: &Explained) -> String {
+fn format_claim(claim: &Explained) -> String {
     let found = claim
         .found
         .as_ref()
@@ -175,5 +180,5 @@ fn mark(holds: bool) -> &'static str {
 }
 
 fn section(title: &str, text: &str) -> String {
-    format!("{title}\n  {}\n", set_in(text.trim_end(), 2))
+    format!("{title}\n  {}\n", indent_continuation_lines(text.trim_end(), 2))
 }

@@ -9,11 +9,11 @@ use ::attestation::{
 };
 use serde_json::{Value, json};
 
-use super::files::Parsed;
+use super::files::EvidenceParseResult;
 use crate::{error::Exit, support::files::extend};
 
 /// The document format check, which runs before all other checks.
-const FORM: Check = Check::DocumentFormat;
+const FORMAT_CHECK: Check = Check::DocumentFormat;
 
 /// The result of verifying evidence.
 pub(super) struct Verdict {
@@ -40,15 +40,15 @@ pub(super) enum Outcome {
 
 impl Verdict {
     /// Verifies evidence and records the outcome of each check.
-    pub(super) fn of(document: Parsed) -> Self {
+    pub(super) fn from_evidence(document: EvidenceParseResult) -> Self {
         let document = match document {
             Ok(document) => document,
-            Err(rejection) => return Self::refused_unread(rejection),
+            Err(rejection) => return Self::from_parse_failure(rejection),
         };
         let mut trail = Trail::new();
         let verified = document.verify(&mut Verifier::new(0), &mut trail);
         let mut failed = verified.as_ref().err().cloned();
-        let mut checks = vec![(FORM, Outcome::Passed)];
+        let mut checks = vec![(FORMAT_CHECK, Outcome::Passed)];
         checks.extend(document.checks().into_iter().enumerate().map(|(number, check)| {
             let is_passed = number < trail.passed().len();
             let outcome = if is_passed {
@@ -102,8 +102,8 @@ impl Verdict {
         }
     }
 
-    fn refused_unread(rejection: Rejection) -> Self {
-        let checks = vec![(FORM, Outcome::Failed(rejection))];
+    fn from_parse_failure(rejection: Rejection) -> Self {
+        let checks = vec![(FORMAT_CHECK, Outcome::Failed(rejection))];
         Self {
             platform: None,
             checks,

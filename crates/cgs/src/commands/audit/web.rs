@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use ::audit::{AuditInput, DeskRecord, Report, Signer, TimeZone, Verdict};
+use ::audit::{AuditInput, PortalAuditLog, PortalSigner, Report, TimeZone, Verdict};
 use crypto::Certificate;
 use web_desk::signatures_in;
 use web_ui::{AuditReport, AuditVerdict, Auditor};
@@ -12,9 +12,9 @@ use crate::error::{CliError, Result};
 
 /// Runs audits for the web UI in this process. Scripts run in separate processes.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct PageAudits;
+pub(crate) struct WebUiAuditor;
 
-impl Auditor for PageAudits {
+impl Auditor for WebUiAuditor {
     fn audit(
         &self,
         ledger: &Path,
@@ -32,11 +32,11 @@ impl Auditor for PageAudits {
         let json = json(&report);
         let html = html.map_err(|why| why.to_string())?;
         let json = json.map_err(|why| why.to_string())?;
-        Ok(shown(&report, html, json))
+        Ok(to_web_report(&report, html, json))
     }
 }
 
-fn shown(report: &Report, html: String, json: String) -> AuditReport {
+fn to_web_report(report: &Report, html: String, json: String) -> AuditReport {
     AuditReport {
         verdict: match report.verdict {
             Verdict::Agrees => AuditVerdict::Agrees,
@@ -54,10 +54,10 @@ fn shown(report: &Report, html: String, json: String) -> AuditReport {
 }
 
 /// Verifies a team portal's audit log, and returns which user signed each transaction.
-pub(super) fn desk_record(file: &Path) -> Result<DeskRecord> {
+pub(super) fn read_portal_audit_log(file: &Path) -> Result<PortalAuditLog> {
     let (verified, signatures) = signatures_in(file).map_err(|why| CliError::Argument(why.to_string()))?;
     let signers = signatures.into_iter().flat_map(|signature| {
-        let signer = Signer {
+        let signer = PortalSigner {
             name: signature.name,
             id: signature.id,
             asked_by: signature.asked_by,
@@ -66,7 +66,7 @@ pub(super) fn desk_record(file: &Path) -> Result<DeskRecord> {
         let transactions = signature.transactions.into_iter();
         transactions.map(move |transaction| (transaction, signer.clone()))
     });
-    Ok(DeskRecord {
+    Ok(PortalAuditLog {
         members: verified.members,
         from: verified.from,
         until: verified.until,

@@ -7,19 +7,19 @@ use workflows::{
     consortium::{EntryKind, PlannedEntry, Step},
 };
 
-use super::plan::{Planned, TextArgs};
+use super::plan::{ConsortiumPlan, TextArgs};
 use crate::{
     context::{Context, Session},
     error::{CliError, Exit, Result},
-    output::{one_line, set_in},
+    output::{indent_continuation_lines, one_line},
     support::{
         draft::TextTarget,
-        voting::{self, Outcome, Proposing},
+        voting::{self, ProposalOutcome, ProposeOptions},
     },
 };
 
 /// Error code that the service returns when a member has too many open proposals.
-const TOO_MANY: &str = "TooManyOpenProposals";
+const TOO_MANY_PROPOSALS_CODE: &str = "TooManyOpenProposals";
 
 /// Propose the changes that make the service match consortium.yaml
 ///
@@ -48,20 +48,20 @@ pub(crate) struct ApplyArgs {
     #[arg(long, value_name = "NUMBER")]
     expect: Option<String>,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 /// The outcome of applying one entry of the plan.
-struct Applied<'a> {
+struct AppliedEntry<'a> {
     entry: &'a PlannedEntry,
-    result: Result<Outcome>,
+    result: Result<ProposalOutcome>,
 }
 
 pub(crate) async fn run(args: &ApplyArgs, context: &Context) -> Result {
     context
         .online(async |session| {
             let me = session.connection().identity()?.id();
-            let planned = Planned::read(&args.text, session, context).await?;
+            let planned = ConsortiumPlan::read(&args.text, session, context).await?;
             check(args, &planned, me, context)?;
             let mut applied = Vec::new();
             for (entry, _) in planned.open_entries(me).filter(|(_, has_say)| *has_say) {
@@ -81,8 +81,8 @@ pub(crate) async fn run(args: &ApplyArgs, context: &Context) -> Result {
                     }
                     _ => continue,
                 };
-                applied.extend(results.into_iter().map(|result| Applied { entry, result }));
-                if applied.last().is_some_and(Applied::ends_run) {
+                applied.extend(results.into_iter().map(|result| AppliedEntry { entry, result }));
+                if applied.last().is_some_and(AppliedEntry::ends_run) {
                     break;
                 }
             }
@@ -93,7 +93,7 @@ pub(crate) async fn run(args: &ApplyArgs, context: &Context) -> Result {
 
 /// Fails unless the plan is the one that the caller reviewed and no entry is blocked. This runs before anything is
 /// written.
-fn check(args: &ApplyArgs, planned: &Planned, me: &str, context: &Context) -> Result {
+fn check(args: &ApplyArgs, planned: &ConsortiumPlan, me: &str, context: &Context) -> Result {
     let number = planned.plan.number();
     if planned.plan.is_blocked() {
         context.show(&planned.value(), || planned.text(&|words| context.command(words)))?;
@@ -121,7 +121,7 @@ fn check(args: &ApplyArgs, planned: &Planned, me: &str, context: &Context) -> Re
             return Err(CliError::Conflict(format!(
                 "nothing was written: the entry {} {}\n\n{}\nTo replace the draft, confirm the plan: {}",
                 one_line(&entry.name),
-                planned.replaced(below),
+                planned.describe_replaced_draft(below),
                 planned.differences(entry),
                 context.command(&planned.next())
             )));
@@ -133,22 +133,22 @@ fn check(args: &ApplyArgs, planned: &Planned, me: &str, context: &Context) -> Re
 /// Writes an entry's draft, if it has one, and proposes the entry's actions.
 async fn propose(
     entry: &PlannedEntry,
-    planned: &Planned,
-    proposing: Proposing,
+    planned: &ConsortiumPlan,
+    proposing: ProposeOptions,
     session: &Session,
     context: &Context,
-) -> Result<Outcome> {
+) -> Result<ProposalOutcome> {
     let mut actions = entry.actions.clone();
     for action in &mut actions {
         if ["set_contract", "set_member_document"].contains(&action.name.as_str()) {
             *action = write(entry, planned, session, context).await?;
         }
     }
-    voting::make(session, context, &actions, proposing).await
+    voting::submit_planned(session, context, &actions, proposing).await
 }
 
 /// Writes an entry's draft unless it already exists, and returns the action that accepts the draft.
-async fn write(entry: &PlannedEntry, planned: &Planned, session: &Session, context: &Context) -> Result<Action> {
+async fn write(entry: &PlannedEntry, planned: &ConsortiumPlan, session: &Session, context: &Context) -> Result<Action> {
     let id = entry.name.as_str();
     let (kind, data, details) = if entry.kind == EntryKind::Document {
         let wanted = planned.wanted.documents.iter().find(|document| document.id == id);
@@ -167,7 +167,7 @@ async fn write(entry: &PlannedEntry, planned: &Planned, session: &Session, conte
         };
         (TextKind::Contract, wanted.map(|contract| &contract.data), details)
     };
-    let target = TextTarget::new(kind, id, session, context).with(details);
+    let target = TextTarget::new(kind, id, session, context).with_details(details);
     let below = entry.below.as_ref().map(|below| &below.text);
     let now = target.ensure(data.unwrap_or(&Value::Null), below).await?;
     let changed = || {
@@ -179,20 +179,20 @@ async fn write(entry: &PlannedEntry, planned: &Planned, session: &Session, conte
 }
 
 /// Votes to accept another member's proposal. Returns `None` if the caller has already voted.
-async fn vote(proposal: &str, me: &str, session: &Session) -> Result<Option<Outcome>> {
+async fn vote(proposal: &str, me: &str, session: &Session) -> Result<Option<ProposalOutcome>> {
     if session.ballot(proposal, me).await?.is_some() {
         return Ok(None);
     }
     let after = session.vote(proposal, &Ballot::Accept).await?;
-    Outcome::of(session, after).await.map(Some)
+    ProposalOutcome::fetch(session, after).await.map(Some)
 }
 
-impl Applied<'_> {
+impl AppliedEntry<'_> {
     /// Returns `true` if no further proposals can be made, because the service is unreachable or accepts no more of
     /// them.
     fn ends_run(&self) -> bool {
         let Err(why) = &self.result else { return false };
-        why.is_refused_with(TOO_MANY) || !matches!(why.exit(), Exit::Refused | Exit::Conflict)
+        why.is_refused_with(TOO_MANY_PROPOSALS_CODE) || !matches!(why.exit(), Exit::Refused | Exit::Conflict)
     }
 
     /// Returns `true` if the entry was not proposed, or if its proposal could not be applied.
@@ -213,19 +213,23 @@ impl Applied<'_> {
             Ok(outcome) => outcome.text(context),
             Err(why) => format!("failed: {}", context.complete(&why.to_string())),
         };
-        format!("{}: {}\n", one_line(&self.entry.name), set_in(&text, 2))
+        format!(
+            "{}: {}\n",
+            one_line(&self.entry.name),
+            indent_continuation_lines(&text, 2)
+        )
     }
 }
 
 /// Prints the entries that were applied and the entries that remain.
-fn show(applied: &[Applied<'_>], planned: &Planned, me: &str, context: &Context) -> Result {
+fn show(applied: &[AppliedEntry<'_>], planned: &ConsortiumPlan, me: &str, context: &Context) -> Result {
     let is_done = |entry: &PlannedEntry| {
         applied
             .iter()
             .any(|attempt| attempt.entry.name == entry.name && attempt.result.is_ok())
     };
     let left: Vec<_> = planned.open_entries(me).filter(|(entry, _)| !is_done(entry)).collect();
-    let values: Vec<Value> = applied.iter().map(Applied::value).collect();
+    let values: Vec<Value> = applied.iter().map(AppliedEntry::value).collect();
     let names: Vec<&str> = left.iter().map(|(entry, _)| entry.name.as_str()).collect();
     let value = json!({ "applied": values, "left": names });
     context.show(&value, || {
@@ -243,7 +247,7 @@ fn show(applied: &[Applied<'_>], planned: &Planned, me: &str, context: &Context)
         }
         text
     })?;
-    if !applied.iter().any(Applied::has_failed) {
+    if !applied.iter().any(AppliedEntry::has_failed) {
         return Ok(());
     }
     let left = left

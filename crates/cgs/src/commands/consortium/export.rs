@@ -15,10 +15,10 @@ use protocol::terms::TermsDocument;
 use serde_json::{Map, Value, json};
 use workflows::{
     Seal,
-    consortium::{Present, PresentContract, WantedMember},
+    consortium::{CurrentContract, CurrentState, WantedMember},
 };
 
-use super::text::{self, FORM, NAME};
+use super::text::{self, FORMAT_VERSION, NAME};
 use crate::{
     commands::member::file_name,
     context::Context,
@@ -27,7 +27,7 @@ use crate::{
     support::{
         files::{self, Form},
         key_set,
-        members::People,
+        members::MemberDirectory,
         new_file::make_directory,
         terms::keys,
     },
@@ -61,8 +61,8 @@ pub(crate) struct ExportArgs {
 pub(crate) async fn run(args: &ExportArgs, context: &Context) -> Result {
     context
         .online(async |session| {
-            let present = Present::read(None, session).await?;
-            let export = Export::of(&present, Present::is_threshold_voted(session).await?)?;
+            let present = CurrentState::read(None, session).await?;
+            let export = Export::from_state(&present, CurrentState::is_threshold_voted(session).await?)?;
             let written = export.write(&args.folder, args.replace)?;
             if !export.left_out.is_empty() {
                 let left_out = export.left_out.join(", ");
@@ -98,19 +98,19 @@ impl Export {
     ///
     /// A recovery threshold that was never voted on is omitted. It rises automatically as members join, and applying
     /// the file would propose lowering it again.
-    fn of(present: &Present, is_threshold_voted: bool) -> Result<Self> {
+    fn from_state(present: &CurrentState, is_threshold_voted: bool) -> Result<Self> {
         let mut export = Self {
             taken: BTreeSet::from([NAME.to_owned()]),
             ..Self::default()
         };
-        let people = People::new(present.members.clone());
+        let people = MemberDirectory::new(present.members.clone());
         let members = people.iter().map(|member| (people.name(&member.id), &member.id));
         let members: Map<String, Value> = members.map(|(name, id)| (name.to_owned(), json!(id))).collect();
         let readers = text::with_names(&people, &wanted(&people))?;
         let issuers = export.issuers(present)?;
         let contracts = export.contracts(present, &readers);
         let documents = export.documents(present);
-        let mut document = json!({ "cgs": FORM });
+        let mut document = json!({ "cgs": FORMAT_VERSION });
         for (section, entries) in [
             ("members", members),
             ("jwt-issuers", issuers),
@@ -131,7 +131,7 @@ impl Export {
         Ok(export)
     }
 
-    fn issuers(&mut self, present: &Present) -> Result<Map<String, Value>> {
+    fn issuers(&mut self, present: &CurrentState) -> Result<Map<String, Value>> {
         let mut entries = Map::new();
         for issuer in present.issuers.issuers.keys() {
             let Some(mut entry) = self.issuer(issuer, &present.issuers)? else {
@@ -159,7 +159,7 @@ impl Export {
         if how.is_some_and(|how| how.auto_refresh) {
             files::extend(&mut entry, "", json!({ "auto-refresh": true }));
         } else {
-            let keys = key_set::of_service(known, issuer)?;
+            let keys = key_set::from_service(known, issuer)?;
             if keys.pointer("/keys/0").is_none() {
                 return Ok(None);
             }
@@ -174,10 +174,10 @@ impl Export {
         Ok(Some(entry))
     }
 
-    fn contracts(&mut self, present: &Present, people: &People) -> Map<String, Value> {
+    fn contracts(&mut self, present: &CurrentState, people: &MemberDirectory) -> Map<String, Value> {
         let mut entries = Map::new();
         for (id, contract) in &present.contracts {
-            let PresentContract {
+            let CurrentContract {
                 text,
                 status,
                 policy,
@@ -197,7 +197,7 @@ impl Export {
             let in_force = status.as_ref().and_then(|status| status.terms.as_ref());
             let terms = in_force.map(|terms| json!(terms)).or_else(|| text.terms.clone());
             if let Some(terms) = terms.filter(|terms| *terms != json!({})) {
-                let terms = in_words(&terms, people).unwrap_or_else(|| {
+                let terms = round_trip_terms(&terms, people).unwrap_or_else(|| {
                     let file = self.file(&format!("{id}-terms"), "json", files::editable(&terms).0);
                     json!({ "terms": file })
                 });
@@ -216,7 +216,7 @@ impl Export {
         entries
     }
 
-    fn documents(&mut self, present: &Present) -> Map<String, Value> {
+    fn documents(&mut self, present: &CurrentState) -> Map<String, Value> {
         let mut entries = Map::new();
         for (id, document) in &present.documents {
             if document.state != ContractState::Accepted {
@@ -232,7 +232,7 @@ impl Export {
 
     /// Adds a file with the content of an accepted contract or document. Returns the YAML keys that refer to the file.
     fn source(&mut self, id: &str, document: &Value) -> Value {
-        let extension = match Form::of(document) {
+        let extension = match Form::detect(document) {
             Form::Text => "md",
             other => other.extension(),
         };
@@ -297,7 +297,7 @@ impl Export {
 }
 
 /// Returns the members under the names that `consortium.yaml` uses for them.
-fn wanted(people: &People) -> Vec<WantedMember> {
+fn wanted(people: &MemberDirectory) -> Vec<WantedMember> {
     let wanted = people.iter().map(|member| WantedMember {
         name: people.name(&member.id).to_owned(),
         id: member.id.clone(),
@@ -308,7 +308,7 @@ fn wanted(people: &People) -> Vec<WantedMember> {
 
 /// Converts terms to YAML keys, referring to members by name or failing that by ID. Returns `None` if neither form
 /// parses back to the same terms.
-fn in_words(terms: &Value, people: &People) -> Option<Value> {
+fn round_trip_terms(terms: &Value, people: &MemberDirectory) -> Option<Value> {
     let parse = |terms: Value| {
         let mut terms = TermsDocument::read(&terms)?;
         // The YAML form orders owners by name, so ignore their order when comparing.

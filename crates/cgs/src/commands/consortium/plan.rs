@@ -7,20 +7,21 @@ use serde_json::{Value, json};
 use workflows::{
     Phrase,
     consortium::{
-        Consortium, Decision, Difference, DraftBelow, EntryKind, Mismatch, Missing, Obstacle, Plan, PlannedEntry, Step,
+        Consortium, Decision, Difference, EntryKind, Mismatch, Obstacle, OverwrittenDraft, Plan, PlannedEntry,
+        Prerequisite, Step,
     },
 };
 
 use super::text;
 use crate::{
     context::{Context, Session},
-    error::{CliError, Exit, Result, argument, question},
-    output::{date, one_line, set_in, short, visible},
-    support::{files, members::People, time_format::minute, voting::all_terms_in_words},
+    error::{CliError, Exit, Result, argument, did_you_mean},
+    output::{date, indent_continuation_lines, one_line, short, visible},
+    support::{files, members::MemberDirectory, time_format::format_minute, voting::format_all_terms},
 };
 
 /// Maximum size of a plan formatted as a comment, in bytes. GitHub allows 65,536 characters.
-const MAX_COMMENT: usize = 60_000;
+const MAX_COMMENT_BYTES: usize = 60_000;
 /// Indentation of the details under an entry's name.
 const INDENT: usize = 2;
 
@@ -66,7 +67,7 @@ pub(super) struct TextArgs {
 
 pub(crate) async fn run(args: &PlanArgs, context: &Context) -> Result {
     let planned = context
-        .online(async |session| Planned::read(&args.text, session, context).await)
+        .online(async |session| ConsortiumPlan::read(&args.text, session, context).await)
         .await?;
     if let Some(file) = &args.report {
         files::save(file, &comment(&planned.text(&|words| format!("cgs {words}"))))?;
@@ -82,19 +83,19 @@ pub(crate) async fn run(args: &PlanArgs, context: &Context) -> Result {
 }
 
 /// The result of comparing `consortium.yaml` with a service.
-pub(super) struct Planned {
+pub(super) struct ConsortiumPlan {
     pub(super) wanted: Consortium,
     pub(super) plan: Plan,
     /// The directory that contains `consortium.yaml`, formatted as a command-line argument.
     pub(super) dir: String,
     /// The members, under the names that `consortium.yaml` gives them.
-    people: People,
+    people: MemberDirectory,
     /// Additional details for each entry of the plan, in the same order.
-    remarks: Vec<Remarks>,
+    remarks: Vec<EntryDetails>,
 }
 
 /// Details about a plan entry that come from the service.
-struct Remarks {
+struct EntryDetails {
     /// The members who must approve the entry.
     deciders: Deciders,
     /// IDs of the members who must approve the entry.
@@ -103,16 +104,16 @@ struct Remarks {
     terms: String,
 }
 
-impl Planned {
+impl ConsortiumPlan {
     pub(super) async fn read(args: &TextArgs, session: &Session, context: &Context) -> Result<Self> {
-        let members = People::new(session.members().await?);
+        let members = MemberDirectory::new(session.members().await?);
         let wanted = text::read(&args.dir, &members, context)?;
         let people = text::with_names(&members, &wanted.members)?;
         let plan = Plan::read(&wanted, &args.again, session).await?;
         for name in &args.again {
             let names = || plan.entries.iter().map(|entry| entry.name.as_str());
             if !names().any(|known| known == name) {
-                let meant = question(name, names());
+                let meant = did_you_mean(name, names());
                 return Err(argument!("--again {name}: consortium.yaml has no such entry{meant}"));
             }
         }
@@ -121,8 +122,8 @@ impl Planned {
             let deciders = session.deciders(&entry.actions).await?;
             let voters = members.iter().filter(|member| member.decides());
             let ids = deciders.among(voters.map(|member| member.id.as_str()));
-            let terms = all_terms_in_words(&entry.actions, session, &people).await?;
-            remarks.push(Remarks {
+            let terms = format_all_terms(&entry.actions, session, &people).await?;
+            remarks.push(EntryDetails {
                 deciders,
                 ids: ids.into_iter().collect(),
                 terms: terms.into_iter().map(|terms| terms.text).collect(),
@@ -223,10 +224,11 @@ impl Planned {
     }
 
     /// Describes an entry: its name and required step, its consequences, and the changed lines.
-    fn entry(&self, entry: &PlannedEntry, remarks: &Remarks, command: &dyn Fn(&str) -> String) -> String {
+    fn entry(&self, entry: &PlannedEntry, remarks: &EntryDetails, command: &dyn Fn(&str) -> String) -> String {
         let name = one_line(&entry.name);
         let mut text = format!("{name}: {}\n", self.step(entry, command));
-        let mut line = |line: &str| text += &format!("{:INDENT$}{}\n", "", set_in(line.trim_end(), INDENT));
+        let mut line =
+            |line: &str| text += &format!("{:INDENT$}{}\n", "", indent_continuation_lines(line.trim_end(), INDENT));
         if entry.step == Step::Propose {
             self.consequences(entry)
                 .iter()
@@ -270,7 +272,7 @@ impl Planned {
             }
         }
         let [proposed, wanted] = mismatch.documents();
-        text + &self.people.in_text(&text_diff::documents(
+        text + &self.people.replace_ids_with_names(&text_diff::documents(
             "the proposal",
             "consortium.yaml",
             &proposed,
@@ -287,7 +289,7 @@ impl Planned {
             } else {
                 text_diff::documents(&old, &new, before, after)
             };
-            self.people.in_text(&lines)
+            self.people.replace_ids_with_names(&lines)
         });
         differences.collect()
     }
@@ -312,8 +314,8 @@ impl Planned {
             }
             Step::Later(missing) => {
                 let missing = missing.iter().map(|missing| match missing {
-                    Missing::Member(name) => format!("{} must become an active member first", one_line(name)),
-                    Missing::Contract(id) => format!("the contract {} must be accepted first", one_line(id)),
+                    Prerequisite::Member(name) => format!("{} must become an active member first", one_line(name)),
+                    Prerequisite::Contract(id) => format!("the contract {} must be accepted first", one_line(id)),
                 });
                 format!("waiting: {}", missing.collect::<Vec<_>>().join(", and "))
             }
@@ -323,14 +325,17 @@ impl Planned {
                     self.dir,
                     crypto::shell_word(&entry.name)
                 ));
-                format!("{}. To propose it again, run: {again}", self.ended(entry, ended))
+                format!(
+                    "{}. To propose it again, run: {again}",
+                    self.describe_decision(entry, ended)
+                )
             }
-            Step::Blocked(obstacle) => format!("blocked: {}", blocked(entry, obstacle, command)),
+            Step::Blocked(obstacle) => format!("blocked: {}", describe_obstacle(entry, obstacle, command)),
         }
     }
 
     /// Describes who rejected, withdrew, disabled or removed an entry, when, and why.
-    fn ended(&self, entry: &PlannedEntry, ended: &Decision) -> String {
+    fn describe_decision(&self, entry: &PlannedEntry, ended: &Decision) -> String {
         let how = match (ended.state.as_str(), entry.kind) {
             ("Rejected", _) => "rejected",
             ("Withdrawn", _) => "withdrawn",
@@ -356,7 +361,7 @@ impl Planned {
     /// Returns the consequences that the user should know about before proposing an entry.
     fn consequences(&self, entry: &PlannedEntry) -> Vec<String> {
         let mut all = Vec::new();
-        all.extend(entry.below.as_ref().map(|below| self.replaced(below)));
+        all.extend(entry.below.as_ref().map(|below| self.describe_replaced_draft(below)));
         if let Some(same) = &entry.same_text {
             all.push(format!(
                 "the contract {0} has the same text and will stay in force alongside this one. To replace it \
@@ -385,20 +390,20 @@ impl Planned {
     }
 }
 
-impl Planned {
+impl ConsortiumPlan {
     /// Describes the existing draft that an entry would overwrite, including its author.
-    pub(super) fn replaced(&self, below: &DraftBelow) -> String {
+    pub(super) fn describe_replaced_draft(&self, below: &OverwrittenDraft) -> String {
         let author = below.author.as_deref().map_or("somebody", |id| self.people.name(id));
         let time = below
             .time
-            .map(|time| format!(" on {}", minute(time)))
+            .map(|time| format!(" on {}", format_minute(time)))
             .unwrap_or_default();
         format!("replaces the draft that {} wrote{time}", one_line(author))
     }
 }
 
 /// Explains why an entry cannot be proposed, and how to resolve that.
-fn blocked(entry: &PlannedEntry, obstacle: &Obstacle, command: &dyn Fn(&str) -> String) -> String {
+fn describe_obstacle(entry: &PlannedEntry, obstacle: &Obstacle, command: &dyn Fn(&str) -> String) -> String {
     let name = one_line(&entry.name);
     match obstacle {
         Obstacle::Text if entry.kind == EntryKind::Document => {
@@ -445,7 +450,7 @@ fn comment(text: &str) -> String {
     let text = visible(text.trim_end());
     let mut shown = String::new();
     for line in text.lines() {
-        if shown.len() + line.len() > MAX_COMMENT {
+        if shown.len() + line.len() > MAX_COMMENT_BYTES {
             shown += "... truncated to fit in a comment. To see the full plan, run: cgs plan DIR\n";
             break;
         }

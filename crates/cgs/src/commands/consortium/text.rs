@@ -18,30 +18,30 @@ use workflows::{
 };
 
 use crate::{
-    commands::{jwt_issuer::IssuerEntry, member::MemberEntry, option, policy::FirstPolicy},
+    commands::{jwt_issuer::IssuerEntry, member::MemberEntry, option, policy::InitialPolicyArgs},
     context::Context,
     error::{CliError, Result, argument, usage},
     output::{Printer, one_line, short},
     support::{
         files::{self, Source},
         key_files, key_set,
-        members::People,
+        members::MemberDirectory,
         terms::TermsArgs,
     },
 };
-use entry::{Surroundings, members, unknown};
+use entry::{EntryContext, members, unknown};
 use folder::Folder;
 
 /// Name of the consortium file within its directory.
 pub(crate) const NAME: &str = "consortium.yaml";
 /// Version of the file format, as given by the top-level `cgs` key.
-pub(crate) const FORM: &str = "1";
+pub(crate) const FORMAT_VERSION: &str = "1";
 /// Prefix of the member IDs that later CCF versions assign.
-const DID: &str = "did:key:z";
+const DID_PREFIX: &str = "did:key:z";
 /// Top-level keys of `consortium.yaml`.
 const KEYS: [&str; 6] = ["cgs", "members", "jwt-issuers", "contracts", "documents", "service"];
 /// Top-level keys that users may expect but that are unsupported, each with an explanation.
-const ELSEWHERE: [(&str, &str); 4] = [
+const UNSUPPORTED_KEYS: [(&str, &str); 4] = [
     (
         "users",
         "personal names and addresses do not belong in a repository. See `cgs user --help`",
@@ -65,9 +65,9 @@ struct ContractEntry {
     #[command(flatten)]
     terms: TermsArgs,
     #[command(flatten)]
-    policy: FirstPolicy,
+    policy: InitialPolicyArgs,
     /// Options to enable
-    #[arg(long = "option", value_name = "OPTION", value_parser = option::OF_CONTRACT)]
+    #[arg(long = "option", value_name = "OPTION", value_parser = option::CONTRACT_OPTIONS)]
     options: Vec<String>,
 }
 
@@ -91,12 +91,12 @@ struct ServiceEntry {
 
 /// Reads `DIR/consortium.yaml`. `people` holds the service's members. The result depends on nothing else, so everyone
 /// who reads the same file gets the same result.
-pub(crate) fn read(dir: &Path, people: &People, context: &Context) -> Result<Consortium> {
+pub(crate) fn read(dir: &Path, people: &MemberDirectory, context: &Context) -> Result<Consortium> {
     read_in(dir, people, context.output)
 }
 
 /// Like [`read`], for callers without a profile.
-pub(super) fn read_in(dir: &Path, people: &People, output: Printer) -> Result<Consortium> {
+pub(super) fn read_in(dir: &Path, people: &MemberDirectory, output: Printer) -> Result<Consortium> {
     let path = dir.join(NAME);
     let text = files::text(&path)?;
     let within = |why: CliError| argument!("{}: {why}", path.display());
@@ -105,13 +105,13 @@ pub(super) fn read_in(dir: &Path, people: &People, output: Printer) -> Result<Co
             "the file contains {key}, which anyone who reads the file could use"
         )));
     }
-    let document = yaml::texts(&text).map_err(|why| within(CliError::usage(why)))?;
+    let document = yaml::read_as_strings(&text).map_err(|why| within(CliError::usage(why)))?;
     parse(&document, dir, people, output).map_err(within)
 }
 
-fn parse(document: &Value, dir: &Path, people: &People, output: Printer) -> Result<Consortium> {
+fn parse(document: &Value, dir: &Path, people: &MemberDirectory, output: Printer) -> Result<Consortium> {
     for (key, _) in members(document)? {
-        if let Some((_, why)) = ELSEWHERE.iter().find(|(name, _)| *name == key) {
+        if let Some((_, why)) = UNSUPPORTED_KEYS.iter().find(|(name, _)| *name == key) {
             return Err(argument!("unknown key {key:?}: {why}"));
         }
         if !KEYS.contains(&key) {
@@ -119,18 +119,20 @@ fn parse(document: &Value, dir: &Path, people: &People, output: Printer) -> Resu
         }
     }
     match document.get("cgs").map(Value::as_str) {
-        Some(Some(FORM)) => {}
+        Some(Some(FORMAT_VERSION)) => {}
         None => {
-            return Err(argument!("the format version is missing. Add the line `cgs: {FORM}`"));
+            return Err(argument!(
+                "the format version is missing. Add the line `cgs: {FORMAT_VERSION}`"
+            ));
         }
         Some(_) => {
             return Err(argument!(
-                "cgs: unsupported format version; only version {FORM} is supported"
+                "cgs: unsupported format version; only version {FORMAT_VERSION} is supported"
             ));
         }
     }
     let folder = Folder::open(dir)?;
-    let known = Surroundings {
+    let known = EntryContext {
         folder: Some(&folder),
         people,
     };
@@ -138,7 +140,7 @@ fn parse(document: &Value, dir: &Path, people: &People, output: Printer) -> Resu
         read_member(name, entry, &known, output)
     })?;
     let people = with_names(people, &wanted)?;
-    let around = Surroundings {
+    let around = EntryContext {
         folder: Some(&folder),
         people: &people,
     };
@@ -170,8 +172,8 @@ fn entries<T>(document: &Value, section: &str, read: impl Fn(&str, &Value) -> Re
     entries.into_iter().map(read).collect()
 }
 
-fn read_member(name: &str, entry: &Value, around: &Surroundings<'_>, output: Printer) -> Result<WantedMember> {
-    if let Some(id) = entry.as_str().filter(|id| is_sha256(id) || id.starts_with(DID)) {
+fn read_member(name: &str, entry: &Value, around: &EntryContext<'_>, output: Printer) -> Result<WantedMember> {
+    if let Some(id) = entry.as_str().filter(|id| is_sha256(id) || id.starts_with(DID_PREFIX)) {
         return Ok(WantedMember {
             name: name.to_owned(),
             id: id.to_owned(),
@@ -185,12 +187,12 @@ fn read_member(name: &str, entry: &Value, around: &Surroundings<'_>, output: Pri
         ));
     }
     let entry: MemberEntry = around.read(entry)?;
-    let certificate = key_files::of_member(&entry.cert, output)?;
+    let certificate = key_files::read_member_certificate(&entry.cert, output)?;
     let admission = entry.admission(name, entry.encryption_key.as_deref(), &certificate, output)?;
     if let Some(address) = admission
         .args
         .as_ref()
-        .and_then(|args| address_in(args.get("member_data")?))
+        .and_then(|args| find_email_address(args.get("member_data")?))
     {
         return Err(argument!(
             "data: {address:?} is an email address, and would be stored permanently in the public ledger"
@@ -204,22 +206,22 @@ fn read_member(name: &str, entry: &Value, around: &Surroundings<'_>, output: Pri
 }
 
 /// Returns the first string in a document that looks like an email address.
-fn address_in(document: &Value) -> Option<&str> {
+fn find_email_address(document: &Value) -> Option<&str> {
     match document {
         Value::String(text) => {
             let (name, host) = text.trim().split_once('@')?;
             let is_address = !name.is_empty() && host.contains('.') && !text.trim().contains(char::is_whitespace);
             is_address.then_some(text)
         }
-        Value::Array(items) => items.iter().find_map(address_in),
-        Value::Object(members) => members.values().find_map(address_in),
+        Value::Array(items) => items.iter().find_map(find_email_address),
+        Value::Object(members) => members.values().find_map(find_email_address),
         _ => None,
     }
 }
 
 /// Returns the members under the names that `consortium.yaml` gives them. Reviewers rely on these names because they
 /// cannot compare IDs, so it is an error to use a name that the service assigns to a different member.
-pub(super) fn with_names(people: &People, wanted: &[WantedMember]) -> Result<People> {
+pub(super) fn with_names(people: &MemberDirectory, wanted: &[WantedMember]) -> Result<MemberDirectory> {
     for (at, member) in wanted.iter().enumerate() {
         if let Some(other) = wanted.iter().take(at).find(|other| other.id == member.id) {
             return Err(argument!(
@@ -228,7 +230,7 @@ pub(super) fn with_names(people: &People, wanted: &[WantedMember]) -> Result<Peo
                 member.name
             ));
         }
-        if let Some(other) = other_bearer(member, people) {
+        if let Some(other) = conflicting_member(member, people) {
             return Err(argument!(
                 "members: {} has the ID {} in this file, but the service uses that name for the member {}. Correct \
                  the ID or choose another name (see `cgs member list`)",
@@ -259,12 +261,12 @@ pub(super) fn with_names(people: &People, wanted: &[WantedMember]) -> Result<Peo
             }),
         }
     }
-    Ok(People::new(named))
+    Ok(MemberDirectory::new(named))
 }
 
 /// Returns a different member whom readers would mistake for `wanted`, because the service knows that member by the
 /// same name.
-fn other_bearer<'p>(wanted: &WantedMember, people: &'p People) -> Option<&'p Member> {
+fn conflicting_member<'p>(wanted: &WantedMember, people: &'p MemberDirectory) -> Option<&'p Member> {
     if people.names().get(&wanted.id) == Some(&wanted.name) {
         return None;
     }
@@ -276,13 +278,13 @@ fn other_bearer<'p>(wanted: &WantedMember, people: &'p People) -> Option<&'p Mem
     })
 }
 
-fn read_issuer(url: &str, entry: &Value, around: &Surroundings<'_>, output: Printer) -> Result<WantedIssuer> {
+fn read_issuer(url: &str, entry: &Value, around: &EntryContext<'_>, output: Printer) -> Result<WantedIssuer> {
     let entry: IssuerEntry = around.read(entry)?;
     entry.check(url)?;
     let bundle = entry.ca_bundle.as_deref().map(|name| {
         let file = around.file(name)?;
         let stem = file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        Ok::<_, CliError>((stem, key_files::bundle(&file, output)?))
+        Ok::<_, CliError>((stem, key_files::read_bundle(&file, output)?))
     });
     let keys = entry.jwks.as_deref();
     let keys = keys.map(|file| key_set::read(file, url, output));
@@ -295,7 +297,7 @@ fn read_issuer(url: &str, entry: &Value, around: &Surroundings<'_>, output: Prin
     })
 }
 
-fn read_contract(id: &str, entry: &Value, around: &Surroundings<'_>, output: Printer) -> Result<WantedContract> {
+fn read_contract(id: &str, entry: &Value, around: &EntryContext<'_>, output: Printer) -> Result<WantedContract> {
     let entry: ContractEntry = around.read(entry)?;
     let terms = entry.terms.terms(around.people, None)?;
     if is_sealed(terms.as_ref()) {
@@ -314,12 +316,12 @@ fn read_contract(id: &str, entry: &Value, around: &Surroundings<'_>, output: Pri
 }
 
 /// Parses the terms of an entry that refers to no files.
-pub(super) fn read_terms(entry: &Value, people: &People) -> Result<Option<Value>> {
-    let around = Surroundings { folder: None, people };
+pub(super) fn read_terms(entry: &Value, people: &MemberDirectory) -> Result<Option<Value>> {
+    let around = EntryContext { folder: None, people };
     around.read::<TermsArgs>(entry)?.terms(people, None)
 }
 
-fn read_document(id: &str, entry: &Value, around: &Surroundings<'_>) -> Result<WantedDocument> {
+fn read_document(id: &str, entry: &Value, around: &EntryContext<'_>) -> Result<WantedDocument> {
     let entry: DocumentEntry = around.read(entry)?;
     Ok(WantedDocument {
         id: id.to_owned(),
@@ -338,7 +340,7 @@ mod tests {
         issue::{Validity, self_signed},
     };
     use workflows::{
-        consortium::{Plan, Present},
+        consortium::{CurrentState, Plan},
         policy_change::Operation,
     };
 
@@ -430,14 +432,14 @@ service: {recovery-threshold: 2}
     #[test]
     fn example_consortium_is_valid() {
         let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/consortium");
-        let read = read_in(&example, &People::new(Vec::new()), Printer::new(Format::Table)).unwrap();
+        let read = read_in(&example, &MemberDirectory::new(Vec::new()), Printer::new(Format::Table)).unwrap();
         let [contract] = read.contracts.as_slice() else {
             panic!("{read:#?}")
         };
         let ids: Vec<&str> = read.members.iter().map(|member| member.id.as_str()).collect();
         assert_eq!(contract.terms.as_ref().unwrap()["parties"], json!(ids));
         assert_eq!((contract.policy.len(), read.documents.len()), (1, 1));
-        let plan = Plan::new(&read, &[], &Present::default());
+        let plan = Plan::new(&read, &[], &CurrentState::default());
         let findings: Vec<_> = plan.entries.iter().flat_map(|entry| &entry.findings).collect();
         assert!(findings.is_empty(), "{findings:?}");
     }

@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::{
     context::{Context, Session},
     error::{CliError, Result},
-    output::counted,
+    output::pluralise,
     support::files,
 };
 
@@ -34,7 +34,7 @@ pub(super) async fn save(id: &str, directory: &Path, session: &Session, context:
         }
         format!(
             "saved {} in the directory {} ({} available from the service)",
-            counted(saved, "new evidence file"),
+            pluralise(saved, "new evidence file"),
             directory.display(),
             digests.len()
         )

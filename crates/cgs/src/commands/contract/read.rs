@@ -9,11 +9,11 @@ use crate::{
     error::Result,
     output::{Table, short},
     support::{
-        dates::Dates,
+        dates::ChangeDates,
         draft::{self, OutputFile, TextTarget},
         files::{self, Source},
         history::{self, Entry},
-        members::People,
+        members::MemberDirectory,
         terms,
     },
 };
@@ -33,9 +33,9 @@ pub(super) async fn list(state: Option<ContractState>, session: &Session, contex
     found.dedup_by(|a, b| a.0 == b.0);
     let (members, dates) = tokio::join!(
         session.members(),
-        Dates::of_either(session, ChangeKind::Contracts, ChangeKind::AcceptedContracts)
+        ChangeDates::fetch_merged(session, ChangeKind::Contracts, ChangeKind::AcceptedContracts)
     );
-    let people = People::new(members?);
+    let people = MemberDirectory::new(members?);
     let dates = dates?;
     dates.sort(&mut found, |(id, _)| id);
     let with_change = |(id, state): &(String, _)| dates.with_change(&json!({ "id": id, "state": state }), id);
@@ -46,7 +46,7 @@ pub(super) async fn list(state: Option<ContractState>, session: &Session, contex
         }
         let mut table = Table::new(["CONTRACT", "STATE", "CHANGED", "BY"]);
         for (id, state) in found {
-            let changed = dates.shown(&id);
+            let changed = dates.format_time(&id);
             let by = dates.author(&id, people.names());
             table.row([id, state.to_string(), changed, by]);
         }
@@ -56,7 +56,7 @@ pub(super) async fn list(state: Option<ContractState>, session: &Session, contex
 
 pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, context: &Context) -> Result {
     let now = TextKind::Contract.read(session, id).await?;
-    let people = People::new(session.members().await?);
+    let people = MemberDirectory::new(session.members().await?);
     let is_open_seal = now.seal == Seal::Open;
     let target = TextTarget::new(TextKind::Contract, id, session, context);
     target.save(output, &now.data, is_open_seal).await?;
@@ -106,10 +106,13 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     context.show(&value, || {
         let mut table = draft::describe(&now, &people);
         table.append(&terms);
-        format!("{table}\n{}\n{next}", files::shown(output.path(), &now.data))
+        format!(
+            "{table}\n{}\n{next}",
+            files::display_or_location(output.path(), &now.data)
+        )
     })?;
     if !is_accepted {
-        deployment::warn_of_mistake(id, &now.data, context);
+        deployment::warn_if_undeployable(id, &now.data, context);
     }
     let text = draft::text(&now);
     if is_open_seal {
@@ -120,7 +123,7 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
 }
 
 /// Maximum number of recent charges shown with a contract.
-const LAST_CHARGES: usize = 3;
+const MAX_RECENT_CHARGES: usize = 3;
 
 impl Entry for Charge {
     const HEAD: [&'static str; 4] = ["TRANSACTION", "TIME", "EVIDENCE", "CHARGED"];
@@ -128,7 +131,7 @@ impl Entry for Charge {
     fn row(&self) -> [String; 4] {
         [
             self.transaction_id.clone(),
-            terms::moment(&self.time),
+            terms::format_moment(&self.time),
             short(&self.evidence_digest).to_owned(),
             workflows::terms::charge(self).to_string(),
         ]
@@ -146,13 +149,13 @@ async fn describe_charges(table: &mut Table, status: &TermsStatus, id: &str, ses
     if status.budgets.is_empty() {
         return Ok(());
     }
-    let charges = match session.last_charges(id, LAST_CHARGES).await {
+    let charges = match session.last_charges(id, MAX_RECENT_CHARGES).await {
         // Show the contract without charges while the service is still indexing its ledger.
         Err(ClientError::NotYet { .. }) => Vec::new(),
         charges => charges?,
     };
     for charge in &charges {
-        let time = terms::moment(&charge.time);
+        let time = terms::format_moment(&charge.time);
         table.pair("spent", format!("{} at {time}", workflows::terms::charge(charge)));
     }
     Ok(())
@@ -166,8 +169,11 @@ pub(super) async fn show_version(
     session: &Session,
     context: &Context,
 ) -> Result {
-    match draft::earlier(DraftId::Contract(id), version, session).await {
-        Err(why) if draft::is_unknown(&why) && session.contract(id).await.is_ok_and(|now| now.version == version) => {
+    match draft::fetch_version(DraftId::Contract(id), version, session).await {
+        Err(why)
+            if draft::is_version_not_found(&why)
+                && session.contract(id).await.is_ok_and(|now| now.version == version) =>
+        {
             show(id, output, session, context).await
         }
         earlier => draft::show_earlier(TextKind::Contract, &earlier?, output, session, context).await,
@@ -197,7 +203,7 @@ fn next(now: &CurrentText, context: &Context) -> String {
 }
 
 pub(super) async fn diff(args: &DiffArgs, session: &Session, context: &Context) -> Result {
-    let (old, version, before) = side(&args.id, args.from.as_deref(), session).await?;
+    let (old, version, before) = load_diff_side(&args.id, args.from.as_deref(), session).await?;
     let (new, after) = match &args.file {
         Some(file) => {
             let source = Source {
@@ -207,7 +213,7 @@ pub(super) async fn diff(args: &DiffArgs, session: &Session, context: &Context) 
             (file.display().to_string(), source.read()?)
         }
         None => {
-            let (name, _, data) = side(&args.id, args.to.as_deref(), session).await?;
+            let (name, _, data) = load_diff_side(&args.id, args.to.as_deref(), session).await?;
             (name, data)
         }
     };
@@ -224,9 +230,9 @@ pub(super) async fn diff(args: &DiffArgs, session: &Session, context: &Context) 
 
 /// Loads one side of a diff, and returns its label, version and content. Uses the current version if `version` is
 /// `None`.
-async fn side(id: &str, version: Option<&str>, session: &Session) -> Result<(String, String, Value)> {
+async fn load_diff_side(id: &str, version: Option<&str>, session: &Session) -> Result<(String, String, Value)> {
     let earlier = match version {
-        Some(version) => Some(draft::earlier(DraftId::Contract(id), version, session).await),
+        Some(version) => Some(draft::fetch_version(DraftId::Contract(id), version, session).await),
         None => None,
     };
     match earlier {
@@ -235,7 +241,7 @@ async fn side(id: &str, version: Option<&str>, session: &Session) -> Result<(Str
             draft.version,
             draft.data,
         )),
-        Some(Err(why)) if !draft::is_unknown(&why) => Err(why),
+        Some(Err(why)) if !draft::is_version_not_found(&why) => Err(why),
         other => {
             let contract = TextKind::Contract.read(session, id).await?;
             match other {

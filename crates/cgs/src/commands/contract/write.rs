@@ -15,7 +15,7 @@ use crate::{
     commands::deployment,
     context::{Context, Session},
     error::{Result, argument, bail, usage},
-    support::{draft::TextTarget, files, members::People, terms::TermsArgs, voting},
+    support::{draft::TextTarget, files, members::MemberDirectory, terms::TermsArgs, voting},
 };
 
 /// Returns draft details with the terms given on the command line.
@@ -34,7 +34,7 @@ pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Con
     let contract = target.proposable(&args.at).await?;
     // Unsealed text is part of the proposal itself, so only sealed text needs a separate check here.
     if contract.seal != workflows::Seal::None {
-        deployment::warn_of_mistake(id, &contract.data, context);
+        deployment::warn_if_undeployable(id, &contract.data, context);
     }
     let policy = args.policy.actions(id, context)?;
     if !policy.is_empty() && contract.terms.is_none() {
@@ -48,9 +48,9 @@ pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Con
 }
 
 pub(super) async fn extend(args: &ExtendArgs, session: &Session, context: &Context) -> Result {
-    args.ends.check_ahead()?;
+    args.ends.check_not_expired()?;
     session.require_accepted(&args.id).await?;
-    let people = People::new(session.members().await?);
+    let people = MemberDirectory::new(session.members().await?);
     let mut more = Terms::default();
     args.ends.add_to(&mut more, &people, session.me())?;
     args.ends.remark().into_iter().for_each(|remark| context.note(remark));
@@ -81,7 +81,7 @@ pub(super) async fn extend(args: &ExtendArgs, session: &Session, context: &Conte
 }
 
 /// Parses `OLD=NEW`, where each side is a member's name or ID.
-fn successor(change: &str, people: &People) -> Result<NewPartyId> {
+fn successor(change: &str, people: &MemberDirectory) -> Result<NewPartyId> {
     let (party, new) = change
         .split_once('=')
         .ok_or_else(|| argument!("invalid --new-id {change:?}: expected PARTY=MEMBER, for example ada=ada-2027"))?;

@@ -10,23 +10,23 @@ use crypto::{Zeroizing, age::AgeError};
 
 use crate::{
     error::{CliError, Result},
-    output::Line,
-    support::new_file::Work,
+    output::ProgressLine,
+    support::new_file::InterruptibleWork,
 };
 
 /// Size of the copy buffer, in bytes.
-const PIECE: usize = 256 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 
 /// The source or destination of a copy: a file or a standard stream.
 #[derive(Debug, Clone)]
-pub(super) enum Place {
+pub(super) enum IoLocation {
     Stream(&'static str),
     File(PathBuf),
 }
 
-impl Place {
+impl IoLocation {
     /// Interprets a path argument, where `-` means the standard stream called `stream`.
-    pub(super) fn of(path: &Path, stream: &'static str) -> Self {
+    pub(super) fn from_path(path: &Path, stream: &'static str) -> Self {
         if path == Path::new("-") {
             Self::Stream(stream)
         } else {
@@ -35,7 +35,7 @@ impl Place {
     }
 
     /// Returns a function that converts an I/O error at this location into a CLI error.
-    pub(super) fn fault(&self) -> impl Fn(io::Error) -> CliError {
+    pub(super) fn error_mapper(&self) -> impl Fn(io::Error) -> CliError {
         move |why| match self {
             // A broken pipe only means that the reader has stopped reading, and is not reported as a failure.
             Self::Stream(_) if why.kind() == io::ErrorKind::BrokenPipe => CliError::Io(why),
@@ -47,7 +47,7 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for IoLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Stream(name) => f.write_str(name),
@@ -58,43 +58,43 @@ impl fmt::Display for Place {
 
 /// Tracks and displays how many of the expected bytes have been copied.
 pub(super) struct Progress<'a> {
-    pub(super) work: &'a Work,
+    pub(super) work: &'a InterruptibleWork,
     total: u64,
     done: u64,
-    line: Line,
+    line: ProgressLine,
 }
 
 impl<'a> Progress<'a> {
     /// Starts tracking progress. Nothing is displayed if `total` is unknown, as for a stream.
-    pub(super) fn new(total: Option<u64>, work: &'a Work) -> Self {
+    pub(super) fn new(total: Option<u64>, work: &'a InterruptibleWork) -> Self {
         let total = total.unwrap_or(u64::MAX);
         Self {
             work,
             total,
             done: 0,
-            line: Line::for_bytes(total),
+            line: ProgressLine::for_bytes(total),
         }
     }
 
     /// Copies a source to its end, and returns the number of bytes copied.
     pub(super) fn copy(
         &mut self,
-        (source, from): (&mut impl Read, &Place),
-        (target, to): (&mut impl Write, &Place),
+        (source, from): (&mut impl Read, &IoLocation),
+        (target, to): (&mut impl Write, &IoLocation),
     ) -> Result<u64> {
-        let mut buffer = Zeroizing::new(vec![0; PIECE]);
+        let mut buffer = Zeroizing::new(vec![0; CHUNK_BYTES]);
         let start = self.done;
         loop {
             let read = match source.read(&mut buffer) {
                 Err(why) if why.kind() == io::ErrorKind::Interrupted => continue,
-                read => read.map_err(from.fault())?,
+                read => read.map_err(from.error_mapper())?,
             };
             if read == 0 {
                 return Ok(self.done - start);
             }
             target
                 .write_all(buffer.get(..read).unwrap_or_default())
-                .map_err(to.fault())?;
+                .map_err(to.error_mapper())?;
             self.add(read)?;
         }
     }

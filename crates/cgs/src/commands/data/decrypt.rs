@@ -13,20 +13,20 @@ use crypto::{
 };
 use serde_json::json;
 
-use super::{KeyOption, Place, Progress, folder};
+use super::{IoLocation, KeyOption, Progress, folder};
 use crate::{
     commands::result::ask_sidecar,
     context::Context,
     error::{CliError, Result, argument},
     support::{
         local_api,
-        members::People,
-        new_file::{Work, directory, is_in_memory, refuse_existing},
+        members::MemberDirectory,
+        new_file::{InterruptibleWork, directory, is_in_memory, refuse_existing},
     },
 };
 
 /// Number of leading decrypted bytes needed to distinguish a folder archive from a file.
-const START: u64 = 1024;
+const SNIFF_BYTES: u64 = 1024;
 
 /// Arguments of `cgs data decrypt`.
 #[derive(Debug, clap::Args)]
@@ -60,7 +60,7 @@ pub(super) async fn decrypt(args: DecryptArgs, context: &Context) -> Result {
     let keys = args.key.read(context)?;
     let to = match args.to {
         Some(to) => to,
-        None => usual_name(&args.file)?,
+        None => default_output_path(&args.file)?,
     };
     write(keys, &args.file, &to, context).await
 }
@@ -81,7 +81,7 @@ pub(super) async fn open(args: OpenArgs, context: &Context) -> Result {
             ));
         }
     }
-    let path: Vec<String> = name.splitn(2, '/').map(encoded).collect();
+    let path: Vec<String> = name.splitn(2, '/').map(encode_segment).collect();
     let answer = match ask_sidecar(sidecar, &format!("/secrets/{}", path.join("/")), None).await {
         Ok(answer) => answer,
         Err(why) => return Err(with_member_names(why, sidecar).await),
@@ -94,10 +94,10 @@ pub(super) async fn open(args: OpenArgs, context: &Context) -> Result {
         file
     };
     let data = ::sidecar::open_granted(&value, path).await?;
-    let from = Place::of(file, "standard input");
-    let to = Place::of(to, "standard output");
+    let from = IoLocation::from_path(file, "standard input");
+    let to = IoLocation::from_path(to, "standard output");
     let length = data.length();
-    let done = Work::run(move |work| written((data, length), &from, &to, work)).await?;
+    let done = InterruptibleWork::run(move |work| write_plaintext((data, length), &from, &to, work)).await?;
     show(done, context)
 }
 
@@ -107,13 +107,13 @@ async fn with_member_names(mut why: CliError, sidecar: &str) -> CliError {
         && let Ok(listed) = ask_sidecar(sidecar, "/members", None).await
         && let Some(Ok(members)) = listed.body.get("value").cloned().map(serde_json::from_value)
     {
-        *message = People::new(members).in_text(message);
+        *message = MemberDirectory::new(members).replace_ids_with_names(message);
     }
     why
 }
 
 /// Percent-encodes a URL path segment.
-fn encoded(segment: &str) -> String {
+fn encode_segment(segment: &str) -> String {
     let keep = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
     segment
         .bytes()
@@ -128,7 +128,7 @@ fn encoded(segment: &str) -> String {
 }
 
 /// Derives the default output path by removing the `.age` extension.
-fn usual_name(file: &Path) -> Result<PathBuf> {
+fn default_output_path(file: &Path) -> Result<PathBuf> {
     let name = file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     match name.strip_suffix(".age") {
         Some(plain) if !plain.is_empty() && plain != ".tar" => Ok(file.with_file_name(plain)),
@@ -141,18 +141,18 @@ fn usual_name(file: &Path) -> Result<PathBuf> {
 
 /// Decrypts a file to a folder, a file or standard output.
 async fn write(keys: Vec<Identity>, file: &Path, to: &Path, context: &Context) -> Result {
-    let from = Place::of(file, "standard input");
-    let target = Place::of(to, "standard output");
-    let done = Work::run(move |work| match &from {
-        Place::Stream(_) => decrypted(&keys, io::stdin().lock(), (None, &from), &target, work),
-        Place::File(path) => {
-            let source = File::open(path).map_err(from.fault())?;
+    let from = IoLocation::from_path(file, "standard input");
+    let target = IoLocation::from_path(to, "standard output");
+    let done = InterruptibleWork::run(move |work| match &from {
+        IoLocation::Stream(_) => decrypt_to(&keys, io::stdin().lock(), (None, &from), &target, work),
+        IoLocation::File(path) => {
+            let source = File::open(path).map_err(from.error_mapper())?;
             let length = source
                 .metadata()
                 .ok()
                 .filter(std::fs::Metadata::is_file)
                 .map(|found| found.len());
-            decrypted(&keys, source, (length, &from), &target, work)
+            decrypt_to(&keys, source, (length, &from), &target, work)
         }
     })
     .await?;
@@ -169,34 +169,34 @@ fn show(done: Option<(PathBuf, u64)>, context: &Context) -> Result {
 }
 
 /// Decrypts `source` to `to`. Returns the path written and the data size in bytes, or `None` for standard output.
-fn decrypted(
+fn decrypt_to(
     keys: &[Identity],
     source: impl Read,
-    (length, from): (Option<u64>, &Place),
-    to: &Place,
-    work: &Work,
+    (length, from): (Option<u64>, &IoLocation),
+    to: &IoLocation,
+    work: &InterruptibleWork,
 ) -> Result<Option<(PathBuf, u64)>> {
-    let content = Decryptor::new(keys, source).map_err(|why| from.fault()(why.into()))?;
+    let content = Decryptor::new(keys, source).map_err(|why| from.error_mapper()(why.into()))?;
     let total = length.and_then(|length| content.content_length(length));
-    written((content, total), from, to, work)
+    write_plaintext((content, total), from, to, work)
 }
 
-/// Writes decrypted data, whose length may be known in advance. The return value is the same as for [`decrypted`].
-fn written(
+/// Writes decrypted data, whose length may be known in advance. The return value is the same as for [`decrypt_to`].
+fn write_plaintext(
     (mut content, total): (impl Read, Option<u64>),
-    from: &Place,
-    to: &Place,
-    work: &Work,
+    from: &IoLocation,
+    to: &IoLocation,
+    work: &InterruptibleWork,
 ) -> Result<Option<(PathBuf, u64)>> {
     let mut progress = Progress::new(total, work);
-    let Place::File(path) = to else {
+    let IoLocation::File(path) = to else {
         progress.copy((&mut content, from), (&mut io::stdout().lock(), to))?;
         return Ok(None);
     };
     let mut start = Zeroizing::new(Vec::new());
-    Read::take(&mut content, START)
+    Read::take(&mut content, SNIFF_BYTES)
         .read_to_end(&mut start)
-        .map_err(from.fault())?;
+        .map_err(from.error_mapper())?;
     let is_folder = folder::is_packed(&start);
     let mut content = Cursor::new(&*start).chain(content);
     // The folder `patients` was encrypted as `patients.tar.age`, so drop the `.tar` extension too.

@@ -13,10 +13,10 @@ use crypto::{
     shell_path,
 };
 use serde_json::json;
-use tabular::{Converted, PUBLICATION_NOTICE, Table};
+use tabular::{ConversionSummary, PUBLICATION_NOTICE, Table};
 
 use super::{
-    KeyOption, Place, Progress,
+    IoLocation, KeyOption, Progress,
     folder::{self, Folder},
     record::{KeyRecord, file_time},
     signed_table,
@@ -27,7 +27,7 @@ use crate::{
     error::{Result, argument, bail, usage},
     support::{
         files,
-        new_file::{Work, directory, refuse_existing},
+        new_file::{InterruptibleWork, directory, refuse_existing},
     },
 };
 
@@ -74,36 +74,36 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
         args.recipient.clone()
     };
     let table = args.table.as_deref().map(table::read).transpose()?;
-    let from = Place::of(&args.source, "standard input");
+    let from = IoLocation::from_path(&args.source, "standard input");
     let source = match &from {
-        Place::File(path) if path.is_dir() && table.is_some() => {
+        IoLocation::File(path) if path.is_dir() && table.is_some() => {
             return Err(argument!("--table requires a single file, but {from} is a directory"));
         }
-        Place::Stream(_) => None,
-        Place::File(path) if path.is_dir() => Some(Source::Folder(Folder::new(path, args.follow_links)?)),
-        Place::File(path) => Some(Source::File(File::open(path).map_err(from.fault())?)),
+        IoLocation::Stream(_) => None,
+        IoLocation::File(path) if path.is_dir() => Some(Source::Folder(Folder::new(path, args.follow_links)?)),
+        IoLocation::File(path) => Some(Source::File(File::open(path).map_err(from.error_mapper())?)),
     };
-    let to = Place::of(&target(&args, source.as_ref(), table.as_ref())?, "standard output");
+    let to = IoLocation::from_path(&target(&args, source.as_ref(), table.as_ref())?, "standard output");
     if let Some(Source::Folder(folder)) = &source {
         check_outside(folder, &args.key.key, "the key")?;
-        if let Place::File(file) = &to {
+        if let IoLocation::File(file) = &to {
             check_outside(folder, directory(file), "the encrypted file")?;
         }
     }
     let target = to.clone();
-    let mut label = label_of(&to, &args.source, source.as_ref(), table.as_ref());
+    let mut label = build_label(&to, &args.source, source.as_ref(), table.as_ref());
     let record = if args.recipient.is_empty() {
-        KeyRecord::of(&args.key.key)
+        KeyRecord::load(&args.key.key)
     } else {
         KeyRecord::default()
     };
     if let Some(table) = &table {
         bind(&mut label, table, args.contract.as_deref(), &record, context)?;
     }
-    let label = record.next(label);
+    let label = record.next_label(label);
     let marked = label.clone();
     let leaves_out = args.leave_out;
-    let encrypted = Work::run(move |work| {
+    let encrypted = InterruptibleWork::run(move |work| {
         let recipients = (recipients.as_slice(), &marked);
         let content = Content {
             source,
@@ -111,26 +111,26 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
             table: table.as_ref().map(|table| Conversion { table, leaves_out }),
         };
         match &target {
-            Place::Stream(_) => encrypt(recipients, content, (io::stdout().lock(), &target), work),
+            IoLocation::Stream(_) => encrypt(recipients, content, (io::stdout().lock(), &target), work),
             // The file is encrypted, so it can be world-readable.
-            Place::File(file) => work.write_new(file, 0o666, |output| {
+            IoLocation::File(file) => work.write_new(file, 0o666, |output| {
                 encrypt(recipients, content, (output, &target), work)
             }),
         }
     })
     .await?;
     if args.recipient.is_empty() {
-        remember(&label, &args.key, context);
+        record_version(&label, &args.key, context);
     }
-    if let Encrypted::Table(converted) = &encrypted {
+    if let EncryptionSummary::Table(converted) = &encrypted {
         table::warn(&converted.warnings, context);
     }
-    let Place::File(file) = to else { return Ok(()) };
+    let IoLocation::File(file) = to else { return Ok(()) };
     let shown = file.display();
     let (value, size) = match &encrypted {
-        Encrypted::Bytes(size) => (json!({ "size": size }), format!("{size} bytes of data")),
-        Encrypted::Table(converted) => {
-            let size = format!("{}, at {}", table::counted(converted), file_time(label.number));
+        EncryptionSummary::Bytes(size) => (json!({ "size": size }), format!("{size} bytes of data")),
+        EncryptionSummary::Table(converted) => {
+            let size = format!("{}, at {}", table::summarise_counts(converted), file_time(label.number));
             (table::as_json(converted), size)
         }
     };
@@ -149,7 +149,7 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
 /// The contract is inferred only for the first file of a table that was already signed for exactly one contract. Any
 /// other file could equally be meant for a different contract.
 fn bind(label: &mut DataLabel, table: &Table, contract: Option<&str>, record: &KeyRecord, context: &Context) -> Result {
-    let name = signed_table::name_of(table);
+    let name = signed_table::data_name(table);
     let description = signed_table::digest(table);
     let granted = record.contracts(name);
     let contract = match (contract, record.awaiting_file(name, &description).as_slice()) {
@@ -210,12 +210,12 @@ fn next_step(args: &EncryptArgs, file: &Path, label: &DataLabel, record: &KeyRec
 
 /// Builds the label embedded in the encrypted file. It contains the time and a name, taken from the table, the output
 /// file or the source.
-fn label_of(to: &Place, source_path: &Path, source: Option<&Source>, table: Option<&Table>) -> DataLabel {
+fn build_label(to: &IoLocation, source_path: &Path, source: Option<&Source>, table: Option<&Table>) -> DataLabel {
     let name_of = |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned());
     let name = match (table, to, source) {
         // Use the table name, because grants identify a table's versions by that name wherever the file is stored.
-        (Some(table), ..) => Some(signed_table::name_of(table).to_owned()),
-        (_, Place::File(file), _) => name_of(file),
+        (Some(table), ..) => Some(signed_table::data_name(table).to_owned()),
+        (_, IoLocation::File(file), _) => name_of(file),
         (_, _, Some(Source::Folder(folder))) => Some(format!("{}.tar", folder.name())),
         (_, _, Some(Source::File(_))) => name_of(source_path),
         (_, _, None) => None,
@@ -227,7 +227,7 @@ fn label_of(to: &Place, source_path: &Path, source: Option<&Source>, table: Opti
 }
 
 /// Records the new version next to the key file, for use by the next grant.
-fn remember(label: &DataLabel, key: &KeyOption, context: &Context) {
+fn record_version(label: &DataLabel, key: &KeyOption, context: &Context) {
     if let Err(why) = KeyRecord::update(&key.key, |record| record.add(label)) {
         context.remark(&format!(
             "warning: could not record this version next to the key file, so pass --since FILE when you grant the \
@@ -241,7 +241,7 @@ fn target(args: &EncryptArgs, source: Option<&Source>, table: Option<&Table>) ->
     let to = match (&args.to, source) {
         (Some(to), _) => to.clone(),
         (None, Some(Source::File(_))) if table.is_some() => {
-            let name = table.map(signed_table::name_of).unwrap_or_default();
+            let name = table.map(signed_table::data_name).unwrap_or_default();
             args.source.with_file_name(format!("{name}.age"))
         }
         (None, None) => PathBuf::from("-"),
@@ -279,43 +279,50 @@ fn check_outside(folder: &Folder, path: &Path, what: &str) -> Result {
 /// The data to encrypt: a source or standard input, optionally converted as a table.
 struct Content<'a> {
     source: Option<Source>,
-    from: &'a Place,
+    from: &'a IoLocation,
     table: Option<Conversion<'a>>,
 }
 
 /// Summary of the encrypted data: a byte count, or the outcome of a table conversion.
-enum Encrypted {
+enum EncryptionSummary {
     Bytes(u64),
-    Table(Converted),
+    Table(ConversionSummary),
 }
 
 /// Encrypts the content to `output`, and returns a summary of what was encrypted.
 fn encrypt(
     (recipients, label): (&[Recipient], &DataLabel),
     content: Content<'_>,
-    (output, to): (impl Write, &Place),
-    work: &Work,
-) -> Result<Encrypted> {
+    (output, to): (impl Write, &IoLocation),
+    work: &InterruptibleWork,
+) -> Result<EncryptionSummary> {
     let mut output =
-        Encryptor::labelled(recipients, &label.to_bytes(), output).map_err(|why| to.fault()(why.into()))?;
+        Encryptor::labelled(recipients, &label.to_bytes(), output).map_err(|why| to.error_mapper()(why.into()))?;
     let Content { source, from, table } = content;
     let encrypted = match (source, table) {
         (Some(Source::File(file)), Some(table)) => {
-            Encrypted::Table(table::write(table, Some(file), (from, to), &mut output, work)?)
+            EncryptionSummary::Table(table::write(table, Some(file), (from, to), &mut output, work)?)
         }
-        (_, Some(table)) => Encrypted::Table(table::write(table, None, (from, to), &mut output, work)?),
-        (None, None) => {
-            Encrypted::Bytes(Progress::new(None, work).copy((&mut io::stdin().lock(), from), (&mut output, to))?)
+        (_, Some(table)) => EncryptionSummary::Table(table::write(table, None, (from, to), &mut output, work)?),
+        (None, None) => EncryptionSummary::Bytes(
+            Progress::new(None, work).copy((&mut io::stdin().lock(), from), (&mut output, to))?,
+        ),
+        (Some(Source::Folder(folder)), None) => {
+            EncryptionSummary::Bytes(folder::pack(&folder, (&mut output, to), work)?)
         }
-        (Some(Source::Folder(folder)), None) => Encrypted::Bytes(folder::pack(&folder, (&mut output, to), work)?),
-        (Some(Source::File(file)), None) => Encrypted::Bytes(whole_file(file, from, (&mut output, to), work)?),
+        (Some(Source::File(file)), None) => EncryptionSummary::Bytes(whole_file(file, from, (&mut output, to), work)?),
     };
-    output.finish().map_err(to.fault())?;
+    output.finish().map_err(to.error_mapper())?;
     Ok(encrypted)
 }
 
-fn whole_file(mut file: File, from: &Place, output: (&mut impl Write, &Place), work: &Work) -> Result<u64> {
-    let before = file.metadata().map_err(from.fault())?;
+fn whole_file(
+    mut file: File,
+    from: &IoLocation,
+    output: (&mut impl Write, &IoLocation),
+    work: &InterruptibleWork,
+) -> Result<u64> {
+    let before = file.metadata().map_err(from.error_mapper())?;
     if !before.is_file() {
         // A pipe or device has no known length.
         return Progress::new(None, work).copy((&mut file, from), output);

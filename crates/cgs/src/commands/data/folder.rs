@@ -16,21 +16,21 @@ use std::{
 use rustix::fs::{Access, access};
 use tar::{Archive, EntryType, Header};
 
-use super::{Place, Progress};
+use super::{IoLocation, Progress};
 use crate::{
     error::{CliError, Result, usage},
-    support::new_file::Work,
+    support::new_file::InterruptibleWork,
 };
 
 /// Size of a tar block, in bytes.
 const BLOCK: usize = 512;
 /// PAX record before the first entry, which distinguishes a packed folder from a tar file that was encrypted as an
 /// ordinary file. Other tools ignore the record.
-const MARK: &[u8] = b"28 comment=cgs data encrypt\n";
+const FOLDER_MARKER: &[u8] = b"28 comment=cgs data encrypt\n";
 /// Maximum length of a path in an archive, in bytes, matching Linux.
 const MAX_PATH: u64 = 4096;
 /// Maximum number of entries listed in an error message.
-const MAX_NAMED: usize = 5;
+const MAX_LISTED_ENTRIES: usize = 5;
 
 /// A folder whose entries have all been checked to be readable.
 pub(super) struct Folder {
@@ -63,8 +63,8 @@ impl Folder {
             folder.size = size;
             return Ok(folder);
         }
-        let more = faults.len().saturating_sub(MAX_NAMED);
-        faults.truncate(MAX_NAMED);
+        let more = faults.len().saturating_sub(MAX_LISTED_ENTRIES);
+        faults.truncate(MAX_LISTED_ENTRIES);
         if more > 0 {
             faults.push(format!("and {more} more"));
         }
@@ -106,7 +106,7 @@ impl Folder {
         names.sort();
         for name in names {
             let path = folder.join(name);
-            match self.look_at(&path) {
+            match self.inspect_entry(&path) {
                 Err(why) => visit(&path, Err(why))?,
                 Ok(found) if found.is_dir() => {
                     let id = (found.dev(), found.ino());
@@ -126,7 +126,7 @@ impl Folder {
     }
 
     /// Returns an entry's metadata, or the reason why it cannot be archived.
-    fn look_at(&self, path: &Path) -> Result<Metadata, String> {
+    fn inspect_entry(&self, path: &Path) -> Result<Metadata, String> {
         let mut found = path.symlink_metadata().map_err(|why| why.to_string())?;
         if found.is_symlink() {
             if !self.follows_links {
@@ -147,8 +147,8 @@ impl Folder {
 type Visit<'a> = dyn FnMut(&Path, Result<&Metadata, String>) -> Result + 'a;
 
 /// Fails if a file has changed since `before`, or if it was not read completely.
-pub(super) fn check_unchanged(file: &File, before: &Metadata, read: u64, place: &Place) -> Result {
-    let after = file.metadata().map_err(place.fault())?;
+pub(super) fn check_unchanged(file: &File, before: &Metadata, read: u64, place: &IoLocation) -> Result {
+    let after = file.metadata().map_err(place.error_mapper())?;
     let is_same =
         after.len() == before.len() && read == before.len() && after.modified().ok() == before.modified().ok();
     if is_same {
@@ -160,13 +160,22 @@ pub(super) fn check_unchanged(file: &File, before: &Metadata, read: u64, place: 
 }
 
 /// Writes a folder as a tar archive, and returns the total size of its files in bytes.
-pub(super) fn pack(folder: &Folder, (output, to): (&mut impl Write, &Place), work: &Work) -> Result<u64> {
+pub(super) fn pack(
+    folder: &Folder,
+    (output, to): (&mut impl Write, &IoLocation),
+    work: &InterruptibleWork,
+) -> Result<u64> {
     let mut progress = Progress::new(Some(folder.size), work);
     let prefix = folder.name();
     let mut size = 0;
-    write_extension((output, to), EntryType::XGlobalHeader, "pax_global_header", MARK)?;
+    write_extension(
+        (output, to),
+        EntryType::XGlobalHeader,
+        "pax_global_header",
+        FOLDER_MARKER,
+    )?;
     folder.walk(&mut |path, found| {
-        let from = Place::File(path.to_owned());
+        let from = IoLocation::File(path.to_owned());
         let found = found.map_err(|why| {
             CliError::Conflict(format!(
                 "{from} changed during encryption and can no longer be archived: {why}"
@@ -185,8 +194,8 @@ pub(super) fn pack(folder: &Folder, (output, to): (&mut impl Write, &Place), wor
             header.set_entry_type(EntryType::Directory);
             return write_header((output, to), header, &name, 0);
         }
-        let mut file = File::open(path).map_err(from.fault())?;
-        let before = file.metadata().map_err(from.fault())?;
+        let mut file = File::open(path).map_err(from.error_mapper())?;
+        let before = file.metadata().map_err(from.error_mapper())?;
         header.set_entry_type(EntryType::Regular);
         write_header((output, to), header, &name, before.len())?;
         let read = progress.copy((&mut Read::take(&mut file, before.len()), &from), (output, to))?;
@@ -195,12 +204,12 @@ pub(super) fn pack(folder: &Folder, (output, to): (&mut impl Write, &Place), wor
         pad((output, to), read)
     })?;
     progress.end();
-    output.write_all(&[0; 2 * BLOCK]).map_err(to.fault())?;
+    output.write_all(&[0; 2 * BLOCK]).map_err(to.error_mapper())?;
     Ok(size)
 }
 
 /// Writes an entry's header, preceded by a GNU long-name entry if the name does not fit.
-fn write_header((output, to): (&mut impl Write, &Place), mut header: Header, name: &[u8], size: u64) -> Result {
+fn write_header((output, to): (&mut impl Write, &IoLocation), mut header: Header, name: &[u8], size: u64) -> Result {
     header.set_size(size);
     let field = &mut header.as_old_mut().name;
     if name.len() > field.len() {
@@ -213,11 +222,16 @@ fn write_header((output, to): (&mut impl Write, &Place), mut header: Header, nam
     }
     field.iter_mut().zip(name).for_each(|(to, from)| *to = *from);
     header.set_cksum();
-    output.write_all(header.as_bytes()).map_err(to.fault())
+    output.write_all(header.as_bytes()).map_err(to.error_mapper())
 }
 
 /// Writes a metadata entry, such as a PAX global header or a GNU long name.
-fn write_extension((output, to): (&mut impl Write, &Place), kind: EntryType, name: &str, content: &[u8]) -> Result {
+fn write_extension(
+    (output, to): (&mut impl Write, &IoLocation),
+    kind: EntryType,
+    name: &str,
+    content: &[u8],
+) -> Result {
     let mut header = if kind.is_pax_global_extensions() {
         Header::new_ustar()
     } else {
@@ -226,35 +240,37 @@ fn write_extension((output, to): (&mut impl Write, &Place), kind: EntryType, nam
     header.set_entry_type(kind);
     header.set_mode(0o644);
     write_header((output, to), header, name.as_bytes(), content.len() as u64)?;
-    output.write_all(content).map_err(to.fault())?;
+    output.write_all(content).map_err(to.error_mapper())?;
     pad((output, to), content.len() as u64)
 }
 
 /// Pads an entry's content to a whole number of blocks.
-fn pad((output, to): (&mut impl Write, &Place), length: u64) -> Result {
+fn pad((output, to): (&mut impl Write, &IoLocation), length: u64) -> Result {
     let rest = usize::try_from(length.next_multiple_of(BLOCK as u64) - length).unwrap_or_default();
     output
         .write_all([0; BLOCK].get(..rest).unwrap_or_default())
-        .map_err(to.fault())
+        .map_err(to.error_mapper())
 }
 
 /// Returns `true` if the first two blocks of decrypted data identify a packed folder.
 pub(super) fn is_packed(start: &[u8]) -> bool {
-    start.get(BLOCK..).is_some_and(|record| record.starts_with(MARK))
+    start
+        .get(BLOCK..)
+        .is_some_and(|record| record.starts_with(FOLDER_MARKER))
 }
 
 /// Extracts an archive into a new folder, stripping the top-level directory, and returns the total size of the files in
 /// bytes. Only regular files and directories are accepted, so nothing can be written outside the folder.
 pub(super) fn unpack(
-    (archive, from): (&mut impl Read, &Place),
+    (archive, from): (&mut impl Read, &IoLocation),
     folder: &Path,
     progress: &mut Progress<'_>,
 ) -> Result<u64> {
     let mut archive = Archive::new(archive);
     let mut long_name = None;
     let mut size = 0;
-    for entry in archive.entries().map_err(from.fault())?.raw(true) {
-        let mut entry = entry.map_err(from.fault())?;
+    for entry in archive.entries().map_err(from.error_mapper())?.raw(true) {
+        let mut entry = entry.map_err(from.error_mapper())?;
         let kind = entry.header().entry_type();
         if kind.is_pax_global_extensions() {
             continue;
@@ -263,14 +279,15 @@ pub(super) fn unpack(
             let mut name = Vec::new();
             Read::take(&mut entry, MAX_PATH + 1)
                 .read_to_end(&mut name)
-                .map_err(from.fault())?;
+                .map_err(from.error_mapper())?;
             long_name = Some(name);
             continue;
         }
         let name = long_name.take().unwrap_or_else(|| entry.path_bytes().into_owned());
         let name = name.split(|byte| *byte == 0).next().unwrap_or_default();
         let path = folder.join(
-            inner_path(name).ok_or_else(|| unexpected(from, name, "its path points outside the output directory"))?,
+            inner_path(name)
+                .ok_or_else(|| unexpected_entry(from, name, "its path points outside the output directory"))?,
         );
         let mode = entry.header().mode().unwrap_or_default();
         let modified = entry.header().mtime().unwrap_or_default();
@@ -279,25 +296,29 @@ pub(super) fn unpack(
                 fs::create_dir(&path).map_err(CliError::file(&path))?;
             }
         } else if kind.is_file() {
-            let to = Place::File(path.clone());
+            let to = IoLocation::File(path.clone());
             let mode = if mode & 0o100 == 0 { 0o600 } else { 0o700 };
             let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&path);
-            let mut file = file.map_err(to.fault())?;
+            let mut file = file.map_err(to.error_mapper())?;
             size += progress.copy((&mut entry, from), (&mut file, &to))?;
             // An out-of-range modification time is ignored rather than failing the extraction.
             let _ = UNIX_EPOCH
                 .checked_add(Duration::from_secs(modified))
                 .map(|time| file.set_modified(time));
         } else {
-            return Err(unexpected(from, name, "it is neither a regular file nor a directory"));
+            return Err(unexpected_entry(
+                from,
+                name,
+                "it is neither a regular file nor a directory",
+            ));
         }
     }
     // Read the source to its end, which verifies that it was not truncated.
-    io::copy(archive.into_inner(), &mut io::sink()).map_err(from.fault())?;
+    io::copy(archive.into_inner(), &mut io::sink()).map_err(from.error_mapper())?;
     Ok(size)
 }
 
-fn unexpected(from: &Place, name: &[u8], why: &str) -> CliError {
+fn unexpected_entry(from: &IoLocation, name: &[u8], why: &str) -> CliError {
     let name = String::from_utf8_lossy(name);
     CliError::NotAsExpected(format!(
         "{from} contains an entry {name:?} that cannot be extracted, because {why}. Nothing was written"
@@ -325,13 +346,13 @@ mod tests {
 
     /// Unpacks a single-entry archive into `room/data`, returning the error message on failure.
     fn unpacked(room: &Path, kind: EntryType, name: &str) -> Result<(), String> {
-        let place = Place::Stream("an archive");
+        let place = IoLocation::Stream("an archive");
         let mut archive = Vec::new();
         write_extension(
             (&mut archive, &place),
             EntryType::XGlobalHeader,
             "pax_global_header",
-            MARK,
+            FOLDER_MARKER,
         )
         .unwrap();
         assert!(is_packed(&archive));
@@ -341,7 +362,7 @@ mod tests {
         header.set_link_name("/etc/hostname").unwrap();
         write_header((&mut archive, &place), header, name.as_bytes(), 0).unwrap();
         archive.extend([0; 2 * BLOCK]);
-        let work = Work::default();
+        let work = InterruptibleWork::default();
         let fill = |folder: &Path| unpack((&mut &*archive, &place), folder, &mut Progress::new(None, &work));
         work.make_folder(&room.join("data"), fill)
             .map(drop)
@@ -396,7 +417,7 @@ mod tests {
         let path = scratch.path().join("growing.csv");
         fs::write(&path, "row\n").unwrap();
         let file = File::open(&path).unwrap();
-        let place = Place::File(path.clone());
+        let place = IoLocation::File(path.clone());
         let before = file.metadata().unwrap();
         check_unchanged(&file, &before, 4, &place).unwrap();
         assert!(

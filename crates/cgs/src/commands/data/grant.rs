@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tabular::Table;
 
 use super::{
-    KeyOption, Place,
+    IoLocation, KeyOption,
     record::{DefaultFile, KeyRecord, file_time},
     signed_table,
 };
@@ -20,7 +20,7 @@ use crate::{
     commands::secret,
     context::{Context, Session},
     error::{CliError, Result, usage},
-    support::new_file::Work,
+    support::new_file::InterruptibleWork,
 };
 
 /// Arguments of `cgs data grant`.
@@ -102,7 +102,7 @@ impl GrantArgs {
     /// data is a table.
     pub(super) async fn prepare(&self, table: Option<&Table>, context: &Context) -> Result<PreparedGrant> {
         let (keys, key_file) = self.key.read_with_text(context)?;
-        let record = KeyRecord::of(&self.key.key);
+        let record = KeyRecord::load(&self.key.key);
         let table = table.map(|table| TableGrant {
             name: self.name.clone(),
             since: TableGrant::NO_FILE,
@@ -135,7 +135,7 @@ impl GrantArgs {
 
 pub(super) async fn run(args: &GrantArgs, session: &Session, context: &Context) -> Result {
     let GrantArgs { contract, name, .. } = args;
-    let table = signed_table::signed(contract, name, session).await?;
+    let table = signed_table::signed_description(contract, name, session).await?;
     let grant = args.prepare(table.as_ref(), context).await?;
     if grant.lacks_file() {
         return Err(usage!(
@@ -167,7 +167,7 @@ pub(super) async fn run(args: &GrantArgs, session: &Session, context: &Context) 
         ));
     }
     let file = args.key.key.display();
-    let described = described(&grant.files);
+    let described = describe_files(&grant.files);
     let value = json!({ "secretId": id, "contractId": contract, "name": name, "files": described.0 });
     context.show(&value, || {
         let result = if missing.is_empty() {
@@ -225,7 +225,7 @@ async fn missing_steps(contract: &str, session: &Session) -> Result<String> {
 }
 
 /// Describes the granted files as JSON and as human-readable text.
-fn described(files: &GrantedFiles) -> (Value, String) {
+fn describe_files(files: &GrantedFiles) -> (Value, String) {
     match files {
         GrantedFiles::Only(version) => {
             let root = hex::encode(version.root());
@@ -274,7 +274,8 @@ impl FilesOption {
         let name = args.name.clone();
         if let Some(path) = self.only.clone().or_else(|| self.since.clone()) {
             let is_only = self.only.is_some();
-            return Work::run(move |work| read_file(&keys, &path, is_only.then_some(work), &name, table)).await;
+            return InterruptibleWork::run(move |work| read_file(&keys, &path, is_only.then_some(work), &name, table))
+                .await;
         }
         if self.any {
             return Ok(GrantedFiles::Any);
@@ -318,7 +319,7 @@ fn default_table_file(table: TableGrant, record: &KeyRecord, is_signing: bool) -
 }
 
 /// Rejects a file that was encrypted as a different table, with a different description or for a different contract.
-fn check_table_file(table: &TableGrant, label: &DataLabel, place: &Place) -> Result {
+fn check_table_file(table: &TableGrant, label: &DataLabel, place: &IoLocation) -> Result {
     let TableGrant { name, contract, .. } = table;
     let found = match table.check(label) {
         Err(TableMismatch::Name) if label.description.is_some() => format!("as the table {:?}", label.name),
@@ -336,20 +337,21 @@ fn check_table_file(table: &TableGrant, label: &DataLabel, place: &Place) -> Res
 fn read_file(
     keys: &[Identity],
     path: &std::path::Path,
-    whole: Option<&Work>,
+    whole: Option<&InterruptibleWork>,
     name: &str,
     table: Option<TableGrant>,
 ) -> Result<GrantedFiles> {
-    let place = Place::of(path, "standard input");
-    let open = || File::open(path).map_err(place.fault());
-    let opened = Decryptor::new(keys, open()?).map_err(|why| place.fault()(why.into()))?;
+    let place = IoLocation::from_path(path, "standard input");
+    let open = || File::open(path).map_err(place.error_mapper());
+    let opened = Decryptor::new(keys, open()?).map_err(|why| place.error_mapper()(why.into()))?;
     let label = opened.label().and_then(DataLabel::from_bytes);
     if let Some((table, label)) = table.as_ref().zip(label.as_ref()) {
         check_table_file(table, label, &place)?;
     }
     if let Some(work) = whole {
-        let length = path.metadata().map_err(place.fault())?.len();
-        let version = DataVersion::of(super::Checked::new(open()?, work), length).map_err(place.fault())?;
+        let length = path.metadata().map_err(place.error_mapper())?.len();
+        let version =
+            DataVersion::of(super::InterruptibleReader::new(open()?, work), length).map_err(place.error_mapper())?;
         work.check()?;
         return Ok(GrantedFiles::Only(Arc::new(version)));
     }

@@ -30,7 +30,7 @@ pub(super) struct KeyRecord {
     encrypted: BTreeMap<String, u64>,
     /// The most recent grant for each contract and data name.
     #[serde(default)]
-    granted: BTreeMap<String, GrantedSince>,
+    granted: BTreeMap<String, RecordedGrant>,
     /// The newest file for each combination of table name, description and contract, ordered oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     tables: Vec<TableFile>,
@@ -60,7 +60,7 @@ pub(super) enum DefaultFile {
 
 /// The details needed to reconstruct a previous grant.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct GrantedSince {
+struct RecordedGrant {
     name: String,
     since: u64,
     is_asked: bool,
@@ -71,8 +71,8 @@ struct GrantedSince {
 
 impl KeyRecord {
     /// Loads the record for a key file, or returns an empty record if there is none.
-    pub(super) fn of(key: &Path) -> Self {
-        let text = std::fs::read_to_string(file_of(key)).unwrap_or_default();
+    pub(super) fn load(key: &Path) -> Self {
+        let text = std::fs::read_to_string(record_path(key)).unwrap_or_default();
         serde_json::from_str(&text).unwrap_or_default()
     }
 
@@ -86,10 +86,10 @@ impl KeyRecord {
         // not support locks.
         let opened = File::open(key).map_err(CliError::file(key))?;
         let _ = opened.lock();
-        let mut record = Self::of(key);
+        let mut record = Self::load(key);
         change(&mut record);
         let text = serde_json::to_string_pretty(&record).map_err(std::io::Error::from)?;
-        new_file::replace(&file_of(key), text.as_bytes())
+        new_file::replace(&record_path(key), text.as_bytes())
     }
 
     /// Records a newly encrypted file version.
@@ -137,7 +137,7 @@ impl KeyRecord {
     }
 
     /// Returns `label` with a version number above all previous versions, even if the clock was set back.
-    pub(super) fn next(&self, label: DataLabel) -> DataLabel {
+    pub(super) fn next_label(&self, label: DataLabel) -> DataLabel {
         let after = self
             .newest(&label.name)
             .map_or(0, |newest| newest.number.saturating_add(1));
@@ -161,10 +161,10 @@ impl KeyRecord {
         let newest = described().max_by_key(|file| file.number);
         let unbound = plain.or(newest.filter(|file| file.contract.is_none()).map(|file| file.number));
         let bound = described().find(|file| file.contract.as_deref() == Some(contract));
-        let granted = self.granted.get(&id(contract, name));
+        let granted = self.granted.get(&grant_id(contract, name));
         let number = unbound.or(bound.map(|file| file.number));
         let number = number.filter(|number| granted.is_none_or(|granted| granted.since <= *number));
-        let is_described = |granted: &&GrantedSince| granted.description.as_deref() == Some(description);
+        let is_described = |granted: &&RecordedGrant| granted.description.as_deref() == Some(description);
         let present = granted.filter(is_described).map(|granted| granted.since);
         let present = present.filter(|since| *since != TableGrant::NO_FILE);
         let Some(number) = number.or(present) else {
@@ -206,15 +206,15 @@ impl KeyRecord {
         self.grants_of(name).map(|(contract, _)| contract).collect()
     }
 
-    fn grants_of(&self, name: &str) -> impl Iterator<Item = (&str, &GrantedSince)> {
-        let end = id("", name);
+    fn grants_of(&self, name: &str) -> impl Iterator<Item = (&str, &RecordedGrant)> {
+        let end = grant_id("", name);
         let grants = self.granted.iter();
         grants.filter_map(move |(id, granted)| Some((id.strip_suffix(end.as_str())?, granted)))
     }
 
     /// Returns the files most recently granted to `contract` under `name`.
     pub(super) fn granted(&self, contract: &str, name: &str) -> Option<GrantedFiles> {
-        let granted = self.granted.get(&id(contract, name))?;
+        let granted = self.granted.get(&grant_id(contract, name))?;
         Some(match &granted.description {
             Some(description) => GrantedFiles::Table(TableGrant {
                 name: granted.name.clone(),
@@ -231,10 +231,10 @@ impl KeyRecord {
 
     /// Records a grant, replacing any previous grant for the same contract and name.
     pub(super) fn set_granted(&mut self, contract: &str, name: &str, files: &GrantedFiles) {
-        let id = id(contract, name);
+        let id = grant_id(contract, name);
         match files {
             GrantedFiles::Since { first, is_asked } => {
-                let granted = GrantedSince {
+                let granted = RecordedGrant {
                     name: first.name.clone(),
                     since: first.number,
                     is_asked: *is_asked,
@@ -243,7 +243,7 @@ impl KeyRecord {
                 self.granted.insert(id, granted);
             }
             GrantedFiles::Table(table) => {
-                let granted = GrantedSince {
+                let granted = RecordedGrant {
                     name: table.name.clone(),
                     since: table.since,
                     is_asked: true,
@@ -265,12 +265,12 @@ pub(super) fn file_time(number: u64) -> String {
         .unwrap_or_else(|| number.to_string())
 }
 
-fn id(contract: &str, name: &str) -> String {
+fn grant_id(contract: &str, name: &str) -> String {
     format!("{contract}/{name}")
 }
 
 /// Returns the path of a key's record, for example `data.key.versions` for `data.key`.
-fn file_of(key: &Path) -> PathBuf {
+fn record_path(key: &Path) -> PathBuf {
     let mut name = key.as_os_str().to_owned();
     name.push(".versions");
     name.into()
@@ -380,7 +380,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let key = folder.path().join("data.key");
         std::fs::write(&key, "").unwrap();
-        assert!(KeyRecord::of(&key).newest("adults").is_none());
+        assert!(KeyRecord::load(&key).newest("adults").is_none());
         let versions = [
             ("adults.csv", 5),
             ("adults.csv", 7),
@@ -399,10 +399,10 @@ mod tests {
             is_asked: true,
         };
         KeyRecord::update(&key, |record| record.set_granted("trial", "adults", &files)).unwrap();
-        let mut record = KeyRecord::of(&key);
+        let mut record = KeyRecord::load(&key);
         assert_eq!(record.newest("adults"), Some(DataLabel::new("adults.csv", 7)));
         assert_eq!(record.granted("trial", "adults"), Some(files));
-        let next = |number: u64| record.next(DataLabel::new("adults.csv", number)).number;
+        let next = |number: u64| record.next_label(DataLabel::new("adults.csv", number)).number;
         assert_eq!((next(4), next(99)), (8, 99));
         record.set_granted("trial", "adults", &GrantedFiles::Any);
         assert_eq!(record.granted("trial", "adults"), None);

@@ -6,7 +6,7 @@ use tabular::Table;
 use crate::{context::Session, error::Result};
 
 /// Returns a table's data name without the owner prefix.
-pub(super) fn name_of(table: &Table) -> &str {
+pub(super) fn data_name(table: &Table) -> &str {
     table.data.split_once('/').map_or(&table.data, |(_, name)| name)
 }
 
@@ -16,7 +16,7 @@ pub(super) fn digest(table: &Table) -> String {
 }
 
 /// Returns the table description that the caller has signed for the data called `name`, or `None` if there is none.
-pub(super) async fn signed(contract: &str, name: &str, session: &Session) -> Result<Option<Table>> {
+pub(super) async fn signed_description(contract: &str, name: &str, session: &Session) -> Result<Option<Table>> {
     if !tabular::is_name(name) {
         return Ok(None);
     }
@@ -31,5 +31,5 @@ pub(super) async fn signed(contract: &str, name: &str, session: &Session) -> Res
     let is_mine = approvers.any(|approver| Some(approver.id.as_str()) == session.me());
     let is_signed = is_mine && document.state == ContractState::Accepted;
     let table = Table::from_document(&document.data).ok();
-    Ok(table.filter(|table| is_signed && name_of(table) == name))
+    Ok(table.filter(|table| is_signed && data_name(table) == name))
 }

@@ -10,18 +10,20 @@ use std::{
 use client::ClientError;
 use crypto::shell_path;
 use serde_json::{Value, json};
-use tabular::{Converted, FileError, Guess, PUBLICATION_NOTICE, Table, Warning, convert, convert_leaving_out, guess};
+use tabular::{
+    ConversionSummary, FileError, Guess, PUBLICATION_NOTICE, Table, TableWarning, convert, convert_leaving_out, guess,
+};
 use workflows::tables::{NewTable, Progress as TableProgress};
 
-use super::{KeyOption, Place, Progress, grant::GrantArgs, record::file_time, signed_table::name_of};
+use super::{IoLocation, KeyOption, Progress, grant::GrantArgs, record::file_time, signed_table::data_name};
 use crate::{
     context::{Context, Session},
     error::{CliError, Result, usage},
-    support::{files, members::People, new_file::Work},
+    support::{files, members::MemberDirectory, new_file::InterruptibleWork},
 };
 
 /// The budget name in a generated table description, which the owner can change.
-const BUDGET: &str = "privacy of people";
+const DEFAULT_BUDGET: &str = "privacy of people";
 /// Maximum number of candidates for the person column to list in an error.
 const MAX_CANDIDATES: usize = 10;
 
@@ -35,7 +37,7 @@ pub(crate) struct DescribeArgs {
     #[arg(long, value_name = "OWNER/NAME")]
     data: Option<String>,
     /// Name of the contract's privacy budget that protects the people in this table
-    #[arg(long, value_name = "NAME", default_value = BUDGET)]
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_BUDGET)]
     budget: String,
     /// Column that identifies a person [default: the only plausible column]
     #[arg(long, value_name = "COLUMN")]
@@ -44,7 +46,7 @@ pub(crate) struct DescribeArgs {
 
 /// Infers a table description from a data file and prints it.
 pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
-    let from = Place::of(&args.file, "standard input");
+    let from = IoLocation::from_path(&args.file, "standard input");
     let data = match &args.data {
         Some(data) => data.clone(),
         None => format!(
@@ -55,27 +57,27 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
     };
     let place = from.clone();
     let person = args.person.clone();
-    let found = Work::run(move |work| {
+    let found = InterruptibleWork::run(move |work| {
         let read = |source: &mut dyn Read, total| {
             let mut progress = Progress::new(total, work);
             // Read the whole file. Its last rows may contain later dates or new values, which a description inferred
             // from a sample would reject.
-            let found = guess(Followed::new(source, &mut progress), u64::MAX, person.as_deref());
+            let found = guess(ProgressReader::new(source, &mut progress), u64::MAX, person.as_deref());
             progress.end();
-            found.map_err(|why| explain(why, &place, &place))
+            found.map_err(|why| to_cli_error(why, &place, &place))
         };
         match &place {
-            Place::Stream(_) => read(&mut io::stdin().lock(), None),
-            Place::File(path) => {
-                let mut file = File::open(path).map_err(place.fault())?;
-                let total = file.metadata().map_err(place.fault())?.len();
+            IoLocation::Stream(_) => read(&mut io::stdin().lock(), None),
+            IoLocation::File(path) => {
+                let mut file = File::open(path).map_err(place.error_mapper())?;
+                let total = file.metadata().map_err(place.error_mapper())?.len();
                 read(&mut file, Some(total))
             }
         }
     })
     .await?;
     let table = found.table(&data, &args.budget);
-    let table = table.ok_or_else(|| unknown_person(&found, &from))?;
+    let table = table.ok_or_else(|| unknown_person_error(&found, &from))?;
     warn(&found.warnings(), context);
     let guessed = if found.is_person_guessed {
         " (this is a guess; confirm or change it with --person COLUMN)"
@@ -83,8 +85,8 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
         ""
     };
     let source = match &from {
-        Place::File(path) => shell_path(path),
-        Place::Stream(_) => "FILE".to_owned(),
+        IoLocation::File(path) => shell_path(path),
+        IoLocation::Stream(_) => "FILE".to_owned(),
     };
     context.remark(&format!(
         "found {} rows, with people identified by {:?}{guessed}. Review the description and correct it if needed. \
@@ -108,7 +110,7 @@ fn table_name(file: &Path) -> String {
 }
 
 /// Returns an error that asks the data owner to choose the person column.
-fn unknown_person(found: &Guess, from: &Place) -> CliError {
+fn unknown_person_error(found: &Guess, from: &IoLocation) -> CliError {
     let candidates = found.candidates.iter().filter_map(|at| found.columns.get(*at));
     let candidates: Vec<String> = candidates
         .take(MAX_CANDIDATES)
@@ -128,7 +130,7 @@ fn unknown_person(found: &Guess, from: &Place) -> CliError {
 }
 
 /// Prints warnings about a file and its description.
-pub(super) fn warn(warnings: &[Warning], context: &Context) {
+pub(super) fn warn(warnings: &[TableWarning], context: &Context) {
     for warning in warnings {
         context.note(format!("warning: {warning}"));
     }
@@ -158,10 +160,10 @@ pub(super) async fn sign(args: SignArgs, session: &Session, context: &Context) -
         since,
     } = args;
     let table = read(&file)?;
-    let name = name_of(&table);
+    let name = data_name(&table);
     session.require_accepted(&contract).await?;
     let me = session.me().ok_or(ClientError::NoIdentity)?;
-    check_owner(&table, me, &People::new(session.members().await?))?;
+    check_owner(&table, me, &MemberDirectory::new(session.members().await?))?;
     check_budget(&table, &contract, session).await?;
     let new = NewTable::new(&contract, name, me, &table);
     let progress = new.progress(session).await?;
@@ -199,7 +201,7 @@ pub(super) async fn sign(args: SignArgs, session: &Session, context: &Context) -
 
 /// Rejects a table description that specifies a different owner, because clean rooms would look for that owner's data
 /// instead.
-fn check_owner(table: &Table, me: &str, people: &People) -> Result {
+fn check_owner(table: &Table, me: &str, people: &MemberDirectory) -> Result {
     let owner = table.data.split_once('/').map_or("", |(owner, _)| owner);
     if people.id(owner).is_ok_and(|id| id == me) {
         return Ok(());
@@ -207,7 +209,7 @@ fn check_owner(table: &Table, me: &str, people: &People) -> Result {
     let own = people.name(me);
     Err(usage!(
         "table.data: the owner is {owner:?}, but you are {own:?}. Change the value to {own}/{}",
-        name_of(table)
+        data_name(table)
     ))
 }
 
@@ -248,34 +250,34 @@ pub(super) struct Conversion<'a> {
 pub(super) fn write(
     conversion: Conversion<'_>,
     source: Option<File>,
-    places: (&Place, &Place),
+    places: (&IoLocation, &IoLocation),
     output: impl Write,
-    work: &Work,
-) -> Result<Converted> {
+    work: &InterruptibleWork,
+) -> Result<ConversionSummary> {
     let (from, to) = places;
     let mut progress = match &source {
-        Some(file) => Progress::new(Some(file.metadata().map_err(from.fault())?.len()), work),
+        Some(file) => Progress::new(Some(file.metadata().map_err(from.error_mapper())?.len()), work),
         None => Progress::new(None, work),
     };
     let source: Box<dyn Read> = match source {
         Some(file) => Box::new(file),
         None => Box::new(io::stdin().lock()),
     };
-    let source = Followed::new(source, &mut progress);
+    let source = ProgressReader::new(source, &mut progress);
     let converted = if conversion.leaves_out {
         convert_leaving_out(conversion.table, source, output)
     } else {
         convert(conversion.table, source, output)
     };
     progress.end();
-    converted.map_err(|why| explain(why, from, to))
+    converted.map_err(|why| to_cli_error(why, from, to))
 }
 
 /// Converts a `FileError` to a `CliError` that identifies the affected file.
-fn explain(why: FileError, from: &Place, to: &Place) -> CliError {
+fn to_cli_error(why: FileError, from: &IoLocation, to: &IoLocation) -> CliError {
     match why {
-        FileError::Read(why) => from.fault()(why),
-        FileError::Write(why) => to.fault()(why),
+        FileError::Read(why) => from.error_mapper()(why),
+        FileError::Write(why) => to.error_mapper()(why),
         FileError::Misfits(misfits) if !misfits.excessive.is_empty() => usage!(
             "{from}: {misfits}\nCorrect the file or its description. To accept these changes and omit any invalid \
              values, pass --leave-out"
@@ -288,7 +290,7 @@ fn explain(why: FileError, from: &Place, to: &Place) -> CliError {
 }
 
 /// Summarises how many rows were written and how many invalid values were omitted.
-pub(super) fn counted(converted: &Converted) -> String {
+pub(super) fn summarise_counts(converted: &ConversionSummary) -> String {
     let mut text = format!("{} rows", converted.rows);
     if converted.left_out > 0 {
         let values = if converted.left_out == 1 { "value" } else { "values" };
@@ -298,7 +300,7 @@ pub(super) fn counted(converted: &Converted) -> String {
 }
 
 /// Returns the row counts and warnings of a conversion as JSON.
-pub(super) fn as_json(converted: &Converted) -> Value {
+pub(super) fn as_json(converted: &ConversionSummary) -> Value {
     json!({
         "rows": converted.rows, "rowsWithoutPerson": converted.without_person, "valuesLeftOut": converted.left_out,
         "warnings": converted.warnings.iter().map(ToString::to_string).collect::<Vec<_>>(),
@@ -306,18 +308,18 @@ pub(super) fn as_json(converted: &Converted) -> Value {
 }
 
 /// A reader that reports its progress, and fails once the command is interrupted.
-struct Followed<'a, 'b, R> {
+struct ProgressReader<'a, 'b, R> {
     source: R,
     progress: &'a mut Progress<'b>,
 }
 
-impl<'a, 'b, R> Followed<'a, 'b, R> {
+impl<'a, 'b, R> ProgressReader<'a, 'b, R> {
     fn new(source: R, progress: &'a mut Progress<'b>) -> Self {
         Self { source, progress }
     }
 }
 
-impl<R: Read> Read for Followed<'_, '_, R> {
+impl<R: Read> Read for ProgressReader<'_, '_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.source.read(buffer)?;
         self.progress

@@ -20,14 +20,14 @@ use super::{
     environment::expect,
     parties::Party,
     state::Scenario,
-    training::{self, Measured},
+    training::{self, ModelMetrics},
 };
 use crate::{
     commands::receipt,
     error::{CliError, Result},
     support::{
-        local_api::Answer,
-        local_service::{Room, Sidecar, free_port, write},
+        local_api::SidecarResponse,
+        local_service::{Sidecar, SidecarSetup, free_port, write},
     },
 };
 
@@ -52,7 +52,7 @@ pub(super) async fn protect_inputs(scenario: &Scenario<'_>) -> Result<[Protected
         let (data, key) = DataSet::protect(name, data, &directory)?;
         let secret = party.put_secret(CONTRACT, name, &key).await?;
         party
-            .tell(format!(
+            .print_step(format!(
                 "encrypts {name} ({content}) and stores the key for this contract's clean rooms"
             ))
             .await?;
@@ -77,40 +77,40 @@ pub(super) async fn protect_inputs(scenario: &Scenario<'_>) -> Result<[Protected
 
 pub(super) async fn run(scenario: &Scenario<'_>, [vitals, model]: &[ProtectedInput; 2]) -> Result {
     let mut room = CleanRoom::start(scenario).await?;
-    room.tell(scenario.environment.machine.description).await?;
+    room.print_step(scenario.environment.machine.description).await?;
     room.expect_consent("enabled").await?;
-    room.tell("checks that every party consents: enabled").await?;
+    room.print_step("checks that every party consents: enabled").await?;
     let vitals = room.open(vitals).await?;
     let model = room.open(model).await?;
     let timeline = scenario.timeline;
     timeline
         .summarise("Keys released: the clean room passes attestation and decrypts both inputs.")
         .await?;
-    identify(scenario, &room).await?;
+    request_credentials(scenario, &room).await?;
     let trained = training::train(&vitals, &model)?;
-    room.record(&format!("trained on {} patients", trained.patients))
+    room.record_event(&format!("trained on {} patients", trained.patients))
         .await?;
-    let quality = |measured: Measured| {
-        let Measured {
+    let quality = |measured: ModelMetrics| {
+        let ModelMetrics {
             found,
             cases,
             false_alarms,
         } = measured;
         format!("{found} of {cases} cases detected, {false_alarms} false positives")
     };
-    room.tell(format!(
+    room.print_step(format!(
         "fine-tunes the model and evaluates it on held-out patients:\nbefore       {}\nafter        {}",
         quality(trained.before),
         quality(trained.after)
     ))
     .await?;
-    let (before, Measured { found, cases, .. }) = (trained.before.found, trained.after);
+    let (before, ModelMetrics { found, cases, .. }) = (trained.before.found, trained.after);
     timeline
         .summarise(format!(
             "After training, the model detects {found} of {cases} sepsis cases, up from {before}."
         ))
         .await?;
-    release(scenario, &room, trained.adapter.to_csv().as_bytes()).await?;
+    release_result(scenario, &room, trained.adapter.to_csv().as_bytes()).await?;
     timeline
         .summarise("Helio can decrypt the result only after Ada and Birch have reviewed and approved it.")
         .await?;
@@ -119,7 +119,7 @@ pub(super) async fn run(scenario: &Scenario<'_>, [vitals, model]: &[ProtectedInp
 }
 
 /// Requests an ID token and a certificate, and saves them along with the keys needed to verify them.
-async fn identify(scenario: &Scenario<'_>, room: &CleanRoom) -> Result {
+async fn request_credentials(scenario: &Scenario<'_>, room: &CleanRoom) -> Result {
     let directory = scenario.environment.folder("issued")?;
     let keep = |name: &str, text: &str| write(&directory.join(name), text);
     let token = format!("/oauth/token?sub={CONTRACT}&tenantId=helio&aud={AUDIENCE}");
@@ -139,7 +139,7 @@ async fn identify(scenario: &Scenario<'_>, room: &CleanRoom) -> Result {
     Certificate::from_pem(certificate.text("/cert"))?.verify_issued_by(&Certificate::from_pem(&authority)?)?;
     keep("certificate.pem", certificate.text("/cert"))?;
     keep("authority.pem", &authority)?;
-    room.tell("obtains an ID token and a certificate, and verifies both")
+    room.print_step("obtains an ID token and a certificate, and verifies both")
         .await
 }
 
@@ -161,7 +161,7 @@ fn check_token(token: &str, keys: &Value) -> Result {
 
 /// Encrypts and announces a result, obtains approval from the data owner and the model owner, and decrypts it as a
 /// recipient.
-async fn release(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]) -> Result {
+async fn release_result(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]) -> Result {
     let plain = Plaintext::of(result)?;
     let description = json!({
         "name": RESULT, "digest": hex::encode(plain.digest), "size": plain.size, "summary": "adapter weights",
@@ -174,7 +174,7 @@ async fn release(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]) -> Re
     streaming_aead::encrypt(key, result, &mut encrypted)?;
     let file = scenario.environment.folder("results")?.join(format!("{RESULT}.enc"));
     write(&file, &encrypted)?;
-    room.tell("encrypts the adapter weights with a new key, which only reviewers can get for now")
+    room.print_step("encrypts the adapter weights with a new key, which only reviewers can get for now")
         .await?;
 
     let id = announced.text("/resultId");
@@ -183,7 +183,7 @@ async fn release(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]) -> Re
     let code = early.as_ref().err().and_then(ClientError::code).unwrap_or_default();
     expect(code, "ResultNotApproved", "the response to a recipient before approval")?;
     helio
-        .tell(format!(
+        .print_step(format!(
             "requests the result key before approval and is refused: {code}"
         ))
         .await?;
@@ -211,11 +211,13 @@ async fn release(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]) -> Re
             "one more approval needed"
         };
         party
-            .tell(format!("reviews the weights and approves the result: {state}"))
+            .print_step(format!("reviews the weights and approves the result: {state}"))
             .await?;
     }
     open(helio).await?;
-    helio.tell("receives the result key and decrypts the weights").await
+    helio
+        .print_step("receives the result key and decrypts the weights")
+        .await
 }
 
 // The sidecar process and requests to its local API.
@@ -231,7 +233,7 @@ impl CleanRoom {
     /// Starts a clean room and waits until it is ready. The sidecar loads the previous clean room's pinned receipt, and
     /// saves its own on exit.
     pub(super) async fn start(scenario: &Scenario<'_>) -> Result<Self> {
-        let room = Room {
+        let room = SidecarSetup {
             directory: &scenario.environment.directory().join("clean-room"),
             node: scenario.environment.node()?,
             contract: CONTRACT,
@@ -244,18 +246,18 @@ impl CleanRoom {
         })
     }
 
-    pub(super) async fn tell(&self, what: impl Into<String>) -> Result {
-        self.timeline.tell("clean room", what).await
+    pub(super) async fn print_step(&self, what: impl Into<String>) -> Result {
+        self.timeline.print_step("clean room", what).await
     }
 
     /// Sends a POST request to the sidecar's local API and returns the response, whatever its status.
-    pub(super) async fn ask(&self, path: &str, body: Option<&Value>) -> Result<Answer> {
-        self.sidecar.ask(Method::POST, path, body).await
+    pub(super) async fn try_post(&self, path: &str, body: Option<&Value>) -> Result<SidecarResponse> {
+        self.sidecar.request(Method::POST, path, body).await
     }
 
     /// Sends a POST request to the sidecar's local API, and fails unless the status is 200.
-    async fn post(&self, path: &str, body: Option<&Value>) -> Result<Answer> {
-        let answer = self.ask(path, body).await?;
+    async fn post(&self, path: &str, body: Option<&Value>) -> Result<SidecarResponse> {
+        let answer = self.try_post(path, body).await?;
         if answer.status == 200 {
             Ok(answer)
         } else {
@@ -271,25 +273,25 @@ impl CleanRoom {
     /// Requests an input's data key and decrypts the input, recording audit events before and after.
     async fn open(&self, input: &ProtectedInput) -> Result<String> {
         let name = input.data.name;
-        self.record(&format!("opening {name}")).await?;
+        self.record_event(&format!("opening {name}")).await?;
         let key = self.post(&format!("/secrets/{}", input.secret), None).await?;
         let data = input.data.open(key.text("/value"))?;
         let rows = match data.lines().count().saturating_sub(1) {
             1 => "1 row".to_owned(),
             rows => format!("{rows} rows"),
         };
-        self.record(&format!("opened {name}: {rows}")).await?;
-        self.tell(format!(
+        self.record_event(&format!("opened {name}: {rows}")).await?;
+        self.print_step(format!(
             "records an audit event, receives the key for {name} and decrypts {rows}"
         ))
         .await?;
         Ok(data)
     }
 
-    pub(super) async fn record(&self, message: &str) -> Result {
+    pub(super) async fn record_event(&self, message: &str) -> Result {
         let event = json!({ "source": "sepsis-trainer", "message": message });
-        match self.sidecar.ask(Method::PUT, "/events", Some(&event)).await? {
-            Answer { status: 200, .. } => Ok(()),
+        match self.sidecar.request(Method::PUT, "/events", Some(&event)).await? {
+            SidecarResponse { status: 200, .. } => Ok(()),
             refused => Err(CliError::Demo(format!("failed to record the event: {}", refused.body))),
         }
     }
@@ -324,7 +326,7 @@ pub(super) async fn report(scenario: &Scenario<'_>) -> Result {
         .list::<Value>("the list of key releases")?
     {
         let malformed = || CliError::Demo(format!("malformed record: {record}"));
-        activities.push(released(&record).ok_or_else(malformed)?);
+        activities.push(release_activity(&record).ok_or_else(malformed)?);
     }
     // All transactions have the same view, since the node did not restart.
     let view = birch.commit().await?.view;
@@ -360,12 +362,12 @@ pub(super) async fn report(scenario: &Scenario<'_>) -> Result {
         receipt::save(&directory.join(format!("{transaction}.json")), &proof)?;
         text += &format!("\n{:<12} {what}", transaction.to_string());
     }
-    birch.tell(text).await
+    birch.print_step(text).await
 }
 
 /// Converts a key release record to an `Activity`. The receipt's claims digest covers the record exactly as it was
 /// written.
-fn released(record: &Value) -> Option<Activity> {
+fn release_activity(record: &Value) -> Option<Activity> {
     let mut record = record.as_object()?.clone();
     record.shift_remove("seqno");
     let transaction = record.shift_remove("transactionId")?.as_str()?.parse().ok()?;

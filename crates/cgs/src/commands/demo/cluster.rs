@@ -6,38 +6,41 @@ use client::{Action, ClientError, NodeRole};
 
 use super::state::Scenario;
 use crate::{
-    commands::{node::health::addresses, service::set::Validity},
+    commands::{node::health::addresses, service::set::ValidityArgs},
     error::{CliError, Result},
     output::short,
 };
 
 /// Number of nodes to start in addition to the first.
-const FURTHER: usize = 2;
+const EXTRA_NODES: usize = 2;
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Starts two more nodes. The parties admit the nodes and learn their addresses.
 pub(super) async fn grow(scenario: &mut Scenario<'_>) -> Result {
-    for _ in 0..FURTHER {
-        scenario.environment.start_further_node()?;
+    for _ in 0..EXTRA_NODES {
+        scenario.environment.start_extra_node()?;
     }
     let helio = &scenario.helio;
-    let ids = until(JOIN_TIMEOUT, "two more nodes to request to join", async || {
+    let ids = poll_until(JOIN_TIMEOUT, "two more nodes to request to join", async || {
         let nodes = helio.nodes().await?.into_iter().filter(|node| node.status == "Pending");
         let ids: Vec<String> = nodes.map(|node| node.id).collect();
-        Ok((ids.len() == FURTHER).then_some(ids))
+        Ok((ids.len() == EXTRA_NODES).then_some(ids))
     })
     .await?;
-    let actions: Result<Vec<Action>> = ids.iter().map(|id| Validity::default().trusting(id)).collect();
+    let actions: Result<Vec<Action>> = ids
+        .iter()
+        .map(|id| ValidityArgs::default().trust_node_action(id))
+        .collect();
     // The proposal may pass without every party's vote, since an operator or a subset of the members can suffice.
     scenario
         .accept(helio.propose(&actions?).await?, "the proposal to trust two more nodes")
         .await?;
-    until(JOIN_TIMEOUT, "all three nodes to become voters", async || {
+    poll_until(JOIN_TIMEOUT, "all three nodes to become voters", async || {
         let group = helio.consensus().await?;
         let votes = |id: &String| matches!(group.role(id), Some(NodeRole::Backup));
-        Ok((group.acks.len() == FURTHER && ids.iter().all(votes)).then_some(()))
+        Ok((group.acks.len() == EXTRA_NODES && ids.iter().all(votes)).then_some(()))
     })
     .await?;
     let names: Vec<&str> = ids.iter().map(|id| short(id)).collect();
@@ -45,7 +48,7 @@ pub(super) async fn grow(scenario: &mut Scenario<'_>) -> Result {
         "{} are admitted by vote and receive the service keys and the ledger",
         names.join(" and ")
     );
-    scenario.timeline.tell("nodes", text).await?;
+    scenario.timeline.print_step("nodes", text).await?;
     scenario.timeline.summarise("Two more nodes join the service.").await?;
     for party in [&mut scenario.helio, &mut scenario.ada, &mut scenario.birch] {
         party.reconnect(&scenario.environment.profiles).await?;
@@ -54,7 +57,7 @@ pub(super) async fn grow(scenario: &mut Scenario<'_>) -> Result {
 }
 
 /// Kills the primary, and waits until another node has taken over.
-pub(super) async fn lose_primary(scenario: &mut Scenario<'_>) -> Result {
+pub(super) async fn kill_primary(scenario: &mut Scenario<'_>) -> Result {
     let helio = &scenario.helio;
     let primary = helio.consensus().await?.primary_id.unwrap_or_default();
     let nodes = helio.nodes().await?;
@@ -62,7 +65,7 @@ pub(super) async fn lose_primary(scenario: &mut Scenario<'_>) -> Result {
     let address = record.and_then(|node| addresses(node).first().copied());
     scenario.environment.kill_node_at(address.unwrap_or_default())?;
     let killed = Instant::now();
-    let next = until(TAKEOVER_TIMEOUT, "a new primary to be elected", async || {
+    let next = poll_until(TAKEOVER_TIMEOUT, "a new primary to be elected", async || {
         let group = helio.consensus().await?;
         let is_next = |id: &String| *id != primary && group.has_quorum == Some(true);
         Ok(group.primary_id.clone().filter(is_next))
@@ -71,7 +74,7 @@ pub(super) async fn lose_primary(scenario: &mut Scenario<'_>) -> Result {
     // Direct every party to the new primary, because the remaining backup may not yet have replicated another party's
     // latest write.
     for party in scenario.parties() {
-        until(TAKEOVER_TIMEOUT, "all parties to find the new primary", async || {
+        poll_until(TAKEOVER_TIMEOUT, "all parties to find the new primary", async || {
             Ok(party.consensus().await?.primary_id.filter(|id| *id == next))
         })
         .await?;
@@ -82,7 +85,7 @@ pub(super) async fn lose_primary(scenario: &mut Scenario<'_>) -> Result {
         short(&next),
         killed.elapsed().as_secs_f64()
     );
-    scenario.timeline.tell("nodes", text).await?;
+    scenario.timeline.print_step("nodes", text).await?;
     scenario
         .timeline
         .summarise("The primary node is killed during the vote, and another node takes over.")
@@ -91,7 +94,7 @@ pub(super) async fn lose_primary(scenario: &mut Scenario<'_>) -> Result {
 
 /// Polls `look` until it returns a value or `limit` elapses. Tolerates nodes that are unreachable or have no primary in
 /// the meantime.
-async fn until<T>(limit: Duration, what: &str, look: impl AsyncFn() -> Result<Option<T>>) -> Result<T> {
+async fn poll_until<T>(limit: Duration, what: &str, look: impl AsyncFn() -> Result<Option<T>>) -> Result<T> {
     let started = Instant::now();
     while started.elapsed() < limit {
         match look().await {

@@ -4,7 +4,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{Action, now};
 use crypto::sha256;
 use deployment::{
-    INFRASTRUCTURE_VERSION, Level, Order,
+    GenerateInput, INFRASTRUCTURE_VERSION, Level,
     standalone::{self, Images},
 };
 use protocol::{
@@ -69,7 +69,7 @@ fn spec(contract: &Value, endpoint: &str, certificate: &str) -> Result<Value> {
         programs: &[measured(PROGRAM)],
         infrastructure: INFRASTRUCTURE_VERSION,
     };
-    let order = Order {
+    let order = GenerateInput {
         contract: CONTRACT,
         data: contract,
         endpoint,
@@ -160,11 +160,11 @@ impl Scenario<'_> {
         }
         let proposal = helio.propose(&actions).await?;
         helio
-            .tell("generates a deployment from the contract and proposes it with an attestation policy")
+            .print_step("generates a deployment from the contract and proposes it with an attestation policy")
             .await?;
         let proposed = ada.proposal_actions(&proposal.id).await?;
         let effect = ada.effect(&proposal.id).await?;
-        ada.tell(format!(
+        ada.print_step(format!(
             "confirms that host data {}… is the SHA-256 hash of the container policy\nsees a warning about the \
              deployment:\n{}expects this warning, because the demo's evidence comes from a permissive Azure \
              sample\npreviews the proposal's effect: {} records would change, {} votes are needed",
@@ -183,7 +183,7 @@ impl Scenario<'_> {
         helio.generate_issuer_key().await?;
         helio.generate_authority_key(CONTRACT).await?;
         self.timeline
-            .tell("all", "vote to accept the deployment and the attestation policy")
+            .print_step("all", "vote to accept the deployment and the attestation policy")
             .await?;
         self.timeline
             .summarise("They also approve an attestation policy, which defines the clean rooms that can get keys.")
@@ -210,7 +210,7 @@ fn check_policy(actions: &[Action]) -> Result<String> {
 /// Returns the deployment warnings that a member sees before voting, one per line.
 async fn warnings(service: &client::Service, proposal: &str, actions: &[Action]) -> Result<String> {
     let mut lines = String::new();
-    for plan in deployment::plans_of(service, proposal, actions).await? {
+    for plan in deployment::plans_for_proposal(service, proposal, actions).await? {
         for finding in plan.check(None).iter().filter(|finding| finding.level == Level::Wrong) {
             lines += &format!("  {}: {}\n", finding.place, finding.text);
         }

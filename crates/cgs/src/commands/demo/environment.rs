@@ -8,26 +8,26 @@ use super::machine::{self, Machine};
 use crate::{
     error::{CliError, Result},
     support::{
-        local_service::{Founder, TrialNode, Workplace},
+        local_service::{Founder, LocalNode, WorkingDirectory},
         new_file::make_directory,
     },
 };
 
 #[derive(Debug)]
 pub(super) struct Environment {
-    place: Workplace,
+    place: WorkingDirectory,
     /// Whether the nodes keep running after the demo.
     pub(super) stays: bool,
     /// The node in use, followed by the nodes that can replace it.
-    nodes: Vec<TrialNode>,
+    nodes: Vec<LocalNode>,
     pub(super) profiles: Profiles,
     pub(super) machine: Machine,
 }
 
 impl Environment {
-    pub(super) fn set_up(directory: Option<&Path>, stays: bool, machine: machine::Kind) -> Result<Self> {
-        let machine = Machine::of(machine)?;
-        let place = Workplace::new(directory, "cgs-demo-")?;
+    pub(super) fn set_up(directory: Option<&Path>, stays: bool, machine: machine::MachineKind) -> Result<Self> {
+        let machine = Machine::new(machine)?;
+        let place = WorkingDirectory::new(directory, "cgs-demo-")?;
         Ok(Self {
             profiles: Profiles::in_directory(place.path.join("profiles")),
             place,
@@ -53,7 +53,7 @@ impl Environment {
     }
 
     /// Returns the node that the demo currently uses.
-    pub(super) fn node(&self) -> Result<&TrialNode> {
+    pub(super) fn node(&self) -> Result<&LocalNode> {
         self.nodes.first().ok_or_else(no_node)
     }
 
@@ -61,16 +61,20 @@ impl Environment {
     pub(super) async fn start_node(&mut self, founder: Founder<'_>) -> Result<String> {
         let directory = self.directory().join("node");
         let arguments = self.machine.node_arguments();
-        self.nodes
-            .push(TrialNode::found(directory, &[founder], &arguments, self.stays)?);
-        self.nodes.last_mut().ok_or_else(no_node)?.until_answering().await
+        self.nodes.push(LocalNode::start_new_service(
+            directory,
+            &[founder],
+            &arguments,
+            self.stays,
+        )?);
+        self.nodes.last_mut().ok_or_else(no_node)?.wait_until_ready().await
     }
 
     /// Starts an additional node, which sends a join request to the first node.
-    pub(super) fn start_further_node(&mut self) -> Result {
+    pub(super) fn start_extra_node(&mut self) -> Result {
         let directory = self.directory().join(format!("node-{}", self.nodes.len() + 1));
         let arguments = self.machine.node_arguments();
-        let node = self.node()?.start_beside(directory, &arguments, self.stays)?;
+        let node = self.node()?.start_joining_node(directory, &arguments, self.stays)?;
         self.nodes.push(node);
         Ok(())
     }
@@ -97,13 +101,13 @@ impl Environment {
         if let Some(temporary) = self.place.temporary.take() {
             self.place.path = temporary.keep();
         }
-        let ids: Vec<u32> = self.nodes.iter_mut().map(|node| node.process.leave()).collect();
+        let ids: Vec<u32> = self.nodes.iter_mut().map(|node| node.process.detach()).collect();
         ids.first().copied().unwrap_or_default()
     }
 
     /// Adds the last lines of the node's log to an error.
-    pub(super) fn explain(&self, error: CliError) -> CliError {
-        let last = self.nodes.first().map(TrialNode::end_of_log).unwrap_or_default();
+    pub(super) fn with_node_log(&self, error: CliError) -> CliError {
+        let last = self.nodes.first().map(LocalNode::log_tail).unwrap_or_default();
         if matches!(error, CliError::Interrupted) || last.is_empty() {
             return error;
         }

@@ -23,7 +23,7 @@ use crate::{
 
 /// Kinds of machines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub(super) enum Kind {
+pub(super) enum MachineKind {
     /// Recorded evidence from an AMD SEV-SNP machine
     Snp,
     /// A simulated Intel TDX machine with a GPU
@@ -59,15 +59,15 @@ pub(super) struct NodeArgs {
 }
 
 impl Machine {
-    pub(super) fn of(kind: Kind) -> Result<Self> {
+    pub(super) fn new(kind: MachineKind) -> Result<Self> {
         match kind {
-            Kind::Snp => Ok(Self {
+            MachineKind::Snp => Ok(Self {
                 report: local_service::EVIDENCE.to_owned(),
-                policies: vec![of_recorded()],
+                policies: vec![recorded_evidence_policy()],
                 description: "starts with recorded AMD SEV-SNP evidence (for testing only: its key is public)",
                 roots: Vec::new(),
             }),
-            Kind::Tdx => Self::simulated(),
+            MachineKind::Tdx => Self::simulated(),
         }
     }
 
@@ -89,7 +89,7 @@ impl Machine {
         roots.iter().for_each(|root| simulated::accept_root(root));
         let private_key = key.to_pem()?;
         Ok(Self {
-            policies: vec![of_recorded(), policy(&attestation)?],
+            policies: vec![recorded_evidence_policy(), policy(&attestation)?],
             report: json!({
                 "publicKey": public_key, "privateKey": private_key.as_str(), "report": { "tdx": attestation },
             })
@@ -102,7 +102,7 @@ impl Machine {
     /// Returns the arguments of `cgs` that run a node.
     pub(super) fn node_arguments(&self) -> Vec<&str> {
         if self.roots.is_empty() {
-            return local_service::NODE.to_vec();
+            return local_service::NODE_ARGS.to_vec();
         }
         let mut arguments = vec!["demo", "--node", "node.json"];
         arguments.extend(self.roots.iter().flat_map(|root| ["--accept-root", root.as_str()]));
@@ -110,7 +110,7 @@ impl Machine {
     }
 }
 
-fn of_recorded() -> Value {
+fn recorded_evidence_policy() -> Value {
     json!({ "claims": local_service::policy() })
 }
 
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn simulated_machine_policy_includes_tdx_and_gpu_claims() {
-        let machine = Machine::of(Kind::Tdx).unwrap();
+        let machine = Machine::new(MachineKind::Tdx).unwrap();
         let policy = machine.policies.last().unwrap();
         assert_eq!(policy["policyType"], "tdx");
         for claim in ["tdx-mrtd", "tdx-tcb-status", "tdx-collateral-age", "tdx-gpu-driver"] {
@@ -157,7 +157,7 @@ mod tests {
         let arguments = machine.node_arguments();
         assert_eq!((arguments.first(), machine.roots.len()), (Some(&"demo"), 2));
         assert_eq!(
-            Machine::of(Kind::Snp).unwrap().node_arguments(),
+            Machine::new(MachineKind::Snp).unwrap().node_arguments(),
             ["node", "--config", "node.json"]
         );
     }

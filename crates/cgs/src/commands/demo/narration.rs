@@ -38,7 +38,7 @@ impl Timeline {
 
     /// Prints a section heading.
     pub(super) fn heading(self, title: &str) -> Result {
-        self.say(format!("\n{title}"))
+        self.print_text(format!("\n{title}"))
     }
 
     /// Prints one sentence of the short summary. Call this after the steps that it summarises have succeeded.
@@ -46,7 +46,7 @@ impl Timeline {
         if self.verbose || self.output.is_json() {
             return Ok(());
         }
-        self.say(format!("   {text}"))?;
+        self.print_text(format!("   {text}"))?;
         self.pause().await;
         Ok(())
     }
@@ -58,7 +58,7 @@ impl Timeline {
     }
 
     /// Prints a step in verbose or JSON mode. Continuation lines of `what` are indented.
-    pub(super) async fn tell(self, who: &str, what: impl Into<String>) -> Result {
+    pub(super) async fn print_step(self, who: &str, what: impl Into<String>) -> Result {
         let seconds = self.started.elapsed().as_secs_f64();
         let what = what.into();
         if self.output.is_json() {
@@ -76,7 +76,7 @@ impl Timeline {
     }
 
     /// Prints a line of text, unless the output is JSON.
-    pub(super) fn say(self, text: impl std::fmt::Display) -> Result {
+    pub(super) fn print_text(self, text: impl std::fmt::Display) -> Result {
         if self.output.is_json() {
             Ok(())
         } else {
@@ -85,7 +85,7 @@ impl Timeline {
     }
 
     /// Prints the URL of each party's web UI.
-    pub(super) fn pages(self, pages: &[(&str, String)]) -> Result {
+    pub(super) fn print_links(self, pages: &[(&str, String)]) -> Result {
         if self.output.is_json() {
             return pages
                 .iter()
@@ -95,13 +95,13 @@ impl Timeline {
             .iter()
             .map(|(who, page)| format!("\n  {who:WIDTH$}  {page}"))
             .collect();
-        self.say(format!(
+        self.print_text(format!(
             "The service is still running. Open a party's web UI (each link works once, in one browser):\n{lines}\n"
         ))
     }
 
     pub(super) fn end(self) -> Result {
         let seconds = self.started.elapsed().as_secs_f64();
-        self.say(format!("\nFinished in {seconds:.1} s.\n"))
+        self.print_text(format!("\nFinished in {seconds:.1} s.\n"))
     }
 }

@@ -12,7 +12,7 @@ use crate::{
     support::local_service,
 };
 
-const DAYS: u32 = 30;
+const CERTIFICATE_VALIDITY_DAYS: u32 = 30;
 
 /// One of the three organisations in the demo.
 #[derive(Debug)]
@@ -43,12 +43,12 @@ pub(super) const BIRCH: Organisation = Organisation {
 
 impl Organisation {
     /// Generates the organisation's member keys in `directory`.
-    pub(super) fn make_keys(&self, directory: &Path) -> Result<MemberFiles> {
-        generate_files(self.login, directory, true, DAYS)
+    pub(super) fn generate_keys(&self, directory: &Path) -> Result<MemberFiles> {
+        generate_files(self.login, directory, true, CERTIFICATE_VALIDITY_DAYS)
     }
 
     /// Returns the action that adds this organisation as a member, as `cgs member add` would write it.
-    pub(super) fn as_member(&self, files: &MemberFiles) -> Result<Action> {
+    pub(super) fn set_member_action(&self, files: &MemberFiles) -> Result<Action> {
         let text = |file: &Path| std::fs::read_to_string(file).map_err(CliError::file(file));
         let key = files.encryption_certificate.as_deref().map(text).transpose()?;
         let data = json!({ "identifier": self.name });
@@ -94,8 +94,8 @@ impl Deref for Party {
 
 impl Party {
     /// Prints a step performed by this party.
-    pub(super) async fn tell(&self, what: impl Into<String>) -> Result {
-        self.timeline.tell(self.name, what).await
+    pub(super) async fn print_step(&self, what: impl Into<String>) -> Result {
+        self.timeline.print_step(self.name, what).await
     }
 
     /// Saves the addresses of all nodes in the profile, as every command does on exit, and reconnects using those

@@ -22,7 +22,7 @@ use crate::{
     commands::{member::MemberFiles, receipt, service::verify},
     error::{CliError, Result},
     output::short,
-    support::local_service::{Founder, run_cgs, until_open, vote_for},
+    support::local_service::{Founder, run_cgs, vote_for, wait_until_open},
 };
 
 /// Runs every step of the demo. If the service is to keep running, also leaves proposals for the other parties to vote
@@ -46,10 +46,10 @@ pub(super) async fn play(environment: &mut Environment, timeline: Timeline, has_
     timeline.heading("4. Withdraw consent")?;
     scenario.withdraw(&inputs).await?;
     timeline.heading("5. Verify the ledger")?;
-    scenario.prove(&accepted).await?;
+    scenario.verify_offline(&accepted).await?;
     if scenario.environment.stays {
         timeline.heading("6. Your turn")?;
-        scenario.ask_for_more().await?;
+        scenario.leave_open_proposals().await?;
         timeline
             .summarise("Helio proposes a new workload version and a contract extension. Ada and Birch need to vote.")
             .await?;
@@ -61,11 +61,12 @@ pub(super) async fn play(environment: &mut Environment, timeline: Timeline, has_
 }
 
 fn introduce(timeline: Timeline) -> Result {
-    timeline.say("Three organisations want to train a sepsis early-warning model, but do not trust each other:\n")?;
+    timeline
+        .print_text("Three organisations want to train a sepsis early-warning model, but do not trust each other:\n")?;
     for party in [HELIO, ADA, BIRCH] {
-        timeline.say(format!("  {:17}  {}", party.name, party.role))?;
+        timeline.print_text(format!("  {:17}  {}", party.name, party.role))?;
     }
-    timeline.say(
+    timeline.print_text(
         "\nWARNING: This demo runs without a trusted execution environment (TEE) and uses test evidence, so\nthe \
          host can read and change everything. See \"Security model\" in the manual.",
     )
@@ -75,9 +76,9 @@ impl<'a> Scenario<'a> {
     /// Creates the service and has the other parties join it.
     async fn begin(environment: &'a mut Environment, timeline: Timeline) -> Result<Self> {
         let keys = environment.directory().join("keys");
-        let of_helio = HELIO.make_keys(&keys)?;
-        let of_ada = ADA.make_keys(&keys)?;
-        let of_birch = BIRCH.make_keys(&keys)?;
+        let of_helio = HELIO.generate_keys(&keys)?;
+        let of_ada = ADA.generate_keys(&keys)?;
+        let of_birch = BIRCH.generate_keys(&keys)?;
         let founder = Founder {
             name: HELIO.name,
             files: &of_helio,
@@ -85,23 +86,23 @@ impl<'a> Scenario<'a> {
         let certificate = environment.start_node(founder).await?;
         let url = environment.node()?.url();
         timeline
-            .tell("node", format!("is listening on {url}; the service is Opening"))
+            .print_step("node", format!("is listening on {url}; the service is Opening"))
             .await?;
         let profiles = &environment.profiles;
         let helio = HELIO
             .log_in(&of_helio, (&url, &certificate), profiles, timeline)
             .await?;
-        accept_state(&helio, &judge(&helio, None).await?).await?;
+        accept_state(&helio, &assess_service(&helio, None).await?).await?;
         helio
-            .tell("verifies and acknowledges the new service, becoming its first active member")
+            .print_step("verifies and acknowledges the new service, becoming its first active member")
             .await?;
-        let members = [ADA.as_member(&of_ada)?, BIRCH.as_member(&of_birch)?];
+        let members = [ADA.set_member_action(&of_ada)?, BIRCH.set_member_action(&of_birch)?];
         let proposal = helio.propose(&members).await?;
         let proposal = helio.vote(&proposal.id, &Ballot::Accept).await?;
         expect(&proposal.state, "Accepted", "the proposal to add two members")?;
         let [ada, birch] = [ADA.name, BIRCH.name];
         helio
-            .tell(format!("adds {ada} and {birch} as members and sends them invitations"))
+            .print_step(format!("adds {ada} and {birch} as members and sends them invitations"))
             .await?;
         timeline
             .summarise(format!("Helio starts a service at {url} and invites Ada and Birch."))
@@ -139,9 +140,9 @@ impl<'a> Scenario<'a> {
         ];
         self.accept(helio.propose(&actions).await?, "the proposal to open the service")
             .await?;
-        until_open(helio, CliError::Demo).await?;
+        wait_until_open(helio, CliError::Demo).await?;
         helio
-            .tell("proposes to open the service with a recovery threshold of 2; all vote yes")
+            .print_step("proposes to open the service with a recovery threshold of 2; all vote yes")
             .await?;
         self.timeline
             .summarise("Ada and Birch inspect the service and join. All three vote to open it.")
@@ -159,7 +160,7 @@ impl<'a> Scenario<'a> {
         };
         let first = put(helio, &contract::draft()?, None).await?;
         helio
-            .tell(format!(
+            .print_step(format!(
                 "drafts contract {CONTRACT} (version {first}) with terms that the service enforces:\nexpiry       \
                  {}\nresults      must be approved by {} and {}",
                 expiry, ada.name, birch.name
@@ -168,12 +169,12 @@ impl<'a> Scenario<'a> {
         let seen_by_ada = ada.contract(CONTRACT).await?;
         let seen_by_birch = birch.contract(CONTRACT).await?;
         self.timeline
-            .tell("Ada, Birch", format!("both read version {first}"))
+            .print_step("Ada, Birch", format!("both read version {first}"))
             .await?;
         let sealed = with_sealed_weights(seen_by_birch.data);
         let second = put(birch, &sealed, Some(&seen_by_birch.version)).await?;
         birch
-            .tell(format!(
+            .print_step(format!(
                 "amends the draft to keep the base model private (version {second})"
             ))
             .await?;
@@ -186,14 +187,14 @@ impl<'a> Scenario<'a> {
                 )));
             }
         }
-        ada.tell(format!(
+        ada.print_step(format!(
             "also amends version {first} and is refused (412 PreconditionFailed), so the edit by {} is not lost",
             birch.name
         ))
         .await?;
         let newest = ada.contract(CONTRACT).await?;
         let third = put(ada, &with_privacy(newest.data), Some(&newest.version)).await?;
-        ada.tell(format!(
+        ada.print_step(format!(
             "reads version {second} and adds privacy and deletion clauses (version {third})"
         ))
         .await?;
@@ -210,18 +211,18 @@ impl<'a> Scenario<'a> {
         let action = Action::new("set_contract", json!({ "contractId": CONTRACT, "contract": contract }));
         let proposal = self.helio.propose(&[action]).await?;
         self.helio
-            .tell(format!("proposes the contract (proposal {})", short(&proposal.id)))
+            .print_step(format!("proposes the contract (proposal {})", short(&proposal.id)))
             .await?;
         let vote = async |party: &Party| {
             let read = party.contract(CONTRACT).await?;
             let after = party.vote(&read.proposal_id, &Ballot::Accept).await?;
             party
-                .tell(format!("reads the proposed contract and votes yes: {}", after.state))
+                .print_step(format!("reads the proposed contract and votes yes: {}", after.state))
                 .await
         };
         vote(&self.helio).await?;
         if has_several_nodes {
-            cluster::lose_primary(self).await?;
+            cluster::kill_primary(self).await?;
         }
         vote(&self.ada).await?;
         vote(&self.birch).await?;
@@ -240,7 +241,7 @@ impl<'a> Scenario<'a> {
             "have accepted the contract in transaction {}, so it can no longer be changed",
             accepted.version
         );
-        self.timeline.tell("all", text).await?;
+        self.timeline.print_step("all", text).await?;
         self.timeline
             .summarise("Contract accepted: all three vote yes, and the text can no longer be changed.")
             .await?;
@@ -251,22 +252,22 @@ impl<'a> Scenario<'a> {
     async fn withdraw(&self, [vitals, _]: &[ProtectedInput; 2]) -> Result {
         self.ada.set_consent(CONTRACT, Switch::Disabled).await?;
         self.ada
-            .tell("withdraws consent, which takes effect immediately and needs no vote")
+            .print_step("withdraws consent, which takes effect immediately and needs no vote")
             .await?;
         self.timeline
             .summarise("Consent withdrawn: Ada opts out. This takes effect immediately and needs no vote.")
             .await?;
         let mut room = CleanRoom::start(self).await?;
         room.expect_consent("disabled").await?;
-        let refused = room.ask(&format!("/secrets/{}", vitals.secret), None).await?;
+        let refused = room.try_post(&format!("/secrets/{}", vitals.secret), None).await?;
         let code = refused.text("/error/code");
         expect(code, "ContractDisabled", "the response to the next clean room")?;
         let parties = self.parties();
         let who = parties
             .iter()
             .find(|party| refused.text("/error/message").contains(&party.id));
-        room.record("key request refused").await?;
-        room.tell(format!(
+        room.record_event("key request refused").await?;
+        room.print_step(format!(
             "restarts, requests the key and is refused: {} {code}, withdrawn by {}",
             refused.status,
             who.map_or("an unknown member", |party| party.name)
@@ -283,12 +284,12 @@ impl<'a> Scenario<'a> {
     }
 
     /// Verifies the contract offline, in subprocesses that are given nothing but files.
-    async fn prove(&self, accepted: &Contract) -> Result {
-        let transaction = transaction(&accepted.version)?;
+    async fn verify_offline(&self, accepted: &Contract) -> Result {
+        let transaction = parse_transaction_id(&accepted.version)?;
         let file = self.environment.directory().join("receipt.json");
         receipt::save(&file, &client::receipts::fetch(&self.ada, transaction).await?)?;
         self.ada
-            .tell(format!(
+            .print_step(format!(
                 "fetches and verifies the receipt for transaction {transaction}"
             ))
             .await?;
@@ -306,14 +307,14 @@ impl<'a> Scenario<'a> {
             "runs `cgs receipt verify`: the contract is in the ledger under signed root {}…",
             short(&text(&report, "root"))
         );
-        self.timeline.tell("anybody, offline", said).await?;
+        self.timeline.print_step("anybody, offline", said).await?;
         self.timeline
             .summarise("A signed receipt proves that the contract was accepted.")
             .await?;
 
         let ledger = node.directory.join("ledger");
         let report = run_cgs(&["ledger", "verify", "--service-cert"], &[&service, &ledger])?;
-        let verified = self::transaction(&text(&report, "verified"))?;
+        let verified = self::parse_transaction_id(&text(&report, "verified"))?;
         if verified < transaction {
             return Err(CliError::Demo(format!(
                 "the ledger could only be verified up to {verified}"
@@ -324,7 +325,7 @@ impl<'a> Scenario<'a> {
             verified.seqno,
             report.get("signatures").and_then(Value::as_u64).unwrap_or_default()
         );
-        self.timeline.tell("anybody, offline", said).await?;
+        self.timeline.print_step("anybody, offline", said).await?;
         let count = verified.seqno;
         self.timeline
             .summarise(format!(
@@ -334,14 +335,14 @@ impl<'a> Scenario<'a> {
     }
 
     /// Leaves two proposals open for the other parties to vote on: the next workload version, and a later expiry date.
-    async fn ask_for_more(&self) -> Result {
+    async fn leave_open_proposals(&self) -> Result {
         let helio = &self.helio;
         let ask = async |action: &str, arguments: Value, reason: &str, wish: &str| {
             let proposal = helio.propose(&[Action::new(action, arguments)]).await?;
             helio.vote_with_reason(&proposal.id, &Ballot::Accept, reason).await?;
             helio.keep_pin().await?;
             helio
-                .tell(format!("proposes {wish}, which the other parties have yet to vote on"))
+                .print_step(format!("proposes {wish}, which the other parties have yet to vote on"))
                 .await
         };
         let spec = contract::with_next_version(helio.deployment_spec(CONTRACT).await?.data);
@@ -365,7 +366,7 @@ impl<'a> Scenario<'a> {
     }
 }
 
-fn transaction(id: &str) -> Result<TxId> {
+fn parse_transaction_id(id: &str) -> Result<TxId> {
     let malformed = |why: client::ParseTxIdError| CliError::Demo(format!("invalid contract version: {why}"));
     id.parse().map_err(malformed)
 }
@@ -385,24 +386,24 @@ async fn join(
     let invitation = Invitation::read(&file)?;
     let service = (invitation.url.as_str(), invitation.service_certificate.as_str());
     let joined = party.log_in(files, service, &environment.profiles, timeline).await?;
-    let assessment = judge(&joined, Some(&invitation)).await?;
+    let assessment = assess_service(&joined, Some(&invitation)).await?;
     let judged = if party.login == ADA.login {
         format!("verifies the service before joining:\n{}", findings(&assessment))
     } else {
         "also verifies the service, with the same result".into()
     };
-    joined.tell(judged).await?;
+    joined.print_step(judged).await?;
     environment
         .profiles
-        .remember(party.login, verify::JUDGED, &assessment.judged)?;
+        .remember(party.login, verify::ASSESSMENT_FILE, &assessment.judged)?;
     let digest = accept_state(&joined, &assessment).await?;
     joined
-        .tell(format!("joins by acknowledging the verified state {}…", short(&digest)))
+        .print_step(format!("joins by acknowledging the verified state {}…", short(&digest)))
         .await?;
     Ok(joined)
 }
 
-async fn judge(service: &Service, invitation: Option<&Invitation>) -> Result<Assessment> {
+async fn assess_service(service: &Service, invitation: Option<&Invitation>) -> Result<Assessment> {
     let expectations = Expectations {
         constitution: sandbox::DEFAULT_CONSTITUTION,
         invitation,

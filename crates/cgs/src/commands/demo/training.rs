@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use crate::error::{CliError, Result};
 
 /// Mean and standard deviation of heart rate, respiration and temperature.
-const USUAL: [(f64, f64); 3] = [(85.0, 20.0), (18.0, 5.0), (37.2, 0.9)];
+const FEATURE_STATISTICS: [(f64, f64); 3] = [(85.0, 20.0), (18.0, 5.0), (37.2, 0.9)];
 
 const PATIENTS: u32 = 240;
 
@@ -16,7 +16,7 @@ const TRAINING_SET: usize = 160;
 
 const ROUNDS: usize = 400;
 
-const STEP: f64 = 0.5;
+const LEARNING_RATE: f64 = 0.5;
 
 /// The model owner's CSV file: a model that was trained elsewhere and performs poorly on this data.
 pub(super) const BASE_MODEL: &str = "heart_rate,respiration,temperature,bias\n1.4,0.2,0.3,-1.2\n";
@@ -34,7 +34,7 @@ pub(super) struct Model([f64; 4]);
 
 /// A model's performance on the test set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Measured {
+pub(super) struct ModelMetrics {
     /// True positives.
     pub(super) found: usize,
     /// Total number of sepsis cases.
@@ -44,10 +44,10 @@ pub(super) struct Measured {
 }
 
 #[derive(Debug)]
-pub(super) struct Trained {
+pub(super) struct TrainingOutcome {
     pub(super) patients: usize,
-    pub(super) before: Measured,
-    pub(super) after: Measured,
+    pub(super) before: ModelMetrics,
+    pub(super) after: ModelMetrics,
     /// The weight differences from the base model. This is the clean room's only output.
     pub(super) adapter: Model,
 }
@@ -63,9 +63,9 @@ pub(super) fn vitals() -> String {
         } else {
             (80.0, 16.0, 36.9)
         };
-        let heart = random.about(heart, 14.0);
-        let breath = random.about(breath, 3.5);
-        let heat = random.about(heat, 0.6);
+        let heart = random.normal(heart, 14.0);
+        let breath = random.normal(breath, 3.5);
+        let heat = random.normal(heat, 0.6);
         // Writing to a String cannot fail.
         let _ = writeln!(text, "{patient},{heart:.0},{breath:.0},{heat:.1},{}", u8::from(sepsis));
     }
@@ -73,7 +73,7 @@ pub(super) fn vitals() -> String {
 }
 
 /// Fine-tunes the base model, and evaluates it before and after training.
-pub(super) fn train(vitals: &str, model: &str) -> Result<Trained> {
+pub(super) fn train(vitals: &str, model: &str) -> Result<TrainingOutcome> {
     let patients: Vec<Patient> = rows::<5>(vitals)?.into_iter().map(Patient::from).collect();
     let base = rows(model)?
         .pop()
@@ -85,7 +85,7 @@ pub(super) fn train(vitals: &str, model: &str) -> Result<Trained> {
     for (weight, base) in adapter.0.iter_mut().zip(base.0) {
         *weight -= base;
     }
-    Ok(Trained {
+    Ok(TrainingOutcome {
         patients: patients.len(),
         before: base.measure(new),
         after: tuned.measure(new),
@@ -109,7 +109,7 @@ impl Model {
     /// Returns the model after one step of gradient descent.
     fn step(&self, patients: &[Patient]) -> Self {
         let mut next = self.clone();
-        let rate = STEP / f64::from(PATIENTS);
+        let rate = LEARNING_RATE / f64::from(PATIENTS);
         for patient in patients {
             let error = f64::from(u8::from(patient.sepsis)) - self.risk(patient);
             for (weight, input) in next.0.iter_mut().zip(patient.inputs) {
@@ -119,12 +119,12 @@ impl Model {
         next
     }
 
-    fn measure(&self, patients: &[Patient]) -> Measured {
+    fn measure(&self, patients: &[Patient]) -> ModelMetrics {
         let count = |sepsis: bool, warned: bool| {
             let counts = |patient: &&Patient| patient.sepsis == sepsis && (self.risk(patient) >= 0.5) == warned;
             patients.iter().filter(counts).count()
         };
-        Measured {
+        ModelMetrics {
             found: count(true, true),
             cases: count(true, true) + count(true, false),
             false_alarms: count(false, true),
@@ -135,7 +135,7 @@ impl Model {
 impl From<[f64; 5]> for Patient {
     fn from([_, heart, breath, heat, sepsis]: [f64; 5]) -> Self {
         let mut inputs = [heart, breath, heat, 1.0];
-        for (value, (mean, spread)) in inputs.iter_mut().zip(USUAL) {
+        for (value, (mean, spread)) in inputs.iter_mut().zip(FEATURE_STATISTICS) {
             *value = (*value - mean) / spread;
         }
         Self {
@@ -175,7 +175,7 @@ impl Random {
     }
 
     /// Returns an approximately normally distributed number, computed as a sum of uniform samples.
-    fn about(&mut self, mean: f64, spread: f64) -> f64 {
+    fn normal(&mut self, mean: f64, spread: f64) -> f64 {
         let sum: f64 = (0..6).map(|_| self.next()).sum();
         mean + spread * (sum - 3.0) * 2.0_f64.sqrt()
     }
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn training_improves_the_model() {
         let trained = train(&vitals(), BASE_MODEL).unwrap();
-        let Trained { before, after, .. } = &trained;
+        let TrainingOutcome { before, after, .. } = &trained;
         assert_eq!((trained.patients, before.cases), (240, after.cases));
         assert!(before.cases > 10 && before.found < after.found, "{before:?} {after:?}");
         assert!(after.false_alarms * 10 < 80, "{after:?}");

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use crypto::{shell_path, shell_word};
 use deployment::{
-    Generated, Order, Release,
+    GenerateInput, GeneratedDeployment, Release,
     answers::{self, ReleaseImages},
 };
 
@@ -16,7 +16,7 @@ use crate::{
 
 /// Options for the clean room that answers questions.
 #[derive(Debug, clap::Args)]
-pub(super) struct AnswersRoom {
+pub(super) struct AnswersDeploymentArgs {
     /// Generate a clean room that runs the query engine, using the cgs images in this registry
     #[arg(long, value_name = "HOST/PATH", conflicts_with = "images")]
     answers: Option<String>,
@@ -44,7 +44,7 @@ impl ImagesFile {
     }
 }
 
-impl AnswersRoom {
+impl AnswersDeploymentArgs {
     /// Returns the query engine's images, or `None` if `--answers` was not given.
     pub(super) fn images(&self) -> Result<Option<ReleaseImages>> {
         if self.answers.is_none() {
@@ -64,11 +64,11 @@ impl AnswersRoom {
     /// `release` supplies the attestation agent.
     pub(super) fn generate(
         &self,
-        order: &Order<'_>,
+        order: &GenerateInput<'_>,
         images: Option<&ReleaseImages>,
         release: &Release,
         context: &Context,
-    ) -> Result<Option<Generated>> {
+    ) -> Result<Option<GeneratedDeployment>> {
         let (Some(registry), Some(images)) = (&self.answers, images) else {
             return Ok(None);
         };

@@ -1,10 +1,10 @@
 use std::path::{Path, PathBuf};
 
 use client::{Action, ContractState};
-use deployment::{CheckInput, Generated, Level, Order, Release, Service, generate};
+use deployment::{CheckInput, GenerateInput, GeneratedDeployment, Level, Release, Service, generate};
 use serde_json::{Value, json};
 
-use super::{answers::AnswersRoom, release_files::Source, standalone_images::OwnImages};
+use super::{answers::AnswersDeploymentArgs, release_files::AzureReleaseArgs, standalone_images::OwnImages};
 use crate::{
     commands::policy,
     context::{Context, Session},
@@ -12,7 +12,7 @@ use crate::{
     support::{
         files,
         new_file::make_directory,
-        voting::{self, Proposing},
+        voting::{self, ProposeOptions},
     },
 };
 
@@ -49,11 +49,11 @@ pub(crate) struct GenerateArgs {
     /// Contract ID
     contract: String,
     #[command(flatten)]
-    source: Source,
+    source: AzureReleaseArgs,
     #[command(flatten)]
     images: OwnImages,
     #[command(flatten)]
-    answers: AnswersRoom,
+    answers: AnswersDeploymentArgs,
     /// Output directory, which is created if it does not exist
     #[arg(long, value_name = "DIR", required_unless_present = "propose")]
     to: Option<PathBuf>,
@@ -64,7 +64,7 @@ pub(crate) struct GenerateArgs {
     #[arg(long)]
     propose: bool,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 pub(super) async fn run(args: &GenerateArgs, session: &Session, context: &Context) -> Result {
@@ -90,7 +90,7 @@ pub(super) async fn run(args: &GenerateArgs, session: &Session, context: &Contex
             contract.state
         ));
     }
-    let order = Order {
+    let order = GenerateInput {
         contract: &args.contract,
         data: &contract.data,
         endpoint,
@@ -150,7 +150,13 @@ pub(super) async fn run(args: &GenerateArgs, session: &Session, context: &Contex
 }
 
 /// Warns about problems in the contract, and about anything that Azure may reject.
-fn warn(order: &Order<'_>, generated: &Generated, release: &Release, session: &Session, context: &Context) {
+fn warn(
+    order: &GenerateInput<'_>,
+    generated: &GeneratedDeployment,
+    release: &Release,
+    session: &Session,
+    context: &Context,
+) {
     let connection = session.connection();
     let urls: Vec<String> = connection.urls().map(str::to_owned).collect();
     let parse = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_default();
@@ -177,7 +183,7 @@ fn warn(order: &Order<'_>, generated: &Generated, release: &Release, session: &S
     }
 }
 
-fn write(directory: &Path, generated: &Generated) -> Result<Vec<PathBuf>> {
+fn write(directory: &Path, generated: &GeneratedDeployment) -> Result<Vec<PathBuf>> {
     make_directory(directory)?;
     let files = [
         ("cleanroom-arm-template.json", &generated.template),
@@ -198,7 +204,7 @@ fn write(directory: &Path, generated: &Generated) -> Result<Vec<PathBuf>> {
         .collect()
 }
 
-async fn propose(args: &GenerateArgs, generated: &Generated, session: &Session, context: &Context) -> Result {
+async fn propose(args: &GenerateArgs, generated: &GeneratedDeployment, session: &Session, context: &Context) -> Result {
     let contract = &args.contract;
     let template: Value = serde_json::from_str(&generated.template).unwrap_or_default();
     let spec = json!({ "contractId": contract, "spec": { "data": template } });

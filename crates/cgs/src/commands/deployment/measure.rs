@@ -17,11 +17,11 @@ use crate::{
 };
 
 /// Kernel parameter that configures which REST APIs the agent in a Kata guest serves.
-const REST_API: &str = "agent.guest_components_rest_api";
+const REST_API_PARAMETER: &str = "agent.guest_components_rest_api";
 
 /// Prefix that the firmware adds to the measured kernel command line when there is an initrd. It therefore appears in a
 /// copy of `/proc/cmdline`.
-const OF_FIRMWARE: &str = "initrd=initrd ";
+const FIRMWARE_CMDLINE_PREFIX: &str = "initrd=initrd ";
 
 /// Compute the attestation policy for a pod or your own virtual machine
 ///
@@ -98,7 +98,7 @@ pub(super) fn run(args: &DeploymentMeasureArgs, context: &Context) -> Result {
         let pod = Pod::read(&manifest).map_err(failed)?;
         let specs = PodSpec::read_all(&manifest).map_err(failed)?;
         put("x-ms-sevsnpvm-hostdata", json!([hex::encode(pod.host_data)]));
-        warn_of_policy(&pod, context);
+        warn_if_policy_permissive(&pod, context);
         match (pod.platform, &args.firmware) {
             (Platform::VirtualNode, Some(_)) => {
                 return Err(argument!(
@@ -116,9 +116,9 @@ pub(super) fn run(args: &DeploymentMeasureArgs, context: &Context) -> Result {
                  --firmware, --kernel, --initrd, --append, --cpus and --cpu-model",
             ),
             (_, Some(_)) => {
-                processors = processors_of(&specs, args, context)?;
+                processors = vcpu_counts(&specs, args, context)?;
                 let has_sidecar = specs.is_empty() || specs.iter().any(PodSpec::has_sidecar);
-                warn_of_command_line(&pod, has_sidecar, args.append.as_deref().unwrap_or_default(), context);
+                warn_about_kernel_cmdline(&pod, has_sidecar, args.append.as_deref().unwrap_or_default(), context);
             }
         }
     }
@@ -133,7 +133,7 @@ pub(super) fn run(args: &DeploymentMeasureArgs, context: &Context) -> Result {
 }
 
 /// Warns if a pod's policy may allow any program to run.
-fn warn_of_policy(pod: &Pod, context: &Context) {
+fn warn_if_policy_permissive(pod: &Pod, context: &Context) {
     match pod.policy() {
         Some(policy) if deployment::allows_all(policy) => context.note(
             "warning: this pod's policy allows any program to run, so the cluster operator can obtain everything \
@@ -148,8 +148,8 @@ fn warn_of_policy(pod: &Pod, context: &Context) {
 }
 
 /// Returns the possible vCPU counts of the pods' guests, taken from the arguments or derived from the pods' limits.
-fn processors_of(specs: &[PodSpec], args: &DeploymentMeasureArgs, context: &Context) -> Result<Vec<u32>> {
-    let counts: Result<BTreeSet<u32>, _> = specs.iter().map(PodSpec::processors).collect();
+fn vcpu_counts(specs: &[PodSpec], args: &DeploymentMeasureArgs, context: &Context) -> Result<Vec<u32>> {
+    let counts: Result<BTreeSet<u32>, _> = specs.iter().map(PodSpec::vcpu_count).collect();
     let unknown = match counts {
         Ok(counts) if !counts.is_empty() => {
             let missing: Vec<String> = counts
@@ -186,7 +186,7 @@ fn processors_of(specs: &[PodSpec], args: &DeploymentMeasureArgs, context: &Cont
 
 /// Warns if the kernel command line differs from what the pod's guest will have, or would prevent the guest from
 /// providing evidence to a sidecar.
-fn warn_of_command_line(pod: &Pod, has_sidecar: bool, append: &str, context: &Context) {
+fn warn_about_kernel_cmdline(pod: &Pod, has_sidecar: bool, append: &str, context: &Context) {
     let words: Vec<&str> = append.split_ascii_whitespace().collect();
     let is_missing = |parameter: &&String| !words.contains(&parameter.as_str());
     let missing: Vec<&str> = pod
@@ -205,12 +205,12 @@ fn warn_of_command_line(pod: &Pod, has_sidecar: bool, append: &str, context: &Co
     }
     let is_answering = |word: &&str| {
         word.split_once('=')
-            .is_some_and(|(name, value)| name == REST_API && value != "resource")
+            .is_some_and(|(name, value)| name == REST_API_PARAMETER && value != "resource")
     };
     if has_sidecar && !words.iter().any(is_answering) {
         context.note(format!(
             "warning: with this kernel command line, the guest will not provide evidence to the sidecar. Add \
-             {REST_API}=all to both --append and the pod's io.katacontainers.config.hypervisor.kernel_params \
+             {REST_API_PARAMETER}=all to both --append and the pod's io.katacontainers.config.hypervisor.kernel_params \
              annotation"
         ));
     }
@@ -226,7 +226,7 @@ fn measurements(
     let measured = args
         .append
         .as_deref()
-        .and_then(|append| append.strip_prefix(OF_FIRMWARE));
+        .and_then(|append| append.strip_prefix(FIRMWARE_CMDLINE_PREFIX));
     if measured.is_some() {
         context.note(
             "note: ignoring initrd=initrd at the start of --append, because the firmware adds it and it is not \

@@ -11,14 +11,14 @@ use deployment::{Artifact, Files, Release, ReleaseError};
 use crate::error::{CliError, Result, argument, bail, usage};
 
 /// Maximum size of a file to read. Larger files in an OCI image layout are image layers.
-const MAX_BYTES: u64 = 1 << 20;
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// Maximum number of files to read.
 const MAX_FILES: usize = 1000;
 
 /// Options that name a release.
 #[derive(Debug, clap::Args)]
-pub(super) struct Source {
+pub(super) struct AzureReleaseArgs {
     /// Directory that contains an Azure clean room release, as an OCI image layout or its YAML files
     #[arg(long, value_name = "DIR")]
     sidecars: Option<PathBuf>,
@@ -30,7 +30,7 @@ pub(super) struct Source {
     registry: Option<String>,
 }
 
-impl Source {
+impl AzureReleaseArgs {
     /// Reads and verifies the Azure release, or returns `None` if `--sidecars` was not given. The query engine's clean
     /// room needs only part of the release.
     pub(super) fn read(&self, is_for_answers: bool) -> Result<Option<Release>> {
@@ -38,15 +38,15 @@ impl Source {
             return Ok(None);
         };
         let mut files = Files::new();
-        read(directory, "", &mut files)?;
-        read(&directory.join("blobs/sha256"), "blobs/sha256/", &mut files)?;
+        read_small_files(directory, "", &mut files)?;
+        read_small_files(&directory.join("blobs/sha256"), "blobs/sha256/", &mut files)?;
         let read = if is_for_answers {
             Release::read_agent
         } else {
             Release::read
         };
         let mut release = read(&files, self.release.as_deref()).map_err(|why| match why {
-            ReleaseError::Missing(artifacts) => CliError::usage(missing(directory, &artifacts)),
+            ReleaseError::Missing(artifacts) => CliError::usage(download_instructions(directory, &artifacts)),
             ReleaseError::Invalid(why) => usage!("{}: {why}", directory.display()),
             other => usage!("{}: {other:?}", directory.display()),
         })?;
@@ -66,14 +66,14 @@ impl Source {
             Vec::new()
         };
         self.read(is_for_answers)?.ok_or_else(|| {
-            let text = missing(Path::new("release"), &artifacts);
+            let text = download_instructions(Path::new("release"), &artifacts);
             argument!("an Azure clean room release is required; specify its directory with --sidecars. {text}")
         })
     }
 }
 
 /// Adds a directory's small files to `files`. A missing directory is treated as empty.
-fn read(directory: &Path, prefix: &str, files: &mut Files) -> Result {
+fn read_small_files(directory: &Path, prefix: &str, files: &mut Files) -> Result {
     let entries = match fs::read_dir(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         entries => entries.map_err(CliError::file(directory))?,
@@ -84,14 +84,14 @@ fn read(directory: &Path, prefix: &str, files: &mut Files) -> Result {
         let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
             continue;
         };
-        if !metadata.is_file() || metadata.len() > MAX_BYTES {
+        if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
             continue;
         }
         if files.len() >= MAX_FILES {
             bail!("{} contains more than {MAX_FILES} files", directory.display());
         }
         let mut bytes = Vec::new();
-        let file = File::open(&path).and_then(|file| file.take(MAX_BYTES).read_to_end(&mut bytes));
+        let file = File::open(&path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes));
         file.map_err(CliError::file(&path))?;
         files.insert(format!("{prefix}{name}"), bytes);
     }
@@ -99,7 +99,7 @@ fn read(directory: &Path, prefix: &str, files: &mut Files) -> Result {
 }
 
 /// Returns a message listing the commands that copy the missing artifacts into an OCI image layout.
-fn missing(directory: &Path, artifacts: &[Artifact]) -> String {
+fn download_instructions(directory: &Path, artifacts: &[Artifact]) -> String {
     let directory = directory.display().to_string();
     let commands = artifacts.iter().map(|artifact| artifact.copy_command(&directory));
     let commands: Vec<String> = commands.map(|command| format!("\n  {command}")).collect();
@@ -113,8 +113,8 @@ fn missing(directory: &Path, artifacts: &[Artifact]) -> String {
 mod tests {
     use super::*;
 
-    fn source(directory: &Path) -> Source {
-        Source {
+    fn source(directory: &Path) -> AzureReleaseArgs {
+        AzureReleaseArgs {
             sidecars: Some(directory.to_owned()),
             release: None,
             registry: None,
@@ -130,7 +130,7 @@ mod tests {
             .to_string();
         let command = "oras cp --to-oci-layout mcr.microsoft.com/azurecleanroom/sidecar-digests:8.0.0 ";
         assert!(why.contains(command) && why.ends_with("/new:8.0.0"), "{why}");
-        let none = Source {
+        let none = AzureReleaseArgs {
             sidecars: None,
             release: None,
             registry: None,

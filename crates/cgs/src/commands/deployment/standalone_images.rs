@@ -6,7 +6,7 @@ use std::{
 };
 
 use deployment::{
-    Generated, INFRASTRUCTURE_VERSION, Order,
+    GenerateInput, GeneratedDeployment, INFRASTRUCTURE_VERSION,
     standalone::{self, Images},
 };
 use measurement::images::Image;
@@ -41,11 +41,11 @@ impl OwnImages {
     }
 
     /// Generates the clean room's deployment from the images in the `--images` directory.
-    pub(super) fn generate(&self, order: &Order<'_>) -> Result<Generated> {
+    pub(super) fn generate(&self, order: &GenerateInput<'_>) -> Result<GeneratedDeployment> {
         let directory = self.images.as_deref().unwrap_or(Path::new("."));
         let [sidecar, evidence] =
             [&self.sidecar_image, &self.evidence_image].map(|image| image.as_deref().unwrap_or_default());
-        let found = Found::read(directory, order.data, [sidecar, evidence])?;
+        let found = MeasuredImages::read(directory, order.data, [sidecar, evidence])?;
         let images = Images {
             infrastructure: self.infrastructure_svn,
             ..found.images()
@@ -55,13 +55,13 @@ impl OwnImages {
 }
 
 /// A clean room's container images, with their layer measurements.
-pub(super) struct Found {
+pub(super) struct MeasuredImages {
     sidecar: standalone::Image,
     evidence: standalone::Image,
     programs: Vec<standalone::Image>,
 }
 
-impl Found {
+impl MeasuredImages {
     /// Finds and measures the images of the contract's workloads, the sidecar and the attestation agent.
     pub(super) fn read(directory: &Path, data: &Value, [sidecar, evidence]: [&str; 2]) -> Result<Self> {
         // The directory itself may be an OCI image layout.

@@ -4,7 +4,7 @@ use client::Release;
 use deployment::Level;
 use serde_json::{Map, Value, json};
 
-use super::Judged;
+use super::CheckedDeployment;
 use crate::{
     context::{Context, Session},
     error::Result,
@@ -33,7 +33,7 @@ pub(crate) struct StatusArgs {
 
 /// Summary of the key releases to one clean room, identified by its evidence.
 #[derive(Debug, Default)]
-struct Room {
+struct RoomActivity {
     releases: u64,
     /// Sequence number of the most recent key release.
     seqno: u64,
@@ -43,13 +43,13 @@ struct Room {
 
 /// Key release summaries, keyed by the digest of each clean room's evidence.
 #[derive(Debug, Default)]
-struct Rooms {
-    rooms: BTreeMap<String, Room>,
+struct RecentRooms {
+    rooms: BTreeMap<String, RoomActivity>,
     /// Number of older clean rooms that were dropped from the list.
     others: u64,
 }
 
-impl Rooms {
+impl RecentRooms {
     fn add(&mut self, release: Release) {
         let room = self.rooms.entry(release.evidence_digest).or_default();
         room.releases += 1;
@@ -67,14 +67,14 @@ impl Rooms {
     }
 
     /// Returns the clean rooms, most recently active first.
-    fn sorted(&self) -> Vec<(&String, &Room)> {
+    fn sorted(&self) -> Vec<(&String, &RoomActivity)> {
         let mut rooms: Vec<_> = self.rooms.iter().collect();
         rooms.sort_by_key(|(_, room)| std::cmp::Reverse(room.seqno));
         rooms
     }
 
     fn value(&self) -> Value {
-        let value = |(digest, room): (&String, &Room)| {
+        let value = |(digest, room): (&String, &RoomActivity)| {
             json!({
                 "evidenceDigest": digest,
                 "releases": room.releases,
@@ -116,9 +116,9 @@ pub(super) async fn run(args: &StatusArgs, session: &Session, context: &Context)
     let accepted = plans
         .into_iter()
         .find(|plan| plan.proposals.is_empty() && !plan.is_empty());
-    let accepted = accepted.map(|plan| Judged::new(plan, None));
+    let accepted = accepted.map(|plan| CheckedDeployment::new(plan, None));
     let info = session.deployment_info(id).await?.data;
-    let mut rooms = Rooms::default();
+    let mut rooms = RecentRooms::default();
     let mut pages = session.releases(id, args.range.range())?;
     while let Some(page) = pages.next().await? {
         page.into_iter().for_each(|release| rooms.add(release));
@@ -138,7 +138,7 @@ pub(super) async fn run(args: &StatusArgs, session: &Session, context: &Context)
     context.show(&value, || {
         let mut head = Table::pairs();
         head.pair("contract", format!("{id}, {}", contract.state));
-        head.pair("deployment", judgement(accepted.as_ref(), id, context));
+        head.pair("deployment", template_status(accepted.as_ref(), id, context));
         head.pair(
             "host data",
             host_data
@@ -152,7 +152,7 @@ pub(super) async fn run(args: &StatusArgs, session: &Session, context: &Context)
     })
 }
 
-fn has_template(judged: &Judged) -> bool {
+fn has_template(judged: &CheckedDeployment) -> bool {
     judged
         .plan
         .template
@@ -161,7 +161,7 @@ fn has_template(judged: &Judged) -> bool {
 }
 
 /// Summarises whether a deployment template has been accepted and whether the check found problems in it.
-fn judgement(accepted: Option<&Judged>, contract: &str, context: &Context) -> String {
+fn template_status(accepted: Option<&CheckedDeployment>, contract: &str, context: &Context) -> String {
     let Some(judged) = accepted.filter(|judged| has_template(judged)) else {
         return "no template has been accepted".into();
     };
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn status_lists_most_recent_clean_rooms() {
-        let mut rooms = Rooms::default();
+        let mut rooms = RecentRooms::default();
         for seqno in 1..=MAX_ROOMS as u64 + 2 {
             for kind in ["token", "secret"] {
                 let release = json!({
@@ -203,6 +203,6 @@ mod tests {
             "{text}"
         );
         assert_eq!(rooms.value()[0]["releases"], 2);
-        assert!(Rooms::default().text().contains("no clean room"));
+        assert!(RecentRooms::default().text().contains("no clean room"));
     }
 }

@@ -7,11 +7,11 @@ use crypto::Zeroizing;
 use crate::error::{Result, argument, bail};
 
 /// Maximum length of an owner name or item name, in characters.
-const MAX_NAME: usize = 64;
+const MAX_NAME_LEN: usize = 64;
 
 /// A parsed `OWNER/NAME=VALUE` argument.
 #[derive(Debug, Clone)]
-pub(super) struct Given<T> {
+pub(super) struct OwnedArgument<T> {
     pub(super) owner: String,
     pub(super) name: String,
     pub(super) value: T,
@@ -35,7 +35,7 @@ impl fmt::Debug for Value {
     }
 }
 
-impl<T: FromStr<Err = Infallible>> FromStr for Given<T> {
+impl<T: FromStr<Err = Infallible>> FromStr for OwnedArgument<T> {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -45,7 +45,7 @@ impl<T: FromStr<Err = Infallible>> FromStr for Given<T> {
         let (owner, name) = id.split_once('/').ok_or_else(expected)?;
         if !is_name(owner) || !is_name(name) {
             return Err(format!(
-                "OWNER and NAME must start with a letter or digit, and can contain up to {MAX_NAME} letters, digits \
+                "OWNER and NAME must start with a letter or digit, and can contain up to {MAX_NAME_LEN} letters, digits \
                  and `-_.` characters"
             ));
         }
@@ -61,13 +61,17 @@ impl<T: FromStr<Err = Infallible>> FromStr for Given<T> {
 /// Returns whether `text` is a valid name, which must be usable as a file name.
 fn is_name(text: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    text.len() <= MAX_NAME
+    text.len() <= MAX_NAME_LEN
         && text.starts_with(|first: char| first.is_ascii_alphanumeric())
         && text.bytes().all(is_allowed)
 }
 
 /// Returns the owners of the data and secrets, sorted by name, or just the default party `usual` if there are none.
-pub(super) fn parties(data: &[Given<PathBuf>], secrets: &[Given<Value>], usual: &str) -> Result<Vec<String>> {
+pub(super) fn parties(
+    data: &[OwnedArgument<PathBuf>],
+    secrets: &[OwnedArgument<Value>],
+    usual: &str,
+) -> Result<Vec<String>> {
     for one in data {
         if !one.value.exists() {
             bail!("--data: no such file or directory: {}", one.value.display());
@@ -94,7 +98,7 @@ pub(super) fn parties(data: &[Given<PathBuf>], secrets: &[Given<Value>], usual: 
 mod tests {
     use super::*;
 
-    fn data(text: &str) -> Result<Given<PathBuf>, String> {
+    fn data(text: &str) -> Result<OwnedArgument<PathBuf>, String> {
         text.parse()
     }
 
@@ -121,9 +125,9 @@ mod tests {
 
     #[test]
     fn secret_is_omitted_from_errors_and_debug_output() {
-        let secret: Given<Value> = "ada/password=hunter2".parse().unwrap();
+        let secret: OwnedArgument<Value> = "ada/password=hunter2".parse().unwrap();
         assert!(!format!("{secret:?}").contains("hunter2"));
-        let refused = "ada=hunter2".parse::<Given<Value>>().unwrap_err();
+        let refused = "ada=hunter2".parse::<OwnedArgument<Value>>().unwrap_err();
         assert!(!refused.contains("hunter2"), "{refused}");
     }
 

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// Time allowed for the workload to exit after Ctrl-C, which the terminal also delivers to it.
-const GRACE: Duration = Duration::from_secs(3);
+const EXIT_GRACE_PERIOD: Duration = Duration::from_secs(3);
 
 /// First argument that makes `cgs` exec another program, which is then terminated when its parent exits for any reason.
 pub(crate) const WITH_PARENT: &str = "run-with-parent";
@@ -37,7 +37,7 @@ pub(crate) fn run_with_parent(mut arguments: impl Iterator<Item = OsString>) -> 
 }
 
 /// Returns the reason why a program cannot be started, or `None` if its file exists and is executable.
-fn obstacle(program: &OsStr) -> Option<&'static str> {
+fn why_not_runnable(program: &OsStr) -> Option<&'static str> {
     let can_run = |file: &Path| {
         let found = file.metadata().ok().filter(std::fs::Metadata::is_file)?;
         Some(found.permissions().mode() & 0o111 != 0)
@@ -67,7 +67,7 @@ impl Program {
             .split_first()
             .ok_or_else(|| CliError::usage("no command was given"))?;
         let name = program.display().to_string();
-        if let Some(why) = obstacle(program) {
+        if let Some(why) = why_not_runnable(program) {
             bail!("failed to start {name}: {why}");
         }
         let child = this_program()
@@ -101,7 +101,7 @@ impl Program {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        if tokio::time::timeout(GRACE, ending).await.is_err() {
+        if tokio::time::timeout(EXIT_GRACE_PERIOD, ending).await.is_err() {
             let _ = self.child.kill();
             let _ = self.child.wait();
         }
@@ -114,9 +114,12 @@ mod tests {
 
     #[test]
     fn unrunnable_program_is_detected_before_start() {
-        assert_eq!(obstacle("sh".as_ref()), None);
-        assert_eq!(obstacle("/bin/sh".as_ref()), None);
-        assert_eq!(obstacle("/etc/passwd".as_ref()), Some("the file is not executable"));
-        assert_eq!(obstacle("no-such-program".as_ref()), Some("command not found"));
+        assert_eq!(why_not_runnable("sh".as_ref()), None);
+        assert_eq!(why_not_runnable("/bin/sh".as_ref()), None);
+        assert_eq!(
+            why_not_runnable("/etc/passwd".as_ref()),
+            Some("the file is not executable")
+        );
+        assert_eq!(why_not_runnable("no-such-program".as_ref()), Some("command not found"));
     }
 }

@@ -8,20 +8,20 @@ use super::program::WITH_PARENT;
 use crate::{
     error::{CliError, Result},
     support::{
-        local_service::{Process, end_of_log, this_program},
+        local_service::{Process, log_tail, this_program},
         new_file::make_directory,
-        query_engine::Answers,
+        query_engine::QueryEngine,
     },
 };
 
 /// Default parties, added if fewer than two are specified, so that one party can ask about another party's rows.
-const PARTIES: [&str; 2] = ["ada", "birch"];
+const DEFAULT_PARTIES: [&str; 2] = ["ada", "birch"];
 /// The budget to use if none is specified. The web UI suggests this budget for each table.
-const BUDGET: &str = "privacy of people: 8; only approved analyses";
+const DEFAULT_BUDGET: &str = "privacy of people: 8; only approved analyses";
 const LOG: &str = "answers.log";
 
 /// Text of the contract for the query engine.
-const TEXT: &str = "\
+const CONTRACT_TEXT: &str = "\
 Each party describes a table of records about people. A clean room joins the tables and answers questions about them.
 
 The clean room runs only approved analyses. Each answer is a figure for a group of people, with random noise that \
@@ -33,9 +33,9 @@ This contract is for testing on a single machine.
 ";
 
 /// Adds default parties until there are at least two.
-pub(super) fn with_usual_parties(mut parties: Vec<String>) -> Vec<String> {
-    for usual in PARTIES {
-        if parties.len() < PARTIES.len() && !parties.iter().any(|party| party == usual) {
+pub(super) fn with_default_parties(mut parties: Vec<String>) -> Vec<String> {
+    for usual in DEFAULT_PARTIES {
+        if parties.len() < DEFAULT_PARTIES.len() && !parties.iter().any(|party| party == usual) {
             parties.push(usual.to_owned());
         }
     }
@@ -43,9 +43,9 @@ pub(super) fn with_usual_parties(mut parties: Vec<String>) -> Vec<String> {
 }
 
 /// Returns the specified budgets, or the default budget if there are none.
-pub(super) fn with_usual_budget(budgets: &[String]) -> Vec<String> {
+pub(super) fn with_default_budget(budgets: &[String]) -> Vec<String> {
     if budgets.is_empty() {
-        vec![BUDGET.to_owned()]
+        vec![DEFAULT_BUDGET.to_owned()]
     } else {
         budgets.to_vec()
     }
@@ -55,21 +55,24 @@ pub(super) fn with_usual_budget(budgets: &[String]) -> Vec<String> {
 /// them.
 pub(super) fn contract(recipients: &[Value], reviewer: Option<&&str>) -> (Value, Value) {
     let results = json!({ "reviewers": [reviewer], "needs": 1, "recipients": recipients });
-    (TEXT.into(), results)
+    (CONTRACT_TEXT.into(), results)
 }
 
 /// Starts the query engine in its own directory, connected to the sidecar on `port`.
-pub(super) fn start(answers: &Answers, directory: &Path, port: u16) -> Result<Process> {
+pub(super) fn start(answers: &QueryEngine, directory: &Path, port: u16) -> Result<Process> {
     make_directory(directory)?;
     let mut command = this_program();
-    command.arg(WITH_PARENT).args(answers.words()).envs(answers.variables());
+    command
+        .arg(WITH_PARENT)
+        .args(answers.command_line())
+        .envs(answers.variables());
     command.env("GOVERNANCE_PORT", port.to_string());
     Process::start(command, &directory.join(LOG), None)
 }
 
 /// Returns the error for an unexpected exit of the query engine, including the end of its log.
-pub(super) fn ended(directory: &Path, status: std::process::ExitStatus) -> CliError {
-    let log = end_of_log(&directory.join(LOG));
+pub(super) fn exit_error(directory: &Path, status: std::process::ExitStatus) -> CliError {
+    let log = log_tail(&directory.join(LOG));
     CliError::Node(format!(
         "the query engine exited unexpectedly ({status}). Last lines of its log:\n{log}"
     ))
@@ -81,7 +84,7 @@ mod tests {
 
     #[test]
     fn default_parties_fill_up_to_two() {
-        let parties = |named: &[&str]| with_usual_parties(named.iter().map(ToString::to_string).collect());
+        let parties = |named: &[&str]| with_default_parties(named.iter().map(ToString::to_string).collect());
         assert_eq!(parties(&["ada"]), ["ada", "birch"]);
         assert_eq!(parties(&["birch"]), ["birch", "ada"]);
         assert_eq!(parties(&["carl"]), ["carl", "ada"]);

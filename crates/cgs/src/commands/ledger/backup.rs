@@ -7,11 +7,11 @@ use serde_json::json;
 use crate::{
     context::Context,
     error::{CliError, Exit, Result},
-    output::Line,
+    output::ProgressLine,
 };
 
 /// Maximum number of damaged files to list.
-const MAX_NAMED: usize = 5;
+const MAX_LISTED_FILES: usize = 5;
 
 /// Create or update a backup of the service's ledger and latest snapshot
 ///
@@ -44,11 +44,11 @@ pub(crate) async fn run(args: &BackupArgs, context: &Context) -> Result {
         .online(async |session| {
             let mut backup = Backup::open(&directory).await?;
             let is_new = backup.last().is_none();
-            let mut shown: Option<(String, Line)> = None;
+            let mut shown: Option<(String, ProgressLine)> = None;
             let updated = backup
                 .update(session, &mut |progress| {
                     if shown.as_ref().is_none_or(|(file, _)| *file != progress.file) {
-                        let line = Line::for_bytes(progress.total);
+                        let line = ProgressLine::for_bytes(progress.total);
                         if let Some((_, before)) = shown.replace((progress.file.clone(), line)) {
                             before.end();
                         }
@@ -68,7 +68,7 @@ pub(crate) async fn run(args: &BackupArgs, context: &Context) -> Result {
             });
             context.show(&value, || text(&update, &directory.display().to_string()))?;
             if !update.restored.is_empty() {
-                context.note(repair(&update.restored));
+                context.note(repair_warning(&update.restored));
             }
             if !update.is_confirmed {
                 let url = session.connection().url();
@@ -81,7 +81,7 @@ pub(crate) async fn run(args: &BackupArgs, context: &Context) -> Result {
             if is_new {
                 let program = std::env::current_exe()?;
                 let profiles = std::path::absolute(context.profiles()?.directory())?;
-                let line = hourly(&program, &profiles, &session.profile, &directory);
+                let line = crontab_line(&program, &profiles, &session.profile, &directory);
                 context.note(format!(
                     "next: schedule an hourly backup, for example by adding this line with `crontab -e`:\n  {line}"
                 ));
@@ -93,7 +93,7 @@ pub(crate) async fn run(args: &BackupArgs, context: &Context) -> Result {
 
 /// Returns a crontab line that runs the backup every hour. Cron does not have the shell's `PATH` or settings, so both
 /// are spelled out, and `%` is escaped because cron treats it as the end of the command.
-fn hourly(program: &Path, profiles: &Path, profile: &str, directory: &Path) -> String {
+fn crontab_line(program: &Path, profiles: &Path, profile: &str, directory: &Path) -> String {
     let [program, profiles, directory] = [program, profiles, directory].map(shell_path);
     let profile = shell_word(profile);
     let command = format!("{program} --profile-dir {profiles} --profile={profile} ledger backup {directory}");
@@ -103,21 +103,21 @@ fn hourly(program: &Path, profiles: &Path, profile: &str, directory: &Path) -> S
 fn text(update: &Update, directory: &str) -> String {
     let new = match update.files.len() {
         0 => "no new files".to_owned(),
-        1 => format!("1 new file, {}", size(update.bytes)),
-        files => format!("{files} new files, {}", size(update.bytes)),
+        1 => format!("1 new file, {}", format_size(update.bytes)),
+        files => format!("{files} new files, {}", format_size(update.bytes)),
     };
     let last = update.verified.as_deref().unwrap_or("-");
     format!("{new}; the backup in {directory} is complete up to transaction {last}")
 }
 
 /// Returns a warning about backup files that were lost or corrupted on disk and have been downloaded again.
-fn repair(restored: &[Damage]) -> String {
+fn repair_warning(restored: &[Damage]) -> String {
     let named = restored
         .iter()
-        .take(MAX_NAMED)
+        .take(MAX_LISTED_FILES)
         .map(|damage| format!("{}: {}", damage.file, damage.fault));
     let named = named.collect::<Vec<_>>().join("; ");
-    let others = match restored.len().saturating_sub(MAX_NAMED) {
+    let others = match restored.len().saturating_sub(MAX_LISTED_FILES) {
         0 => String::new(),
         others => format!("; and {others} more"),
     };
@@ -129,7 +129,7 @@ fn repair(restored: &[Damage]) -> String {
 
 /// Formats a byte count in kB, MB or GB.
 #[expect(clippy::cast_precision_loss, reason = "one decimal is shown")]
-pub(crate) fn size(bytes: u64) -> String {
+pub(crate) fn format_size(bytes: u64) -> String {
     match bytes {
         0..100_000 => format!("{:.1} kB", bytes as f64 / 1e3),
         100_000..1_000_000_000 => format!("{:.1} MB", bytes as f64 / 1e6),
@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     fn crontab_line_does_not_depend_on_shell_settings() {
-        let line = hourly(
+        let line = crontab_line(
             Path::new("/usr/local/bin/cgs"),
             Path::new("/srv/ada/cgs"),
             "ada",
@@ -157,7 +157,7 @@ mod tests {
     #[test]
     fn sizes_have_one_decimal() {
         assert_eq!(
-            [950, 5_300_000, 2_040_000_000].map(size),
+            [950, 5_300_000, 2_040_000_000].map(format_size),
             ["0.9 kB", "5.3 MB", "2.0 GB"]
         );
     }

@@ -11,19 +11,19 @@ use ledger::{
 };
 use serde_json::Value;
 
-use super::in_directory;
+use super::resolve_ledger_directory;
 use crate::error::{CliError, Result, usage};
 
 /// The hex-encoded Merkle roots that are signed in a ledger.
 #[derive(Default)]
-pub(super) struct Roots {
+pub(super) struct SignedRoots {
     all: HashSet<String>,
     /// The most recent signed root and its transaction ID.
     last: Option<(TxId, String)>,
 }
 
-impl Roots {
-    pub(super) fn take(&mut self, entries: &[EntrySeen<'_>]) {
+impl SignedRoots {
+    pub(super) fn record_entries(&mut self, entries: &[EntrySeen<'_>]) {
         for EntrySeen { entry, .. } in entries {
             let signature = entry.public.get(tables::SIGNATURES, &UNIT_KEY).flatten();
             let Some(Ok(signature)) = signature.map(|json| NodeSignature::from_json(json)) else {
@@ -42,9 +42,9 @@ impl Roots {
     /// file.
     pub(super) fn check(&self, kept: &Path, report: &Report) -> Result<Option<TxId>> {
         let proofs = if kept.is_dir() {
-            vec![of_copy(kept)?]
+            vec![proof_from_copy(kept)?]
         } else {
-            of_file(kept, report)?
+            proofs_from_file(kept, report)?
         };
         for (tx_id, root) in &proofs {
             if let Some(later) = tx_id.filter(|tx_id| Some(*tx_id) > report.verified) {
@@ -70,25 +70,27 @@ impl Roots {
 }
 
 /// A transaction ID, if known, and a Merkle root that was signed after that transaction.
-type Proof = (Option<TxId>, String);
+type RootProof = (Option<TxId>, String);
 
 /// Verifies a previous ledger copy and returns its last signed root.
-fn of_copy(copy: &Path) -> Result<Proof> {
+fn proof_from_copy(copy: &Path) -> Result<RootProof> {
     let options = Options {
         incomplete_tail: true,
         ..Options::default()
     };
-    let mut roots = Roots::default();
-    verify_and_read(&in_directory(copy)?, options, &mut |entries| roots.take(entries))?;
+    let mut roots = SignedRoots::default();
+    verify_and_read(&resolve_ledger_directory(copy)?, options, &mut |entries| {
+        roots.record_entries(entries)
+    })?;
     let unsigned = || usage!("{}: this copy contains no signed transactions", copy.display());
     let (tx_id, root) = roots.last.ok_or_else(unsigned)?;
     Ok((Some(tx_id), root))
 }
 
 /// Verifies a receipt file, or the receipts in a pin file, against any of the service's past or current identities.
-fn of_file(file: &Path, report: &Report) -> Result<Vec<Proof>> {
+fn proofs_from_file(file: &Path, report: &Report) -> Result<Vec<RootProof>> {
     let content = fs::read(file).map_err(CliError::file(file))?;
-    let pins: Vec<Vec<u8>> = pinned(&content);
+    let pins: Vec<Vec<u8>> = pinned_receipts(&content);
     let receipts = if pins.is_empty() { vec![content] } else { pins };
     let proof = |receipt: Vec<u8>| {
         let mut fault = None;
@@ -108,7 +110,7 @@ fn of_file(file: &Path, report: &Report) -> Result<Vec<Proof>> {
 }
 
 /// Extracts the receipts from a profile's pin file.
-fn pinned(content: &[u8]) -> Vec<Vec<u8>> {
+fn pinned_receipts(content: &[u8]) -> Vec<Vec<u8>> {
     let Ok(file) = serde_json::from_slice::<Value>(content) else {
         return Vec::new();
     };

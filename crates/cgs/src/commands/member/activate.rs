@@ -43,7 +43,7 @@ pub(crate) async fn run(args: &MemberActivateArgs, context: &Context) -> Result 
             let digest = accept(session, context).await?;
             // The member is now active, even if creating the spare key fails.
             let spare = if args.spare {
-                first_spare_key(session, context).await
+                create_first_spare_key(session, context).await
             } else {
                 Ok(None)
             };
@@ -75,7 +75,7 @@ pub(crate) async fn run(args: &MemberActivateArgs, context: &Context) -> Result 
 }
 
 /// Creates a spare key and registers it with the service, unless the member already has one.
-async fn first_spare_key(session: &Session, context: &Context) -> Result<Option<spare::Named>> {
+async fn create_first_spare_key(session: &Session, context: &Context) -> Result<Option<spare::RegisteredSpareKey>> {
     let keys = session.members_keys().await?.unwrap_or_default();
     let has_spare = keys
         .iter()
@@ -84,14 +84,14 @@ async fn first_spare_key(session: &Session, context: &Context) -> Result<Option<
         return Ok(None);
     }
     let key_file = context.profiles()?.load(&session.profile)?.member_key_file;
-    let is_protected = !key_file.is_some_and(|file| is_in_the_clear(&file));
-    spare::make_and_name(&spare::MemberSpareArgs::in_file(is_protected), None, session)
+    let is_protected = !key_file.is_some_and(|file| is_unencrypted_key_file(&file));
+    spare::create_and_register(&spare::MemberSpareArgs::in_file(is_protected), None, session)
         .await
         .map(Some)
 }
 
 /// Returns whether the key is in a file without a passphrase, so that anyone with the file can use it.
-fn is_in_the_clear(key: &Path) -> bool {
+fn is_unencrypted_key_file(key: &Path) -> bool {
     KeyReference::parse(key).is_none() && has_passphrase(key) == Some(false)
 }
 
@@ -111,7 +111,7 @@ async fn advise_spare_key(session: &Session, context: &Context) {
 async fn accept(session: &Session, context: &Context) -> Result<String> {
     let judged = context
         .profiles()?
-        .recall::<assessment::Judged>(&session.profile, verify::JUDGED)?
+        .recall::<assessment::Judged>(&session.profile, verify::ASSESSMENT_FILE)?
         .ok_or_else(|| {
             CliError::usage(
                 "you have not verified the service yet. Run `cgs service verify` (with --invitation FILE, if you \

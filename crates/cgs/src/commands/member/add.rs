@@ -12,8 +12,8 @@ use crate::{
     output::Printer,
     support::{
         files, key_files,
-        members::{self, People},
-        voting::{self, Proposing},
+        members::{self, MemberDirectory},
+        voting::{self, ProposeOptions},
     },
 };
 
@@ -39,7 +39,7 @@ pub(crate) struct MemberAddArgs {
     #[command(flatten)]
     entry: MemberEntry,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 /// What the members agree on about a new one, beside its name.
@@ -66,7 +66,7 @@ pub(crate) struct MemberEntry {
 }
 
 pub(crate) async fn run(args: &MemberAddArgs, context: &Context) -> Result {
-    let certificate = key_files::of_member(&args.entry.cert, context.output)?;
+    let certificate = key_files::read_member_certificate(&args.entry.cert, context.output)?;
     let share_file = args.entry.share_file();
     let action = args
         .entry
@@ -91,8 +91,8 @@ pub(crate) async fn run(args: &MemberAddArgs, context: &Context) -> Result {
     }
     context
         .online(async |session| {
-            let people = People::new(session.members().await?);
-            let asked = Asked {
+            let people = MemberDirectory::new(session.members().await?);
+            let asked = NewMember {
                 name: &args.name,
                 file: &args.entry.cert,
                 with_share: share_file.is_some(),
@@ -144,37 +144,39 @@ impl MemberEntry {
         if self.operator {
             data.insert("isOperator".into(), true.into());
         }
-        let share_key = share_file.map(|file| key_files::for_share(file, output)).transpose()?;
+        let share_key = share_file
+            .map(|file| key_files::read_share_encryption_key(file, output))
+            .transpose()?;
         let arguments = json!({
             "cert": certificate.to_pem(),
             "member_data": data,
             "encryption_pub_key": share_key,
             "recovery_role": self.recovery_role,
         });
-        Ok(Action::new("set_member", files::given(arguments)))
+        Ok(Action::new("set_member", files::without_nulls(arguments)))
     }
 }
 
 /// The member to be added.
-struct Asked<'a> {
+struct NewMember<'a> {
     name: &'a str,
     file: &'a Path,
     with_share: bool,
 }
 
-impl Asked<'_> {
+impl NewMember<'_> {
     /// Guards against changing an existing member by mistake, since a certificate is a member's identity. Returns an
     /// error in that case, or a note if the proposal would replace an existing member's record.
-    fn check(&self, certificate: &Certificate, people: &People) -> Result<Option<String>> {
+    fn check(&self, certificate: &Certificate, people: &MemberDirectory) -> Result<Option<String>> {
         let id = certificate.member_id();
         let known = people.iter().find(|member| member.id == id);
         known
-            .map(|member| self.check_same(member, people.name(&id)))
+            .map(|member| self.check_existing_member(member, people.name(&id)))
             .transpose()
     }
 
     /// Checks a request to add a certificate that already belongs to `member`.
-    fn check_same(&self, member: &Member, known: &str) -> Result<String> {
+    fn check_existing_member(&self, member: &Member, known: &str) -> Result<String> {
         let name = self.name;
         let file = self.file.display();
         if member.name().is_some_and(|known| known != name) {
@@ -218,10 +220,10 @@ mod tests {
                 "memberId": known.id(), "certificate": known.to_pem(), "memberData": {"identifier": "uni"},
                 "publicEncryptionKey": share, "recoveryRole": "Participant", "status": "Active",
             });
-            People::new(vec![serde_json::from_value::<Member>(member).unwrap()])
+            MemberDirectory::new(vec![serde_json::from_value::<Member>(member).unwrap()])
         };
         let check = |name, with_share, certificate, share| {
-            let asked = Asked {
+            let asked = NewMember {
                 name,
                 file: Path::new("x.pem"),
                 with_share,

@@ -11,8 +11,8 @@ use crate::{
     error::{Result, usage},
     support::{
         files, key_files,
-        members::{self, People},
-        voting::{self, Proposing},
+        members::{self, MemberDirectory},
+        voting::{self, ProposeOptions},
     },
 };
 
@@ -47,7 +47,7 @@ pub(crate) struct RemoveArgs {
     #[arg(long = "recovery-key", value_name = "NAME=FILE")]
     recovery_keys: Vec<String>,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 /// Propose replacing a member's data
@@ -64,21 +64,21 @@ pub(crate) struct SetDataArgs {
     #[arg(long, value_name = "FILE")]
     data: PathBuf,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 pub(super) async fn remove(args: &RemoveArgs, context: &Context) -> Result {
     context
         .online(async |session| {
-            let people = People::new(session.members().await?);
+            let people = MemberDirectory::new(session.members().await?);
             let member = people.find(&args.who)?;
             explain_removal(member, &people, session, context).await?;
-            let successors = successors(&args.recovery_keys, &people, context)?;
+            let successors = read_successor_keys(&args.recovery_keys, &people, context)?;
             if successors.is_none() {
                 check_holders(member, &people, session, context).await?;
             }
             let arguments = json!({ "member_id": member.id, "recovery_keys": successors });
-            let action = Action::new("remove_member", files::given(arguments));
+            let action = Action::new("remove_member", files::without_nulls(arguments));
             voting::propose(session, context, &[action], args.proposing).await
         })
         .await
@@ -86,13 +86,13 @@ pub(super) async fn remove(args: &RemoveArgs, context: &Context) -> Result {
 
 /// Reads the encryption keys of the members that take over recovery shares as part of a removal. Returns `None` if no
 /// `--recovery-key` was given.
-fn successors(given: &[String], people: &People, context: &Context) -> Result<Option<Vec<Value>>> {
+fn read_successor_keys(given: &[String], people: &MemberDirectory, context: &Context) -> Result<Option<Vec<Value>>> {
     let mut keys = Vec::new();
     for given in given {
         let (name, file) = given
             .split_once('=')
             .ok_or_else(|| usage!("--recovery-key {given}: expected NAME=FILE"))?;
-        let key = key_files::for_share(Path::new(file), context.output)?;
+        let key = key_files::read_share_encryption_key(Path::new(file), context.output)?;
         keys.push(json!({ "member_id": people.find(name)?.id, "encryption_pub_key": key }));
     }
     Ok(Some(keys).filter(|keys| !keys.is_empty()))
@@ -112,10 +112,15 @@ pub(super) async fn set_data(args: &SetDataArgs, context: &Context) -> Result {
     change(context, &args.who, args.proposing, action).await
 }
 
-async fn change(context: &Context, who: &str, proposing: Proposing, action: impl FnOnce(&Member) -> Action) -> Result {
+async fn change(
+    context: &Context,
+    who: &str,
+    proposing: ProposeOptions,
+    action: impl FnOnce(&Member) -> Action,
+) -> Result {
     context
         .online(async |session| {
-            let people = People::new(session.members().await?);
+            let people = MemberDirectory::new(session.members().await?);
             let action = action(people.find(who)?);
             voting::propose(session, context, &[action], proposing).await
         })
@@ -126,9 +131,13 @@ async fn change(context: &Context, who: &str, proposing: Proposing, action: impl
 
 /// Describes the consequences of a proposal that removes members or takes away their vote, one per line, starting with
 /// the affected contracts.
-pub(crate) async fn consequences(actions: &[Action], people: &People, session: &Session) -> Result<Vec<String>> {
+pub(crate) async fn consequences(
+    actions: &[Action],
+    people: &MemberDirectory,
+    session: &Session,
+) -> Result<Vec<String>> {
     let mut lines = Vec::new();
-    for id in workflows::leaving(actions, people.iter()) {
+    for id in workflows::departing_voters(actions, people.iter()) {
         let contracts = session.contracts_of_member(id).await?;
         let removed = actions.iter().any(|action| action.name == "remove_member");
         lines.extend(
@@ -145,7 +154,7 @@ pub(crate) async fn consequences(actions: &[Action], people: &People, session: &
 }
 
 /// Describes who will hold the recovery shares after the removal of the last or second-to-last share holder.
-fn describe_successors(actions: &[Action], people: &People) -> Option<String> {
+fn describe_successors(actions: &[Action], people: &MemberDirectory) -> Option<String> {
     let keys = actions
         .iter()
         .find_map(|action| action.args.as_ref()?.get("recovery_keys")?.as_array())?;
@@ -159,7 +168,7 @@ fn describe_successors(actions: &[Action], people: &People) -> Option<String> {
 
 /// Rejects a removal that would leave no recovery share holder, and explains what else is needed if only one holder
 /// would remain.
-async fn check_holders(member: &Member, people: &People, session: &Session, context: &Context) -> Result {
+async fn check_holders(member: &Member, people: &MemberDirectory, session: &Session, context: &Context) -> Result {
     let holds = |candidate: &Member| candidate.holds_share() || candidate.holds_recovery_secret();
     if !holds(member) {
         return Ok(());
@@ -190,7 +199,7 @@ async fn check_holders(member: &Member, people: &People, session: &Session, cont
 }
 
 /// Explains the two ways to remove a member (unanimously, or after the waiting period) before the removal is proposed.
-async fn explain_removal(member: &Member, people: &People, session: &Session, context: &Context) -> Result {
+async fn explain_removal(member: &Member, people: &MemberDirectory, session: &Session, context: &Context) -> Result {
     let action = Action::new("remove_member", json!({ "member_id": member.id }));
     let mut text = consequences(&[action], people, session).await?.join("\n");
     if member.decides() {

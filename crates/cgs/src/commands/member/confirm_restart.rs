@@ -7,7 +7,7 @@ use super::rollback;
 use crate::{
     context::{Context, Session},
     error::Result,
-    support::{members::People, restart},
+    support::{members::MemberDirectory, restart},
 };
 
 /// Confirm that a restarted service still has every transaction that you have seen
@@ -45,7 +45,7 @@ async fn confirm(session: &Session, context: &Context) -> Result {
     }
     let (status, members) = tokio::join!(service.resume_status(), service.members());
     let status = status?;
-    let people = People::new(members?);
+    let people = MemberDirectory::new(members?);
     let value = json!({
         "counter": status.as_ref().map(|status| status.counter),
         "transactionId": status.as_ref().map(|status| &status.statement.transaction_id),
@@ -63,7 +63,9 @@ async fn confirm(session: &Session, context: &Context) -> Result {
         (None, true) => "you have already confirmed the last restart",
         (None, false) => "there is no restart for you to confirm",
     };
-    let others = status.as_ref().and_then(|status| restart::awaited(status, &people));
+    let others = status
+        .as_ref()
+        .and_then(|status| restart::describe_pending_confirmations(status, &people));
     let others = match others {
         Some(awaited) => format!("the service is still {awaited}"),
         None if status.is_some() => {

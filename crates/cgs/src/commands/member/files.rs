@@ -12,7 +12,7 @@ use crate::{
 /// A member's key files, which share a name prefix: `NAME_cert.pem` and `NAME_privk.pem`, plus `NAME_enc_privk.pem` and
 /// `NAME_enc_pubk.pem` for a recovery share.
 #[derive(Debug)]
-pub(super) struct Files {
+pub(super) struct MemberKeyFiles {
     pub(super) directory: PathBuf,
     pub(super) name: String,
     /// Passphrase with which to encrypt the private keys.
@@ -20,7 +20,7 @@ pub(super) struct Files {
     written: Vec<PathBuf>,
 }
 
-impl Files {
+impl MemberKeyFiles {
     pub(super) fn new(directory: PathBuf, name: String) -> Self {
         Self {
             directory,

@@ -9,7 +9,7 @@ use crypto::{
 };
 use serde_json::json;
 
-use super::files::Files;
+use super::files::MemberKeyFiles;
 use crate::{
     context::Context,
     error::{Result, bail, usage},
@@ -84,7 +84,7 @@ pub(crate) struct MemberFiles {
 /// Options for generating a member's key files.
 #[derive(Debug)]
 struct KeyRequest {
-    files: Files,
+    files: MemberKeyFiles,
     encryption_key: bool,
     days: u32,
 }
@@ -97,7 +97,7 @@ pub(crate) fn run(args: &MemberKeygenArgs, context: &Context) -> Result {
         return request.add_share_key(args.passphrase, context);
     }
     request.check()?;
-    let kept = request.kept_key().filter(|_| args.key.is_none());
+    let kept = request.existing_key().filter(|_| args.key.is_none());
     let is_encrypted = args.passphrase || kept.as_deref().and_then(has_passphrase) == Some(true);
     let writes_key = args.key.is_none() && kept.is_none();
     let writes_share_key = request.encryption_key && !has_share_key;
@@ -166,7 +166,7 @@ impl KeyRequest {
     fn new(name: &str, directory: &Path, encryption_key: bool, days: u32) -> Result<Self> {
         check_name(name)?;
         Ok(Self {
-            files: Files::new(directory.to_owned(), name.to_owned()),
+            files: MemberKeyFiles::new(directory.to_owned(), name.to_owned()),
             encryption_key,
             days,
         })
@@ -194,7 +194,7 @@ impl KeyRequest {
     }
 
     /// Returns the path of the member's signing key file, if it exists.
-    fn kept_key(&self) -> Option<PathBuf> {
+    fn existing_key(&self) -> Option<PathBuf> {
         Some(self.files.file("privk")).filter(|file| file.exists())
     }
 
@@ -204,7 +204,7 @@ impl KeyRequest {
         if with_passphrase || has_passphrase(&self.files.file("privk")) == Some(true) {
             self.files.passphrase = Some(key_files::new_passphrase(&self.files.file("enc_privk"))?);
         }
-        let certificate = key_files::of_member(&self.files.file("cert"), context.output)?;
+        let certificate = key_files::read_member_certificate(&self.files.file("cert"), context.output)?;
         self.files.write_share_key()?;
         let public = self.files.file("enc_pubk");
         let value =
@@ -249,9 +249,9 @@ impl KeyRequest {
     }
 
     fn generate(mut self) -> Result<MemberFiles> {
-        let kept = self.kept_key();
+        let kept = self.existing_key();
         let key = match &kept {
-            Some(file) => key_files::of_signer(file)?,
+            Some(file) => key_files::read_signing_key(file)?,
             None => SigningKey::generate(Curve::P384)?,
         };
         let certificate = self_signed(&key, &self.files.name, &[], self.validity())?;

@@ -4,12 +4,12 @@ use serde_json::{Value, json};
 use crate::{
     context::Context,
     error::{Result, bail},
-    output::{Table, counted, date, short},
+    output::{Table, date, pluralise, short},
     support::{
-        dates::Dates,
+        dates::ChangeDates,
         files::extend,
-        members::{People, name_in_column, roles},
-        time_format::minute,
+        members::{MemberDirectory, name_in_column, roles},
+        time_format::format_minute,
     },
 };
 
@@ -28,7 +28,7 @@ pub(crate) async fn run(context: &Context) -> Result {
         .online(async |session| {
             let (members, dates, keys) = tokio::join!(
                 session.members(),
-                Dates::of(session, ChangeKind::Members),
+                ChangeDates::fetch(session, ChangeKind::Members),
                 session.members_keys()
             );
             let mut members = members?;
@@ -40,10 +40,10 @@ pub(crate) async fn run(context: &Context) -> Result {
                 .iter()
                 .map(|member| value(member, &dates, removals.get(&member.id)))
                 .collect();
-            let people = People::new(members);
+            let people = MemberDirectory::new(members);
             if !context.output.is_json() {
                 for (id, removal) in &removals {
-                    context.note(people.removal(id, removal));
+                    context.note(people.describe_removal(id, removal));
                 }
             }
             let staying: Vec<&Member> = people
@@ -55,7 +55,7 @@ pub(crate) async fn run(context: &Context) -> Result {
         .await
 }
 
-fn value(member: &Member, dates: &Dates, removal: Option<&Removal>) -> Value {
+fn value(member: &Member, dates: &ChangeDates, removal: Option<&Removal>) -> Value {
     let mut value = dates.with_change(member, &member.id);
     if let Some(removal) = removal {
         extend(&mut value, "", json!({ "removal": removal }));
@@ -63,7 +63,7 @@ fn value(member: &Member, dates: &Dates, removal: Option<&Removal>) -> Value {
     value
 }
 
-fn table(members: &[&Member], dates: &Dates, keys: &[MemberKeys], me: Option<&str>) -> Table {
+fn table(members: &[&Member], dates: &ChangeDates, keys: &[MemberKeys], me: Option<&str>) -> Table {
     let mut table = Table::new([
         "MEMBER",
         "NAME",
@@ -79,10 +79,10 @@ fn table(members: &[&Member], dates: &Dates, keys: &[MemberKeys], me: Option<&st
             short(&member.id).into(),
             name_in_column(member),
             member.status.clone(),
-            dates.shown(&member.id),
+            dates.format_time(&member.id),
             roles(member),
             member.recovery_role.clone(),
-            certificate(member, keys),
+            certificate_summary(member, keys),
             if me == Some(&member.id) {
                 "me".into()
             } else {
@@ -94,7 +94,7 @@ fn table(members: &[&Member], dates: &Dates, keys: &[MemberKeys], me: Option<&st
 }
 
 /// Describes when a member's certificate expires, whether it was renewed, and whether the member has a spare key.
-fn certificate(member: &Member, keys: &[MemberKeys]) -> String {
+fn certificate_summary(member: &Member, keys: &[MemberKeys]) -> String {
     let Ok(certificate) = crypto::Certificate::from_pem(&member.certificate) else {
         return "-".into();
     };
@@ -110,7 +110,7 @@ pub(crate) async fn show(args: &ShowArgs, context: &Context) -> Result {
     context
         .online(async |session| {
             let (members, keys) = tokio::join!(session.members(), session.members_keys());
-            let people = People::new(members?);
+            let people = MemberDirectory::new(members?);
             let keys = keys?.unwrap_or_default();
             let member = match (&args.who, session.me()) {
                 (Some(who), _) => people.find(who)?,
@@ -152,14 +152,14 @@ fn describe(member: &Member, certificate: Option<&crypto::Certificate>, keys: Op
             "keys changed",
             format!(
                 "{}, most recently in transaction {last}, signed with {signer}",
-                counted(keys.change, "time")
+                pluralise(keys.change, "time")
             ),
         );
         let spare = match (&keys.next_spare_key, &keys.spare_key) {
             (Some(next), _) => format!(
                 "reported lost, and due to be replaced on {}. If someone did this with a stolen signing key, cancel \
                  it by running `cgs member renew --spare-key FILE`",
-                minute(next.from)
+                format_minute(next.from)
             ),
             (None, Some(_)) => "yes".to_owned(),
             (None, None) => "none".to_owned(),

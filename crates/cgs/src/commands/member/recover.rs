@@ -60,9 +60,9 @@ pub(crate) async fn run(args: &MemberRecoverArgs, context: &Context) -> Result {
         return show(&state, None, false, context);
     }
     let pin = recovery.check_pin().await?;
-    introduce(&state, pin, &recovery, context).await?;
+    describe_recovery(&state, pin, &recovery, context).await?;
     if state.status == "Recovering" {
-        recovery.support(&state).await?;
+        recovery.vote_to_open(&state).await?;
         recovery.accept_loss(&state).await?;
         state = recovery.state().await?;
         if state.status == "Recovering" && args.no_wait {
@@ -81,9 +81,9 @@ pub(crate) async fn run(args: &MemberRecoverArgs, context: &Context) -> Result {
     let is_given = state.shares.as_ref().is_some_and(|shares| is_mine(&shares.submitted));
     let mut gives = has_share && !is_given && state.takes_shares();
     if gives {
-        gives = give(&recovery, args.encryption_key.as_deref(), context).await?;
+        gives = submit_recovery_share(&recovery, args.encryption_key.as_deref(), context).await?;
         state = recovery.state().await?;
-        if state.completes() && !args.no_wait {
+        if state.has_enough_shares() && !args.no_wait {
             state = recovery.follow(RecoveryState::is_open).await?;
         }
     } else if !has_share && state.takes_shares() {
@@ -100,7 +100,7 @@ pub(crate) async fn run(args: &MemberRecoverArgs, context: &Context) -> Result {
 /// a rollback, its pinned receipt has already been discarded.
 async fn confirm(context: &Context) -> Result {
     let service = Service::open(context.profiles()?, &context.profile()?, PinPolicy::Enforce).await?;
-    rollback_notice::tell_report(service.report_rollback().await?, context);
+    rollback_notice::print_report(service.report_rollback().await?, context);
     if service.confirm_recovery().await? {
         context.note("you have acknowledged the recovered service, so your data can be released again");
     } else if context.pin() == PinPolicy::Enforce {
@@ -110,7 +110,12 @@ async fn confirm(context: &Context) -> Result {
 }
 
 /// Describes the state that is about to be recovered and who proposed the recovery.
-async fn introduce(state: &RecoveryState, pin: Option<TxId>, recovery: &Recovery<'_>, context: &Context) -> Result {
+async fn describe_recovery(
+    state: &RecoveryState,
+    pin: Option<TxId>,
+    recovery: &Recovery<'_>,
+    context: &Context,
+) -> Result {
     let last = state.last.as_deref().unwrap_or("-");
     let mut text = format!("the service was recovered up to transaction {last}");
     if let Some(pin) = pin {
@@ -128,7 +133,7 @@ async fn introduce(state: &RecoveryState, pin: Option<TxId>, recovery: &Recovery
 
 /// Decrypts the member's recovery share and submits it. Returns `false` if other members have submitted enough shares
 /// in the meantime.
-async fn give(recovery: &Recovery<'_>, key: Option<&Path>, context: &Context) -> Result<bool> {
+async fn submit_recovery_share(recovery: &Recovery<'_>, key: Option<&Path>, context: &Context) -> Result<bool> {
     let key = ShareKey::find(key, context)?;
     let encrypted = STANDARD.decode(recovery.recovering.encrypted_share().await?);
     let encrypted = encrypted.map_err(|why| usage!("the recovery share is not valid base64: {why}"))?;

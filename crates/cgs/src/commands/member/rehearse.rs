@@ -9,8 +9,8 @@ use crate::{
     context::Context,
     error::{CliError, Result, usage},
     support::{
-        members::People,
-        recovery_drills::{Rehearsals, ShareHolder},
+        members::MemberDirectory,
+        recovery_drills::{RecoveryDrills, ShareHolder},
     },
 };
 
@@ -49,7 +49,7 @@ pub(super) async fn run(args: &MemberRehearseArgs, context: &Context) -> Result 
 }
 
 async fn show(service: &Service, context: &Context) -> Result {
-    let people = People::new(service.members().await?);
+    let people = MemberDirectory::new(service.members().await?);
     let threshold = service.service_info().await?.configuration.recovery_threshold;
     let dates = service.recoveries().await?.rehearsals;
     let holders = people
@@ -60,7 +60,7 @@ async fn show(service: &Service, context: &Context) -> Result {
         is_owner: member.holds_recovery_secret(),
         rehearsed: dates.get(&member.id).copied(),
     });
-    let rehearsals = Rehearsals::new(threshold, holders.collect());
+    let rehearsals = RecoveryDrills::new(threshold, holders.collect());
     let value = json!({ "rehearsed": true, "rehearsals": rehearsals.value() });
     context.show(&value, || {
         format!(

@@ -9,7 +9,7 @@ use serde_json::json;
 use signer::KeyReference;
 
 use super::{
-    files::Files,
+    files::MemberKeyFiles,
     keygen::file_name,
     spare::{find_change, find_owner, read_spare},
 };
@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Suffixes of a member's file names, as `cgs member keygen` writes them.
-const ENDINGS: [&str; 4] = ["cert", "privk", "enc_privk", "enc_pubk"];
+const FILE_SUFFIXES: [&str; 4] = ["cert", "privk", "enc_privk", "enc_pubk"];
 
 /// Renew your certificate and signing key
 ///
@@ -103,8 +103,8 @@ async fn renew(args: &MemberRenewArgs, spare: Option<&SpareKey>, session: &Sessi
         .find(|member| member.id == me)
         .ok_or_else(|| usage!("{me} is not a member of this service. See `cgs member list`"))?;
     let profile = context.profiles()?.load(&session.profile)?;
-    let mut files = find(args, &profile, member)?;
-    let made = make(&mut files, args, &profile, member).inspect_err(|_| files.remove())?;
+    let mut files = choose_new_files(args, &profile, member)?;
+    let made = write_credentials(&mut files, args, &profile, member).inspect_err(|_| files.remove())?;
     let sent = service
         .renew_certificate(&me, &made.identity, made.encryption_key.as_deref(), spare)
         .await;
@@ -124,7 +124,7 @@ async fn renew(args: &MemberRenewArgs, spare: Option<&SpareKey>, session: &Sessi
             return Err(why.into());
         }
     }
-    let moved = follow(context, &session.profile, &profile, &made).map_err(|why| {
+    let moved = update_profiles(context, &session.profile, &profile, &made).map_err(|why| {
         let login = made.login(&session.profile, service);
         let text = format!(
             "the certificate was renewed and the old one is no longer accepted, but your profile could not be \
@@ -139,7 +139,7 @@ async fn renew(args: &MemberRenewArgs, spare: Option<&SpareKey>, session: &Sessi
 }
 
 /// A renewed certificate and keys that have been written to disk.
-struct Made {
+struct RenewedCredentials {
     identity: Identity,
     certificate: PathBuf,
     key: PathBuf,
@@ -147,7 +147,7 @@ struct Made {
     encryption_key: Option<String>,
 }
 
-impl Made {
+impl RenewedCredentials {
     /// Returns the `cgs login` command that switches a profile to the new files.
     fn login(&self, profile: &str, service: &Service) -> String {
         login_command(profile, service.connection().url(), &self.certificate, &self.key)
@@ -155,7 +155,7 @@ impl Made {
 }
 
 /// Chooses the first unused name for the new files by numbering the current name, for example `ada-2` after `ada`.
-fn find(args: &MemberRenewArgs, profile: &Profile, member: &Member) -> Result<Files> {
+fn choose_new_files(args: &MemberRenewArgs, profile: &Profile, member: &Member) -> Result<MemberKeyFiles> {
     let files = [&profile.member_certificate_file, &profile.member_key_file];
     let earlier = files
         .into_iter()
@@ -167,23 +167,23 @@ fn find(args: &MemberRenewArgs, profile: &Profile, member: &Member) -> Result<Fi
     let directory = directory.components().collect();
     let name = earlier.and_then(|file| file.file_name()?.to_str());
     let name = name.and_then(|name| {
-        ENDINGS
+        FILE_SUFFIXES
             .iter()
             .find_map(|ending| name.strip_suffix(&format!("_{ending}.pem")))
     });
     let name = name.map_or_else(|| file_name(member.name().unwrap_or("member")), str::to_owned);
     let base = without_number(&name).to_owned();
-    let mut files = Files::new(directory, base.clone());
+    let mut files = MemberKeyFiles::new(directory, base.clone());
     // The recovery share's key is in a file even if the signing key is in a hardware token.
     let mut is_encrypted = profile.member_key_file.as_deref().and_then(has_passphrase) == Some(true);
     for number in 2.. {
         is_encrypted |= has_passphrase(&files.file("enc_privk")) == Some(true);
         files.name = format!("{base}-{number}");
-        if !ENDINGS.iter().any(|ending| files.file(ending).exists()) {
+        if !FILE_SUFFIXES.iter().any(|ending| files.file(ending).exists()) {
             break;
         }
     }
-    let writes_key = !args.same_key && placed_key(args, profile).is_none();
+    let writes_key = !args.same_key && external_key_reference(args, profile).is_none();
     let writes_share_key = has_new_share_key(args, member);
     let private = if writes_key { "privk" } else { "enc_privk" };
     if args.passphrase && !writes_key && !writes_share_key {
@@ -199,12 +199,17 @@ fn find(args: &MemberRenewArgs, profile: &Profile, member: &Member) -> Result<Fi
 }
 
 /// Generates and writes the new certificate and keys.
-fn make(files: &mut Files, args: &MemberRenewArgs, profile: &Profile, member: &Member) -> Result<Made> {
+fn write_credentials(
+    files: &mut MemberKeyFiles,
+    args: &MemberRenewArgs,
+    profile: &Profile,
+    member: &Member,
+) -> Result<RenewedCredentials> {
     make_directory(&files.directory)?;
     let (identity, key) = make_identity(files, args, profile, member)?;
     files.write_public("cert", &identity.certificate().to_pem())?;
     let has_new_share_key = has_new_share_key(args, member);
-    Ok(Made {
+    Ok(RenewedCredentials {
         identity,
         certificate: files.file("cert"),
         key,
@@ -215,7 +220,7 @@ fn make(files: &mut Files, args: &MemberRenewArgs, profile: &Profile, member: &M
 /// Creates the new certificate, and a new key unless the current key is reused. Also returns the key's path or
 /// reference.
 fn make_identity(
-    files: &mut Files,
+    files: &mut MemberKeyFiles,
     args: &MemberRenewArgs,
     profile: &Profile,
     member: &Member,
@@ -225,13 +230,13 @@ fn make_identity(
         from: client::now() - 3600,
         days: args.days,
     };
-    if let Some(place) = placed_key(args, profile) {
+    if let Some(place) = external_key_reference(args, profile) {
         let placed = PlacedKey::open_or_generate(place)?;
         let certificate = placed.certify(name, Some(&member.id), validity)?;
         return Ok((Identity::with_external_key(certificate, placed.key)?, placed.place));
     }
     let kept = profile.member_key_file.as_deref().filter(|_| args.same_key);
-    let key = kept.map_or_else(|| Ok(SigningKey::generate(Curve::P384)?), key_files::of_signer)?;
+    let key = kept.map_or_else(|| Ok(SigningKey::generate(Curve::P384)?), key_files::read_signing_key)?;
     let sign = |data: &[u8]| key.sign(data).ok();
     let certificate = member_certificate(key.public(), name, Some(&member.id), validity, sign)?;
     if kept.is_none() {
@@ -243,12 +248,12 @@ fn make_identity(
 
 /// Returns the key reference if the key is in a hardware token or vault. This is the `--key` value or, unless the
 /// current key was lost, the current key's reference.
-fn placed_key<'a>(args: &'a MemberRenewArgs, profile: &'a Profile) -> Option<&'a Path> {
+fn external_key_reference<'a>(args: &'a MemberRenewArgs, profile: &'a Profile) -> Option<&'a Path> {
     let present = profile.member_key_file.as_deref().filter(|_| args.spare_key.is_none());
-    args.key.as_deref().or(present.filter(|file| is_placed(file)))
+    args.key.as_deref().or(present.filter(|file| is_key_reference(file)))
 }
 
-fn is_placed(key: &Path) -> bool {
+fn is_key_reference(key: &Path) -> bool {
     KeyReference::parse(key).is_some()
 }
 
@@ -259,7 +264,7 @@ fn has_new_share_key(args: &MemberRenewArgs, member: &Member) -> bool {
 
 /// Switches the profile to the new files, along with every other profile for the same service that used the old files.
 /// Returns the names of the updated profiles.
-fn follow(context: &Context, name: &str, before: &Profile, made: &Made) -> Result<Vec<String>> {
+fn update_profiles(context: &Context, name: &str, before: &Profile, made: &RenewedCredentials) -> Result<Vec<String>> {
     let profiles = context.profiles()?;
     let mut moved = Vec::new();
     for other in profiles.names()? {
@@ -281,7 +286,7 @@ fn follow(context: &Context, name: &str, before: &Profile, made: &Made) -> Resul
     Ok(moved)
 }
 
-fn show(me: &str, made: &Made, profiles: &[String], has_spare: bool, context: &Context) -> Result {
+fn show(me: &str, made: &RenewedCredentials, profiles: &[String], has_spare: bool, context: &Context) -> Result {
     let certificate: &Certificate = made.identity.certificate();
     let value = json!({
         "memberId": me, "certificate": made.certificate, "key": made.key, "ends": date(certificate.not_after()),
@@ -306,7 +311,7 @@ fn show(me: &str, made: &Made, profiles: &[String], has_spare: bool, context: &C
 }
 
 /// Prints the remaining manual steps after a renewal.
-fn advise(before: &Profile, made: &Made, has_spare: bool, context: &Context) {
+fn advise(before: &Profile, made: &RenewedCredentials, has_spare: bool, context: &Context) {
     let mut text =
         "the service no longer accepts the old certificate. Update any other programs that use it, such as `cgs \
          agent`"
@@ -315,7 +320,7 @@ fn advise(before: &Profile, made: &Made, has_spare: bool, context: &Context) {
         text += ". Keep the old key for now, because you need it to open any existing results that await your review";
     }
     context.note(text);
-    if before.member_key_file.as_deref().is_some_and(is_placed) && !is_placed(&made.key) {
+    if before.member_key_file.as_deref().is_some_and(is_key_reference) && !is_key_reference(&made.key) {
         context.remark(
             "unlike the old key, the new key is stored in a file. To switch back to a token or key vault, run `cgs \
              member renew --key REFERENCE`",

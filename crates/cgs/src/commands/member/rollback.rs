@@ -10,7 +10,7 @@ use crypto::shell_word;
 use serde_json::json;
 
 use crate::{
-    context::{Context, Session, rollback_notice::REVIEWED},
+    context::{Context, Session, rollback_notice::REVIEWED_FILE},
     error::{CliError, Result},
     output::one_line,
 };
@@ -65,7 +65,7 @@ async fn show_review(session: &Session, context: &Context) -> Result {
     context.show(&value, || {
         let mut lines = Vec::new();
         for permission in &permissions {
-            let removal = context.command(&removal(permission));
+            let removal = context.command(&revoke_command(permission));
             lines.push(format!(
                 "{}\n  to remove it: {}",
                 describe(permission),
@@ -87,7 +87,9 @@ async fn show_review(session: &Session, context: &Context) -> Result {
         lines.join("\n")
     })?;
     if is_held {
-        context.profiles()?.remember(&session.profile, REVIEWED, &permissions)?;
+        context
+            .profiles()?
+            .remember(&session.profile, REVIEWED_FILE, &permissions)?;
     }
     Ok(())
 }
@@ -95,11 +97,11 @@ async fn show_review(session: &Session, context: &Context) -> Result {
 async fn sign_review(session: &Session, context: &Context) -> Result {
     let profiles = context.profiles()?;
     if !session.awaits_consent_review().await? {
-        profiles.forget(&session.profile, REVIEWED)?;
+        profiles.forget(&session.profile, REVIEWED_FILE)?;
         let value = json!({ "hasSigned": false, "permissions": [] });
         return context.show(&value, || "there is no rollback for you to confirm".to_owned());
     }
-    let reviewed: Option<BTreeSet<Permission>> = profiles.recall(&session.profile, REVIEWED)?;
+    let reviewed: Option<BTreeSet<Permission>> = profiles.recall(&session.profile, REVIEWED_FILE)?;
     let reviewed = reviewed.ok_or_else(|| {
         CliError::usage("you have not reviewed your consents yet. Run `cgs member review` and check its output")
     })?;
@@ -110,7 +112,7 @@ async fn sign_review(session: &Session, context: &Context) -> Result {
             unseen.join("; ")
         ))
     })?;
-    profiles.forget(&session.profile, REVIEWED)?;
+    profiles.forget(&session.profile, REVIEWED_FILE)?;
     context.show(&json!({ "hasSigned": true, "permissions": confirmed }), || {
         let mut lines = vec![format!(
             "confirmed: your data is no longer withheld. Consents and secrets in force: {}",
@@ -132,7 +134,7 @@ fn describe(permission: &Permission) -> String {
 }
 
 /// Returns the `cgs` arguments that withdraw a consent or delete a secret.
-fn removal(permission: &Permission) -> String {
+fn revoke_command(permission: &Permission) -> String {
     let (contract, name) = (shell_word(&permission.contract), shell_word(&permission.name));
     // An ID that starts with a dash would be parsed as an option.
     let is_option = |id: &str| id.starts_with('-');

@@ -12,13 +12,13 @@ use crate::{
     support::key_files,
 };
 
-/// File name suffix of a member's signing key, as written by `cgs member keygen`. `SHARE_KEY` is the suffix of the
+/// File name suffix of a member's signing key, as written by `cgs member keygen`. `SHARE_KEY_SUFFIX` is the suffix of the
 /// recovery share's key.
-const KEY: &str = "_privk.pem";
+const SIGNING_KEY_SUFFIX: &str = "_privk.pem";
 /// File name suffix of a member's certificate, from which the base name is taken if the signing key is in a hardware
 /// token or vault.
-const CERTIFICATE: &str = "_cert.pem";
-const SHARE_KEY: &str = "_enc_privk.pem";
+const CERTIFICATE_SUFFIX: &str = "_cert.pem";
+const SHARE_KEY_SUFFIX: &str = "_enc_privk.pem";
 
 /// A recovery share's private key and the file that it was read from.
 pub(super) struct ShareKey {
@@ -31,9 +31,9 @@ impl ShareKey {
     pub(super) fn find(given: Option<&Path>, context: &Context) -> Result<Self> {
         let file = match given {
             Some(file) => file.to_owned(),
-            None => beside_member_key(context)?,
+            None => default_share_key_path(context)?,
         };
-        let pem = key_files::of_share(&file)?;
+        let pem = key_files::read_share_decryption_key(&file)?;
         Ok(Self { file, pem })
     }
 
@@ -50,18 +50,18 @@ impl ShareKey {
 }
 
 /// Returns the path of the recovery share's key, which is stored next to the member's signing key.
-fn beside_member_key(context: &Context) -> Result<PathBuf> {
+fn default_share_key_path(context: &Context) -> Result<PathBuf> {
     let profile = context.profiles()?.load(&context.profile()?)?;
     let member_key = profile.member_key_file.ok_or(ClientError::NoIdentity)?;
     let (near, ending) = match profile.member_certificate_file {
         // The signing key is in a hardware token or vault, so look next to the certificate instead.
-        Some(certificate) if KeyReference::parse(&member_key).is_some() => (certificate, CERTIFICATE),
-        _ => (member_key, KEY),
+        Some(certificate) if KeyReference::parse(&member_key).is_some() => (certificate, CERTIFICATE_SUFFIX),
+        _ => (member_key, SIGNING_KEY_SUFFIX),
     };
     let name = near.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let file = name
         .strip_suffix(ending)
-        .map(|name| near.with_file_name(format!("{name}{SHARE_KEY}")));
+        .map(|name| near.with_file_name(format!("{name}{SHARE_KEY_SUFFIX}")));
     file.filter(|file| file.exists()).ok_or_else(|| {
         let beside = near.parent().unwrap_or(Path::new(".")).display();
         usage!(

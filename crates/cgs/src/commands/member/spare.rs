@@ -13,7 +13,7 @@ use crate::{
     support::{
         key_files::{self, PlacedKey},
         new_file::make_directory,
-        time_format::minute,
+        time_format::format_minute,
     },
 };
 
@@ -73,23 +73,23 @@ impl MemberSpareArgs {
 pub(crate) async fn run(args: &MemberSpareArgs, context: &Context) -> Result {
     let Some(earlier) = &args.spare_key else {
         return context
-            .online(async |session| name(args, None, session, context).await)
+            .online(async |session| register_and_report(args, None, session, context).await)
             .await;
     };
     let earlier = read_spare(earlier).await?;
     context
-        .online_without_key(async |session| name(args, Some(&earlier), session, context).await)
+        .online_without_key(async |session| register_and_report(args, Some(&earlier), session, context).await)
         .await
 }
 
 /// A spare key that has been registered with the service.
-pub(super) struct Named {
+pub(super) struct RegisteredSpareKey {
     pub(super) keys: MemberKeys,
     pub(super) file: PathBuf,
     is_new: bool,
 }
 
-impl Named {
+impl RegisteredSpareKey {
     /// Returns notes for the user: where to store a newly written key file, and when the key takes effect if it
     /// replaces a lost spare key.
     pub(super) fn remarks(&self) -> impl Iterator<Item = String> {
@@ -98,15 +98,20 @@ impl Named {
         let from = self.keys.next_spare_key.as_ref().map(|next| {
             format!(
                 "the new spare key will replace the lost one on {}, unless the lost key signs a request first",
-                minute(next.from)
+                format_minute(next.from)
             )
         });
         self.is_new.then_some(place).into_iter().chain(from)
     }
 }
 
-async fn name(args: &MemberSpareArgs, earlier: Option<&SpareKey>, session: &Session, context: &Context) -> Result {
-    let named = make_and_name(args, earlier, session).await?;
+async fn register_and_report(
+    args: &MemberSpareArgs,
+    earlier: Option<&SpareKey>,
+    session: &Session,
+    context: &Context,
+) -> Result {
+    let named = create_and_register(args, earlier, session).await?;
     let next = named.keys.next_spare_key.as_ref().map(|next| &next.spare_key);
     let public = next.or(named.keys.spare_key.as_ref());
     let key = if named.is_new {
@@ -126,11 +131,11 @@ async fn name(args: &MemberSpareArgs, earlier: Option<&SpareKey>, session: &Sess
 }
 
 /// Generates a spare key, or opens the specified key, and registers it with the service.
-pub(super) async fn make_and_name(
+pub(super) async fn create_and_register(
     args: &MemberSpareArgs,
     earlier: Option<&SpareKey>,
     session: &Session,
-) -> Result<Named> {
+) -> Result<RegisteredSpareKey> {
     let service = &session.service;
     let keys = service.members_keys().await?;
     let keys =
@@ -149,13 +154,13 @@ pub(super) async fn make_and_name(
     let members = service.members().await?;
     let member = members.iter().find(|member| member.id == me);
     let name = file_name(member.and_then(|member| member.name()).unwrap_or("member"));
-    let (spare, file, is_new) = make(args, &name)?;
+    let (spare, file, is_new) = open_or_generate_spare(args, &name)?;
     let named = match args.lost {
         true => service.replace_lost_spare_key(&me, &spare).await,
         false => service.name_spare_key(&me, &spare, earlier).await,
     };
     let why = match named {
-        Ok(keys) => return Ok(Named { keys, file, is_new }),
+        Ok(keys) => return Ok(RegisteredSpareKey { keys, file, is_new }),
         Err(why) => why,
     };
     let public = spare.public().to_pem();
@@ -171,7 +176,7 @@ pub(super) async fn make_and_name(
         )
     };
     if let Some(keys) = find_change(service, &why, is_named, unknown).await? {
-        return Ok(Named { keys, file, is_new });
+        return Ok(RegisteredSpareKey { keys, file, is_new });
     }
     if is_new {
         std::fs::remove_file(&file).map_err(CliError::file(&file))?;
@@ -217,7 +222,7 @@ fn is_undecided(why: &ClientError) -> bool {
 }
 
 /// Opens or generates the spare key. Returns the key, its path or reference, and whether a new file was written.
-fn make(args: &MemberSpareArgs, name: &str) -> Result<(SpareKey, PathBuf, bool)> {
+fn open_or_generate_spare(args: &MemberSpareArgs, name: &str) -> Result<(SpareKey, PathBuf, bool)> {
     if let Some(place) = &args.key {
         if KeyReference::parse(place).is_none() {
             return Ok((SpareKey::read(place)?, place.clone(), false));

@@ -7,14 +7,14 @@ use serde_json::json;
 
 use super::health::addresses;
 use crate::{
-    commands::service::set::Validity,
+    commands::service::set::ValidityArgs,
     context::Context,
     error::{CliError, Result, usage},
     output::{one_line, short},
     support::{
         environment, files, members,
         suggested_commands::FollowUp,
-        voting::{self, Proposing},
+        voting::{self, ProposeOptions},
     },
 };
 
@@ -33,9 +33,9 @@ pub(crate) struct TrustArgs {
     /// The node's ID, ID prefix or address [default: the only pending node]
     id: Option<String>,
     #[command(flatten)]
-    validity: Validity,
+    validity: ValidityArgs,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 /// Propose removing a node
@@ -47,7 +47,7 @@ pub(crate) struct RemoveArgs {
     /// The node's ID, ID prefix or address
     id: String,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 /// Propose replacing a node's data
@@ -62,12 +62,12 @@ pub(crate) struct SetDataArgs {
     #[arg(long, value_name = "FILE")]
     data: PathBuf,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 pub(super) async fn trust(args: &TrustArgs, context: &Context) -> Result {
     change(context, args.id.as_deref(), args.proposing, |id| {
-        args.validity.trusting(id)
+        args.validity.trust_node_action(id)
     })
     .await
 }
@@ -91,7 +91,7 @@ pub(super) async fn set_data(args: &SetDataArgs, context: &Context) -> Result {
 async fn change(
     context: &Context,
     who: Option<&str>,
-    proposing: Proposing,
+    proposing: ProposeOptions,
     action: impl FnOnce(&str) -> Result<Action>,
 ) -> Result {
     context
@@ -110,12 +110,12 @@ async fn change(
 pub(super) fn find<'a>(nodes: &'a [NodeRecord], who: &str, follow_up: &FollowUp) -> Result<&'a str> {
     let found: Vec<&NodeRecord> = nodes
         .iter()
-        .filter(|node| node.status != "Retired" && is_at(node, who))
+        .filter(|node| node.status != "Retired" && matches_address(node, who))
         .collect();
     match found[..] {
         [node] => Ok(&node.id),
-        [] => members::find_id("node", LIST, nodes.iter().map(|node| node.id.as_str()), who),
-        _ => Err(choose(&found, who, |id| {
+        [] => members::find_id("node", LIST_COMMAND, nodes.iter().map(|node| node.id.as_str()), who),
+        _ => Err(ambiguous_address_error(&found, who, |id| {
             follow_up.repeat(&with_id(environment::arguments(), who, id))
         })),
     }
@@ -124,7 +124,7 @@ pub(super) fn find<'a>(nodes: &'a [NodeRecord], who: &str, follow_up: &FollowUp)
 /// Like [`find`], but for a node that is being removed. Also matches the address of a retired node, since the removal
 /// may already have happened.
 pub(super) fn find_leaving<'a>(nodes: &'a [NodeRecord], who: &str, follow_up: &FollowUp) -> Result<&'a NodeRecord> {
-    let is_there = |node: &&NodeRecord| node.status == "Retired" && is_at(node, who);
+    let is_there = |node: &&NodeRecord| node.status == "Retired" && matches_address(node, who);
     let mut retired = nodes.iter().filter(is_there);
     match (find(nodes, who, follow_up), retired.next(), retired.next()) {
         (Err(CliError::Usage(_)), Some(node), None) => Ok(node),
@@ -133,13 +133,13 @@ pub(super) fn find_leaving<'a>(nodes: &'a [NodeRecord], who: &str, follow_up: &F
             nodes
                 .iter()
                 .find(|node| node.id == id)
-                .ok_or_else(|| usage!("node not found. See `{LIST}`"))
+                .ok_or_else(|| usage!("node not found. See `{LIST_COMMAND}`"))
         }
     }
 }
 
 /// Returns an error listing the nodes that share an address, each with the command that selects it.
-fn choose(nodes: &[&NodeRecord], address: &str, command: impl Fn(&str) -> String) -> CliError {
+fn ambiguous_address_error(nodes: &[&NodeRecord], address: &str, command: impl Fn(&str) -> String) -> CliError {
     let mut text = format!("{} nodes have the address {address}. Choose one:", nodes.len());
     for node in nodes {
         let addresses = one_line(&addresses(node).join(", ")).into_owned();
@@ -158,7 +158,7 @@ fn with_id(mut arguments: Vec<String>, address: &str, id: &str) -> Vec<String> {
 }
 
 /// Returns whether `who` is one of the node's published addresses or host names.
-fn is_at(node: &NodeRecord, who: &str) -> bool {
+fn matches_address(node: &NodeRecord, who: &str) -> bool {
     let is_meant = |address: &str| address == who || address.rsplit_once(':').is_some_and(|(host, _)| host == who);
     addresses(node).into_iter().any(is_meant)
 }
@@ -168,15 +168,15 @@ fn only_pending(nodes: &[NodeRecord]) -> Result<&str> {
     let mut pending = nodes.iter().filter(|node| node.status == "Pending");
     match (pending.next(), pending.next()) {
         (Some(node), None) => Ok(&node.id),
-        (None, _) => Err(usage!("no node is waiting to join. See `{LIST}`")),
+        (None, _) => Err(usage!("no node is waiting to join. See `{LIST_COMMAND}`")),
         _ => Err(usage!(
-            "more than one node is waiting to join. Specify one of the nodes shown by `{LIST}`"
+            "more than one node is waiting to join. Specify one of the nodes shown by `{LIST_COMMAND}`"
         )),
     }
 }
 
 /// The command that lists all nodes, for use in messages.
-pub(super) const LIST: &str = "cgs node list";
+pub(super) const LIST_COMMAND: &str = "cgs node list";
 
 #[cfg(test)]
 mod tests {
@@ -231,7 +231,7 @@ mod tests {
             command("node replace h --with h", "aaaa1"),
             "node replace aaaa1 --with h"
         );
-        let error = choose(&nodes.iter().collect::<Vec<_>>(), "h", |id| {
+        let error = ambiguous_address_error(&nodes.iter().collect::<Vec<_>>(), "h", |id| {
             command("node remove h", id)
         });
         let expected = "2 nodes have the address h. Choose one:\n  node remove aaaa1\n      Trusted, h:1\n  node remove bbbb1\n      \

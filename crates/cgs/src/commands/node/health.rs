@@ -13,10 +13,10 @@ use crate::{
 use outage::Outage;
 
 /// Number of missing log entries at which a node is reported as lagging.
-const MIN_LAG: u64 = 100;
+const LAG_THRESHOLD: u64 = 100;
 
 /// Milliseconds without a response after which a node is reported as unresponsive.
-pub(super) const MIN_SILENCE: u64 = 2000;
+pub(super) const SILENCE_THRESHOLD_MS: u64 = 2000;
 
 /// Returns the published addresses of a node.
 pub(crate) fn addresses(node: &NodeRecord) -> Vec<&str> {
@@ -27,13 +27,13 @@ pub(crate) fn addresses(node: &NodeRecord) -> Vec<&str> {
 }
 
 /// A service's nodes, together with their consensus state and any outage.
-pub(crate) struct Group {
+pub(crate) struct ClusterStatus {
     pub(super) nodes: Vec<NodeRecord>,
     pub(super) consensus: Consensus,
     outage: Option<Outage>,
 }
 
-impl Group {
+impl ClusterStatus {
     /// Fetches the cluster's status. Waits up to `limit` for a primary, since an election may be in progress.
     pub(crate) async fn read(service: &Service, limit: Duration) -> Result<Self> {
         let consensus = service.consensus_within(limit).await?;
@@ -50,7 +50,7 @@ impl Group {
 
     /// Returns the nodes that respond to this client during an outage, or `None` if a primary has reported on their
     /// health.
-    pub(super) fn answering(&self) -> Option<&BTreeSet<String>> {
+    pub(super) fn responding_nodes(&self) -> Option<&BTreeSet<String>> {
         let outage = self.outage.as_ref().filter(|_| !self.consensus.is_from_primary())?;
         Some(&outage.answering)
     }
@@ -58,14 +58,14 @@ impl Group {
     /// Returns a node's role. While there is no primary, the previous primary is reported as a backup.
     pub(super) fn role(&self, id: &str) -> Option<NodeRole> {
         match self.consensus.role(id) {
-            Some(NodeRole::Primary) if self.answering().is_some() => Some(NodeRole::Backup),
+            Some(NodeRole::Primary) if self.responding_nodes().is_some() => Some(NodeRole::Backup),
             role => role,
         }
     }
 
     /// Describes a node's replication health or, if there is no primary, whether the node responds.
     pub(super) fn health(&self, id: &str) -> NodeHealth {
-        match self.answering().filter(|_| self.role(id).is_some()) {
+        match self.responding_nodes().filter(|_| self.role(id).is_some()) {
             None => health(id, &self.consensus),
             Some(answering) if answering.contains(id) => NodeHealth::Responding,
             Some(_) => NodeHealth::NoResponse,
@@ -75,7 +75,7 @@ impl Group {
     /// Summarises how many nodes the service has and how many are not responding. Returns `None` for a single
     /// responsive node.
     pub(crate) fn summary(&self) -> Option<String> {
-        match (self.members().count(), self.silent().count()) {
+        match (self.members().count(), self.unresponsive().count()) {
             (0 | 1, 0) => None,
             (all, 0) if self.consensus.is_from_primary() => Some(format!("{all}, all responding")),
             (all, 0) => Some(all.to_string()),
@@ -93,10 +93,10 @@ impl Group {
     }
 
     /// Returns the IDs of the nodes that are known not to be responding.
-    pub(crate) fn silent(&self) -> impl Iterator<Item = &str> {
-        self.members().filter(|id| match self.answering() {
+    pub(crate) fn unresponsive(&self) -> impl Iterator<Item = &str> {
+        self.members().filter(|id| match self.responding_nodes() {
             Some(answering) => !answering.contains(*id),
-            None => self.is_silent(id),
+            None => self.is_unresponsive(id),
         })
     }
 
@@ -107,8 +107,8 @@ impl Group {
             None => self
                 .nodes
                 .iter()
-                .filter(|node| self.is_silent(&node.id))
-                .map(|node| self.silence(node))
+                .filter(|node| self.is_unresponsive(&node.id))
+                .map(|node| self.describe_unresponsive(node))
                 .collect(),
         }
     }
@@ -118,20 +118,24 @@ impl Group {
         let is_silent = |why: &str| {
             self.nodes
                 .iter()
-                .any(|node| self.is_silent(&node.id) && why.contains(&node.id))
+                .any(|node| self.is_unresponsive(&node.id) && why.contains(&node.id))
         };
         let waiting = self.consensus.waiting.iter().map(String::as_str);
         waiting.filter(move |why| self.outage.is_none() && !is_silent(why))
     }
 
     /// Returns whether a node is not responding to the primary.
-    fn is_silent(&self, id: &str) -> bool {
+    fn is_unresponsive(&self, id: &str) -> bool {
         let answer = self.consensus.acks.get(id);
-        answer.is_some_and(|answer| answer.last_received_ms.is_none_or(|silence| silence >= MIN_SILENCE))
+        answer.is_some_and(|answer| {
+            answer
+                .last_received_ms
+                .is_none_or(|silence| silence >= SILENCE_THRESHOLD_MS)
+        })
     }
 
     /// Describes an unresponsive node, including the address at which the primary tries to reach it.
-    fn silence(&self, node: &NodeRecord) -> String {
+    fn describe_unresponsive(&self, node: &NodeRecord) -> String {
         let known = self
             .consensus
             .acks
@@ -163,9 +167,9 @@ impl Group {
 /// The replication state of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum NodeHealth {
-    /// The node is the primary, or a responsive backup that lacks fewer than [`MIN_LAG`] entries.
+    /// The node is the primary, or a responsive backup that lacks fewer than [`LAG_THRESHOLD`] entries.
     UpToDate,
-    /// The node responds, but lacks at least [`MIN_LAG`] entries.
+    /// The node responds, but lacks at least [`LAG_THRESHOLD`] entries.
     Behind { entries: u64 },
     /// The node responds, but the primary does not know its lag yet.
     ReceivingLedger,
@@ -197,7 +201,7 @@ impl fmt::Display for NodeHealth {
 }
 
 /// Whether a node is responding and nearly caught up with the log, so that it can replace another node.
-pub(super) fn is_current(id: &str, group: &Consensus) -> bool {
+pub(super) fn is_caught_up(id: &str, group: &Consensus) -> bool {
     health(id, group) == NodeHealth::UpToDate
 }
 
@@ -213,8 +217,8 @@ fn health(id: &str, group: &Consensus) -> NodeHealth {
         Some(Acknowledgement {
             last_received_ms: Some(silence),
             ..
-        }) if *silence >= MIN_SILENCE => NodeHealth::Silent(Duration::from_millis(*silence)),
-        Some(Acknowledgement { lag: Some(lag), .. }) if *lag < MIN_LAG => NodeHealth::UpToDate,
+        }) if *silence >= SILENCE_THRESHOLD_MS => NodeHealth::Silent(Duration::from_millis(*silence)),
+        Some(Acknowledgement { lag: Some(lag), .. }) if *lag < LAG_THRESHOLD => NodeHealth::UpToDate,
         Some(Acknowledgement { lag: Some(lag), .. }) => NodeHealth::Behind { entries: *lag },
         Some(_) => NodeHealth::ReceivingLedger,
     }
@@ -226,9 +230,9 @@ mod tests {
 
     use super::*;
 
-    fn group(consensus: Value, outage: Option<Outage>) -> Group {
+    fn group(consensus: Value, outage: Option<Outage>) -> ClusterStatus {
         let node = |id: &str| serde_json::from_value(json!({ "nodeId": id, "status": "Trusted" })).unwrap();
-        Group {
+        ClusterStatus {
             nodes: ["a", "b", "c"].map(node).into(),
             consensus: serde_json::from_value(consensus).unwrap(),
             outage,
@@ -257,7 +261,7 @@ mod tests {
                 "-"
             ]
         );
-        assert_eq!(["a", "d", "f"].map(|id| is_current(id, &group)), [true, false, false]);
+        assert_eq!(["a", "d", "f"].map(|id| is_caught_up(id, &group)), [true, false, false]);
     }
 
     #[test]
@@ -304,7 +308,7 @@ mod tests {
         let consensus = json!({
             "primary_id": "a", "leadership_state": "Follower", "configs": [{ "nodes": { "a": {} } }], "learners": { "b": {} },
         });
-        let group = group(consensus, Some(Outage::of_answering(["b".to_owned()])));
+        let group = group(consensus, Some(Outage::from_responding(["b".to_owned()])));
         assert_eq!(
             ["a", "b", "c"].map(|id| group.health(id).to_string()),
             ["no response", "responding", "-"]

@@ -22,14 +22,14 @@ const MAX_NAME_BYTES: u64 = 256;
 const README: &str = include_str!("init/new_service.md");
 
 /// Offset of the node-to-node port from the client port.
-const NODE_PORT_DISTANCE: u16 = 10;
+const NODE_PORT_OFFSET: u16 = 10;
 
-const CONFIGURATION: &str = "node.json";
+const CONFIG_FILE: &str = "node.json";
 
-const FOUNDER: &str = "member0";
+const DEFAULT_FOUNDER: &str = "member0";
 
 /// Name of the file that holds the pinned service certificate.
-const CERTIFICATE: &str = "service_cert.pem";
+const SERVICE_CERT_FILE: &str = "service_cert.pem";
 
 /// Create a configuration for a new service, or for a node that joins an existing service
 ///
@@ -47,10 +47,10 @@ pub(crate) struct NodeInitArgs {
     #[arg(default_value = ".")]
     dir: PathBuf,
     /// The address for the node to listen on, as HOST:PORT
-    #[arg(long, default_value = "127.0.0.1:8080", value_parser = address)]
+    #[arg(long, default_value = "127.0.0.1:8080", value_parser = parse_address)]
     address: String,
     /// The address that clients use to reach the node, as HOST:PORT [default: --address]
-    #[arg(long, value_name = "ADDRESS", value_parser = address)]
+    #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
     published_address: Option<String>,
     /// The founding member's name [default: member0]
     #[arg(long, value_name = "NAME", value_parser = founder_name)]
@@ -82,21 +82,21 @@ impl Founder {
     }
 
     /// Takes the founder from `--founder`, or prompts for a name if there is a terminal.
-    fn of(args: &NodeInitArgs, context: &Context) -> Result<Self> {
+    fn from_args_or_prompt(args: &NodeInitArgs, context: &Context) -> Result<Self> {
         if let Some(name) = &args.founder {
             return Ok(Self::new(name));
         }
         let has_user = io::stdin().is_terminal() && io::stderr().is_terminal() && !context.output.is_json();
         if !has_user {
-            return Ok(Self::new(FOUNDER));
+            return Ok(Self::new(DEFAULT_FOUNDER));
         }
-        eprint!("founding member's name, for example ada [{FOUNDER}]: ");
+        eprint!("founding member's name, for example ada [{DEFAULT_FOUNDER}]: ");
         let mut name = String::new();
         if io::stdin().lock().take(MAX_NAME_BYTES).read_line(&mut name)? == 0 {
             eprintln!();
         }
         match name.trim() {
-            "" => Ok(Self::new(FOUNDER)),
+            "" => Ok(Self::new(DEFAULT_FOUNDER)),
             name => founder_name(name).map(|name| Self::new(&name)).map_err(CliError::usage),
         }
     }
@@ -111,7 +111,7 @@ fn founder_name(text: &str) -> Result<String, String> {
 }
 
 /// Parses `HOST:PORT`. The host is a name or an IP address, with IPv6 addresses in brackets.
-pub(crate) fn address(text: &str) -> Result<String, String> {
+pub(crate) fn parse_address(text: &str) -> Result<String, String> {
     let valid = text
         .rsplit_once(':')
         .is_some_and(|(host, port)| is_host(host) && port.parse::<u16>().is_ok());
@@ -133,14 +133,14 @@ fn is_host(text: &str) -> bool {
 
 pub(super) fn run(args: &NodeInitArgs, context: &Context) -> Result {
     let directory = &args.dir;
-    let existing = directory.join(CONFIGURATION);
+    let existing = directory.join(CONFIG_FILE);
     if existing.symlink_metadata().is_ok() {
         bail!("{} already exists, so nothing was written", existing.display());
     }
     if let Some(target) = &args.join {
         return write_joining(args, target, context);
     }
-    let founder = Founder::of(args, context)?;
+    let founder = Founder::from_args_or_prompt(args, context)?;
     let published = args.published_address.as_ref().unwrap_or(&args.address);
     let mut configuration = with_founder(published_at(&args.address, published), &founder.file);
     if let Some(start) = configuration
@@ -154,7 +154,7 @@ pub(super) fn run(args: &NodeInitArgs, context: &Context) -> Result {
     let member = json!({ "identifier": founder.name }).to_string() + "\n";
     let data = data_file(&founder.file);
     let files = [
-        (CONFIGURATION, text.as_str()),
+        (CONFIG_FILE, text.as_str()),
         ("constitution.js", sandbox::DEFAULT_CONSTITUTION),
         (data.as_str(), &member),
         ("README.md", &readme),
@@ -181,7 +181,7 @@ pub(super) fn run(args: &NodeInitArgs, context: &Context) -> Result {
 
 /// Returns the configuration for a node whose published address is the same as its bind address.
 pub(crate) fn configuration(address: &str) -> Value {
-    with_founder(published_at(address, address), FOUNDER)
+    with_founder(published_at(address, address), DEFAULT_FOUNDER)
 }
 
 fn data_file(founder: &str) -> String {
@@ -261,8 +261,8 @@ fn node_port(address: &str) -> u16 {
         || host == "localhost";
     let port = port.parse::<u16>().ok().filter(|port| *port > 0 && !is_local);
     port.map_or(0, |port| {
-        port.checked_add(NODE_PORT_DISTANCE)
-            .unwrap_or_else(|| port - NODE_PORT_DISTANCE)
+        port.checked_add(NODE_PORT_OFFSET)
+            .unwrap_or_else(|| port - NODE_PORT_OFFSET)
     })
 }
 
@@ -328,8 +328,8 @@ fn write_joining(args: &NodeInitArgs, target: &str, context: &Context) -> Result
         + "\n";
     let readme = JOINING_README.replace("TARGET", &target);
     let files = [
-        (CONFIGURATION, text.as_str()),
-        (CERTIFICATE, &certificate),
+        (CONFIG_FILE, text.as_str()),
+        (SERVICE_CERT_FILE, &certificate),
         ("README.md", &readme),
     ];
     write_files(directory, &files)?;
@@ -352,7 +352,7 @@ fn target_address(target: &str) -> Result<String> {
     } else {
         format!("{target}:443")
     };
-    address(&with_port).map_err(|why| usage!("--join: {why}"))
+    parse_address(&with_port).map_err(|why| usage!("--join: {why}"))
 }
 
 /// Returns the service certificate as PEM, read from `file` or, by default, from the profile.
@@ -362,7 +362,7 @@ fn certificate(file: Option<&Path>, context: &Context) -> Result<String> {
         let name = context.profile().map_err(|why| missing(&why))?;
         return Ok(context.profiles()?.load(&name)?.service_certificate);
     };
-    key_files::of_service(file).map(|certificate| certificate.to_pem())
+    key_files::read_service_certificate(file).map(|certificate| certificate.to_pem())
 }
 
 fn joining_configuration(bind: &str, published: &str, target: &str) -> Value {
@@ -371,7 +371,7 @@ fn joining_configuration(bind: &str, published: &str, target: &str) -> Value {
         let join = json!({ "target_rpc_address": target });
         members.insert(
             "command".into(),
-            json!({ "type": "Join", "service_certificate_file": CERTIFICATE, "join": join }),
+            json!({ "type": "Join", "service_certificate_file": SERVICE_CERT_FILE, "join": join }),
         );
     }
     configuration
@@ -409,7 +409,7 @@ mod tests {
     #[test]
     fn address_requires_host_and_port() {
         for good in ["10.0.0.5:8080", "[::1]:0", "node.example:1", "größe.example:1"] {
-            assert_eq!(address(good).as_deref(), Ok(good));
+            assert_eq!(parse_address(good).as_deref(), Ok(good));
         }
         for bad in [
             "host",
@@ -421,7 +421,7 @@ mod tests {
             "a b:1",
             "10.0.0.5/x:1",
         ] {
-            assert!(address(bad).is_err(), "{bad}");
+            assert!(parse_address(bad).is_err(), "{bad}");
         }
     }
 
@@ -513,7 +513,10 @@ mod tests {
         let text = joining_configuration("10.0.0.6:8080", "10.0.0.6:8080", "10.0.0.5:8080").to_string();
         let config = Config::parse(&text).unwrap();
         assert!(config.warnings.is_empty(), "{:?}", config.warnings);
-        assert_eq!(config.command.service_certificate_file, PathBuf::from(CERTIFICATE));
+        assert_eq!(
+            config.command.service_certificate_file,
+            PathBuf::from(SERVICE_CERT_FILE)
+        );
         let CommandKind::Join(join) = config.command.kind else {
             panic!("not a join")
         };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use client::{NodeRecord, NodeRole};
 use serde_json::{Value, json};
 
-use super::health::{Group, addresses};
+use super::health::{ClusterStatus, addresses};
 use crate::{
     context::Context,
     error::Result,
@@ -26,7 +26,7 @@ pub(super) struct NodeListArgs {}
 pub(super) async fn run(_: &NodeListArgs, context: &Context) -> Result {
     context
         .online(async |session| {
-            let group = Group::read(session, ELECTION_TIMEOUT).await?;
+            let group = ClusterStatus::read(session, ELECTION_TIMEOUT).await?;
             let value: Vec<Value> = group.nodes.iter().map(|node| describe(node, &group)).collect();
             context.show(&value, || table(&group).to_string())?;
             group.faults().iter().for_each(|fault| context.remark(fault));
@@ -38,20 +38,20 @@ pub(super) async fn run(_: &NodeListArgs, context: &Context) -> Result {
         .await
 }
 
-fn describe(node: &NodeRecord, group: &Group) -> Value {
+fn describe(node: &NodeRecord, group: &ClusterStatus) -> Value {
     let mut value = json!(node);
     let answer = group.consensus.acks.get(&node.id).cloned().unwrap_or_default();
     let health = json!({
         "role": group.role(&node.id), "lagEntries": answer.lag, "lastAnswerMs": answer.last_received_ms,
     });
     extend(&mut value, "", health);
-    if let Some(answering) = group.answering() {
+    if let Some(answering) = group.responding_nodes() {
         extend(&mut value, "", json!({ "answers": answering.contains(&node.id) }));
     }
     value
 }
 
-fn table(group: &Group) -> Table {
+fn table(group: &ClusterStatus) -> Table {
     let mut table = Table::new(["NODE", "STATUS", "ROLE", "HEALTH", "EVIDENCE", "ADDRESS", "DATA"]);
     for node in &group.nodes {
         let evidence = node.quote_info.get("format").and_then(Value::as_str).unwrap_or("-");

@@ -12,21 +12,21 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
-    admin::{self, LIST},
-    health::{addresses, is_current},
+    admin::{self, LIST_COMMAND},
+    health::{addresses, is_caught_up},
 };
 use crate::{
-    commands::service::set::Validity,
+    commands::service::set::ValidityArgs,
     context::{Context, Session},
     error::{CliError, Result, bail, usage},
     output::short,
-    support::voting::{self, Outcome},
+    support::voting::{self, ProposalOutcome},
 };
 
-const PAUSE: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long to tolerate an unavailable service, for example while the primary changes.
-const PATIENCE: Duration = Duration::from_secs(30);
+const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Replace a node without interrupting the service
 ///
@@ -54,7 +54,7 @@ pub(super) struct NodeReplaceArgs {
     #[arg(long, value_name = "ID")]
     with: Option<String>,
     /// First propose allowing this launch measurement for the new node's software
-    #[arg(long, value_name = "HEX", value_parser = measurement)]
+    #[arg(long, value_name = "HEX", value_parser = parse_measurement)]
     measurement: Option<String>,
 }
 
@@ -69,7 +69,7 @@ pub(super) async fn run(args: &NodeReplaceArgs, context: &Context) -> Result {
 }
 
 /// Parses a 48-byte SEV-SNP launch measurement from hex.
-fn measurement(text: &str) -> Result<String, String> {
+fn parse_measurement(text: &str) -> Result<String, String> {
     let is_valid = text.len() == 96 && text.bytes().all(|digit| digit.is_ascii_hexdigit());
     if is_valid {
         Ok(text.to_ascii_lowercase())
@@ -92,7 +92,7 @@ impl Replacement<'_> {
         let new = args
             .with
             .as_deref()
-            .map(|who| self.replacement(&before, &old.id, who))
+            .map(|who| self.find_replacement(&before, &old.id, who))
             .transpose()?;
         if new.as_ref() == Some(&old.id) {
             bail!("a node cannot replace itself. Specify a different node with --with");
@@ -101,7 +101,7 @@ impl Replacement<'_> {
             return Ok((old.clone(), new));
         }
         if let Some(measurement) = &args.measurement {
-            self.require(Action::new(
+            self.require_accepted(Action::new(
                 "add_snp_measurement",
                 json!({ "measurement": measurement }),
             ))
@@ -109,19 +109,19 @@ impl Replacement<'_> {
         }
         let new = match new {
             Some(new) => new,
-            None => self.joined(&before).await?,
+            None => self.wait_for_new_node(&before).await?,
         };
         self.trust(&new).await?;
-        self.until("waiting for the new node to replicate the ledger", async || {
+        self.poll_until("waiting for the new node to replicate the ledger", async || {
             let group = self.service().consensus().await?;
-            Ok(is_current(&new, &group).then_some(()))
+            Ok(is_caught_up(&new, &group).then_some(()))
         })
         .await?;
         Ok((old.clone(), Some(new)))
     }
 
     /// Finds the new node specified by `--with`, which may have the same address as the old node.
-    fn replacement(&self, nodes: &[NodeRecord], old: &str, who: &str) -> Result<String> {
+    fn find_replacement(&self, nodes: &[NodeRecord], old: &str, who: &str) -> Result<String> {
         let others: Vec<NodeRecord> = nodes.iter().filter(|node| node.id != old).cloned().collect();
         let follow_up = self.context.follow_up();
         let found = admin::find(&others, who, follow_up).or_else(|why| match why {
@@ -134,19 +134,19 @@ impl Replacement<'_> {
     /// Removes the old node, then deletes its record once it has left the cluster.
     async fn remove(&self, old: &NodeRecord, new: Option<&str>) -> Result {
         if old.status != "Retired" {
-            self.until_clients_know_another(&old.id).await?;
-            self.require(Action::new("remove_node", json!({ "node_id": old.id })))
+            self.wait_for_client_discovery(&old.id).await?;
+            self.require_accepted(Action::new("remove_node", json!({ "node_id": old.id })))
                 .await?;
         }
-        self.until("waiting for the old node to leave the service", async || {
+        self.poll_until("waiting for the old node to leave the service", async || {
             let is_gone = !self.service().nodes().await?.iter().any(|node| node.id == old.id);
             let has_left = is_gone || self.service().removable_nodes().await?.contains(&old.id);
             Ok(has_left.then_some(()))
         })
         .await?;
-        self.keep_address(old)?;
+        self.update_profile_url(old)?;
         // Do this before deleting the node's record, which holds its evidence, so that the step can be retried.
-        self.refuse_software(old).await?;
+        self.remove_software_from_join_policy(old).await?;
         match self.service().remove_node_record(&old.id).await {
             // Another member has already deleted the record.
             Err(ClientError::Refused { status: 404, .. }) => {}
@@ -164,22 +164,22 @@ impl Replacement<'_> {
     }
 
     /// If the new node will be the only node, waits until running clients have had time to discover its address.
-    async fn until_clients_know_another(&self, old: &str) -> Result {
+    async fn wait_for_client_discovery(&self, old: &str) -> Result {
         let nodes = self.service().nodes().await?;
         let staying = nodes.iter().filter(|node| node.status == "Trusted" && node.id != old);
         if staying.count() <= 1 {
             self.context
                 .note("waiting for clients to discover the new node's address …");
-            tokio::time::sleep(NODES_INTERVAL + PAUSE).await;
+            tokio::time::sleep(NODES_INTERVAL + POLL_INTERVAL).await;
         }
         Ok(())
     }
 
     /// Proposes removing the old node's software from the join policy, if no trusted node still runs it.
-    async fn refuse_software(&self, old: &NodeRecord) -> Result {
-        let actions = Admitted::by(self.service())
+    async fn remove_software_from_join_policy(&self, old: &NodeRecord) -> Result {
+        let actions = SnpJoinPolicy::fetch(self.service())
             .await?
-            .without(old, &self.service().nodes().await?);
+            .removal_actions(old, &self.service().nodes().await?);
         if actions.is_empty() {
             return Ok(());
         }
@@ -201,17 +201,17 @@ impl Replacement<'_> {
     }
 
     /// Returns the ID of the only pending node, or waits for a new node to appear.
-    async fn joined(&self, before: &[NodeRecord]) -> Result<String> {
+    async fn wait_for_new_node(&self, before: &[NodeRecord]) -> Result<String> {
         let mut pending = before.iter().filter(|node| node.status == "Pending");
         match (pending.next(), pending.next()) {
             (Some(node), None) => return Ok(node.id.clone()),
             (Some(_), Some(_)) => {
-                bail!("several nodes are waiting to join. Choose one with --with (see `{LIST}`)");
+                bail!("several nodes are waiting to join. Choose one with --with (see `{LIST_COMMAND}`)");
             }
             (None, _) => {}
         }
         let what = "waiting for the new node. Start it now, with command.type set to Join in its configuration";
-        self.until(what, async || {
+        self.poll_until(what, async || {
             let nodes = self.service().nodes().await?;
             let is_new = |node: &NodeRecord| before.iter().all(|known| known.id != node.id);
             Ok(nodes.into_iter().find(is_new).map(|node| node.id))
@@ -227,13 +227,16 @@ impl Replacement<'_> {
             .map(|node| node.status.as_str())
         {
             Some("Trusted") => Ok(()),
-            Some("Pending") => self.require(Validity::default().trusting(new)?).await,
-            _ => Err(usage!("node {} has been removed. See `{LIST}`", short(new))),
+            Some("Pending") => {
+                self.require_accepted(ValidityArgs::default().trust_node_action(new)?)
+                    .await
+            }
+            _ => Err(usage!("node {} has been removed. See `{LIST_COMMAND}`", short(new))),
         }
     }
 
     /// Puts an action that the replacement depends on to a vote, and fails unless it is accepted.
-    async fn require(&self, action: Action) -> Result {
+    async fn require_accepted(&self, action: Action) -> Result {
         let closed = self.decide(std::slice::from_ref(&action)).await?;
         match closed.state.as_str() {
             "Accepted" => Ok(()),
@@ -250,7 +253,7 @@ impl Replacement<'_> {
     /// Puts `actions` to a vote, reusing a matching open proposal if there is one. Casts the caller's vote, waits for
     /// the other members and returns the closed proposal.
     async fn decide(&self, actions: &[Action]) -> Result<Proposal> {
-        let made = match self.pending(actions).await? {
+        let made = match self.find_open_proposal(actions).await? {
             Some(proposal) => proposal,
             None => self.service().propose(actions).await?,
         };
@@ -261,14 +264,14 @@ impl Replacement<'_> {
         } else {
             made
         };
-        let outcome = Outcome::of(self.session, voted).await?;
+        let outcome = ProposalOutcome::fetch(self.session, voted).await?;
         self.context
             .note(format!("{}: {}", names(actions), outcome.text(self.context)));
         let id = outcome.proposal.id.clone();
         if !outcome.proposal.is_open() {
             return Ok(outcome.proposal);
         }
-        self.until("waiting for votes", async || {
+        self.poll_until("waiting for votes", async || {
             let proposal = self.service().proposal(&id).await?;
             Ok((!proposal.is_open()).then_some(proposal))
         })
@@ -276,7 +279,7 @@ impl Replacement<'_> {
     }
 
     /// Finds an open proposal with exactly these actions, ignoring certificate validity dates.
-    async fn pending(&self, actions: &[Action]) -> Result<Option<Proposal>> {
+    async fn find_open_proposal(&self, actions: &[Action]) -> Result<Option<Proposal>> {
         let subject = |action: &Action| {
             let args = action.args.clone().unwrap_or_default();
             let named = ["node_id", "measurement", "host_data"];
@@ -291,7 +294,7 @@ impl Replacement<'_> {
 
     /// Polls `look` until it returns a value, printing `what` once if it has to wait. Tolerates a brief period without
     /// a primary.
-    async fn until<T>(&self, what: &str, look: impl AsyncFn() -> Result<Option<T>>) -> Result<T> {
+    async fn poll_until<T>(&self, what: &str, look: impl AsyncFn() -> Result<Option<T>>) -> Result<T> {
         let mut seen = Instant::now();
         let mut is_announced = false;
         loop {
@@ -299,18 +302,18 @@ impl Replacement<'_> {
                 Ok(Some(done)) => return Ok(done),
                 Ok(None) => seen = Instant::now(),
                 Err(CliError::Client(ClientError::Unreachable { .. } | ClientError::Refused { status: 503, .. }))
-                    if seen.elapsed() < PATIENCE => {}
+                    if seen.elapsed() < UNAVAILABLE_TIMEOUT => {}
                 Err(why) => return Err(why),
             }
             if !std::mem::replace(&mut is_announced, true) {
                 self.context.note(format!("{what} …"));
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Points the profile at a remaining node if its URL refers to the removed node.
-    fn keep_address(&self, removed: &NodeRecord) -> Result {
+    fn update_profile_url(&self, removed: &NodeRecord) -> Result {
         let profiles = self.context.profiles()?;
         let url = profiles.load(&self.session.profile)?.url;
         let current = self.service().connection().url();
@@ -341,15 +344,15 @@ fn names(actions: &[Action]) -> String {
 
 /// Hex digests that identify a node's software, as they appear in its evidence and in the join policy.
 #[derive(Debug, PartialEq, Eq)]
-struct Software {
+struct NodeSoftware {
     measurement: String,
     host_data: String,
 }
 
-impl Software {
+impl NodeSoftware {
     /// Extracts the digests from a node's evidence, which the service has already verified. Returns `None` on platforms
     /// other than SEV-SNP.
-    fn of(node: &NodeRecord) -> Option<Self> {
+    fn from_node(node: &NodeRecord) -> Option<Self> {
         let text = |name: &str| node.quote_info.get(name).and_then(Value::as_str);
         let report = text("quote").filter(|_| text("format") == Some("AMD_SEV_SNP_v1"))?;
         let report = Report::parse(&STANDARD.decode(report).ok()?, &mut Trail::new()).ok()?;
@@ -363,7 +366,7 @@ impl Software {
 /// The software that the join policy admits for new SEV-SNP nodes.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct Admitted {
+struct SnpJoinPolicy {
     host_data: BTreeMap<String, Value>,
     measurements: BTreeSet<String>,
 }
@@ -371,12 +374,12 @@ struct Admitted {
 #[derive(Deserialize)]
 struct JoinPolicy {
     #[serde(default)]
-    snp: Admitted,
+    snp: SnpJoinPolicy,
 }
 
-impl Admitted {
+impl SnpJoinPolicy {
     /// Fetches the SEV-SNP part of the service's join policy.
-    async fn by(service: &Service) -> client::Result<Self> {
+    async fn fetch(service: &Service) -> client::Result<Self> {
         let answer = service
             .connection()
             .get(&format!("/gov/service/join-policy?{API_VERSION}"))
@@ -386,13 +389,13 @@ impl Admitted {
 
     /// Returns the actions that stop new nodes from joining with `old`'s software. Digests that a trusted node still
     /// uses are left in the policy.
-    fn without(&self, old: &NodeRecord, nodes: &[NodeRecord]) -> Vec<Action> {
+    fn removal_actions(&self, old: &NodeRecord, nodes: &[NodeRecord]) -> Vec<Action> {
         let others = nodes
             .iter()
             .filter(|node| node.id != old.id && node.status == "Trusted")
-            .map(Software::of);
+            .map(NodeSoftware::from_node);
         // Remove nothing if any node's software is unknown, because it may be the same as the old node's.
-        let (Some(old), Some(others)) = (Software::of(old), others.collect::<Option<Vec<_>>>()) else {
+        let (Some(old), Some(others)) = (NodeSoftware::from_node(old), others.collect::<Option<Vec<_>>>()) else {
             return Vec::new();
         };
         let mut actions = Vec::new();
@@ -422,9 +425,9 @@ mod tests {
 
     #[test]
     fn launch_measurement_must_be_48_bytes() {
-        assert_eq!(measurement(&"aB".repeat(48)), Ok("ab".repeat(48)));
+        assert_eq!(parse_measurement(&"aB".repeat(48)), Ok("ab".repeat(48)));
         for bad in ["", "ab", &"xy".repeat(48), &"ab".repeat(49)] {
-            assert!(measurement(bad).is_err(), "{bad}");
+            assert!(parse_measurement(bad).is_err(), "{bad}");
         }
     }
 
@@ -437,8 +440,8 @@ mod tests {
         serde_json::from_value(json!({ "nodeId": id, "status": "Trusted", "quoteInfo": quote })).unwrap()
     }
 
-    fn admitted(measurements: &[u8], host_data: &[u8]) -> Admitted {
-        Admitted {
+    fn admitted(measurements: &[u8], host_data: &[u8]) -> SnpJoinPolicy {
+        SnpJoinPolicy {
             measurements: measurements.iter().map(|byte| hex::encode([*byte; 48])).collect(),
             host_data: host_data
                 .iter()
@@ -457,23 +460,27 @@ mod tests {
         let policy = admitted(&[1, 2], &[1, 2]);
         let upgraded = node("new", 2, 1);
         let other_policy = node("third", 1, 2);
-        let actions = policy.without(&old, &[old.clone(), upgraded.clone()]);
+        let actions = policy.removal_actions(&old, &[old.clone(), upgraded.clone()]);
         assert_eq!(actions[0].args, Some(json!({ "measurement": hex::encode([1; 48]) })));
         assert_eq!(names(actions), ["remove_snp_measurement"]);
         assert_eq!(
-            names(policy.without(&old, std::slice::from_ref(&other_policy))),
+            names(policy.removal_actions(&old, std::slice::from_ref(&other_policy))),
             ["remove_snp_host_data"]
         );
-        assert!(policy.without(&old, &[upgraded, other_policy]).is_empty());
+        assert!(policy.removal_actions(&old, &[upgraded, other_policy]).is_empty());
         let retired = NodeRecord {
             status: "Retired".into(),
             ..node("left", 1, 1)
         };
         let both = ["remove_snp_measurement", "remove_snp_host_data"];
-        assert_eq!(names(policy.without(&old, &[node("new", 2, 2), retired])), both);
+        assert_eq!(names(policy.removal_actions(&old, &[node("new", 2, 2), retired])), both);
         // Nothing to remove: either the members already removed the digests, or they were never listed because
         // Microsoft's UVM endorsement admits the system.
-        assert!(admitted(&[2], &[2]).without(&old, &[node("new", 2, 2)]).is_empty());
+        assert!(
+            admitted(&[2], &[2])
+                .removal_actions(&old, &[node("new", 2, 2)])
+                .is_empty()
+        );
     }
 
     #[test]
@@ -484,7 +491,11 @@ mod tests {
             ..node(id, 1, 1)
         };
         let policy = admitted(&[1], &[1]);
-        assert!(policy.without(&unproven("old"), &[unproven("new")]).is_empty());
-        assert!(policy.without(&node("old", 1, 1), &[unproven("new")]).is_empty());
+        assert!(policy.removal_actions(&unproven("old"), &[unproven("new")]).is_empty());
+        assert!(
+            policy
+                .removal_actions(&node("old", 1, 1), &[unproven("new")])
+                .is_empty()
+        );
     }
 }

@@ -15,7 +15,7 @@ use workflows::{
 
 use super::{Claims, ProposeArgs};
 use crate::{
-    commands::attestation::{self, Beside},
+    commands::attestation::{self, SupportingFiles},
     context::{Context, Session},
     error::{Result, argument, bail, usage},
     support::{files, voting},
@@ -23,14 +23,14 @@ use crate::{
 
 pub(super) async fn run(args: &ProposeArgs, session: &Session, context: &Context) -> Result {
     let operation = if args.remove { Operation::Remove } else { Operation::Add };
-    let wanted = Wanted::read(&args.claims, &args.kind, operation)?;
+    let wanted = ProposedClaims::read(&args.claims, &args.kind, operation)?;
     if let Some(note) = wanted.note {
         context.note(note);
     }
     session.require_accepted(&args.contract).await?;
     let voted = session.policy(&args.contract).await?.claims;
     let changes = if wanted.is_host_data {
-        wanted.change.adapted(&voted)
+        wanted.change.adapt_to(&voted)
     } else {
         vec![wanted.change]
     };
@@ -46,7 +46,7 @@ pub(crate) async fn admit(
     context: &Context,
 ) -> Result<Vec<Action>> {
     let voted = session.policy(contract).await?.claims;
-    let changes = PolicyChange::of_host_data(host_data).adapted(&voted);
+    let changes = PolicyChange::for_host_data(host_data).adapt_to(&voted);
     Ok(actions(contract, &voted, changes, context))
 }
 
@@ -62,7 +62,7 @@ fn actions(contract: &str, voted: &Map<String, Value>, changes: Vec<PolicyChange
 }
 
 /// The claims to propose, as read from the command-line arguments.
-pub(super) struct Wanted {
+pub(super) struct ProposedClaims {
     pub(super) change: PolicyChange,
     /// Whether the change identifies containers by host data alone, so that the remaining claims must be filled in.
     pub(super) is_host_data: bool,
@@ -70,18 +70,18 @@ pub(super) struct Wanted {
     pub(super) note: Option<String>,
 }
 
-impl Wanted {
+impl ProposedClaims {
     /// Reads the claims. `kind` is the evidence kind to assume if a claims file does not specify one.
     pub(super) fn read(from: &Claims, kind: &str, operation: Operation) -> Result<Self> {
         if let Some(file) = &from.source.evidence {
-            return of_evidence(file, &from.beside, operation);
+            return claims_from_evidence(file, &from.beside, operation);
         }
         if from.beside.is_given() {
             return Err(argument!("--chain and --collateral can only be used with --evidence"));
         }
         let source = &from.source;
         if let Some(file) = &source.statement {
-            let change = PolicyChange::of_statement(&files::bytes(file)?);
+            let change = PolicyChange::from_statement(&files::bytes(file)?);
             let change = change.map_err(|why| usage!("{} {why}", file.display()))?;
             return Ok(Self {
                 change: PolicyChange { operation, ..change },
@@ -92,13 +92,13 @@ impl Wanted {
         let (host_data, note) = match (&source.file, &source.host_data, &source.container_policy) {
             (Some(file), ..) => {
                 return Ok(Self {
-                    change: of_file(file, kind, operation)?,
+                    change: read_claims_file(file, kind, operation)?,
                     is_host_data: false,
                     note: None,
                 });
             }
-            (None, Some(digest), _) => (host_data(digest)?, None),
-            (None, None, Some(file)) => of_container_policy(file)?,
+            (None, Some(digest), _) => (parse_host_data(digest)?, None),
+            (None, None, Some(file)) => container_policy_host_data(file)?,
             (None, None, None) => {
                 return Err(argument!(
                     "one of --file, --host-data, --container-policy, --evidence or --statement is required"
@@ -107,7 +107,7 @@ impl Wanted {
         };
         let change = PolicyChange {
             operation,
-            ..PolicyChange::of_host_data(&host_data)
+            ..PolicyChange::for_host_data(&host_data)
         };
         Ok(Self {
             change,
@@ -118,7 +118,7 @@ impl Wanted {
 }
 
 /// Computes the host data for a container policy file, with a note on how the file was interpreted.
-fn of_container_policy(file: &Path) -> Result<(String, Option<String>)> {
+fn container_policy_host_data(file: &Path) -> Result<(String, Option<String>)> {
     let failed = |why: String| usage!("{}: {why}", file.display());
     let ContainerPolicy {
         host_data,
@@ -145,7 +145,7 @@ fn of_container_policy(file: &Path) -> Result<(String, Option<String>)> {
 }
 
 /// Verifies an evidence file and returns the claims that identify its software.
-fn of_evidence(file: &Path, beside: &Beside, operation: Operation) -> Result<Wanted> {
+fn claims_from_evidence(file: &Path, beside: &SupportingFiles, operation: Operation) -> Result<ProposedClaims> {
     let shown = file.display();
     let failed = |why: Rejection| usage!("{shown}: {why}");
     let evidence = attestation::read(file, beside)?.map_err(failed)?;
@@ -161,7 +161,7 @@ fn of_evidence(file: &Path, beside: &Beside, operation: Operation) -> Result<Wan
         );
     }
     let note = format!("derived a policy for {} from {shown}", kind.holders);
-    Ok(Wanted {
+    Ok(ProposedClaims {
         change: PolicyChange {
             operation,
             kind: kind.name.to_owned(),
@@ -173,11 +173,11 @@ fn of_evidence(file: &Path, beside: &Beside, operation: Operation) -> Result<Wan
 }
 
 /// Converts a SHA-256 digest to the lowercase hex form that host data has in evidence.
-fn host_data(text: &str) -> Result<String> {
+fn parse_host_data(text: &str) -> Result<String> {
     if let Some(digest) = policy_lint::digest(text).filter(|digest| digest.len() == 32) {
         return Ok(hex::encode(digest));
     }
-    let hint = match container_policy::in_base64(text) {
+    let hint = match container_policy::decode_base64_policy(text) {
         Some(_) => ". This looks like a container policy; save it to a file and use --container-policy FILE",
         None => "",
     };
@@ -188,7 +188,7 @@ fn host_data(text: &str) -> Result<String> {
 }
 
 /// Reads a claims file. See [`PolicyChange::read`] for the format.
-fn of_file(file: &Path, kind: &str, operation: Operation) -> Result<PolicyChange> {
+fn read_claims_file(file: &Path, kind: &str, operation: Operation) -> Result<PolicyChange> {
     let failed = |why: String| usage!("{} {why}", file.display());
     let change = PolicyChange::read(files::object(file)?, kind).map_err(failed)?;
     if operation != Operation::Remove && change.operation == Operation::Remove {
@@ -204,7 +204,7 @@ mod tests {
     use base64::{Engine as _, engine::general_purpose::STANDARD};
     use serde_json::json;
     use workflows::{
-        policy_change::{LAUNCH_MEASUREMENT, hole},
+        policy_change::{LAUNCH_MEASUREMENT, container_policy_warning},
         policy_lint::HOST_DATA,
     };
 
@@ -221,19 +221,19 @@ mod tests {
         let evidence = json!({"evidence": encoded("report.bin"), "endorsements": encoded("chain.pem")});
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), evidence.to_string()).unwrap();
-        let claims = of_evidence(file.path(), &Beside::default(), Operation::Add)
+        let claims = claims_from_evidence(file.path(), &SupportingFiles::default(), Operation::Add)
             .unwrap()
             .change
             .claims;
         assert!(claims[LAUNCH_MEASUREMENT].is_array());
-        assert_eq!(hole(&claims), None);
+        assert_eq!(container_policy_warning(&claims), None);
     }
 
     #[test]
     fn removal_file_requires_remove_flag() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), r#"{"type": "remove", "claims": {"pcr4": ["x"]}}"#).unwrap();
-        let read = |operation: Operation| of_file(file.path(), "snp-cvm", operation);
+        let read = |operation: Operation| read_claims_file(file.path(), "snp-cvm", operation);
         assert!(read(Operation::Add).unwrap_err().to_string().contains("--remove"));
         assert_eq!(read(Operation::Remove).unwrap().operation, Operation::Remove);
     }
@@ -250,16 +250,16 @@ mod tests {
             };
             let from = Claims {
                 source,
-                beside: Beside::default(),
+                beside: SupportingFiles::default(),
             };
-            let wanted = Wanted::read(&from, "snp-caci", Operation::Add)?;
-            Ok::<_, CliError>(wanted.change.completed().claims)
+            let wanted = ProposedClaims::read(&from, "snp-caci", Operation::Add)?;
+            Ok::<_, CliError>(wanted.change.with_default_claims().claims)
         };
         let genuine = std::fs::read("../../tests/data/attestation/caci/encryption/attestation.json").unwrap();
         let genuine = Document::from_json(&genuine).unwrap();
         let genuine = Verifier::new(0).verify(&genuine, &mut Trail::new()).unwrap().claims;
         let proposed = of(genuine[HOST_DATA].as_str(), None).unwrap();
-        assert_eq!(hole(&proposed), None);
+        assert_eq!(container_policy_warning(&proposed), None);
         assert!(Policy::from_json(&proposed).unwrap().is_met(&genuine));
         let digest = hex::encode(crypto::sha256(b"package policy"));
         let expected = json!([digest]);

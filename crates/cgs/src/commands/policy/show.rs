@@ -36,7 +36,10 @@ pub(super) async fn run(contract: &str, session: &Session, context: &Context) ->
     if let Some(next) = &next {
         extend(&mut value, "", json!({ "next": next }));
     }
-    let mut later = next.as_ref().map(|next| later(contract, next)).unwrap_or_default();
+    let mut later = next
+        .as_ref()
+        .map(|next| describe_next_policy(contract, next))
+        .unwrap_or_default();
     let inactive = session.inactive_delegates(contract).await?;
     if !inactive.is_empty() {
         extend(&mut value, "", json!({ "inactiveDelegates": inactive }));
@@ -103,11 +106,11 @@ fn text(contract: &str, policy: &Policy, delegates: &[(Delegate, Map<String, Val
 }
 
 /// Describes the scheduled policy that will replace the current attestation policy.
-fn later(contract: &str, next: &NextPolicy) -> String {
+fn describe_next_policy(contract: &str, next: &NextPolicy) -> String {
     format!(
         "\nfrom {}, they must attest to these claims instead{}\nuntil then, any party can keep the current policy by \
          running: cgs policy cancel-replacement {contract}\n",
-        terms::moment(&next.from),
+        terms::format_moment(&next.from),
         claims(&next.claims)
     )
 }
@@ -138,7 +141,7 @@ mod tests {
     #[test]
     fn next_policy_shows_start_date_and_cancel_command() {
         let next = json!({"from": "2027-06-30T00:00:00Z", "policy": {"x-ms-sevsnpvm-hostdata": ["cd"]}});
-        let text = later("trial", &serde_json::from_value(next).unwrap());
+        let text = describe_next_policy("trial", &serde_json::from_value(next).unwrap());
         assert!(
             text.starts_with("\nfrom 2027-06-30 00:00 UTC, they must attest to these claims instead, as snp-caci\n"),
             "{text}"

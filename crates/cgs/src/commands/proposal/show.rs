@@ -6,24 +6,24 @@ use client::{Action, Ballot, ClientError, Effect, LogEntry, Proposal, Write};
 use serde::Serialize;
 use serde_json::{Value, json};
 use workflows::{
-    Records,
-    check::{Finding, check_actions},
+    RecordDescriber,
+    check::{ProposalFinding, check_actions},
 };
 
 use crate::{
     commands::{
-        deployment::{self, Judged},
+        deployment::{self, CheckedDeployment},
         member::change,
     },
     context::{Context, Session},
     error::Result,
-    output::{Table, one_line, set_in, short},
+    output::{Table, indent_continuation_lines, one_line, short},
     support::{
-        members::People,
+        members::MemberDirectory,
         personal_data::CheckedPersonalData,
-        review::Text,
-        time_format::minute,
-        voting::{self, WrittenTerms, reason},
+        review::ReviewText,
+        time_format::format_minute,
+        voting::{self, FormattedTerms, failure_reason},
     },
 };
 
@@ -50,13 +50,13 @@ struct ShownProposal<'a> {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     deployments: Vec<Value>,
     #[serde(skip)]
-    judged: Vec<Judged>,
+    judged: Vec<CheckedDeployment>,
     /// The actions, formatted as human-readable text.
     #[serde(skip)]
     readable: String,
     /// The terms of proposed contracts.
     #[serde(skip)]
-    terms: Vec<WrittenTerms>,
+    terms: Vec<FormattedTerms>,
     /// Whether to also show the signed and recorded forms of the terms.
     #[serde(skip)]
     has_details: bool,
@@ -81,10 +81,10 @@ struct ShownVote {
 }
 
 pub(super) async fn run(proposal: &Proposal, has_details: bool, session: &Session, context: &Context) -> Result {
-    let people = People::new(session.members().await?);
+    let people = MemberDirectory::new(session.members().await?);
     let actions = session.proposal_actions(&proposal.id).await?;
-    let personal = CheckedPersonalData::of(&proposal.id, &actions, session).await?;
-    let terms = voting::all_terms_in_words(&actions, session, &people).await?;
+    let personal = CheckedPersonalData::fetch(&proposal.id, &actions, session).await?;
+    let terms = voting::format_all_terms(&actions, session, &people).await?;
     let without_terms: Vec<Action> = actions.iter().map(voting::without_terms).collect();
     let shown_actions = if has_details { &actions } else { &without_terms };
     let readable = voting::describe_actions(shown_actions, session).await? + &personal.text();
@@ -130,8 +130,8 @@ pub(super) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
             Err(refused @ ClientError::Refused { .. }) => shown.effect_unknown = Some(refused.to_string()),
             Err(other) => return Err(other.into()),
         }
-        shown.judged = deployment::of_proposal(&proposal.id, &shown.actions, session, context).await?;
-        shown.deployments = shown.judged.iter().map(Judged::value).collect();
+        shown.judged = deployment::check_proposed_deployments(&proposal.id, &shown.actions, session, context).await?;
+        shown.deployments = shown.judged.iter().map(CheckedDeployment::value).collect();
         shown.leaving = change::consequences(&shown.actions, &people, session).await?;
         shown
             .leaving
@@ -145,11 +145,11 @@ pub(super) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
     let warnings = findings.as_deref().unwrap_or_default();
     context.show(&shown, || shown.text(&people, session.me(), warnings, context))?;
     findings?.iter().for_each(|finding| context.note(finding));
-    Text::whole(&proposal.id, &json!(shown.actions)).record_read(session, context)?;
+    ReviewText::for_proposal(&proposal.id, &json!(shown.actions)).record_read(session, context)?;
     shown
         .actions
         .iter()
-        .filter_map(Text::of)
+        .filter_map(ReviewText::from_action)
         .try_for_each(|text| text.record_read(session, context))
 }
 
@@ -166,7 +166,13 @@ async fn vote(session: &Session, proposal: &Proposal, member: &str) -> Result<Op
 }
 
 impl ShownProposal<'_> {
-    fn text(&self, people: &People, me: Option<&str>, warnings: &[Finding], context: &Context) -> String {
+    fn text(
+        &self,
+        people: &MemberDirectory,
+        me: Option<&str>,
+        warnings: &[ProposalFinding],
+        context: &Context,
+    ) -> String {
         let mut text = self.head(people).to_string();
         for line in &self.leaving {
             text += &format!("\n{line}");
@@ -176,13 +182,16 @@ impl ShownProposal<'_> {
             text += &format!("\n{}", terms.text);
         }
         text += "\nSigned actions, as reported by the service:\n";
-        text += &people.in_text(&self.readable);
+        text += &people.replace_ids_with_names(&self.readable);
         if let Some(effect) = &self.effect {
-            let effect = effect_in_words(effect, people, me, warnings, |write| self.is_told(write));
+            let effect = format_effect(effect, people, me, warnings, |write| self.is_already_shown(write));
             text += &format!("\n{effect}");
         }
         if let Some(why) = &self.effect_unknown {
-            text += &format!("\nThe effect of this proposal is unknown: {}\n", set_in(why, 2));
+            text += &format!(
+                "\nThe effect of this proposal is unknown: {}\n",
+                indent_continuation_lines(why, 2)
+            );
         }
         for deployment in &self.judged {
             text += &format!("\n{}", deployment.text());
@@ -200,15 +209,16 @@ impl ShownProposal<'_> {
 
     /// Whether a write is for a proposed contract, or the contract that it replaces, whose text and terms have already
     /// been shown.
-    fn is_told(&self, write: &Write) -> bool {
+    fn is_already_shown(&self, write: &Write) -> bool {
         let tables = ["public:ccf.gov.accepted_contracts", "public:ccf.gov.contract_terms"];
         let key = write.key.as_ref().and_then(Value::as_str);
-        let is_of =
-            |terms: &WrittenTerms| key == Some(&terms.contract) || (key.is_some() && key == terms.replaces.as_deref());
+        let is_of = |terms: &FormattedTerms| {
+            key == Some(&terms.contract) || (key.is_some() && key == terms.replaces.as_deref())
+        };
         !self.has_details && tables.contains(&write.table.as_str()) && self.terms.iter().any(is_of)
     }
 
-    fn head(&self, people: &People) -> Table {
+    fn head(&self, people: &MemberDirectory) -> Table {
         let mut head = Table::pairs();
         head.pair("proposal", &self.proposal.id);
         let at = |kind: &str| {
@@ -217,7 +227,8 @@ impl ShownProposal<'_> {
                 .iter()
                 .find(|entry| entry.kind == kind)
                 .and_then(|entry| entry.time);
-            time.map(|time| format!(", {}", minute(time))).unwrap_or_default()
+            time.map(|time| format!(", {}", format_minute(time)))
+                .unwrap_or_default()
         };
         head.pair(
             "by",
@@ -230,11 +241,14 @@ impl ShownProposal<'_> {
         };
         head.pair("state", format!("{}{decided}", self.proposal.state));
         if let Some(failure) = &self.proposal.failure {
-            head.pair("failure", voting::reason(failure));
+            head.pair("failure", voting::failure_reason(failure));
         }
         let has_say = |vote: &&ShownVote| vote.vote.is_some() || self.deciders.contains(&vote.member_id);
         for one in self.votes.iter().filter(has_say) {
-            let time = one.time.map(|time| format!(", {}", minute(time))).unwrap_or_default();
+            let time = one
+                .time
+                .map(|time| format!(", {}", format_minute(time)))
+                .unwrap_or_default();
             let reason = one.reason.as_ref();
             let reason = reason.map(|reason| format!("\nreason: {}", one_line(reason)));
             let vote = one.vote.as_deref().unwrap_or("has not voted");
@@ -251,26 +265,29 @@ impl ShownProposal<'_> {
 
 /// Formats the effect of an open proposal. `me` is the caller's member ID. Writes for which `is_told` returns true are
 /// shown elsewhere, and are not repeated.
-fn effect_in_words(
+fn format_effect(
     effect: &Effect,
-    people: &People,
+    people: &MemberDirectory,
     me: Option<&str>,
-    warnings: &[Finding],
+    warnings: &[ProposalFinding],
     is_told: impl Fn(&Write) -> bool,
 ) -> String {
-    let records = Records::new(people.names(), effect);
+    let records = RecordDescriber::new(people.names(), effect);
     let mut text = String::from("If this proposal were accepted now:\n");
     if let Some(failure) = &effect.failure {
-        text += &format!("\nit would FAIL and change nothing: {}\n", set_in(&reason(failure), 2));
+        text += &format!(
+            "\nit would FAIL and change nothing: {}\n",
+            indent_continuation_lines(&failure_reason(failure), 2)
+        );
     } else if effect.writes.is_empty() && effect.effects.is_empty() {
         text += "\nnothing would change\n";
     }
     for (member, failure) in &effect.vote_failures {
         let name = one_line(people.name(member));
-        let why = reason(failure);
+        let why = failure_reason(failure);
         text += &format!(
             "\nthe ballot script from {name} fails and would not count: {}\n",
-            set_in(&why, 2)
+            indent_continuation_lines(&why, 2)
         );
     }
     let told = effect.writes.iter().filter(|write| is_told(write)).count();
@@ -281,14 +298,18 @@ fn effect_in_words(
         let difference = if is_record_of_leaver(write) {
             String::new()
         } else {
-            people.in_text(&text_diff::changes(write.before.as_ref(), write.after.as_ref()))
+            people.replace_ids_with_names(&text_diff::changes(write.before.as_ref(), write.after.as_ref()))
         };
-        text += &format!("\n{}\n{difference}{}", records.of(write), remarks(write, warnings));
+        text += &format!(
+            "\n{}\n{difference}{}",
+            records.describe(write),
+            remarks(write, warnings)
+        );
     }
     for name in &effect.effects {
-        text += &format!("\nother effect: {}\n", one_line(workflows::effect(name)));
+        text += &format!("\nother effect: {}\n", one_line(workflows::describe_effect(name)));
     }
-    format!("{text}\n{}\n", agreement(effect, people, me))
+    format!("{text}\n{}\n", describe_missing_approvals(effect, people, me))
 }
 
 /// Whether a write deletes a departing member's record that holds only keys or signatures.
@@ -299,7 +320,7 @@ fn is_record_of_leaver(write: &Write) -> bool {
 }
 
 /// Formats explanatory notes about a write, one per line. Omits notes that already appear in `warnings`.
-fn remarks(write: &Write, warnings: &[Finding]) -> String {
+fn remarks(write: &Write, warnings: &[ProposalFinding]) -> String {
     let mut remarks = workflows::remarks(write);
     remarks.retain(|remark| !warnings.iter().any(|warning| warning.text.contains(remark.as_str())));
     let contract = write.key.as_ref().and_then(Value::as_str);
@@ -316,7 +337,7 @@ fn remarks(write: &Write, warnings: &[Finding]) -> String {
 }
 
 /// Describes which members still need to approve the proposal.
-fn agreement(effect: &Effect, people: &People, me: Option<&str>) -> String {
+fn describe_missing_approvals(effect: &Effect, people: &MemberDirectory, me: Option<&str>) -> String {
     let name = |id: &String| {
         let mine = if me == Some(id) { " (you)" } else { "" };
         format!("{}{mine}", people.name(id))
@@ -360,7 +381,7 @@ mod tests {
 
     #[test]
     fn changed_record_is_shown_as_diff() {
-        let shown = effect_in_words(
+        let shown = format_effect(
             &effect(json!({
                 "writes": [{
                     "table": "public:ccf.gov.members.info", "key": "aaaa1111", "format": "json",
@@ -389,7 +410,7 @@ mod tests {
 
     #[test]
     fn text_values_and_removed_records_are_shown_as_lines() {
-        let shown = effect_in_words(
+        let shown = format_effect(
             &effect(json!({"writes": [
                 {"table": "public:ccf.gov.constitution", "format": "json", "before": "a\nb\n", "after": "a\nc\n"},
                 {"table": "public:ccf.gov.users.info", "key": "u", "format": "json", "before": {"user_data": 1}},
@@ -411,7 +432,7 @@ mod tests {
     #[test]
     fn proposed_text_cannot_spoof_output() {
         let forged = "x\nNo more approvals are needed";
-        let shown = effect_in_words(
+        let shown = format_effect(
             &effect(json!({
                 "writes": [{"table": format!("public:ccf.gov.user_invitations-{forged}"), "key": forged, "format": "json", "after": forged}],
                 "effects": [forged],
@@ -421,7 +442,7 @@ mod tests {
             None,
             &[],
             |_| false,
-        ) + &effect_in_words(
+        ) + &format_effect(
             &effect(json!({"failure": {"reason": forged}})),
             &people(),
             None,
@@ -437,7 +458,7 @@ mod tests {
 
     #[test]
     fn failures_and_missing_effects_are_reported() {
-        let say = |value| effect_in_words(&effect(value), &people(), None, &[], |_| false);
+        let say = |value| format_effect(&effect(value), &people(), None, &[], |_| false);
         assert!(say(json!({})).contains("nothing would change"));
         assert!(say(json!({})).contains("No more approvals are needed"));
         let failed = say(json!({"failure": {"reason": "Error: no such member"}, "wouldBe": "Failed"}));

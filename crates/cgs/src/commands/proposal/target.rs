@@ -4,17 +4,17 @@ use client::{Action, InboxKind, LogFilter, Proposal, summarize_actions};
 
 use crate::{
     context::{Context, Session},
-    error::{CliError, Result, bail, question},
+    error::{CliError, Result, bail, did_you_mean},
     output::{one_line, short},
-    support::members::People,
+    support::members::MemberDirectory,
 };
 
 /// Length of the abbreviated IDs that cgs prints. At this length, an attacker cannot choose a name or create a proposal
 /// that matches a given ID.
-const PRINTED_DIGITS: usize = 12;
-const MIN_DIGITS: usize = 4;
+const SHORT_ID_LEN: usize = 12;
+const MIN_ID_PREFIX: usize = 4;
 /// Action arguments that identify the action's subject.
-const SUBJECTS: [&str; 7] = [
+const SUBJECT_ARGUMENTS: [&str; 7] = [
     "contractId",
     "documentId",
     "member_id",
@@ -26,7 +26,7 @@ const SUBJECTS: [&str; 7] = [
 
 /// Selects a proposal.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Target {
+pub(crate) struct ProposalSelector {
     /// Proposal ID (at least 4 digits), or the name of the contract, document or member that an open proposal concerns
     /// [default: the only proposal waiting for you]
     #[arg(value_name = "ID")]
@@ -35,7 +35,7 @@ pub(crate) struct Target {
 
 /// The proposals that a command chooses from if no ID is given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Default {
+pub(super) enum DefaultSelection {
     /// Proposals that await the caller's vote.
     AwaitingVote,
     /// Proposals that await the caller's vote or, if there are none, all open proposals.
@@ -50,30 +50,35 @@ struct Candidate {
     actions: Vec<Action>,
 }
 
-impl Target {
+impl ProposalSelector {
     /// Finds the proposal that the arguments select.
     ///
     /// # Errors
     /// Fails if no proposal matches, or if several do. In the latter case, the message lists the full command for each
     /// match.
-    pub(super) async fn find(&self, default: Default, session: &Session, context: &Context) -> Result<Proposal> {
+    pub(super) async fn find(
+        &self,
+        default: DefaultSelection,
+        session: &Session,
+        context: &Context,
+    ) -> Result<Proposal> {
         let Some(given) = &self.id else {
-            return only(default, session, context).await;
+            return find_default(default, session, context).await;
         };
         let id = given.to_ascii_lowercase();
-        let is_id = id.len() >= MIN_DIGITS && id.chars().all(|c| c.is_ascii_hexdigit());
+        let is_id = id.len() >= MIN_ID_PREFIX && id.chars().all(|c| c.is_ascii_hexdigit());
         if is_id && id.len() == 64 {
             return Ok(session.proposal(&id).await?);
         }
         let all = session.proposals().await?;
         let with_id = |proposal: &Proposal| is_id && proposal.id.starts_with(&id);
-        if id.len() >= PRINTED_DIGITS
+        if id.len() >= SHORT_ID_LEN
             && let Some(found) = all.iter().find(|proposal| with_id(proposal))
         {
             return Ok(found.clone());
         }
         let (mut found, other): (Vec<_>, Vec<_>) = all.into_iter().partition(with_id);
-        let people = People::new(session.members().await?);
+        let people = MemberDirectory::new(session.members().await?);
         let open = candidates(other.into_iter().filter(Proposal::is_open), session).await?;
         let subjects: Vec<String> = open.iter().flat_map(|candidate| candidate.subjects(&people)).collect();
         let named = open
@@ -81,8 +86,8 @@ impl Target {
             .filter(|candidate| candidate.subjects(&people).iter().any(|name| name == given));
         found.extend(named.map(|candidate| candidate.proposal));
         if found.is_empty()
-            && default == Default::Open
-            && let Some(latest) = latest_about(given, session).await?
+            && default == DefaultSelection::Open
+            && let Some(latest) = latest_for_contract(given, session).await?
         {
             return Ok(latest);
         }
@@ -93,7 +98,7 @@ impl Target {
             } else {
                 " (an ID must have at least 4 hex digits)"
             };
-            let question = question(&given, subjects.iter().map(String::as_str));
+            let question = did_you_mean(&given, subjects.iter().map(String::as_str));
             bail!("no open proposal matches {given:?}{digits}. Run `cgs proposal list` to see all proposals{question}");
         }
         choose(
@@ -108,10 +113,10 @@ impl Target {
 }
 
 /// Finds the proposal to use when no ID was given, which must be the only candidate.
-async fn only(default: Default, session: &Session, context: &Context) -> Result<Proposal> {
+async fn find_default(default: DefaultSelection, session: &Session, context: &Context) -> Result<Proposal> {
     let mut open = session.proposals().await?;
     open.retain(Proposal::is_open);
-    if default == Default::Mine {
+    if default == DefaultSelection::Mine {
         open.retain(|proposal| Some(proposal.proposer_id.as_str()) == session.me());
         if open.is_empty() {
             return Err(CliError::usage(
@@ -130,10 +135,10 @@ async fn only(default: Default, session: &Session, context: &Context) -> Result<
             .iter()
             .any(|item| item.kind == InboxKind::Proposal && item.id == proposal.id)
     };
-    let by_vote = default == Default::AwaitingVote || open.iter().any(awaits);
+    let by_vote = default == DefaultSelection::AwaitingVote || open.iter().any(awaits);
     open.retain(|proposal| !by_vote || awaits(proposal));
     match (open.is_empty(), default) {
-        (true, Default::AwaitingVote) => Err(CliError::usage(
+        (true, DefaultSelection::AwaitingVote) => Err(CliError::usage(
             "no proposals are waiting for your vote. Run `cgs proposal list` to see all proposals",
         )),
         (true, _) => Err(CliError::usage(
@@ -159,7 +164,7 @@ async fn choose(
     {
         return Ok(only);
     }
-    let people = People::new(session.members().await?);
+    let people = MemberDirectory::new(session.members().await?);
     let mut text = format!("{why} {} proposals. Choose one:", found.len());
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     for Candidate { proposal, actions } in candidates(found.into_iter(), session).await? {
@@ -175,7 +180,7 @@ async fn choose(
 
 /// Returns the most recent proposal concerning a contract. If no open proposal concerns the contract, this proposal has
 /// already been decided.
-async fn latest_about(contract: &str, session: &Session) -> Result<Option<Proposal>> {
+async fn latest_for_contract(contract: &str, session: &Session) -> Result<Option<Proposal>> {
     let Ok(mut log) = session.log(&LogFilter::of_contract(contract)) else {
         return Ok(None);
     };
@@ -200,14 +205,14 @@ async fn candidates(proposals: impl Iterator<Item = Proposal>, session: &Session
 
 impl Candidate {
     /// Returns the IDs and names of the contracts, documents, members and other objects that the proposal concerns.
-    fn subjects(&self, people: &People) -> Vec<String> {
+    fn subjects(&self, people: &MemberDirectory) -> Vec<String> {
         let mut subjects = Vec::new();
         for args in self.actions.iter().filter_map(|action| action.args.as_ref()) {
             let text = |name: &str| args.get(name)?.as_str();
             let new_member = args.pointer("/member_data/identifier").and_then(|name| name.as_str());
             let member = text("member_id").map(|id| people.name(id));
             subjects.extend(
-                SUBJECTS
+                SUBJECT_ARGUMENTS
                     .into_iter()
                     .filter_map(text)
                     .chain(new_member)

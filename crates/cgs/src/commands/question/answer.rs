@@ -12,7 +12,7 @@ use crate::{
     commands::result::check_content,
     context::{Context, Session},
     error::{CliError, Result, usage},
-    output::{Table, set_in},
+    output::{Table, indent_continuation_lines},
     support::new_file::write_new,
 };
 
@@ -83,8 +83,8 @@ impl AskedAnalysis {
 
     /// Returns the lines that are printed above the answer.
     fn heading(&self) -> String {
-        let text = set_in(&self.text, 2);
-        format!("Question: {}\n  {text}", super::in_words(&self.question))
+        let text = indent_continuation_lines(&self.text, 2);
+        format!("Question: {}\n  {text}", super::format_question(&self.question))
     }
 }
 

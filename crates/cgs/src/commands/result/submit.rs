@@ -19,7 +19,7 @@ use crate::{
     context::Context,
     error::{CliError, Result, argument, usage},
     support::{
-        local_api::{self, Answer},
+        local_api::{self, SidecarResponse},
         new_file::{ReservedFile, refuse_existing},
     },
 };
@@ -67,7 +67,7 @@ pub(super) async fn run(args: &SubmitArgs, context: &Context) -> Result {
     }
     // Reserve disk space first, so that a result is never announced unless it can be written.
     let output = ReservedFile::new(to, streaming_aead::encrypted_length(plain.size))?;
-    let announced = ask(&args.sidecar, "/results", Some(&data)).await?;
+    let announced = post_to_sidecar(&args.sidecar, "/results", Some(&data)).await?;
     let id = announced.text("/resultId").to_owned();
     let key = Zeroizing::new(STANDARD.decode(announced.text("/key")).unwrap_or_default());
     let key: &[u8; 32] = key
@@ -86,7 +86,7 @@ pub(super) async fn run(args: &SubmitArgs, context: &Context) -> Result {
         )))
     })?;
     // If a response was lost, the announcement may have been sent twice, and only the last key is valid.
-    if ask(&args.sidecar, &format!("/results/{id}"), None)
+    if post_to_sidecar(&args.sidecar, &format!("/results/{id}"), None)
         .await?
         .text("/commitment")
         != announced.text("/commitment")
@@ -111,7 +111,7 @@ fn open(file: &Path) -> Result<BufReader<File>> {
 }
 
 /// Sends a POST request to the sidecar, and fails unless the status is 200.
-pub(crate) async fn ask(sidecar: &str, path: &str, body: Option<&Value>) -> Result<Answer> {
+pub(crate) async fn post_to_sidecar(sidecar: &str, path: &str, body: Option<&Value>) -> Result<SidecarResponse> {
     let answer = send(sidecar, Method::POST, path, body).await?;
     if answer.status == 200 {
         return Ok(answer);
@@ -125,10 +125,10 @@ pub(crate) async fn ask(sidecar: &str, path: &str, body: Option<&Value>) -> Resu
     Err(usage!("{status} {code}: {message}"))
 }
 
-async fn send(sidecar: &str, method: Method, path: &str, body: Option<&Value>) -> Result<Answer> {
+async fn send(sidecar: &str, method: Method, path: &str, body: Option<&Value>) -> Result<SidecarResponse> {
     // Accept an `http://` URL as well, because users copy the sidecar's location from their workload's configuration.
     let address = sidecar.strip_prefix("http://").unwrap_or(sidecar).trim_end_matches('/');
-    let answer = local_api::ask(address, method, path, body).await;
+    let answer = local_api::send_request(address, method, path, body).await;
     answer.map_err(|why| unexpected(sidecar, &format!("{why}. Is `cgs sidecar` running there?")))
 }
 

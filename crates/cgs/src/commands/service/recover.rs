@@ -21,17 +21,17 @@ use crate::{
     output::Table,
     support::{self, key_files, new_file::make_directory, recovery::Recovery},
 };
-use remains::Remains;
+use remains::RecoverableState;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-const CONFIGURATION: &str = "node.json";
+const CONFIG_FILE: &str = "node.json";
 
 /// The files that a node on the `virtual` platform needs to unseal its keys.
-const KEYS: [&str; 2] = ["identity.sealed", "sealing.key"];
+const SEALED_KEY_FILES: [&str; 2] = ["identity.sealed", "sealing.key"];
 
 /// File, next to the node configuration, that holds the service certificate from before the recovery.
-const EARLIER_CERTIFICATE: &str = "previous_service_cert.pem";
+const PREVIOUS_CERT_FILE: &str = "previous_service_cert.pem";
 
 /// Validity of the recovered service's certificate in days, the same as for a new service.
 const CERTIFICATE_DAYS: u32 = 365;
@@ -66,7 +66,7 @@ pub(crate) struct ServiceRecoverArgs {
     #[arg(long, value_name = "DIR", requires = "dir")]
     from: Option<PathBuf>,
     /// The address for the new node to listen on, as HOST:PORT [default: 127.0.0.1:8080]
-    #[arg(long, requires = "dir", value_parser = crate::commands::node::init::address)]
+    #[arg(long, requires = "dir", value_parser = crate::commands::node::init::parse_address)]
     address: Option<String>,
     /// Fail unless the latest service certificate in the ledger matches this PEM file
     #[arg(long, value_name = "PEM", requires = "dir")]
@@ -83,7 +83,7 @@ pub(super) async fn run(args: &ServiceRecoverArgs, context: &Context) -> Result 
     let Some(directory) = &args.dir else {
         return open(args, args.url.as_deref(), context).await;
     };
-    let prepared = match Prepared::find(directory)? {
+    let prepared = match NodeSetup::find(directory)? {
         Some(found) if found.is_running() => return with_node(args, &found, context).await,
         found => found,
     };
@@ -92,7 +92,7 @@ pub(super) async fn run(args: &ServiceRecoverArgs, context: &Context) -> Result 
 
 /// Continues the recovery once the local node is running. If this machine has no profile, prints the next steps
 /// instead.
-async fn with_node(args: &ServiceRecoverArgs, found: &Prepared, context: &Context) -> Result {
+async fn with_node(args: &ServiceRecoverArgs, found: &NodeSetup, context: &Context) -> Result {
     let url = format!("https://{}", found.published);
     if context.profile().is_ok() {
         return open(args, Some(&url), context).await;
@@ -113,7 +113,7 @@ async fn open(args: &ServiceRecoverArgs, url: Option<&str>, context: &Context) -
     if !state.is_open() {
         recovery.check_pin().await?;
         if state.status == "Recovering" {
-            recovery.support(&state).await?;
+            recovery.vote_to_open(&state).await?;
             state = recovery.state().await?;
         }
     }
@@ -138,7 +138,7 @@ async fn open(args: &ServiceRecoverArgs, url: Option<&str>, context: &Context) -
     }
 }
 
-impl Prepared {
+impl NodeSetup {
     /// Whether anything is listening on the node's bind address.
     fn is_running(&self) -> bool {
         let connects = |address: &str| {
@@ -150,14 +150,14 @@ impl Prepared {
 }
 
 /// Resolves a path from a node's configuration against the node's working directory.
-fn below(directory: &Path, path: &Path) -> PathBuf {
+fn resolve_path(directory: &Path, path: &Path) -> PathBuf {
     directory.join(path)
 }
 
 // The recovery node's ledger and configuration.
 
 /// A node directory's configuration and the paths that it specifies.
-struct Prepared {
+struct NodeSetup {
     /// The configuration as raw JSON.
     text: Value,
     ledger: PathBuf,
@@ -170,10 +170,10 @@ struct Prepared {
     published: String,
 }
 
-impl Prepared {
+impl NodeSetup {
     /// Reads the node configuration in `directory`, or returns `None` if there is none.
     fn find(directory: &Path) -> Result<Option<Self>> {
-        let file = directory.join(CONFIGURATION);
+        let file = directory.join(CONFIG_FILE);
         if !file.exists() {
             return Ok(None);
         }
@@ -185,9 +185,9 @@ impl Prepared {
         let (bind, published) = address
             .map(|address| (address.bind, address.published))
             .unwrap_or_default();
-        let ledger = below(directory, &config.ledger.directory);
-        let snapshots = below(directory, &config.snapshots.directory);
-        let state = below(directory, &config.state_directory);
+        let ledger = resolve_path(directory, &config.ledger.directory);
+        let snapshots = resolve_path(directory, &config.snapshots.directory);
+        let state = resolve_path(directory, &config.state_directory);
         let in_place = Config {
             ledger: Ledger {
                 directory: ledger.clone(),
@@ -226,9 +226,9 @@ impl Prepared {
     }
 
     /// Switches the configuration's command to `Recover`.
-    fn recover(&mut self) {
+    fn set_recover_command(&mut self) {
         let section = json!({
-            "previous_service_identity_file": EARLIER_CERTIFICATE,
+            "previous_service_identity_file": PREVIOUS_CERT_FILE,
             "initial_service_certificate_validity_days": CERTIFICATE_DAYS,
         });
         if let Some(command) = self.text.get_mut("command").and_then(Value::as_object_mut) {
@@ -238,11 +238,11 @@ impl Prepared {
     }
 }
 
-fn prepare(args: &ServiceRecoverArgs, directory: &Path, found: Option<Prepared>, context: &Context) -> Result {
+fn prepare(args: &ServiceRecoverArgs, directory: &Path, found: Option<NodeSetup>, context: &Context) -> Result {
     let is_new = found.is_none();
     let mut prepared = match (found, &args.address) {
         (Some(found), Some(address)) if ![&found.bind, &found.published].contains(&address) => {
-            let file = directory.join(CONFIGURATION);
+            let file = directory.join(CONFIG_FILE);
             bail!(
                 "{} already sets the address to {}. Edit that file instead of passing --address",
                 file.display(),
@@ -250,32 +250,36 @@ fn prepare(args: &ServiceRecoverArgs, directory: &Path, found: Option<Prepared>,
             );
         }
         (Some(found), _) => found,
-        (None, address) => Prepared::new(directory, address.as_deref().unwrap_or("127.0.0.1:8080")),
+        (None, address) => NodeSetup::new(directory, address.as_deref().unwrap_or("127.0.0.1:8080")),
     };
     if prepared.returns {
         let word = shell_path(directory);
         bail!(
             "nothing was changed, because this node still has its keys and will rejoin its service once a majority \
-             of the nodes are running. Start it with `cd {word} && cgs node --config {CONFIGURATION}`. If most of \
+             of the nodes are running. Start it with `cd {word} && cgs node --config {CONFIG_FILE}`. If most of \
              the nodes have lost their disks, recover the service in a new directory with `cgs service recover \
              NEW_DIRECTORY --from {word}`"
         );
     }
-    let expected = args.service_cert.as_deref().map(key_files::of_service).transpose()?;
+    let expected = args
+        .service_cert
+        .as_deref()
+        .map(key_files::read_service_certificate)
+        .transpose()?;
     let expected = args.service_cert.as_deref().zip(expected.as_ref());
     // Verify the source before copying it, so that a damaged ledger or a different service's ledger is rejected in
     // place.
-    let remains = match Source::find(args, &prepared, context)? {
+    let remains = match LedgerSource::find(args, &prepared, context)? {
         Some(source) => {
-            let remains = Remains::read(&source.ledger, &source.snapshots, source.log.as_deref(), expected)?;
+            let remains = RecoverableState::read(&source.ledger, &source.snapshots, source.log.as_deref(), expected)?;
             source.copy_to(&prepared)?;
             remains
         }
-        None => Remains::read(&prepared.ledger, &prepared.snapshots, None, expected)?,
+        None => RecoverableState::read(&prepared.ledger, &prepared.snapshots, None, expected)?,
     };
-    prepared.recover();
-    support::files::save(&directory.join(EARLIER_CERTIFICATE), &remains.service.to_pem())?;
-    let file = directory.join(CONFIGURATION);
+    prepared.set_recover_command();
+    support::files::save(&directory.join(PREVIOUS_CERT_FILE), &remains.service.to_pem())?;
+    let file = directory.join(CONFIG_FILE);
     support::files::write(&file, &prepared.text)?;
     let url = format!("https://{}", prepared.published);
     let value = json!({ "directory": directory, "remains": remains.value(), "url": url, "next": "start" });
@@ -289,7 +293,7 @@ fn prepare(args: &ServiceRecoverArgs, directory: &Path, found: Option<Prepared>,
         };
         table.pair("node", format!("{} {what}", file.display()));
         format!(
-            "{table}\nnext, on this machine: cd {} && cgs node --config {CONFIGURATION}\nthen, on the machine with \
+            "{table}\nnext, on this machine: cd {} && cgs node --config {CONFIG_FILE}\nthen, on the machine with \
              your profile: cgs service recover --url {url}\n",
             shell_path(directory)
         )
@@ -304,7 +308,7 @@ fn prepare(args: &ServiceRecoverArgs, directory: &Path, found: Option<Prepared>,
 }
 
 /// The files from which a recovery node gets its ledger.
-pub(super) struct Source {
+pub(super) struct LedgerSource {
     pub(super) ledger: PathBuf,
     /// The directory next to the ledger that may contain snapshots.
     pub(super) snapshots: PathBuf,
@@ -314,9 +318,9 @@ pub(super) struct Source {
     _lock: Option<fs::File>,
 }
 
-impl Source {
+impl LedgerSource {
     /// Locates the files specified by `--from`. Returns `None` if the node already has a ledger.
-    fn find(args: &ServiceRecoverArgs, prepared: &Prepared, context: &Context) -> Result<Option<Self>> {
+    fn find(args: &ServiceRecoverArgs, prepared: &NodeSetup, context: &Context) -> Result<Option<Self>> {
         let has_ledger = files::check_ledger(&prepared.ledger).is_ok();
         let Some(from) = &args.from else {
             return if has_ledger {
@@ -338,13 +342,13 @@ impl Source {
             ));
             return Ok(None);
         }
-        Self::at(from, context).map(Some)
+        Self::from_path(from, context).map(Some)
     }
 
     /// Locates the ledger files in a ledger copy or in a stopped node's directory.
-    pub(super) fn at(from: &Path, context: &Context) -> Result<Self> {
-        if let Some(node) = Prepared::find(from)? {
-            return Self::of_node(node, context);
+    pub(super) fn from_path(from: &Path, context: &Context) -> Result<Self> {
+        if let Some(node) = NodeSetup::find(from)? {
+            return Self::from_stopped_node(node, context);
         }
         let below = from.join("ledger");
         let ledger = if files::check_ledger(&below).is_ok() {
@@ -362,7 +366,7 @@ impl Source {
     }
 
     /// Uses a stopped node's files as the source, without modifying the node.
-    fn of_node(node: Prepared, context: &Context) -> Result<Self> {
+    fn from_stopped_node(node: NodeSetup, context: &Context) -> Result<Self> {
         let lock = fs::OpenOptions::new().write(true).open(node.state.join("lock")).ok();
         if lock
             .as_ref()
@@ -371,7 +375,7 @@ impl Source {
             bail!("{} is in use. Stop that node first", node.state.display());
         }
         files::check_ledger(&node.ledger)?;
-        if !node.returns && KEYS.iter().all(|file| node.state.join(file).exists()) {
+        if !node.returns && SEALED_KEY_FILES.iter().all(|file| node.state.join(file).exists()) {
             context.note(format!(
                 "note: {} still contains the service keys. If that node can start, no recovery or vote is needed",
                 node.state.display()
@@ -387,7 +391,7 @@ impl Source {
 
     /// Copies the files to a node's directories, and removes them again on failure. Otherwise, rerunning the command
     /// would mistake a partial copy for a complete one.
-    fn copy_to(&self, node: &Prepared) -> Result {
+    fn copy_to(&self, node: &NodeSetup) -> Result {
         let mut made = Vec::new();
         let copied = self.copy_parts(node, &mut made);
         if copied.is_err() {
@@ -401,7 +405,7 @@ impl Source {
 
     /// Copies the Raft log, snapshots and ledger, adding each new directory to `made`. The ledger goes last, because a
     /// node that has a ledger is considered ready.
-    fn copy_parts(&self, node: &Prepared, made: &mut Vec<PathBuf>) -> Result {
+    fn copy_parts(&self, node: &NodeSetup, made: &mut Vec<PathBuf>) -> Result {
         if let Some(log) = &self.log {
             make_directory(&node.state)?;
             let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);

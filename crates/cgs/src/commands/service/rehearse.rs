@@ -16,19 +16,19 @@ use kv::Tx;
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::recover::{Source, remains::Remains};
+use super::recover::{LedgerSource, remains::RecoverableState};
 use crate::{
     context::Context,
     error::{CliError, Exit, Result, usage},
     output::{Table, short},
     support::{
         key_files,
-        recovery_drills::{Rehearsals, ShareHolder},
+        recovery_drills::{RecoveryDrills, ShareHolder},
     },
 };
 
 /// Maximum time to wait for the live service to report its last transaction.
-const QUESTION_TIMEOUT: Duration = Duration::from_secs(5);
+const LIVE_SERVICE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Run a recovery drill to check that the service can be recovered from a backup
 ///
@@ -49,10 +49,10 @@ pub(crate) struct ServiceRehearseArgs {
     #[arg(value_name = "COPY")]
     copy: PathBuf,
     /// Fail if the data loss in a recovery would exceed this duration, such as 30m, 2h or 1d
-    #[arg(long, value_name = "TIME", value_parser = span)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     max_loss: Option<Duration>,
     /// Fail if reading the backup takes longer than this
-    #[arg(long, value_name = "TIME", value_parser = span)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     max_time: Option<Duration>,
     /// Fail unless the latest service certificate in the ledger matches this PEM file
     #[arg(long, value_name = "PEM")]
@@ -60,18 +60,22 @@ pub(crate) struct ServiceRehearseArgs {
 }
 
 pub(super) async fn run(args: &ServiceRehearseArgs, context: &Context) -> Result {
-    let expected = args.service_cert.as_deref().map(key_files::of_service).transpose()?;
+    let expected = args
+        .service_cert
+        .as_deref()
+        .map(key_files::read_service_certificate)
+        .transpose()?;
     let expected = args.service_cert.as_deref().zip(expected.as_ref());
-    let source = Source::at(&args.copy, context)?;
+    let source = LedgerSource::from_path(&args.copy, context)?;
     let begin = Instant::now();
-    let remains = Remains::read(&source.ledger, &source.snapshots, source.log.as_deref(), expected)?;
+    let remains = RecoverableState::read(&source.ledger, &source.snapshots, source.log.as_deref(), expected)?;
     let duration = begin.elapsed();
     let mut tx = Tx::new(remains.state.clone());
     let obstacle = recovery::check_recoverable(&mut tx).err().map(|why| why.to_string());
-    let rehearsals = rehearsals_of(&mut tx, remains.threshold)?;
-    let living = living_service(&remains).await;
-    let rehearsed = Rehearsed {
-        loss: Loss::of(&remains, living, client::now()),
+    let rehearsals = read_recovery_drills(&mut tx, remains.threshold)?;
+    let living = live_service_commit(&remains).await;
+    let rehearsed = DrillReport {
+        loss: DataLoss::estimate(&remains, living, client::now()),
         remains,
         living,
         duration,
@@ -88,7 +92,7 @@ pub(super) async fn run(args: &ServiceRehearseArgs, context: &Context) -> Result
 }
 
 /// Parses a duration such as `90s`, `30m`, `2h` or `1d`.
-fn span(text: &str) -> Result<Duration, String> {
+fn parse_duration(text: &str) -> Result<Duration, String> {
     let wrong = || format!("{text:?} is not a valid duration. Use a value such as 90s, 30m, 2h or 1d");
     let unit = text.chars().next_back().ok_or_else(wrong)?;
     let seconds = match unit {
@@ -104,7 +108,7 @@ fn span(text: &str) -> Result<Duration, String> {
 }
 
 /// Reads the recovery share holders and the dates of their last recovery drills from the ledger state.
-fn rehearsals_of(tx: &mut Tx, needed: u64) -> Result<Rehearsals> {
+fn read_recovery_drills(tx: &mut Tx, needed: u64) -> Result<RecoveryDrills> {
     let damaged = |why: governance::GovernanceError| usage!("invalid ledger: {why}");
     let mut holders = Vec::new();
     for (id, info) in members::all(tx).map_err(damaged)? {
@@ -119,32 +123,32 @@ fn rehearsals_of(tx: &mut Tx, needed: u64) -> Result<Rehearsals> {
             rehearsed: last.map(|rehearsal| rehearsal.at),
         });
     }
-    Ok(Rehearsals::new(needed, holders))
+    Ok(RecoveryDrills::new(needed, holders))
 }
 
 /// Asks the nodes listed in the ledger copy for their last committed transaction. Returns `None` if no node responds as
 /// this service.
-async fn living_service(remains: &Remains) -> Option<TxId> {
+async fn live_service_commit(remains: &RecoverableState) -> Option<TxId> {
     let urls = node::published_addresses(&remains.state);
     let mut urls = urls.into_iter().map(|address| format!("https://{address}"));
     let first = urls.next()?;
     let connection = Connection::new(&first, remains.service.clone(), None).ok()?;
     let connection = connection.also_at(urls).ok()?;
     let service = Service::without_pin(connection);
-    timeout(QUESTION_TIMEOUT, service.commit()).await.ok()?.ok()
+    timeout(LIVE_SERVICE_TIMEOUT, service.commit()).await.ok()?.ok()
 }
 
 /// The data that would be lost by recovering from the ledger copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Loss {
+struct DataLoss {
     /// Number of lost transactions, or `None` if no node responds.
     transactions: Option<u64>,
     /// Seconds since the copy's last signature, or 0 if no transactions have happened since.
     seconds: Option<u64>,
 }
 
-impl Loss {
-    fn of(remains: &Remains, living: Option<TxId>, now: i64) -> Self {
+impl DataLoss {
+    fn estimate(remains: &RecoverableState, living: Option<TxId>, now: i64) -> Self {
         let age = remains.signed_at.and_then(|at| u64::try_from(now - at).ok());
         let transactions = living.map(|living| living.seqno.saturating_sub(remains.last.seqno));
         Self {
@@ -156,7 +160,7 @@ impl Loss {
     fn text(&self) -> String {
         let age = self
             .seconds
-            .map(|seconds| format!(" from the last {}", in_words(seconds)));
+            .map(|seconds| format!(" from the last {}", format_duration(seconds)));
         let age = age.unwrap_or_default();
         match self.transactions {
             Some(0) => "nothing".to_owned(),
@@ -170,17 +174,17 @@ impl Loss {
 }
 
 /// The findings of a recovery drill.
-struct Rehearsed {
-    remains: Remains,
+struct DrillReport {
+    remains: RecoverableState,
     living: Option<TxId>,
-    loss: Loss,
+    loss: DataLoss,
     duration: Duration,
-    rehearsals: Rehearsals,
+    rehearsals: RecoveryDrills,
     /// The reason why a recovery could not start, if there is one.
     obstacle: Option<String>,
 }
 
-impl Rehearsed {
+impl DrillReport {
     /// Returns the reasons why the recovery drill failed, each with its remedy.
     fn faults(&self, args: &ServiceRehearseArgs, now: i64) -> Vec<String> {
         let mut faults = Vec::new();
@@ -240,7 +244,7 @@ impl Rehearsed {
 }
 
 /// Formats a duration in the largest unit that gives a count of at least two, for example `2 hours`.
-fn in_words(seconds: u64) -> String {
+fn format_duration(seconds: u64) -> String {
     let units = [(86_400, "day"), (3600, "hour"), (60, "minute")];
     let (number, unit) = units
         .into_iter()
@@ -256,12 +260,12 @@ mod tests {
 
     #[test]
     fn durations_are_parsed_and_formatted_with_units() {
-        assert_eq!(span("2h"), Ok(Duration::from_secs(7200)));
-        assert_eq!(span("1d"), Ok(Duration::from_secs(86_400)));
+        assert_eq!(parse_duration("2h"), Ok(Duration::from_secs(7200)));
+        assert_eq!(parse_duration("1d"), Ok(Duration::from_secs(86_400)));
         for wrong in ["", "2", "h", "2 weeks", "2hh", "-1h", "99999999999999999999d", "2ü"] {
-            assert!(span(wrong).is_err(), "{wrong}");
+            assert!(parse_duration(wrong).is_err(), "{wrong}");
         }
-        assert_eq!(in_words(1), "1 second");
-        assert_eq!(in_words(7300), "2 hours");
+        assert_eq!(format_duration(1), "1 second");
+        assert_eq!(format_duration(7300), "2 hours");
     }
 }

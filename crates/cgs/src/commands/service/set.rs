@@ -6,9 +6,9 @@ use crate::{
     context::{Context, Session},
     error::{Result, bail, usage},
     support::{
-        files::given,
+        files::without_nulls,
         members,
-        voting::{self, Proposing},
+        voting::{self, ProposeOptions},
     },
 };
 
@@ -18,7 +18,7 @@ use crate::{
 ///   cgs service set certificate-validity --days 365 --vote
 #[derive(Debug, clap::Subcommand)]
 #[command(verbatim_doc_comment)]
-pub(crate) enum Setting {
+pub(crate) enum ServiceSettingCommand {
     /// Set the number of recovery shares required to recover the service
     ///
     /// If the service is open, this also issues new shares.
@@ -30,7 +30,7 @@ pub(crate) enum Setting {
         #[arg(value_parser = clap::value_parser!(u8).range(1..=254))]
         shares: u8,
         #[command(flatten)]
-        proposing: Proposing,
+        proposing: ProposeOptions,
     },
     /// Renew the service certificate with a new validity period
     ///
@@ -38,9 +38,9 @@ pub(crate) enum Setting {
     #[command(verbatim_doc_comment)]
     CertificateValidity {
         #[command(flatten)]
-        validity: Validity,
+        validity: ValidityArgs,
         #[command(flatten)]
-        proposing: Proposing,
+        proposing: ProposeOptions,
     },
     /// Renew one or all node certificates with a new validity period
     ///
@@ -48,12 +48,12 @@ pub(crate) enum Setting {
     #[command(verbatim_doc_comment)]
     NodeCertificateValidity {
         #[command(flatten)]
-        validity: Validity,
+        validity: ValidityArgs,
         /// The node's ID or ID prefix [default: all nodes]
         #[arg(long, value_name = "ID")]
         node: Option<String>,
         #[command(flatten)]
-        proposing: Proposing,
+        proposing: ProposeOptions,
     },
     /// Set how many recent proposals are checked to detect replays
     ///
@@ -64,7 +64,7 @@ pub(crate) enum Setting {
         #[arg(value_parser = clap::value_parser!(u16).range(1..=10_000))]
         count: u16,
         #[command(flatten)]
-        proposing: Proposing,
+        proposing: ProposeOptions,
     },
     ScriptLimits(ScriptLimits),
 }
@@ -85,29 +85,31 @@ pub(crate) struct ScriptLimits {
     #[arg(long)]
     time_ms: u64,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
-const DAY: i64 = 24 * 3600;
+const SECONDS_PER_DAY: i64 = 24 * 3600;
 
 /// A validity period.
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
-pub(crate) struct Validity {
+pub(crate) struct ValidityArgs {
     /// The validity period in days [default: the maximum that the service allows]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     days: Option<u32>,
     /// The first day of validity, as YYYY-MM-DD [default: today]
-    #[arg(long, value_name = "DATE", value_parser = day)]
+    #[arg(long, value_name = "DATE", value_parser = parse_date)]
     from: Option<time::Date>,
 }
 
-pub(crate) async fn run(setting: &Setting, context: &Context) -> Result {
+pub(crate) async fn run(setting: &ServiceSettingCommand, context: &Context) -> Result {
     context
         .online(async |session| {
             let mut nodes = Vec::new();
             match setting {
-                Setting::RecoveryThreshold { shares, .. } => check_threshold(u64::from(*shares), session).await?,
-                Setting::NodeCertificateValidity { node: Some(_), .. } => nodes = session.nodes().await?,
+                ServiceSettingCommand::RecoveryThreshold { shares, .. } => {
+                    check_threshold(u64::from(*shares), session).await?
+                }
+                ServiceSettingCommand::NodeCertificateValidity { node: Some(_), .. } => nodes = session.nodes().await?,
                 _ => {}
             }
             let find = |who: &str| {
@@ -115,7 +117,7 @@ pub(crate) async fn run(setting: &Setting, context: &Context) -> Result {
                 members::find_id("node", "cgs node list", ids, who).map(str::to_owned)
             };
             let (action, proposing) = setting.action(find)?;
-            if matches!(setting, Setting::CertificateValidity { .. }) {
+            if matches!(setting, ServiceSettingCommand::CertificateValidity { .. }) {
                 context.remark(&format!("note: {}", workflows::PODS_AFTER_RENEWAL));
             }
             voting::propose(session, context, &[action], proposing).await
@@ -143,9 +145,9 @@ async fn check_threshold(shares: u64, session: &Session) -> Result {
     ))
 }
 
-impl Setting {
+impl ServiceSettingCommand {
     /// Returns the proposal action for this setting. `find` resolves a node argument to a node ID.
-    fn action(&self, find: impl Fn(&str) -> Result<String>) -> Result<(Action, Proposing)> {
+    fn action(&self, find: impl Fn(&str) -> Result<String>) -> Result<(Action, ProposeOptions)> {
         let (name, arguments, proposing) = match self {
             Self::RecoveryThreshold { shares, proposing } => (
                 "set_recovery_threshold",
@@ -190,9 +192,9 @@ impl Setting {
     }
 }
 
-impl Validity {
+impl ValidityArgs {
     /// Returns the action that trusts `node`, with a certificate for this validity period.
-    pub(crate) fn trusting(self, node: &str) -> Result<Action> {
+    pub(crate) fn trust_node_action(self, node: &str) -> Result<Action> {
         Ok(Action::new("transition_node_to_trusted", self.arguments(Some(node))?))
     }
 
@@ -206,7 +208,7 @@ impl Validity {
         let from = self.from.map(|date| date.midnight().assume_utc());
         let end = from
             .zip(self.days)
-            .map(|(from, days)| from.unix_timestamp() + i64::from(days) * DAY);
+            .map(|(from, days)| from.unix_timestamp() + i64::from(days) * SECONDS_PER_DAY);
         if let Some(date) = self
             .from
             .filter(|_| from.is_some_and(|from| from.unix_timestamp() > now))
@@ -219,14 +221,14 @@ impl Validity {
         if end.is_some_and(|end| end <= now) {
             bail!("with these values for --from and --days, the certificate would already have expired");
         }
-        let from = from.unwrap_or_else(|| lately(now));
+        let from = from.unwrap_or_else(|| backdate(now));
         let arguments = json!({ "valid_from": utc_time(from), "validity_period_days": self.days, "node_id": node });
-        Ok(given(arguments))
+        Ok(without_nulls(arguments))
     }
 }
 
 /// Returns the time five minutes before `now`, so that machines whose clocks are behind accept the certificate.
-fn lately(now: i64) -> OffsetDateTime {
+fn backdate(now: i64) -> OffsetDateTime {
     OffsetDateTime::from_unix_timestamp(now - 300).unwrap_or(OffsetDateTime::UNIX_EPOCH)
 }
 
@@ -241,7 +243,7 @@ fn utc_time(at: OffsetDateTime) -> String {
     )
 }
 
-fn day(text: &str) -> Result<time::Date, String> {
+fn parse_date(text: &str) -> Result<time::Date, String> {
     let wrong = || format!("{text:?} is not a valid date. Use the format YYYY-MM-DD");
     let mut parts = text.splitn(3, '-').map(|part| part.parse::<u16>().ok());
     let (Some(year), Some(month), Some(day)) = (parts.next().flatten(), parts.next().flatten(), parts.next().flatten())
@@ -264,11 +266,11 @@ mod tests {
 
     #[test]
     fn dates_are_converted_to_utc_time() {
-        let validity = Validity {
+        let validity = ValidityArgs {
             days: Some(90),
-            from: Some(day("2026-02-03").unwrap()),
+            from: Some(parse_date("2026-02-03").unwrap()),
         };
-        let at = |date: &str| day(date).unwrap().midnight().assume_utc().unix_timestamp();
+        let at = |date: &str| parse_date(date).unwrap().midnight().assume_utc().unix_timestamp();
         let arguments = validity.arguments_at(at("2026-02-10"), None).unwrap();
         assert_eq!(
             arguments,
@@ -287,17 +289,17 @@ mod tests {
         let at = OffsetDateTime::from_unix_timestamp(1_700_000_000).unwrap();
         assert_eq!(utc_time(at), "231114221320Z");
         for bad in ["2026-02-30", "2026-13-01", "2026-2", "x", "2051-01-01", "2026-01-999"] {
-            assert!(day(bad).is_err(), "{bad}");
+            assert!(parse_date(bad).is_err(), "{bad}");
         }
     }
 
     #[test]
     fn certificate_validity_applies_to_one_or_all_nodes() {
         let action = |node: Option<&str>| {
-            let setting = Setting::NodeCertificateValidity {
-                validity: Validity::default(),
+            let setting = ServiceSettingCommand::NodeCertificateValidity {
+                validity: ValidityArgs::default(),
                 node: node.map(str::to_owned),
-                proposing: Proposing::default(),
+                proposing: ProposeOptions::default(),
             };
             setting.action(|who| Ok(who.to_owned())).unwrap().0
         };

@@ -9,12 +9,12 @@ use serde_json::json;
 use crate::{
     context::{Context, Session},
     error::{CliError, Exit, Result},
-    output::{Table, counted, short},
+    output::{Table, pluralise, short},
     support::members::name_in_column,
 };
 
 /// File in the profile that stores the assessed state.
-pub(crate) const JUDGED: &str = "judged.json";
+pub(crate) const ASSESSMENT_FILE: &str = "judged.json";
 /// The evidence format reported by nodes that run without a TEE.
 const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 
@@ -51,12 +51,12 @@ pub(crate) struct ServiceVerifyArgs {
     expect_build: Option<String>,
     /// Exit with code 0 despite this finding (can be repeated)
     #[arg(long, value_enum, value_name = "FINDING")]
-    accept: Vec<Accepted>,
+    accept: Vec<AcceptedRisk>,
 }
 
 /// Findings that can be accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-enum Accepted {
+enum AcceptedRisk {
     /// The node runs without a TEE, so its host can read and modify everything
     VirtualPlatform,
 }
@@ -82,13 +82,13 @@ pub(super) async fn run(args: &ServiceVerifyArgs, session: &Session, context: &C
     match assessment.verdict() {
         Verdict::NotAsExpected => {
             // Discard any previous assessment, which the member could otherwise still acknowledge.
-            context.profiles()?.forget(&session.profile, JUDGED)?;
+            context.profiles()?.forget(&session.profile, ASSESSMENT_FILE)?;
             Err(CliError::Verdict(Exit::NotAsExpected))
         }
         verdict => {
             context
                 .profiles()?
-                .remember(&session.profile, JUDGED, &assessment.judged)?;
+                .remember(&session.profile, ASSESSMENT_FILE, &assessment.judged)?;
             if verdict == Verdict::Verified || is_accepted(&assessment, &args.accept) {
                 Ok(())
             } else {
@@ -99,13 +99,13 @@ pub(super) async fn run(args: &ServiceVerifyArgs, session: &Session, context: &C
 }
 
 /// Whether the caller has explicitly accepted every finding that could not be verified.
-fn is_accepted(assessment: &Assessment, accepted: &[Accepted]) -> bool {
+fn is_accepted(assessment: &Assessment, accepted: &[AcceptedRisk]) -> bool {
     let mut unverified = assessment
         .findings
         .iter()
         .filter(|finding| finding.level == Level::NotVerifiable);
     let is_virtual = assessment.judged.platform == VIRTUAL_PLATFORM;
-    let accepts_evidence = is_virtual && accepted.contains(&Accepted::VirtualPlatform);
+    let accepts_evidence = is_virtual && accepted.contains(&AcceptedRisk::VirtualPlatform);
     unverified.all(|finding| finding.what == EVIDENCE && accepts_evidence)
 }
 
@@ -169,7 +169,7 @@ fn describe_findings(findings: &[Finding], verbose: bool) -> String {
         0 => table.to_string(),
         passed => format!(
             "{table}Use --verbose to see {} that passed.\n",
-            counted(passed as u64, "more check")
+            pluralise(passed as u64, "more check")
         ),
     }
 }
@@ -291,7 +291,7 @@ mod tests {
                 powers: Vec::new(),
             }
         };
-        let accepted = [Accepted::VirtualPlatform];
+        let accepted = [AcceptedRisk::VirtualPlatform];
         assert!(is_accepted(&assessment(VIRTUAL_PLATFORM, Level::Warning), &accepted));
         assert!(!is_accepted(&assessment(VIRTUAL_PLATFORM, Level::Warning), &[]));
         assert!(!is_accepted(

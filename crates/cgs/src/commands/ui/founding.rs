@@ -13,11 +13,11 @@ use std::{
 use ::agent::MemberKey;
 use crypto::Certificate;
 use serde_json::Value;
-use web_ui::{Founded, Founder};
+use web_ui::{FoundedService, Founder};
 
 use crate::{
     commands::node::init,
-    support::local_service::{NODE, Process, this_program},
+    support::local_service::{NODE_ARGS, Process, this_program},
 };
 
 /// Maximum time to wait for the new node to respond.
@@ -25,17 +25,17 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Directory, next to the keys, that holds the created services. No profile can have this name.
-const SERVICES: &str = ".services";
+const SERVICES_DIR: &str = ".services";
 
 /// Maximum number of service directories with the same base name.
-const MAX_SAME: usize = 100;
+const MAX_SAME_NAME: usize = 100;
 
 /// Creates services on behalf of the web UI by running `cgs` subprocesses.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Founding;
+pub(crate) struct SubprocessFounder;
 
-impl Founder for Founding {
-    fn found(&self, key: &MemberKey, address: &str) -> Result<Founded, String> {
+impl Founder for SubprocessFounder {
+    fn found(&self, key: &MemberKey, address: &str) -> Result<FoundedService, String> {
         let address = address.trim();
         let listen = listen_address(address)
             .ok_or("Enter the address as HOST:PORT, for example 10.0.0.5:8080 or [2001:db8::5]:8080.")?;
@@ -63,7 +63,7 @@ impl Founder for Founding {
         }
         store_certificates(&directory, key)?;
         let service_certificate = start(&directory, &own_addresses(listen))?;
-        Ok(Founded {
+        Ok(FoundedService {
             url: format!("https://{address}"),
             service_certificate,
             directory,
@@ -75,7 +75,7 @@ impl Founder for Founding {
 /// local, and otherwise all interfaces. Returns `None` unless `address` is `HOST:PORT`, with any IPv6 address in
 /// brackets.
 fn listen_address(address: &str) -> Option<SocketAddr> {
-    let address = init::address(address).ok()?;
+    let address = init::parse_address(address).ok()?;
     let (host, port) = address.rsplit_once(':')?;
     let port = port.parse().ok().filter(|port| *port > 0)?;
     let ip: IpAddr = match host.trim_matches(['[', ']']).parse::<IpAddr>() {
@@ -84,7 +84,7 @@ fn listen_address(address: &str) -> Option<SocketAddr> {
         Ok(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
         Err(_) if host == "localhost" => Ipv4Addr::LOCALHOST.into(),
         // A host name can resolve to both IPv4 and IPv6 addresses.
-        Err(_) if serves_both_families() => Ipv6Addr::UNSPECIFIED.into(),
+        Err(_) if is_dual_stack() => Ipv6Addr::UNSPECIFIED.into(),
         Err(_) => Ipv4Addr::UNSPECIFIED.into(),
     };
     Some(SocketAddr::new(ip, port))
@@ -92,7 +92,7 @@ fn listen_address(address: &str) -> Option<SocketAddr> {
 
 /// Returns whether IPv6 sockets also accept IPv4 connections. This is false on machines without IPv6, or with
 /// `net.ipv6.bindv6only` set.
-fn serves_both_families() -> bool {
+fn is_dual_stack() -> bool {
     TcpListener::bind((Ipv4Addr::LOCALHOST.to_ipv6_mapped(), 0)).is_ok()
 }
 
@@ -112,11 +112,11 @@ fn free_directory(key: &MemberKey) -> Result<PathBuf, String> {
     let profiles = key.file.parent().and_then(Path::parent);
     let services = profiles
         .ok_or("The directory that contains your key could not be found.")?
-        .join(SERVICES);
+        .join(SERVICES_DIR);
     fs::create_dir_all(&services).map_err(|why| format!("{}: {why}", services.display()))?;
     let name = key.file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let name = name.trim_end_matches("_privk.pem");
-    let numbered = (2..=MAX_SAME).map(|number| format!("{name}-{number}"));
+    let numbered = (2..=MAX_SAME_NAME).map(|number| format!("{name}-{number}"));
     std::iter::once(name.to_owned())
         .chain(numbered)
         .map(|name| services.join(name))
@@ -171,11 +171,11 @@ fn store_certificates(directory: &Path, key: &MemberKey) -> Result<(), String> {
 /// connections at one of `addresses`.
 fn start(directory: &Path, addresses: &[SocketAddr]) -> Result<String, String> {
     let log = directory.join("node.log");
-    let node = Process::spawn(&NODE, &log, None, true);
+    let node = Process::spawn(&NODE_ARGS, &log, None, true);
     let mut node = node.map_err(|why| why.to_string())?;
     let deadline = Instant::now() + START_TIMEOUT;
     while Instant::now() < deadline {
-        if !matches!(node.has_ended(), Ok(None)) {
+        if !matches!(node.exit_status(), Ok(None)) {
             let log = fs::read_to_string(&log).unwrap_or_default();
             let last = log.lines().last().unwrap_or("Its log is empty.").to_owned();
             return Err(format!("The service exited during startup: {last}"));
@@ -183,7 +183,7 @@ fn start(directory: &Path, addresses: &[SocketAddr]) -> Result<String, String> {
         let certificate = fs::read_to_string(directory.join("service_cert.pem")).unwrap_or_default();
         let is_complete = Certificate::from_pem(&certificate).is_ok();
         if is_complete && TcpStream::connect(addresses).is_ok() {
-            node.leave();
+            node.detach();
             return Ok(certificate);
         }
         thread::sleep(POLL_INTERVAL);

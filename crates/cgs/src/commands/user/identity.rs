@@ -11,14 +11,14 @@ use crate::{
     error::{Result, bail, usage},
     support::{
         dates::RecordList,
-        files::given,
-        personal_data::Publishing,
-        voting::{self, Proposing},
+        files::without_nulls,
+        personal_data::PublishPersonalDataArgs,
+        voting::{self, ProposeOptions},
     },
 };
 
 /// The only account type in the default constitution. It has no effect on users.
-pub(crate) const ACCOUNT: &str = "microsoft";
+pub(crate) const ACCOUNT_TYPE: &str = "microsoft";
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -39,7 +39,7 @@ pub(crate) enum UserIdentityCommand {
         /// The user ID
         id: String,
         #[command(flatten)]
-        proposing: Proposing,
+        proposing: ProposeOptions,
     },
 }
 
@@ -80,9 +80,9 @@ pub(crate) struct AddArgs {
     #[arg(long)]
     name: Option<String>,
     #[command(flatten)]
-    publishing: Publishing,
+    publishing: PublishPersonalDataArgs,
     #[command(flatten)]
-    proposing: Proposing,
+    proposing: ProposeOptions,
 }
 
 pub(crate) async fn run(verb: &UserIdentityCommand, context: &Context) -> Result {
@@ -125,16 +125,16 @@ async fn add(args: &AddArgs, session: &Session, context: &Context) -> Result {
     if is_github(&tenant)
         && let Some(repository) = repository_without_ids(&id)
     {
-        context.note(without_ids(repository));
+        context.note(missing_ids_warning(repository));
     }
-    let data = given(json!({ "tenantId": tenant, "identifier": args.name }));
-    let arguments = json!({ "accountType": ACCOUNT, "invitationId": args.invitation, "id": id, "data": data });
-    let action = Action::new("set_user_identity", given(arguments));
-    voting::propose_person(session, context, action, args.publishing, args.proposing).await
+    let data = without_nulls(json!({ "tenantId": tenant, "identifier": args.name }));
+    let arguments = json!({ "accountType": ACCOUNT_TYPE, "invitationId": args.invitation, "id": id, "data": data });
+    let action = Action::new("set_user_identity", without_nulls(arguments));
+    voting::propose_with_personal_data(session, context, action, args.publishing, args.proposing).await
 }
 
 /// Returns a warning for a GitHub subject that identifies a repository by name only, without IDs.
-fn without_ids(repository: &str) -> String {
+fn missing_ids_warning(repository: &str) -> String {
     format!(
         "warning: this subject identifies {repository} by name, without IDs. Anyone who later acquires that name \
          could sign in as this user. The subject also does not match repositories created, renamed or moved since \

@@ -3,14 +3,14 @@
 use client::ContractState;
 use crypto::{shell_path, shell_word};
 use serde_json::{Value, json};
-use text_diff::{Merged, merge};
+use text_diff::{MergeOutcome, merge};
 use workflows::CurrentText;
 
 use super::{Base, TextTarget, WrittenDraft, versions};
 use crate::{
     error::{CliError, Result},
     output::short,
-    support::{files::Source, members::People, terms},
+    support::{files::Source, members::MemberDirectory, terms},
 };
 
 /// Writes the draft and prints its version. Nothing is written while a proposal is open, because changing the draft
@@ -26,15 +26,17 @@ pub(super) async fn write(target: &TextTarget<'_>, source: &Source, base: Option
     let TextTarget { id, context, .. } = target;
     let noun = target.kind.name();
     let before = match base {
-        Some(base) => Some((target.now().await?, &base.version)),
+        Some(base) => Some((target.fetch_current().await?, &base.version)),
         None => None,
     };
     if let Some((before, _)) = before
         .as_ref()
         .filter(|(before, _)| before.state == ContractState::Proposed)
     {
-        let again = Some(change.again(&before.version));
-        return Err(target.in_vote("nothing was written", &before.proposal, again).await?);
+        let again = Some(change.retry_command(&before.version));
+        return Err(target
+            .open_proposal_error("nothing was written", &before.proposal, again)
+            .await?);
     }
     // The service rejects the write if the draft is no longer at this version.
     let replaced = before.map(|(before, version)| CurrentText {
@@ -44,16 +46,16 @@ pub(super) async fn write(target: &TextTarget<'_>, source: &Source, base: Option
     let written = match target.put(data, replaced.as_ref()).await {
         Ok(written) => written,
         Err(why) if why.status() == Some(409) => {
-            let again = change.again(&target.now().await?.version);
+            let again = change.retry_command(&target.fetch_current().await?.version);
             let show = context.command(&format!("{noun} show {}", shell_word(id)));
             return Err(CliError::Conflict(format!(
                 "the {noun} {id} already exists. To view it, run: {show}\nTo replace it with your file, run: {again}"
             )));
         }
-        Err(why) if why.status() == Some(412) => change.merge(&target.now().await?).await?,
+        Err(why) if why.status() == Some(412) => change.merge(&target.fetch_current().await?).await?,
         Err(other) => return Err(other),
     };
-    target.settle(&written).await?;
+    target.finish_write(&written).await?;
     // Switching between plain text and JSON is rarely intended, so point it out.
     match replaced.map(|replaced| (replaced.data.is_string(), data.is_string())) {
         Some((true, false)) => context.note(format!("note: the format of {id} changed from plain text to JSON")),
@@ -90,9 +92,9 @@ impl DraftChange<'_> {
         let version = &now.version;
         let current = format!("{id}, version {version}");
         let base = self.base.map(|base| base.version.as_str()).unwrap_or_default();
-        let read = versions::known(self.target, now, base).await;
+        let read = versions::merge_base(self.target, now, base).await;
         let merged = match read.map(|read| merge(&read, self.data, &now.data, &current)) {
-            Some(Merged::Clean(merged)) => merged,
+            Some(MergeOutcome::Clean(merged)) => merged,
             _ => return Err(self.explain_conflict(now, base, false)),
         };
         if !self.base.is_some_and(|base| base.merge) {
@@ -125,12 +127,12 @@ impl DraftChange<'_> {
         CliError::Conflict(format!(
             "nothing was written, because {id} has changed since version {base}. Your file differs from the current \
              draft as follows:\n\n{difference}\n{advice} the changes into your file, then run: {}",
-            self.again(version),
+            self.retry_command(version),
         ))
     }
 
     /// Returns the command line that writes this change on top of `version`.
-    fn again(&self, version: &str) -> String {
+    fn retry_command(&self, version: &str) -> String {
         self.command(version, "")
     }
 
@@ -157,7 +159,12 @@ impl DraftChange<'_> {
 impl TextTarget<'_> {
     /// Returns an error explaining that editing the draft does not change the proposed text, and listing the steps to
     /// propose the change. `again` is the command that writes the draft, if it has not been written yet.
-    pub(super) async fn in_vote(&self, result: &str, proposal: &str, again: Option<String>) -> Result<CliError> {
+    pub(super) async fn open_proposal_error(
+        &self,
+        result: &str,
+        proposal: &str,
+        again: Option<String>,
+    ) -> Result<CliError> {
         let Self {
             id, session, context, ..
         } = self;
@@ -175,7 +182,7 @@ impl TextTarget<'_> {
             ("Withdraw your proposal".to_owned(), withdraw)
         } else {
             // Users who authenticate with a token may not be allowed to list the members.
-            let people = People::new(session.members().await.unwrap_or_default());
+            let people = MemberDirectory::new(session.members().await.unwrap_or_default());
             let name = people.name(&proposer);
             let who = format!("Vote against the proposal, or ask {name} to withdraw it (`{withdraw}`)");
             (who, context.command(&format!("{noun} vote {named} --reject")))

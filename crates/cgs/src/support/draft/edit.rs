@@ -3,12 +3,12 @@
 use client::ContractState;
 use crypto::shell_path;
 use serde_json::{Value, json};
-use text_diff::{Merged, has_markers, merge};
+use text_diff::{MergeOutcome, has_markers, merge};
 use workflows::{CurrentText, Seal};
 
 use super::{
     TextTarget, WrittenDraft,
-    editor::{EditedFile, asks_again},
+    editor::{EditedFile, confirm_edit_again},
 };
 use crate::{
     error::{CliError, Result, bail},
@@ -25,7 +25,7 @@ impl TextTarget<'_> {
     pub(crate) async fn edit(&self, as_text: bool) -> Result {
         let Self { id, context, .. } = self;
         let noun = self.kind.name();
-        let read = self.now().await?;
+        let read = self.fetch_current().await?;
         self.require_draft(&read, "cannot edit the draft", "can no longer be changed")
             .await?;
         if read.seal == Seal::Closed {
@@ -34,11 +34,11 @@ impl TextTarget<'_> {
         let form = if as_text && read.data.is_string() {
             Form::Text
         } else {
-            Form::of(&read.data)
+            Form::detect(&read.data)
         };
         let is_sealed = read.seal == Seal::Open;
         let file = EditedFile::create(id, form.extension(), &files::editable(&read.data).0, is_sealed)?;
-        let mut editing = Editing {
+        let mut editing = EditSession {
             target: self,
             form,
             base: read,
@@ -47,7 +47,7 @@ impl TextTarget<'_> {
         };
         let outcome = match editing.run().await {
             Ok(Some((written, difference))) => {
-                let settled = self.settle(&written).await;
+                let settled = self.finish_write(&written).await;
                 settled.map(|()| Some((written.version, difference)))
             }
             Ok(None) => Ok(None),
@@ -95,7 +95,7 @@ impl TextTarget<'_> {
     }
 }
 
-struct Editing<'a> {
+struct EditSession<'a> {
     target: &'a TextTarget<'a>,
     form: Form,
     /// The version that the text in the file is based on.
@@ -105,12 +105,12 @@ struct Editing<'a> {
     unresolved: Option<usize>,
 }
 
-impl Editing<'_> {
+impl EditSession<'_> {
     /// Edits and merges until the draft is written. Returns the written draft and its diff, or `None` if nothing
     /// changed.
     async fn run(&mut self) -> Result<Option<(WrittenDraft, String)>> {
         for _ in 0..MAX_MERGES {
-            let Some(mut mine) = self.edited().await? else {
+            let Some(mut mine) = self.edit_until_valid().await? else {
                 return Ok(None);
             };
             loop {
@@ -144,7 +144,7 @@ impl Editing<'_> {
     }
 
     /// Reopens the editor until the text is well-formed. Returns the parsed document, or `None` if nothing changed.
-    async fn edited(&mut self) -> Result<Option<Value>> {
+    async fn edit_until_valid(&mut self) -> Result<Option<Value>> {
         loop {
             let text = self.file.edit().await?;
             if !self.file.is_changed() && self.unresolved.is_none() {
@@ -158,7 +158,7 @@ impl Editing<'_> {
                 }
                 Err(why) => why,
             };
-            if !asks_again(&why.to_string())? {
+            if !confirm_edit_again(&why.to_string())? {
                 return Err(why);
             }
         }
@@ -179,7 +179,7 @@ impl Editing<'_> {
     /// markers to the file and returns `None`.
     async fn merge(&mut self, mine: &Value) -> Result<Option<Value>> {
         let TextTarget { id, context, .. } = self.target;
-        let now = self.target.now().await?;
+        let now = self.target.fetch_current().await?;
         let before = &self.base.version;
         let version = &now.version;
         if now.state != ContractState::Draft {
@@ -192,17 +192,17 @@ impl Editing<'_> {
         let others = text_diff::documents(&format!("{id}, version {before}"), &current, &self.base.data, &now.data);
         context.note(format!("{id} was changed while you were editing it:\n\n{others}"));
         let merged = match merge(&self.base.data, mine, &now.data, &current) {
-            Merged::Clean(merged) => {
+            MergeOutcome::Clean(merged) => {
                 context.note("your changes do not conflict, so they were merged into this version");
                 Some(merged)
             }
-            Merged::Conflict(text, length) => {
+            MergeOutcome::Conflict(text, length) => {
                 self.file.write(&text)?;
                 self.unresolved = Some(length);
                 context.note("the changes conflict; the editor shows both versions between <<<<<<< and >>>>>>>");
                 None
             }
-            Merged::TooDifferent => {
+            MergeOutcome::TooDifferent => {
                 return Err(CliError::Conflict(format!(
                     "nothing was written, because the two versions of {id} are too different to merge"
                 )));

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Memory-backed directories, in order of preference.
-const IN_MEMORY: [&str; 1] = ["/dev/shm"];
+const MEMORY_BACKED_DIRS: [&str; 1] = ["/dev/shm"];
 /// Maximum number of characters of an ID to use in a file name.
 const MAX_NAME_CHARS: usize = 64;
 
@@ -35,7 +35,7 @@ pub(super) struct EditedFile {
 }
 
 /// GUI editors that exit immediately by default, each with the option that makes it wait.
-const WITH_WINDOW: [(&[&str], &str); 6] = [
+const GUI_EDITORS: [(&[&str], &str); 6] = [
     (
         &[
             "zed",
@@ -69,10 +69,10 @@ const WITH_WINDOW: [(&[&str], &str); 6] = [
     (&["geany"], "--new-instance"),
     (&["gnome-text-editor"], "--standalone"),
 ];
-/// Short forms of the wait options in `WITH_WINDOW`.
-const WAITING: [&str; 5] = ["-w", "-f", "-b", "-i", "-s"];
+/// Short forms of the wait options in `GUI_EDITORS`.
+const SHORT_WAIT_FLAGS: [&str; 5] = ["-w", "-f", "-b", "-i", "-s"];
 /// Terminal editors, which exit only when the user has finished.
-const IN_TERMINAL: [&str; 16] = [
+const TERMINAL_EDITORS: [&str; 16] = [
     "vi",
     "vim",
     "nvim",
@@ -93,7 +93,7 @@ const IN_TERMINAL: [&str; 16] = [
 
 /// Adds a wait option to an editor's command line where one is needed. Also returns whether the editor is known to wait
 /// until the file is closed.
-fn waiting(editor: &str) -> (String, bool) {
+fn blocking_command(editor: &str) -> (String, bool) {
     let words: Vec<&str> = editor.split_whitespace().collect();
     // Skip any environment variable assignments to find the program name.
     let program = words
@@ -102,11 +102,15 @@ fn waiting(editor: &str) -> (String, bool) {
         .copied()
         .unwrap_or_default();
     let program = program.trim_matches(['"', '\'']).rsplit('/').next().unwrap_or_default();
-    if IN_TERMINAL.contains(&program) {
+    if TERMINAL_EDITORS.contains(&program) {
         return (editor.to_owned(), true);
     }
-    match WITH_WINDOW.iter().find(|(names, _)| names.contains(&program)) {
-        Some((_, option)) if words.iter().any(|word| word == option || WAITING.contains(word)) => {
+    match GUI_EDITORS.iter().find(|(names, _)| names.contains(&program)) {
+        Some((_, option))
+            if words
+                .iter()
+                .any(|word| word == option || SHORT_WAIT_FLAGS.contains(word)) =>
+        {
             (editor.to_owned(), true)
         }
         Some((_, option)) => (format!("{editor} {option}"), true),
@@ -117,7 +121,10 @@ fn waiting(editor: &str) -> (String, bool) {
 impl EditedFile {
     /// Writes `text` to a new temporary file. A sealed text goes in a memory-backed directory if the system has one.
     pub(super) fn create(id: &str, extension: &str, text: &str, is_sealed: bool) -> Result<Self> {
-        let base = is_sealed.then(in_memory).flatten().unwrap_or_else(std::env::temp_dir);
+        let base = is_sealed
+            .then(memory_backed_dir)
+            .flatten()
+            .unwrap_or_else(std::env::temp_dir);
         let directory = tempfile::Builder::new()
             .prefix("cgs-")
             .permissions(Permissions::from_mode(0o700))
@@ -179,11 +186,11 @@ impl EditedFile {
 }
 
 /// Returns a memory-backed directory that the user can write to.
-fn in_memory() -> Option<PathBuf> {
+fn memory_backed_dir() -> Option<PathBuf> {
     let own = std::env::var_os("XDG_RUNTIME_DIR")
         .map(PathBuf::from)
         .filter(|path| path.is_absolute());
-    let mut all = own.into_iter().chain(IN_MEMORY.map(PathBuf::from));
+    let mut all = own.into_iter().chain(MEMORY_BACKED_DIRS.map(PathBuf::from));
     all.find(|path| path.is_dir() && access(path, Access::WRITE_OK | Access::EXEC_OK).is_ok())
 }
 
@@ -217,7 +224,7 @@ async fn open(file: &Path) -> Result<bool> {
             ));
         }
     };
-    let (editor, waits) = waiting(&editor);
+    let (editor, waits) = blocking_command(&editor);
     let mut command = Command::new("sh");
     command.arg("-c").arg(format!("{editor} \"$@\"")).arg("sh").arg(file);
     // Ignore Ctrl-C in this process while the editor runs, since it is meant for the editor.
@@ -234,7 +241,7 @@ async fn open(file: &Path) -> Result<bool> {
 }
 
 /// Asks the user whether to edit the text again. Returns `false` if there is no terminal.
-pub(super) fn asks_again(why: &str) -> Result<bool> {
+pub(super) fn confirm_edit_again(why: &str) -> Result<bool> {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(false);
     }
@@ -259,9 +266,9 @@ mod tests {
             ("gvim", "gvim --nofork"),
             ("vim", "vim"),
         ] {
-            assert_eq!(waiting(editor), (command.to_owned(), true));
+            assert_eq!(blocking_command(editor), (command.to_owned(), true));
         }
-        assert_eq!(waiting("./my-editor"), ("./my-editor".to_owned(), false));
+        assert_eq!(blocking_command("./my-editor"), ("./my-editor".to_owned(), false));
     }
 
     #[test]

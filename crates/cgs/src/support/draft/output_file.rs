@@ -10,7 +10,7 @@ use client::ClientError;
 use serde_json::Value;
 use workflows::CurrentText;
 
-use super::{TextTarget, earlier, unless_removed};
+use super::{TextTarget, fetch_version, none_if_not_found};
 use crate::{
     error::{CliError, Exit, Result, bail},
     support::{files, new_file::write_new},
@@ -83,7 +83,7 @@ impl TextTarget<'_> {
         if is_same(content) {
             return Ok(false);
         }
-        let current = unless_removed(self.now().await)?;
+        let current = none_if_not_found(self.fetch_current().await)?;
         if current.as_ref().is_some_and(|current| is_same(&current.data)) {
             return Ok(false);
         }
@@ -98,7 +98,7 @@ impl TextTarget<'_> {
             versions => versions?,
         };
         for version in versions.iter().rev() {
-            match earlier(draft(), &version.version, self.session).await {
+            match fetch_version(draft(), &version.version, self.session).await {
                 Ok(previous) if is_same(&previous.data) => return Ok(false),
                 // The service does not keep previous versions of a sealed text. That error rules out only this version,
                 // so keep looking.

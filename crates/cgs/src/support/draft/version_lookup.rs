@@ -8,7 +8,7 @@ use crate::{
 };
 
 /// Fetches a previous version of a draft. A sealed text is available only if it is still the latest sealed text.
-pub(crate) async fn earlier(draft: DraftId<'_>, version: &str, session: &Session) -> Result<EarlierDraft> {
+pub(crate) async fn fetch_version(draft: DraftId<'_>, version: &str, session: &Session) -> Result<EarlierDraft> {
     let version: TxId = version.parse().map_err(|_| {
         argument!("invalid version {version:?}: expected a number such as 2.31, as listed by the `versions` command")
     })?;

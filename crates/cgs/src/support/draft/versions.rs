@@ -5,16 +5,16 @@ use serde::Serialize;
 use serde_json::Value;
 use workflows::{CurrentText, TextKind, terms::is_sealed};
 
-use super::{OutputFile, TextTarget, version_lookup::earlier};
+use super::{OutputFile, TextTarget, version_lookup::fetch_version};
 use crate::{
     context::{Context, Session},
     error::{CliError, Result},
     output::{Table, short},
     support::{
         files::{self, Form},
-        members::People,
+        members::MemberDirectory,
         review,
-        time_format::{minute, timestamp},
+        time_format::{format_minute, timestamp},
     },
 };
 
@@ -54,7 +54,7 @@ impl TextTarget<'_> {
             context,
             ..
         } = self;
-        let found = self.now().await;
+        let found = self.fetch_current().await;
         let name = found.as_ref().map_or(kind.draft(None, id), CurrentText::draft);
         let drafts = session.draft_versions(name)?.all().await?;
         let now = match found {
@@ -70,7 +70,7 @@ impl TextTarget<'_> {
             .into_iter()
             .chain(drafts.into_iter().rev().map(draft))
             .collect();
-        let people = People::new(session.members().await.unwrap_or_default());
+        let people = MemberDirectory::new(session.members().await.unwrap_or_default());
         context.show(&rows, || {
             if rows.is_empty() {
                 return format!("{id} has no versions");
@@ -113,7 +113,7 @@ async fn accepted(now: &CurrentText, session: &Session) -> Option<VersionRow> {
 }
 
 fn date(time: Option<i64>) -> String {
-    time.map_or_else(|| "-".into(), minute)
+    time.map_or_else(|| "-".into(), format_minute)
 }
 
 /// Prints a previous version, or writes its text to a file. This does not mark the text as reviewed, because members
@@ -129,7 +129,7 @@ pub(crate) async fn show(
     target
         .save(output, &earlier.data, is_sealed(earlier.terms.as_ref()))
         .await?;
-    let people = People::new(session.members().await.unwrap_or_default());
+    let people = MemberDirectory::new(session.members().await.unwrap_or_default());
     context.show(earlier, || {
         let mut table = Table::pairs();
         table.pair(kind.name(), &earlier.id);
@@ -137,17 +137,17 @@ pub(crate) async fn show(
         table.pair("version", &earlier.version);
         table.pair("changed", date(earlier.time));
         table.pair("by", author(earlier.by.as_ref(), &people));
-        if let Some(form) = Form::of(&earlier.data).name() {
+        if let Some(form) = Form::detect(&earlier.data).name() {
             table.pair("format", form);
         }
         if let Some(terms) = &earlier.terms {
             crate::support::terms::describe(&mut table, terms, None, &people);
         }
-        format!("{table}\n{}", files::shown(output.path(), &earlier.data))
+        format!("{table}\n{}", files::display_or_location(output.path(), &earlier.data))
     })
 }
 
-fn author(by: Option<&Author>, people: &People) -> String {
+fn author(by: Option<&Author>, people: &MemberDirectory) -> String {
     match by {
         Some(Author {
             id,
@@ -161,18 +161,18 @@ fn author(by: Option<&Author>, people: &People) -> String {
 
 /// Returns the text of a previous version to use as a merge base. Tries the profile's review record first and then the
 /// service, and returns `None` if neither has the version.
-pub(super) async fn known(target: &TextTarget<'_>, now: &CurrentText, version: &str) -> Option<Value> {
+pub(super) async fn merge_base(target: &TextTarget<'_>, now: &CurrentText, version: &str) -> Option<Value> {
     let TextTarget {
         id, session, context, ..
     } = target;
-    if let Ok(Some(text)) = review::version(target.kind.name(), id, version, session, context) {
+    if let Ok(Some(text)) = review::saved_version(target.kind.name(), id, version, session, context) {
         return Some(text);
     }
-    let earlier = earlier(now.draft(), version, session).await;
+    let earlier = fetch_version(now.draft(), version, session).await;
     earlier.ok().map(|draft| draft.data)
 }
 
 /// Whether the service responded that the requested version does not exist.
-pub(crate) fn is_unknown(why: &CliError) -> bool {
+pub(crate) fn is_version_not_found(why: &CliError) -> bool {
     matches!(why, CliError::Client(ClientError::Refused { code, .. }) if code == "VersionNotFound")
 }

@@ -28,7 +28,7 @@ pub(crate) fn without_number(name: &str) -> &str {
 ///
 /// A renewal does not update profiles in other profile directories, and updates none if the machine stopped part-way
 /// through.
-pub(crate) fn explain_earlier(name: &str, profile: &Profile, members: &[Member]) -> Option<String> {
+pub(crate) fn explain_renewed_files(name: &str, profile: &Profile, members: &[Member]) -> Option<String> {
     const MAX_RENEWALS: u32 = 100;
     let earlier = profile.member_certificate_file.as_deref()?;
     let base = without_number(earlier.file_name()?.to_str()?.strip_suffix("_cert.pem")?);
@@ -52,7 +52,7 @@ pub(crate) fn explain_earlier(name: &str, profile: &Profile, members: &[Member])
 
 /// For a member that the service does not recognise, explains that its vault has renewed the certificate. This happens
 /// if the profile refers to the certificate without a version, as profiles from older cgs versions do.
-pub(crate) async fn explain_renewal(name: &str, profile: Profile, members: Vec<Member>) -> Option<String> {
+pub(crate) async fn explain_vault_renewal(name: &str, profile: Profile, members: Vec<Member>) -> Option<String> {
     let find = move || {
         let file = profile.member_certificate_file?;
         let reference = KeyReference::parse(&file)?.ok()?;
@@ -118,9 +118,9 @@ mod tests {
             token_file: None,
         };
         let members = [member(&other.id(), &other), member(&mine.id(), &renewed)];
-        assert_eq!(explain_earlier("me", &profile, &members), None);
+        assert_eq!(explain_renewed_files("me", &profile, &members), None);
         std::fs::write(file(3), renewed.to_pem()).unwrap();
-        let said = explain_earlier("me", &profile, &members).unwrap();
+        let said = explain_renewed_files("me", &profile, &members).unwrap();
         assert!(said.contains("team-3_cert.pem"), "{said}");
     }
 }

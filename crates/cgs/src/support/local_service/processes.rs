@@ -59,7 +59,7 @@ impl Process {
     }
 
     /// Returns the exit status, or `None` if the process has not exited.
-    pub(crate) fn has_ended(&mut self) -> Result<Option<ExitStatus>> {
+    pub(crate) fn exit_status(&mut self) -> Result<Option<ExitStatus>> {
         match &mut self.child {
             Some(child) => Ok(child.try_wait()?),
             None => Ok(None),
@@ -83,7 +83,7 @@ impl Process {
     }
 
     /// Detaches the process so that it keeps running, and returns its process ID.
-    pub(crate) fn leave(&mut self) -> u32 {
+    pub(crate) fn detach(&mut self) -> u32 {
         self.child.take().map_or(0, |child| child.id())
     }
 }

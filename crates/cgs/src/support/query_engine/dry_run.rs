@@ -9,31 +9,31 @@ use std::{
 };
 
 use serde_json::Value;
-use web_ui::{AnalysisTrial, TrialError};
+use web_ui::{AnalysisDryRun, AnalysisDryRunError};
 
-use super::{Answers, POLL_INTERVAL, Running, VERSIONS};
+use super::{KillOnDrop, POLL_INTERVAL, QueryEngine, VERSIONS_SCRIPT};
 
 /// Timeout for a test run, which processes only a few synthetic rows.
-const TRIAL_TIMEOUT: Duration = Duration::from_secs(30);
+const TEST_RUN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for computing margins of error, which blocks a page load. The engine itself stops after two seconds of CPU
 /// time.
 const ACCURACY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of the engine's output, in bytes.
-const MAX_ANSWER: u64 = 1 << 20;
+const MAX_OUTPUT_BYTES: u64 = 1 << 20;
 /// Maximum length of an engine error message that is shown, in characters.
-const MAX_SHOWN: usize = 500;
+const MAX_ERROR_CHARS: usize = 500;
 
 /// Runs `python3 -m answers try` and `python3 -m answers accuracy`. The web UI limits how many run at the same time.
 #[derive(Debug, Default)]
-pub(crate) struct PageTrials {
-    for_trials: Mutex<Option<Answers>>,
+pub(crate) struct AnalysisTestRunner {
+    for_trials: Mutex<Option<QueryEngine>>,
     /// The engine for computing margins of error. It is cached separately because it needs no libraries.
-    for_accuracy: Mutex<Option<Answers>>,
+    for_accuracy: Mutex<Option<QueryEngine>>,
 }
 
-impl PageTrials {
+impl AnalysisTestRunner {
     /// Creates a runner that uses an already installed engine.
-    pub(crate) fn with(answers: Answers) -> Self {
+    pub(crate) fn from_engine(answers: QueryEngine) -> Self {
         Self {
             for_trials: Mutex::new(Some(answers.clone())),
             for_accuracy: Mutex::new(Some(answers)),
@@ -41,14 +41,19 @@ impl PageTrials {
     }
 }
 
-impl AnalysisTrial for PageTrials {
-    fn answer(&self, request: &Value) -> Result<Value, TrialError> {
-        run(&known_or(&self.for_trials, installed)?, "try", request, TRIAL_TIMEOUT)
+impl AnalysisDryRun for AnalysisTestRunner {
+    fn answer(&self, request: &Value) -> Result<Value, AnalysisDryRunError> {
+        run(
+            &cached_or_find(&self.for_trials, find_installed)?,
+            "try",
+            request,
+            TEST_RUN_TIMEOUT,
+        )
     }
 
-    fn accuracy(&self, request: &Value) -> Result<Value, TrialError> {
+    fn accuracy(&self, request: &Value) -> Result<Value, AnalysisDryRunError> {
         run(
-            &known_or(&self.for_accuracy, with_any_python)?,
+            &cached_or_find(&self.for_accuracy, with_any_python)?,
             "accuracy",
             request,
             ACCURACY_TIMEOUT,
@@ -57,19 +62,24 @@ impl AnalysisTrial for PageTrials {
 }
 
 /// Returns the cached engine, calling `find` if none is cached or its sources were deleted.
-fn known_or(known: &Mutex<Option<Answers>>, find: fn() -> Result<Answers, String>) -> Result<Answers, TrialError> {
+fn cached_or_find(
+    known: &Mutex<Option<QueryEngine>>,
+    find: fn() -> Result<QueryEngine, String>,
+) -> Result<QueryEngine, AnalysisDryRunError> {
     let mut program = known.lock().unwrap_or_else(PoisonError::into_inner);
     Ok(match &*program {
         Some(answers) if answers.is_complete() => answers.clone(),
-        _ => program.insert(find().map_err(TrialError::Unavailable)?).clone(),
+        _ => program
+            .insert(find().map_err(AnalysisDryRunError::Unavailable)?)
+            .clone(),
     })
 }
 
 /// Sets up the engine for commands that need no libraries, provided that Python 3.10 or later is installed.
-fn with_any_python() -> Result<Answers, String> {
-    let answers = Answers::without_libraries().map_err(|why| why.to_string())?;
+fn with_any_python() -> Result<QueryEngine, String> {
+    let answers = QueryEngine::without_libraries().map_err(|why| why.to_string())?;
     let mut check = Command::new(&answers.python);
-    let checked = check.args(["-I", "-c", VERSIONS]).stdin(Stdio::null()).output();
+    let checked = check.args(["-I", "-c", VERSIONS_SCRIPT]).stdin(Stdio::null()).output();
     let is_recent = checked.is_ok_and(|output| output.status.success());
     is_recent
         .then_some(answers)
@@ -77,16 +87,17 @@ fn with_any_python() -> Result<Answers, String> {
 }
 
 /// Sets up the engine, provided that its libraries are installed on this machine.
-fn installed() -> Result<Answers, String> {
-    let found = Answers::find().map_err(|why| why.to_string())?;
+fn find_installed() -> Result<QueryEngine, String> {
+    let found = QueryEngine::find().map_err(|why| why.to_string())?;
     let missing =
         "The libraries needed to test an analysis are not installed. Run `cgs dev --answers` once to install them.";
     found.ok_or_else(|| missing.to_owned())
 }
 
-fn run(answers: &Answers, command: &str, request: &Value, timeout: Duration) -> Result<Value, TrialError> {
-    let failed = |why: std::io::Error| TrialError::Unavailable(format!("The analysis could not be tested: {why}."));
-    let [python, arguments @ ..] = answers.words();
+fn run(answers: &QueryEngine, command: &str, request: &Value, timeout: Duration) -> Result<Value, AnalysisDryRunError> {
+    let failed =
+        |why: std::io::Error| AnalysisDryRunError::Unavailable(format!("The analysis could not be tested: {why}."));
+    let [python, arguments @ ..] = answers.command_line();
     let child = Command::new(python)
         .args(arguments)
         .arg(command)
@@ -98,7 +109,7 @@ fn run(answers: &Answers, command: &str, request: &Value, timeout: Duration) -> 
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn();
-    let mut child = Running(child.map_err(failed)?);
+    let mut child = KillOnDrop(child.map_err(failed)?);
     let request = request.to_string();
     if let Some(mut stdin) = child.0.stdin.take() {
         // Ignore write errors. If the engine does not read the request, it explains why on standard error.
@@ -109,7 +120,7 @@ fn run(answers: &Answers, command: &str, request: &Value, timeout: Duration) -> 
     let deadline = Instant::now() + timeout;
     while child.0.try_wait().map_err(failed)?.is_none() {
         if Instant::now() > deadline {
-            return Err(TrialError::TimedOut(timeout));
+            return Err(AnalysisDryRunError::TimedOut(timeout));
         }
         thread::sleep(POLL_INTERVAL);
     }
@@ -123,9 +134,9 @@ fn run(answers: &Answers, command: &str, request: &Value, timeout: Duration) -> 
             .last()
             .unwrap_or_default()
             .chars()
-            .take(MAX_SHOWN)
+            .take(MAX_ERROR_CHARS)
             .collect();
-        TrialError::Failed(last)
+        AnalysisDryRunError::Failed(last)
     })
 }
 
@@ -134,7 +145,7 @@ fn read(stream: impl Read + Send + 'static) -> JoinHandle<Vec<u8>> {
     thread::spawn(move || {
         let mut text = Vec::new();
         // Ignore read errors, since the partial output still helps to explain the failure.
-        let _ = stream.take(MAX_ANSWER).read_to_end(&mut text);
+        let _ = stream.take(MAX_OUTPUT_BYTES).read_to_end(&mut text);
         text
     })
 }

@@ -11,7 +11,7 @@ use workflows::terms::{budget, limit_option};
 use crate::{
     context::Session,
     error::{Result, argument},
-    support::{files, members::People, terms},
+    support::{files, members::MemberDirectory, terms},
 };
 
 /// Terms of a draft.
@@ -23,7 +23,7 @@ pub(crate) struct TermsArgs {
     #[arg(long = "party", value_name = "MEMBER")]
     parties: Vec<String>,
     #[command(flatten)]
-    ends: Ends,
+    ends: ExpiryAndLimitArgs,
     /// Replace this accepted contract, which ends when the new one is accepted. The new contract inherits the old
     /// contract's secrets, consent and keys
     #[arg(long, value_name = "CONTRACT")]
@@ -58,7 +58,7 @@ struct ResultArgs {
 
 impl ResultArgs {
     /// Returns the `results` term, or `None` if no reviewers were given.
-    fn read(&self, people: &People) -> Result<Option<ResultTerms>> {
+    fn read(&self, people: &MemberDirectory) -> Result<Option<ResultTerms>> {
         if self.reviewers.is_empty() {
             return Ok(None);
         }
@@ -92,7 +92,7 @@ impl ResultArgs {
 
 /// An end, limits and budgets, which parties can extend.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Ends {
+pub(crate) struct ExpiryAndLimitArgs {
     /// Expiry date, such as 2027-06-30. Key releases stop at 00:00 UTC on that date
     #[arg(long, value_name = "DATE")]
     until: Option<String>,
@@ -104,10 +104,10 @@ pub(crate) struct Ends {
     budgets: Vec<String>,
 }
 
-impl Ends {
+impl ExpiryAndLimitArgs {
     /// Adds the expiry date, limits and budgets to `terms`. Secrets without an explicit owner belong to the member
     /// `me`.
-    pub(crate) fn add_to(&self, terms: &mut Terms, people: &People, me: Option<&str>) -> Result {
+    pub(crate) fn add_to(&self, terms: &mut Terms, people: &MemberDirectory, me: Option<&str>) -> Result {
         terms.valid_until = self.until.as_deref().map(terms::parse_moment).transpose()?;
         let limits = self.limits.iter().map(|limit| terms::parse_limit(limit, me, people));
         terms.limits = limits.collect::<Result<_, _>>()?;
@@ -117,12 +117,12 @@ impl Ends {
     }
 
     /// Returns an error if the expiry date is in the past.
-    pub(crate) fn check_ahead(&self) -> Result {
-        self.until.as_deref().map_or(Ok(()), terms::check_end)
+    pub(crate) fn check_not_expired(&self) -> Result {
+        self.until.as_deref().map_or(Ok(()), terms::check_expiry)
     }
 
     /// Returns an error for a periodic limit without an expiry date, which the service would reject.
-    fn check_windows(&self, people: &People, me: Option<&str>) -> Result {
+    fn check_windows(&self, people: &MemberDirectory, me: Option<&str>) -> Result {
         if self.until.is_some() {
             return Ok(());
         }
@@ -155,7 +155,7 @@ impl Ends {
 }
 
 impl TermsArgs {
-    /// See [`Ends::remark`].
+    /// See [`ExpiryAndLimitArgs::remark`].
     pub(crate) fn remark(&self) -> Option<String> {
         self.ends.remark()
     }
@@ -166,8 +166,8 @@ impl TermsArgs {
         if self.is_empty() {
             return Ok(None);
         }
-        self.ends.check_ahead()?;
-        let people = People::new(session.members().await?);
+        self.ends.check_not_expired()?;
+        let people = MemberDirectory::new(session.members().await?);
         self.ends.check_windows(&people, session.me())?;
         self.terms(&people, session.me())
     }
@@ -178,7 +178,7 @@ impl TermsArgs {
 
     /// Like [`Self::read`], but resolves names against `people` and allows any expiry date. Secrets without an explicit
     /// owner belong to the member `me`.
-    pub(crate) fn terms(&self, people: &People, me: Option<&str>) -> Result<Option<Value>> {
+    pub(crate) fn terms(&self, people: &MemberDirectory, me: Option<&str>) -> Result<Option<Value>> {
         if self.is_empty() {
             return Ok(None);
         }
@@ -202,7 +202,7 @@ impl TermsArgs {
 
 /// Replaces the names of parties, budget owners, reviewers and recipients in the terms with member IDs. Values that are
 /// neither names nor IDs are left for the service to validate.
-fn with_ids(mut terms: Value, people: &People) -> Result<Value> {
+fn with_ids(mut terms: Value, people: &MemberDirectory) -> Result<Value> {
     for place in member_list_pointers(&terms) {
         let members = terms.pointer_mut(&place).and_then(Value::as_array_mut);
         for member in members.into_iter().flatten() {
@@ -269,7 +269,7 @@ pub(crate) fn keys(terms: &Terms, names: &Names) -> Value {
         });
         files::extend(&mut entry, "", results);
     }
-    files::given(entry)
+    files::without_nulls(entry)
 }
 
 #[cfg(test)]

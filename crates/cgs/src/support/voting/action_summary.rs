@@ -9,14 +9,14 @@ use crate::{
     context::Session,
     error::Result,
     output::{Table, one_line},
-    support::{files, members::People, review::Text, terms},
+    support::{files, members::MemberDirectory, review::ReviewText, terms},
 };
 
 /// Maximum number of lines of a proposal's actions to show before a vote.
 const MAX_LINES: usize = 60;
 
 /// A proposed contract's terms, formatted as readable text.
-pub(crate) struct WrittenTerms {
+pub(crate) struct FormattedTerms {
     pub(crate) contract: String,
     /// The contract that the proposed contract replaces, and which ends when the proposal is accepted.
     pub(crate) replaces: Option<String>,
@@ -24,18 +24,18 @@ pub(crate) struct WrittenTerms {
 }
 
 /// Formats the terms of every contract that `actions` propose.
-pub(crate) async fn all_terms_in_words(
+pub(crate) async fn format_all_terms(
     actions: &[Action],
     session: &Session,
-    people: &People,
-) -> Result<Vec<WrittenTerms>> {
+    people: &MemberDirectory,
+) -> Result<Vec<FormattedTerms>> {
     let mut all = Vec::new();
     for action in actions {
         let renewed = match proposed_terms(action) {
             Some((_, terms)) => terms::renewed_budgets(terms, session).await?,
             None => Vec::new(),
         };
-        all.extend(terms_in_words(action, &renewed, people));
+        all.extend(format_terms(action, &renewed, people));
     }
     Ok(all)
 }
@@ -43,13 +43,13 @@ pub(crate) async fn all_terms_in_words(
 /// Returns the ID and terms of the contract that an action proposes. Returns `None` for other actions and for contracts
 /// without terms.
 pub(super) fn proposed_terms(action: &Action) -> Option<(&str, &Value)> {
-    let contract = Text::of(action)?;
+    let contract = ReviewText::from_action(action)?;
     Some((contract.id, contract.terms?))
 }
 
 /// Formats a proposed contract's terms. `renewed` describes which budgets carry over from the contract that it
 /// replaces.
-fn terms_in_words(action: &Action, renewed: &[Phrase], people: &People) -> Option<WrittenTerms> {
+fn format_terms(action: &Action, renewed: &[Phrase], people: &MemberDirectory) -> Option<FormattedTerms> {
     let (contract, terms) = proposed_terms(action)?;
     let mut table = Table::pairs();
     terms::describe(&mut table, terms, None, people);
@@ -61,14 +61,14 @@ fn terms_in_words(action: &Action, renewed: &[Phrase], people: &People) -> Optio
         one_line(contract)
     );
     let replaces = Terms::from_json_lossy(terms).replaces;
-    Some(WrittenTerms {
+    Some(FormattedTerms {
         contract: contract.to_owned(),
         replaces,
         text,
     })
 }
 
-/// Strips the terms and draft metadata from a `set_contract` action for display. [`all_terms_in_words`] formats the
+/// Strips the terms and draft metadata from a `set_contract` action for display. [`format_all_terms`] formats the
 /// terms separately.
 pub(crate) fn without_terms(action: &Action) -> Action {
     let mut action = action.clone();
@@ -78,7 +78,7 @@ pub(crate) fn without_terms(action: &Action) -> Action {
         .as_mut()
         .filter(|_| is_contract)
         .and_then(|args| args.get_mut("contract"));
-    if let Some(contract) = contract.filter(|contract| terms::of_contract(contract).is_some())
+    if let Some(contract) = contract.filter(|contract| terms::from_contract(contract).is_some())
         && let Some(fields) = contract.as_object_mut()
     {
         fields.retain(|name, _| !matches!(name.as_str(), "terms" | "id" | "state" | "version" | "proposalId"));
@@ -101,7 +101,7 @@ pub(crate) async fn describe_actions(actions: &[Action], session: &Session) -> R
 }
 
 /// Truncates `text` to `MAX_LINES` lines, and appends the command that shows the rest.
-pub(super) fn beginning(text: &str, command: &str) -> String {
+pub(super) fn truncate_lines(text: &str, command: &str) -> String {
     let more = text.lines().count().saturating_sub(MAX_LINES);
     if more == 0 {
         return text.to_owned();
@@ -188,7 +188,7 @@ mod tests {
     fn terms_are_formatted_and_other_fields_kept() {
         let contract = json!({"id": "c", "state": "Draft", "data": 1, "new": 2, "terms": {"parties": ["aaaa1111"], "replaces": "b"}});
         let action = Action::new("set_contract", json!({"contractId": "c", "contract": contract}));
-        let words = terms_in_words(&action, &[], &crate::support::members::tests::people()).unwrap();
+        let words = format_terms(&action, &[], &crate::support::members::tests::people()).unwrap();
         assert!(
             words
                 .text
@@ -204,14 +204,14 @@ mod tests {
             "set_contract",
             json!({"contractId": "c", "contract": {"id": "c", "data": 1}}),
         );
-        assert!(terms_in_words(&plain, &[], &crate::support::members::tests::people()).is_none());
+        assert!(format_terms(&plain, &[], &crate::support::members::tests::people()).is_none());
         assert_eq!(without_terms(&plain), plain);
     }
 
     #[test]
     fn long_texts_are_truncated() {
-        assert_eq!(beginning("a\nb\n", "cgs x"), "a\nb\n");
-        let long = beginning(&"line\n".repeat(MAX_LINES + 2), "cgs proposal show 4f2a");
+        assert_eq!(truncate_lines("a\nb\n", "cgs x"), "a\nb\n");
+        let long = truncate_lines(&"line\n".repeat(MAX_LINES + 2), "cgs proposal show 4f2a");
         assert_eq!(long.lines().count(), MAX_LINES + 1);
         assert!(long.ends_with("(2 more lines: cgs proposal show 4f2a)\n"), "{long}");
     }

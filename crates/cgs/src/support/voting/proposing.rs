@@ -6,12 +6,12 @@ use crate::{
     context::{Context, Session},
     error::{CliError, Exit, Result},
     output::{one_line, short},
-    support::{members::People, personal_data::Publishing, review::Text},
+    support::{members::MemberDirectory, personal_data::PublishPersonalDataArgs, review::ReviewText},
 };
 
 /// A proposal's state after a request, and the members that have yet to vote.
 #[derive(Debug)]
-pub(crate) struct Outcome {
+pub(crate) struct ProposalOutcome {
     pub(crate) proposal: Proposal,
     pub(crate) waiting_for: Vec<String>,
     /// Whether the proposal could not be applied, or the caller's ballot failed.
@@ -26,14 +26,14 @@ pub(crate) struct Outcome {
 
 /// Options of every command that makes a proposal.
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
-pub(crate) struct Proposing {
+pub(crate) struct ProposeOptions {
     /// Also vote for the proposal
     #[arg(long)]
     vote: bool,
 }
 
 /// Proposes a single action to the profile's service, and prints the outcome.
-pub(crate) async fn propose_action(context: &Context, action: Action, proposing: Proposing) -> Result {
+pub(crate) async fn propose_action(context: &Context, action: Action, proposing: ProposeOptions) -> Result {
     context
         .online(async |session| propose(session, context, &[action], proposing).await)
         .await
@@ -41,7 +41,12 @@ pub(crate) async fn propose_action(context: &Context, action: Action, proposing:
 
 /// Creates a proposal, votes for it if `proposing` requests that, and prints the outcome. Personal data is replaced by
 /// digests before signing.
-pub(crate) async fn propose(session: &Session, context: &Context, actions: &[Action], proposing: Proposing) -> Result {
+pub(crate) async fn propose(
+    session: &Session,
+    context: &Context,
+    actions: &[Action],
+    proposing: ProposeOptions,
+) -> Result {
     check_before_proposing(actions, session, context).await?;
     warn_of_conflicts(actions, session, context).await?;
     let private = PrivateActions::new(actions)?;
@@ -69,27 +74,27 @@ pub(crate) async fn print_findings(actions: &[Action], session: &Session, contex
 
 /// Submits one proposal of a plan and returns its outcome. The actions are not checked here, because the plan has
 /// already checked them.
-pub(crate) async fn make(
+pub(crate) async fn submit_planned(
     session: &Session,
     context: &Context,
     actions: &[Action],
-    proposing: Proposing,
-) -> Result<Outcome> {
+    proposing: ProposeOptions,
+) -> Result<ProposalOutcome> {
     let private = PrivateActions::new(actions)?;
     let made = session.propose_privately(&private).await?;
-    if let Err(why) = Text::whole(&made.id, &json!(private.actions())).record_made(session, context) {
-        context.note(not_recorded(&why));
+    if let Err(why) = ReviewText::for_proposal(&made.id, &json!(private.actions())).record_made(session, context) {
+        context.note(not_recorded_error(&why));
     }
     proposing.vote_if_asked(session, made, private.actions()).await
 }
 
 /// Like [`propose`], but leaves personal data in plaintext if `publishing` requests that.
-pub(crate) async fn propose_person(
+pub(crate) async fn propose_with_personal_data(
     session: &Session,
     context: &Context,
     action: Action,
-    publishing: Publishing,
-    proposing: Proposing,
+    publishing: PublishPersonalDataArgs,
+    proposing: ProposeOptions,
 ) -> Result {
     let actions = [action];
     if !publishing.public {
@@ -103,64 +108,75 @@ pub(crate) async fn propose_person(
 async fn finish(
     made: Proposal,
     signed: &[Action],
-    proposing: Proposing,
+    proposing: ProposeOptions,
     session: &Session,
     context: &Context,
 ) -> Result {
-    let recorded = Text::whole(&made.id, &json!(signed)).record_made(session, context);
+    let recorded = ReviewText::for_proposal(&made.id, &json!(signed)).record_made(session, context);
     proposing.vote_if_asked(session, made, signed).await?.print(context)?;
-    recorded.map_err(|why| not_recorded(&why))
+    recorded.map_err(|why| not_recorded_error(&why))
 }
 
 /// Returns the error for a proposal that was created but could not be recorded in the profile.
-pub(crate) fn not_recorded(why: &CliError) -> CliError {
+pub(crate) fn not_recorded_error(why: &CliError) -> CliError {
     CliError::done(
         format!("the proposal was created, but could not be recorded in your profile: {why}"),
         why,
     )
 }
 
-impl Proposing {
+impl ProposeOptions {
     /// Whether the caller asked to vote for its own proposals.
     pub(crate) fn votes(self) -> bool {
         self.vote
     }
 
     /// Votes for a newly created proposal if the caller passed `--vote`.
-    pub(crate) async fn vote_if_asked(self, session: &Session, made: Proposal, actions: &[Action]) -> Result<Outcome> {
+    pub(crate) async fn vote_if_asked(
+        self,
+        session: &Session,
+        made: Proposal,
+        actions: &[Action],
+    ) -> Result<ProposalOutcome> {
         let wanted = self.vote && made.is_open();
         let after = if wanted {
             session.vote(&made.id, &Ballot::Accept).await?
         } else {
             made
         };
-        Outcome::about(actions, None, after, session).await
+        ProposalOutcome::from_actions(actions, None, after, session).await
     }
 }
 
 /// Describes each pending member removal that all other members have voted for in `proposal`.
-pub(crate) async fn decided_removals(proposal: &str, people: &People, session: &Session) -> Result<Vec<String>> {
+pub(crate) async fn decided_removals(
+    proposal: &str,
+    people: &MemberDirectory,
+    session: &Session,
+) -> Result<Vec<String>> {
     let decided = session.removals().await?;
     let by_this = decided.iter().filter(|(_, removal)| removal.proposal_id == proposal);
-    Ok(by_this.map(|(id, removal)| people.removal(id, removal)).collect())
+    Ok(by_this
+        .map(|(id, removal)| people.describe_removal(id, removal))
+        .collect())
 }
 
-impl Outcome {
+impl ProposalOutcome {
     /// Builds the outcome for a proposal. If the proposal is open, looks up which members have yet to vote.
-    pub(crate) async fn of(session: &Session, proposal: Proposal) -> Result<Self> {
+    pub(crate) async fn fetch(session: &Session, proposal: Proposal) -> Result<Self> {
         let actions = if proposal.is_open() {
             session.proposal_actions(&proposal.id).await?
         } else {
             Vec::new()
         };
-        Self::about(&actions, None, proposal, session).await
+        Self::from_actions(&actions, None, proposal, session).await
     }
 
-    /// Like [`Self::of`], but for a proposal whose actions are already known. Pass `people` if the members have already
+    /// Like [`Self::fetch`], but for a proposal whose actions are already known. Pass `people` if the members have already
     /// been fetched.
-    pub(super) async fn about(
+    pub(super) async fn from_actions(
         actions: &[Action],
-        people: Option<People>,
+        people: Option<MemberDirectory>,
         proposal: Proposal,
         session: &Session,
     ) -> Result<Self> {
@@ -181,7 +197,7 @@ impl Outcome {
         }
         let people = match people {
             Some(people) => people,
-            None => People::new(session.members().await?),
+            None => MemberDirectory::new(session.members().await?),
         };
         if actions.iter().any(|action| action.name == "remove_member") {
             outcome.removals = decided_removals(id, &people, session).await?;
@@ -264,10 +280,14 @@ impl Outcome {
             text += &format!("\n{removal}");
         }
         if let Some(failure) = &self.proposal.failure {
-            text += &format!("\nreason: {}", reason(failure));
+            text += &format!("\nreason: {}", failure_reason(failure));
         }
         for (member, failure) in self.proposal.vote_failures.iter().flatten() {
-            text += &format!("\nthe ballot script from {} failed: {}", short(member), reason(failure));
+            text += &format!(
+                "\nthe ballot script from {} failed: {}",
+                short(member),
+                failure_reason(failure)
+            );
         }
         text
     }
@@ -275,7 +295,7 @@ impl Outcome {
 
 /// Returns the reason why a proposal or ballot failed, without the script's stack trace. `--output json` includes the
 /// trace.
-pub(crate) fn reason(failure: &Value) -> String {
+pub(crate) fn failure_reason(failure: &Value) -> String {
     failure
         .get("reason")
         .and_then(Value::as_str)
@@ -303,7 +323,7 @@ pub(crate) async fn warn_of_conflicts(actions: &[Action], session: &Session, con
     {
         return Ok(());
     }
-    let mut people: Option<People> = None;
+    let mut people: Option<MemberDirectory> = None;
     for proposal in session.proposals().await?.into_iter().filter(Proposal::is_open) {
         let open = session.proposal_actions(&proposal.id).await?;
         let is_repeated = |action: &&Action| actions.iter().any(|own| workflows::replace_same_value(own, action));
@@ -312,7 +332,7 @@ pub(crate) async fn warn_of_conflicts(actions: &[Action], session: &Session, con
         };
         let people = match &mut people {
             Some(people) => people,
-            none => none.insert(People::new(session.members().await?)),
+            none => none.insert(MemberDirectory::new(session.members().await?)),
         };
         if let Some(value) = workflows::replaced_value(repeated, people.names()) {
             let show = context.command(&format!("proposal show {}", short(&proposal.id)));

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 /// The annotations that follow the language in a code block's info string.
-struct Block<'a> {
+struct BlockAnnotations<'a> {
     /// The user who runs the block, and the machine if it is not their own workstation, such as `ada` or `ada@node-2`.
     who: &'a str,
     /// Setup functions from `world.sh` to run before the block.
@@ -18,7 +18,7 @@ struct Block<'a> {
 
 impl<'a> Block<'a> {
     /// Parses a code block's info string. Returns `None` for blocks that are not meant to be run.
-    fn of(info: &'a str) -> Option<Self> {
+    fn parse(info: &'a str) -> Option<Self> {
         let mut words = info.split_whitespace();
         let language = words.next()?;
         let who = words.next().filter(|who| *who != "untyped")?;

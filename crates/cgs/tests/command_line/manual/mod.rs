@@ -31,13 +31,13 @@ const UNSHARE: [&str; 7] = [
     "--mount-proc",
 ];
 /// Time limit for one page in seconds, allowing for a busy machine.
-const LIMIT: &str = "180";
+const PAGE_TIMEOUT_SECS: &str = "180";
 /// Members of the services that are set up before a page starts.
 const MEMBERS: [&str; 4] = ["ada", "birch", "cedar", "helio"];
 /// Pages that are tested elsewhere: by `tests/cluster/guide.py`, which has a machine for each node, and by
 /// `tests/packages/test_guide.py`. The commands for tables and questions are in `tests/packages/answers.sh`, which runs
 /// a query engine.
-const ELSEWHERE: [&str; 6] = [
+const TESTED_ELSEWHERE: [&str; 6] = [
     "docs/tutorials/first-workload.md",
     "docs/tutorials/private-query.md",
     "docs/members/queries.md",
@@ -117,7 +117,7 @@ fn run(script: &str, directory: &Path, said: &File) -> bool {
 }
 
 /// Runs a page's code blocks. Panics with the full output if a block exits with a code that the page does not state.
-fn type_page(page: &str) {
+fn run_page(page: &str) {
     let scratch = tempfile::tempdir().unwrap();
     let log = scratch.path().join("said");
     let said = File::create(&log).unwrap();

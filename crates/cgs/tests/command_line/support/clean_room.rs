@@ -27,7 +27,7 @@ pub struct CleanRoom {
 }
 
 impl CleanRoom {
-    pub fn of(node: &Node) -> Self {
+    pub fn connect(node: &Node) -> Self {
         let canned = std::fs::read_to_string(genuine("caci/encryption/attestation.json")).unwrap();
         let canned: Value = serde_json::from_str(&canned).unwrap();
         let text = |name: &str| canned[name].as_str().unwrap();
@@ -67,7 +67,7 @@ impl CleanRoom {
     }
 
     /// Requests a key release at `path`, and returns the HTTP status.
-    pub fn ask(&self, path: &str) -> u16 {
+    pub fn request_status(&self, path: &str) -> u16 {
         self.send("POST", path, json!({})).status
     }
 

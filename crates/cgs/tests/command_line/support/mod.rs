@@ -32,18 +32,18 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 pub const CGS: &str = env!("CARGO_BIN_EXE_cgs");
-const START_WITHIN: Duration = Duration::from_secs(20);
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The exit code and captured output of a finished command.
 #[derive(Debug)]
-pub struct Finished {
+pub struct CommandOutput {
     pub code: i32,
     pub out: String,
     pub err: String,
 }
 
 impl Finished {
-    fn of(command: &mut Command) -> Self {
+    fn capture(command: &mut Command) -> Self {
         let output = command.output().unwrap();
         Self {
             code: output.status.code().unwrap_or(-1),
@@ -54,7 +54,7 @@ impl Finished {
 
     /// Asserts the exit code, and returns standard output followed by standard error.
     #[track_caller]
-    pub fn ended_with(self, code: i32) -> String {
+    pub fn expect_exit(self, code: i32) -> String {
         assert_eq!(self.code, code, "{self:#?}");
         format!("{}{}", self.out, self.err)
     }
@@ -68,7 +68,7 @@ impl Finished {
 }
 
 /// A test user who runs commands in `directory` and has a separate configuration directory.
-pub struct Person {
+pub struct TestUser {
     pub directory: PathBuf,
     /// The directory that holds this user's profiles.
     pub profiles: PathBuf,
@@ -125,7 +125,7 @@ impl Person {
     }
 
     /// Runs `cgs` with the whitespace-separated arguments in `line`.
-    pub fn say(&self, line: &str) -> Finished {
+    pub fn run_line(&self, line: &str) -> Finished {
         self.cgs(&line.split_whitespace().collect::<Vec<_>>())
     }
 
@@ -136,8 +136,8 @@ impl Person {
 
     /// Runs `cgs` with `--output json`, asserts that it succeeds and returns the parsed output.
     #[track_caller]
-    pub fn ask(&self, line: &str) -> Value {
-        self.say(&format!("{line} --output json")).json(0)
+    pub fn run_json(&self, line: &str) -> Value {
+        self.run_line(&format!("{line} --output json")).json(0)
     }
 
     /// Saves and selects a member profile for a service that is not running. `cgs login` refuses to save such a
@@ -162,7 +162,7 @@ impl Person {
     /// vote alone is enough.
     #[track_caller]
     pub fn decide(&self, line: &str) {
-        let decided = self.ask(&format!("{line} --vote"));
+        let decided = self.run_json(&format!("{line} --vote"));
         assert_eq!(decided["proposal"]["proposalState"], "Accepted", "{line}: {decided:#}");
     }
 
@@ -172,7 +172,8 @@ impl Person {
         for person in [self, other] {
             person.say(&format!("contract show {contract}")).ended_with(0);
         }
-        self.say(&format!("contract propose {contract} --vote")).ended_with(0);
+        self.run_line(&format!("contract propose {contract} --vote"))
+            .ended_with(0);
         other.say(&format!("contract vote {contract} --accept")).ended_with(0);
     }
 
@@ -185,7 +186,7 @@ impl Person {
 
     /// Invites, logs in and activates a member that has already been added.
     pub fn welcome(&self, name: &str) -> Self {
-        self.say(&format!("member invite {name} --file {name}.json"))
+        self.run_line(&format!("member invite {name} --file {name}.json"))
             .ended_with(0);
         let member = Self::new(&self.directory, &format!("profiles-{name}"));
         let keys = format!("--member-cert {name}_cert.pem --member-key {name}_privk.pem");
@@ -318,7 +319,7 @@ impl Node {
 
     /// Returns whether the node reports an opening or open service. Uses curl, which needs a tenth of the CPU time of
     /// `cgs` and so competes less with the starting node.
-    fn answers(&self) -> bool {
+    fn is_serving(&self) -> bool {
         if !self.directory.join("service_cert.pem").exists() {
             return false;
         }

@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 
 /// Time limit for a script, long enough for a busy machine. Without a limit, a script waiting for a node that failed to
 /// start would hang.
-const LIMIT: Duration = Duration::from_secs(180);
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A shell process whose whole process group is killed on drop.
 struct Shell(Child);

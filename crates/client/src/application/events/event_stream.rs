@@ -43,7 +43,7 @@ pub enum Update<T> {
 #[derive(Debug)]
 pub struct Follow<'a, T> {
     service: &'a Service,
-    source: Source,
+    source: StreamSource,
     /// The first seqno to request after a reconnect.
     next: u64,
     /// Sequence number and raw JSON of the last entry received.
@@ -54,7 +54,7 @@ pub struct Follow<'a, T> {
 }
 
 #[derive(Debug)]
-enum Source {
+enum StreamSource {
     Events {
         contract: String,
         id: Option<String>,
@@ -68,9 +68,9 @@ enum Source {
     },
 }
 
-impl Source {
+impl StreamSource {
     /// Returns the path of the event stream starting at sequence number `from`.
-    fn stream(&self, from: u64) -> Result<String> {
+    fn stream_path(&self, from: u64) -> Result<String> {
         self.path("/stream", from, None)
     }
 
@@ -107,7 +107,7 @@ impl Service {
     ) -> Result<Follow<'_, Event>> {
         let [id, scope] = [which.id, which.scope].map(|part| part.map(str::to_owned));
         self.follow(
-            Source::Events {
+            StreamSource::Events {
                 contract: contract.to_owned(),
                 id,
                 scope,
@@ -124,7 +124,7 @@ impl Service {
     /// See [`Self::events`].
     pub async fn follow_releases(&self, contract: &str, from: Option<u64>) -> Result<Follow<'_, Release>> {
         self.follow(
-            Source::Releases {
+            StreamSource::Releases {
                 contract: contract.to_owned(),
             },
             from,
@@ -139,7 +139,7 @@ impl Service {
     /// See [`Self::events`].
     pub async fn follow_result_steps(&self, contract: &str, from: Option<u64>) -> Result<Follow<'_, ResultStep>> {
         self.follow(
-            Source::ResultSteps {
+            StreamSource::ResultSteps {
                 contract: contract.to_owned(),
             },
             from,
@@ -147,13 +147,13 @@ impl Service {
         .await
     }
 
-    async fn follow<T>(&self, source: Source, from: Option<u64>) -> Result<Follow<'_, T>> {
+    async fn follow<T>(&self, source: StreamSource, from: Option<u64>) -> Result<Follow<'_, T>> {
         // Fix the starting sequence number now, so that no entry is missed if the first connection is lost.
         let next = match from {
             Some(from) => from,
             None => self.commit().await?.seqno + 1,
         };
-        let stream = Some(Stream::open(self, &source.stream(next)?).await?);
+        let stream = Some(Stream::open(self, &source.stream_path(next)?).await?);
         Ok(Follow {
             service: self,
             source,
@@ -205,7 +205,7 @@ impl<T: DeserializeOwned> Follow<'_, T> {
         self.service.check_stored_pin().await?;
         self.service.check_seen().await?;
         self.check_last_entry().await?;
-        Stream::open(self.service, &self.source.stream(self.next)?).await
+        Stream::open(self.service, &self.source.stream_path(self.next)?).await
     }
 
     /// Checks that the last received entry is still in the ledger. Entries carry no Raft view, so the entry's content
@@ -283,7 +283,7 @@ impl Stream {
                 .await
                 .map_err(|_| lost("the node stopped sending data"))?;
             self.lines
-                .add(&bytes?.ok_or_else(|| lost("the node closed the connection"))?)?;
+                .feed(&bytes?.ok_or_else(|| lost("the node closed the connection"))?)?;
         }
     }
 }
@@ -299,12 +299,12 @@ struct EventParser {
 }
 
 impl EventParser {
-    fn add(&mut self, bytes: &[u8]) -> Result<()> {
+    fn feed(&mut self, bytes: &[u8]) -> Result<()> {
         self.rest.extend_from_slice(bytes);
         while let Some(end) = self.rest.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = self.rest.drain(..=end).collect();
             let line = String::from_utf8(line).map_err(|why| ClientError::malformed(ENTRY, why))?;
-            self.line(line.trim_end_matches(['\r', '\n']));
+            self.parse_line(line.trim_end_matches(['\r', '\n']));
         }
         if self.rest.len() + self.data.len() > MAX_EVENT_BYTES {
             return Err(ClientError::TooLong {
@@ -315,7 +315,7 @@ impl EventParser {
         Ok(())
     }
 
-    fn line(&mut self, line: &str) {
+    fn parse_line(&mut self, line: &str) {
         let (field, value) = line.split_once(':').unwrap_or((line, ""));
         let value = value.strip_prefix(' ').unwrap_or(value);
         match field {
@@ -331,7 +331,7 @@ impl EventParser {
         let kind = std::mem::take(&mut self.kind);
         let data = std::mem::take(&mut self.data);
         match (kind.as_str(), self.seqno.take()) {
-            ("end", _) => self.ready.push_back(StreamEvent::End(refusal(data))),
+            ("end", _) => self.ready.push_back(StreamEvent::End(end_event_error(data))),
             ("", Some(seqno)) if !data.is_empty() => self.ready.push_back(StreamEvent::Entry { seqno, data }),
             _ => {}
         }
@@ -344,7 +344,7 @@ impl EventParser {
 
 /// Converts the data of a stream's final event into an error. The data is the body of the equivalent HTTP error
 /// response.
-fn refusal(data: String) -> ClientError {
+fn end_event_error(data: String) -> ClientError {
     Answer {
         status: 403,
         tx_id: None,
@@ -358,7 +358,7 @@ fn refusal(data: String) -> ClientError {
 mod tests {
     use super::*;
 
-    fn pieces(lines: &mut EventParser) -> Vec<String> {
+    fn drain_events(lines: &mut EventParser) -> Vec<String> {
         std::iter::from_fn(|| lines.take())
             .map(|next_event| match next_event {
                 StreamEvent::Entry { seqno, data } => format!("{seqno} {data}"),
@@ -374,8 +374,8 @@ mod tests {
         let expected = ["7 {\"a\":\"ü\"}", "9 2", "403 X: no."];
         for size in [1, 2, 7, text.len()] {
             let mut lines = EventParser::default();
-            text.as_bytes().chunks(size).for_each(|part| lines.add(part).unwrap());
-            assert_eq!(pieces(&mut lines), expected, "{size}");
+            text.as_bytes().chunks(size).for_each(|part| lines.feed(part).unwrap());
+            assert_eq!(drain_events(&mut lines), expected, "{size}");
         }
     }
 
@@ -383,7 +383,7 @@ mod tests {
     fn oversized_event_is_rejected() {
         let mut lines = EventParser::default();
         let part = vec![b'x'; 1 << 20];
-        let outcome = (0..8).map(|_| lines.add(&part)).find(Result::is_err);
+        let outcome = (0..8).map(|_| lines.feed(&part)).find(Result::is_err);
         assert!(outcome.is_some_and(|error| matches!(error, Err(ClientError::TooLong { .. }))));
     }
 }

@@ -10,7 +10,7 @@ use crate::{
     entry::Entry,
     signature::{NodeSignature, check_cose_form, cose_bytes},
     tables,
-    verify::{identity_chain::POST_QUANTUM, network::Network},
+    verify::{identity_chain::POST_QUANTUM, network::LedgerSigners},
 };
 
 /// Returns whether a transaction writes to a signature table, which makes it a signature transaction.
@@ -45,7 +45,11 @@ impl SignatureTx {
         let node = node
             .map(|json| Ok::<_, LedgerError>((NodeSignature::from_json(json)?, json.clone())))
             .transpose()?;
-        let cose = entry.public.map(tables::COSE_SIGNATURES).map(of_service).transpose()?;
+        let cose = entry
+            .public
+            .map(tables::COSE_SIGNATURES)
+            .map(service_cose_signature)
+            .transpose()?;
         let post_quantum = entry.public.get(tables::COSE_SIGNATURES, &POST_QUANTUM).flatten();
         let post_quantum = post_quantum.map(|json| cose_bytes(json)).transpose()?;
         let tree = entry.public.get(tables::TREE, &UNIT_KEY).flatten();
@@ -75,7 +79,7 @@ impl SignatureTx {
     }
 
     /// Returns whether the node's signature reports a committed transaction, which only CCF 1 and 2 do.
-    pub(super) fn names_commit(&self) -> bool {
+    pub(super) fn reports_commit(&self) -> bool {
         self.node()
             .is_some_and(|node| (node.commit_seqno, node.commit_view) != (0, 0))
     }
@@ -84,7 +88,7 @@ impl SignatureTx {
     /// signature covers them.
     ///
     /// `earlier` lists the previous signatures if this signature may come from CCF 1 or 2.
-    pub(super) fn check_form(&self, network: &Network, earlier: Option<&[TxId]>) -> Result {
+    pub(super) fn check_encoding(&self, network: &LedgerSigners, earlier: Option<&[TxId]>) -> Result {
         if self.claims_digest != [0; 32] {
             return Err(LedgerError::differs(
                 "claims digest of a signature",
@@ -120,8 +124,9 @@ impl SignatureTx {
         }
         let is_plain = node.hashed_nonce.len() == 64 && node.hashed_nonce.bytes().all(|digit| digit == b'0');
         let committed = TxId::new(node.commit_view, node.commit_seqno);
-        let names_one = earlier.is_some_and(|earlier| self.cose.is_none() && self.can_follow(committed, earlier));
-        if is_plain && (names_one || !self.names_commit()) {
+        let names_one =
+            earlier.is_some_and(|earlier| self.cose.is_none() && self.can_report_commit(committed, earlier));
+        if is_plain && (names_one || !self.reports_commit()) {
             return Ok(());
         }
         let field = "commit_seqno, commit_view and hashed_nonce of the signature";
@@ -132,7 +137,7 @@ impl SignatureTx {
     ///
     /// It must be a previous signature or, in later versions, the view's latest transaction, which comes after the
     /// previous signature.
-    fn can_follow(&self, committed: TxId, earlier: &[TxId]) -> bool {
+    fn can_report_commit(&self, committed: TxId, earlier: &[TxId]) -> bool {
         let after = earlier.last().map_or(0, |last| last.seqno);
         let is_latest = (after..self.tx_id.seqno).contains(&committed.seqno) && committed.view == self.tx_id.view;
         is_latest || earlier.contains(&committed)
@@ -170,7 +175,7 @@ fn only_value(writes: &MapWrites) -> Result<&Bytes> {
     value.ok_or_else(|| LedgerError::malformed(tables::SIGNATURES, "the transaction removes a signature"))
 }
 
-fn of_service(writes: &MapWrites) -> Result<Vec<u8>> {
+fn service_cose_signature(writes: &MapWrites) -> Result<Vec<u8>> {
     let known = [UNIT_KEY.as_slice(), POST_QUANTUM.as_slice()];
     if let Some(key) = writes.keys().find(|key| !known.contains(&key.as_ref())) {
         return Err(LedgerError::differs(

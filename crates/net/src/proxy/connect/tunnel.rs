@@ -65,7 +65,7 @@ impl Tunnel {
     }
 
     /// Returns and clears the error from the last failed connection through the proxy.
-    pub(crate) fn problem(&self) -> Option<String> {
+    pub(crate) fn take_error(&self) -> Option<String> {
         self.problem.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }
@@ -82,12 +82,12 @@ async fn accept(listener: UnixListener, way: Arc<(Proxy, Target)>, problem: Arc<
         // Accept connections from this process only, so that other programs cannot use the proxy credentials.
         let peer = client.peer_cred().ok().and_then(|peer| peer.pid());
         if peer.and_then(|pid| u32::try_from(pid).ok()) == Some(std::process::id()) {
-            tokio::spawn(carry(client, way.clone(), problem.clone()));
+            tokio::spawn(forward_connection(client, way.clone(), problem.clone()));
         }
     }
 }
 
-async fn carry(mut client: UnixStream, way: Arc<(Proxy, Target)>, problem: Arc<Mutex<Option<String>>>) {
+async fn forward_connection(mut client: UnixStream, way: Arc<(Proxy, Target)>, problem: Arc<Mutex<Option<String>>>) {
     let (proxy, target) = &*way;
     match proxy.connect(&target.host, target.port).await {
         Ok(mut server) => {

@@ -38,7 +38,7 @@ fn with_claims(rows: &[(&str, Value)]) -> Tx {
     tx
 }
 
-fn met(tx: &mut Tx, kind: Kind, claims: Value) -> Result<MatchedPolicy, PolicyMismatch> {
+fn match_claims(tx: &mut Tx, kind: Kind, claims: Value) -> Result<MatchedPolicy, PolicyMismatch> {
     let claims: Claims = claims.as_object().unwrap().clone().into_iter().collect();
     find_match(tx, "c", None, (kind.into(), &claims), 0).unwrap()
 }
@@ -61,27 +61,30 @@ fn d10_evidence_matches_only_policy_of_its_own_kind() {
         (Kind::Jwt, "oid"),
         (Kind::Cvm, "pcr4"),
     ] {
-        assert_eq!(met(&mut tx, kind, all.clone()).unwrap().name, "contract");
-        assert!(met(&mut tx, kind, endorsed(json!({own: all[own]}))).is_ok());
+        assert_eq!(match_claims(&mut tx, kind, all.clone()).unwrap().name, "contract");
+        assert!(match_claims(&mut tx, kind, endorsed(json!({own: all[own]}))).is_ok());
         let mut others = all.clone();
         others.as_object_mut().unwrap().remove(own);
         assert_eq!(
-            met(&mut tx, kind, others),
+            match_claims(&mut tx, kind, others),
             Err(PolicyMismatch::ClaimsDiffer),
             "{kind:?}"
         );
     }
     assert_eq!(
-        met(&mut with_claims(&[("oid", json!(["u"]))]), Kind::Caci, all.clone()),
+        match_claims(&mut with_claims(&[("oid", json!(["u"]))]), Kind::Caci, all.clone()),
         Err(PolicyMismatch::ClaimsDiffer)
     );
-    assert_eq!(met(&mut world(), Kind::Caci, all), Err(PolicyMismatch::NoPolicy));
+    assert_eq!(
+        match_claims(&mut world(), Kind::Caci, all),
+        Err(PolicyMismatch::NoPolicy)
+    );
 }
 
 #[test]
 fn policy_version_covers_only_claims_of_evidence_kind() {
     let version = |rows: &[(&str, Value)]| {
-        met(&mut with_claims(rows), Kind::Jwt, json!({"oid": "u", "tid": "t"}))
+        match_claims(&mut with_claims(rows), Kind::Jwt, json!({"oid": "u", "tid": "t"}))
             .unwrap()
             .version
     };
@@ -97,22 +100,22 @@ fn policy_version_covers_only_claims_of_evidence_kind() {
 const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
 
 /// The time at which the scheduled policy takes effect: one hour after [`NOW`].
-const FROM: (&str, u64) = ("2026-11-30T01:53:20Z", NOW + 3_600_000);
+const SWITCH_TIME: (&str, u64) = ("2026-11-30T01:53:20Z", NOW + 3_600_000);
 
-/// Sets up contract `c` with the policy `next` scheduled to take effect at [`FROM`].
-fn with_next(next: &Value) -> Tx {
+/// Sets up contract `c` with the policy `next` scheduled to take effect at [`SWITCH_TIME`].
+fn with_scheduled_policy(next: &Value) -> Tx {
     let mut tx = with_policy();
     tx.put("secrets-c", "active_s", r#"{"value":"v"}"#);
     tx.put(
         NEXT_POLICIES,
         "c",
-        json!({"from": FROM.0, "claims": next, "proposalId": "p"}).to_string(),
+        json!({"from": SWITCH_TIME.0, "claims": next, "proposalId": "p"}).to_string(),
     );
     commit(tx)
 }
 
 /// Requests the secret and, if it is released, asserts that the key release record passes an audit.
-fn ask(tx: &mut Tx, room: &CleanRoom, clock: u64) -> &'static str {
+fn request_secret(tx: &mut Tx, room: &CleanRoom, clock: u64) -> &'static str {
     let params = vec![("contractId", "c".to_owned()), ("secretName", "active_s".to_owned())];
     let asked = Input {
         params,
@@ -135,12 +138,15 @@ fn ask(tx: &mut Tx, room: &CleanRoom, clock: u64) -> &'static str {
 
 #[test]
 fn previous_workload_is_refused_after_policy_switch() {
-    let mut tx = with_next(&json!({"pcr4": [machine().register(4)]}));
+    let mut tx = with_scheduled_policy(&json!({"pcr4": [machine().register(4)]}));
     let earlier = container();
     let next = machine();
-    assert_eq!(ask(&mut tx, &earlier, FROM.1 - 1), "released");
-    assert_eq!(ask(&mut tx, &earlier, FROM.1), "VerifySnpAttestationFailed");
-    assert_eq!(ask(&mut tx, &next, FROM.1), "released");
+    assert_eq!(request_secret(&mut tx, &earlier, SWITCH_TIME.1 - 1), "released");
+    assert_eq!(
+        request_secret(&mut tx, &earlier, SWITCH_TIME.1),
+        "VerifySnpAttestationFailed"
+    );
+    assert_eq!(request_secret(&mut tx, &next, SWITCH_TIME.1), "released");
     // Delegations made by the previous workload lapse along with its own access.
     let data = json!({"type": "add", "claims": {HOST_DATA: "aa"}}).to_string();
     let params = [
@@ -162,14 +168,19 @@ fn previous_workload_is_refused_after_policy_switch() {
         kind: "secrets",
         id: "active_s",
     };
-    assert!(!find(&mut tx, "c", delegate, FROM.1 - 1).unwrap().claims.is_empty());
-    assert!(find(&mut tx, "c", delegate, FROM.1).unwrap().claims.is_empty());
+    assert!(
+        !find(&mut tx, "c", delegate, SWITCH_TIME.1 - 1)
+            .unwrap()
+            .claims
+            .is_empty()
+    );
+    assert!(find(&mut tx, "c", delegate, SWITCH_TIME.1).unwrap().claims.is_empty());
 }
 
 /// A scheduled policy replaces the previous policy's alternatives for every kind of evidence.
 #[test]
 fn tokens_accepted_by_previous_policy_are_refused_after_switch() {
-    let mut tx = with_next(&json!({HOST_DATA: ["aa"]}));
+    let mut tx = with_scheduled_policy(&json!({HOST_DATA: ["aa"]}));
     tx.put("public:ccf.gov.policies.cleanroom-c", "oid", r#"["o"]"#);
     let mut event = container().signed_request("{}");
     event["timestamp"] = "5".into();
@@ -182,25 +193,25 @@ fn tokens_accepted_by_previous_policy_are_refused_after_switch() {
         })
         .map(drop)
     };
-    put(FROM.1 - 1).unwrap();
-    assert_eq!(put(FROM.1).unwrap_err().code, "VerifyJwtAttestationFailed");
+    put(SWITCH_TIME.1 - 1).unwrap();
+    assert_eq!(put(SWITCH_TIME.1).unwrap_err().code, "VerifyJwtAttestationFailed");
 }
 
 #[test]
 fn clock_rollback_cannot_restore_old_policy_after_later_signature() {
-    let mut tx = with_next(&json!({HOST_DATA: ["aa"]}));
-    assert_eq!(ask(&mut tx, &container(), NOW), "released");
-    sign_at(&mut tx, "active", FROM.1);
-    assert_eq!(ask(&mut tx, &container(), NOW), "VerifySnpAttestationFailed");
+    let mut tx = with_scheduled_policy(&json!({HOST_DATA: ["aa"]}));
+    assert_eq!(request_secret(&mut tx, &container(), NOW), "released");
+    sign_at(&mut tx, "active", SWITCH_TIME.1);
+    assert_eq!(request_secret(&mut tx, &container(), NOW), "VerifySnpAttestationFailed");
 }
 
 #[test]
 fn audit_rejects_old_policy_release_dated_after_switch() {
-    let mut tx = with_next(&json!({HOST_DATA: ["aa"]}));
-    assert_eq!(ask(&mut tx, &container(), NOW), "released");
+    let mut tx = with_scheduled_policy(&json!({HOST_DATA: ["aa"]}));
+    assert_eq!(request_secret(&mut tx, &container(), NOW), "released");
     let mut record: Value = serde_json::from_slice(&tx.get(RELEASES, b"c").unwrap()).unwrap();
     assert_eq!(record["time"], "2026-11-30T00:53:20Z");
-    record["time"] = FROM.0.into();
+    record["time"] = SWITCH_TIME.0.into();
     assert!(
         inconsistency(&mut tx, "c", &record)
             .unwrap()
@@ -217,7 +228,7 @@ fn audit_rejects_old_policy_release_dated_after_switch() {
 }
 
 /// Returns a clean room on a simulated TDX machine whose collateral was issued on the day of [`NOW`].
-fn judged_today() -> CleanRoom {
+fn room_with_fresh_collateral() -> CleanRoom {
     let machine = TdxMachine::new(i64::try_from(NOW / 1000).unwrap()).unwrap();
     simulated::accept_root(&machine.root().id());
     let key = RsaKey::generate().unwrap();
@@ -232,7 +243,7 @@ fn judged_today() -> CleanRoom {
 }
 
 /// Sets up contract `c` with a policy that requires Intel TDX collateral to be at most 30 days old.
-fn with_limit_of_30_days() -> Tx {
+fn with_30_day_collateral_limit() -> Tx {
     let mut tx = with_policy();
     let policy = json!({"tdx-mrtd": ["ab".repeat(48)], "tdx-tcb-status": ["UpToDate"], "tdx-collateral-age": [30]});
     for (claim, values) in policy.as_object().unwrap() {
@@ -247,18 +258,21 @@ const DAY: u64 = 86_400_000;
 
 #[test]
 fn collateral_older_than_policy_limit_is_refused() {
-    let mut tx = with_limit_of_30_days();
-    let room = judged_today();
-    assert_eq!(ask(&mut tx, &room, NOW + 30 * DAY), "released");
-    assert_eq!(ask(&mut tx, &room, NOW + 31 * DAY), "VerifySnpAttestationFailed");
+    let mut tx = with_30_day_collateral_limit();
+    let room = room_with_fresh_collateral();
+    assert_eq!(request_secret(&mut tx, &room, NOW + 30 * DAY), "released");
     assert_eq!(
-        ask(&mut tx, &container(), NOW + 31 * DAY),
+        request_secret(&mut tx, &room, NOW + 31 * DAY),
+        "VerifySnpAttestationFailed"
+    );
+    assert_eq!(
+        request_secret(&mut tx, &container(), NOW + 31 * DAY),
         "released",
         "others have no such limit"
     );
     sign_at(&mut tx, "active", NOW + 31 * DAY);
     assert_eq!(
-        ask(&mut tx, &room, NOW),
+        request_secret(&mut tx, &room, NOW),
         "VerifySnpAttestationFailed",
         "a clock set back"
     );
@@ -266,8 +280,8 @@ fn collateral_older_than_policy_limit_is_refused() {
 
 #[test]
 fn audit_rechecks_collateral_age() {
-    let mut tx = with_limit_of_30_days();
-    assert_eq!(ask(&mut tx, &judged_today(), NOW), "released");
+    let mut tx = with_30_day_collateral_limit();
+    assert_eq!(request_secret(&mut tx, &room_with_fresh_collateral(), NOW), "released");
     let record: Value = serde_json::from_slice(&tx.get(RELEASES, b"c").unwrap()).unwrap();
     assert_eq!(
         (&record["time"], &record["evidenceDate"]),
@@ -285,14 +299,14 @@ fn audit_rechecks_collateral_age() {
 
 #[test]
 fn workload_charge_records_include_evidence_date() {
-    let mut tx = with_limit_of_30_days();
+    let mut tx = with_30_day_collateral_limit();
     tx.put(
         CONTRACT_TERMS,
         "c",
         r#"{"terms":{"budgets":[{"name":"privacy","most":5}]}}"#,
     );
     let mut tx = commit(tx);
-    let room = judged_today();
+    let room = room_with_fresh_collateral();
     let sent = room.signed_request(r#"{"amounts":{"privacy":1}}"#).to_string();
     let asked = input("contractId", "c", "", sent.as_bytes());
     let mut charge = |now| {
@@ -315,7 +329,7 @@ fn workload_charge_records_include_evidence_date() {
 
 #[test]
 fn scheduled_policy_is_reported_until_in_force() {
-    let mut tx = with_next(&json!({HOST_DATA: ["aa"]}));
+    let mut tx = with_scheduled_policy(&json!({HOST_DATA: ["aa"]}));
     let mut shown = |now: u64| {
         let asked = Input {
             now,
@@ -326,19 +340,22 @@ fn scheduled_policy_is_reported_until_in_force() {
     let before = shown(NOW);
     assert_eq!(
         before["next"],
-        json!({"from": FROM.0, "policy": {HOST_DATA: ["aa"]}, "proposalId": "p"})
+        json!({"from": SWITCH_TIME.0, "policy": {HOST_DATA: ["aa"]}, "proposalId": "p"})
     );
     assert!(before["policy"]["pcr4"].is_array());
-    assert_eq!(shown(FROM.1), json!({"proposalIds": [], "policy": {HOST_DATA: ["aa"]}}));
+    assert_eq!(
+        shown(SWITCH_TIME.1),
+        json!({"proposalIds": [], "policy": {HOST_DATA: ["aa"]}})
+    );
 }
 
 /// The constitution checks the request's date, which a party could backdate.
 #[test]
 fn keep_policy_proposal_is_rejected_after_switch() {
-    let mut tx = with_next(&json!({HOST_DATA: ["aa"]}));
+    let mut tx = with_scheduled_policy(&json!({HOST_DATA: ["aa"]}));
     let keep = json!({"actions": [{"name": "keep_clean_room_policy", "args": {"contractId": "c"}}]});
-    check_proposal(&mut tx, &keep, FROM.1 - 1).unwrap();
-    let why = check_proposal(&mut tx, &keep, FROM.1).unwrap_err();
+    check_proposal(&mut tx, &keep, SWITCH_TIME.1 - 1).unwrap();
+    let why = check_proposal(&mut tx, &keep, SWITCH_TIME.1).unwrap_err();
     assert_eq!((why.status, why.code), (400, "ProposalFailedToValidate"));
     assert!(
         why.message

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use crate::{
     attested::{
         admission::{self, PolicyVersion},
-        matching::{Dated, MatchingRules, as_written},
+        matching::{EvidenceAgeCheck, MatchingRules, parse_without_defaults},
     },
     option_status::{self, EXECUTION},
     records::JsonFields,
@@ -20,7 +20,7 @@ use crate::{
 
 /// Claims that are missing only if the evidence has no UVM endorsement. Any other missing claim could have come from a
 /// signed statement sent with the evidence.
-const ENDORSEMENT: [&str; 3] = ["uvm_endorsements-did", "uvm_endorsements-feed", "uvm_endorsements-svn"];
+const ENDORSEMENT_CLAIMS: [&str; 3] = ["uvm_endorsements-did", "uvm_endorsements-feed", "uvm_endorsements-svn"];
 
 /// Checks a [`crate::RELEASES`] record against the state on which it was written: consent must have been in place, and
 /// the policy that the clean room met must have had the recorded version. Returns a description of the first
@@ -40,7 +40,7 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
     };
     let (time, clock) = terms::recorded_time(record);
     let lineage = Lineage::read(tx, contract)?;
-    if let Some(judged) = terms::judged_at(tx, &lineage, clock)?
+    if let Some(judged) = terms::evaluation_time(tx, &lineage, clock)?
         && time != Some(judged)
     {
         return Ok(Some(
@@ -58,7 +58,7 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
         return Ok(Some(why.message));
     }
     let request = record.text("request");
-    let uptime = Instant::of_record(time.unwrap_or_default(), record).uptime;
+    let uptime = Instant::from_record(time.unwrap_or_default(), record).uptime;
     match terms::charge(tx, &lineage, (text("kind"), text("item")), request, (clock, uptime)) {
         Err(why) => return Ok(Some(why.message)),
         Ok(charge) if charge.is_repeat != record.get("repeated").is_some() => {
@@ -82,7 +82,7 @@ pub(crate) fn policy_difference(tx: &mut Tx, contract: &str, record: &Value, clo
     let text = |name: &str| record.text(name).unwrap_or_default();
     let policy = text("policy");
     let version = text("policyVersion");
-    let current = admission::versions(tx, contract, policy, MatchingRules::of_record(record), clock)?;
+    let current = admission::versions(tx, contract, policy, MatchingRules::from_record(record), clock)?;
     let Some(matched) = current.iter().find(|candidate| candidate.id == version) else {
         let current: Vec<&str> = current.iter().map(|candidate| candidate.id.as_str()).collect();
         return Ok(Some(format!(
@@ -101,7 +101,7 @@ pub(crate) fn policy_difference(tx: &mut Tx, contract: &str, record: &Value, clo
     let date = record.number("evidenceDate");
     let dated = date
         .filter(|_| time == Some(judged_at))
-        .map(|date| Dated { date, judged_at });
+        .map(|date| EvidenceAgeCheck { date, judged_at });
     Ok(match dated {
         Some(dated) if matched.admits_age(dated)? => None,
         Some(dated) => Some(format!(
@@ -124,7 +124,7 @@ pub fn policy_of(
     contract: &str,
     record: &Value,
 ) -> Result<Option<(&'static EvidenceKind, Map<String, Value>)>> {
-    let named = named_version(tx, contract, record, MatchingRules::of_record(record))?;
+    let named = recorded_policy_version(tx, contract, record, MatchingRules::from_record(record))?;
     Ok(named.map(|version| {
         let (kind, claims) = version.parts();
         (kind, claims.clone())
@@ -132,7 +132,12 @@ pub fn policy_of(
 }
 
 /// Returns the policy version that a record specifies, interpreted under `rules`.
-fn named_version(tx: &mut Tx, contract: &str, record: &Value, rules: MatchingRules) -> Result<Option<PolicyVersion>> {
+fn recorded_policy_version(
+    tx: &mut Tx,
+    contract: &str,
+    record: &Value,
+    rules: MatchingRules,
+) -> Result<Option<PolicyVersion>> {
     let text = |name: &str| record.text(name).unwrap_or_default();
     let (_, clock) = terms::recorded_time(record);
     let current = admission::versions(tx, contract, text("policy"), rules, clock)?;
@@ -154,7 +159,7 @@ pub fn unmet_claim(
     (kind, claims): (&EvidenceKind, &Claims),
 ) -> Result<Option<String>> {
     // A policy version mismatch is reported as a separate inconsistency.
-    let Some(matched) = named_version(tx, contract, record, MatchingRules::of_record(record))? else {
+    let Some(matched) = recorded_policy_version(tx, contract, record, MatchingRules::from_record(record))? else {
         return Ok(None);
     };
     let (of, policy) = matched.parts();
@@ -164,13 +169,13 @@ pub fn unmet_claim(
             kind.name, of.name
         )));
     }
-    let explained = explain(&[("", &as_written(policy)?)], &kind.claims(claims, true));
+    let explained = explain(&[("", &parse_without_defaults(policy)?)], &kind.claims(claims, true));
     let mut claims = explained
         .alternatives
         .into_iter()
         .flat_map(|alternative| alternative.claims);
-    let unmet =
-        claims.find(|claim| !claim.met && (claim.found.is_some() || ENDORSEMENT.contains(&claim.claim.as_str())));
+    let unmet = claims
+        .find(|claim| !claim.met && (claim.found.is_some() || ENDORSEMENT_CLAIMS.contains(&claim.claim.as_str())));
     Ok(unmet.map(|claim| match claim.found {
         Some(found) => format!("{} is {found}", claim.claim),
         None => format!("{} is missing", claim.claim),
@@ -180,7 +185,7 @@ pub fn unmet_claim(
 /// Returns whether a record was written before policies implied an endorser (D54) and delegates inherited voted claims (D55).
 #[must_use]
 pub fn is_under_earlier_rules(record: &Value) -> bool {
-    MatchingRules::of_record(record) == MatchingRules::AsWritten
+    MatchingRules::from_record(record) == MatchingRules::AsWritten
 }
 
 /// Describes what the current matching rules require in addition to the rules under which a record was written.
@@ -197,15 +202,18 @@ pub fn earlier_rules_gap(
     if !is_under_earlier_rules(record) {
         return Ok(None);
     }
-    let Some(earlier) = named_version(tx, contract, record, MatchingRules::AsWritten)? else {
+    let Some(earlier) = recorded_policy_version(tx, contract, record, MatchingRules::AsWritten)? else {
         return Ok(None);
     };
-    let Some(current) = named_version(tx, contract, record, MatchingRules::Current)? else {
+    let Some(current) = recorded_policy_version(tx, contract, record, MatchingRules::Current)? else {
         return Ok(Some("the current rules do not accept this delegate".into()));
     };
     let mut added = current.parts().1.clone();
     added.retain(|claim, values| earlier.parts().1.get(claim) != Some(values));
-    let explained = explain(&[("", &as_written(&added)?)], proven.unwrap_or(&Claims::new()));
+    let explained = explain(
+        &[("", &parse_without_defaults(&added)?)],
+        proven.unwrap_or(&Claims::new()),
+    );
     let claims = explained
         .alternatives
         .into_iter()

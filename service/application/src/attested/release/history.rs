@@ -1,13 +1,15 @@
 //! The endpoint that lists a contract's key release history.
 
-use handler::{Caller, Described, Input, Output};
+use handler::{Caller, Input, Output, ResponseSchema};
 use kv::Tx;
 use schemars::JsonSchema;
 use serde_json::{Map, Value};
 
 use crate::{
     authorisation::authorise,
-    history::{HistoryEndpoint, HistoryError, HistoryPage, WriteHistory, encode, recorded, respond_page},
+    history::{
+        HistoryEndpoint, HistoryError, HistoryPage, WriteHistory, encode_url_component, respond_page, to_page_entry,
+    },
     records::RELEASES,
 };
 
@@ -16,7 +18,7 @@ use crate::{
 pub const HISTORY: HistoryEndpoint = HistoryEndpoint {
     location,
     respond,
-    entry: |_, _, _, write| recorded(RELEASES, write),
+    entry: |_, _, _, write| to_page_entry(RELEASES, write),
     body: HistoryPage::<ListedRelease>::schema,
 };
 
@@ -81,6 +83,9 @@ fn location(input: &Input) -> (String, Vec<u8>) {
 /// Any error from [`authorise`]; 400 `InvalidQueryParameterValue`, identifying the parameter; a ledger error.
 fn respond(tx: &mut Tx, caller: &Caller, input: &Input, writes: &dyn WriteHistory) -> Result<Output, HistoryError> {
     authorise(tx, caller)?;
-    let path = format!("/app/contracts/{}/releases", encode(input.param("contractId")));
-    respond_page(input, writes, |write| recorded(RELEASES, write), &path, "")
+    let path = format!(
+        "/app/contracts/{}/releases",
+        encode_url_component(input.param("contractId"))
+    );
+    respond_page(input, writes, |write| to_page_entry(RELEASES, write), &path, "")
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::*;
 use crate::{
-    attested::{Caches, Dependency, Resolved},
+    attested::{Caches, Dependency, ResolvedDependency},
     testing::{bound_to, container, input, machine, refused, run_attested, with_policy},
 };
 
@@ -155,7 +155,7 @@ fn evidence_verification_is_cached_across_requests() {
     let ask = |tx: &mut Tx, body: &Value, proof: Option<Result<Proven, Rejection>>| {
         let mut context = AttestedContext::new(0, [0; 32], caches.clone());
         if let Some(outcome) = proof {
-            context.supply(Resolved::Evidence(Ok(VerifiedEvidence {
+            context.supply(ResolvedDependency::Evidence(Ok(VerifiedEvidence {
                 outcome: outcome.map(Arc::new),
                 nonce: None,
             })));
@@ -214,7 +214,7 @@ fn verify_with(tx: &mut Tx, body: &Value, proven: Option<Proven>, binding: KeyBi
         panic!("the handler needs the evidence verified")
     };
     let proven = proven.map_or_else(|| document.verify(&mut Verifier::new(1), &mut Trail::default()), Ok);
-    context.supply(Resolved::Evidence(Ok(VerifiedEvidence {
+    context.supply(ResolvedDependency::Evidence(Ok(VerifiedEvidence {
         outcome: proven.map(Arc::new),
         nonce,
     })));

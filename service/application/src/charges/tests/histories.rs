@@ -46,7 +46,7 @@ fn contract_renewed_after_recovery_requires_party_confirmation() {
     let mut tx = commit(tx);
     renew(&mut tx, 1, 1000);
     let data = json!({"amounts": {"privacy": 1}});
-    let charge = |tx: &mut Tx| send_to(tx, &renewed(1), NOW, None, &data, None);
+    let charge = |tx: &mut Tx| send_to(tx, &renewed_contract_id(1), NOW, None, &data, None);
     assert_eq!(refused(charge(&mut tx)), (503, "RecoveryNotConfirmed"));
     for party in ["active", OTHER] {
         tx.put(CONFIRMATIONS, party, recovery.clone());
@@ -79,7 +79,7 @@ proptest! {
                 Step::Charge { amount, request } => {
                     let id = format!("{request:02x}").repeat(16);
                     let data = json!({"amounts": {"privacy": amount}});
-                    match send_to(&mut tx, &renewed(renewals), now, None, &data, Some(&id)) {
+                    match send_to(&mut tx, &renewed_contract_id(renewals), now, None, &data, Some(&id)) {
                         Ok(answer) => {
                             prop_assert!(confirmed.iter().all(|is| *is), "it waits for the parties");
                             let repeated = answer.get("transactionId").is_some();
@@ -96,12 +96,12 @@ proptest! {
                 }
                 Step::Lost { amount } => {
                     let data = json!({"amounts": {"privacy": amount}});
-                    drop(send_to(&mut tx, &renewed(renewals), now, None, &data, None));
+                    drop(send_to(&mut tx, &renewed_contract_id(renewals), now, None, &data, None));
                     tx = Tx::new(before);
                 }
                 Step::Raise { by } => {
                     most += by;
-                    agree(&mut tx, renewals, most);
+                    put_renewed_terms(&mut tx, renewals, most);
                 }
                 Step::Renew => {
                     renewals += 1;

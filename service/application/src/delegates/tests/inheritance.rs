@@ -25,7 +25,7 @@ fn claims_of(room: &CleanRoom) -> Claims {
 }
 
 /// Requests the secret `x_s` and returns the key release record, or the error code.
-fn ask(tx: &mut Tx, room: &CleanRoom) -> Result<Value, &'static str> {
+fn request_secret(tx: &mut Tx, room: &CleanRoom) -> Result<Value, &'static str> {
     tx.put("secrets-c", "x_s", r#"{"value":"v"}"#);
     let input = Input {
         params: vec![("contractId", "c".into()), ("secretName", "x_s".into())],
@@ -72,8 +72,8 @@ fn as_earlier_version(mut record: Value) -> Value {
 #[test]
 fn d55_stored_delegate_inherits_from_policy_in_force() {
     let mut tx = with_delegated_container();
-    assert_eq!(ask(&mut tx, &container()).unwrap()["policy"], "secrets/x_s");
-    assert_eq!(ask(&mut tx, &unendorsed()), Err(REFUSED));
+    assert_eq!(request_secret(&mut tx, &container()).unwrap()["policy"], "secrets/x_s");
+    assert_eq!(request_secret(&mut tx, &unendorsed()), Err(REFUSED));
     assert_eq!(inactive(&mut tx), json!([]));
     for (claim, values, code) in [
         ("uvm_endorsements-svn", "[104]", REFUSED),
@@ -81,12 +81,12 @@ fn d55_stored_delegate_inherits_from_policy_in_force() {
         ("container-nonce-bound", "[true]", "NonceMissing"),
     ] {
         tx.put(POLICY, claim, values);
-        assert_eq!(ask(&mut tx, &container()), Err(code), "{claim}");
+        assert_eq!(request_secret(&mut tx, &container()), Err(code), "{claim}");
         tx.remove(POLICY, claim);
     }
 
     tx.remove(POLICY, HOST_DATA);
-    assert_eq!(ask(&mut tx, &container()), Err(REFUSED));
+    assert_eq!(request_secret(&mut tx, &container()), Err(REFUSED));
     assert_eq!(
         inactive(&mut tx),
         json!([{
@@ -123,11 +123,11 @@ fn d54_delegation_without_recorded_endorsement_admits_no_clean_room() {
         &claims,
         &json!({HOST_DATA: claims_of(&container())[HOST_DATA]}),
     );
-    assert_eq!(ask(&mut tx, &machine()), Err(REFUSED));
+    assert_eq!(request_secret(&mut tx, &machine()), Err(REFUSED));
     assert_eq!(get(&mut tx, "secrets", "x_s"), claims);
     assert!(inactive(&mut tx)[0]["reason"].to_string().contains("UVM endorsement"));
 
-    put(&mut tx, "secrets", "x_s", &adds("bb")).unwrap();
+    put(&mut tx, "secrets", "x_s", &add_host_data("bb")).unwrap();
     assert_eq!(get(&mut tx, "secrets", "x_s"), json!({HOST_DATA: ["bb"]}));
     assert_eq!(inactive(&mut tx), json!([]));
 }
@@ -137,7 +137,7 @@ fn d54_audit_applies_recorded_rules_and_flags_older_releases() {
     let kind = EvidenceKind::of_unnamed();
     let (endorsed, bare) = (claims_of(&container()), claims_of(&unendorsed()));
     for mut tx in [with_policy(), with_delegated_container()] {
-        let current = ask(&mut tx, &container()).unwrap();
+        let current = request_secret(&mut tx, &container()).unwrap();
         let earlier = as_earlier_version(current.clone());
         for record in [&current, &earlier] {
             assert_eq!(inconsistency(&mut tx, "c", record).unwrap(), None);
@@ -165,7 +165,7 @@ fn d54_audit_applies_recorded_rules_and_flags_older_releases() {
 #[test]
 fn d55_audit_accepts_delegate_of_unvoted_kind_only_under_old_rules() {
     let mut tx = with_delegated_container();
-    let current = ask(&mut tx, &container()).unwrap();
+    let current = request_secret(&mut tx, &container()).unwrap();
     let earlier = as_earlier_version(current.clone());
     tx.remove(POLICY, HOST_DATA);
     assert!(inconsistency(&mut tx, "c", &current).unwrap().is_some());

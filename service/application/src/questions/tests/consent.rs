@@ -19,12 +19,12 @@ impl World {
         });
         self.tx
             .put(USER_DOCUMENT.accepted, format!("c.{name}"), record.to_string());
-        self.set(owner, name, true);
+        self.set_granted(owner, name, true);
     }
 
     /// If `item` is a document, grants or withdraws consent to it. Otherwise stores or deletes the key of the table
     /// `item`.
-    fn set(&mut self, owner: &str, item: &str, is_granted: bool) {
+    fn set_granted(&mut self, owner: &str, item: &str, is_granted: bool) {
         let params = [
             ("contractId", "c"),
             ("documentId", item),
@@ -106,7 +106,7 @@ fn withdrawal_blocks_every_step_until_consent_is_restored() {
         world.ask("begun", 60).unwrap();
         world.begin("begun").unwrap();
 
-        world.set(&birch, item, false);
+        world.set_granted(&birch, item, false);
         for refusal in [
             refused(world.begin("asked")),
             refused(world.begin("begun")),
@@ -123,7 +123,7 @@ fn withdrawal_blocks_every_step_until_consent_is_restored() {
         let rejected = world.as_reviewer(results::reject, "unwanted", &rejection).unwrap();
         assert_eq!(rejected["state"], "Rejected");
 
-        world.set(&birch, item, true);
+        world.set_granted(&birch, item, true);
         // Four of the five questions were charged, each once.
         assert_eq!(world.begin("begun").unwrap()["left"], json!({"privacy": 800}));
         world.send(answer, "begun", &content("1")).unwrap();
@@ -139,8 +139,8 @@ fn unrelated_tables_do_not_block_a_question() {
     // The member `active` has not accepted the analysis.
     for (name, owner) in [("claims", birch.as_str()), ("people", &birch), ("in", "active")] {
         world.add_table(name, owner);
-        world.set(owner, &format!("c.{name}"), false);
-        world.set(owner, name, false);
+        world.set_granted(owner, &format!("c.{name}"), false);
+        world.set_granted(owner, name, false);
     }
     world.complete("q");
     assert_eq!(world.states(), ["Answered"]);
@@ -153,10 +153,10 @@ fn table_named_in_parameter_requires_consent() {
     let birch = world.birch.id.clone();
     world.add_table("claims", &birch);
     for table in ["patients", "claims"] {
-        let (caller, request) = world.signed(|world| &world.birch, table, &json!({"table": table}));
+        let (caller, request) = world.sign_question(|world| &world.birch, table, &json!({"table": table}));
         world.call(ask, &caller, table, &request).unwrap();
     }
-    world.set(&birch, "c.claims", false);
+    world.set_granted(&birch, "c.claims", false);
     assert_eq!(refused(world.begin("claims")), (403, DISABLED));
     world.begin("patients").unwrap();
 }

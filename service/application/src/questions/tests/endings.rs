@@ -9,7 +9,7 @@ use crate::runtime_options::{disable_contract, enable_contract};
 #[test]
 fn askers_list_restricts_questions_and_forbids_direct_runs() {
     let mut world = World::with_analysis(|birch| json!({"askers": [birch.id]}));
-    let (ada, request) = world.signed(|world| &world.ada, "a", &json!({"youngest": 60}));
+    let (ada, request) = world.sign_question(|world| &world.ada, "a", &json!({"youngest": 60}));
     let why = world.call(ask, &ada, "a", &request).unwrap_err();
     assert_eq!(why.code, "NotAsker");
     assert!(

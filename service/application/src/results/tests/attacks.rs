@@ -13,7 +13,7 @@ fn decisions_must_be_signed_for_this_result() {
     let share = world.share(|world| &world.hospital).0;
     let hospital = &world.hospital;
     let bank = &world.bank;
-    let impostor = Person {
+    let impostor = TestMember {
         id: hospital.id.clone(),
         key: SigningKey::generate(Curve::P384).unwrap(),
     };

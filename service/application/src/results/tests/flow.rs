@@ -161,7 +161,7 @@ fn every_step_has_receipt_and_passes_audit() {
     };
     audited(&mut world, &mut |world| drop(world.announce()));
     audited(&mut world, &mut |world| drop(world.share(|world| &world.owner)));
-    let people: [Who; 2] = [|world| &world.hospital, |world| &world.owner];
+    let people: [MemberSelector; 2] = [|world| &world.hospital, |world| &world.owner];
     let requests = people.map(|person| {
         let share = world.share(person).0;
         let mut request = world.decision(person, "approve");

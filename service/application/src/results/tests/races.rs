@@ -59,7 +59,7 @@ fn concurrent_withdrawal_blocks_approval_and_rejection() {
     let caller = member(&world.hospital.id);
     let id = world.bank.id.clone();
     let withdrawn = concurrent(&world, |tx| withdraw(tx, &id));
-    let decisions: [fn(&mut Tx, &Caller, &Value) -> Answer; 2] = [
+    let decisions: [fn(&mut Tx, &Caller, &Value) -> HandlerResult; 2] = [
         |tx, caller, request| run_on(tx, approve, caller, request),
         |tx, caller, request| run_on(tx, reject, caller, request),
     ];

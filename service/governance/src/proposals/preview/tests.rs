@@ -8,11 +8,11 @@ use super::*;
 use crate::{
     envelope::MessageType,
     proposals::{create, submit_ballot, validate},
-    testing::{Closures, Consortium, body, context, threw, with_scripts},
+    testing::{ClosureEngine, Consortium, body, context, threw, with_scripts},
 };
 
 /// Creates an open proposal and submits `ballots` on behalf of the first members, in order.
-fn proposed(consortium: &mut Consortium, engine: &Closures, ballots: &[&str]) -> String {
+fn create_open_proposal(consortium: &mut Consortium, engine: &ClosureEngine, ballots: &[&str]) -> String {
     let signed = consortium.signed(0, MessageType::Proposal, None, r#"{"actions":[]}"#);
     let mut tx = consortium.tx();
     let decided = with_scripts(engine, |scripts| {
@@ -37,7 +37,7 @@ fn proposed(consortium: &mut Consortium, engine: &Closures, ballots: &[&str]) ->
     id
 }
 
-fn preview_on(engine: &Closures, tx: &mut Tx, id: &str) -> Result<Value> {
+fn preview_on(engine: &ClosureEngine, tx: &mut Tx, id: &str) -> Result<Value> {
     let viewer = Viewer {
         member_id: "viewer",
         now: 7,
@@ -45,7 +45,7 @@ fn preview_on(engine: &Closures, tx: &mut Tx, id: &str) -> Result<Value> {
     with_scripts(engine, |scripts| preview(tx, id, viewer, scripts, &context())).map(|output| body(&output))
 }
 
-fn preview_of(consortium: &Consortium, engine: &Closures, id: &str) -> Value {
+fn preview_of(consortium: &Consortium, engine: &ClosureEngine, id: &str) -> Value {
     preview_on(engine, &mut consortium.tx(), id).unwrap()
 }
 
@@ -60,7 +60,7 @@ fn put(table: &str, key: &[u8], value: Option<&str>) -> TableWrite {
 #[test]
 fn preview_matches_later_decision() {
     let mut consortium = Consortium::active(2);
-    let engine = Closures::unanimous().with("apply", |call, tables| {
+    let engine = ClosureEngine::unanimous().with("apply", |call, tables| {
         let info: Value = serde_json::from_slice(
             &tables
                 .get(tables::PROPOSALS_INFO, call.arguments[1].as_str().unwrap().as_bytes())
@@ -81,7 +81,7 @@ fn preview_matches_later_decision() {
             effects: vec![Effect::ChunkLedger],
         })
     });
-    let id = proposed(&mut consortium, &engine, &["yes"]);
+    let id = create_open_proposal(&mut consortium, &engine, &["yes"]);
     let state = consortium.state.tx_id();
     let seen = preview_of(&consortium, &engine, &id);
     let [first, second] = [0, 1].map(|index| consortium.member(index).id.clone());
@@ -122,7 +122,7 @@ fn preview_matches_later_decision() {
 #[test]
 fn preview_omits_internal_tables() {
     let mut consortium = Consortium::active(1);
-    let engine = Closures::unanimous().with("apply", |_, tables| {
+    let engine = ClosureEngine::unanimous().with("apply", |_, tables| {
         let info: Value = serde_json::from_slice(&tables.get(tables::SERVICE_INFO, &UNIT_KEY).unwrap()).unwrap();
         let next = info["cert"].as_str().unwrap().to_owned();
         let effects = vec![
@@ -135,7 +135,7 @@ fn preview_omits_internal_tables() {
             effects,
         })
     });
-    let id = proposed(&mut consortium, &engine, &[]);
+    let id = create_open_proposal(&mut consortium, &engine, &[]);
     let mut tx = consortium.tx();
     let seen = preview_on(&engine, &mut tx, &id).unwrap();
     assert!(tx.has(tables::RECOVERY_SHARES, &UNIT_KEY), "shares would be issued");
@@ -162,8 +162,8 @@ fn preview_omits_internal_tables() {
 #[test]
 fn preview_reports_apply_failure() {
     let mut consortium = Consortium::active(1);
-    let engine = Closures::unanimous().with("apply", |_, _| Err(threw("Error: Member does not exist")));
-    let id = proposed(&mut consortium, &engine, &[]);
+    let engine = ClosureEngine::unanimous().with("apply", |_, _| Err(threw("Error: Member does not exist")));
+    let id = create_open_proposal(&mut consortium, &engine, &[]);
     let seen = preview_of(&consortium, &engine, &id);
     assert_eq!((&seen["wouldBe"], &seen["writes"]), (&json!("Failed"), &json!([])));
     assert_eq!(seen["failure"]["reason"], "Error: Member does not exist");
@@ -176,14 +176,14 @@ fn preview_lists_only_members_whose_votes_matter() {
     let mut consortium = Consortium::active(3);
     let needed = consortium.member(1).id.clone();
     let wanted = needed.clone();
-    let engine = Closures::unanimous().with("resolve", move |call, _| {
+    let engine = ClosureEngine::unanimous().with("resolve", move |call, _| {
         let votes = call.arguments[2].as_array().unwrap();
         let agreed = votes
             .iter()
             .any(|vote| vote["member_id"] == wanted.as_str() && vote["vote"] == true);
         crate::testing::value(json!(if agreed { "Accepted" } else { "Open" }))
     });
-    let id = proposed(&mut consortium, &engine, &["no"]);
+    let id = create_open_proposal(&mut consortium, &engine, &["no"]);
     let seen = preview_of(&consortium, &engine, &id);
     assert_eq!(
         (&seen["wouldBe"], &seen["waitingFor"]),
@@ -195,8 +195,8 @@ fn preview_lists_only_members_whose_votes_matter() {
 #[test]
 fn preview_reports_proposal_that_cannot_be_accepted() {
     let mut consortium = Consortium::active(2);
-    let engine = Closures::unanimous().with("resolve", |_, _| crate::testing::value(json!("Open")));
-    let id = proposed(&mut consortium, &engine, &["throws"]);
+    let engine = ClosureEngine::unanimous().with("resolve", |_, _| crate::testing::value(json!("Open")));
+    let id = create_open_proposal(&mut consortium, &engine, &["throws"]);
     let seen = preview_of(&consortium, &engine, &id);
     assert_eq!(
         (&seen["wouldBe"], seen["waitingFor"].as_array().unwrap().len()),

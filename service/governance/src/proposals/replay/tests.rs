@@ -9,8 +9,8 @@ const NOW: i64 = 1_750_000_000;
 const HOUR: i64 = 3600;
 
 /// Returns a member's request whose payload and signature are derived from `number`.
-fn request(created_at: i64, number: u8) -> Signed {
-    Signed {
+fn request(created_at: i64, number: u8) -> SignedRequest {
+    SignedRequest {
         created_at,
         signature: vec![number; 96],
         payload: vec![number].into(),
@@ -19,7 +19,7 @@ fn request(created_at: i64, number: u8) -> Signed {
 }
 
 /// Submits a proposal as a node does: checks for a replay, records the request and stores the proposal.
-fn propose(tx: &mut Tx, request: &Signed, now: i64) -> Result<(), ApiError> {
+fn propose(tx: &mut Tx, request: &SignedRequest, now: i64) -> Result<(), ApiError> {
     check(tx, request, now)?;
     let id = format!("p{}", hex::encode(fingerprint(request)));
     remember(tx, request, &fingerprint(request), &id)?;
@@ -33,7 +33,7 @@ fn propose(tx: &mut Tx, request: &Signed, now: i64) -> Result<(), ApiError> {
 }
 
 /// Returns a transaction in which one request has been signed and submitted at each of `dates`.
-fn with(dates: &[i64], window: u64) -> Tx {
+fn tx_with_requests(dates: &[i64], window: u64) -> Tx {
     let mut tx = Tx::new(State::default());
     set_window(&mut tx, window);
     for (number, created_at) in (1..).zip(dates) {
@@ -68,7 +68,7 @@ fn replayed_proposal_is_rejected() {
 
 #[test]
 fn request_older_than_median_is_rejected() {
-    let mut tx = with(&[NOW - 3 * HOUR, NOW - 2 * HOUR, NOW - HOUR], 100);
+    let mut tx = tx_with_requests(&[NOW - 3 * HOUR, NOW - 2 * HOUR, NOW - HOUR], 100);
     let error = propose(&mut tx, &request(NOW - 2 * HOUR - 1, 9), NOW).unwrap_err();
     assert_eq!(error.code, "ProposalCreatedTooLongAgo");
     let median = NOW - 2 * HOUR;
@@ -92,7 +92,7 @@ fn created_at_has_at_most_ten_digits() {
 
 #[test]
 fn only_recent_proposals_are_remembered() {
-    let mut tx = with(&[1, 2, 3, 4], 2);
+    let mut tx = tx_with_requests(&[1, 2, 3, 4], 2);
     let dates = |tx: &mut Tx, table| -> Vec<String> {
         tx.entries(table)
             .iter()
@@ -105,8 +105,8 @@ fn only_recent_proposals_are_remembered() {
 
 #[test]
 fn replay_protection_is_separate_for_each_member() {
-    let mut tx = with(&[MAX_CREATED_AT; 9], 1);
-    let other = Signed {
+    let mut tx = tx_with_requests(&[MAX_CREATED_AT; 9], 1);
+    let other = SignedRequest {
         created_at: 5,
         ..signed("m1")
     };
@@ -126,7 +126,7 @@ fn future_timestamps_do_not_block_later_proposals() {
     for (ahead, window) in [(1, 100), (3, 100), (120, 100), (1, 1), (2, 1), (5, 3)] {
         let mut dates = vec![NOW - HOUR];
         dates.extend((0..ahead).map(|index| NOW + 8 * HOUR + index));
-        let mut tx = with(&dates, window);
+        let mut tx = tx_with_requests(&dates, window);
         for number in 200..210 {
             let again = request(NOW + i64::from(number), number);
             propose(&mut tx, &again, NOW + i64::from(number)).unwrap();
@@ -144,7 +144,7 @@ fn future_timestamps_do_not_block_later_proposals() {
 fn future_dated_requests_cannot_be_replayed_later() {
     for window in [1, 2, 100] {
         let ahead = request(NOW + 8 * HOUR, 1);
-        let mut tx = with(&[ahead.created_at], window);
+        let mut tx = tx_with_requests(&[ahead.created_at], window);
         for number in 2..9 {
             propose(&mut tx, &request(NOW + i64::from(number), number), NOW + HOUR / 60).unwrap();
         }
@@ -160,7 +160,7 @@ fn future_dated_requests_cannot_be_replayed_later() {
 fn requests_older_than_window_are_rejected() {
     let seconds: Vec<i64> = (0..10).map(|index| NOW + index).collect();
     for window in [1, 2, 5] {
-        let mut tx = with(&seconds, window);
+        let mut tx = tx_with_requests(&seconds, window);
         for (number, created_at) in (1..).zip(&seconds) {
             let refused = code(propose(&mut tx, &request(*created_at, number), NOW + 10));
             assert!(
@@ -185,25 +185,25 @@ fn requests_older_than_window_are_rejected() {
 
 #[test]
 fn signature_malleability_does_not_bypass_replay_protection() {
-    let first = Signed {
+    let first = SignedRequest {
         signature: [[1; 48], [2; 48]].concat(),
         ..signed("m0")
     };
-    let turned = Signed {
+    let turned = SignedRequest {
         signature: [[1; 48], [3; 48]].concat(),
         ..first.clone()
     };
     assert_eq!(fingerprint(&first), fingerprint(&turned));
     for other in [
-        Signed {
+        SignedRequest {
             signature: [[4; 48], [2; 48]].concat(),
             ..first.clone()
         },
-        Signed {
+        SignedRequest {
             payload: "x".into(),
             ..first.clone()
         },
-        Signed {
+        SignedRequest {
             member_id: "m1".into(),
             ..first.clone()
         },

@@ -16,7 +16,7 @@ fn with_open(count: usize, bytes: usize) -> Consortium {
 
 #[test]
 fn open_proposal_count_is_limited_per_member() {
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let mut consortium = with_open(MAX_OPEN, 10);
     let error = propose_as(&mut consortium, &engine, 0, 100).unwrap_err();
     assert_eq!((error.status, error.code), (400, "TooManyOpenProposals"));
@@ -32,7 +32,7 @@ fn open_proposal_count_is_limited_per_member() {
 
 #[test]
 fn open_proposal_size_is_limited_per_member() {
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     propose_as(&mut with_open(2, MAX_OPEN_BYTES / 4), &engine, 0, 100).unwrap();
     let error = propose_as(&mut with_open(2, MAX_OPEN_BYTES / 2), &engine, 0, 100).unwrap_err();
     assert_eq!(error.code, "TooManyOpenProposals");
@@ -41,7 +41,7 @@ fn open_proposal_size_is_limited_per_member() {
 #[test]
 fn ballots_are_limited_in_size() {
     let mut consortium = Consortium::active(2);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let id = propose(&mut consortium, &engine);
     let error = vote(&mut consortium, &engine, &id, 0, &"x".repeat(33 << 10)).unwrap_err();
     assert_eq!((error.status, error.code), (400, "InvalidInput"));
@@ -55,7 +55,7 @@ fn ballots_are_limited_in_size() {
 fn total_ballot_size_is_limited_per_member() {
     // Each of these control characters takes six bytes when escaped in JSON.
     let ballot: &str = "\u{1}".repeat(32 << 10).leak();
-    let engine = Closures::unanimous().with(ballot, |_, _| value(json!(true)));
+    let engine = ClosureEngine::unanimous().with(ballot, |_, _| value(json!(true)));
     let mut consortium = with_open(7, 10);
     let id = |number: usize| hex::encode(crypto::sha256(&number.to_le_bytes()));
     for number in 0..5 {

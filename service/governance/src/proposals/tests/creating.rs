@@ -3,7 +3,7 @@ use super::*;
 #[test]
 fn proposal_is_created_voted_on_and_accepted() {
     let mut consortium = Consortium::active(2);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let created = propose_as(&mut consortium, &engine, 0, 100).unwrap();
     let id = created["proposalId"].as_str().unwrap().to_owned();
     assert_eq!(
@@ -30,7 +30,7 @@ fn proposal_is_created_voted_on_and_accepted() {
                "proposalState": "Accepted", "proposerId": m0, "voteFailures": {}})
     );
     assert_eq!(
-        engine.ran(),
+        engine.take_executed_scripts(),
         [
             "validate", "resolve", "yes", "resolve", "yes", "yes", "resolve", "apply"
         ]
@@ -44,7 +44,7 @@ fn proposal_is_created_voted_on_and_accepted() {
 #[test]
 fn proposal_creation_requires_exact_base_state() {
     let consortium = Consortium::active(1);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let signed = consortium.signed(0, MessageType::Proposal, None, PROPOSAL);
     let mut tx = consortium.tx();
     with_scripts(&engine, |scripts| {
@@ -57,7 +57,7 @@ fn proposal_creation_requires_exact_base_state() {
 #[test]
 fn validation_cannot_be_reused_for_other_proposal() {
     let consortium = Consortium::active(1);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let signed = consortium.signed(0, MessageType::Proposal, None, PROPOSAL);
     let other = consortium.signed(0, MessageType::Proposal, None, "{}");
     with_scripts(&engine, |scripts| {
@@ -91,7 +91,7 @@ fn invalid_proposals_are_refused() {
     ];
     for (outcome, status, message) in cases {
         let mut consortium = Consortium::active(1);
-        let engine = Closures::unanimous().with("validate", move |_, _| outcome.clone());
+        let engine = ClosureEngine::unanimous().with("validate", move |_, _| outcome.clone());
         let error = propose_as(&mut consortium, &engine, 0, 100).unwrap_err();
         assert_eq!((error.status, error.message.as_str()), (status, message));
     }
@@ -104,14 +104,14 @@ fn d04_validate_exceptions_are_bad_requests() {
         Err(ScriptError::TimeLimit),
     ] {
         let mut consortium = Consortium::active(1);
-        let engine = Closures::unanimous().with("validate", move |_, _| outcome.clone());
+        let engine = ClosureEngine::unanimous().with("validate", move |_, _| outcome.clone());
         let error = propose_as(&mut consortium, &engine, 0, 100).unwrap_err();
         assert_eq!((error.status, error.code), (400, "ProposalFailedToValidate"));
         assert!(error.message.starts_with("Failed to execute validation: "), "{error}");
     }
     let consortium = Consortium::active(1);
     let signed = consortium.signed(0, MessageType::Proposal, None, vec![0xff, 0xfe]);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let error = with_scripts(&engine, |scripts| validate(&mut consortium.tx(), &signed, scripts)).unwrap_err();
     assert_eq!((error.status, error.code), (400, "InvalidInput"));
 }
@@ -121,7 +121,7 @@ fn d04_validate_exceptions_are_bad_requests() {
 #[test]
 fn d04_proposals_must_be_portable_json() {
     let consortium = Consortium::active(1);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let deep = format!("{}{}", "[".repeat(200), "]".repeat(200));
     for (value, says) in [
         (deep.as_str(), "line 1 column"),
@@ -140,7 +140,7 @@ fn d04_proposals_must_be_portable_json() {
 #[test]
 fn ambiguous_proposals_are_refused() {
     let consortium = Consortium::active(1);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let refusal = |value: &str| {
         let payload = format!(r#"{{"actions":[{{"name":"x","args":{value}}}]}}"#);
         let signed = consortium.signed(0, MessageType::Proposal, None, payload);
@@ -185,7 +185,7 @@ fn ambiguous_proposals_are_refused() {
 #[test]
 fn inexact_fractions_are_refused_on_submission() {
     let consortium = Consortium::active(1);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     for (value, is_kept) in [
         ("9007199254740993.0", false),
         ("12345678901234567.89", false),
@@ -203,7 +203,7 @@ fn inexact_fractions_are_refused_on_submission() {
 #[test]
 fn resubmitted_proposal_is_rejected_as_replay() {
     let mut consortium = Consortium::active(1);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let id = propose(&mut consortium, &engine);
     let error = propose_as(&mut consortium, &engine, 0, 100).unwrap_err();
     assert_eq!(
@@ -216,7 +216,7 @@ fn resubmitted_proposal_is_rejected_as_replay() {
 fn scripts_receive_ccf_arguments() {
     // In addition to CCF's arguments, `resolve` receives the progress of the decision's waiting period.
     let mut consortium = Consortium::active(1);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let id = propose(&mut consortium, &engine);
     vote(&mut consortium, &engine, &id, 0, "yes").unwrap();
     let calls = engine.calls.lock().unwrap();
@@ -247,7 +247,7 @@ fn scripts_receive_ccf_arguments() {
 #[test]
 fn d39_script_time_comes_from_request_and_seed_from_proposal() {
     let mut consortium = Consortium::active(1);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let id = propose(&mut consortium, &engine);
     vote(&mut consortium, &engine, &id, 0, "yes").unwrap();
     let calls = engine.calls.lock().unwrap();
@@ -270,7 +270,7 @@ fn d39_script_time_comes_from_request_and_seed_from_proposal() {
 #[test]
 fn accepted_proposal_is_applied_with_its_effects() {
     let mut consortium = Consortium::active(1);
-    let engine = Closures::unanimous().with("apply", |call, tables| {
+    let engine = ClosureEngine::unanimous().with("apply", |call, tables| {
         let id = call.arguments[1].as_str().unwrap();
         let info = tables.get(tables::PROPOSALS_INFO, id.as_bytes()).unwrap();
         let info: ProposalInfo = serde_json::from_slice(&info).unwrap();

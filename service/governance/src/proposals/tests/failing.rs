@@ -6,7 +6,7 @@ use crate::{effects, testing::service_certificate};
 #[test]
 fn d19_failed_apply_records_only_vote_and_failure() {
     let mut consortium = Consortium::active(1);
-    let engine = Closures::unanimous().with("apply", |_, tables| {
+    let engine = ClosureEngine::unanimous().with("apply", |_, tables| {
         tables.get("public:ccf.gov.marker", b"k");
         Err(threw("Error: Member does not exist"))
     });
@@ -30,7 +30,7 @@ fn d19_failed_apply_records_only_vote_and_failure() {
 #[test]
 fn d19_failed_apply_keeps_reads_and_discards_writes() {
     let mut consortium = Consortium::active(1);
-    let engine = Closures::unanimous().with("apply", |_, tables| {
+    let engine = ClosureEngine::unanimous().with("apply", |_, tables| {
         assert!(tables.get("public:ccf.gov.marker", b"k").is_none());
         let write = TableWrite {
             table: "public:ccf.gov.x".into(),
@@ -90,7 +90,7 @@ fn apply_cannot_damage_essential_records() {
             key: key.to_vec(),
             value: value.map(Into::into),
         };
-        let engine = Closures::unanimous().with("apply", move |_, _| {
+        let engine = ClosureEngine::unanimous().with("apply", move |_, _| {
             Ok(ScriptOutcome {
                 value: Value::Null,
                 writes: vec![write.clone()],
@@ -147,7 +147,7 @@ fn apply_cannot_make_service_unrecoverable() {
             key,
             value: value.map(Into::into),
         };
-        let engine = Closures::unanimous().with("apply", move |_, _| {
+        let engine = ClosureEngine::unanimous().with("apply", move |_, _| {
             Ok(ScriptOutcome {
                 value: Value::Null,
                 writes: vec![write.clone()],
@@ -187,7 +187,7 @@ fn failed_resolve_leaves_proposal_undecided() {
         ),
     ] {
         let mut consortium = Consortium::active(1);
-        let engine = Closures::unanimous().with("resolve", move |_, _| outcome.clone());
+        let engine = ClosureEngine::unanimous().with("resolve", move |_, _| outcome.clone());
         let error = propose_as(&mut consortium, &engine, 0, 100).unwrap_err();
         assert_eq!((error.status, error.message.as_str()), (500, message));
     }
@@ -196,7 +196,7 @@ fn failed_resolve_leaves_proposal_undecided() {
 #[test]
 fn d41_ballot_exceeding_limit_is_marked_and_not_rerun() {
     let mut consortium = Consortium::active(3);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let id = propose(&mut consortium, &engine);
     let m0 = consortium.member(0).id.clone();
     let m1 = consortium.member(1).id.clone();
@@ -207,11 +207,11 @@ fn d41_ballot_exceeding_limit_is_marked_and_not_rerun() {
     );
     let info = stored_info(&consortium, &id);
     assert_eq!(info.limited_ballots[&m1].reason, "Operation took too long to complete.");
-    engine.ran();
+    engine.take_executed_scripts();
     vote(&mut consortium, &engine, &id, 0, "yes").unwrap();
-    assert_eq!(engine.ran(), ["yes", "resolve"]);
+    assert_eq!(engine.take_executed_scripts(), ["yes", "resolve"]);
     vote(&mut consortium, &engine, &id, 1, "loops").unwrap();
-    assert_eq!(engine.ran(), ["yes", "resolve"]);
+    assert_eq!(engine.take_executed_scripts(), ["yes", "resolve"]);
     let rejected = vote(&mut consortium, &engine, &id, 2, "no").unwrap();
     assert_eq!(rejected["finalVotes"].as_object().unwrap().len(), 2);
     assert_eq!(rejected["finalVotes"][&m0], true);
@@ -224,7 +224,7 @@ fn d41_ballot_exceeding_limit_is_marked_and_not_rerun() {
 #[test]
 fn d41_time_budget_is_shared_fairly_by_ballots_and_resolve() {
     let mut consortium = Consortium::active(4);
-    let engine = Closures::unanimous().with("later", |_, _| value(json!(true)));
+    let engine = ClosureEngine::unanimous().with("later", |_, _| value(json!(true)));
     let id = propose(&mut consortium, &engine);
     // Turn two previously submitted ballots into infinite loops. Their order does not matter.
     let mut tx = consortium.tx();
@@ -238,13 +238,13 @@ fn d41_time_budget_is_shared_fairly_by_ballots_and_resolve() {
     let index = (0..4).find(|index| consortium.member(*index).id == third).unwrap();
     vote(&mut consortium, &engine, &id, index, "yes").unwrap();
     assert_eq!(stored_info(&consortium, &id).limited_ballots.len(), 2);
-    assert_eq!(engine.ran().last().unwrap(), "resolve");
+    assert_eq!(engine.take_executed_scripts().last().unwrap(), "resolve");
 }
 
 #[test]
 fn busy_engine_returns_503() {
     let mut consortium = Consortium::active(1);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let id = propose(&mut consortium, &engine);
     let error = vote(&mut consortium, &engine, &id, 0, "busy").unwrap_err();
     assert_eq!((error.status, error.headers[0].0), (503, "retry-after"));

@@ -51,9 +51,9 @@ fn record_write(key: &[u8], record: Option<&str>) -> TableWrite {
 }
 
 /// Returns a mock constitution in which keywords in a proposal's text determine the outcome.
-fn constitution() -> Closures {
+fn constitution() -> ClosureEngine {
     let says = |call: &sandbox::Call, word: &str| call.arguments[0].as_str().unwrap().contains(word);
-    Closures::unanimous()
+    ClosureEngine::unanimous()
         .with("resolve", move |call, _| {
             let votes: Vec<bool> = call.arguments[2]
                 .as_array()
@@ -131,7 +131,7 @@ fn chosen<'a>(proposal: &prop::sample::Index, ids: &'a [String]) -> &'a str {
 }
 
 /// Executes one test step. A rejected step leaves the state unchanged.
-fn take(consortium: &mut Consortium, engine: &Closures, number: usize, step: &Step, ids: &mut Vec<String>) {
+fn run_step(consortium: &mut Consortium, engine: &ClosureEngine, number: usize, step: &Step, ids: &mut Vec<String>) {
     match step {
         Step::Create { text } => {
             let at = i64::try_from(number).unwrap();
@@ -163,9 +163,9 @@ fn take(consortium: &mut Consortium, engine: &Closures, number: usize, step: &St
     }
 }
 
-fn propose_text(consortium: &mut Consortium, engine: &Closures, created_at: i64, text: &str) -> String {
+fn propose_text(consortium: &mut Consortium, engine: &ClosureEngine, created_at: i64, text: &str) -> String {
     let payload = json!({ "actions": [text] }).to_string();
-    let signed = Signed {
+    let signed = SignedRequest {
         created_at,
         ..consortium.signed(0, MessageType::Proposal, None, payload)
     };
@@ -187,7 +187,7 @@ proptest! {
         let engine = constitution();
         let mut ids = Vec::new();
         for (number, step) in steps.iter().enumerate() {
-            take(&mut consortium, &engine, number, step, &mut ids);
+            run_step(&mut consortium, &engine, number, step, &mut ids);
             prop_assert_eq!(indexed(&consortium), open(&consortium));
         }
         let indexed: BTreeSet<String> = open_ids(&mut consortium.tx()).unwrap().into_iter().collect();
@@ -198,7 +198,7 @@ proptest! {
 /// Applies a proposal that overwrites or removes the record of another proposal, which is either open or rejected.
 fn apply_writes(is_open: bool, record: Option<&'static str>) -> (Consortium, String, Value) {
     let mut consortium = Consortium::active(1);
-    let engine = Closures::unanimous().with("apply", move |call, tables| {
+    let engine = ClosureEngine::unanimous().with("apply", move |call, tables| {
         let own = call.arguments[1].as_str().unwrap().as_bytes();
         let (other, _) = tables
             .entries(tables::PROPOSALS_INFO)
@@ -253,7 +253,7 @@ fn index_adds_proposals_reopened_by_scripts() {
 #[test]
 fn surplus_index_entries_are_ignored() {
     let mut consortium = Consortium::active(1);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let id = propose(&mut consortium, &engine);
     vote(&mut consortium, &engine, &id, 0, "yes").unwrap();
     let mut tx = consortium.tx();
@@ -266,7 +266,7 @@ fn surplus_index_entries_are_ignored() {
 #[test]
 fn index_entries_use_ccf_set_encoding() {
     let mut consortium = Consortium::active(1);
-    let id = propose(&mut consortium, &Closures::unanimous());
+    let id = propose(&mut consortium, &ClosureEngine::unanimous());
     assert_eq!(
         consortium.tx().get(OPEN_PROPOSALS, id.as_bytes()).unwrap(),
         UNIT_KEY.to_vec()
@@ -303,7 +303,7 @@ fn open_proposals_are_found_by_subject() {
         tx.put(OPEN_PROPOSALS, id, UNIT_KEY.to_vec());
     }
     consortium.commit(tx);
-    let about = |subject: &str| crate::proposals::about(&mut consortium.tx(), subject).unwrap();
+    let about = |subject: &str| crate::proposals::open_ids_for_subject(&mut consortium.tx(), subject).unwrap();
     assert_eq!(about("set_contract/contractId/trial"), ["escaped", "plain"]);
     assert_eq!(about("set_contract/contractId/x"), [""; 0]);
     assert_eq!(about("set_contract/documentId/trial"), [""; 0]);
@@ -312,7 +312,7 @@ fn open_proposals_are_found_by_subject() {
     let mut tx = consortium.tx();
     tx.put(tables::PROPOSALS, "plain", action("x"));
     consortium.commit(tx);
-    let about = |subject: &str| crate::proposals::about(&mut consortium.tx(), subject).unwrap();
+    let about = |subject: &str| crate::proposals::open_ids_for_subject(&mut consortium.tx(), subject).unwrap();
     assert_eq!(about("set_contract/contractId/trial"), ["escaped"]);
     assert_eq!(about("set_contract/contractId/x"), ["plain"]);
 }
@@ -338,7 +338,8 @@ fn large_open_proposals_are_not_reparsed_for_each_decision() {
         tx.put(OPEN_PROPOSALS, id, UNIT_KEY.to_vec());
     }
     consortium.commit(tx);
-    let find = || crate::proposals::about(&mut consortium.tx(), "set_contract/contractId/other").unwrap();
+    let find =
+        || crate::proposals::open_ids_for_subject(&mut consortium.tx(), "set_contract/contractId/other").unwrap();
     let time_search = || {
         let started = Instant::now();
         assert_eq!(find(), [""; 0]);

@@ -3,7 +3,7 @@ use super::*;
 #[test]
 fn d05_resolved_proposals_stay_readable() {
     let mut consortium = Consortium::active(1);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let first = propose(&mut consortium, &engine);
     vote(&mut consortium, &engine, &first, 0, "yes").unwrap();
     let second = propose_as(&mut consortium, &engine, 0, 101).unwrap()["proposalId"]
@@ -41,7 +41,7 @@ fn withdraw_by(consortium: &mut Consortium, id: &str, index: usize) -> Result<Va
 #[test]
 fn withdrawal_is_idempotent() {
     let mut consortium = Consortium::active(2);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let id = propose(&mut consortium, &engine);
     let m0 = consortium.member(0).id.clone();
     let m1 = consortium.member(1).id.clone();
@@ -65,7 +65,7 @@ fn withdrawal_is_idempotent() {
 #[test]
 fn resolved_proposal_cannot_be_withdrawn() {
     let mut consortium = Consortium::active(1);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let id = propose(&mut consortium, &engine);
     vote(&mut consortium, &engine, &id, 0, "yes").unwrap();
     let error = withdraw_by(&mut consortium, &id, 0).unwrap_err();
@@ -86,7 +86,7 @@ fn d06_withdrawing_unknown_proposal_returns_404() {
 #[test]
 fn d01_classic_api_includes_ballots() {
     let mut consortium = Consortium::active(2);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let id = propose(&mut consortium, &engine);
     vote(&mut consortium, &engine, &id, 1, "yes").unwrap();
     let classic_body = body(&classic(&mut consortium.tx(), &id).unwrap());
@@ -98,7 +98,7 @@ fn d01_classic_api_includes_ballots() {
 #[test]
 fn errors_identify_missing_resource() {
     let mut consortium = Consortium::active(1);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let id = propose(&mut consortium, &engine);
     let mut tx = consortium.tx();
     let unknown = "0".repeat(64);

@@ -6,7 +6,7 @@ use super::*;
 #[test]
 fn d06_duplicate_ballot_resolves_proposal_again() {
     let mut consortium = Consortium::active(2);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let id = propose(&mut consortium, &engine);
     vote(&mut consortium, &engine, &id, 0, "yes").unwrap();
     let mut tx = consortium.tx();
@@ -23,11 +23,11 @@ fn d06_duplicate_ballot_resolves_proposal_again() {
 #[test]
 fn duplicate_ballot_writes_nothing() {
     let mut consortium = Consortium::active(2);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let id = propose(&mut consortium, &engine);
     vote(&mut consortium, &engine, &id, 0, "yes").unwrap();
     let signed = consortium.signed(0, MessageType::Ballot, Some(&id), r#"{"ballot":"yes"}"#);
-    let signed = Signed {
+    let signed = SignedRequest {
         raw: "longer".into(),
         ..signed
     };
@@ -44,13 +44,18 @@ fn duplicate_ballot_writes_nothing() {
 fn standard_ballots_are_counted_without_running_scripts() {
     for (ballot, state) in [(ballots::ACCEPT, "Accepted"), (ballots::REJECT, "Rejected")] {
         let mut consortium = Consortium::active(2);
-        let engine = Closures::unanimous();
+        let engine = ClosureEngine::unanimous();
         let id = propose(&mut consortium, &engine);
         vote(&mut consortium, &engine, &id, 0, ballots::ACCEPT).unwrap();
-        engine.ran();
+        engine.take_executed_scripts();
         let decided = vote(&mut consortium, &engine, &id, 1, ballot).unwrap();
         assert_eq!(decided["proposalState"], state);
-        assert!(!engine.ran().iter().any(|script| script.contains("vote")));
+        assert!(
+            !engine
+                .take_executed_scripts()
+                .iter()
+                .any(|script| script.contains("vote"))
+        );
         let votes = stored_info(&consortium, &id).final_votes.unwrap();
         assert_eq!(votes[&consortium.member(1).id], ballot == ballots::ACCEPT);
     }
@@ -59,7 +64,7 @@ fn standard_ballots_are_counted_without_running_scripts() {
 #[test]
 fn conflicting_second_ballot_is_rejected() {
     let mut consortium = Consortium::active(2);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let id = propose(&mut consortium, &engine);
     vote(&mut consortium, &engine, &id, 0, "yes").unwrap();
     let error = vote(&mut consortium, &engine, &id, 0, "no").unwrap_err();
@@ -76,14 +81,14 @@ fn conflicting_second_ballot_is_rejected() {
 #[test]
 fn ballot_requires_open_proposal_and_matching_path() {
     let mut consortium = Consortium::active(2);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let unknown = "0".repeat(64);
     assert_eq!(
         vote(&mut consortium, &engine, &unknown, 0, "yes").unwrap_err().code,
         "ProposalNotFound"
     );
     let id = propose(&mut consortium, &engine);
-    let submit = |signed: &Signed, id: &str, member: &str| {
+    let submit = |signed: &SignedRequest, id: &str, member: &str| {
         let mut tx = consortium.tx();
         with_scripts(&engine, |scripts| {
             submit_ballot(&mut tx, signed, id, member, scripts, &context())
@@ -126,7 +131,7 @@ fn ballot_requires_open_proposal_and_matching_path() {
 #[test]
 fn d04_unusable_ballots_are_refused() {
     let mut consortium = Consortium::active(2);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let id = propose(&mut consortium, &engine);
     for ballot in ["broken", "empty"] {
         let error = vote(&mut consortium, &engine, &id, 0, ballot).unwrap_err();
@@ -139,7 +144,7 @@ fn d04_unusable_ballots_are_refused() {
 #[test]
 fn truthy_results_are_votes_and_failed_ballots_are_not() {
     let mut consortium = Consortium::active(3);
-    let engine = Closures::unanimous().with("resolve", |call, _| {
+    let engine = ClosureEngine::unanimous().with("resolve", |call, _| {
         let count = call.arguments[2].as_array().unwrap().len();
         value(json!(if count == 2 { "Rejected" } else { "Open" }))
     });
@@ -163,7 +168,7 @@ fn truthy_results_are_votes_and_failed_ballots_are_not() {
 #[test]
 fn d18_ballots_of_removed_members_are_not_run() {
     let mut consortium = Consortium::active(3);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let id = propose(&mut consortium, &engine);
     vote(&mut consortium, &engine, &id, 1, "yes").unwrap();
     let mut tx = consortium.tx();
@@ -179,7 +184,7 @@ fn d18_ballots_of_removed_members_are_not_run() {
 #[test]
 fn d20_activating_a_member_resolves_waiting_proposals() {
     let mut consortium = Consortium::active(1);
-    let engine = Closures::unanimous().with("resolve", |_, tables| {
+    let engine = ClosureEngine::unanimous().with("resolve", |_, tables| {
         let members = tables.entries(tables::MEMBERS_INFO);
         let waits = members
             .iter()
@@ -218,7 +223,7 @@ fn d20_activating_a_member_resolves_waiting_proposals() {
 #[test]
 fn d39_decision_is_recorded_with_triggering_request() {
     let mut consortium = Consortium::active(2);
-    let late = Closures::unanimous().with("resolve", |call, _| {
+    let late = ClosureEngine::unanimous().with("resolve", |call, _| {
         value(json!(if call.created_at_ms >= 1_700_000_000_000 + 5_000 {
             "Accepted"
         } else {
@@ -231,7 +236,7 @@ fn d39_decision_is_recorded_with_triggering_request() {
         let ballot = json!({ "ballot": "yes" }).to_string();
         let first = consortium.signed(0, MessageType::Ballot, Some(&id), ballot);
         let raw = format!("again after {later} s").into();
-        let signed = Signed {
+        let signed = SignedRequest {
             created_at: first.created_at + later,
             raw,
             ..first
@@ -257,10 +262,10 @@ fn d39_decision_is_recorded_with_triggering_request() {
 #[test]
 fn d39_decision_after_acknowledgement_is_recorded_with_it() {
     let mut consortium = Consortium::active(2);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let id = propose(&mut consortium, &engine);
     vote(&mut consortium, &engine, &id, 0, "yes").unwrap();
-    let engine = Closures::unanimous().with("resolve", |_, _| value(json!("Accepted")));
+    let engine = ClosureEngine::unanimous().with("resolve", |_, _| value(json!("Accepted")));
     let member = consortium.member(1).id.clone();
     let message = BASE64_STANDARD.encode(consortium.message(1, "ack", 77, b"{}"));
     let mut tx = consortium.tx();
@@ -287,7 +292,7 @@ fn d39_decision_after_acknowledgement_is_recorded_with_it() {
 #[test]
 fn removing_a_member_resolves_waiting_proposals() {
     let mut consortium = Consortium::active(3);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let id = propose(&mut consortium, &engine);
     for member in 0..2 {
         vote(&mut consortium, &engine, &id, member, "yes").unwrap();
@@ -326,7 +331,7 @@ fn removing_a_member_resolves_waiting_proposals() {
 #[test]
 fn open_proposals_are_listed_in_creation_order() {
     let mut consortium = Consortium::active(2);
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let made: Vec<String> = (100..110)
         .map(|at| {
             let shown = propose_as(&mut consortium, &engine, 0, at).unwrap();

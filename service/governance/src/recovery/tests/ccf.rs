@@ -57,7 +57,7 @@ fn assert_same(tx: &Tx, recorded: &WriteSet, table: &str) {
 }
 
 /// Decrypts a member's recovery share with the private key stored next to the test ledger.
-fn decrypted(id: &str, sealed: &str) -> Zeroizing<Vec<u8>> {
+fn decrypt_share(id: &str, sealed: &str) -> Zeroizing<Vec<u8>> {
     let read = |name: String| fs::read_to_string(folder().join("keys").join(name)).unwrap();
     let mut members = 0..3;
     let index = members
@@ -79,7 +79,7 @@ fn secrets(ledger: &[(TxId, WriteSet)], seqno: usize) -> LedgerSecrets {
     let shares: Vec<Share> = issued
         .encrypted_shares
         .iter()
-        .map(|(id, sealed)| Share::from_bytes(&decrypted(id, sealed)).unwrap())
+        .map(|(id, sealed)| Share::from_bytes(&decrypt_share(id, sealed)).unwrap())
         .collect();
     let wrapped = BASE64_STANDARD.decode(&issued.wrapped_latest_ledger_secret).unwrap();
     let records: Vec<_> = ledger[..seqno]
@@ -141,7 +141,7 @@ fn submitted_shares_are_encrypted_as_in_ccf() {
         .open_blob(b"", &BASE64_STANDARD.decode(stored).unwrap())
         .unwrap();
     let issued = record(&mut tx, tables::RECOVERY_SHARES)["encrypted_shares"][&id].clone();
-    assert_eq!(opened, decrypted(&id, issued.as_str().unwrap()));
+    assert_eq!(opened, decrypt_share(&id, issued.as_str().unwrap()));
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn submit_two(consortium: &mut Consortium, created: TxId) -> AesKey {
 
 #[test]
 fn service_can_be_recovered_twice() {
-    let (mut consortium, created) = waiting();
+    let (mut consortium, created) = service_waiting_for_shares();
     let secret = submit_two(&mut consortium, created);
     assert_eq!(secret, *ledger_secret().key());
     finish(&mut consortium, created, new_identity(), &[(1, secret.clone())]);
@@ -97,7 +97,7 @@ fn confirmation_requires_state_digest_requested_after_recovery() {
         let payload = json!({ "stateDigest": ROOT }).to_string().into();
         acknowledge(
             &mut tx,
-            &Signed {
+            &SignedRequest {
                 payload,
                 ..testing::signed(&id)
             },
@@ -222,7 +222,7 @@ fn unrecoverable_ledger_is_rejected_with_reason() {
     tx.put("public:t", "k", "v");
     unsigned.commit(tx);
     assert!(refusal(&unsigned, new).contains("the last transaction in the ledger, 2."));
-    let (mut unfinished, created) = waiting();
+    let (mut unfinished, created) = service_waiting_for_shares();
     sign(&mut unfinished, created.view);
     let text = refusal(&unfinished, &identity("CN=Third"));
     assert!(text.contains(&format!("an unfinished recovery that began at transaction {created}.")));
@@ -250,7 +250,7 @@ fn opening_requires_previous_and_next_identity() {
 
 #[test]
 fn recovery_cannot_complete_early_or_with_wrong_secrets() {
-    let (waiting, created) = waiting();
+    let (waiting, created) = service_waiting_for_shares();
     let mut recovering = open();
     let early = recover(&mut recovering, new_identity());
     let attempt = |consortium: &Consortium, versions: &[u64]| {
@@ -284,7 +284,7 @@ fn recovery_cannot_complete_early_or_with_wrong_secrets() {
 
 #[test]
 fn shares_holders_and_threshold_are_frozen_during_recovery() {
-    let (waiting, _) = waiting();
+    let (waiting, _) = service_waiting_for_shares();
     let mut recovering = open();
     recover(&mut recovering, new_identity());
     for consortium in [&waiting, &recovering] {

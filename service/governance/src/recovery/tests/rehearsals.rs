@@ -6,7 +6,7 @@ use crate::testing::body;
 /// Runs a recovery drill as `member`, using the proof derived from `share`.
 fn rehearse_with(consortium: &Consortium, member: &str, share: &[u8]) -> (Tx, Result<Output, ApiError>) {
     let proof = hex::encode(Share::from_bytes(share).unwrap().proof());
-    let signed = Signed {
+    let signed = SignedRequest {
         msg_type: MessageType::Rehearsal,
         payload: json!({ "proof": proof }).to_string().into(),
         ..testing::signed(member)

@@ -1,7 +1,7 @@
 use super::*;
 use crate::{
     proposals,
-    testing::{Closures, with_scripts},
+    testing::{ClosureEngine, with_scripts},
 };
 
 const MERKLE_ROOT: [u8; 32] = [8; 32];
@@ -13,12 +13,12 @@ fn proposal(previous: &str, next: &str) -> String {
 
 /// Submits a proposal as member 0 and a ballot as member 1. Returns the proposal ID.
 fn propose_and_vote(consortium: &mut Consortium, text: &str, created_at: i64) -> String {
-    let engine = Closures::unanimous();
+    let engine = ClosureEngine::unanimous();
     let view = consortium.state.tx_id().view;
     let payload = text.to_owned();
     let signature = created_at.to_be_bytes().to_vec();
     let signed = consortium.signed(0, MessageType::Proposal, None, payload);
-    let signed = Signed {
+    let signed = SignedRequest {
         created_at,
         signature,
         raw: b"signed proposal"[..].into(),

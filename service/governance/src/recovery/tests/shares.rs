@@ -54,7 +54,7 @@ fn without_digests(consortium: &mut Consortium, created: TxId) {
 
 #[test]
 fn response_counts_shares_and_ignores_duplicates() {
-    let (mut consortium, created) = waiting();
+    let (mut consortium, created) = service_waiting_for_shares();
     let [ada, bob, eve] = ids(&consortium);
     let shares = [&ada, &bob, &eve].map(|id| share_of(&mut consortium.tx(), id));
     let (tx, first) = submit(&consortium, created, &ada, &shares[0]);
@@ -112,7 +112,7 @@ fn response_counts_shares_and_ignores_duplicates() {
 
 #[test]
 fn wrong_share_is_rejected_immediately_with_member_id() {
-    let (consortium, created) = waiting();
+    let (consortium, created) = service_waiting_for_shares();
     let [ada, bob, _] = ids(&consortium);
     let mut share = share_of(&mut consortium.tx(), &bob);
     let (status, code, text) = refusal(&consortium, created, &ada, &share);
@@ -135,7 +135,7 @@ fn wrong_share_is_rejected_immediately_with_member_id() {
 
 #[test]
 fn submission_by_member_without_share_is_rejected() {
-    let (mut consortium, created) = waiting();
+    let (mut consortium, created) = service_waiting_for_shares();
     without_digests(&mut consortium, created);
     let [ada, ..] = ids(&consortium);
     let share = share_of(&mut consortium.tx(), &ada);
@@ -150,7 +150,7 @@ fn submission_by_member_without_share_is_rejected() {
 
 #[test]
 fn wrong_share_without_digest_discards_all_shares_at_threshold() {
-    let (mut consortium, created) = waiting();
+    let (mut consortium, created) = service_waiting_for_shares();
     without_digests(&mut consortium, created);
     let [ada, bob, _] = ids(&consortium);
     let right = [&ada, &bob].map(|id| share_of(&mut consortium.tx(), id));
@@ -181,7 +181,7 @@ fn wrong_share_without_digest_discards_all_shares_at_threshold() {
 #[test]
 fn stale_share_digests_are_ignored() {
     // Simulate an older version of cgs reissuing the shares without updating the digests.
-    let (mut consortium, created) = waiting();
+    let (mut consortium, created) = service_waiting_for_shares();
     let mut tx = consortium.tx();
     let stored = tx.get(tables::RECOVERY_SHARES, &UNIT_KEY).unwrap();
     tx.put(tables::RECOVERY_SHARES, UNIT_KEY.to_vec(), stored);
@@ -256,7 +256,7 @@ fn request_is_validated_before_share() {
             "Service is not waiting for recovery shares."
         )
     );
-    let (consortium, created) = waiting();
+    let (consortium, created) = service_waiting_for_shares();
     let secret = new_secret(created.seqno);
     let context = ServiceContext {
         ledger_secret: &secret,
@@ -264,7 +264,7 @@ fn request_is_validated_before_share() {
     };
     let attempt = |payload: &str, path: &str| {
         let payload = payload.to_owned().into();
-        let signed = Signed {
+        let signed = SignedRequest {
             msg_type: MessageType::RecoveryShare,
             payload,
             ..testing::signed(&ada)

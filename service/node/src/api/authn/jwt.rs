@@ -57,7 +57,7 @@ type Lookup<'a> = dyn FnMut(&'static str, &str) -> Option<Bytes> + 'a;
 /// Returns the reason for rejection, in CCF's wording where CCF has the same check. If several issuers use the same key
 /// ID, the reason is for the last issuer tried.
 pub fn verify(token: &str, records: &mut Lookup<'_>, now: i64) -> Result<Token, String> {
-    let parsed = Parsed::of(token)?;
+    let parsed = UnverifiedToken::parse(token)?;
     let keys = records(tables::JWT_PUBLIC_SIGNING_KEYS_METADATA, &parsed.kid);
     let keys = keys.and_then(|value| key_records(&value).ok()).unwrap_or_default();
     let mut reason = format!("JWT signing key not found for kid {}", parsed.kid);
@@ -67,7 +67,7 @@ pub fn verify(token: &str, records: &mut Lookup<'_>, now: i64) -> Result<Token, 
         match checked {
             Ok(()) => {
                 let of_entra = is_entra(&record.issuer) && is_entra(&parsed.iss);
-                let Parsed { header, payload, .. } = parsed;
+                let UnverifiedToken { header, payload, .. } = parsed;
                 return Ok(Token {
                     key_issuer: record.issuer,
                     of_entra,
@@ -81,7 +81,7 @@ pub fn verify(token: &str, records: &mut Lookup<'_>, now: i64) -> Result<Token, 
     Err(reason)
 }
 
-fn check_with(record: &KeyRecord, token: &Parsed<'_>, now: i64) -> Result<(), String> {
+fn check_with(record: &KeyRecord, token: &UnverifiedToken<'_>, now: i64) -> Result<(), String> {
     let key = PeerPublicKey::from_spki_der(&record.public_key);
     let verified = key.and_then(|key| key.verify(token.algorithm, token.signed.as_bytes(), &token.signature));
     verified.map_err(|_| "Signature verification failed")?;
@@ -102,7 +102,7 @@ fn check_with(record: &KeyRecord, token: &Parsed<'_>, now: i64) -> Result<(), St
 
 /// Checks the `aud` claim (RFC 7519 section 4.1.3) if the members have approved audiences for the issuer, so that
 /// tokens meant for another service are rejected.
-fn check_audience(issuer: &str, token: &Parsed<'_>, voted: Option<Bytes>) -> Result<(), String> {
+fn check_audience(issuer: &str, token: &UnverifiedToken<'_>, voted: Option<Bytes>) -> Result<(), String> {
     let Some(voted) = voted else { return Ok(()) };
     let voted: Vec<String> = serde_json::from_slice(&voted)
         .map_err(|why| format!("Cannot read the approved audiences for issuer {issuer}: {why}"))?;
@@ -133,7 +133,7 @@ fn check_audience(issuer: &str, token: &Parsed<'_>, voted: Option<Bytes>) -> Res
     ))
 }
 
-fn check_times(token: &Parsed<'_>, now: i64) -> Result<(), String> {
+fn check_times(token: &UnverifiedToken<'_>, now: i64) -> Result<(), String> {
     if let Some(nbf) = token.nbf.filter(|nbf| now < *nbf) {
         return Err(format!(
             "Current time {now} is before token's Not Before (nbf) claim optional({nbf})"
@@ -153,7 +153,7 @@ fn check_times(token: &Parsed<'_>, now: i64) -> Result<(), String> {
 /// Returns the issuers that may have signed the request's token with a new key. These issuers have automatic key
 /// refresh, and none of their fetched keys matches the token's key ID. The token's signature is not verified.
 pub(crate) fn issuers_of_new_key(headers: &HeaderMap, state: &State, now: i64) -> Vec<String> {
-    let token = bearer(headers).and_then(Parsed::of);
+    let token = bearer(headers).and_then(UnverifiedToken::parse);
     let Some(token) = token.ok().filter(|token| check_times(token, now).is_ok()) else {
         return Vec::new();
     };
@@ -192,10 +192,10 @@ pub(crate) fn issuers_of_new_key(headers: &HeaderMap, state: &State, now: i64) -
 
 // Parsing.
 
-type Members = Map<String, Value>;
+type JsonObject = Map<String, Value>;
 
 /// A well-formed token whose signature and claims have not been verified.
-struct Parsed<'a> {
+struct UnverifiedToken<'a> {
     algorithm: Scheme,
     kid: String,
     iss: String,
@@ -203,15 +203,15 @@ struct Parsed<'a> {
     /// Expiration time, in Unix seconds.
     exp: i64,
     nbf: Option<i64>,
-    header: Members,
-    payload: Members,
+    header: JsonObject,
+    payload: JsonObject,
     /// The JWS signing input: encoded header and payload.
     signed: &'a str,
     signature: Vec<u8>,
 }
 
-impl<'a> Parsed<'a> {
-    fn of(token: &'a str) -> Result<Self, String> {
+impl<'a> UnverifiedToken<'a> {
+    fn parse(token: &'a str) -> Result<Self, String> {
         if token.len() > MAX_TOKEN_BYTES {
             return Err(format!(
                 "Malformed JWT: the token is {} bytes long, but the limit is {MAX_TOKEN_BYTES} bytes",
@@ -249,7 +249,7 @@ fn parts(token: &str) -> Option<(&str, &str, &str, &str)> {
     (!payload.contains('.')).then_some((signed, header, payload, signature))
 }
 
-fn read_header(header: &Members) -> Result<(Scheme, String), String> {
+fn read_header(header: &JsonObject) -> Result<(Scheme, String), String> {
     let alg = require(header, "alg")?;
     let algorithm = match alg.as_str() {
         Some("RS256") => Scheme::RS256,
@@ -263,20 +263,20 @@ fn read_header(header: &Members) -> Result<(Scheme, String), String> {
     Ok((algorithm, text(header, "kid")?.unwrap_or_default()))
 }
 
-fn require<'a>(object: &'a Members, field: &str) -> Result<&'a Value, String> {
+fn require<'a>(object: &'a JsonObject, field: &str) -> Result<&'a Value, String> {
     object
         .get(field)
         .ok_or_else(|| format!("At #/: Missing required field '{field}' in object: {}", sorted(object)))
 }
 
 /// Serialises a JSON object with its members sorted by name.
-fn sorted(object: &Members) -> String {
+fn sorted(object: &JsonObject) -> String {
     let mut object = object.clone();
     object.sort_keys();
     Value::Object(object).to_string()
 }
 
-fn text(object: &Members, field: &str) -> Result<Option<String>, String> {
+fn text(object: &JsonObject, field: &str) -> Result<Option<String>, String> {
     let Some(value) = object.get(field) else {
         return Ok(None);
     };
@@ -287,13 +287,13 @@ fn text(object: &Members, field: &str) -> Result<Option<String>, String> {
 }
 
 /// Reads a NumericDate (RFC 7519 section 2), ignoring fractions of a second.
-fn seconds(object: &Members, field: &str) -> Result<Option<i64>, String> {
+fn seconds(object: &JsonObject, field: &str) -> Result<Option<i64>, String> {
     /// 2^53, up to which an `f64` represents every integer exactly.
-    const LATEST: f64 = 9_007_199_254_740_992.0;
+    const MAX_SECONDS: f64 = 9_007_199_254_740_992.0;
     let Some(value) = object.get(field) else {
         return Ok(None);
     };
-    let seconds = value.as_f64().filter(|seconds| (0.0..=LATEST).contains(seconds));
+    let seconds = value.as_f64().filter(|seconds| (0.0..=MAX_SECONDS).contains(seconds));
     let seconds = seconds.ok_or_else(|| format!("At #/{field}: Not a time in seconds: {value}"))?;
     #[expect(
         clippy::cast_possible_truncation,
@@ -304,7 +304,7 @@ fn seconds(object: &Members, field: &str) -> Result<Option<i64>, String> {
 
 /// Decodes a token's header or payload as a JSON object. A malformed part is reported as the caller's error, whereas
 /// Azure CGS responds with 500 (D4).
-fn object(part: &str, text: &str) -> Result<Members, String> {
+fn object(part: &str, text: &str) -> Result<JsonObject, String> {
     let bytes = decode(part, text)?;
     if std::str::from_utf8(&bytes).is_err() {
         return Err(format!("Malformed JWT: the {part} is not UTF-8"));

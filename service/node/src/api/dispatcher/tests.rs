@@ -39,13 +39,13 @@ use crate::{
 };
 
 /// The table to which the mock `apply` script writes the renewed certificate.
-const MADE: &str = "public:ccf.gov.made";
+const RENEWED_CERTIFICATE_TABLE: &str = "public:ccf.gov.made";
 
 /// A mock script engine. Every proposal is valid, resolves as accepted after the number of milliseconds in its `takes`
 /// field, and renews the service certificate.
-struct NoScripts;
+struct MockScriptEngine;
 
-impl Engine for NoScripts {
+impl Engine for MockScriptEngine {
     fn run(&self, _: &str, call: &Call, tables: &mut dyn Tables, _: &mut Budget) -> Result<ScriptOutcome, ScriptError> {
         let mut value = Value::Null;
         let mut writes = Vec::new();
@@ -63,7 +63,7 @@ impl Engine for NoScripts {
                 };
                 let made = tables.certificate(&wanted).unwrap().into_bytes();
                 writes.push(TableWrite {
-                    table: MADE.into(),
+                    table: RENEWED_CERTIFICATE_TABLE.into(),
                     key: b"k".to_vec(),
                     value: Some(made),
                 });
@@ -166,7 +166,7 @@ fn signer(identity: &Identity) -> Signer {
     }
 }
 
-fn start_of(config: &Config) -> &Start {
+fn start_config(config: &Config) -> &Start {
     let CommandKind::Start(start) = &config.command.kind else {
         panic!("not a start")
     };
@@ -175,7 +175,7 @@ fn start_of(config: &Config) -> &Start {
 
 /// Creates a service that is not yet open and has one member in the Accepted state.
 async fn world() -> World {
-    world_with(Arc::new(NoScripts)).await
+    world_with(Arc::new(MockScriptEngine)).await
 }
 
 async fn world_with(engine: Arc<dyn Engine>) -> World {
@@ -183,7 +183,7 @@ async fn world_with(engine: Arc<dyn Engine>) -> World {
     let (config, member, member_key) = configuration(&directory);
     let config = Arc::new(config);
     let names = ["iPAddress:127.0.0.1".to_owned()];
-    let start = start_of(&config);
+    let start = start_config(&config);
     let identity = Arc::new(
         create::identity(
             &config,
@@ -196,8 +196,8 @@ async fn world_with(engine: Arc<dyn Engine>) -> World {
     );
     let node = NodeInfo {
         node_id: identity.node_key.public().id(),
-        certificates: Certificates::new(CertificateSet::of(&identity)),
-        quote: Quote::of_virtual(identity.node_key.public()),
+        certificates: Certificates::new(CertificateSet::from_identity(&identity)),
+        quote: Quote::for_virtual_platform(identity.node_key.public()),
         resume: governance::genesis::ResumeMode::Auto,
         build_digest: "bd".into(),
         startup_seqno: 0,
@@ -243,7 +243,7 @@ async fn world_with(engine: Arc<dyn Engine>) -> World {
 fn genesis(config: &Config, identity: &Identity, node: &NodeInfo, names: &[String]) -> Tx {
     let genesis = Genesis::read(
         config,
-        start_of(config),
+        start_config(config),
         identity,
         node,
         names,
@@ -276,11 +276,11 @@ impl World {
         }
     }
 
-    async fn ask(&self, method: &str, path: &str) -> Reply {
+    async fn request(&self, method: &str, path: &str) -> Reply {
         self.send(method, path, HeaderMap::new(), "", false).await
     }
 
-    async fn ask_as_member(&self, method: &str, path: &str, body: &str) -> Reply {
+    async fn request_as_member(&self, method: &str, path: &str, body: &str) -> Reply {
         self.send(method, path, HeaderMap::new(), body, true).await
     }
 
@@ -309,29 +309,29 @@ impl World {
 async fn application_is_unavailable_until_service_opens() {
     let world = world().await;
     for path in ["/app/contracts", "/app/commit", "/app/nope", "/nope", "//node/commit"] {
-        let reply = world.ask("GET", path).await;
+        let reply = world.request("GET", path).await;
         assert_eq!((reply.status, reply.code()), (404, "FrontendNotOpen"), "{path}");
     }
-    assert_eq!(world.ask("GET", "/node/ready/app").await.status, 503);
-    assert_eq!(world.ask("GET", "/node/ready/gov").await.status, 204);
+    assert_eq!(world.request("GET", "/node/ready/app").await.status, 503);
+    assert_eq!(world.request("GET", "/node/ready/gov").await.status, 204);
     world.open().await;
-    assert_eq!(world.ask("GET", "/node/ready/app").await.status, 204);
-    let reply = world.ask("GET", "/nope").await;
+    assert_eq!(world.request("GET", "/node/ready/app").await.status, 204);
+    let reply = world.request("GET", "/nope").await;
     assert_eq!(reply.body["error"]["message"], "Unknown path: /nope.");
     assert!(
         world
-            .ask("GET", "/app/commit")
+            .request("GET", "/app/commit")
             .await
             .header("x-ms-ccf-transaction-id")
             .is_some()
     );
     world.set(tables::SERVICE_INFO, &UNIT_KEY, "status", "Recovering").await;
-    assert_eq!(world.ask("GET", "/app/commit").await.code(), "FrontendNotOpen");
+    assert_eq!(world.request("GET", "/app/commit").await.code(), "FrontendNotOpen");
 }
 
 #[tokio::test]
 async fn d02_app_version_is_served_while_service_is_closed() {
-    let reply = world().await.ask("GET", "/app/version").await;
+    let reply = world().await.request("GET", "/app/version").await;
     assert_eq!(
         (reply.status, &reply.body["name"], &reply.body["buildDigest"]),
         (200, &json!("cgs"), &json!("bd"))
@@ -342,19 +342,23 @@ async fn d02_app_version_is_served_while_service_is_closed() {
 async fn d17_accepted_members_can_read_and_active_members_can_write() {
     let world = world().await;
     world.open().await;
-    assert_eq!(world.ask_as_member("GET", "/app/contracts", "").await.status, 200);
-    let reply = world.ask_as_member("PUT", "/app/contracts/c1", r#"{"data":1}"#).await;
+    assert_eq!(world.request_as_member("GET", "/app/contracts", "").await.status, 200);
+    let reply = world
+        .request_as_member("PUT", "/app/contracts/c1", r#"{"data":1}"#)
+        .await;
     assert_eq!((reply.status, reply.header("x-ms-ccf-transaction-id")), (403, None));
     world.activate().await;
-    let put = world.ask_as_member("PUT", "/app/contracts/c1", r#"{"data":1}"#).await;
+    let put = world
+        .request_as_member("PUT", "/app/contracts/c1", r#"{"data":1}"#)
+        .await;
     assert_eq!((put.status, put.header("content-length")), (200, Some("0")));
-    let got = world.ask_as_member("POST", "/app/contracts/c1", "ignored").await;
+    let got = world.request_as_member("POST", "/app/contracts/c1", "ignored").await;
     assert_eq!((&got.body["data"], &got.body["id"]), (&json!(1), &json!("c1")));
     assert_eq!(got.body["version"].as_str(), put.header("x-ms-ccf-transaction-id"));
-    let reply = world.ask("POST", "/app/contracts/c1").await;
+    let reply = world.request("POST", "/app/contracts/c1").await;
     assert_eq!((reply.status, reply.code()), (401, "InvalidAuthenticationInfo"));
     assert!(reply.header("www-authenticate").unwrap().starts_with("Bearer realm="));
-    let reply = world.ask("PUT", "/app/contracts/c1").await;
+    let reply = world.request("PUT", "/app/contracts/c1").await;
     assert_eq!((reply.status, reply.header("www-authenticate")), (401, None));
 }
 
@@ -362,9 +366,9 @@ async fn d17_accepted_members_can_read_and_active_members_can_write() {
 async fn options_and_unsupported_methods_match_ccf_responses() {
     let world = world().await;
     world.open().await;
-    let reply = world.ask("OPTIONS", "/app/contracts/1234").await;
+    let reply = world.request("OPTIONS", "/app/contracts/1234").await;
     assert_eq!((reply.status, reply.header("allow")), (204, Some("OPTIONS, POST, PUT")));
-    let reply = world.ask("DELETE", "/app/contracts/1234").await;
+    let reply = world.request("DELETE", "/app/contracts/1234").await;
     assert_eq!(
         (reply.status, reply.code(), reply.header("allow")),
         (405, "UnsupportedHttpVerb", Some("OPTIONS, POST, PUT"))
@@ -373,10 +377,10 @@ async fn options_and_unsupported_methods_match_ccf_responses() {
         reply.body["error"]["message"],
         "Allowed methods for '/contracts/1234' are: OPTIONS, POST, PUT."
     );
-    assert_eq!(world.ask("BREW", "/node/commit").await.status, 405);
-    assert_eq!(world.ask("HEAD", "/node/version").await.status, 200);
-    assert_eq!(world.ask("HEAD", "/node/primary").await.status, 200);
-    assert_eq!(world.ask("OPTIONS", "/node/nope").await.status, 404);
+    assert_eq!(world.request("BREW", "/node/commit").await.status, 405);
+    assert_eq!(world.request("HEAD", "/node/version").await.status, 200);
+    assert_eq!(world.request("HEAD", "/node/primary").await.status, 200);
+    assert_eq!(world.request("OPTIONS", "/node/nope").await.status, 404);
 }
 
 #[tokio::test]
@@ -398,13 +402,13 @@ async fn accept_header_without_json_is_rejected() {
 async fn governance_requires_known_api_version_and_signature() {
     let world = world().await;
     for latest in ["/gov/service/info", "/gov/service/info?api-version=latest"] {
-        assert_eq!(world.ask("GET", latest).await.body["status"], "Opening", "{latest}");
+        assert_eq!(world.request("GET", latest).await.body["status"], "Opening", "{latest}");
     }
     let reply = world
-        .ask("GET", "/gov/service/javascript-app?api-version=2023-06-01-preview")
+        .request("GET", "/gov/service/javascript-app?api-version=2023-06-01-preview")
         .await;
     assert_eq!(reply.code(), "UnsupportedApiVersionValue");
-    let reply = world.ask("GET", "/gov/service/info?api-version=2024-07-01").await;
+    let reply = world.request("GET", "/gov/service/info?api-version=2024-07-01").await;
     assert_eq!((reply.status, &reply.body["status"]), (200, &json!("Opening")));
     let path = "/gov/members/proposals:create?api-version=2024-07-01";
     let reply = world.send("POST", path, HeaderMap::new(), "{}", true).await;
@@ -416,37 +420,40 @@ async fn governance_requires_known_api_version_and_signature() {
     let mut headers = HeaderMap::new();
     headers.insert("content-type", HeaderValue::from_static("application/cose"));
     assert_eq!(world.send("POST", path, headers, "{}", true).await.status, 400);
-    assert_eq!(world.ask("GET", "/gov/proposals/00").await.code(), "ProposalNotFound");
+    assert_eq!(
+        world.request("GET", "/gov/proposals/00").await.code(),
+        "ProposalNotFound"
+    );
 }
 
 #[tokio::test]
 async fn transaction_status_and_receipt_are_served() {
     let world = world().await;
-    let reply = world.ask("GET", "/node/commit?view_history=true").await;
+    let reply = world.request("GET", "/node/commit?view_history=true").await;
     assert_eq!(
         reply.body,
         json!({"transaction_id": "2.2", "view_history": ["1.1", "2.1"]})
     );
     assert_eq!(reply.header("x-ms-ccf-transaction-id"), None);
-    let reply = world.ask("GET", "/node/tx?transaction_id=2.1").await;
+    let reply = world.request("GET", "/node/tx?transaction_id=2.1").await;
     assert_eq!(reply.body, json!({"status": "Committed", "transaction_id": "2.1"}));
     assert_eq!(
-        world.ask("GET", "/gov/tx?transaction_id=1.1").await.body["status"],
+        world.request("GET", "/gov/tx?transaction_id=1.1").await.body["status"],
         "Invalid"
     );
     assert_eq!(
-        world.ask("GET", "/gov/tx").await.body["error"]["message"],
+        world.request("GET", "/gov/tx").await.body["error"]["message"],
         "Missing query parameter 'transaction_id'"
     );
     for path in ["/node/receipt?transaction_id=2.1", "/gov/receipt?transaction_id=2.1"] {
-        let reply = world.ask("GET", path).await;
+        let reply = world.request("GET", path).await;
         let receipt = serde_json::from_value(reply.body).unwrap();
         let verified = ledger::receipt::verify(&receipt, &world.service).unwrap();
         assert_eq!(verified.tx_id, Some(TxId::new(2, 1)));
     }
-    let reply = world.ask("GET", "/node/receipt?transaction_id=2.99").await;
+    let reply = world.request("GET", "/node/receipt?transaction_id=2.99").await;
     assert_eq!((reply.status, reply.header("cache-control")), (404, Some("no-cache")));
-    assert_eq!(world.ask("GET", "/node/receipt").await.code(), "TransactionInvalid");
+    assert_eq!(world.request("GET", "/node/receipt").await.code(), "TransactionInvalid");
 }
 
 #[tokio::test]
@@ -456,9 +463,9 @@ async fn proposal_previews_are_for_members_only() {
         "/gov/members/proposals/{}/effect?api-version=2024-07-01",
         "0".repeat(64)
     );
-    let reply = world.ask("GET", &path).await;
+    let reply = world.request("GET", &path).await;
     assert_eq!((reply.status, reply.code()), (401, "InvalidAuthenticationInfo"));
-    let reply = world.ask_as_member("GET", &path, "").await;
+    let reply = world.request_as_member("GET", &path, "").await;
     assert_eq!((reply.status, reply.code()), (404, "ProposalNotFound"));
 }
 
@@ -466,12 +473,12 @@ async fn proposal_previews_are_for_members_only() {
 async fn node_reports_its_state_and_network() {
     let world = world().await;
     let id = world.dispatcher.context.service.node().node_id.clone();
-    let state = world.ask("GET", "/node/state").await.body;
+    let state = world.request("GET", "/node/state").await.body;
     assert_eq!(
         (&state["node_id"], &state["resume"]["mode"]),
         (&json!(id), &json!("auto"))
     );
-    let network = world.ask("GET", "/node/network").await.body;
+    let network = world.request("GET", "/node/network").await.body;
     assert_eq!(network["primary_id"], id.as_str());
     assert_eq!(network["service_certificate"], world.service.to_pem());
     for path in [
@@ -479,27 +486,30 @@ async fn node_reports_its_state_and_network() {
         "/node/network/nodes/primary",
         &format!("/node/network/nodes/{id}"),
     ] {
-        assert_eq!(world.ask("GET", path).await.body["node_id"], id.as_str(), "{path}");
+        assert_eq!(world.request("GET", path).await.body["node_id"], id.as_str(), "{path}");
     }
     assert_eq!(
-        world.ask("GET", "/node/network/nodes/00").await.code(),
+        world.request("GET", "/node/network/nodes/00").await.code(),
         "ResourceNotFound"
     );
-    let quote = world.ask("GET", "/node/quotes/self").await.body;
-    assert_eq!(world.ask("GET", "/node/quotes").await.body["quotes"], json!([quote]));
+    let quote = world.request("GET", "/node/quotes/self").await.body;
     assert_eq!(
-        world.ask("GET", "/node/attestations").await.body["attestations"],
+        world.request("GET", "/node/quotes").await.body["quotes"],
         json!([quote])
     );
-    let consensus = world.ask("GET", "/node/consensus").await.body;
+    assert_eq!(
+        world.request("GET", "/node/attestations").await.body["attestations"],
+        json!([quote])
+    );
+    let consensus = world.request("GET", "/node/consensus").await.body;
     assert_eq!(consensus["details"]["primary_id"], id.as_str());
-    assert_eq!(world.ask("GET", "/node/service/configuration").await.status, 200);
+    assert_eq!(world.request("GET", "/node/service/configuration").await.status, 200);
     assert!(
-        world.ask("GET", "/node/memory").await.body["current_allocated_heap_size"]
+        world.request("GET", "/node/memory").await.body["current_allocated_heap_size"]
             .as_u64()
             .unwrap()
             > 0
     );
-    let paths = world.ask("GET", "/node/api").await.body;
+    let paths = world.request("GET", "/node/api").await.body;
     assert!(paths["paths"]["/node/commit"]["get"].is_object());
 }

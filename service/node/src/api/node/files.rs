@@ -21,26 +21,26 @@ use ledger::{
     snapshot::SnapshotName,
 };
 
-use self::transfer::Source;
+use self::transfer::DownloadSource;
 use crate::{
     api::context::{NodeContext, not_found},
     config::OperatorFeature,
     server::http::{HttpRequest, HttpResponse, respond},
 };
 use headers::Conditions;
-pub(crate) use transfer::{DOWNLOADS, Downloads};
+pub(crate) use transfer::{DOWNLOAD_LIMIT, DownloadLimiter};
 
-const CHUNK_NAME: &str = "x-ms-ccf-ledger-chunk-name";
+const CHUNK_NAME_HEADER: &str = "x-ms-ccf-ledger-chunk-name";
 
-const SNAPSHOT_NAME: &str = "x-ms-ccf-snapshot-name";
+const SNAPSHOT_NAME_HEADER: &str = "x-ms-ccf-snapshot-name";
 
 /// File name suffix under which the committed part of an unfinished ledger chunk is served.
 const PREFIX_SUFFIX: &str = ".committed_prefix";
 
-const PERMANENT: u16 = 308;
+const PERMANENT_REDIRECT: u16 = 308;
 
 /// Redirect status for the ledger chunk that is still being written, whose name will soon change.
-const TEMPORARY: u16 = 307;
+const TEMPORARY_REDIRECT: u16 = 307;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileEndpoint {
@@ -73,7 +73,7 @@ impl FileEndpoint {
 
 /// Handles a request to download or locate a snapshot or ledger chunk. `caller` is the member ID, or empty if the
 /// caller is not a member.
-pub(crate) async fn file(
+pub(crate) async fn serve_file(
     context: &NodeContext,
     endpoint: FileEndpoint,
     caller: &str,
@@ -86,7 +86,7 @@ pub(crate) async fn file(
     } else {
         None
     };
-    let conditions = Conditions::of(&request.method, &request.headers);
+    let conditions = Conditions::from_request(&request.method, &request.headers);
     let directories = Directories {
         ledger: config.ledger.directory.clone(),
         snapshots: config.snapshots.directory.clone(),
@@ -94,19 +94,19 @@ pub(crate) async fn file(
         chunks: chunk_path(request.uri.path()),
     };
     let find = move || match directories.find(endpoint, &input)? {
-        Found::Name { status, path } => Ok(Found::Name { status, path }),
-        Found::File(source) => conditions.apply(source).map(Found::File),
+        FileLookup::Name { status, path } => Ok(FileLookup::Name { status, path }),
+        FileLookup::File(source) => conditions.apply(source).map(FileLookup::File),
     };
     match context.service.read_files(find).await?? {
-        Found::File(transfer) => Ok(transfer.respond(permit)),
-        Found::Name { status, path } => {
+        FileLookup::File(transfer) => Ok(transfer.respond(permit)),
+        FileLookup::Name { status, path } => {
             let interfaces = &config.network.rpc_interfaces;
             let own = interfaces
                 .iter()
                 .find(|interface| interface.name == request.peer.interface.name);
             let address = own.map_or("", |interface| interface.address.published.as_str());
             let mut output = Output::new(status, Body::Empty);
-            if status == TEMPORARY {
+            if status == TEMPORARY_REDIRECT {
                 output = output.with_header("cache-control", "no-store");
             }
             Ok(respond(
@@ -118,7 +118,7 @@ pub(crate) async fn file(
 }
 
 /// The result of looking up a snapshot or ledger chunk.
-enum Found<F> {
+enum FileLookup<F> {
     /// A redirect to the file. `path` is relative to `/node/`.
     Name { status: u16, path: String },
     /// The file content to serve.
@@ -145,21 +145,21 @@ fn chunk_path(path: &str) -> &'static str {
 }
 
 impl Directories {
-    fn find(&self, endpoint: FileEndpoint, input: &Input) -> Result<Found<Source>> {
+    fn find(&self, endpoint: FileEndpoint, input: &Input) -> Result<FileLookup<DownloadSource>> {
         match endpoint {
-            FileEndpoint::LatestSnapshot => self.latest_snapshot(number(input, "since")?.unwrap_or_default()),
+            FileEndpoint::LatestSnapshot => self.latest_snapshot(number_param(input, "since")?.unwrap_or_default()),
             FileEndpoint::Snapshot => self.snapshot(input.param("snapshot_name")),
             FileEndpoint::FindChunk => {
-                let missing = || wrong_query("Missing required query parameter 'since'".into());
-                let since = number(input, "since")?.ok_or_else(missing)?;
-                self.find_chunk(since, flag(input, "include_committed_prefix")?)
+                let missing = || invalid_query("Missing required query parameter 'since'".into());
+                let since = number_param(input, "since")?.ok_or_else(missing)?;
+                self.find_chunk(since, flag_param(input, "include_committed_prefix")?)
             }
             FileEndpoint::Chunk => self.chunk(input.param("chunk_name")),
             FileEndpoint::ChunkPrefix => self.chunk_prefix(input.param("chunk_name")),
         }
     }
 
-    fn latest_snapshot(&self, since: u64) -> Result<Found<Source>> {
+    fn latest_snapshot(&self, since: u64) -> Result<FileLookup<DownloadSource>> {
         let snapshots = match files::snapshots(&self.snapshots) {
             // The snapshot directory does not exist until the first snapshot is written.
             Err(LedgerError::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Vec::new(),
@@ -170,28 +170,28 @@ impl Directories {
             .rev()
             .find(|name| name.committed && name.seqno > since);
         let latest = latest.ok_or_else(|| not_found(format!("This node has no committed snapshots since {since}")))?;
-        Ok(Found::Name {
-            status: PERMANENT,
+        Ok(FileLookup::Name {
+            status: PERMANENT_REDIRECT,
             path: format!("snapshot/{latest}"),
         })
     }
 
-    fn snapshot(&self, text: &str) -> Result<Found<Source>> {
+    fn snapshot(&self, text: &str) -> Result<FileLookup<DownloadSource>> {
         let none = || not_found(format!("This node does not have a snapshot named {text}"));
         let name = parse::<SnapshotName>(text)
             .filter(|name| name.committed)
             .ok_or_else(none)?;
         let file = open(&self.snapshots, &name)?.ok_or_else(none)?;
-        Source::whole(file, SNAPSHOT_NAME, &name).map(Found::File)
+        DownloadSource::whole(file, SNAPSHOT_NAME_HEADER, &name).map(FileLookup::File)
     }
 
-    fn find_chunk(&self, since: u64, include_prefix: bool) -> Result<Found<Source>> {
+    fn find_chunk(&self, since: u64, include_prefix: bool) -> Result<FileLookup<DownloadSource>> {
         let names = files::names(&self.ledger).map_err(|why| unreadable(&self.ledger, &why))?;
         let holds = |name: &ChunkName| name.start <= since && name.end.is_none_or(|end| since <= end);
         let names: Vec<ChunkName> = names.iter().filter_map(|name| parse(name)).filter(holds).collect();
         if let Some(name) = names.iter().find(|name| is_complete(name)) {
-            return Ok(Found::Name {
-                status: PERMANENT,
+            return Ok(FileLookup::Name {
+                status: PERMANENT_REDIRECT,
                 path: format!("{}/{name}", self.chunks),
             });
         }
@@ -199,8 +199,8 @@ impl Directories {
         match written.filter(|_| include_prefix && since <= self.committed) {
             Some(name) => {
                 let prefix = format!("ledger_{}-{}{PREFIX_SUFFIX}", name.start, self.committed);
-                Ok(Found::Name {
-                    status: TEMPORARY,
+                Ok(FileLookup::Name {
+                    status: TEMPORARY_REDIRECT,
                     path: format!("{}/committed_prefix/{prefix}", self.chunks),
                 })
             }
@@ -210,16 +210,16 @@ impl Directories {
         }
     }
 
-    fn chunk(&self, text: &str) -> Result<Found<Source>> {
+    fn chunk(&self, text: &str) -> Result<FileLookup<DownloadSource>> {
         let none = || not_found(format!("This node does not have a ledger chunk named {text}"));
         let name = parse::<ChunkName>(text).filter(is_complete).ok_or_else(none)?;
         let file = open(&self.ledger, &name)?.ok_or_else(none)?;
-        Source::whole(file, CHUNK_NAME, &name).map(Found::File)
+        DownloadSource::whole(file, CHUNK_NAME_HEADER, &name).map(FileLookup::File)
     }
 
     /// Returns a committed prefix of the ledger chunk that is still being written. The result is a chunk file without a
     /// position table.
-    fn chunk_prefix(&self, text: &str) -> Result<Found<Source>> {
+    fn chunk_prefix(&self, text: &str) -> Result<FileLookup<DownloadSource>> {
         let name = text.strip_suffix(PREFIX_SUFFIX).and_then(parse::<ChunkName>);
         let range = name.filter(|name| !name.committed && !name.recovery && !name.ignored);
         let range = range.and_then(|name| Some((name.start, name.end?)));
@@ -234,15 +234,20 @@ impl Directories {
         let file = open(&self.ledger, &chunk)?
             .filter(|_| last <= self.committed)
             .ok_or_else(none)?;
-        let end = end_of(chunk, &file, last)
+        let end = end_offset(chunk, &file, last)
             .map_err(|why| unreadable(&self.ledger, &why))?
             .ok_or_else(none)?;
-        Ok(Found::File(Source::new(file, end, CHUNK_NAME, text)))
+        Ok(FileLookup::File(DownloadSource::new(
+            file,
+            end,
+            CHUNK_NAME_HEADER,
+            text,
+        )))
     }
 }
 
 /// Returns the offset in a chunk file just past the transaction with seqno `last`.
-fn end_of(name: ChunkName, file: &File, last: u64) -> Result<Option<u64>, LedgerError> {
+fn end_offset(name: ChunkName, file: &File, last: u64) -> Result<Option<u64>, LedgerError> {
     let mut reader = ChunkReader::open(name, file)?;
     while let Some(entry) = reader.next_entry()? {
         if entry.seqno == last {
@@ -277,23 +282,23 @@ fn unreadable(path: &Path, why: &dyn std::fmt::Display) -> ApiError {
     ApiError::internal("The node cannot read its own files. See the node's log for details.")
 }
 
-fn number(input: &Input, name: &str) -> Result<Option<u64>> {
-    let parse = |text: &str| text.parse().map_err(|_| unparsed(text, name));
+fn number_param(input: &Input, name: &str) -> Result<Option<u64>> {
+    let parse = |text: &str| text.parse().map_err(|_| parse_error(text, name));
     input.query.get(name).map(parse).transpose()
 }
 
-fn flag(input: &Input, name: &str) -> Result<bool> {
+fn flag_param(input: &Input, name: &str) -> Result<bool> {
     input
         .query
         .get(name)
-        .map_or(Ok(false), |text| text.parse().map_err(|_| unparsed(text, name)))
+        .map_or(Ok(false), |text| text.parse().map_err(|_| parse_error(text, name)))
 }
 
-fn unparsed(text: &str, name: &str) -> ApiError {
-    wrong_query(format!("Unable to parse value '{text}' in parameter '{name}'"))
+fn parse_error(text: &str, name: &str) -> ApiError {
+    invalid_query(format!("Unable to parse value '{text}' in parameter '{name}'"))
 }
 
-fn wrong_query(text: String) -> ApiError {
+fn invalid_query(text: String) -> ApiError {
     ApiError::bad_request("InvalidQueryParameterValue", text)
 }
 

@@ -18,7 +18,7 @@ use crate::{
     NodeService,
     api::{
         context::{ApiReply, HandlerResult, NodeContext},
-        history::{Ledger, Writes},
+        history::{KeyWriteHistory, Ledger},
     },
 };
 
@@ -52,9 +52,9 @@ const COSE: &str = "application/cose";
 /// - `GET /app/entries/{entryId}/statement`
 pub(crate) async fn receipt(context: &NodeContext, input: &Input, format: ReceiptFormat) -> HandlerResult {
     let entry = Some(input.param("entryId")).filter(|id| !id.is_empty());
-    let id = transaction_id(entry.or_else(|| input.query.get("transaction_id")))?;
+    let id = parse_transaction_id(entry.or_else(|| input.query.get("transaction_id")))?;
     Ok(ApiReply {
-        output: receipt_of(context, id, format).await?,
+        output: receipt_response(context, id, format).await?,
         tx_id: Some(input.committed),
     })
 }
@@ -70,13 +70,13 @@ pub(super) fn status_name(status: Status) -> &'static str {
 }
 
 /// Parses a transaction ID from a request parameter.
-pub(super) fn transaction_id(text: Option<&str>) -> Result<TxId> {
+pub(super) fn parse_transaction_id(text: Option<&str>) -> Result<TxId> {
     let id = text.and_then(|text| text.parse().ok());
     id.ok_or_else(|| ApiError::not_found("TransactionInvalid", "Could not extract Transaction Id"))
 }
 
 /// Returns the receipt of a transaction, or 202 while the ledger is being indexed.
-pub(super) async fn receipt_of(context: &NodeContext, id: TxId, format: ReceiptFormat) -> Result<Output> {
+pub(super) async fn receipt_response(context: &NodeContext, id: TxId, format: ReceiptFormat) -> Result<Output> {
     if !matches!(format, ReceiptFormat::Entry | ReceiptFormat::Continuity) {
         check_recovered(context, id)?;
     }
@@ -88,9 +88,9 @@ pub(super) async fn receipt_of(context: &NodeContext, id: TxId, format: ReceiptF
     {
         Ok(output) => output,
         Err(QueryError::Indexing(progress)) => Ok(match format {
-            ReceiptFormat::Registration => ask_again(format!("/entries/{id}")),
-            ReceiptFormat::Statement => ask_again(format!("/entries/{id}/statement")),
-            _ => not_yet(progress),
+            ReceiptFormat::Registration => retry_redirect(format!("/entries/{id}")),
+            ReceiptFormat::Statement => retry_redirect(format!("/entries/{id}/statement")),
+            _ => indexing_response(progress),
         }),
         Err(why) => Err(unavailable(id, &why)),
     }
@@ -158,7 +158,7 @@ fn read_receipt(service: &NodeService, id: TxId, format: ReceiptFormat) -> Resul
             if is_public {
                 Ok(binary(bytes, "application/octet-stream"))
             } else {
-                Err(private(id))
+                Err(private_entry_error(id))
             }
         }
     })
@@ -188,7 +188,7 @@ fn signed_root(service: &NodeService, id: TxId) -> Result<Digest, QueryError> {
 
 /// Returns the 403 error for a ledger entry that writes to private tables. Members hold shares of the secret that
 /// encrypts those tables, so only the host may have such entries.
-fn private(id: TxId) -> ApiError {
+fn private_entry_error(id: TxId) -> ApiError {
     let text = format!(
         "The ledger entry for transaction {id} is not available because the transaction writes to private tables."
     );
@@ -215,8 +215,8 @@ pub(crate) async fn history(
     caller: &Caller,
     input: Input,
 ) -> HandlerResult {
-    let writes = Writes::new(context.service.replica().clone(), (query.location)(&input));
-    answer(context, caller, input, move |tx, caller, input| {
+    let writes = KeyWriteHistory::new(context.service.replica().clone(), (query.location)(&input));
+    run_ledger_query(context, caller, input, move |tx, caller, input| {
         (query.respond)(tx, caller, input, &writes)
     })
     .await
@@ -230,14 +230,14 @@ pub(crate) async fn query_ledger(
     input: Input,
 ) -> HandlerResult {
     let ledger = Ledger(context.service.replica().clone());
-    answer(context, caller, input, move |tx, caller, input| {
+    run_ledger_query(context, caller, input, move |tx, caller, input| {
         handler(tx, caller, input, &ledger)
     })
     .await
 }
 
 /// Runs a ledger query against the committed state, on a thread that may block on file reads.
-async fn answer(
+async fn run_ledger_query(
     context: &NodeContext,
     caller: &Caller,
     input: Input,
@@ -253,7 +253,7 @@ async fn answer(
     let read = move || query(&mut Tx::new(state), &caller, &input);
     let output = match context.service.read_files(read).await? {
         Ok(output) => output,
-        Err(HistoryError::NotIndexed { done, total }) => not_yet(IndexProgress { done, total }),
+        Err(HistoryError::NotIndexed { done, total }) => indexing_response(IndexProgress { done, total }),
         Err(HistoryError::Refused(why)) => return Err(why),
     };
     Ok(ApiReply {
@@ -264,14 +264,14 @@ async fn answer(
 
 /// Returns the 302 response that asks a transparency ledger client to retry while the ledger is being indexed (SCRAPI,
 /// "registration is running").
-fn ask_again(location: String) -> Output {
+fn retry_redirect(location: String) -> Output {
     Output::new(302, Body::Empty)
         .with_header("location", location)
         .with_header("retry-after", "1")
 }
 
 /// Returns the 202 response that reports progress while the ledger is still being indexed (D22).
-fn not_yet(IndexProgress { done, total }: IndexProgress) -> Output {
+fn indexing_response(IndexProgress { done, total }: IndexProgress) -> Output {
     let progress = serde_json::json!({ "indexing": { "done": done, "total": total } });
     Output::new(202, Body::Json(progress.to_string())).with_header("retry-after", "1")
 }
@@ -295,7 +295,7 @@ mod tests {
 
     #[test]
     fn d22_indexing_in_progress_returns_202() {
-        let output = not_yet(IndexProgress { done: 3, total: 9 });
+        let output = indexing_response(IndexProgress { done: 3, total: 9 });
         assert_eq!(
             (output.status, &output.headers[..]),
             (202, &[("retry-after", "1".to_owned())][..])

@@ -16,7 +16,7 @@ use crate::{
         ApiReply, HandlerResult, NodeContext, json, json as json_output, not_found, with_tx_id, without_tx_id,
     },
     cluster::{
-        directory::{self, Standing},
+        directory::{self, NodeLedgerStatus},
         membership, primary,
     },
     execute::admission,
@@ -84,8 +84,8 @@ pub(crate) struct NetworkNodes {
 /// `GET /node/network/nodes?host=&port=&status=`
 pub(crate) fn nodes(context: &NodeContext, input: &Input) -> HandlerResult<NetworkNodes> {
     let tx = context.committed_tx();
-    let wanted = NodeFilter::of(input)?;
-    let nodes = described(context, &tx, |_, _| true).filter(|node| wanted.matches(node));
+    let wanted = NodeFilter::from_input(input)?;
+    let nodes = describe_nodes(context, &tx, |_, _| true).filter(|node| wanted.matches(node));
     let nodes = nodes.collect();
     with_tx_id(json(&NetworkNodes { nodes }), &tx)
 }
@@ -93,23 +93,26 @@ pub(crate) fn nodes(context: &NodeContext, input: &Input) -> HandlerResult<Netwo
 /// `GET /node/network/removable_nodes`
 pub(crate) fn removable_nodes(context: &NodeContext, _: &Input) -> HandlerResult<NetworkNodes> {
     let tx = context.committed_tx();
-    let nodes = described(context, &tx, |_, record| Standing::of(record) == Some(Standing::Left)).collect();
+    let nodes = describe_nodes(context, &tx, |_, record| {
+        NodeLedgerStatus::from_record(record) == Some(NodeLedgerStatus::Left)
+    })
+    .collect();
     with_tx_id(json(&NetworkNodes { nodes }), &tx)
 }
 
 /// `GET /node/network/nodes/{node_id}`
 pub(crate) fn node(context: &NodeContext, input: &Input) -> HandlerResult<NetworkNode> {
-    one(context, input.param("node_id"))
+    describe_node(context, input.param("node_id"))
 }
 
 /// `GET /node/network/nodes/self`
 pub(crate) fn node_self(context: &NodeContext, _: &Input) -> HandlerResult<NetworkNode> {
-    one(context, &context.service.node().node_id)
+    describe_node(context, &context.service.node().node_id)
 }
 
 /// `GET /node/network/nodes/primary`
 pub(crate) fn node_primary(context: &NodeContext, _: &Input) -> HandlerResult<NetworkNode> {
-    one(context, &primary::id(&context.service).ok_or_else(primary_unknown)?)
+    describe_node(context, &primary::id(&context.service).ok_or_else(primary_unknown)?)
 }
 
 /// Returns the 503 error for when there is no primary, or this node does not know which node it is.
@@ -117,9 +120,9 @@ pub(crate) fn primary_unknown() -> ApiError {
     ApiError::new(503, "PrimaryNotFound", "Primary unknown").with_header("retry-after", "1")
 }
 
-fn one(context: &NodeContext, id: &str) -> HandlerResult<NetworkNode> {
+fn describe_node(context: &NodeContext, id: &str) -> HandlerResult<NetworkNode> {
     let tx = context.committed_tx();
-    let found = described(context, &tx, |node, _| node == id).next();
+    let found = describe_nodes(context, &tx, |node, _| node == id).next();
     let node = found.ok_or_else(|| not_found("Node not found"))?;
     with_tx_id(json(&node), &tx)
 }
@@ -156,7 +159,7 @@ pub(crate) fn consensus(context: &NodeContext, _: &Input) -> HandlerResult<Map<S
     let learners = addresses(&committed, |id| {
         group.members.get(id).is_some_and(|member| !member.is_voter)
     });
-    let waiting: Vec<String> = membership::waiting(&group, &committed)
+    let waiting: Vec<String> = membership::pending_change_reasons(&group, &committed)
         .iter()
         .map(ToString::to_string)
         .collect();
@@ -210,7 +213,7 @@ fn addresses(state: &State, is_wanted: impl Fn(&str) -> bool) -> Map<String, Val
 
 /// Describes each node whose ID and record satisfy `is_wanted`. A corrupt record is shown as empty, so that the other
 /// nodes are still listed.
-fn described<'a>(
+fn describe_nodes<'a>(
     context: &'a NodeContext,
     tx: &'a Tx,
     is_wanted: impl Fn(&str, &Value) -> bool + 'a,
@@ -239,7 +242,7 @@ struct NodeFilter<'a> {
 }
 
 impl<'a> NodeFilter<'a> {
-    fn of(input: &'a Input) -> Result<Self> {
+    fn from_input(input: &'a Input) -> Result<Self> {
         let status = input.query.get("status");
         if status.is_some_and(|status| !matches!(status, "Pending" | "Trusted" | "Retired")) {
             let message = "Query parameter 'status' is not a valid node status. Use Pending, Trusted or Retired.";
@@ -284,7 +287,7 @@ pub(crate) async fn join(
     certificate: Option<&ClientCertificate>,
     input: &Input,
 ) -> HandlerResult {
-    let key = key(certificate)?;
+    let key = caller_public_key(certificate)?;
     if endpoint == JoinEndpoint::Request {
         admission::check_public(&input.body)?;
         context
@@ -300,7 +303,7 @@ pub(crate) async fn join(
 }
 
 /// Returns the public key of the client certificate, whose private key the caller proved to hold in the TLS handshake.
-fn key(certificate: Option<&ClientCertificate>) -> Result<PublicKey> {
+fn caller_public_key(certificate: Option<&ClientCertificate>) -> Result<PublicKey> {
     let refused = |why: &str| ApiError::new(401, "InvalidAuthenticationInfo", why);
     let certificate =
         certificate.ok_or_else(|| refused("A joining node must present its certificate in the TLS handshake."))?;
@@ -325,7 +328,7 @@ mod tests {
             status: "Trusted".into(),
         };
         let takes = |raw: &str| {
-            NodeFilter::of(&Input {
+            NodeFilter::from_input(&Input {
                 query: Query::parse(raw),
                 ..Input::default()
             })

@@ -194,7 +194,7 @@ pub(crate) fn metrics(context: &NodeContext, _: &Input) -> HandlerResult<Session
     let interfaces = context
         .interfaces
         .iter()
-        .map(|interface| (interface.name.clone(), describe(interface)));
+        .map(|interface| (interface.name.clone(), describe_sessions(interface)));
     let sessions = SessionCounts {
         active,
         interfaces: interfaces.collect(),
@@ -203,7 +203,7 @@ pub(crate) fn metrics(context: &NodeContext, _: &Input) -> HandlerResult<Session
     without_tx_id(json(&Sessions { sessions }))
 }
 
-fn describe(interface: &HttpInterface) -> Value {
+fn describe_sessions(interface: &HttpInterface) -> Value {
     let counts = interface.counts();
     json!({
         "active": counts.active,
@@ -220,16 +220,17 @@ fn describe(interface: &HttpInterface) -> Value {
 
 /// Statistics on token issuer key refreshes.
 #[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct Refreshes {
+#[schemars(rename = "Refreshes")]
+pub(crate) struct JwtRefreshMetrics {
     attempts: u64,
     failures: u64,
     successes: u64,
 }
 
 /// `GET /node/jwt_keys/refresh/metrics`
-pub(crate) fn jwt_refresh(context: &NodeContext, _: &Input) -> HandlerResult<Refreshes> {
+pub(crate) fn jwt_refresh(context: &NodeContext, _: &Input) -> HandlerResult<JwtRefreshMetrics> {
     let counts = context.service.jwt_refresh().read();
-    without_tx_id(json(&Refreshes {
+    without_tx_id(json(&JwtRefreshMetrics {
         attempts: counts.attempts,
         failures: counts.failures,
         successes: counts.successes,
@@ -251,14 +252,14 @@ pub(crate) fn memory(_: &NodeContext, _: &Input) -> HandlerResult<Memory> {
     let process = read("/proc/self/status");
     let machine = read("/proc/meminfo");
     without_tx_id(json(&Memory {
-        current_allocated_heap_size: kilobytes(&process, "VmRSS:"),
-        max_total_heap_size: kilobytes(&machine, "MemTotal:"),
-        peak_allocated_heap_size: kilobytes(&process, "VmHWM:"),
+        current_allocated_heap_size: parse_kilobyte_field(&process, "VmRSS:"),
+        max_total_heap_size: parse_kilobyte_field(&machine, "MemTotal:"),
+        peak_allocated_heap_size: parse_kilobyte_field(&process, "VmHWM:"),
     }))
 }
 
 /// Finds the line of the form `name: 123 kB` in `text` and returns its value in bytes.
-fn kilobytes(text: &str, name: &str) -> u64 {
+fn parse_kilobyte_field(text: &str, name: &str) -> u64 {
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     let number = line.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
     number.map_or(0, |number| number.saturating_mul(1024))
@@ -272,7 +273,7 @@ mod tests {
     fn d31_virtual_node_warns_that_it_has_no_protection() {
         let resume = |quote: Quote| json!(describe_resume(ResumeMode::Auto, &quote, Vec::new()));
         let key = crypto::SigningKey::generate(crypto::Curve::P256).unwrap();
-        let quote = Quote::of_virtual(key.public());
+        let quote = Quote::for_virtual_platform(key.public());
         let protected = Quote {
             format: "AMD_SEV_SNP_v1",
             ..quote.clone()
@@ -305,7 +306,10 @@ mod tests {
 
     #[test]
     fn memory_is_read_in_bytes() {
-        assert_eq!(kilobytes("Name:\tx\nVmRSS:\t   12 kB\n", "VmRSS:"), 12 * 1024);
-        assert_eq!(kilobytes("", "VmRSS:"), 0);
+        assert_eq!(
+            parse_kilobyte_field("Name:\tx\nVmRSS:\t   12 kB\n", "VmRSS:"),
+            12 * 1024
+        );
+        assert_eq!(parse_kilobyte_field("", "VmRSS:"), 0);
     }
 }

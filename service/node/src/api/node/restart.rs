@@ -4,10 +4,10 @@ use governance::resume::{self, Confirmation};
 use handler::{ApiError, Body, Input, Output};
 use serde_json::{Map, Value, json};
 
-use super::ledger::{ReceiptFormat, receipt_of, transaction_id};
+use super::ledger::{ReceiptFormat, parse_transaction_id, receipt_response};
 use crate::api::{
     context::{ApiReply, HandlerResult, NodeContext, json, with_tx_id},
-    routes::{Answering, WaitingRequest},
+    routes::{HandlerFuture, WaitingRequest},
 };
 
 /// `GET /node/service/resume?seen=`: returns the statement that members sign to confirm a restart, and the receipt for
@@ -15,7 +15,7 @@ use crate::api::{
 ///
 /// Both come in a single response. Otherwise a host running two copies of the service could serve the receipt from one
 /// copy and get the other copy's statement signed.
-pub(crate) fn resumed(request: WaitingRequest<'_>) -> Answering<'_> {
+pub(crate) fn resume_status(request: WaitingRequest<'_>) -> HandlerFuture<'_> {
     Box::pin(describe_restart(request.context, request.input))
 }
 
@@ -23,8 +23,8 @@ async fn describe_restart(context: &NodeContext, input: &Input) -> HandlerResult
     let seen = match input.query.get("seen") {
         None => None,
         Some(text) => {
-            let id = transaction_id(Some(text))?;
-            let receipt = receipt_of(context, id, ReceiptFormat::Json).await?;
+            let id = parse_transaction_id(Some(text))?;
+            let receipt = receipt_response(context, id, ReceiptFormat::Json).await?;
             let Output {
                 status: 200,
                 body: Body::Json(text),

@@ -8,17 +8,17 @@ use kv::TxId;
 use ledger::tables::SERVICE_INFO;
 use serde_json::{Value, json};
 
-use super::ledger::{ReceiptFormat, receipt_of};
+use super::ledger::{ReceiptFormat, receipt_response};
 use crate::api::{
     context::{ApiReply, HandlerResult, NodeContext, without_tx_id},
-    routes::{Answering, WaitingRequest},
+    routes::{HandlerFuture, WaitingRequest},
 };
 
 const CBOR: &str = "application/cbor";
 
 /// `POST /app/entries`: registers a signed statement. Like other transparency ledgers, the service responds with the
 /// receipt's URL, or with the receipt itself if `waitForCommit=true`.
-pub(crate) fn register(request: WaitingRequest<'_>) -> Answering<'_> {
+pub(crate) fn register(request: WaitingRequest<'_>) -> HandlerFuture<'_> {
     Box::pin(async move {
         let WaitingRequest {
             context, caller, input, ..
@@ -26,46 +26,46 @@ pub(crate) fn register(request: WaitingRequest<'_>) -> Answering<'_> {
         let id = context.service.register_statement(&caller, input).await?;
         let location = format!("/entries/{id}");
         if input.query.get("waitForCommit") != Some("true") {
-            return Ok(see(location, id));
+            return Ok(see_other(location, id));
         }
-        let mut receipt = receipt_of(context, id, ReceiptFormat::Registration).await?;
+        let mut receipt = receipt_response(context, id, ReceiptFormat::Registration).await?;
         if receipt.status != 200 {
-            return Ok(see(location, id));
+            return Ok(see_other(location, id));
         }
         receipt.status = 201;
-        Ok(about(receipt.with_header("location", location), id))
+        Ok(reply_for_transaction(receipt.with_header("location", location), id))
     })
 }
 
 /// `POST /app/proposals/{proposalId}/statement`: returns the service's statement about an accepted proposal, together
 /// with its receipt.
-pub(crate) fn decision(request: WaitingRequest<'_>) -> Answering<'_> {
+pub(crate) fn decision(request: WaitingRequest<'_>) -> HandlerFuture<'_> {
     Box::pin(async move {
         let WaitingRequest {
             context, caller, input, ..
         } = request;
         let id = context
             .service
-            .state_decision(&caller, input.param("proposalId"))
+            .register_decision_statement(&caller, input.param("proposalId"))
             .await?;
-        let statement = receipt_of(context, id, ReceiptFormat::Statement).await?;
+        let statement = receipt_response(context, id, ReceiptFormat::Statement).await?;
         if statement.status != 200 {
-            return Ok(see(format!("/entries/{id}/statement"), id));
+            return Ok(see_other(format!("/entries/{id}/statement"), id));
         }
-        Ok(about(statement, id))
+        Ok(reply_for_transaction(statement, id))
     })
 }
 
 /// Returns a 303 redirect to a transaction's receipt or statement.
-fn see(location: String, id: TxId) -> ApiReply {
+fn see_other(location: String, id: TxId) -> ApiReply {
     let output = Output::new(303, Body::Empty)
         .with_header("location", location)
         // The transaction ID header is only added automatically to 2xx responses.
         .with_header("x-ms-ccf-transaction-id", id.to_string());
-    about(output, id)
+    reply_for_transaction(output, id)
 }
 
-fn about(output: Output, id: TxId) -> ApiReply {
+fn reply_for_transaction(output: Output, id: TxId) -> ApiReply {
     ApiReply {
         output,
         tx_id: Some(id),

@@ -6,19 +6,19 @@ use application::{
     AttestedContext, AttestedOutput, AttestedResult,
     attested::release,
     ca, changes, contracts, delegates, documents, events, evidence,
-    history::{HistoryEndpoint, LedgerAnswers, LedgerHistory},
+    history::{HistoryEndpoint, LedgerHistory, TypedLedgerHandler},
     inbox, invitations, log, oidc, permissions, proposals, runtime_options, secrets, signing, user_proposals,
 };
-use handler::{Caller, Described, Input, Output};
+use handler::{Caller, Input, Output, ResponseSchema};
 use kv::Tx;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
 use super::{
-    Actor, AnswersWith, ApiRoute, AttestedTakes, BodySchema, RouteHandler,
+    Actor, ApiRoute, BodySchema, RouteHandler,
     RouteMethod::{self, Get, Post, Put},
     ServedAfterRestart::{Authenticated, Everyone, Nobody},
-    Takes,
+    TypedAttestedHandler, TypedBodyHandler, TypedTxHandler,
 };
 use crate::api::{
     authn::AuthnPolicy::{self, Jwt, MemberCert, NoAuth, UserCert},
@@ -42,29 +42,29 @@ pub(super) const PAGE_QUERY: &[&str] = &["from_seqno", "to_seqno", "max_seqno_pe
 pub(super) const DRAFT_ERRORS: &[u16] = &[405, 409, 412];
 
 /// Creates a `GET` route that reads state for authenticated callers.
-pub(super) fn get<T: Described>(path: &'static str, handler: AnswersWith<T>) -> ApiRoute {
-    ApiRoute::answers(APP, Get, path, RouteHandler::Read, handler).auth(AUTHENTICATED)
+pub(super) fn get<T: ResponseSchema>(path: &'static str, handler: TypedTxHandler<T>) -> ApiRoute {
+    ApiRoute::with_typed_response(APP, Get, path, RouteHandler::Read, handler).auth(AUTHENTICATED)
 }
 
 /// Creates a read-only route for authenticated callers that uses `POST`, as in Azure CGS.
-fn read_post<T: Described>(path: &'static str, handler: AnswersWith<T>) -> ApiRoute {
-    ApiRoute::answers(APP, Post, path, RouteHandler::Read, handler).auth(AUTHENTICATED)
+fn read_post<T: ResponseSchema>(path: &'static str, handler: TypedTxHandler<T>) -> ApiRoute {
+    ApiRoute::with_typed_response(APP, Post, path, RouteHandler::Read, handler).auth(AUTHENTICATED)
 }
 
 /// Creates a write route for authenticated callers that takes no request body.
-pub(super) fn write<T: Described>(verb: RouteMethod, path: &'static str, handler: AnswersWith<T>) -> ApiRoute {
-    ApiRoute::answers(APP, verb, path, RouteHandler::Write, handler)
+pub(super) fn write<T: ResponseSchema>(verb: RouteMethod, path: &'static str, handler: TypedTxHandler<T>) -> ApiRoute {
+    ApiRoute::with_typed_response(APP, verb, path, RouteHandler::Write, handler)
         .auth(AUTHENTICATED)
         .after_restart(Nobody)
 }
 
 /// Creates a write route for authenticated callers that takes a JSON body.
-pub(super) fn write_body<B: DeserializeOwned + JsonSchema + 'static, T: Described>(
+pub(super) fn write_body<B: DeserializeOwned + JsonSchema + 'static, T: ResponseSchema>(
     verb: RouteMethod,
     path: &'static str,
-    handler: Takes<B, T>,
+    handler: TypedBodyHandler<B, T>,
 ) -> ApiRoute {
-    ApiRoute::takes(APP, verb, path, RouteHandler::Write, handler)
+    ApiRoute::with_typed_body(APP, verb, path, RouteHandler::Write, handler)
         .auth(AUTHENTICATED)
         .after_restart(Nobody)
 }
@@ -77,7 +77,7 @@ pub(super) fn history(path: &'static str, history: &'static HistoryEndpoint) -> 
 }
 
 /// Creates a route that reads committed transactions from the ledger for authenticated callers.
-pub(super) fn ledger<T: Described>(path: &'static str, handler: LedgerAnswers<T>) -> ApiRoute {
+pub(super) fn ledger<T: ResponseSchema>(path: &'static str, handler: TypedLedgerHandler<T>) -> ApiRoute {
     let handler = Box::leak(Box::new(
         move |tx: &mut Tx, caller: &Caller, input: &Input, ledger: &dyn LedgerHistory| {
             handler(tx, caller, input, ledger).map(Output::untyped)
@@ -89,7 +89,7 @@ pub(super) fn ledger<T: Described>(path: &'static str, handler: LedgerAnswers<T>
 }
 
 /// Creates a route whose handler verifies a clean room's evidence or generates a key.
-pub(super) fn attested<T: Described>(
+pub(super) fn attested<T: ResponseSchema>(
     verb: RouteMethod,
     path: &'static str,
     handler: impl Fn(&mut Tx, &Caller, &Input, &mut AttestedContext) -> AttestedResult<T> + Send + Sync + 'static,
@@ -106,10 +106,10 @@ pub(super) fn attested<T: Described>(
 }
 
 /// Like [`attested`], but for a handler that takes a typed request body.
-pub(super) fn attested_body<B: Described, T: Described>(
+pub(super) fn attested_body<B: ResponseSchema, T: ResponseSchema>(
     verb: RouteMethod,
     path: &'static str,
-    handler: AttestedTakes<B, T>,
+    handler: TypedAttestedHandler<B, T>,
 ) -> ApiRoute {
     let handler = move |tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext| {
         handler(tx, caller, input.into(), context)
@@ -189,7 +189,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             "/contracts/{contractId}/secrets/{secretName}",
             secrets::get_secret,
         )
-        .released()
+        .key_release()
         .summary("Releases the secret with the given ID to an attested clean room."),
         read_post("/contracts/{contractId}/cleanroompolicy", contracts::get_policy)
             .summary("Returns a contract's attestation policy."),
@@ -237,7 +237,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             "/contracts/{contractId}/memberdocuments/accepted/{documentId}",
             documents::get_accepted_member_document,
         )
-        .released()
+        .key_release()
         .summary("Releases an accepted member document to an attested clean room."),
         get("/contracts/{contractId}/userdocuments", documents::list_user_documents)
             .query(&["labelSelector"])
@@ -282,7 +282,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             "/contracts/{contractId}/userdocuments/accepted/{documentId}",
             documents::get_accepted_user_document,
         )
-        .released()
+        .key_release()
         .summary("Releases an accepted user document to an attested clean room."),
         get("/users/identities", invitations::list_identities).summary("Lists the users who authenticate with tokens."),
         read_post("/users/identities/self/status", invitations::get_own_status)
@@ -356,7 +356,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             .summary("Returns the token issuers for the service and for the caller's tenant."),
         attested(Post, "/contracts/{contractId}/oauth/token", oidc::issue_token)
             .query(&["exp", "iat", "jti", "sub", "tid", "aud", "nbf", "iss", "alg"])
-            .released()
+            .key_release()
             .errors(&[405])
             .summary("Issues an ID token to an attested clean room."),
         attested(Post, "/signing/generateSigningKey", signing::generate_key)
@@ -433,14 +433,14 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
                 "Lists recent activity, newest first, including proposals, ballots, drafts, consent changes, key \
                  releases, questions, results and events.",
             ),
-        ApiRoute::tells(APP, "/nonce", node::nonce)
+        ApiRoute::for_node_state(APP, "/nonce", node::nonce)
             .on_primary()
             .public()
             .summary(
                 "Returns a base64-encoded 32-byte nonce for attestation evidence. The nonce can be used once and \
                  expires after five minutes.",
             ),
-        ApiRoute::tells(APP, "/version", node::app_version)
+        ApiRoute::for_node_state(APP, "/version", node::app_version)
             .served_while_closed()
             .public()
             .summary("Returns the application's name, version and build digest, and the node's measurement."),

@@ -9,18 +9,18 @@ use governance::{
     member_keys::{self, MemberKeys},
     members, nodes,
     proposals::{self, Proposal, Proposals},
-    recovery::{self, Rehearsed, SubmittedShare},
+    recovery::{self, RecoveryDrillResponse, SubmittedShare},
     resume::Confirmations,
     service,
     state_digests::{self, StateDigest},
 };
-use handler::{ApiError, Caller, Described, Input, Output, percent_decode};
+use handler::{ApiError, Caller, Input, Output, ResponseSchema, percent_decode};
 use kv::Tx;
 
 use super::{
-    Actor, AnswersWith, ApiRoute, Guarantee, NodeAnswers, OperatorAccess, ReceiptFormat, RouteHandler,
+    Actor, ApiRoute, Guarantee, OperatorAccess, ReceiptFormat, RouteHandler,
     RouteMethod::{self, Delete, Get, Head, Post},
-    SignedBody, WaitingHandler,
+    SignedBody, TypedNodeHandler, TypedTxHandler, WaitingHandler,
     app::MEMBERS,
 };
 use crate::{
@@ -39,8 +39,8 @@ const NODE: &[Actor] = &[Actor::Node];
 // Governance routes.
 
 /// Creates a read route in the versioned governance API.
-fn read<T: Described>(path: &'static str, handler: AnswersWith<T>) -> ApiRoute {
-    ApiRoute::answers(GOV, Get, path, RouteHandler::Read, handler).since(ApiVersion::Preview)
+fn read<T: ResponseSchema>(path: &'static str, handler: TypedTxHandler<T>) -> ApiRoute {
+    ApiRoute::with_typed_response(GOV, Get, path, RouteHandler::Read, handler).since(ApiVersion::Preview)
 }
 
 /// Creates a route for a governance request signed by a member.
@@ -56,11 +56,11 @@ const fn waiting(path: &'static str, handler: WaitingHandler) -> ApiRoute {
 }
 
 /// Creates a governance route that reads the node's state.
-fn node<T: Described>(path: &'static str, handler: NodeAnswers<T>) -> ApiRoute {
-    ApiRoute::tells(GOV, path, handler).since(ApiVersion::Preview)
+fn node<T: ResponseSchema>(path: &'static str, handler: TypedNodeHandler<T>) -> ApiRoute {
+    ApiRoute::for_node_state(GOV, path, handler).since(ApiVersion::Preview)
 }
 
-type Handled = Result<Output, ApiError>;
+type GovResult = Result<Output, ApiError>;
 
 pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
     LazyLock::new(|| {
@@ -141,7 +141,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
             .summary(
                 "Previews an open proposal's writes and effects, and lists the members whose approval is pending.",
             ),
-        read("/members/proposals/{proposalId}/personal-data", personal_data::get_of_proposal)
+        read("/members/proposals/{proposalId}/personal-data", personal_data::get_proposal_personal_data)
             .auth(&[AuthnPolicy::MemberCert])
             .summary("Returns the personal data and salts behind a proposal's digests, unless they have been deleted."),
         read("/members/proposals/{proposalId}/ballots/{memberId}", ballot)
@@ -159,7 +159,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
             .responds::<SubmittedShare>()
             .summary("Submits a member's decrypted recovery share. The signed message type is `recovery_share`."),
         signed("/recovery/members/{memberId}:rehearse", Kind::Rehearsal)
-            .responds::<Rehearsed>()
+            .responds::<RecoveryDrillResponse>()
             .errors(&[409])
             .summary(
                 "Proves, without revealing the share, that a member can decrypt its recovery share. The service \
@@ -236,7 +236,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
         node("/service/transactions/{transactionId}", node::transaction)
             .public()
             .summary("Returns the status of a transaction."),
-        ApiRoute::answers(
+        ApiRoute::with_typed_response(
             GOV,
             Get,
             "/proposals/{proposalId}",
@@ -247,11 +247,11 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
     ]
     });
 
-fn ballot(tx: &mut Tx, _: &Caller, input: &Input) -> Handled {
+fn ballot(tx: &mut Tx, _: &Caller, input: &Input) -> GovResult {
     proposals::ballot(tx, input.param("proposalId"), input.param("memberId"))
 }
 
-fn javascript_module(_: &mut Tx, _: &Caller, input: &Input) -> Handled {
+fn javascript_module(_: &mut Tx, _: &Caller, input: &Input) -> GovResult {
     service::javascript_module(&decode(input.param("moduleName")))
 }
 
@@ -262,8 +262,8 @@ fn decode(segment: &str) -> String {
 
 // Node routes.
 
-fn json<T: Described>(path: &'static str, handler: NodeAnswers<T>) -> ApiRoute {
-    ApiRoute::tells(NODE, path, handler).json()
+fn json<T: ResponseSchema>(path: &'static str, handler: TypedNodeHandler<T>) -> ApiRoute {
+    ApiRoute::for_node_state(NODE, path, handler).json()
 }
 
 /// Creates a route that serves ledger files to members.
@@ -334,7 +334,7 @@ pub(super) static NODE_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         json("/index/strategies", node::index_strategies)
             .public()
             .summary("Lists the indexing strategies. The list is always empty."),
-        ApiRoute::answers(
+        ApiRoute::with_typed_response(
             NODE,
             Delete,
             "/network/nodes/{node_id}",
@@ -439,7 +439,7 @@ pub(super) static NODE_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
                 "Returns the list of active members, signed by this node. Clients use the list to recognise a \
                  recovered service.",
             ),
-        ApiRoute::new(NODE, Get, "/service/resume", RouteHandler::Waiting(node::resumed))
+        ApiRoute::new(NODE, Get, "/service/resume", RouteHandler::Waiting(node::resume_status))
             .guarantee(Guarantee::Ledger)
             .query(&["seen"])
             .response("Resume")
@@ -491,13 +491,13 @@ pub(super) static NODE_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
 pub(super) static COMMON_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
     let receipt = |actors, path, format| ApiRoute::new(actors, Get, path, RouteHandler::Receipt(format));
     let description = |actors, handler| {
-        ApiRoute::tells(actors, "/api", handler)
+        ApiRoute::for_node_state(actors, "/api", handler)
             .json()
             .public()
             .summary("Returns this OpenAPI description.")
     };
     vec![
-        ApiRoute::tells(&Actor::ALL, "/commit", node::commit)
+        ApiRoute::for_node_state(&Actor::ALL, "/commit", node::commit)
             .json()
             .query(&["view_history"])
             .public()
@@ -505,7 +505,7 @@ pub(super) static COMMON_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
                 "Returns the last committed transaction. With `view_history`, the response also includes the \
                  first transaction of each view.",
             ),
-        ApiRoute::tells(&Actor::ALL, "/tx", node::transaction_status)
+        ApiRoute::for_node_state(&Actor::ALL, "/tx", node::transaction_status)
             .json()
             .query(&["transaction_id"])
             .public()
@@ -533,9 +533,9 @@ pub(super) static COMMON_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             .summary(
                 "Returns the ledger entry that a receipt covers, unless the transaction writes to private tables.",
             ),
-        description(&[Actor::App], node::app_interface),
-        description(&[Actor::Gov], node::gov_interface),
-        description(&[Actor::Node], node::node_interface),
+        description(&[Actor::App], node::app_openapi),
+        description(&[Actor::Gov], node::gov_openapi),
+        description(&[Actor::Node], node::node_openapi),
     ]
 });
 

@@ -44,7 +44,7 @@ impl RouteTable {
                 .clone()
                 .filter(|route| route.actors.contains(&actor))
                 .for_each(|route| add(&mut resources, route));
-            arrange(resources)
+            index_by_segment_count(resources)
         };
         Self {
             app: of(Actor::App),
@@ -53,7 +53,7 @@ impl RouteTable {
         }
     }
 
-    fn of(&self, actor: Actor) -> &[Vec<Resource>] {
+    fn index_for(&self, actor: Actor) -> &[Vec<Resource>] {
         match actor {
             Actor::App => &self.app,
             Actor::Gov => &self.gov,
@@ -63,7 +63,7 @@ impl RouteTable {
 
     /// Returns all resources served under `actor`.
     pub fn resources(&self, actor: Actor) -> impl Iterator<Item = &Resource> {
-        self.of(actor).iter().flatten()
+        self.index_for(actor).iter().flatten()
     }
 
     /// Looks up `path`, which excludes the actor prefix. If several templates match, the one with the most specific
@@ -74,7 +74,7 @@ impl RouteTable {
             return RouteMatch::Nothing;
         }
         let segments = path.bytes().filter(|byte| *byte == b'/').count();
-        let resources = self.of(actor).get(segments).map_or(&[][..], Vec::as_slice);
+        let resources = self.index_for(actor).get(segments).map_or(&[][..], Vec::as_slice);
         let Some(resource) = resources.iter().find(|resource| resource.matches(path)) else {
             return RouteMatch::Nothing;
         };
@@ -97,7 +97,7 @@ fn add(resources: &mut Vec<Resource>, route: &'static ApiRoute) {
         None => {
             resources.push(Resource {
                 path: route.path,
-                segments: split(route.path).map(Segment::of).collect(),
+                segments: split(route.path).map(Segment::parse).collect(),
                 routes: vec![route],
                 allow: String::new(),
             });
@@ -105,7 +105,7 @@ fn add(resources: &mut Vec<Resource>, route: &'static ApiRoute) {
     }
 }
 
-fn arrange(resources: Vec<Resource>) -> Vec<Vec<Resource>> {
+fn index_by_segment_count(resources: Vec<Resource>) -> Vec<Vec<Resource>> {
     let longest = resources
         .iter()
         .map(|resource| resource.segments.len())
@@ -137,7 +137,7 @@ fn split(path: &str) -> impl Iterator<Item = &str> {
 }
 
 impl Segment {
-    fn of(text: &'static str) -> Self {
+    fn parse(text: &'static str) -> Self {
         match text.strip_prefix('{').and_then(|rest| rest.split_once('}')) {
             Some((name, behind)) => Self::Parameter(name, behind),
             None => Self::Literal(text),

@@ -8,7 +8,7 @@ fn table() -> RouteTable {
 
 fn find(verb: RouteMethod, path: &str) -> Option<(String, Vec<(&'static str, String)>)> {
     let table = table();
-    let (actor, rest) = Actor::of(path);
+    let (actor, rest) = Actor::split_path(path);
     match table.find(actor, Some(verb), rest) {
         RouteMatch::Route(route, params) => Some((route.path.to_owned(), params)),
         RouteMatch::OtherMethods(_) | RouteMatch::Nothing => None,
@@ -17,9 +17,9 @@ fn find(verb: RouteMethod, path: &str) -> Option<(String, Vec<(&'static str, Str
 
 #[test]
 fn first_segment_selects_actor() {
-    assert_eq!(Actor::of("/node/commit"), (Actor::Node, "/commit"));
-    assert_eq!(Actor::of("/app/contracts/"), (Actor::App, "/contracts/"));
-    assert_eq!(Actor::of("/gov/x"), (Actor::Gov, "/x"));
+    assert_eq!(Actor::split_path("/node/commit"), (Actor::Node, "/commit"));
+    assert_eq!(Actor::split_path("/app/contracts/"), (Actor::App, "/contracts/"));
+    assert_eq!(Actor::split_path("/gov/x"), (Actor::Gov, "/x"));
     for whole in [
         "/nope",
         "/NODE/commit",
@@ -30,7 +30,7 @@ fn first_segment_selects_actor() {
         "*",
         "",
     ] {
-        assert_eq!(Actor::of(whole), (Actor::App, whole));
+        assert_eq!(Actor::split_path(whole), (Actor::App, whole));
     }
 }
 
@@ -82,7 +82,7 @@ fn literal_suffix_terminates_parameter() {
 #[test]
 fn mutating_routes_are_marked_as_writes_for_any_handler() {
     let writes = |verb: RouteMethod, path: &str| {
-        let (actor, rest) = Actor::of(path);
+        let (actor, rest) = Actor::split_path(path);
         match table().find(actor, Some(verb), rest) {
             RouteMatch::Route(route, _) => route.writes(),
             RouteMatch::OtherMethods(_) | RouteMatch::Nothing => panic!("no route {path}"),
@@ -218,7 +218,9 @@ fn d29_deprecated_aliases_are_served() {
 fn d31_only_reads_are_served_before_restart_is_confirmed() {
     let served = |caller: &Caller| {
         let changes = |route: &&ApiRoute| matches!(route.handler, RouteHandler::Write(_) | RouteHandler::Attested(_));
-        let served = all().filter(changes).filter(|route| !route.awaits_members(caller));
+        let served = all()
+            .filter(changes)
+            .filter(|route| !route.requires_restart_confirmation(caller));
         served
             .map(|route| format!("{} {}", route.verb.name(), route.path))
             .collect::<Vec<_>>()
@@ -242,7 +244,7 @@ fn d31_only_reads_are_served_before_restart_is_confirmed() {
 #[test]
 fn allow_header_lists_supported_methods() {
     let table = table();
-    let allow = |path: &str| match table.find(Actor::of(path).0, None, Actor::of(path).1) {
+    let allow = |path: &str| match table.find(Actor::split_path(path).0, None, Actor::split_path(path).1) {
         RouteMatch::OtherMethods(resource) => resource.allow.clone(),
         _ => String::new(),
     };
@@ -284,7 +286,7 @@ proptest! {
     #[test]
     fn matched_parameters_reconstruct_path(path in "(/(app|gov|node|contracts|members|[a-z{}:%/]{0,9})){0,7}") {
         let table = table();
-        let (actor, rest) = Actor::of(&path);
+        let (actor, rest) = Actor::split_path(&path);
         if let RouteMatch::Route(route, params) = table.find(actor, Some(RouteMethod::Get), rest) {
             // Substituting the parameters into the template must reproduce the path.
             let again = params.iter().fold(route.path.to_owned(), |text, (name, value)| text.replace(&format!("{{{name}}}"), value));

@@ -27,7 +27,7 @@ const RENEWAL_PAUSE: Duration = Duration::from_secs(30);
 
 /// Renews this node's record whenever it is out of date. Returns only once the service has removed this node, with the
 /// service's explanation.
-pub(crate) async fn keep_own_record(service: &NodeService) -> String {
+pub(crate) async fn maintain_own_record(service: &NodeService) -> String {
     let names = node_record::names(&service.node().config);
     let mut heard = Instant::now();
     let mut renews_from = Instant::now();
@@ -52,7 +52,7 @@ pub(crate) async fn keep_own_record(service: &NodeService) -> String {
             }
         } else if heard.elapsed() > SILENT_AFTER
             && let Err(NodeError::Removed { why }) =
-                join::check_standing(&service.node().config, service.identity(), &state).await
+                join::check_still_trusted(&service.node().config, service.identity(), &state).await
         {
             return why;
         }

@@ -10,7 +10,7 @@ use crate::server::{http::HttpRequest, tls::ClientCertificate};
 
 /// Request headers that are not forwarded, because they describe the client's connection (RFC 9110 section 7.6.1) or
 /// the encoding used on it.
-const OF_CONNECTIONS: [HeaderName; 7] = [
+const CONNECTION_HEADERS: [HeaderName; 7] = [
     header::CONNECTION,
     header::CONTENT_LENGTH,
     header::EXPECT,
@@ -52,7 +52,7 @@ struct EncodedResponse {
     headers: Headers,
 }
 
-pub(super) fn request(request: &HttpRequest) -> Result<Bytes> {
+pub(super) fn encode_request(request: &HttpRequest) -> Result<Bytes> {
     let certificate = request
         .peer
         .certificate
@@ -64,7 +64,7 @@ pub(super) fn request(request: &HttpRequest) -> Result<Bytes> {
         .map(ToString::to_string)
         .unwrap_or_default();
     let method = request.method.to_string();
-    let headers = encode_headers(&request.headers, &OF_CONNECTIONS);
+    let headers = encode_headers(&request.headers, &CONNECTION_HEADERS);
     encode(
         &EncodedRequest {
             method,
@@ -91,7 +91,7 @@ pub(super) fn decode_request(bytes: &Bytes) -> Result<(RequestHead, Bytes)> {
     Ok((head, body))
 }
 
-pub(super) fn response(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Result<Bytes> {
+pub(super) fn encode_response(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Result<Bytes> {
     encode(
         &EncodedResponse {
             status: status.as_u16(),
@@ -194,7 +194,7 @@ mod tests {
             body: Bytes::from_static(&[0, 255, 1]),
             peer,
         };
-        let (head, body) = decode_request(&request(&sent).unwrap()).unwrap();
+        let (head, body) = decode_request(&encode_request(&sent).unwrap()).unwrap();
         assert_eq!(
             (head.method, head.uri.to_string()),
             (Method::PUT, "/app/contracts/%C3%A9?a=1&b".into())
@@ -208,7 +208,7 @@ mod tests {
     fn response_round_trip_keeps_content() {
         let mut headers = HeaderMap::new();
         headers.insert("x-ms-ccf-transaction-id", HeaderValue::from_static("2.17"));
-        let sent = response(StatusCode::CONFLICT, &headers, b"body").unwrap();
+        let sent = encode_response(StatusCode::CONFLICT, &headers, b"body").unwrap();
         let (head, body) = decode_response(&sent).unwrap();
         assert_eq!(
             (head.status, head.headers, &body[..]),
@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn malformed_messages_are_refused() {
-        let good = response(StatusCode::OK, &HeaderMap::new(), b"").unwrap();
+        let good = encode_response(StatusCode::OK, &HeaderMap::new(), b"").unwrap();
         for bad in [
             &b""[..],
             b"\0\0\0",

@@ -10,7 +10,7 @@ use std::{
 
 use replication::{EligibleMember, MemberHealth, choose_voters};
 
-use crate::cluster::directory::Standing;
+use crate::cluster::directory::NodeLedgerStatus;
 
 /// A member of the Raft group, as seen by the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl fmt::Display for MembershipChange {
 
 /// The reason why a membership change cannot be made yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Waiting {
+pub(crate) enum MembershipWaitReason {
     /// The node must catch up on the log before it can become a voter or leave.
     Behind(String),
     /// The node is trusted but is not responding, so it cannot become a voter.
@@ -66,7 +66,7 @@ pub(crate) enum Waiting {
     Spare(String),
 }
 
-impl fmt::Display for Waiting {
+impl fmt::Display for MembershipWaitReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Behind(node) => write!(f, "node {node} is still receiving the ledger"),
@@ -101,7 +101,7 @@ impl fmt::Display for Waiting {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct MembershipPlan {
     pub(crate) change: Option<MembershipChange>,
-    pub(crate) waiting: Vec<Waiting>,
+    pub(crate) waiting: Vec<MembershipWaitReason>,
 }
 
 /// Returns the voters with which a leader should complete an unfinished voter change, or `None` if no majority of them
@@ -112,10 +112,10 @@ pub(crate) fn voters(own: &str, nodes: &Nodes, members: &Members) -> Option<BTre
         // A retired leader stays a voter for now, and hands over once the change is complete.
         next.insert(own.to_owned());
     }
-    is_majority(answering(&next, members), next.len()).then_some(next)
+    is_majority(count_responding(&next, members), next.len()).then_some(next)
 }
 
-type Nodes = BTreeMap<String, Standing>;
+type Nodes = BTreeMap<String, NodeLedgerStatus>;
 type Members = BTreeMap<String, Member>;
 
 /// Plans the next membership change for the leader `own`. `nodes` comes from the committed state, and `members` from
@@ -127,9 +127,9 @@ pub(crate) fn plan(own: &str, nodes: &Nodes, members: &Members) -> MembershipPla
         .filter(|(_, one)| one.is_voter)
         .map(|(id, _)| id.clone())
         .collect();
-    let answering = answering(&voters, members);
+    let answering = count_responding(&voters, members);
     if !is_majority(answering, voters.len()) {
-        waiting.push(Waiting::NoMajority {
+        waiting.push(MembershipWaitReason::NoMajority {
             answering,
             voters: voters.len(),
         });
@@ -148,19 +148,19 @@ fn change_voters(
     nodes: &Nodes,
     members: &Members,
     voters: &BTreeSet<String>,
-    waiting: &mut Vec<Waiting>,
+    waiting: &mut Vec<MembershipWaitReason>,
 ) -> Option<MembershipChange> {
     let next = next_voters(own, nodes, members, waiting);
     if next.is_empty() {
-        waiting.push(Waiting::NoSuccessor);
+        waiting.push(MembershipWaitReason::NoSuccessor);
         return None;
     }
     if next == *voters {
         return None;
     }
-    let answering = answering(&next, members);
+    let answering = count_responding(&next, members);
     if !is_majority(answering, next.len()) {
-        waiting.push(Waiting::WouldBlock {
+        waiting.push(MembershipWaitReason::WouldBlock {
             answering,
             voters: next.len(),
         });
@@ -179,7 +179,7 @@ fn change_voters(
     }
     let able: Vec<&String> = next.iter().filter(is_current).collect();
     if able.is_empty() {
-        waiting.push(Waiting::NoSuccessor);
+        waiting.push(MembershipWaitReason::NoSuccessor);
         return None;
     }
     // The leader must stay a voter until another node has taken over. With a single successor there are briefly two
@@ -190,15 +190,22 @@ fn change_voters(
 }
 
 /// Returns the members that should be voters.
-fn next_voters(own: &str, nodes: &Nodes, members: &Members, waiting: &mut Vec<Waiting>) -> BTreeSet<String> {
+fn next_voters(
+    own: &str,
+    nodes: &Nodes,
+    members: &Members,
+    waiting: &mut Vec<MembershipWaitReason>,
+) -> BTreeSet<String> {
     let mut eligible = Vec::new();
     for (id, member) in members
         .iter()
-        .filter(|(id, _)| nodes.get(*id) == Some(&Standing::Trusted))
+        .filter(|(id, _)| nodes.get(*id) == Some(&NodeLedgerStatus::Trusted))
     {
         match (member.is_voter, member.health) {
-            (false, MemberHealth::Behind) => waiting.push(Waiting::Behind(id.clone())),
-            (false, MemberHealth::Silent | MemberHealth::Lost) => waiting.push(Waiting::Silent(id.clone())),
+            (false, MemberHealth::Behind) => waiting.push(MembershipWaitReason::Behind(id.clone())),
+            (false, MemberHealth::Silent | MemberHealth::Lost) => {
+                waiting.push(MembershipWaitReason::Silent(id.clone()))
+            }
             (is_voter, health) => eligible.push(EligibleMember {
                 id: id.as_str(),
                 is_voter,
@@ -210,19 +217,24 @@ fn next_voters(own: &str, nodes: &Nodes, members: &Members, waiting: &mut Vec<Wa
     let spare = eligible
         .iter()
         .filter(|member| !member.is_voter && !voters.contains(member.id));
-    waiting.extend(spare.map(|member| Waiting::Spare(member.id.to_owned())));
+    waiting.extend(spare.map(|member| MembershipWaitReason::Spare(member.id.to_owned())));
     voters.into_iter().map(str::to_owned).collect()
 }
 
 /// Plans the removal of learners that are no longer trusted. A retired learner that is still responding receives the
 /// whole log first, so that it learns that it is no longer a voter and shuts down.
-fn remove(own: &str, nodes: &Nodes, members: &Members, waiting: &mut Vec<Waiting>) -> Option<MembershipChange> {
+fn remove(
+    own: &str,
+    nodes: &Nodes,
+    members: &Members,
+    waiting: &mut Vec<MembershipWaitReason>,
+) -> Option<MembershipChange> {
     let mut gone = BTreeSet::new();
     for (id, member) in members.iter().filter(|(id, one)| !one.is_voter && id.as_str() != own) {
         match nodes.get(id) {
-            Some(Standing::Trusted) => {}
-            Some(Standing::Retired) if member.health <= MemberHealth::Behind && !member.has_all => {
-                waiting.push(Waiting::Behind(id.clone()));
+            Some(NodeLedgerStatus::Trusted) => {}
+            Some(NodeLedgerStatus::Retired) if member.health <= MemberHealth::Behind && !member.has_all => {
+                waiting.push(MembershipWaitReason::Behind(id.clone()));
             }
             _ => {
                 gone.insert(id.clone());
@@ -233,21 +245,24 @@ fn remove(own: &str, nodes: &Nodes, members: &Members, waiting: &mut Vec<Waiting
 }
 
 fn record_retired(nodes: &Nodes, members: &Members) -> Option<MembershipChange> {
-    let has_left =
-        |(id, standing): &(&String, &Standing)| **standing == Standing::Retired && !members.contains_key(*id);
+    let has_left = |(id, standing): &(&String, &NodeLedgerStatus)| {
+        **standing == NodeLedgerStatus::Retired && !members.contains_key(*id)
+    };
     let left: BTreeSet<String> = nodes.iter().filter(has_left).map(|(id, _)| id.clone()).collect();
     (!left.is_empty()).then_some(MembershipChange::RecordRetired(left))
 }
 
 fn add(nodes: &Nodes, members: &Members) -> Option<MembershipChange> {
-    let is_new = |(id, standing): &(&String, &Standing)| **standing == Standing::Trusted && !members.contains_key(*id);
+    let is_new = |(id, standing): &(&String, &NodeLedgerStatus)| {
+        **standing == NodeLedgerStatus::Trusted && !members.contains_key(*id)
+    };
     nodes
         .iter()
         .find(is_new)
         .map(|(id, _)| MembershipChange::Add(id.clone()))
 }
 
-fn answering(voters: &BTreeSet<String>, members: &Members) -> usize {
+fn count_responding(voters: &BTreeSet<String>, members: &Members) -> usize {
     let answers = |id: &&String| {
         members
             .get(*id)

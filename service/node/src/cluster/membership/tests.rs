@@ -20,13 +20,13 @@ fn node_statuses_are_read_from_ledger() {
     let mut state = State::default();
     state.apply(TxId::new(2, 1), tx.writes());
     let expected = [
-        ("a", Standing::Trusted),
-        ("b", Standing::Pending),
-        ("c", Standing::Retired),
-        ("d", Standing::Left),
+        ("a", NodeLedgerStatus::Trusted),
+        ("b", NodeLedgerStatus::Pending),
+        ("c", NodeLedgerStatus::Retired),
+        ("d", NodeLedgerStatus::Left),
     ];
     assert_eq!(
-        nodes_of(&state),
+        node_statuses(&state),
         expected.map(|(id, standing)| (id.to_owned(), standing)).into()
     );
 }

@@ -9,7 +9,7 @@ use handler::{ApiError, Result};
 use supervisor::Mutex;
 
 /// Lifetime of a nonce (D28).
-const LIFE: Duration = Duration::from_secs(300);
+const NONCE_LIFETIME: Duration = Duration::from_secs(300);
 
 /// Maximum number of used, unexpired nonces that are tracked. Only genuine evidence can use up a nonce.
 const MAX_USED: usize = 65_536;
@@ -36,7 +36,7 @@ impl Nonces {
     }
 
     pub(super) fn issue(&self) -> crypto::Result<[u8; 32]> {
-        let ends = self.now() + millis(LIFE);
+        let ends = self.now() + millis(NONCE_LIFETIME);
         Ok(self.nonce(ends, &crypto::random_bytes::<8>()?))
     }
 
@@ -52,7 +52,10 @@ impl Nonces {
     }
 
     fn take_at(&self, nonce: &[u8; 32], now: u64) -> Result {
-        let ends = self.end_of(nonce).filter(|ends| *ends > now).ok_or_else(unknown)?;
+        let ends = self
+            .verified_expiry(nonce)
+            .filter(|ends| *ends > now)
+            .ok_or_else(unknown)?;
         let mut used = self.used.lock();
         if used.contains_key(nonce) {
             return Err(unknown());
@@ -80,7 +83,7 @@ impl Nonces {
     }
 
     /// Returns a nonce's expiry time, or `None` if this node did not issue the nonce.
-    fn end_of(&self, nonce: &[u8; 32]) -> Option<u64> {
+    fn verified_expiry(&self, nonce: &[u8; 32]) -> Option<u64> {
         let (ends, rest) = nonce.split_first_chunk::<8>()?;
         let (random, _) = rest.split_first_chunk::<8>()?;
         let ends = u64::from_be_bytes(*ends);
@@ -117,7 +120,7 @@ mod tests {
         assert_eq!(nonces.take_at(&one, 0), Ok(()));
         assert_eq!(nonces.take_at(&one, 0).unwrap_err().code, "NonceUnknown");
         assert_eq!(
-            nonces.take_at(&two, millis(LIFE) + 1_000).unwrap_err().code,
+            nonces.take_at(&two, millis(NONCE_LIFETIME) + 1_000).unwrap_err().code,
             "NonceUnknown"
         );
         assert_eq!(nonces.take_at(&two, 1), Ok(()));

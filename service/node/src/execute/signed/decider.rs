@@ -6,10 +6,10 @@ use crypto::{
     issue::{self, Validity},
 };
 use governance::{
-    Issuer, NodeEffect, Scripts, ServiceContext, StandIn,
-    envelope::Signed,
+    Issuer, NodeEffect, PlaceholderIssuer, Scripts, ServiceContext,
+    envelope::SignedRequest,
     features, join, member_keys,
-    proposals::{self, DecidedRequest, Validated, Viewer},
+    proposals::{self, DecidedRequest, ValidatedProposal, Viewer},
     recovery::{self, CompleteInput},
     resume, script_budget, state_digests,
 };
@@ -67,20 +67,20 @@ pub(super) enum FollowUp {
 
 /// A proposal that the constitution has validated, with the read set on which the validation depends.
 #[derive(Clone)]
-pub(super) struct Valid {
-    validated: Validated,
+pub(super) struct ProposalValidation {
+    validated: ValidatedProposal,
     reads: ReadSet,
 }
 
 impl Decider {
     /// Runs the constitution's validation of a new proposal.
-    pub(super) fn validate(&self, request: &VerifiedGovernanceRequest, state: State) -> Result<Valid> {
+    pub(super) fn validate(&self, request: &VerifiedGovernanceRequest, state: State) -> Result<ProposalValidation> {
         let mut tx = Tx::new(state);
         let signed = request.authenticate(&mut tx)?;
         let mut scripts = self.scripts(&mut tx);
         let validated = admit(&mut tx, signed, request, &mut scripts)?;
         proposals::check_numbers(signed)?;
-        Ok(Valid {
+        Ok(ProposalValidation {
             validated,
             reads: tx.into_parts().0,
         })
@@ -88,7 +88,7 @@ impl Decider {
 
     /// Returns the duration of an exclusive slot long enough to evaluate one request: the script budget in `state` plus
     /// some slack.
-    pub(super) fn hold_limit(&self, state: State) -> Duration {
+    pub(super) fn exclusive_slot_duration(&self, state: State) -> Duration {
         script_budget(&mut Tx::new(state), self.budget).remaining() + SLACK
     }
 
@@ -97,13 +97,13 @@ impl Decider {
     pub(super) fn decide(
         &self,
         request: &VerifiedGovernanceRequest,
-        valid: Option<Valid>,
+        valid: Option<ProposalValidation>,
         base: &CommittedState,
     ) -> Result<Outcome, (ApiError, TxId)> {
         let mut tx = Tx::new(base.state.clone());
         let decided = request
             .authenticate(&mut tx)
-            .and_then(|signed| self.take(&mut tx, request, signed, valid, base))
+            .and_then(|signed| self.dispatch_request(&mut tx, request, signed, valid, base))
             .map_err(|error| (error, base.state.tx_id()))?;
         let (DecidedRequest { output, effects, .. }, follow_up) = decided;
         Ok(Outcome {
@@ -114,12 +114,12 @@ impl Decider {
         })
     }
 
-    fn take(
+    fn dispatch_request(
         &self,
         tx: &mut Tx,
         request: &VerifiedGovernanceRequest,
-        signed: &Signed,
-        valid: Option<Valid>,
+        signed: &SignedRequest,
+        valid: Option<ProposalValidation>,
         base: &CommittedState,
     ) -> Result<(DecidedRequest, Option<FollowUp>)> {
         let seed = share_seed()?;
@@ -127,14 +127,14 @@ impl Decider {
         let context = self.context(&seed, &secrets);
         let mut scripts = self.scripts(tx);
         let proposal = request.input.param("proposalId");
-        let member = &member_keys::named(tx, request.input.param("memberId"));
+        let member = &member_keys::resolve_member_id(tx, request.input.param("memberId"));
         let quiet = |output| DecidedRequest {
             output,
             effects: Vec::new(),
         };
         Ok(match request.kind {
             Kind::Create => {
-                let validated = still_valid(valid, signed, request, &base.state, &mut scripts)?;
+                let validated = revalidate_if_stale(valid, signed, request, &base.state, &mut scripts)?;
                 let decided = proposals::create(tx, signed, &validated, &base.root, &mut scripts, &context)?;
                 request.personal_data.store(tx);
                 (decided, None)
@@ -165,7 +165,7 @@ impl Decider {
                 )
             }
             Kind::RenewCertificate => (quiet(member_keys::renew(tx, signed, member, &context)?), None),
-            Kind::NameSpareKey => (quiet(member_keys::name_spare(tx, signed, member)?), None),
+            Kind::NameSpareKey => (quiet(member_keys::set_spare_key(tx, signed, member)?), None),
         })
     }
 
@@ -202,10 +202,10 @@ impl Decider {
     }
 
     /// Runs the members' policy script on verified statements about a node's host data.
-    pub(super) fn judge_host_data(&self, state: State, statements: Value) -> Result<String> {
+    pub(super) fn evaluate_host_data_policy(&self, state: State, statements: Value) -> Result<String> {
         let mut tx = Tx::new(state);
         let mut scripts = self.scripts(&mut tx);
-        join::judge_statements(&mut tx, &mut scripts, statements, clock::now())
+        join::evaluate_statements(&mut tx, &mut scripts, statements, clock::now())
     }
 
     /// Previews a proposal's effect and returns it with its read set. The preview uses neither the ledger secrets nor
@@ -218,7 +218,7 @@ impl Decider {
             current: Secret::new(1, none()?),
             next: none()?,
         };
-        let stand_in = StandIn::new().map_err(ApiError::internal)?;
+        let stand_in = PlaceholderIssuer::new().map_err(ApiError::internal)?;
         let context = ServiceContext {
             issuer: &stand_in,
             ..self.context(&seed, &no_secrets)
@@ -264,13 +264,13 @@ impl Decider {
 }
 
 /// Reuses a proposal's previous validation, or validates the proposal again if anything in the read set has changed.
-fn still_valid(
-    valid: Option<Valid>,
-    signed: &Signed,
+fn revalidate_if_stale(
+    valid: Option<ProposalValidation>,
+    signed: &SignedRequest,
     request: &VerifiedGovernanceRequest,
     state: &State,
     scripts: &mut Scripts<'_>,
-) -> Result<Validated> {
+) -> Result<ValidatedProposal> {
     match valid {
         Some(valid) if valid.reads.check(state).is_ok() => Ok(valid.validated),
         _ => admit(&mut Tx::new(state.clone()), signed, request, scripts),
@@ -284,10 +284,10 @@ fn still_valid(
 /// - digests against the personal data that was sent with the proposal
 fn admit(
     tx: &mut Tx,
-    signed: &Signed,
+    signed: &SignedRequest,
     request: &VerifiedGovernanceRequest,
     scripts: &mut Scripts<'_>,
-) -> Result<Validated> {
+) -> Result<ValidatedProposal> {
     let validated = proposals::validate(tx, signed, scripts)?;
     let proposal = &request.proposal;
     contracts::check_proposal(tx, proposal, clock::now_millis())?;
@@ -312,16 +312,16 @@ pub(super) fn check_ballot_quota(request: &VerifiedGovernanceRequest, state: Sta
     let mut tx = Tx::new(state);
     let signed = request.authenticate(&mut tx)?;
     let proposal = request.input.param("proposalId");
-    let member = member_keys::named(&mut tx, request.input.param("memberId"));
+    let member = member_keys::resolve_member_id(&mut tx, request.input.param("memberId"));
     proposals::check_ballot_quota(&mut tx, signed, proposal, &member)
 }
 
 /// Selects a request's queue from its signer and whether it could be a replay. Replayed proposals are rejected here,
 /// which is cheaper than evaluating them.
-pub(super) fn queue_of(request: &VerifiedGovernanceRequest, state: State, now: i64) -> Result<QueueId> {
+pub(super) fn select_queue(request: &VerifiedGovernanceRequest, state: State, now: i64) -> Result<QueueId> {
     let mut tx = Tx::new(state);
     let signed = request.authenticate(&mut tx)?;
-    signed::check(signed, now)?;
+    signed::check_not_future_dated(signed, now)?;
     if request.kind == Kind::NameSpareKey {
         member_keys::check_date(signed, now)?;
     }

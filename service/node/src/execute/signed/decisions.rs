@@ -9,7 +9,7 @@ use replication::PendingTransaction;
 
 use super::{
     VerifiedGovernanceRequest,
-    decider::{Decider, FollowUp, Outcome, Valid},
+    decider::{Decider, FollowUp, Outcome, ProposalValidation},
 };
 use crate::execute::executor::{DecisionBase, DecisionResult, StateDecision};
 
@@ -17,7 +17,7 @@ use crate::execute::executor::{DecisionBase, DecisionResult, StateDecision};
 pub(super) struct RequestDecision {
     pub(super) decider: Arc<Decider>,
     pub(super) request: Arc<VerifiedGovernanceRequest>,
-    pub(super) valid: Option<Valid>,
+    pub(super) valid: Option<ProposalValidation>,
 }
 
 impl StateDecision for RequestDecision {

@@ -15,16 +15,16 @@ use serde_json::Value;
 use supervisor::Mutex;
 
 use super::Governance;
-use crate::{clock, execute::service::ResolvedAgain};
+use crate::{clock, execute::service::ReevaluationProgress};
 
-const GOVERNANCE: &str = "public:ccf.gov.";
+const GOVERNANCE_TABLE_PREFIX: &str = "public:ccf.gov.";
 
 /// The service's governance tables that do not affect how proposals resolve. Tables that belong to an action are
 /// declared by the built-in constitution (`ownTable`) instead.
 ///
 /// A custom constitution may read any other table, so a write to one of those re-evaluates all open proposals. Omitting
 /// a table from this list costs time, but changes no decision.
-const OTHERS: [&str; 8] = [
+const IRRELEVANT_TABLES: [&str; 8] = [
     tables::COSE_HISTORY,
     tables::COSE_RECENT_PROPOSALS,
     tables::JWT_PUBLIC_SIGNING_KEYS_METADATA,
@@ -41,7 +41,7 @@ const MAX_ROUNDS: usize = 200;
 
 /// Maximum number of attempts to re-evaluate a proposal while all script hosts are busy. The attempts are `BUSY_PAUSE`
 /// apart.
-const MAX_BUSY: usize = 5;
+const MAX_BUSY_ATTEMPTS: usize = 5;
 
 const BUSY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -51,24 +51,24 @@ fn last_change(state: &State, known: u64) -> Option<u64> {
     let changes = state
         .maps()
         .map(|(table, map)| (table, map.changed().seqno))
-        .filter(|(table, change)| *change > known && affects_others(table));
+        .filter(|(table, change)| *change > known && affects_resolution(table));
     changes.map(|(_, change)| change).max()
 }
 
 /// Returns whether the resolution of open proposals may depend on `table`.
-fn affects_others(table: &str) -> bool {
-    let Some(name) = table.strip_prefix(GOVERNANCE) else {
+fn affects_resolution(table: &str) -> bool {
+    let Some(name) = table.strip_prefix(GOVERNANCE_TABLE_PREFIX) else {
         return false;
     };
     let mut own = protocol::shipped_actions()
         .values()
         .filter_map(|action| action.own_table.as_ref());
-    !OTHERS.contains(&table) && !own.any(|table| is_table(name, table))
+    !IRRELEVANT_TABLES.contains(&table) && !own.any(|table| table_name_matches(name, table))
 }
 
 /// Returns whether a table name matches the name that an action declares. The declared name is either fixed or a
 /// per-contract template.
-fn is_table(name: &str, given: &str) -> bool {
+fn table_name_matches(name: &str, given: &str) -> bool {
     match given.split_once('{') {
         Some((prefix, _)) => name.starts_with(prefix),
         None => name == given,
@@ -79,7 +79,7 @@ fn is_table(name: &str, given: &str) -> bool {
 ///
 /// The tables store only each member's latest request. If the request has been overwritten, the latest request from any
 /// member is used instead. Returns `None` if no request has been recorded yet.
-fn cause(state: &State, seqno: u64) -> Option<(String, i64)> {
+fn triggering_request(state: &State, seqno: u64) -> Option<(String, i64)> {
     let last = |table: &str| state.iter(table).max_by_key(|(_, record)| record.written.seqno);
     let is_of = |record: &Versioned| record.written.seqno == seqno;
     let decided = last(tables::COSE_HISTORY);
@@ -107,7 +107,7 @@ fn message(record: &Versioned) -> Option<String> {
 impl Governance {
     /// Re-evaluates all open proposals if the voting members or the rules have changed since the last run. Also runs at
     /// startup, in case the node stopped between such a change and the re-evaluation.
-    pub(crate) async fn resolve_open_again(&self, resolved_again: &ResolvedAgain) {
+    pub(crate) async fn resolve_open_again(&self, resolved_again: &ReevaluationProgress) {
         self.resolve_due_again(resolved_again).await;
         let up_to = &resolved_again.up_to;
         let state = self.executor.state();
@@ -123,7 +123,7 @@ impl Governance {
             let change = last_change(&state, up_to.load(SeqCst));
             up_to.fetch_max(state.tx_id().seqno, SeqCst);
             let Some(change) = change else { return };
-            if let Some((member, created_at)) = cause(&state, change) {
+            if let Some((member, created_at)) = triggering_request(&state, change) {
                 self.resolve_each_again(state, &member, created_at).await;
             }
             if let Err(error) = self.executor.write(application::user_proposals::reconsider).await {
@@ -145,7 +145,7 @@ impl Governance {
     }
 
     /// Re-evaluates the proposals whose waiting period has ended, in the context of the most recent signed request.
-    async fn resolve_due_again(&self, resolved_again: &ResolvedAgain) {
+    async fn resolve_due_again(&self, resolved_again: &ReevaluationProgress) {
         let due = |state: State| {
             proposals::due(state, clock::now()).unwrap_or_else(|error| {
                 tracing::error!(%error, "failed to read the decisions that are in a waiting period");
@@ -157,7 +157,7 @@ impl Governance {
         }
         let _turn = resolved_again.turn.lock().await;
         let state = self.executor.state();
-        let Some((member, created_at)) = cause(&state, 0) else {
+        let Some((member, created_at)) = triggering_request(&state, 0) else {
             return;
         };
         self.resolve_all_again(due(state), &member, created_at).await;
@@ -173,15 +173,15 @@ impl Governance {
 
     async fn resolve_all_again(&self, proposals: Vec<String>, member: &str, created_at: i64) {
         for proposal in proposals {
-            if let Err(error) = self.resolve_patiently(&proposal, member, created_at).await {
+            if let Err(error) = self.resolve_with_retries(&proposal, member, created_at).await {
                 let next = "retrying at the next ballot or restart";
                 tracing::warn!(proposal, %error, next, "failed to re-evaluate an open proposal");
             }
         }
     }
 
-    async fn resolve_patiently(&self, proposal: &str, member: &str, created_at: i64) -> Result {
-        for _ in 0..MAX_BUSY {
+    async fn resolve_with_retries(&self, proposal: &str, member: &str, created_at: i64) -> Result {
+        for _ in 0..MAX_BUSY_ATTEMPTS {
             match self.resolve_again(proposal, member, created_at).await {
                 Err(busy) if busy.status == 503 => tokio::time::sleep(BUSY_PAUSE).await,
                 decided => return decided,
@@ -192,10 +192,10 @@ impl Governance {
 }
 
 /// Maximum number of cached previews.
-const MAX_KNOWN: usize = 64;
+const MAX_CACHED_PREVIEWS: usize = 64;
 
 /// Maximum size of a cached preview, in bytes.
-const MAX_REMEMBERED: usize = 256 << 10;
+const MAX_CACHED_PREVIEW_BYTES: usize = 256 << 10;
 
 /// Caches previews of open proposals. An entry is valid until something in its read set changes.
 ///
@@ -205,17 +205,17 @@ const MAX_REMEMBERED: usize = 256 << 10;
 pub(super) struct PreviewCache {
     /// Held while a preview is computed, so that the other script hosts stay available for decisions.
     pub(super) turn: tokio::sync::Mutex<()>,
-    known: Mutex<HashMap<String, Known>>,
+    known: Mutex<HashMap<String, CachedProposalPreview>>,
 }
 
-struct Known {
+struct CachedProposalPreview {
     output: Output,
     reads: ReadSet,
 }
 
 impl PreviewCache {
     /// Returns a proposal's cached preview if it is still valid for `state`.
-    pub(super) fn recall(&self, proposal: &str, state: &State) -> Option<Output> {
+    pub(super) fn get(&self, proposal: &str, state: &State) -> Option<Output> {
         let known = self.known.lock();
         known
             .get(proposal)
@@ -224,17 +224,17 @@ impl PreviewCache {
     }
 
     /// Caches a preview with its read set.
-    pub(super) fn remember(&self, proposal: &str, output: &Output, reads: ReadSet) {
-        if !matches!(&output.body, Body::Json(text) if text.len() <= MAX_REMEMBERED) {
+    pub(super) fn insert(&self, proposal: &str, output: &Output, reads: ReadSet) {
+        if !matches!(&output.body, Body::Json(text) if text.len() <= MAX_CACHED_PREVIEW_BYTES) {
             return;
         }
         let mut known = self.known.lock();
-        if known.len() >= MAX_KNOWN {
+        if known.len() >= MAX_CACHED_PREVIEWS {
             known.clear();
         }
         known.insert(
             proposal.to_owned(),
-            Known {
+            CachedProposalPreview {
                 output: output.clone(),
                 reads,
             },
@@ -300,17 +300,17 @@ mod tests {
             "new",
             json!({ "cose_sign1_req": signed(3) }).to_string(),
         );
-        assert_eq!(cause(&State::default(), 0), None);
+        assert_eq!(triggering_request(&State::default(), 0), None);
         // A ballot admits a new member, who acknowledges the service state later.
         let taken_in = after(
             &after(&State::default(), &[decided("ada", 1)]),
             &[decided("birch", 2), asked],
         );
-        assert_eq!(cause(&taken_in, 2), Some(("birch".into(), 2)));
+        assert_eq!(triggering_request(&taken_in, 2), Some(("birch".into(), 2)));
         let active = after(&taken_in, &[acknowledged]);
-        assert_eq!(cause(&active, 3), Some(("new".into(), 3)));
+        assert_eq!(triggering_request(&active, 3), Some(("new".into(), 3)));
         assert_eq!(
-            cause(&active, 1),
+            triggering_request(&active, 1),
             Some(("birch".into(), 2)),
             "that of ada is not the last one any more"
         );
@@ -331,10 +331,10 @@ mod tests {
         let mut tx = Tx::new(state.clone());
         tx.get("m", b"k");
         let output = Output::json(&json!({ "a": 1 }));
-        cache.remember("p", &output, tx.into_parts().0);
-        assert_eq!(cache.recall("p", &changed(&state, "other")), Some(output));
-        assert_eq!(cache.recall("p", &changed(&state, "k")), None);
-        assert_eq!(cache.recall("q", &state), None);
+        cache.insert("p", &output, tx.into_parts().0);
+        assert_eq!(cache.get("p", &changed(&state, "other")), Some(output));
+        assert_eq!(cache.get("p", &changed(&state, "k")), None);
+        assert_eq!(cache.get("q", &state), None);
     }
 
     #[test]
@@ -342,11 +342,11 @@ mod tests {
         let cache = PreviewCache::default();
         let state = State::default();
         let remember = |name: String, text: &str| {
-            cache.remember(&name, &Output::json(&json!(text)), ReadSet::default());
-            cache.recall(&name, &state).is_some()
+            cache.insert(&name, &Output::json(&json!(text)), ReadSet::default());
+            cache.get(&name, &state).is_some()
         };
-        assert!(!remember("long".into(), &"x".repeat(MAX_REMEMBERED)));
-        assert!((0..3 * MAX_KNOWN).all(|number| remember(number.to_string(), "x")));
-        assert!(cache.known.lock().len() <= MAX_KNOWN);
+        assert!(!remember("long".into(), &"x".repeat(MAX_CACHED_PREVIEW_BYTES)));
+        assert!((0..3 * MAX_CACHED_PREVIEWS).all(|number| remember(number.to_string(), "x")));
+        assert!(cache.known.lock().len() <= MAX_CACHED_PREVIEWS);
     }
 }

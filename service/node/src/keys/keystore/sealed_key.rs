@@ -32,7 +32,7 @@ struct FormatOnly {
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Stored {
+struct SealedKeyFile {
     format: u32,
     /// The encrypted sealing key, in base64.
     sealing_key: String,
@@ -57,7 +57,7 @@ impl WrappingKey {
             .key
             .seal_blob(crypto::random_bytes()?, SEALED_KEY.as_bytes(), sealing_key.as_bytes())?;
         let KeyInputs { tcb, vmpl } = self.inputs;
-        let stored = Stored {
+        let stored = SealedKeyFile {
             format: FORMAT,
             sealing_key: BASE64_STANDARD.encode(sealed),
             tcb: format!("{tcb:016x}"),
@@ -73,7 +73,7 @@ impl WrappingKey {
     }
 }
 
-impl Stored {
+impl SealedKeyFile {
     fn inputs(&self) -> Option<KeyInputs> {
         Some(KeyInputs {
             tcb: u64::from_str_radix(&self.tcb, 16).ok()?,
@@ -99,7 +99,7 @@ impl Keystore {
     ) -> Result<Self, KeystoreError> {
         let key = AesKey::generate()?;
         wrapping.store(&*disk, &directory, &key)?;
-        Self::begin(disk, directory, key, Some(wrapping.inputs))
+        Self::with_new_key(disk, directory, key, Some(wrapping.inputs))
     }
 
     /// Opens an SEV-SNP node's keystore. The wrapping key is derived for the firmware version under which the sealing
@@ -130,7 +130,7 @@ impl Keystore {
             let why = format!("the file uses format {format}, but this cgs version supports format {FORMAT}");
             return Err(KeystoreError::Content { file, why });
         }
-        let stored: Stored = serde_json::from_slice(&text).map_err(|_| damaged())?;
+        let stored: SealedKeyFile = serde_json::from_slice(&text).map_err(|_| damaged())?;
         let inputs = stored.inputs().ok_or_else(damaged)?;
         let wrapping = WrappingKey::derive(processor, inputs).map_err(|why| refused(&why.to_string()))?;
         let key = stored

@@ -139,7 +139,7 @@ fn put_record(tx: &mut Tx, previous: &Secret, next: &AesKey, next_version: Optio
     tx.put(TABLE, UNIT_KEY.to_vec(), record.to_json().unwrap());
 }
 
-fn rekeying(around: &DecisionSecrets, base: State) -> PendingTransaction {
+fn rekey_transaction(around: &DecisionSecrets, base: State) -> PendingTransaction {
     let mut tx = Tx::new(base);
     put_record(&mut tx, &around.current, &around.next, None);
     PendingTransaction::new(tx, [0; 32]).with_next_secret(around.next.clone())
@@ -154,7 +154,7 @@ impl LedgerSecretStore {
     async fn rekey(&self) -> Option<(TxId, AesKey)> {
         let base = self.state();
         let around = self.for_decision(base.tx_id()).ok()?;
-        let at = self.replica.submit(rekeying(&around, base)).await.ok()?;
+        let at = self.replica.submit(rekey_transaction(&around, base)).await.ok()?;
         Some((at, around.next))
     }
 
@@ -172,12 +172,12 @@ impl LedgerSecretStore {
 
 /// The rekeys and writes that were acknowledged before the disk failed.
 #[derive(Default)]
-struct Answered {
+struct AcknowledgedWrites {
     rekeys: Vec<(TxId, AesKey)>,
     writes: Vec<(String, TxId)>,
 }
 
-async fn work(keys: &Keys, disk: &SimDisk, life: u64, answered: &mut Answered) {
+async fn work(keys: &Keys, disk: &SimDisk, life: u64, answered: &mut AcknowledgedWrites) {
     let Ok(secrets) = keys.start(disk).await else { return };
     for number in 0..4 {
         let Some(rekeyed) = secrets.rekey().await else { break };
@@ -190,10 +190,10 @@ async fn work(keys: &Keys, disk: &SimDisk, life: u64, answered: &mut Answered) {
 }
 
 /// Runs one service through several power losses. The error describes any acknowledged write that was lost.
-async fn live(seed: u64, ignored: Option<&'static str>) -> Result<Answered, String> {
+async fn run_with_power_losses(seed: u64, ignored: Option<&'static str>) -> Result<AcknowledgedWrites, String> {
     let mut disk = new_disk();
     let keys = Keys::new();
-    let mut answered = Answered::default();
+    let mut answered = AcknowledgedWrites::default();
     for life in 0..4 {
         if let Some(what) = ignored {
             disk.ignore_syncs(what);
@@ -211,7 +211,7 @@ async fn live(seed: u64, ignored: Option<&'static str>) -> Result<Answered, Stri
     Ok(answered)
 }
 
-fn check(disk: &SimDisk, answered: &Answered) -> Result<(), String> {
+fn check(disk: &SimDisk, answered: &AcknowledgedWrites) -> Result<(), String> {
     let keystore = keystore(disk).map_err(|why| why.to_string())?;
     let kept = keystore.ledger_secrets().map_err(|why| why.to_string())?;
     let opened = replication::open(options(disk), &kept.secrets, kept.next.as_slice());
@@ -249,9 +249,9 @@ fn run<T>(future: impl Future<Output = T>) -> T {
 fn acknowledged_rekeys_survive_power_loss() {
     let seeds: Vec<u64> = (0..60).step_by(one_in(4)).collect();
     let all = run(async {
-        let mut all = Answered::default();
+        let mut all = AcknowledgedWrites::default();
         for &seed in &seeds {
-            let answered = live(seed, None).await.unwrap();
+            let answered = run_with_power_losses(seed, None).await.unwrap();
             all.rekeys.extend(answered.rekeys);
             all.writes.extend(answered.writes);
         }
@@ -271,7 +271,7 @@ fn acknowledged_rekeys_survive_power_loss() {
 fn prepared_secret_is_synced_before_use() {
     for what in ["content of a replaced file", "name of a replaced file"] {
         let is_about_it = |why: String| why.contains("ledger_secrets.sealed");
-        let noticed = (0..300).any(|seed| run(live(seed, Some(what))).is_err_and(is_about_it));
+        let noticed = (0..300).any(|seed| run(run_with_power_losses(seed, Some(what))).is_err_and(is_about_it));
         assert!(noticed, "nothing notices when this sync is left out: {what}");
     }
 }
@@ -293,7 +293,7 @@ async fn rekey_attempts_share_one_prepared_secret() {
     drop(
         tokio::time::timeout(
             std::time::Duration::ZERO,
-            secrets.replica.submit(rekeying(&first, base.clone())),
+            secrets.replica.submit(rekey_transaction(&first, base.clone())),
         )
         .await,
     );
@@ -307,7 +307,7 @@ async fn rekey_attempts_share_one_prepared_secret() {
         "what is decided on an older state is about the secret of then"
     );
     // This rekey is based on the older state, so it can commit only if the first rekey did not.
-    let outcome = secrets.replica.submit(rekeying(&seen, base)).await;
+    let outcome = secrets.replica.submit(rekey_transaction(&seen, base)).await;
     assert!(outcome.is_ok() != placed, "{outcome:?}");
     secrets.rekey().await.unwrap();
     secrets.end().await;
@@ -376,10 +376,10 @@ fn encryption_key_survives_restart() {
     let directory = tempfile::tempdir().unwrap();
     let keystore = || Arc::new(Keystore::open(Arc::new(disk::RealDisk), directory.path().to_owned()).unwrap());
     let before = EncryptionKey::default();
-    before.keep_in(keystore()).unwrap();
-    assert!(before.known().is_none());
+    before.persist_in(keystore()).unwrap();
+    assert!(before.existing_pair().is_none());
     let public = before.pair().unwrap().public.clone();
     let after = EncryptionKey::default();
-    after.keep_in(keystore()).unwrap();
-    assert_eq!(after.known().unwrap().public, public);
+    after.persist_in(keystore()).unwrap();
+    assert_eq!(after.existing_pair().unwrap().public, public);
 }

@@ -31,9 +31,9 @@ const PRIVATE: &str = "test.private";
 
 /// A mock script engine that accepts every proposal and opens the service with the identities given in the proposal's
 /// arguments.
-struct Accepting;
+struct AcceptAllEngine;
 
-impl Engine for Accepting {
+impl Engine for AcceptAllEngine {
     fn run(&self, _: &str, call: &Call, _: &mut dyn Tables, _: &mut Budget) -> Result<ScriptOutcome, ScriptError> {
         let mut value = Value::Null;
         let mut effects = Vec::new();
@@ -60,20 +60,20 @@ impl Engine for Accepting {
     }
 }
 
-struct Running {
-    ready: Ready,
+struct RunningTestNode {
+    ready: ReadyService,
     dispatcher: Arc<Dispatcher>,
     interface: Arc<HttpInterface>,
 }
 
-impl Running {
+impl RunningTestNode {
     async fn start(fixture: &Fixture) -> Self {
         let config = Config::parse(&fixture.config.to_string()).unwrap();
         Self::connect(fixture.start_at(now()).await.unwrap(), &config)
     }
 
-    fn connect(started: Started, config: &Config) -> Self {
-        let ready = connect(started, Arc::new(Accepting), config, now()).unwrap();
+    fn connect(started: StartedNode, config: &Config) -> Self {
+        let ready = connect(started, Arc::new(AcceptAllEngine), config, now()).unwrap();
         let interface = Arc::new(HttpInterface::new(&config.network.rpc_interfaces[0]));
         let dispatcher = Dispatcher::new(ready.service.clone(), vec![interface.clone()]);
         Self {
@@ -135,7 +135,7 @@ impl Running {
     }
 
     /// Sends a request signed by the test member, asserts that it succeeds and returns the response body.
-    async fn sign(&self, fixture: &Fixture, kind: &str, path: &str, payload: &Value) -> Value {
+    async fn send_signed(&self, fixture: &Fixture, kind: &str, path: &str, payload: &Value) -> Value {
         let message = cose::sign_governance(
             &fixture.member.0,
             &id(fixture),
@@ -162,9 +162,9 @@ impl Running {
     async fn activate(&self, fixture: &Fixture) {
         let path = format!("members/state-digests/{}", id(fixture));
         let digest = self
-            .sign(fixture, "state_digest", &format!("{path}:update"), &json!({}))
+            .send_signed(fixture, "state_digest", &format!("{path}:update"), &json!({}))
             .await;
-        self.sign(
+        self.send_signed(
             fixture,
             "ack",
             &format!("{path}:ack"),
@@ -181,7 +181,7 @@ impl Running {
             json!({"previous_service_identity": previous.map(Certificate::to_pem), "next_service_identity": next});
         let proposal = json!({"actions": [{"name": "transition_service_to_open", "args": arguments}]});
         let proposed = self
-            .sign(fixture, "proposal", "members/proposals:create", &proposal)
+            .send_signed(fixture, "proposal", "members/proposals:create", &proposal)
             .await;
         assert_eq!(proposed["proposalState"], "Accepted", "{proposed}");
     }
@@ -196,7 +196,7 @@ impl Running {
         let encrypted = self.get(&path).await.1["encryptedShare"].as_str().unwrap().to_owned();
         let share = rsa_oaep_decrypt(&fixture.member.1, &BASE64_STANDARD.decode(encrypted).unwrap()).unwrap();
         let path = format!("recovery/members/{}:recover", id(fixture));
-        self.sign(
+        self.send_signed(
             fixture,
             "recovery_share",
             &path,
@@ -251,9 +251,9 @@ fn id(fixture: &Fixture) -> String {
 }
 
 /// Deletes everything except the ledger, then recovers the service up to the point where it waits for recovery shares.
-async fn recover_until_shares(fixture: &Fixture, earlier: &Certificate) -> Running {
+async fn recover_until_shares(fixture: &Fixture, earlier: &Certificate) -> RunningTestNode {
     fs::remove_dir_all(fixture.state("")).unwrap();
-    let node = Running::start(fixture).await;
+    let node = RunningTestNode::start(fixture).await;
     assert_eq!(node.get("/node/state").await.1["state"], "PartOfPublicNetwork");
     assert_eq!(node.get("/node/network").await.1["service_status"], "Recovering");
     assert_eq!(node.get("/app/contracts").await.1["error"]["code"], "FrontendNotOpen");
@@ -267,7 +267,7 @@ async fn recover_until_shares(fixture: &Fixture, earlier: &Certificate) -> Runni
 }
 
 /// Recovers the service fully, including submitting the test member's recovery share.
-async fn recover(fixture: &Fixture, earlier: &Certificate) -> Running {
+async fn recover(fixture: &Fixture, earlier: &Certificate) -> RunningTestNode {
     let node = recover_until_shares(fixture, earlier).await;
     node.submit_share(fixture).await;
     node.wait_until_open().await;
@@ -278,7 +278,7 @@ async fn recover(fixture: &Fixture, earlier: &Certificate) -> Running {
 #[tokio::test(flavor = "multi_thread")]
 async fn service_without_keys_is_recovered_with_shares() {
     let mut fixture = Fixture::new();
-    let node = Running::start(&fixture).await;
+    let node = RunningTestNode::start(&fixture).await;
     node.activate(&fixture).await;
     node.open(&fixture, None).await;
     let first = node.certificate().await;
@@ -309,7 +309,7 @@ async fn service_without_keys_is_recovered_with_shares() {
     node.stop().await;
 
     // Restart without changing the `Recover` configuration.
-    let node = Running::start(&fixture).await;
+    let node = RunningTestNode::start(&fixture).await;
     assert_eq!(
         (node.certificate().await, node.read(PRIVATE).as_deref()),
         (second.clone(), Some("changed"))
@@ -345,7 +345,7 @@ async fn service_without_keys_is_recovered_with_shares() {
 #[tokio::test(flavor = "multi_thread")]
 async fn recovery_continues_after_damaged_file_is_replaced() {
     let mut fixture = Fixture::new();
-    let node = Running::start(&fixture).await;
+    let node = RunningTestNode::start(&fixture).await;
     node.activate(&fixture).await;
     node.open(&fixture, None).await;
     let earlier = node.certificate().await;

@@ -39,7 +39,7 @@ impl World {
 
     async fn at(fixture: Fixture, now: i64) -> Self {
         let started = fixture.start_at(now).await.unwrap();
-        let clocks = Clocks {
+        let clocks = ClockMonitor {
             links: Links::default(),
             executor: Executor::new(started.replica.clone(), Arc::default()),
             node_id: started.node.node_id.clone(),
@@ -65,7 +65,7 @@ impl World {
     }
 
     /// Restarts the node with its clock set to `now`.
-    async fn again(self, now: i64) -> Self {
+    async fn restart_at(self, now: i64) -> Self {
         self.replica.stop().await.unwrap();
         drop(self.lock);
         Self::at(self.fixture, now).await
@@ -108,7 +108,7 @@ impl World {
     }
 
     /// Commits a transaction and returns the node certificate from the signature that covers it.
-    async fn signs_with(&self) -> Option<String> {
+    async fn signing_certificate_pem(&self) -> Option<String> {
         let id = self.write(|tx| tx.put("public:x", "k", "v")).await;
         let replica = self.replica.clone();
         let receipt = tokio::task::spawn_blocking(move || replica.receipt(id))
@@ -120,7 +120,7 @@ impl World {
             .map(str::to_owned)
     }
 
-    fn ledger_has(&self) -> Certificate {
+    fn certificate_in_ledger(&self) -> Certificate {
         let state = self.replica.state();
         let stored = state
             .get(
@@ -141,7 +141,7 @@ async fn d38_voted_node_certificate_is_presented_everywhere() {
         days: 200,
     });
     let old = world.current();
-    assert_eq!(world.signs_with().await, Some(old.endorsed.to_pem()));
+    assert_eq!(world.signing_certificate_pem().await, Some(old.endorsed.to_pem()));
     world.write_endorsed(&voted.to_pem()).await;
     world.renewer.apply_ledger();
     let shown = world.current();
@@ -152,7 +152,7 @@ async fn d38_voted_node_certificate_is_presented_everywhere() {
     );
     assert_eq!(world.renewer.endorsed.current().as_deref(), Some(voted.der()));
     assert_eq!(world.renewer.own.current().as_deref(), Some(shown.self_signed.der()));
-    assert_eq!(world.signs_with().await, Some(voted.to_pem()));
+    assert_eq!(world.signing_certificate_pem().await, Some(voted.to_pem()));
     assert_eq!(world.file("node_cert.pem"), shown.self_signed.to_pem());
 }
 
@@ -180,10 +180,10 @@ async fn d38_voted_service_certificate_is_presented_and_survives_restart() {
 
     // Restore the keystore from before the vote, as a host might. The certificate in the ledger must take precedence.
     fs::write(world.fixture.state("identity.sealed"), keystore).unwrap();
-    let world = world.again(NOW + 2 * DAY).await;
+    let world = world.restart_at(NOW + 2 * DAY).await;
     assert_eq!(world.current().service, voted);
     assert_eq!(world.file("service_cert.pem"), voted.to_pem());
-    world.ledger_has().verify_issued_by(&voted).unwrap();
+    world.certificate_in_ledger().verify_issued_by(&voted).unwrap();
 }
 
 #[tokio::test]
@@ -214,7 +214,7 @@ async fn d38_certificates_for_other_keys_are_rejected() {
         world.renewer.apply_ledger();
         assert_eq!(world.current(), before);
     }
-    assert_eq!(world.signs_with().await, Some(before.endorsed.to_pem()));
+    assert_eq!(world.signing_certificate_pem().await, Some(before.endorsed.to_pem()));
     assert_eq!(world.file("service_cert.pem"), before.service.to_pem());
 }
 
@@ -233,8 +233,8 @@ async fn d38_node_renews_certificate_in_time_up_to_maximum_validity() {
         (second.not_before(), second.not_after()),
         (valid_from(now), valid_from(now) + 90 * DAY - 1)
     );
-    assert_eq!(world.ledger_has(), second);
-    assert_eq!(world.signs_with().await, Some(second.to_pem()));
+    assert_eq!(world.certificate_in_ledger(), second);
+    assert_eq!(world.signing_certificate_pem().await, Some(second.to_pem()));
     second.verify_issued_by(&world.current().service).unwrap();
 
     // Renew again long after the certificate has expired, with a shorter maximum validity period.
@@ -307,7 +307,7 @@ async fn d38_certificate_renewed_by_members_is_not_renewed_again() {
     world.write_endorsed(&voted.to_pem()).await;
     world.renewer.check(now).await;
     assert_eq!(
-        (world.current().endorsed.clone(), world.ledger_has()),
+        (world.current().endorsed.clone(), world.certificate_in_ledger()),
         (voted.clone(), voted)
     );
 }
@@ -317,16 +317,16 @@ async fn d38_certificate_renewed_by_members_is_not_renewed_again() {
 async fn d38_restart_keeps_valid_certificate() {
     let world = World::new().await;
     let founded = world.current();
-    let world = world.again(NOW + DAY / 2).await;
+    let world = world.restart_at(NOW + DAY / 2).await;
     assert_eq!(world.current(), founded);
-    assert_eq!(world.ledger_has(), founded.endorsed);
-    let world = world.again(NOW + 61 * DAY).await;
+    assert_eq!(world.certificate_in_ledger(), founded.endorsed);
+    let world = world.restart_at(NOW + 61 * DAY).await;
     assert_eq!(
         world.current().endorsed.not_before(),
         valid_from(NOW + 61 * DAY),
         "it was due"
     );
-    let mut world = world.again(NOW).await;
+    let mut world = world.restart_at(NOW).await;
     assert_eq!(
         world.current().endorsed.not_before(),
         valid_from(NOW),
@@ -336,7 +336,7 @@ async fn d38_restart_keeps_valid_certificate() {
     let voted = world.endorsed(Validity { from: NOW, days: 200 });
     world.write_endorsed(&voted.to_pem()).await;
     world.fixture.config["node_certificate"]["subject_alt_names"] = json!(["dNSName:another"]);
-    let world = world.again(NOW + DAY).await;
+    let world = world.restart_at(NOW + DAY).await;
     assert_eq!(
         world.current().endorsed.not_before(),
         valid_from(NOW + DAY),
@@ -348,10 +348,10 @@ async fn d38_restart_keeps_valid_certificate() {
 async fn d38_future_dated_certificate_is_due_once_clock_is_corrected() {
     let mut world = World::new().await;
     let ahead = NOW + 4000 * DAY;
-    world.renewer.look(|| ahead).await;
-    assert_eq!(world.ledger_has().not_before(), valid_from(ahead));
-    world.renewer.look(|| NOW).await;
-    assert_eq!(world.ledger_has().not_before(), valid_from(NOW));
+    world.renewer.check_if_due(|| ahead).await;
+    assert_eq!(world.certificate_in_ledger().not_before(), valid_from(ahead));
+    world.renewer.check_if_due(|| NOW).await;
+    assert_eq!(world.certificate_in_ledger().not_before(), valid_from(NOW));
 }
 
 /// Clients with slightly slow clocks must be able to connect to a node that has only just been created or started.
@@ -360,7 +360,7 @@ async fn d38_new_certificates_are_backdated_for_slow_clocks() {
     let world = World::new().await;
     let founded = world.current();
     let now = NOW + DAY;
-    let resumed = world.again(now).await.current();
+    let resumed = world.restart_at(now).await.current();
     for (shown, made) in [(founded, NOW), (resumed, now)] {
         for certificate in [&shown.service, &shown.endorsed, &shown.self_signed] {
             assert!(certificate.not_before() <= made - 240);
@@ -379,11 +379,11 @@ async fn d38_certificate_issued_while_clock_was_ahead_is_replaced() {
     let now = NOW + DAY;
     world.renewer.check(now).await;
     assert_eq!(
-        (world.current().endorsed.not_before(), world.ledger_has()),
+        (world.current().endorsed.not_before(), world.certificate_in_ledger()),
         (valid_from(now), world.current().endorsed.clone())
     );
     world.renewer.check(now + DAY).await;
-    assert_eq!(world.ledger_has().not_before(), valid_from(now), "and stays");
+    assert_eq!(world.certificate_in_ledger().not_before(), valid_from(now), "and stays");
 }
 
 /// Members may take longer to complete a recovery than the node certificate is valid for.
@@ -399,8 +399,11 @@ async fn d38_node_renews_certificate_during_recovery() {
     let mut world = World::at(fixture, NOW).await;
     let now = NOW + 61 * DAY;
     world.renewer.check(now).await;
-    assert_eq!(world.ledger_has().not_before(), valid_from(now));
-    assert_eq!(world.signs_with().await, Some(world.ledger_has().to_pem()));
+    assert_eq!(world.certificate_in_ledger().not_before(), valid_from(now));
+    assert_eq!(
+        world.signing_certificate_pem().await,
+        Some(world.certificate_in_ledger().to_pem())
+    );
 }
 
 #[tokio::test]
@@ -410,9 +413,9 @@ async fn d38_retired_node_does_not_renew_certificate() {
     world
         .write(|tx| tx.put(tables::NODES_INFO, id, r#"{"status":"Retired"}"#))
         .await;
-    let before = world.ledger_has();
+    let before = world.certificate_in_ledger();
     world.renewer.check(NOW + 400 * DAY).await;
-    assert_eq!(world.ledger_has(), before);
+    assert_eq!(world.certificate_in_ledger(), before);
 }
 
 #[tokio::test]
@@ -422,10 +425,10 @@ async fn d38_service_resumes_after_certificates_expire() {
     let service = world.current().service.clone();
     let now = NOW + 500 * DAY;
     assert!(service.not_after() < now);
-    let world = world.again(now).await;
+    let world = world.restart_at(now).await;
     assert_eq!(world.current().service, service);
     assert_eq!(
-        (world.current().endorsed.not_before(), world.ledger_has()),
+        (world.current().endorsed.not_before(), world.certificate_in_ledger()),
         (valid_from(now), world.current().endorsed.clone())
     );
     let warnings = world.current().warnings(now);

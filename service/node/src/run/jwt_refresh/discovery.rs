@@ -4,23 +4,23 @@ use governance::jwt::{is_published_by, other_version};
 use protocol::JsonFields;
 use serde_json::Value;
 
-use super::fetch::{Chosen, Failure, Fetcher, same_host};
+use super::fetch::{Failure, Fetcher, HostOrigin, same_host};
 
 /// A source of JSON documents.
 pub(super) trait Documents {
     /// Returns the document at an https URL.
-    fn get(&self, url: &str, chosen: Chosen) -> impl Future<Output = Result<Value, Failure>> + Send;
+    fn get(&self, url: &str, chosen: HostOrigin) -> impl Future<Output = Result<Value, Failure>> + Send;
 }
 
 impl Documents for Fetcher {
-    async fn get(&self, url: &str, chosen: Chosen) -> Result<Value, Failure> {
+    async fn get(&self, url: &str, chosen: HostOrigin) -> Result<Value, Failure> {
         Self::get(self, url, chosen).await
     }
 }
 
 /// The fields of a discovery document that cgs uses.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Discovered {
+pub(super) struct OidcDiscoveryMetadata {
     /// The `iss` claim in the issuer's tokens.
     pub(super) issuer: String,
     /// The URL of the issuer's JSON Web Key Set.
@@ -32,11 +32,11 @@ pub(super) struct Discovered {
 /// Microsoft Entra publishes a separate document and key set for each token version, and validators need both
 /// (MicrosoftDocs/entra-docs, `docs/identity-platform/access-tokens.md`). Failing to fetch the version that the members
 /// did not specify is not an error.
-pub(super) async fn keys_of(issuer: &str, documents: &impl Documents) -> Result<(String, Value), Failure> {
+pub(super) async fn fetch_issuer_keys(issuer: &str, documents: &impl Documents) -> Result<(String, Value), Failure> {
     let (name, mut keys) = keys_at(issuer, documents).await?;
     if let Some(other) = other_version(issuer) {
         match keys_at(&other, documents).await {
-            Ok((_, more)) => add(&mut keys, &more),
+            Ok((_, more)) => merge_key_sets(&mut keys, &more),
             Err(Failure { why, .. }) => {
                 tracing::warn!(
                     issuer,
@@ -50,19 +50,19 @@ pub(super) async fn keys_of(issuer: &str, documents: &impl Documents) -> Result<
 }
 
 async fn keys_at(issuer: &str, documents: &impl Documents) -> Result<(String, Value), Failure> {
-    let document = documents.get(&document_url(issuer)?, Chosen::ByMembers).await?;
+    let document = documents.get(&document_url(issuer)?, HostOrigin::ByMembers).await?;
     let found = read(issuer, &document)?;
     let chosen = if same_host(issuer, &found.jwks_uri)? {
-        Chosen::ByMembers
+        HostOrigin::ByMembers
     } else {
-        Chosen::ByIssuer
+        HostOrigin::ByIssuer
     };
     let keys = documents.get(&found.jwks_uri, chosen).await?;
     Ok((found.issuer, keys))
 }
 
 /// Adds to `keys` each key from `more` whose key ID is not already present.
-fn add(keys: &mut Value, more: &Value) {
+fn merge_key_sets(keys: &mut Value, more: &Value) {
     let Some(keys) = keys.get_mut("keys").and_then(Value::as_array_mut) else {
         return;
     };
@@ -86,7 +86,7 @@ fn document_url(issuer: &str) -> Result<String, String> {
 
 /// Parses a discovery document. The document must belong to the issuer `asked`, and its `jwks_uri` must be an https
 /// URL.
-fn read(asked: &str, document: &Value) -> Result<Discovered, String> {
+fn read(asked: &str, document: &Value) -> Result<OidcDiscoveryMetadata, String> {
     let issuer = text(document, "issuer")?;
     if !is_published_by(asked, issuer) {
         return Err(format!("the discovery document is for a different issuer: {issuer:?}"));
@@ -97,7 +97,7 @@ fn read(asked: &str, document: &Value) -> Result<Discovered, String> {
             "jwks_uri in the discovery document is not an https URL: {jwks_uri:?}"
         ));
     }
-    Ok(Discovered {
+    Ok(OidcDiscoveryMetadata {
         issuer: issuer.to_owned(),
         jwks_uri: jwks_uri.to_owned(),
     })
@@ -120,10 +120,10 @@ mod tests {
     use super::*;
 
     /// A mock document source that maps URLs to documents.
-    struct Canned(BTreeMap<&'static str, Value>);
+    struct MockDocuments(BTreeMap<&'static str, Value>);
 
-    impl Documents for Canned {
-        async fn get(&self, url: &str, _: Chosen) -> Result<Value, Failure> {
+    impl Documents for MockDocuments {
+        async fn get(&self, url: &str, _: HostOrigin) -> Result<Value, Failure> {
             self.0
                 .get(url)
                 .cloned()
@@ -133,8 +133,8 @@ mod tests {
 
     /// Returns the documents that Microsoft Entra publishes for a tenant (MicrosoftDocs/entra-docs,
     /// `docs/identity-platform/access-tokens.md`). Only the version 2.0 keys specify their issuer.
-    fn entra() -> Canned {
-        Canned(BTreeMap::from([
+    fn entra() -> MockDocuments {
+        MockDocuments(BTreeMap::from([
             (
                 "https://login.microsoftonline.com/t1/.well-known/openid-configuration",
                 json!({
@@ -171,7 +171,7 @@ mod tests {
 
     #[tokio::test]
     async fn keys_for_both_entra_token_versions_are_found_from_either_url() {
-        let (name, keys) = keys_of("https://login.microsoftonline.com/t1/v2.0", &entra())
+        let (name, keys) = fetch_issuer_keys("https://login.microsoftonline.com/t1/v2.0", &entra())
             .await
             .unwrap();
         assert_eq!(
@@ -181,7 +181,9 @@ mod tests {
                 vec!["both", "second", "first"]
             )
         );
-        let (name, keys) = keys_of("https://login.microsoftonline.com/t1", &entra()).await.unwrap();
+        let (name, keys) = fetch_issuer_keys("https://login.microsoftonline.com/t1", &entra())
+            .await
+            .unwrap();
         assert_eq!(
             (name.as_str(), kids(&keys)),
             ("https://sts.windows.net/t1/", vec!["both", "first", "second"])
@@ -190,12 +192,12 @@ mod tests {
         only_second
             .0
             .remove("https://login.microsoftonline.com/common/discovery/keys");
-        let (_, keys) = keys_of("https://login.microsoftonline.com/t1/v2.0", &only_second)
+        let (_, keys) = fetch_issuer_keys("https://login.microsoftonline.com/t1/v2.0", &only_second)
             .await
             .unwrap();
         assert_eq!(kids(&keys), ["both", "second"]);
         assert!(
-            keys_of("https://login.microsoftonline.com/t1", &only_second)
+            fetch_issuer_keys("https://login.microsoftonline.com/t1", &only_second)
                 .await
                 .is_err()
         );
@@ -228,7 +230,7 @@ mod tests {
         );
         assert_eq!(
             found.unwrap(),
-            Discovered {
+            OidcDiscoveryMetadata {
                 issuer: "https://idp.example.com/x".into(),
                 jwks_uri: "https://keys.example.net/k".into()
             }

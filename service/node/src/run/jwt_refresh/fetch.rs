@@ -5,7 +5,7 @@ mod allowed_addresses;
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use governance::jwt::Bundle;
+use governance::jwt::IssuerCaBundle;
 use handler::from_unique_json;
 use http::{Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Empty, Limited};
@@ -22,7 +22,7 @@ use tokio::{
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
-pub(super) use allowed_addresses::Chosen;
+pub(super) use allowed_addresses::HostOrigin;
 use allowed_addresses::allowed_addresses;
 
 /// Timeout for a whole fetch, from name resolution to the last byte of the response.
@@ -63,7 +63,7 @@ pub(super) struct Fetcher {
 
 impl Fetcher {
     /// Creates a fetcher that trusts only the certificates in `bundle`.
-    pub(super) fn trusting(bundle: &Bundle) -> Result<Self, String> {
+    pub(super) fn from_bundle(bundle: &IssuerCaBundle) -> Result<Self, String> {
         let wrong = |why: String| format!("the CA bundle {:?} cannot be used: {why}", bundle.name);
         let certificates = crypto::certificates_from_pem(&bundle.text).map_err(|why| wrong(why.to_string()))?;
         if certificates.len() > MAX_CERTIFICATES {
@@ -93,8 +93,8 @@ impl Fetcher {
     }
 
     /// Fetches the JSON document at an https URL. Error messages include the URL but none of the response content.
-    pub(super) async fn get(&self, url: &str, chosen: Chosen) -> Result<Value, Failure> {
-        let target = Target::of(url)?;
+    pub(super) async fn get(&self, url: &str, chosen: HostOrigin) -> Result<Value, Failure> {
+        let target = Target::from_url(url)?;
         let fetched = match timeout(self.timeout, self.exchange(&target, chosen)).await {
             Ok(fetched) => fetched,
             Err(_) => Err(format!("no complete response within {:?}", self.timeout).into()),
@@ -106,7 +106,7 @@ impl Fetcher {
         from_unique_json(&body).map_err(|why| format!("{url}: the response is not valid JSON: {why}").into())
     }
 
-    async fn exchange(&self, target: &Target, chosen: Chosen) -> Result<Bytes, Failure> {
+    async fn exchange(&self, target: &Target, chosen: HostOrigin) -> Result<Bytes, Failure> {
         let stream = self.connect(target, chosen).await?;
         let mut client = http1::Builder::new();
         client.max_buf_size(MAX_HEAD);
@@ -124,7 +124,7 @@ impl Fetcher {
         read(response).await
     }
 
-    async fn connect(&self, target: &Target, chosen: Chosen) -> Result<TlsStream<TcpStream>, String> {
+    async fn connect(&self, target: &Target, chosen: HostOrigin) -> Result<TlsStream<TcpStream>, String> {
         let found = lookup_host((target.host.as_str(), target.port))
             .await
             .map_err(|why| root_cause(&why))?;
@@ -175,7 +175,9 @@ async fn read(response: Response<Incoming>) -> Result<Bytes, Failure> {
 
 /// Returns whether two https URLs have the same host.
 pub(super) fn same_host(one: &str, other: &str) -> Result<bool, String> {
-    Ok(Target::of(one)?.host.eq_ignore_ascii_case(&Target::of(other)?.host))
+    Ok(Target::from_url(one)?
+        .host
+        .eq_ignore_ascii_case(&Target::from_url(other)?.host))
 }
 
 /// A parsed https URL: the host and port to connect to, the TLS server name and the request URI.
@@ -187,7 +189,7 @@ struct Target {
 }
 
 impl Target {
-    fn of(url: &str) -> Result<Self, String> {
+    fn from_url(url: &str) -> Result<Self, String> {
         let wrong = |why: &str| format!("{url:?} is not a usable https URL: {why}");
         let uri: Uri = url
             .parse()

@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// Number of file descriptors reserved for the ledger, the Raft log, the script hosts and the runtime.
-const RESERVE: u64 = 128;
+const RESERVED_FILES: u64 = 128;
 
 /// Raises this process's limit on open files to cover the configured sessions plus the reserve.
 ///
@@ -17,7 +17,7 @@ const RESERVE: u64 = 128;
 /// Returns [`ConfigError::Field`] if the operating system does not allow that limit.
 pub(crate) fn raise_file_limit(network: &Network) -> Result<(), ConfigError> {
     let limit = getrlimit(Resource::Nofile);
-    let needed = needed(network);
+    let needed = required_file_count(network);
     if limit.current.is_none_or(|current| current >= needed) {
         return Ok(());
     }
@@ -39,18 +39,18 @@ pub(crate) fn raise_file_limit(network: &Network) -> Result<(), ConfigError> {
         .first()
         .map(|interface| interface.name.as_str())
         .unwrap_or_default();
-    Err(ConfigError::wrong(
+    Err(ConfigError::invalid_setting(
         &format!("network.rpc_interfaces.{name}.max_open_sessions_hard"),
         &why,
     ))
 }
 
-fn needed(network: &Network) -> u64 {
+fn required_file_count(network: &Network) -> u64 {
     let sessions = network
         .rpc_interfaces
         .iter()
         .map(|interface| interface.max_open_sessions_hard);
     sessions
         .map(|most| u64::try_from(most).unwrap_or(u64::MAX))
-        .fold(RESERVE, u64::saturating_add)
+        .fold(RESERVED_FILES, u64::saturating_add)
 }

@@ -110,7 +110,7 @@ impl Scrape {
             "1 if this node is the primary",
             u64::from(is_leader),
         )?;
-        let has_primary = u64::from(primary::answers(&self.service));
+        let has_primary = u64::from(primary::is_available(&self.service));
         page.gauge(HAS_PRIMARY.0, HAS_PRIMARY.1, has_primary)?;
         let (voters, learners) = group.members.values().partition::<Vec<_>, _>(|member| member.is_voter);
         let series = [
@@ -208,7 +208,7 @@ impl Scrape {
 
     fn certificates(&self, page: &mut Page<'_>) -> fmt::Result {
         let help = "Correction in seconds applied to this machine's clock to match most other nodes";
-        page.gauge("cgs_clock_correction_seconds", help, clock::corrected_by())?;
+        page.gauge("cgs_clock_correction_seconds", help, clock::current_correction())?;
         let shown = self.service.node().certificates.current();
         let now = (self.now)();
         let both = [

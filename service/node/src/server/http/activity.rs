@@ -55,20 +55,20 @@ pub(super) struct Busy(Arc<Activity>);
 
 impl Busy {
     /// Marks the response as a stream that ends only when the client disconnects.
-    pub(super) fn follow(&self) {
+    pub(super) fn mark_streaming(&self) {
         self.0.following.store(true, Relaxed);
     }
 
     /// Finishes the request and returns the response body. A large body is tracked as unread until its last bytes have
     /// been sent.
-    pub(super) fn answered(self, answer: Bytes) -> Bytes {
+    pub(super) fn finish_with_body(self, answer: Bytes) -> Bytes {
         if answer.len() <= SMALL_RESPONSE {
             return answer;
         }
         let more = Duration::from_secs(u64::try_from(answer.len() / SLOW_CLIENT_BYTES_PER_SECOND).unwrap_or(u64::MAX));
         let until = tokio::time::Instant::now() + READ_TIMEOUT + more;
         self.0.unread.lock().push(until);
-        Bytes::from_owner(Unread {
+        Bytes::from_owner(UnreadResponseBody {
             answer,
             until,
             activity: self.0.clone(),
@@ -77,19 +77,19 @@ impl Busy {
 }
 
 /// A response body that the client has not finished reading.
-struct Unread {
+struct UnreadResponseBody {
     answer: Bytes,
     until: tokio::time::Instant,
     activity: Arc<Activity>,
 }
 
-impl AsRef<[u8]> for Unread {
+impl AsRef<[u8]> for UnreadResponseBody {
     fn as_ref(&self) -> &[u8] {
         &self.answer
     }
 }
 
-impl Drop for Unread {
+impl Drop for UnreadResponseBody {
     fn drop(&mut self) {
         let mut unread = self.activity.unread.lock();
         if let Some(place) = unread.iter().position(|until| *until == self.until) {
@@ -134,18 +134,18 @@ pub(super) struct Session {
     pub(super) end: oneshot::Receiver<()>,
     /// Whether the session exceeds the soft limit, in which case it receives a 503 response and is closed.
     pub(super) surplus: bool,
-    pub(super) place: Place,
+    pub(super) place: SessionRegistration,
 }
 
 /// A guard that keeps a session registered with its interface until it is dropped.
-pub(super) struct Place {
+pub(super) struct SessionRegistration {
     id: u64,
     sessions: Arc<Sessions>,
     pub(super) interface: Arc<HttpInterface>,
     _permit: Permit,
 }
 
-impl Drop for Place {
+impl Drop for SessionRegistration {
     fn drop(&mut self) {
         self.sessions.open.lock().sessions.remove(&self.id);
     }
@@ -173,7 +173,7 @@ impl Sessions {
             open.sessions.insert(id, entry);
         }
         let surplus = interface.is_surplus(&permit);
-        let place = Place {
+        let place = SessionRegistration {
             id,
             sessions: self.clone(),
             interface: interface.clone(),

@@ -4,14 +4,14 @@ use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 
-use limiter::{Exceeded, Limiter, Permit};
+use limiter::{LimitExceeded, Limiter, Permit};
 
 /// Timeout for receiving a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The reason why a request body could not be received.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum NoBody {
+pub(super) enum BodyReadError {
     /// The body exceeds the size limit.
     TooLarge,
     /// The body did not arrive in time.
@@ -19,35 +19,39 @@ pub(super) enum NoBody {
     /// The connection was closed, or the body is malformed.
     Broken,
     /// Other requests have exhausted the interface's request memory.
-    NoMemory(Exceeded),
+    NoMemory(LimitExceeded),
 }
 
-impl From<Exceeded> for NoBody {
-    fn from(why: Exceeded) -> Self {
+impl From<LimitExceeded> for BodyReadError {
+    fn from(why: LimitExceeded) -> Self {
         Self::NoMemory(why)
     }
 }
 
 /// Reads a request body of at most `limit` bytes. The returned permit accounts for the body's memory, and must be held
 /// until the response is sent.
-pub(super) async fn read(mut body: Incoming, limit: u64, memory: &Limiter) -> Result<(Bytes, Option<Permit>), NoBody> {
+pub(super) async fn read(
+    mut body: Incoming,
+    limit: u64,
+    memory: &Limiter,
+) -> Result<(Bytes, Option<Permit>), BodyReadError> {
     if body.is_end_stream() {
         return Ok((Bytes::new(), None));
     }
     // Reject an oversized body by its `content-length`, before a client that uses `expect: 100-continue` sends it.
     if body.size_hint().lower() > limit {
-        return Err(NoBody::TooLarge);
+        return Err(BodyReadError::TooLarge);
     }
     tokio::time::timeout(BODY_TIMEOUT, collect(Pin::new(&mut body), limit, memory))
         .await
-        .unwrap_or(Err(NoBody::Late))
+        .unwrap_or(Err(BodyReadError::Late))
 }
 
 async fn collect(
     mut body: Pin<&mut Incoming>,
     limit: u64,
     memory: &Limiter,
-) -> Result<(Bytes, Option<Permit>), NoBody> {
+) -> Result<(Bytes, Option<Permit>), BodyReadError> {
     let mut held = BodyMemory {
         limiter: memory,
         permit: None,
@@ -56,14 +60,14 @@ async fn collect(
         return Ok((Bytes::new(), None));
     };
     if body.is_end_stream() {
-        within(first.len(), limit)?;
+        check_size(first.len(), limit)?;
         held.grow_to(first.len())?;
         return Ok((first, held.permit));
     }
     let mut whole = BytesMut::with_capacity(capacity(&body, first.len()));
     whole.extend_from_slice(&first);
     while let Some(data) = next(&mut body).await? {
-        within(whole.len() + data.len(), limit)?;
+        check_size(whole.len() + data.len(), limit)?;
         held.grow_to(whole.len() + data.len())?;
         whole.extend_from_slice(&data);
     }
@@ -71,18 +75,18 @@ async fn collect(
 }
 
 /// Returns the next data frame, skipping trailers.
-async fn next(body: &mut Pin<&mut Incoming>) -> Result<Option<Bytes>, NoBody> {
+async fn next(body: &mut Pin<&mut Incoming>) -> Result<Option<Bytes>, BodyReadError> {
     while let Some(frame) = body.frame().await {
-        if let Ok(data) = frame.map_err(|_| NoBody::Broken)?.into_data() {
+        if let Ok(data) = frame.map_err(|_| BodyReadError::Broken)?.into_data() {
             return Ok(Some(data));
         }
     }
     Ok(None)
 }
 
-fn within(bytes: usize, limit: u64) -> Result<(), NoBody> {
+fn check_size(bytes: usize, limit: u64) -> Result<(), BodyReadError> {
     if u64::try_from(bytes).unwrap_or(u64::MAX) > limit {
-        Err(NoBody::TooLarge)
+        Err(BodyReadError::TooLarge)
     } else {
         Ok(())
     }
@@ -109,7 +113,7 @@ impl BodyMemory<'_> {
     /// large bodies have exhausted the memory.
     const STEP: usize = 16 << 10;
 
-    fn grow_to(&mut self, bytes: usize) -> Result<(), Exceeded> {
+    fn grow_to(&mut self, bytes: usize) -> Result<(), LimitExceeded> {
         if bytes <= Self::STEP {
             return Ok(());
         }

@@ -16,7 +16,7 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use limiter::{Exceeded, Limiter, Permit};
+use limiter::{LimitExceeded, Limiter, Permit};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
@@ -26,12 +26,11 @@ use tokio::{
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
 use super::{
-    Answer, ErrorForm, HttpHandler, HttpRequest, HttpResponse, Peer,
-    activity::{Activity, Place, Session},
-    body::{self, NoBody},
-    increment,
-    opening::{self, Opening, SessionStream},
-    refuse_in,
+    ErrorForm, HttpHandler, HttpRequest, HttpResponse, HttpResponseBody, Peer,
+    activity::{Activity, Session, SessionRegistration},
+    body::{self, BodyReadError},
+    error_response, increment,
+    opening::{self, DetectedProtocol, SessionStream},
 };
 use crate::{config::HttpLimits, server::tls::ClientCertificate};
 
@@ -107,7 +106,7 @@ async fn serve<S, H>(
     } = session;
     let interface = place.interface.clone();
     let opening = match http2 {
-        Some(true) => Opening::Http2(Bytes::new()),
+        Some(true) => DetectedProtocol::Http2(Bytes::new()),
         _ => tokio::select! {
             biased;
             opening = opening::read(&mut stream) => opening,
@@ -122,16 +121,18 @@ async fn serve<S, H>(
         _place: place,
     });
     match opening {
-        Opening::Http1(prefix) => {
-            let link = SessionStream::new(stream, prefix, activity).noticing_end();
+        DetectedProtocol::Http1(prefix) => {
+            let link = SessionStream::new(stream, prefix, activity).with_close_detection();
             serve_http1(link, session_handler, end).await;
         }
-        Opening::Http2(prefix) => serve_http2(SessionStream::new(stream, prefix, activity), session_handler, end).await,
-        Opening::Other(bytes) => {
+        DetectedProtocol::Http2(prefix) => {
+            serve_http2(SessionStream::new(stream, prefix, activity), session_handler, end).await
+        }
+        DetectedProtocol::Other(bytes) => {
             increment(&session_handler.peer.interface.refused.parsing);
             opening::refuse(&mut SessionStream::new(stream, Bytes::new(), activity), &bytes).await;
         }
-        Opening::Closed => {}
+        DetectedProtocol::Closed => {}
     }
 }
 
@@ -141,7 +142,7 @@ where
     H: HttpHandler,
 {
     let interface = session_handler.peer.interface.clone();
-    let service = service_fn(|request| session_handler.clone().answer(request));
+    let service = service_fn(|request| session_handler.clone().handle_request(request));
     let connection = http1::Builder::new()
         .auto_date_header(false)
         .half_close(true)
@@ -178,7 +179,7 @@ where
     let limits = &session_handler.peer.interface.limits.clone();
     let activity = session_handler.activity.clone();
     let surplus = session_handler.surplus;
-    let service = service_fn(move |request| session_handler.clone().answer(request));
+    let service = service_fn(move |request| session_handler.clone().handle_request(request));
     let connection = http2::Builder::new(TokioExecutor::new())
         .auto_date_header(false)
         .initial_stream_window_size(limits.initial_window_size)
@@ -209,11 +210,11 @@ struct SessionHandler<H> {
     peer: Arc<Peer>,
     activity: Arc<Activity>,
     surplus: bool,
-    _place: Place,
+    _place: SessionRegistration,
 }
 
 impl<H: HttpHandler> SessionHandler<H> {
-    async fn answer(self: Arc<Self>, request: hyper::Request<Incoming>) -> Result<HttpResponse, Infallible> {
+    async fn handle_request(self: Arc<Self>, request: hyper::Request<Incoming>) -> Result<HttpResponse, Infallible> {
         let busy = self.activity.begin();
         let version = request.version();
         let is_head = request.method() == Method::HEAD;
@@ -230,11 +231,11 @@ impl<H: HttpHandler> SessionHandler<H> {
         // A response to `HEAD` has the same headers as for `GET`, but no body. In HTTP/2, a body would be a protocol
         // error.
         let response = if is_head {
-            response.map(|_| Answer::whole(Bytes::new()))
+            response.map(|_| HttpResponseBody::whole(Bytes::new()))
         } else {
             response
         };
-        Ok(response.map(|answer| answer.to(busy)))
+        Ok(response.map(|answer| answer.attach_to(busy)))
     }
 
     /// Reads a request and its body and reserves memory for both. Fails if any limit is exceeded.
@@ -247,11 +248,11 @@ impl<H: HttpHandler> SessionHandler<H> {
         let interface = &self.peer.interface;
         check_headers(&parts.headers, &interface.limits)
             .inspect_err(|_| increment(&interface.refused.header_too_large))?;
-        let head = admit_headers(&parts, &interface.request_memory).map_err(|why| self.no_body(&why.into()))?;
+        let head = admit_headers(&parts, &interface.request_memory).map_err(|why| self.body_error(&why.into()))?;
         let limit = interface.limits.max_body_size.bytes;
         let (body, room) = body::read(body, limit, &interface.request_memory)
             .await
-            .map_err(|why| self.no_body(&why))?;
+            .map_err(|why| self.body_error(&why))?;
         let method = parts.method;
         let uri = parts.uri;
         let headers = parts.headers;
@@ -267,21 +268,21 @@ impl<H: HttpHandler> SessionHandler<H> {
         ))
     }
 
-    fn no_body(&self, why: &NoBody) -> ApiError {
+    fn body_error(&self, why: &BodyReadError) -> ApiError {
         let interface = &self.peer.interface;
         match why {
-            NoBody::TooLarge => {
+            BodyReadError::TooLarge => {
                 increment(&interface.refused.body_too_large);
                 let most = &interface.limits.max_body_size.text;
                 let text = format!("HTTP request body is too large (max size allowed: {most})");
                 ApiError::new(413, "RequestBodyTooLarge", text)
             }
-            NoBody::Late => ApiError::new(408, "InvalidInput", "The request body did not arrive in time."),
-            NoBody::NoMemory(exceeded) => {
+            BodyReadError::Late => ApiError::new(408, "InvalidInput", "The request body did not arrive in time."),
+            BodyReadError::NoMemory(exceeded) => {
                 increment(&interface.refused.no_room);
                 (*exceeded).into()
             }
-            NoBody::Broken => {
+            BodyReadError::Broken => {
                 increment(&interface.refused.parsing);
                 ApiError::bad_request("InvalidInput", "Failed to read the request body.")
             }
@@ -296,7 +297,7 @@ impl<H: HttpHandler> SessionHandler<H> {
         } else {
             error.with_header("connection", "close")
         };
-        refuse_in(&self.peer.interface, &error, form)
+        error_response(&self.peer.interface, &error, form)
     }
 }
 
@@ -332,7 +333,7 @@ fn check_headers(headers: &HeaderMap, limits: &HttpLimits) -> Result {
 }
 
 /// Reserves memory for a request head until the response is sent. A head of ordinary size needs no permit.
-fn admit_headers(head: &Parts, memory: &Limiter) -> Result<Option<Permit>, Exceeded> {
+fn admit_headers(head: &Parts, memory: &Limiter) -> Result<Option<Permit>, LimitExceeded> {
     let target = head.uri.path_and_query().map_or(0, |target| target.as_str().len());
     let bytes: usize = head
         .headers

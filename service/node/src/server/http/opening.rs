@@ -74,7 +74,7 @@ const LINGER_TIME: Duration = Duration::from_secs(3);
 
 /// The protocol detected for a session, with the bytes read so far.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Opening {
+pub(super) enum DetectedProtocol {
     Http1(Bytes),
     Http2(Bytes),
     /// The data is not HTTP.
@@ -84,13 +84,13 @@ pub(super) enum Opening {
 }
 
 /// Reads from `stream` until the protocol can be determined.
-pub(super) async fn read<S: AsyncRead + Unpin>(stream: &mut S) -> Opening {
+pub(super) async fn read<S: AsyncRead + Unpin>(stream: &mut S) -> DetectedProtocol {
     let mut bytes = BytesMut::with_capacity(4096);
     loop {
         match stream.read_buf(&mut bytes).await {
             Ok(more) if more > 0 => {}
-            _ if bytes.is_empty() => return Opening::Closed,
-            _ => return Opening::Other(bytes.freeze()),
+            _ if bytes.is_empty() => return DetectedProtocol::Closed,
+            _ => return DetectedProtocol::Other(bytes.freeze()),
         }
         if let Some(opening) = detect(&bytes) {
             return opening(bytes.freeze());
@@ -99,28 +99,28 @@ pub(super) async fn read<S: AsyncRead + Unpin>(stream: &mut S) -> Opening {
 }
 
 /// Detects the protocol from the first bytes, or returns `None` if more bytes are needed.
-fn detect(bytes: &[u8]) -> Option<fn(Bytes) -> Opening> {
+fn detect(bytes: &[u8]) -> Option<fn(Bytes) -> DetectedProtocol> {
     // RFC 9112 section 2.2 allows empty lines before a request. Limit them, because a client could send them forever.
     let start = bytes
         .iter()
         .take(MAX_EMPTY_BYTES + 1)
         .position(|byte| !matches!(byte, b'\r' | b'\n'));
     let Some(start) = start else {
-        return (bytes.len() > MAX_EMPTY_BYTES).then_some(Opening::Other);
+        return (bytes.len() > MAX_EMPTY_BYTES).then_some(DetectedProtocol::Other);
     };
     let line = bytes.get(start..)?;
     if line.starts_with(HTTP2) {
-        return Some(Opening::Http2);
+        return Some(DetectedProtocol::Http2);
     }
     match line.iter().position(|byte| *byte == b' ') {
         Some(_) if HTTP2.starts_with(line) => None,
         Some(end) => Some(if METHODS.contains(&line.get(..end)?) {
-            Opening::Http1
+            DetectedProtocol::Http1
         } else {
-            Opening::Other
+            DetectedProtocol::Other
         }),
         None if line.len() < MAX_METHOD_BYTES => None,
-        None => Some(Opening::Other),
+        None => Some(DetectedProtocol::Other),
     }
 }
 
@@ -157,10 +157,10 @@ pub(super) struct SessionStream<S> {
     ended: bool,
     /// Whether to abort an endless response when the client closes its side of the connection.
     notices_end: bool,
-    lingering: Option<Lingering>,
+    lingering: Option<LingerState>,
 }
 
-struct Lingering {
+struct LingerState {
     left: usize,
     deadline: Pin<Box<Sleep>>,
 }
@@ -182,7 +182,7 @@ impl<S> SessionStream<S> {
     ///
     /// This is needed only for HTTP/1.1, where the connection reads nothing during a response because a client may
     /// half-close after its request. HTTP/2 connections read continuously.
-    pub(super) fn noticing_end(self) -> Self {
+    pub(super) fn with_close_detection(self) -> Self {
         Self {
             notices_end: true,
             ..self
@@ -261,7 +261,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for SessionStream<S> {
             }
         }
         let deadline = || Box::pin(tokio::time::sleep(LINGER_TIME));
-        let lingering = this.lingering.get_or_insert_with(|| Lingering {
+        let lingering = this.lingering.get_or_insert_with(|| LingerState {
             left: LINGER_BYTES,
             deadline: deadline(),
         });
@@ -272,7 +272,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for SessionStream<S> {
     }
 }
 
-impl Lingering {
+impl LingerState {
     /// Reads and discards data until the client closes its side of the connection or the byte limit is reached.
     fn drain<S: AsyncRead + Unpin>(&mut self, stream: &mut S, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut scratch = [0; 8192];
@@ -293,14 +293,18 @@ impl Lingering {
 mod tests {
     use super::*;
 
-    async fn opening(bytes: &[u8]) -> Opening {
+    async fn opening(bytes: &[u8]) -> DetectedProtocol {
         read(&mut &*bytes).await
     }
 
     #[tokio::test]
     async fn http_is_distinguished_from_other_protocols() {
         for good in ["GET / HTTP/1.1\r\n\r\n", "\r\nPUT /x HTTP/1.0\r\n", "UNSUBSCRIBE /"] {
-            assert_eq!(opening(good.as_bytes()).await, Opening::Http1(good.into()), "{good}");
+            assert_eq!(
+                opening(good.as_bytes()).await,
+                DetectedProtocol::Http1(good.into()),
+                "{good}"
+            );
         }
         for bad in [
             "hello world\r\n\r\n",
@@ -310,23 +314,30 @@ mod tests {
             "GETTINGLONGERANDLONGER",
             "PRI",
         ] {
-            assert_eq!(opening(bad.as_bytes()).await, Opening::Other(bad.into()), "{bad}");
+            assert_eq!(
+                opening(bad.as_bytes()).await,
+                DetectedProtocol::Other(bad.into()),
+                "{bad}"
+            );
         }
         assert_eq!(
             opening(b"PRI * HTTP/2.0\r\n\r\nSM").await,
-            Opening::Http2("PRI * HTTP/2.0\r\n\r\nSM".into())
+            DetectedProtocol::Http2("PRI * HTTP/2.0\r\n\r\nSM".into())
         );
-        assert_eq!(opening(b"").await, Opening::Closed);
+        assert_eq!(opening(b"").await, DetectedProtocol::Closed);
     }
 
     #[tokio::test]
     async fn leading_empty_lines_are_limited() {
         let many = "\r\n".repeat(1 << 20);
-        let Opening::Other(bytes) = opening(many.as_bytes()).await else {
+        let DetectedProtocol::Other(bytes) = opening(many.as_bytes()).await else {
             panic!("taken for HTTP")
         };
         assert!(bytes.len() <= 8 << 10, "{} bytes were read", bytes.len());
         let few = ["\r\n".repeat(MAX_EMPTY_BYTES / 2), "GET / HTTP/1.1\r\n".into()].concat();
-        assert_eq!(opening(few.as_bytes()).await, Opening::Http1(few.clone().into()));
+        assert_eq!(
+            opening(few.as_bytes()).await,
+            DetectedProtocol::Http1(few.clone().into())
+        );
     }
 }

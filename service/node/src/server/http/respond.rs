@@ -8,7 +8,7 @@ use kv::TxId;
 use limiter::Permit;
 use tokio::sync::mpsc;
 
-use super::{Answer, HttpInterface, HttpResponse};
+use super::{HttpInterface, HttpResponse, HttpResponseBody};
 
 /// Response header that identifies the transaction to which the response relates.
 pub(crate) const TRANSACTION_ID: HeaderName = HeaderName::from_static("x-ms-ccf-transaction-id");
@@ -69,7 +69,7 @@ pub fn respond_within(
 fn hold(permit: Option<Permit>, response: HttpResponse) -> HttpResponse {
     let Some(permit) = permit else { return response };
     response.map(|body| {
-        Answer::whole(Bytes::from_owner(Held {
+        HttpResponseBody::whole(Bytes::from_owner(BytesWithPermit {
             bytes: body.into_whole(),
             _permit: permit,
         }))
@@ -77,12 +77,12 @@ fn hold(permit: Option<Permit>, response: HttpResponse) -> HttpResponse {
 }
 
 /// Response bytes that hold a memory permit until the last reference to them is dropped.
-struct Held {
+struct BytesWithPermit {
     bytes: Bytes,
     _permit: Permit,
 }
 
-impl AsRef<[u8]> for Held {
+impl AsRef<[u8]> for BytesWithPermit {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
@@ -99,7 +99,7 @@ fn length(body: &Body) -> usize {
 /// Builds a response that streams server-sent events.
 #[must_use]
 pub fn stream(events: mpsc::Receiver<Bytes>) -> HttpResponse {
-    let mut response = HttpResponse::new(Answer::endless(events));
+    let mut response = HttpResponse::new(HttpResponseBody::endless(events));
     response
         .headers_mut()
         .insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
@@ -112,11 +112,11 @@ pub fn stream(events: mpsc::Receiver<Bytes>) -> HttpResponse {
 /// Builds a response whose body of `length` bytes is streamed from `pieces`. If `pieces` is `None`, builds the
 /// corresponding response to a `HEAD` request.
 #[must_use]
-pub fn respond_in_pieces(output: Output, length: u64, pieces: Option<mpsc::Receiver<Bytes>>) -> HttpResponse {
+pub fn respond_streamed(output: Output, length: u64, pieces: Option<mpsc::Receiver<Bytes>>) -> HttpResponse {
     let mut response = respond(output, None);
     response.headers_mut().insert(header::CONTENT_LENGTH, length.into());
     match pieces {
-        Some(pieces) => response.map(|_| Answer::pieces(pieces)),
+        Some(pieces) => response.map(|_| HttpResponseBody::streamed(pieces)),
         None => response,
     }
 }
@@ -141,7 +141,7 @@ impl ErrorForm {
 /// against the response memory like any other response. If that memory is exhausted, the message is replaced with a
 /// short one.
 #[must_use]
-pub fn refuse_in(interface: &HttpInterface, error: &ApiError, form: ErrorForm) -> HttpResponse {
+pub fn error_response(interface: &HttpInterface, error: &ApiError, form: ErrorForm) -> HttpResponse {
     let content_type = HeaderValue::from_static(form.content_type);
     let say = |body: Bytes| build(error.status, Some(content_type.clone()), body, &error.headers, None);
     let body = (form.body)(error);
@@ -198,7 +198,7 @@ pub fn relay(status: StatusCode, headers: HeaderMap, body: Bytes) -> HttpRespons
 }
 
 fn with_status(status: StatusCode, body: Bytes) -> HttpResponse {
-    let mut response = HttpResponse::new(Answer::whole(body));
+    let mut response = HttpResponse::new(HttpResponseBody::whole(body));
     *response.status_mut() = status;
     if status != StatusCode::OK
         && let Some((_, reason)) = REASONS.iter().find(|(code, _)| *code == status.as_u16())
@@ -288,7 +288,7 @@ mod tests {
     #[test]
     fn error_responses_are_json() {
         let error = ApiError::new(405, "UnsupportedHttpVerb", "no").with_header("allow", "OPTIONS, GET");
-        let response = refuse_in(&HttpInterface::new(&settings()), &error, ErrorForm::JSON);
+        let response = error_response(&HttpInterface::new(&settings()), &error, ErrorForm::JSON);
         assert_eq!(names(&response), ["allow", "content-length", "content-type"]);
         assert_eq!(
             response.extensions().get::<ReasonPhrase>().unwrap().as_bytes(),

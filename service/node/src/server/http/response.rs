@@ -13,9 +13,9 @@ use tokio::sync::mpsc;
 use super::activity::Busy;
 
 /// An HTTP response body, either fully buffered or streamed.
-pub struct Answer(AnswerBody);
+pub struct HttpResponseBody(ResponseBodyKind);
 
-enum AnswerBody {
+enum ResponseBodyKind {
     Whole(Full<Bytes>),
     /// A streamed body, which keeps its request marked as in progress while the stream is open.
     Pieces {
@@ -26,18 +26,18 @@ enum AnswerBody {
     },
 }
 
-impl Answer {
+impl HttpResponseBody {
     /// Creates a fully buffered body.
     #[must_use]
     pub fn whole(bytes: Bytes) -> Self {
-        Self(AnswerBody::Whole(Full::new(bytes)))
+        Self(ResponseBodyKind::Whole(Full::new(bytes)))
     }
 
     /// Creates a streamed body that ends when the channel's sender is dropped. If the client stops reading, the channel
     /// fills up and blocks the sender.
     #[must_use]
-    pub fn pieces(pieces: mpsc::Receiver<Bytes>) -> Self {
-        Self(AnswerBody::Pieces {
+    pub fn streamed(pieces: mpsc::Receiver<Bytes>) -> Self {
+        Self(ResponseBodyKind::Pieces {
             pieces,
             is_endless: false,
             _request: None,
@@ -48,7 +48,7 @@ impl Answer {
     /// connection.
     #[must_use]
     pub fn endless(pieces: mpsc::Receiver<Bytes>) -> Self {
-        Self(AnswerBody::Pieces {
+        Self(ResponseBodyKind::Pieces {
             pieces,
             is_endless: true,
             _request: None,
@@ -57,61 +57,63 @@ impl Answer {
 
     /// Ties the body to its request. The session does not count as idle while a stream is open, and the client must
     /// read a large body within a deadline.
-    pub(super) fn to(self, request: Busy) -> Self {
+    pub(super) fn attach_to(self, request: Busy) -> Self {
         match self.0 {
-            AnswerBody::Pieces { pieces, is_endless, .. } => {
+            ResponseBodyKind::Pieces { pieces, is_endless, .. } => {
                 if is_endless {
-                    request.follow();
+                    request.mark_streaming();
                 }
-                Self(AnswerBody::Pieces {
+                Self(ResponseBodyKind::Pieces {
                     pieces,
                     is_endless,
                     _request: Some(request),
                 })
             }
-            AnswerBody::Whole(full) => Self::whole(request.answered(full.into_inner().unwrap_or_default())),
+            ResponseBodyKind::Whole(full) => {
+                Self::whole(request.finish_with_body(full.into_inner().unwrap_or_default()))
+            }
         }
     }
 
     /// Returns the bytes of a fully buffered body, or no bytes for a streamed body.
     pub(super) fn into_whole(self) -> Bytes {
         match self.0 {
-            AnswerBody::Whole(full) => full.into_inner().unwrap_or_default(),
-            AnswerBody::Pieces { .. } => Bytes::new(),
+            ResponseBodyKind::Whole(full) => full.into_inner().unwrap_or_default(),
+            ResponseBodyKind::Pieces { .. } => Bytes::new(),
         }
     }
 }
 
-impl Body for Answer {
+impl Body for HttpResponseBody {
     type Data = Bytes;
     type Error = Infallible;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         match &mut self.0 {
-            AnswerBody::Whole(full) => Pin::new(full).poll_frame(cx),
-            AnswerBody::Pieces { pieces, .. } => pieces
+            ResponseBodyKind::Whole(full) => Pin::new(full).poll_frame(cx),
+            ResponseBodyKind::Pieces { pieces, .. } => pieces
                 .poll_recv(cx)
                 .map(|piece| piece.map(|bytes| Ok(Frame::data(bytes)))),
         }
     }
 
     fn is_end_stream(&self) -> bool {
-        matches!(&self.0, AnswerBody::Whole(full) if full.is_end_stream())
+        matches!(&self.0, ResponseBodyKind::Whole(full) if full.is_end_stream())
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.0 {
-            AnswerBody::Whole(full) => full.size_hint(),
-            AnswerBody::Pieces { .. } => SizeHint::default(),
+            ResponseBodyKind::Whole(full) => full.size_hint(),
+            ResponseBodyKind::Pieces { .. } => SizeHint::default(),
         }
     }
 }
 
-impl fmt::Debug for Answer {
+impl fmt::Debug for HttpResponseBody {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            AnswerBody::Whole(full) => full.fmt(f),
-            AnswerBody::Pieces { .. } => f.write_str("Pieces"),
+            ResponseBodyKind::Whole(full) => full.fmt(f),
+            ResponseBodyKind::Pieces { .. } => f.write_str("Pieces"),
         }
     }
 }

@@ -49,7 +49,7 @@ impl HttpHandler for Echo {
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 let _ = parts.send(Bytes::from_static(b"whole")).await;
             });
-            return respond_in_pieces(handler::Output::empty(), 5, Some(pieces));
+            return respond_streamed(handler::Output::empty(), 5, Some(pieces));
         }
         let caller = request
             .peer
@@ -70,7 +70,7 @@ impl HttpHandler for Echo {
             handler::Output::new(200, handler::Body::Text(text)),
             None,
         );
-        answer.unwrap_or_else(|error| refuse_in(&request.peer.interface, &error, ErrorForm::JSON))
+        answer.unwrap_or_else(|error| error_response(&request.peer.interface, &error, ErrorForm::JSON))
     }
 
     fn error_form(&self, uri: &Uri, _: &HeaderMap) -> ErrorForm {
@@ -208,7 +208,7 @@ impl Server {
 
     /// Waits until the interface's counters satisfy `as_wanted`. Some counters are updated only after the server has
     /// closed the session.
-    async fn counts(&self, as_wanted: impl Fn(Counts) -> bool) {
+    async fn wait_for_counts(&self, as_wanted: impl Fn(Counts) -> bool) {
         for _ in 0..100 {
             if as_wanted(self.interface.counts()) {
                 return;
@@ -223,11 +223,11 @@ impl Server {
         let mut stream = self.connect(None, b"http/1.1").await.unwrap();
         let _ = stream.write_all(bytes).await;
         let _ = stream.shutdown().await;
-        rest(&mut stream).await
+        read_until_closed(&mut stream).await
     }
 }
 
-async fn rest(stream: &mut (impl AsyncRead + Unpin)) -> String {
+async fn read_until_closed(stream: &mut (impl AsyncRead + Unpin)) -> String {
     let mut bytes = Vec::new();
     let _ = timeout(Duration::from_secs(10), stream.read_to_end(&mut bytes))
         .await
@@ -236,7 +236,7 @@ async fn rest(stream: &mut (impl AsyncRead + Unpin)) -> String {
 }
 
 /// Sends a request and reads a single response, which must have a `content-length` header.
-async fn one(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), request: &str) -> String {
+async fn round_trip(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), request: &str) -> String {
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut bytes = Vec::new();
     loop {
@@ -270,7 +270,7 @@ async fn client_certificate_requires_proof_of_possession() {
     let server = server().await;
     let client = client();
     let mut stream = server.connect(Some(&client), b"http/1.1").await.unwrap();
-    let text = one(&mut stream, "GET /a HTTP/1.1\r\n\r\n").await;
+    let text = round_trip(&mut stream, "GET /a HTTP/1.1\r\n\r\n").await;
     assert!(
         text.ends_with(&format!("GET /a 0 {}", client.certificate.id())),
         "{text}"
@@ -300,7 +300,7 @@ async fn node_certificate_can_be_replaced_while_serving() {
         server.connect(None, b"http/1.1").await.is_err(),
         "the new certificate is not of the service"
     );
-    one(&mut before, "GET /still HTTP/1.1\r\n\r\n").await;
+    round_trip(&mut before, "GET /still HTTP/1.1\r\n\r\n").await;
 }
 
 #[tokio::test]
@@ -348,7 +348,7 @@ async fn chunked_bodies_and_expect_continue_are_supported() {
     let mut interim = [0; 25];
     stream.read_exact(&mut interim).await.unwrap();
     assert_eq!(&interim, b"HTTP/1.1 100 Continue\r\n\r\n");
-    assert!(one(&mut stream, "abc").await.ends_with("PUT /e 3 nobody"));
+    assert!(round_trip(&mut stream, "abc").await.ends_with("PUT /e 3 nobody"));
 }
 
 #[tokio::test]
@@ -429,7 +429,7 @@ async fn concurrent_uploads_use_bounded_memory() {
             .ends_with("PUT /a 100000 nobody")
     );
     assert!(
-        one(&mut slow, &"x".repeat(50_000))
+        round_trip(&mut slow, &"x".repeat(50_000))
             .await
             .ends_with("PUT /slow 100000 nobody")
     );
@@ -460,7 +460,11 @@ async fn incomplete_uploads_reserve_only_received_bytes() {
     let put = format!("PUT /a HTTP/1.1\r\ncontent-length: 90000\r\n\r\n{}", "x".repeat(90_000));
     assert!(server.exchange(put.as_bytes()).await.ends_with("PUT /a 90000 nobody"));
     for mut stream in begun {
-        assert!(one(&mut stream, "0\r\n\r\n").await.ends_with("PUT /a 20000 nobody"));
+        assert!(
+            round_trip(&mut stream, "0\r\n\r\n")
+                .await
+                .ends_with("PUT /a 20000 nobody")
+        );
     }
 }
 
@@ -524,7 +528,7 @@ async fn oversized_headers_are_rejected_by_name() {
         .exchange(format!("GET / HTTP/1.1\r\n{endless}\r\n").as_bytes())
         .await;
     assert!(text.starts_with("HTTP/1.1 431 "), "{text}");
-    server.counts(|counts| counts.header_too_large == 3).await;
+    server.wait_for_counts(|counts| counts.header_too_large == 3).await;
     let target = format!("GET /?{} HTTP/1.1\r\n\r\n", "a".repeat(20_000));
     assert!(server.exchange(target.as_bytes()).await.starts_with("HTTP/1.1 200 OK"));
 }
@@ -538,9 +542,9 @@ async fn event_stream_ends_when_client_disconnects() {
     while !String::from_utf8_lossy(&head).contains(": following") {
         assert!(stream.read_buf(&mut head).await.unwrap() > 0);
     }
-    server.counts(|counts| counts.active == 1).await;
+    server.wait_for_counts(|counts| counts.active == 1).await;
     drop(stream);
-    server.counts(|counts| counts.active == 0).await;
+    server.wait_for_counts(|counts| counts.active == 0).await;
     // Finite responses are still sent in full to a client that has half-closed the connection.
     assert!(
         server
@@ -569,7 +573,7 @@ async fn non_http_data_gets_400_response() {
         let text = server.exchange(bad.as_bytes()).await;
         assert!(text.starts_with("HTTP/1.1 400 "), "{bad}{text}");
     }
-    server.counts(|counts| counts.parsing == 4).await;
+    server.wait_for_counts(|counts| counts.parsing == 4).await;
 }
 
 #[tokio::test]
@@ -584,7 +588,7 @@ async fn plaintext_interface_supports_http1_and_http2() {
     .await;
     let mut plain = TcpStream::connect(server.address).await.unwrap();
     assert!(
-        one(&mut plain, "GET /p HTTP/1.1\r\n\r\n")
+        round_trip(&mut plain, "GET /p HTTP/1.1\r\n\r\n")
             .await
             .ends_with("GET /p 0 nobody")
     );

@@ -25,7 +25,7 @@ fn with_evidence(evidence: &str, more: Value) -> Fixture {
     fixture
 }
 
-async fn attested(fixture: &Fixture) -> Result<Option<Attested>, NodeError> {
+async fn attested(fixture: &Fixture) -> Result<Option<AttestedNodeKey>, NodeError> {
     let config = Config::parse(&fixture.config.to_string()).unwrap();
     match Guest::find(&config.attestation)? {
         None => Ok(None),

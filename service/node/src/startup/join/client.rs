@@ -25,7 +25,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use crate::{
     NodeError,
-    cluster::directory::{self, Standing},
+    cluster::directory::{self, NodeLedgerStatus},
     config::{CommandKind, Config},
 };
 
@@ -39,7 +39,7 @@ const MAX_BODY: usize = 4 << 20;
 const MAX_REDIRECTS: usize = 4;
 
 /// Timeout for a query that is sent to all nodes in parallel.
-pub(super) const QUESTION_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const BROADCAST_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) type Result<T, E = Failure> = std::result::Result<T, E>;
 
@@ -96,7 +96,7 @@ impl Client {
                 .and_then(|node| node.verify_issued_by(&service))
                 .map_err(|_| CertificateError::UnknownIssuer.into())
         };
-        let verifier = Arc::new(PeerVerifier::of_servers(&provider, is_issued));
+        let verifier = Arc::new(PeerVerifier::for_server_certs(&provider, is_issued));
         let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .map_err(failed)?
@@ -125,13 +125,13 @@ impl Client {
     }
 
     /// Sends subsequent requests to `address`.
-    pub(super) fn turn_to(&mut self, address: &str) {
+    pub(super) fn set_address(&mut self, address: &str) {
         address.clone_into(&mut self.address);
     }
 
     /// Returns whether a TLS handshake succeeds with a node that has a certificate from the service, whether or not
     /// that node is serving requests.
-    async fn is_answered(&self) -> bool {
+    async fn is_reachable(&self) -> bool {
         matches!(timeout(ATTEMPT_TIMEOUT, self.connect()).await, Ok(Ok(_)))
     }
 
@@ -272,9 +272,9 @@ fn authority(location: &str, path: &str) -> Option<String> {
 // Node addresses recorded in the ledger.
 
 /// Returns the published client-facing addresses of all nodes in `state`, except for `own` and nodes that have left.
-pub(super) fn published(state: &State, own: &str) -> Vec<String> {
+pub(super) fn published_except(state: &State, own: &str) -> Vec<String> {
     let others = directory::records(state).filter(|(id, _)| id != own);
-    let present = others.filter(|(_, record)| Standing::of(record) != Some(Standing::Left));
+    let present = others.filter(|(_, record)| NodeLedgerStatus::from_record(record) != Some(NodeLedgerStatus::Left));
     present
         .flat_map(|(_, record)| published_in(&record).collect::<Vec<_>>())
         .collect()
@@ -283,7 +283,7 @@ pub(super) fn published(state: &State, own: &str) -> Vec<String> {
 /// Returns the published client-facing addresses of all nodes in `state`, except for nodes that have left.
 #[must_use]
 pub fn published_addresses(state: &State) -> Vec<String> {
-    published(state, "")
+    published_except(state, "")
 }
 
 /// Returns the published client-facing addresses in a node record.
@@ -301,7 +301,7 @@ pub(super) fn published_in(record: &Value) -> impl Iterator<Item = String> {
 /// Returns the client-facing addresses of the other nodes: the addresses in `state` and the configured join target,
 /// excluding this machine's own addresses.
 pub(super) fn addresses_of_others(config: &Config, state: &State) -> BTreeSet<String> {
-    let mut addresses: BTreeSet<String> = published(state, "").into_iter().collect();
+    let mut addresses: BTreeSet<String> = published_except(state, "").into_iter().collect();
     if let CommandKind::Join(join) = &config.command.kind {
         addresses.insert(join.target_rpc_address.clone());
     }
@@ -316,7 +316,7 @@ pub(super) fn addresses_of_others(config: &Config, state: &State) -> BTreeSet<St
 ///
 /// # Errors
 /// Fails if TLS cannot be set up.
-pub(crate) async fn find_living(
+pub(crate) async fn find_running_node(
     config: &Config,
     service: &Certificate,
     state: &State,
@@ -324,9 +324,9 @@ pub(crate) async fn find_living(
     let mut questions = JoinSet::new();
     for address in addresses_of_others(config, state) {
         let client = Client::new(&address, false, service, None)?;
-        questions.spawn(async move { client.is_answered().await.then_some(address) });
+        questions.spawn(async move { client.is_reachable().await.then_some(address) });
     }
-    let living = first_answer(questions, QUESTION_TIMEOUT, |address| address);
+    let living = first_accepted_result(questions, BROADCAST_TIMEOUT, |address| address);
     Ok(living.await.unwrap_or_default())
 }
 
@@ -334,7 +334,7 @@ pub(crate) async fn find_living(
 ///
 /// # Errors
 /// Fails if neither happens within `limit`.
-pub(super) async fn first_answer<T: 'static, R>(
+pub(super) async fn first_accepted_result<T: 'static, R>(
     mut questions: JoinSet<T>,
     limit: Duration,
     mut judge: impl FnMut(T) -> Option<R>,

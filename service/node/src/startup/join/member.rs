@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use super::{
-    client::{Client, Failure, QUESTION_TIMEOUT, first_answer, published},
+    client::{BROADCAST_TIMEOUT, Client, Failure, first_accepted_result, published_except},
     protocol::{Addresses, JOIN_PATH, JoinRequest, JoinResponse},
 };
 use crate::{
@@ -32,10 +32,9 @@ use crate::{
     startup::{
         attestation::{self, Guest},
         directories::has_ledger,
-        files,
+        explain_ledger_error, files,
         plan::{Machine, Plan},
-        recover::Intact,
-        unreadable,
+        recover::IntactServiceState,
     },
 };
 
@@ -47,7 +46,7 @@ const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// Returns [`NodeError::Removed`] if the service has removed this node.
-pub(crate) async fn check_standing(config: &Config, identity: &Identity, state: &State) -> Result {
+pub(crate) async fn check_still_trusted(config: &Config, identity: &Identity, state: &State) -> Result {
     let mut questions = JoinSet::new();
     for address in addresses(config, identity, state) {
         let key = Some((&identity.node_key, &identity.self_signed));
@@ -59,7 +58,7 @@ pub(crate) async fn check_standing(config: &Config, identity: &Identity, state: 
                 .map(drop)
         });
     }
-    let standing = first_answer(questions, QUESTION_TIMEOUT, |answer| match answer {
+    let standing = first_accepted_result(questions, BROADCAST_TIMEOUT, |answer| match answer {
         Ok(()) => Some(Ok(())),
         Err(Failure::Refused { code, why }) if ["NodeRetired", "NodeUnknown"].contains(&code.as_str()) => {
             Some(Err(NodeError::Removed { why }))
@@ -74,7 +73,7 @@ pub(crate) async fn check_standing(config: &Config, identity: &Identity, state: 
 /// originally joined.
 fn addresses(config: &Config, identity: &Identity, state: &State) -> Vec<String> {
     let own = identity.node_key.public().id();
-    let mut found = published(state, &own);
+    let mut found = published_except(state, &own);
     if let CommandKind::Join(join) = &config.command.kind {
         found.push(join.target_rpc_address.clone());
     }
@@ -110,7 +109,7 @@ pub(crate) async fn send_record(
         });
     }
     let mut last = "no other node is known".to_owned();
-    let taken = first_answer(attempts, RECORD_TIMEOUT, |attempt| {
+    let taken = first_accepted_result(attempts, RECORD_TIMEOUT, |attempt| {
         attempt.map_err(|why| last = why).ok()
     });
     match taken.await {
@@ -165,11 +164,11 @@ pub(crate) fn renew_record(
 ) -> Result<Option<JoinRequest>> {
     let stored = directory::record(state, &node.node_id).unwrap_or_default();
     let pair = node.encryption_key.pair()?;
-    let addresses = Addresses::of(&config.network);
+    let addresses = Addresses::from_network(&config.network);
     let quote = node.quote.record();
     let level = stored.number("format_level").unwrap_or(1);
     let is_current = stored.text("encryption_pub_key") == Some(&pair.public)
-        && stored.get(governance::resume::KEEPS_KEY) == Some(&Value::Bool(true))
+        && stored.get(governance::resume::KEEPS_KEY_FIELD) == Some(&Value::Bool(true))
         && stored.get("node_to_node_interface") == Some(&json!(addresses.node_to_node_interface))
         && stored.get("rpc_interfaces") == Some(&json!(addresses.rpc_interfaces))
         && stored.get("quote_info") == Some(&json!(quote))
@@ -205,7 +204,7 @@ pub(crate) fn renew_record(
 ///
 /// # Errors
 /// Returns [`NodeError::JoinOver`] if they belong to another service, or if their keys cannot be read.
-pub(super) fn has_earlier_node(
+pub(super) fn has_previous_node(
     disk: &Arc<dyn Disk>,
     config: &Config,
     guest: Option<&Guest>,
@@ -229,9 +228,9 @@ pub(super) fn has_earlier_node(
 }
 
 /// The role that the previous node in these directories had in its service.
-pub(super) enum EarlierNode {
+pub(super) enum PreviousNodeRole {
     /// The node was the last voter, so no other node can continue the service.
-    Last(Box<Intact>),
+    Last(Box<IntactServiceState>),
     /// The node was one of several, or had not finished joining.
     Replaceable,
     /// The node's role is unknown, because its Raft log cannot be read for the given reason.
@@ -242,32 +241,36 @@ pub(super) enum EarlierNode {
 ///
 /// # Errors
 /// Fails on a disk error, or if the last voter's files are corrupt, because no other node could readmit it.
-pub(super) fn earlier_node(plan: &Plan<'_>, machine: &Machine) -> Result<EarlierNode> {
+pub(super) fn previous_node_role(plan: &Plan<'_>, machine: &Machine) -> Result<PreviousNodeRole> {
     let keystore = plan.open_keystore(&machine.disk)?;
     let identity = keystore.identity()?;
     let StoredLedgerSecrets { secrets, next } = keystore.ledger_secrets()?;
     let options = plan.options(machine.clone(), identity.mac_key, identity.service_certificate.clone());
     match replication::open(options, &secrets, next.as_slice()) {
         Ok(ledger) if ledger.is_only_voter(&identity.node_key.public().id()) => {
-            Ok(EarlierNode::Last(Box::new(Intact {
+            Ok(PreviousNodeRole::Last(Box::new(IntactServiceState {
                 keystore,
                 identity,
                 ledger,
             })))
         }
-        Ok(_) => Ok(EarlierNode::Replaceable),
+        Ok(_) => Ok(PreviousNodeRole::Replaceable),
         Err(ReplicationError::Disk(why) | ReplicationError::Log(LogError::Disk(why))) => Err(why.into()),
         Err(why) => {
             let options = plan.options(machine.clone(), identity.mac_key, identity.service_certificate);
             match member_role(&options, &identity.node_key.public().id()) {
-                Ok(MemberRole::Last) => Err(unreadable(why, &keystore, plan.config)),
+                Ok(MemberRole::Last) => Err(explain_ledger_error(why, &keystore, plan.config)),
                 Ok(_) => {
                     // The files may belong to a node that never finished joining, for example. The running service has
                     // more recent state.
                     tracing::warn!(%why, "ignoring the previous node's files and joining as a new node");
-                    Ok(EarlierNode::Replaceable)
+                    Ok(PreviousNodeRole::Replaceable)
                 }
-                Err(_) => Ok(EarlierNode::Unknown(unreadable(why, &keystore, plan.config))),
+                Err(_) => Ok(PreviousNodeRole::Unknown(explain_ledger_error(
+                    why,
+                    &keystore,
+                    plan.config,
+                ))),
             }
         }
     }

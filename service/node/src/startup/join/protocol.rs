@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base64::prelude::*;
 use crypto::wrap::check_encryption_key;
 use governance::genesis::ResumeMode;
-use handler::{ApiError, Result, from_kept_json};
+use handler::{ApiError, Result, from_storable_json};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -67,12 +67,12 @@ pub(crate) struct Addresses {
 }
 
 impl Addresses {
-    pub(crate) fn of(network: &Network) -> Self {
+    pub(crate) fn from_network(network: &Network) -> Self {
         let interfaces = network.rpc_interfaces.iter();
         Self {
-            node_to_node_interface: Interface::of(&network.node_to_node),
+            node_to_node_interface: Interface::from_address(&network.node_to_node),
             rpc_interfaces: interfaces
-                .map(|interface| (interface.name.clone(), Interface::of(&interface.address)))
+                .map(|interface| (interface.name.clone(), Interface::from_address(&interface.address)))
                 .collect(),
         }
     }
@@ -88,7 +88,7 @@ pub(crate) struct Interface {
 }
 
 impl Interface {
-    pub(crate) fn of(address: &Address) -> Self {
+    pub(crate) fn from_address(address: &Address) -> Self {
         Self {
             bind_address: address.bind.clone(),
             published_address: address.published.clone(),
@@ -190,7 +190,7 @@ impl JoinRequest {
     /// # Errors
     /// Returns 400 `InvalidInput` with the name of the offending field.
     pub(crate) fn parse(body: &[u8]) -> Result<Self> {
-        let request = from_kept_json(body).map_err(|why| invalid(why.to_string()))?;
+        let request = from_storable_json(body).map_err(|why| invalid(why.to_string()))?;
         let request: Self = serde_json::from_value(request).map_err(|why| invalid(why.to_string()))?;
         request.check()?;
         Ok(request)

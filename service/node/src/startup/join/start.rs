@@ -6,17 +6,17 @@ use tokio::{task::JoinHandle, time::Instant};
 
 use super::{
     Admission, Applicant, Keys, LOG_INTERVAL, ProgressLog, ServiceSettings,
-    client::{addresses_of_others, find_living},
-    member::{self, EarlierNode},
+    client::{addresses_of_others, find_running_node},
+    member::{self, PreviousNodeRole},
 };
 use crate::{
     NodeError, Result,
-    cluster::directory::{self, Standing},
+    cluster::directory::{self, NodeLedgerStatus},
     config::Join,
     info::NodeInfo,
     keys::ledger_secrets::{ReceivedSecrets, StoredSecrets},
     startup::{
-        ReadLedger, ReadyNode, Started, directories, files, node_record,
+        ReadLedger, ReadyNode, StartedNode, directories, files, node_record,
         plan::{self, Machine, Plan},
         recover, rejoin, restart,
     },
@@ -28,7 +28,7 @@ pub(crate) async fn start(
     command: &Join,
     machine: Machine,
     build_digest: JoinHandle<String>,
-) -> Result<Started> {
+) -> Result<StartedNode> {
     let config = plan.config;
     let disk = machine.disk.clone();
     let state = &config.state_directory;
@@ -43,14 +43,14 @@ pub(crate) async fn start(
     let mut living = None;
     if applicant.is_replacement {
         let held = disk.lock(&state.join("lock"))?;
-        match member::earlier_node(&plan, &machine)? {
-            EarlierNode::Last(last) => {
+        match member::previous_node_role(&plan, &machine)? {
+            PreviousNodeRole::Last(last) => {
                 tracing::info!("this is the service's only remaining node; resuming the service");
                 let claims = node_record::claims(last.ledger.state());
                 return restart::start(plan, *last, claims, held, build_digest).await;
             }
-            EarlierNode::Replaceable => {}
-            EarlierNode::Unknown(why) => living = Some(wait_for_other(&applicant, why).await?),
+            PreviousNodeRole::Replaceable => {}
+            PreviousNodeRole::Unknown(why) => living = Some(wait_for_other(&applicant, why).await?),
         }
         replaced = Some(held);
     }
@@ -73,7 +73,7 @@ async fn wait_for_other(applicant: &Applicant<'_>, why: NodeError) -> Result<Str
     let state = recover::public_state(config);
     let is_last = state.as_ref().is_some_and(|state| !recover::has_several_nodes(state));
     let state = state.unwrap_or_default();
-    let mut answering = find_living(config, &applicant.service, &state).await?;
+    let mut answering = find_running_node(config, &applicant.service, &state).await?;
     if answering.is_none() && is_last {
         return Err(NodeError::NoOther { why: Box::new(why) });
     }
@@ -91,12 +91,12 @@ async fn wait_for_other(applicant: &Applicant<'_>, why: NodeError) -> Result<Str
         }
         log.note(&status);
         tokio::time::sleep(applicant.command.retry_timeout).await;
-        answering = find_living(config, &applicant.service, &state).await?;
+        answering = find_running_node(config, &applicant.service, &state).await?;
     }
 }
 
 /// Fetches the ledger from the other nodes and starts replicating it.
-async fn follow(plan: Plan<'_>, machine: Machine, keys: Keys, build_digest: JoinHandle<String>) -> Result<Started> {
+async fn follow(plan: Plan<'_>, machine: Machine, keys: Keys, build_digest: JoinHandle<String>) -> Result<StartedNode> {
     let disk = machine.disk.clone();
     let config = plan.config;
     let state = &plan.config.state_directory;
@@ -120,7 +120,7 @@ async fn follow(plan: Plan<'_>, machine: Machine, keys: Keys, build_digest: Join
     let node = NodeInfo { encryption_key, ..node };
     let opener = ReceivedSecrets::new(&node.node_id, &node.encryption_key, &stored);
     let ids = peers.iter().map(|peer| peer.node_id.clone()).collect();
-    plan.links.expect(
+    plan.links.set_initial_nodes(
         &identity,
         peers.into_iter().map(|peer| (peer.node_id, peer.address)),
         TxId::default(),
@@ -184,5 +184,5 @@ async fn catch_up(replica: &Replica, node_id: &str, since: TxId) -> Result {
 }
 
 fn is_trusted(state: &State, node_id: &str) -> bool {
-    directory::standing(state, node_id) == Some(Standing::Trusted)
+    directory::standing(state, node_id) == Some(NodeLedgerStatus::Trusted)
 }

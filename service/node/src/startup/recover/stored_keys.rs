@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Stored keys that successfully open their service's ledger, together with the opened ledger.
-pub(crate) struct Intact {
+pub(crate) struct IntactServiceState {
     pub(crate) keystore: Keystore,
     pub(crate) identity: Identity,
     pub(crate) ledger: OpenedLedger,
@@ -27,7 +27,7 @@ pub(super) enum StoredKeys {
     /// There are no keys, or only remnants that a restart cannot use.
     Lost,
     /// The keys are intact, so the service can be restarted instead.
-    Intact(Box<Intact>),
+    Intact(Box<IntactServiceState>),
     /// The keys are readable, but do not open the ledger.
     Misfit {
         /// The public key of the service to which the stored keys belong.
@@ -63,8 +63,8 @@ impl StoredKeys {
             Err(ReplicationError::Disk(why) | ReplicationError::Log(LogError::Disk(why))) => Err(why.into()),
             Err(why @ ReplicationError::RecoveryUnfinished { .. }) => Ok(Self::lost(why)),
             Err(why) => Ok(Self::Misfit { service, why }),
-            Ok(ledger) => match obstacle(&ledger, &identity, state)? {
-                None => Ok(Self::Intact(Box::new(Intact {
+            Ok(ledger) => match restart_obstacle(&ledger, &identity, state)? {
+                None => Ok(Self::Intact(Box::new(IntactServiceState {
                     keystore,
                     identity,
                     ledger,
@@ -107,8 +107,8 @@ impl StoredKeys {
 
 /// Returns the reason why a service cannot be restarted even though its ledger could be opened, or `None` if it can be
 /// restarted.
-fn obstacle(ledger: &OpenedLedger, identity: &Identity, directory: &Path) -> Result<Option<String>> {
-    if let Err(why) = ledger.check_resumes(&identity.node_key.public().id()) {
+fn restart_obstacle(ledger: &OpenedLedger, identity: &Identity, directory: &Path) -> Result<Option<String>> {
+    if let Err(why) = ledger.check_may_resume(&identity.node_key.public().id()) {
         return Ok(Some(why.to_string()));
     }
     let ledger = ledger.state();

@@ -5,7 +5,7 @@ use crate::startup::check::{StartEffect, check};
 
 impl Fixture {
     /// Checks the configuration, and asserts that the check changes no files.
-    fn checked(&self) -> Result<StartEffect, String> {
+    fn check_config(&self) -> Result<StartEffect, String> {
         let before = self.image();
         let refuse = |constitution: &str| match constitution {
             "refused" => Err(NodeError::Constitution { why: "refused".into() }),
@@ -20,16 +20,16 @@ impl Fixture {
 #[tokio::test]
 async fn check_reports_start_effect_and_changes_nothing() {
     let mut fixture = Fixture::new();
-    assert_eq!(fixture.checked(), Ok(StartEffect::Create));
+    assert_eq!(fixture.check_config(), Ok(StartEffect::Create));
     fixture.run().await;
-    assert_eq!(fixture.checked(), Ok(StartEffect::Resume));
+    assert_eq!(fixture.check_config(), Ok(StartEffect::Resume));
     fixture.config["command"]["type"] = json!("Recover");
     fixture.config["command"]["recover"] = json!({});
-    assert_eq!(fixture.checked(), Ok(StartEffect::Recover));
+    assert_eq!(fixture.check_config(), Ok(StartEffect::Recover));
     fixture.config["command"]["type"] = json!("Join");
     fixture.config["command"]["join"] = json!({ "target_rpc_address": "127.0.0.1:1" });
     assert_eq!(
-        fixture.checked(),
+        fixture.check_config(),
         Ok(StartEffect::Join),
         "it replaces an earlier node of the same service"
     );
@@ -37,16 +37,21 @@ async fn check_reports_start_effect_and_changes_nothing() {
     let other = fixture.path("member0.pem");
     let service = fs::read(&certificate).unwrap();
     fs::copy(other, &certificate).unwrap();
-    assert!(fixture.checked().unwrap_err().contains("was left by a previous node"));
+    assert!(
+        fixture
+            .check_config()
+            .unwrap_err()
+            .contains("was left by a previous node")
+    );
     fs::write(certificate, service).unwrap();
     for directory in [fixture.state(""), fixture.path("chunks")] {
         fixture.remove(&directory);
     }
-    assert_eq!(fixture.checked(), Ok(StartEffect::Join));
+    assert_eq!(fixture.check_config(), Ok(StartEffect::Join));
     fixture.remove(&fixture.path("service_cert.pem"));
     assert!(
         fixture
-            .checked()
+            .check_config()
             .unwrap_err()
             .contains("command.service_certificate_file")
     );
@@ -58,15 +63,15 @@ fn check_rejects_what_startup_rejects() {
     let file = fixture.path("constitution.js");
     fs::write(&file, "refused").unwrap();
     fixture.config["command"]["start"]["constitution_files"] = json!([file]);
-    assert!(fixture.checked().unwrap_err().contains("refused"));
+    assert!(fixture.check_config().unwrap_err().contains("refused"));
     fixture.remove(&file);
     assert!(
         fixture
-            .checked()
+            .check_config()
             .unwrap_err()
             .starts_with("command.start.constitution_files[0]")
     );
     fixture.config["command"]["start"]["constitution_files"] = json!([]);
     fixture.config["command"]["start"]["service_configuration"]["recovery_threshold"] = json!(5);
-    assert!(fixture.checked().is_err());
+    assert!(fixture.check_config().is_err());
 }

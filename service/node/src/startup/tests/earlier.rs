@@ -19,7 +19,7 @@ async fn emptied_service_is_not_replaced_without_new_service_flag() {
     let mut fixture = Fixture::new();
     let founded = fixture.run().await;
     fixture.empty();
-    let why = fixture.refused().await;
+    let why = fixture.start_error().await;
     for part in [
         "service_cert.pem",
         "chunks/ledger",
@@ -45,7 +45,7 @@ async fn emptied_service_is_not_replaced_without_new_service_flag() {
     fixture.new_service = true;
     let second = fixture.run().await;
     assert_ne!(second, founded);
-    let why = fixture.refused().await;
+    let why = fixture.start_error().await;
     assert!(why.contains("start the node without this option"), "{why}");
     fixture.new_service = false;
     assert_eq!(fixture.run().await, second);
@@ -70,7 +70,7 @@ async fn startup_rejects_orphaned_snapshots() {
     fs::write(&snapshot, "").unwrap();
     for new_service in [false, true] {
         fixture.new_service = new_service;
-        let why = fixture.refused().await;
+        let why = fixture.start_error().await;
         assert!(
             why.contains("snapshot_5_6.committed is a snapshot of a previous service"),
             "{why}"

@@ -10,7 +10,7 @@ use std::{
 
 use disk::{Disk, SimDisk};
 
-use super::simulated::{Clients, End, LEDGER, Node, STATE, Write, files, for_all, one_in};
+use super::simulated::{Clients, LEDGER, Node, STATE, SimulatedProcessFailure, Write, files, for_all, one_in};
 
 /// Files up to this length are modified at every byte. Longer files are modified around each frame boundary and at some
 /// offsets in between.
@@ -93,7 +93,7 @@ impl File {
     }
 
     /// Returns the reason why a change to this file is harmless, or `None` if startup must detect it.
-    fn without_meaning(&self, change: Change, is_last: bool) -> Option<&'static str> {
+    fn harmless_reason(&self, change: Change, is_last: bool) -> Option<&'static str> {
         let name = self.name();
         let directory = self.path.parent().unwrap();
         if name == "lock" {
@@ -148,19 +148,19 @@ fn frames(bytes: &[u8]) -> Vec<Frame> {
 fn scene() -> (SimDisk, Clients) {
     let disk = SimDisk::new();
     let mut clients = Clients::default();
-    NODE.live(&disk, &mut clients, &WRITES).unwrap();
+    NODE.run_process(&disk, &mut clients, &WRITES).unwrap();
     let disk = disk.restart();
-    NODE.live(&disk, &mut clients, &[("m", |write| write)]).unwrap();
+    NODE.run_process(&disk, &mut clients, &[("m", |write| write)]).unwrap();
     let disk = disk.restart();
     let attempt = disk.copy();
-    NODE.live(&attempt, &mut clients.clone(), &[]).unwrap();
+    NODE.run_process(&attempt, &mut clients.clone(), &[]).unwrap();
     let frame = attempt
         .trace()
         .iter()
         .rposition(|(what, _)| *what == "frame of the raft log")
         .unwrap();
     disk.fail_after(frame as u64 - 1);
-    NODE.live(&disk, &mut clients, &[]).unwrap_err();
+    NODE.run_process(&disk, &mut clients, &[]).unwrap_err();
     let disk = disk.restart();
     for unfinished in ["covered.tmp", "log/segment-0000000000000099.log.new"] {
         disk.create_new(&Path::new(STATE).join(unfinished))
@@ -191,16 +191,16 @@ fn start(
     let disk = scene.0.copy();
     apply(&disk, file, change);
     let disk = disk.restart();
-    let listed = file.without_meaning(change, is_last);
+    let listed = file.harmless_reason(change, is_last);
     let what = format!("{}: {change:?} of {}", file.path.display(), file.bytes.len());
-    match (NODE.live(&disk, &mut scene.1.clone(), &[]), listed) {
+    match (NODE.run_process(&disk, &mut scene.1.clone(), &[]), listed) {
         (Ok(()), Some(listed)) => Ok(Some(listed)),
         (Ok(()), None) => Err(format!("{what} is accepted")),
-        (Err(End::Lost(lost)), _) => Err(format!("{what}: {lost}")),
-        (Err(End::Stopped(why)), Some(listed)) => {
+        (Err(SimulatedProcessFailure::Lost(lost)), _) => Err(format!("{what}: {lost}")),
+        (Err(SimulatedProcessFailure::Stopped(why)), Some(listed)) => {
             Err(format!("{what} is refused, though it says nothing ({listed}): {why}"))
         }
-        (Err(End::Stopped(why)), None) => {
+        (Err(SimulatedProcessFailure::Stopped(why)), None) => {
             let is_change = |action: &str| ["create", "write to", "rename", "remove", "resize"].contains(&action);
             match disk.trace().into_iter().find(|(action, _)| is_change(action)) {
                 Some(changed) => Err(format!("{what} is refused, and yet: {changed:?}. {why}")),
@@ -248,7 +248,7 @@ fn startup_detects_every_modified_byte_unless_listed_as_harmless() {
 fn modified_last_entry_of_completed_chunk_is_detected() {
     let disk = SimDisk::new();
     let mut clients = Clients::default();
-    NODE.live_until_the_log_is_cut(&disk, &mut clients, &[("a", |write| write.with_chunk_after())]);
+    NODE.run_until_log_is_truncated(&disk, &mut clients, &[("a", |write| write.with_chunk_after())]);
     let scene = (disk.restart(), clients);
     let file = File::read(&scene.0, files(&scene.0, Path::new(LEDGER)).pop().unwrap());
     // The chunk's position table follows the entries. An entry's header, GCM tag, IV and length field take 44 bytes.
@@ -258,7 +258,7 @@ fn modified_last_entry_of_completed_chunk_is_detected() {
     let wrong: Vec<_> = results.into_iter().filter_map(Result::err).collect();
     assert!(wrong.is_empty(), "{wrong:#?}");
     assert!(
-        NODE.live(&scene.0, &mut scene.1.clone(), &[]).is_ok(),
+        NODE.run_process(&scene.0, &mut scene.1.clone(), &[]).is_ok(),
         "as it was, it is accepted"
     );
 }

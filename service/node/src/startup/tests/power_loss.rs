@@ -5,10 +5,10 @@ use std::sync::LazyLock;
 
 use disk::SimDisk;
 
-use super::simulated::{Clients, End, Node, Write, for_all, one_in};
+use super::simulated::{Clients, Node, SimulatedProcessFailure, Write, for_all, one_in};
 
 /// Number of random disk states that are tried for each power loss.
-const SURVIVALS: u64 = 3;
+const OUTCOMES_PER_CRASH: u64 = 3;
 
 const FIRST: [Write; 3] = [
     ("a", |write| write),
@@ -38,7 +38,7 @@ fn scenes() -> Vec<Scene> {
     let mut scenes = Vec::new();
     for writes in [&FIRST[..], &SECOND[..], &[]] {
         let before = (disk.copy(), clients.clone());
-        NODE.live(&disk, &mut clients, writes).unwrap();
+        NODE.run_process(&disk, &mut clients, writes).unwrap();
         scenes.push(Scene {
             disk: before.0,
             clients: before.1,
@@ -57,19 +57,21 @@ fn crash(scene: &Scene, operation: u64, omitted: Option<&'static str>) -> Result
     let mut clients = scene.clients.clone();
     omitted.into_iter().for_each(|what| disk.ignore_syncs(what));
     disk.fail_after(operation);
-    let told = |end: Result<(), End>| match end {
-        Err(End::Lost(what)) => Err(format!("before operation {operation}: {what}")),
+    let told = |end: Result<(), SimulatedProcessFailure>| match end {
+        Err(SimulatedProcessFailure::Lost(what)) => Err(format!("before operation {operation}: {what}")),
         other => Ok(other),
     };
-    let _ = told(NODE.live(&disk, &mut clients, scene.writes))?;
-    for seed in operation * SURVIVALS..(operation + 1) * SURVIVALS {
+    let _ = told(NODE.run_process(&disk, &mut clients, scene.writes))?;
+    for seed in operation * OUTCOMES_PER_CRASH..(operation + 1) * OUTCOMES_PER_CRASH {
         let mut clients = clients.clone();
-        let killed = seed.is_multiple_of(SURVIVALS);
+        let killed = seed.is_multiple_of(OUTCOMES_PER_CRASH);
         let left = if killed { disk.copy() } else { disk.copy().crash(seed) };
         left.fail_after(seed * 7 % 90);
-        let _ = told(NODE.live(&left, &mut clients, &[]))?;
+        let _ = told(NODE.run_process(&left, &mut clients, &[]))?;
         let left = left.crash(seed);
-        if let Err(End::Stopped(why)) = told(NODE.live(&left, &mut clients, &[("last", |write| write)]))? {
+        if let Err(SimulatedProcessFailure::Stopped(why)) =
+            told(NODE.run_process(&left, &mut clients, &[("last", |write| write)]))?
+        {
             return Err(format!(
                 "before operation {operation}, seed {seed}: a good disk is refused: {why}"
             ));

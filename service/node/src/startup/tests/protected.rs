@@ -11,7 +11,7 @@ use governance::genesis::ResumeMode;
 use ledger::tables;
 
 use super::{
-    simulated::{Clients, End, Node, for_all, one_in},
+    simulated::{Clients, Node, SimulatedProcessFailure, for_all, one_in},
     *,
 };
 use chip::{Chip, Claims};
@@ -63,7 +63,7 @@ impl Guest {
     }
 
     /// Returns the guest as a node sees it with direct access to evidence and derived keys.
-    pub(crate) fn found(&self) -> Option<attestation::Guest> {
+    pub(crate) fn direct_access(&self) -> Option<attestation::Guest> {
         let guest = Arc::new(self.clone());
         Some(attestation::Guest {
             source: guest.clone(),
@@ -131,7 +131,7 @@ impl Fixture {
     /// Creates a fixture for a node that runs in `guest`.
     fn in_guest(guest: &Guest) -> Self {
         Self {
-            guest: guest.found(),
+            guest: guest.direct_access(),
             ..Self::new()
         }
     }
@@ -214,8 +214,8 @@ async fn only_same_guest_on_same_cpu_can_unseal_keys() {
         ("older firmware", guest.with_firmware(0x17)),
     ];
     for (change, other) in &others {
-        fixture.guest = other.found();
-        let why = fixture.refused().await;
+        fixture.guest = other.direct_access();
+        let why = fixture.start_error().await;
         assert!(
             why.contains(SEALED_KEY) && why.contains("this guest cannot unseal its keys"),
             "{change}: {why}"
@@ -223,15 +223,20 @@ async fn only_same_guest_on_same_cpu_can_unseal_keys() {
         assert!(why.contains("`command.type` to Recover"), "{why}");
     }
     // A plaintext sealing key planted by the host must be ignored.
-    fixture.guest = others[0].1.found();
+    fixture.guest = others[0].1.direct_access();
     fs::write(fixture.state("sealing.key"), [7; 32]).unwrap();
-    assert!(fixture.refused().await.contains("this guest cannot unseal its keys"));
+    assert!(
+        fixture
+            .start_error()
+            .await
+            .contains("this guest cannot unseal its keys")
+    );
     fixture.remove(&fixture.state("sealing.key"));
 
-    fixture.guest = guest.found();
+    fixture.guest = guest.direct_access();
     assert_eq!(fixture.run().await, service);
     // After a software update changes the measurement, the members must recover the service.
-    fixture.guest = others[0].1.found();
+    fixture.guest = others[0].1.direct_access();
     fixture.config["command"]["type"] = json!("Recover");
     let recovered = fixture.run().await;
     assert_ne!(recovered, service);
@@ -248,14 +253,14 @@ async fn keys_are_resealed_after_firmware_update() {
     assert_eq!(fixture.run().await, service);
     assert_eq!(sealed(), before, "nothing has changed");
 
-    fixture.guest = guest.with_firmware(0x19).found();
+    fixture.guest = guest.with_firmware(0x19).direct_access();
     assert_eq!(fixture.run().await, service);
     let after = fs::read_to_string(fixture.state(SEALED_KEY)).unwrap();
     assert!(after.contains("db19000000000004"), "{after}");
-    fixture.guest = guest.found();
+    fixture.guest = guest.direct_access();
     assert!(
         fixture
-            .refused()
+            .start_error()
             .await
             .contains("failed to derive a key for this guest")
     );
@@ -271,7 +276,7 @@ async fn corrupt_sealing_key_is_rejected_by_name() {
         let mut bad = good.clone();
         bad[at] ^= 1;
         fs::write(&file, bad).unwrap();
-        let why = fixture.refused().await;
+        let why = fixture.start_error().await;
         assert!(why.contains(SEALED_KEY), "byte {at}: {why}");
     }
     let later = String::from_utf8(good.clone())
@@ -280,14 +285,14 @@ async fn corrupt_sealing_key_is_rejected_by_name() {
     fs::write(&file, later).unwrap();
     assert!(
         fixture
-            .refused()
+            .start_error()
             .await
             .contains("uses format 2, but this cgs version supports format 1")
     );
     fixture.remove(&file);
     assert!(
         fixture
-            .refused()
+            .start_error()
             .await
             .contains("only existed in the memory of a previous SEV-SNP node")
     );
@@ -301,23 +306,25 @@ fn tee_restart_survives_power_loss_at_every_disk_operation() {
     let guest = Guest::new();
     let mut before = Node::new();
     let mut after = Node::new();
-    before.guest = guest.found();
-    after.guest = guest.with_firmware(0x19).found();
+    before.guest = guest.direct_access();
+    after.guest = guest.with_firmware(0x19).direct_access();
     let disk = SimDisk::new();
     let mut clients = Clients::default();
-    before.live(&disk, &mut clients, &[("a", |write| write)]).unwrap();
+    before
+        .run_process(&disk, &mut clients, &[("a", |write| write)])
+        .unwrap();
     let disk = disk.restart();
     let whole = disk.copy();
-    after.live(&whole, &mut clients.clone(), &[]).unwrap();
+    after.run_process(&whole, &mut clients.clone(), &[]).unwrap();
     let operations: Vec<u64> = (0..whole.operations()).step_by(one_in(2)).collect();
     assert!(operations.len() > 10, "{} operations", operations.len());
     let wrong = for_all(&operations, |operation| {
         let interrupted = disk.copy();
         interrupted.fail_after(*operation);
-        if let Err(End::Lost(lost)) = after.live(&interrupted, &mut clients.clone(), &[]) {
+        if let Err(SimulatedProcessFailure::Lost(lost)) = after.run_process(&interrupted, &mut clients.clone(), &[]) {
             return Err(format!("before operation {operation}: {lost}"));
         }
-        let next = after.live(
+        let next = after.run_process(
             &interrupted.crash(*operation),
             &mut clients.clone(),
             &[("last", |write| write)],

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use disk::{Disk, SimDisk};
 
 use super::{
-    simulated::{Clients, End, Node, STATE, for_all, one_in},
+    simulated::{Clients, Node, STATE, SimulatedProcessFailure, for_all, one_in},
     *,
 };
 
@@ -31,16 +31,16 @@ impl Fixture {
 async fn recovery_requires_ledger_of_previously_open_service() {
     let mut fixture = Fixture::new();
     fixture.set_recover(None);
-    assert!(fixture.refused().await.contains("contains no ledger"));
+    assert!(fixture.start_error().await.contains("contains no ledger"));
     fixture.new_service = true;
-    assert!(fixture.refused().await.contains("--new-service"));
+    assert!(fixture.start_error().await.contains("--new-service"));
     fixture.new_service = false;
 
     fixture.config["command"]["type"] = json!("Start");
     fixture.run().await;
     fixture.remove(&fixture.path("data/ledger.state"));
     fixture.set_recover(None);
-    let why = fixture.refused().await;
+    let why = fixture.start_error().await;
     assert!(why.contains("never opened"), "{why}");
 }
 
@@ -51,7 +51,7 @@ async fn recovery_rejects_previous_identity_that_differs_from_ledger() {
     let other = Fixture::new().run_open().await;
     fixture.remove(&fixture.path("data/ledger.state"));
     fixture.set_recover(Some(&other));
-    let why = fixture.refused().await;
+    let why = fixture.start_error().await;
     let id = |pem: &str| crypto::Certificate::from_pem(pem).unwrap().id();
     assert!(why.contains(&id(&own)) && why.contains(&id(&other)), "{why}");
     fixture.set_recover(Some(&own));
@@ -71,7 +71,7 @@ async fn service_with_intact_keys_is_restarted_instead_of_recovered() {
     // Simulate a missing part of the state directory, as if a volume were not mounted.
     let log = fixture.state("log");
     fs::rename(&log, fixture.path("log")).unwrap();
-    let why = fixture.refused().await;
+    let why = fixture.start_error().await;
     assert!(
         why.contains("previous_service_identity_file") && why.contains("Raft log"),
         "{why}"
@@ -79,7 +79,7 @@ async fn service_with_intact_keys_is_restarted_instead_of_recovered() {
     fixture.set_recover(Some(&earlier));
     let output = fixture.config["command"]["service_certificate_file"].take();
     fixture.config["command"]["service_certificate_file"] = json!(fixture.path("absent/service_cert.pem"));
-    assert!(fixture.refused().await.contains("service_certificate_file"));
+    assert!(fixture.start_error().await.contains("service_certificate_file"));
     fixture.config["command"]["service_certificate_file"] = output;
     let started = fixture.start().await.unwrap();
     assert_ne!(started.identity.service_certificate.to_pem(), earlier);
@@ -94,7 +94,7 @@ async fn unfinished_recovery_starts_over() {
     fixture.set_recover(None);
     let first = fixture.run().await;
     fixture.config["command"]["type"] = json!("Start");
-    let why = fixture.refused().await;
+    let why = fixture.start_error().await;
     assert!(why.contains("will start over"), "{why}");
     fixture.config["command"]["type"] = json!("Recover");
     assert_ne!(fixture.run().await, first);
@@ -105,7 +105,7 @@ async fn recovery_resume_mode_recovers_even_with_intact_keys() {
     let mut fixture = Fixture::new();
     fixture.config["command"]["start"]["resume"] = json!("recovery");
     let earlier = fixture.run_open().await;
-    let why = fixture.refused().await;
+    let why = fixture.start_error().await;
     assert!(why.contains("resume: recovery") && why.contains("Recover"), "{why}");
     fixture.set_recover(None);
     let started = fixture.start().await.unwrap();
@@ -123,7 +123,7 @@ fn scene() -> (SimDisk, Clients) {
     let mut clients = Clients::default();
     NODE.open(&disk, &mut clients);
     let disk = disk.restart();
-    NODE.live(
+    NODE.run_process(
         &disk,
         &mut clients,
         &[("a", |write| write.with_chunk_after()), ("b", |write| write)],
@@ -143,7 +143,7 @@ fn scene() -> (SimDisk, Clients) {
 fn interrupt((disk, clients): &(SimDisk, Clients), operation: u64) -> Result<(), String> {
     let interrupted = disk.copy();
     interrupted.fail_after(operation);
-    if let Err(End::Lost(lost)) = RECOVERING.live(&interrupted, &mut clients.clone(), &[]) {
+    if let Err(SimulatedProcessFailure::Lost(lost)) = RECOVERING.run_process(&interrupted, &mut clients.clone(), &[]) {
         return Err(format!("before operation {operation}: {lost}"));
     }
     for seed in 0..3 {
@@ -152,15 +152,15 @@ fn interrupt((disk, clients): &(SimDisk, Clients), operation: u64) -> Result<(),
         } else {
             interrupted.copy().crash(operation + seed)
         };
-        match NODE.live(&left.copy(), &mut clients.clone(), &[]) {
-            Err(End::Stopped(why)) if why.contains("Recover") => {}
+        match NODE.run_process(&left.copy(), &mut clients.clone(), &[]) {
+            Err(SimulatedProcessFailure::Stopped(why)) if why.contains("Recover") => {}
             other => {
                 return Err(format!(
                     "before operation {operation}, seed {seed}: an ordinary start: {other:?}"
                 ));
             }
         }
-        let next = RECOVERING.live(&left, &mut clients.clone(), &[("last", |write| write)]);
+        let next = RECOVERING.run_process(&left, &mut clients.clone(), &[("last", |write| write)]);
         next.map_err(|end| format!("before operation {operation}, seed {seed}: the next recovery: {end:?}"))?;
     }
     Ok(())
@@ -170,7 +170,7 @@ fn interrupt((disk, clients): &(SimDisk, Clients), operation: u64) -> Result<(),
 fn recovery_survives_power_loss_at_every_disk_operation() {
     let scene = scene();
     let whole = scene.0.copy();
-    RECOVERING.live(&whole, &mut scene.1.clone(), &[]).unwrap();
+    RECOVERING.run_process(&whole, &mut scene.1.clone(), &[]).unwrap();
     let operations: Vec<u64> = (0..whole.operations()).step_by(one_in(3)).collect();
     assert!(operations.len() > 15, "{} operations", operations.len());
     let wrong: Vec<_> = for_all(&operations, |operation| interrupt(&scene, *operation))

@@ -42,15 +42,15 @@ pub(super) type Write = (&'static str, fn(PendingTransaction) -> PendingTransact
 
 /// The way in which a simulated node process failed.
 #[derive(Debug)]
-pub(super) enum End {
+pub(super) enum SimulatedProcessFailure {
     /// Startup was rejected, or the process stopped.
     Stopped(String),
     /// The process kept running although an acknowledged write was missing.
     Lost(String),
 }
 
-fn stopped(why: impl ToString) -> End {
-    End::Stopped(why.to_string())
+fn stopped(why: impl ToString) -> SimulatedProcessFailure {
+    SimulatedProcessFailure::Stopped(why.to_string())
 }
 
 impl Node {
@@ -77,10 +77,15 @@ impl Node {
     }
 
     /// Runs one node process, which starts, performs `writes` and stops.
-    pub(super) fn live(&self, disk: &SimDisk, clients: &mut Clients, writes: &[Write]) -> Result<(), End> {
+    pub(super) fn run_process(
+        &self,
+        disk: &SimDisk,
+        clients: &mut Clients,
+        writes: &[Write],
+    ) -> Result<(), SimulatedProcessFailure> {
         runtime().block_on(async {
             let started = self.write(disk, clients, writes).await?;
-            started.replica.stop().await.map_err(End::Stopped)
+            started.replica.stop().await.map_err(SimulatedProcessFailure::Stopped)
         })
     }
 
@@ -94,7 +99,7 @@ impl Node {
     }
 
     /// Runs one node process whose `writes` end a ledger chunk, and stops it once the Raft log has been truncated.
-    pub(super) fn live_until_the_log_is_cut(&self, disk: &SimDisk, clients: &mut Clients, writes: &[Write]) {
+    pub(super) fn run_until_log_is_truncated(&self, disk: &SimDisk, clients: &mut Clients, writes: &[Write]) {
         runtime().block_on(async {
             let started = self.write(disk, clients, writes).await.unwrap();
             let raft = started.replica.raft().wait(Some(Duration::from_secs(10)));
@@ -107,7 +112,12 @@ impl Node {
         });
     }
 
-    async fn write(&self, disk: &SimDisk, clients: &mut Clients, writes: &[Write]) -> Result<Started, End> {
+    async fn write(
+        &self,
+        disk: &SimDisk,
+        clients: &mut Clients,
+        writes: &[Write],
+    ) -> Result<StartedNode, SimulatedProcessFailure> {
         let disk = Arc::new(disk.clone());
         let machine = Machine {
             disk,
@@ -119,7 +129,7 @@ impl Node {
         let started = start(machine, &self.config, &|_| Ok(()), digest, Links::default(), NOW)
             .await
             .map_err(stopped)?;
-        clients.check(&started).map_err(End::Lost)?;
+        clients.check(&started).map_err(SimulatedProcessFailure::Lost)?;
         for (key, kind) in writes {
             let mut tx = Tx::new(started.replica.state());
             tx.put(MAP, *key, *key);
@@ -144,7 +154,7 @@ impl Clients {
     }
 
     /// Checks that the service has the key that the clients know, and contains every acknowledged write.
-    fn check(&mut self, started: &Started) -> Result<(), String> {
+    fn check(&mut self, started: &StartedNode) -> Result<(), String> {
         let key = started.identity.service_key.public();
         if self.service.get_or_insert_with(|| key.clone()) != key {
             return Err("another service is in the fixture of this one".into());

@@ -69,14 +69,14 @@ async fn renamed_chunk_is_reported_by_name() {
     fixture.run().await;
     let renamed = chunk.with_extension("commited");
     fs::rename(&chunk, &renamed).unwrap();
-    let why = fixture.refused().await;
+    let why = fixture.start_error().await;
     assert!(why.contains(renamed.file_name().unwrap().to_str().unwrap()), "{why}");
     assert!(
         why.contains("under its original name") && !why.contains("copy"),
         "{why}"
     );
     fs::remove_file(&renamed).unwrap();
-    assert!(fixture.refused().await.contains("chunk"));
+    assert!(fixture.start_error().await.contains("chunk"));
 }
 
 #[tokio::test]
@@ -85,7 +85,7 @@ async fn unusable_directories_are_reported_before_anything_is_written() {
     fs::create_dir_all(fixture.path("chunks")).unwrap();
     for (setting, directory) in [("ledger.directory: ", LEDGER), ("snapshots.directory: ", "snapshots")] {
         fs::write(fixture.path(directory), "").unwrap();
-        let why = fixture.refused().await;
+        let why = fixture.start_error().await;
         assert!(why.starts_with(setting) && why.contains("Not a directory"), "{why}");
         fs::remove_file(fixture.path(directory)).unwrap();
     }
@@ -99,6 +99,6 @@ async fn unwritable_ledger_directory_is_reported_with_the_fix() {
     let closed = fixture.path(LEDGER);
     fs::create_dir(&closed).unwrap();
     fs::set_permissions(&closed, std::os::unix::fs::PermissionsExt::from_mode(0o500)).unwrap();
-    let why = fixture.refused().await;
+    let why = fixture.start_error().await;
     assert!(why.contains(&format!("`chmod u+rwx {}`", closed.display())), "{why}");
 }

@@ -47,7 +47,7 @@ impl Peer {
         peer.ok_or_else(|| RPCError::Network(NetworkError::new(&unreachable)))
     }
 
-    fn answer<T, E: std::error::Error>(&self, result: Result<T, RaftError<u64, E>>) -> RpcResult<T, E> {
+    fn map_response<T, E: std::error::Error>(&self, result: Result<T, RaftError<u64, E>>) -> RpcResult<T, E> {
         result.map_err(|e| RPCError::RemoteError(RemoteError::new(self.id, e)))
     }
 }
@@ -59,7 +59,7 @@ impl RaftNetwork<TypeConfig> for Peer {
         _: RPCOption,
     ) -> RpcResult<AppendEntriesResponse<u64>> {
         let result = self.reach()?.append_entries(rpc).await;
-        self.answer(result)
+        self.map_response(result)
     }
 
     async fn install_snapshot(
@@ -68,12 +68,12 @@ impl RaftNetwork<TypeConfig> for Peer {
         _: RPCOption,
     ) -> RpcResult<InstallSnapshotResponse<u64>, InstallSnapshotError> {
         let result = self.reach()?.install_snapshot(rpc).await;
-        self.answer(result)
+        self.map_response(result)
     }
 
     async fn vote(&mut self, rpc: VoteRequest<u64>, _: RPCOption) -> RpcResult<VoteResponse<u64>> {
         let result = self.reach()?.vote(rpc).await;
-        self.answer(result)
+        self.map_response(result)
     }
 }
 

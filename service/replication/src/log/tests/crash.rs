@@ -9,14 +9,14 @@ use super::*;
 
 /// A log's contents as seen by openraft.
 #[derive(Debug, Clone, PartialEq)]
-struct Seen {
+struct LogContents {
     vote: Option<Vote>,
     purged: Option<LogId>,
     entries: Vec<LogEntry>,
 }
 
-impl Seen {
-    fn of(log: &SegmentLog) -> Self {
+impl LogContents {
+    fn from_log(log: &SegmentLog) -> Self {
         Self {
             vote: log.vote(),
             purged: log.purged(),
@@ -82,15 +82,15 @@ impl Step {
 }
 
 /// The acceptable log contents after a crash, which are the states before and after the interrupted operation.
-type Allowed = [Seen; 2];
+type AllowedOutcomes = [LogContents; 2];
 
-fn steps_until_failure(log: &mut SegmentLog, mut seen: Seen, random: &mut Rng) -> Allowed {
+fn steps_until_failure(log: &mut SegmentLog, mut seen: LogContents, random: &mut Rng) -> AllowedOutcomes {
     for _ in 0..60 {
         let (step, after) = seen.step(random);
         if step.run(log).is_err() {
             return [seen, after];
         }
-        assert_eq!(Seen::of(log), after);
+        assert_eq!(LogContents::from_log(log), after);
         seen = after;
     }
     [seen.clone(), seen]
@@ -104,7 +104,7 @@ fn run(seed: u64, ignored: Option<&'static str>) -> Result<BTreeSet<&'static str
     if let Some(what) = ignored {
         disk.ignore_syncs(what);
     }
-    let nothing = Seen {
+    let nothing = LogContents {
         vote: None,
         purged: None,
         entries: Vec::new(),
@@ -119,7 +119,7 @@ fn run(seed: u64, ignored: Option<&'static str>) -> Result<BTreeSet<&'static str
         });
         let opened = open(&disk, 2048);
         if let Ok((mut log, _)) = opened {
-            let seen = Seen::of(&log);
+            let seen = LogContents::from_log(&log);
             if !allowed.contains(&seen) {
                 return Err(format!("seed {seed}: found {seen:?}, not one of {allowed:?}"));
             }

@@ -16,11 +16,11 @@ use crate::types::TypeConfig;
 
 /// A log that is opened for each call and dropped afterwards.
 #[derive(Clone)]
-struct Reopened {
+struct ReopeningLog {
     dir: PathBuf,
 }
 
-impl Reopened {
+impl ReopeningLog {
     fn log(&self) -> SegmentLog {
         // Small segments, so that the suite often crosses segment boundaries.
         SegmentLog::open(Arc::new(RealDisk), self.dir.clone(), options(700))
@@ -29,7 +29,7 @@ impl Reopened {
     }
 }
 
-impl RaftLogReader<TypeConfig> for Reopened {
+impl RaftLogReader<TypeConfig> for ReopeningLog {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
@@ -42,7 +42,7 @@ impl RaftLogReader<TypeConfig> for Reopened {
     }
 }
 
-impl RaftLogStorage<TypeConfig> for Reopened {
+impl RaftLogStorage<TypeConfig> for ReopeningLog {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError<u64>> {
@@ -78,24 +78,24 @@ impl RaftLogStorage<TypeConfig> for Reopened {
     }
 }
 
-struct Anew;
+struct ReopeningLogBuilder;
 
-impl StoreBuilder<TypeConfig, Reopened, Machine, TempDir> for Anew {
-    async fn build(&self) -> Result<(TempDir, Reopened, Machine), StorageError<u64>> {
+impl StoreBuilder<TypeConfig, ReopeningLog, Machine, TempDir> for ReopeningLogBuilder {
+    async fn build(&self) -> Result<(TempDir, ReopeningLog, Machine), StorageError<u64>> {
         let root = tempfile::tempdir().unwrap();
-        let log = Reopened {
+        let log = ReopeningLog {
             dir: root.path().join("log"),
         };
         Ok((root, log, Machine::default()))
     }
 }
 
-struct Kept;
+struct SegmentLogBuilder;
 
-impl StoreBuilder<TypeConfig, SegmentLog, Machine, TempDir> for Kept {
+impl StoreBuilder<TypeConfig, SegmentLog, Machine, TempDir> for SegmentLogBuilder {
     async fn build(&self) -> Result<(TempDir, SegmentLog, Machine), StorageError<u64>> {
         let root = tempfile::tempdir().unwrap();
-        let log = Reopened {
+        let log = ReopeningLog {
             dir: root.path().join("log"),
         }
         .log();
@@ -105,10 +105,10 @@ impl StoreBuilder<TypeConfig, SegmentLog, Machine, TempDir> for Kept {
 
 #[test]
 fn passes_openraft_suite_when_reopened_before_every_call() {
-    Suite::test_all(Anew).unwrap();
+    Suite::test_all(ReopeningLogBuilder).unwrap();
 }
 
 #[test]
 fn passes_openraft_suite() {
-    Suite::test_all(Kept).unwrap();
+    Suite::test_all(SegmentLogBuilder).unwrap();
 }

@@ -36,7 +36,7 @@ fn frames(bytes: &[u8]) -> Vec<usize> {
         .collect()
 }
 
-fn refusal(disk: &SimDisk) -> String {
+fn open_error(disk: &SimDisk) -> String {
     open(disk, SEGMENT).err().expect("the log must not open").to_string()
 }
 
@@ -141,7 +141,7 @@ fn frames_embedded_in_batch_do_not_hide_torn_frame() {
         content.extend(vec![0xaa; shift]);
         content.extend(&forged);
     }
-    let other = frame::Chain {
+    let other = frame::ChainPosition {
         number: 10_000,
         mac: [0; 32],
     };
@@ -180,14 +180,14 @@ fn segment_from_other_log_with_same_key_is_rejected() {
         log.append_entries(vec![entry(1, index, vec![1; 70])]).unwrap();
     }
     change(&disk, 2, |bytes| *bytes = other.read(&path(2)).unwrap());
-    assert!(refusal(&disk).contains("does not follow the previous segment"));
+    assert!(open_error(&disk).contains("does not follow the previous segment"));
 }
 
 #[test]
 fn missing_segment_is_reported() {
     let disk = log();
     disk.remove(&path(2)).unwrap();
-    let refused = refusal(&disk);
+    let refused = open_error(&disk);
     assert!(
         refused.starts_with("/log/segment-0000000000000002.log is missing after log entry "),
         "{refused}"
@@ -195,7 +195,7 @@ fn missing_segment_is_reported() {
 
     let disk = log();
     disk.remove(&path(1)).unwrap();
-    let refused = refusal(&disk);
+    let refused = open_error(&disk);
     assert!(refused.starts_with("log entries 0 to "), "{refused}");
     assert!(
         refused.contains("before /log/segment-0000000000000002.log were removed"),
@@ -209,14 +209,14 @@ fn renamed_segment_is_rejected() {
     disk.remove(&path(1)).unwrap();
     disk.rename(&path(2), &path(1)).unwrap();
     disk.remove(&path(3)).unwrap();
-    assert!(refusal(&disk).contains("the segment was renamed"));
+    assert!(open_error(&disk).contains("the segment was renamed"));
 }
 
 #[test]
 fn unknown_format_version_is_reported() {
     let disk = log();
     change(&disk, 2, |bytes| bytes[12] = 2);
-    let refused = refusal(&disk);
+    let refused = open_error(&disk);
     assert!(
         refused.contains("segment-0000000000000002.log uses Raft log format version 2")
             && refused.contains("version 1"),
@@ -232,7 +232,7 @@ fn damage_is_reported_with_file_offset_and_index() {
         begin = frames(bytes)[3]; // description, vote, entry 0, entry 1
         bytes[begin + 80] ^= 1;
     });
-    let refused = refusal(&disk);
+    let refused = open_error(&disk);
     let expected = format!("/log/segment-0000000000000001.log is damaged at byte {begin}, after log entry 0: ");
     assert!(refused.starts_with(&expected), "{refused}");
     assert!(refused.contains("Nothing was changed"));
@@ -250,7 +250,7 @@ fn rejected_log_is_not_modified() {
             .collect()
     };
     let before = all(&disk);
-    refusal(&disk);
+    open_error(&disk);
     assert_eq!(all(&disk), before);
 }
 

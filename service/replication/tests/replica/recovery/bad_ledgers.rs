@@ -40,7 +40,7 @@ fn error(keys: &Keys, disk: &Arc<SimDisk>, previous: Option<&Keys>) -> Replicati
 
 /// Runs a full recovery and checks all writes up to the recovered end. Returns the last recovered transaction and the
 /// discarded tail.
-async fn recovered(world: &World, disk: &Arc<SimDisk>) -> (TxId, Option<replication::Discarded>) {
+async fn recover_and_check(world: &World, disk: &Arc<SimDisk>) -> (TxId, Option<replication::DiscardedTail>) {
     let mut next = world.keys.successor();
     let previous = world.keys.service_certificate();
     let recovering = next
@@ -84,7 +84,7 @@ async fn forged_continuation_is_discarded_or_rejected() {
     let state = world.stop().await;
     let disk = world.disk_copy();
     forge(&world, &disk, false).await;
-    let (last, discarded) = recovered(&world, &disk).await;
+    let (last, discarded) = recover_and_check(&world, &disk).await;
     let discarded = discarded.unwrap();
     assert_eq!((last, discarded.last.unwrap().seqno), (state.tx_id(), last.seqno + 2));
 
@@ -110,7 +110,7 @@ async fn forged_continuation_is_discarded_or_rejected() {
             .contains("remove /node/ledger.state/covered")
     );
     disk.remove(Path::new("/node/ledger.state/covered")).unwrap();
-    let (last, discarded) = recovered(&world, &disk).await;
+    let (last, discarded) = recover_and_check(&world, &disk).await;
     assert_eq!((last, discarded.is_some()), (state.tx_id(), true));
 }
 
@@ -140,7 +140,7 @@ async fn unfinished_recovery_is_discarded() {
     let plain = in_recovery[0].trim_end_matches(".recovery");
     renamed.rename(&path(&in_recovery[0]), &path(plain)).unwrap();
     for disk in [world.disk_copy(), renamed, log_only] {
-        let (last, discarded) = recovered(&world, &disk).await;
+        let (last, discarded) = recover_and_check(&world, &disk).await;
         assert_eq!(last, state.tx_id());
         assert!(discarded.unwrap().last.unwrap().seqno > last.seqno);
         assert!(
@@ -256,7 +256,7 @@ async fn torn_open_chunk_is_truncated_at_last_signature() {
         for (bytes, is_garbage) in [(torn, false), (zeroed, false), (garbage, at < good.len())] {
             let disk = world.ledger_files();
             put(&disk, name, &bytes);
-            let (last, discarded) = recovered(&world, &disk).await;
+            let (last, discarded) = recover_and_check(&world, &disk).await;
             assert_eq!(last.seqno, expected, "{at} of {}", good.len());
             assert!(
                 discarded.is_some() || !is_garbage,

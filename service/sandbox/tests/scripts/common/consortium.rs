@@ -6,13 +6,13 @@ use sandbox::{
 };
 use serde_json::{Value, json};
 
-use super::{Memory, pool};
+use super::{MemoryTables, pool};
 
-pub const ONLY: [u8; 8] = [0; 8];
+pub const SINGLETON_KEY: [u8; 8] = [0; 8];
 
 pub struct Consortium {
     pool: Pool,
-    pub tables: Memory,
+    pub tables: MemoryTables,
 }
 
 impl Consortium {
@@ -20,14 +20,14 @@ impl Consortium {
     pub fn new() -> Self {
         let mut new = Self {
             pool: pool(),
-            tables: Memory::default(),
+            tables: MemoryTables::default(),
         };
-        new.put_only("service.config", &json!({"recovery_threshold": 1}));
+        new.put_singleton("service.config", &json!({"recovery_threshold": 1}));
         new
     }
 
     /// Creates a consortium whose voting members have the given names.
-    pub fn of(names: &[&str]) -> Self {
+    pub fn with_members(names: &[&str]) -> Self {
         let mut new = Self::new();
         for name in names {
             new.member(name, "Active", json!({}));
@@ -49,12 +49,15 @@ impl Consortium {
     /// Sets a join policy for the virtual platform.
     pub fn join_policy(&mut self, measurement: &str, host_data: &str) {
         self.put("nodes.virtual.measurements", measurement, &json!("AllowedToJoin"));
-        self.tables
-            .put("public:ccf.gov.nodes.virtual.host_data", host_data.as_bytes(), &ONLY);
+        self.tables.put(
+            "public:ccf.gov.nodes.virtual.host_data",
+            host_data.as_bytes(),
+            &SINGLETON_KEY,
+        );
     }
 
     pub fn service(&mut self, status: &str, cert: &str) {
-        self.put_only("service.info", &json!({"status": status, "cert": cert}));
+        self.put_singleton("service.info", &json!({"status": status, "cert": cert}));
     }
 
     pub fn enable(&mut self, option: &str) {
@@ -84,7 +87,7 @@ impl Consortium {
     /// Adds a proposal to the service's index of open proposals.
     pub fn index(&mut self, id: &str) {
         self.tables
-            .put("public:ccf.internal.cgs_open_proposals", id.as_bytes(), &ONLY);
+            .put("public:ccf.internal.cgs_open_proposals", id.as_bytes(), &SINGLETON_KEY);
     }
 
     pub fn put(&mut self, table: &str, id: &str, record: &Value) {
@@ -95,9 +98,12 @@ impl Consortium {
         );
     }
 
-    pub fn put_only(&mut self, table: &str, record: &Value) {
-        self.tables
-            .put(&format!("public:ccf.gov.{table}"), &ONLY, record.to_string().as_bytes());
+    pub fn put_singleton(&mut self, table: &str, record: &Value) {
+        self.tables.put(
+            &format!("public:ccf.gov.{table}"),
+            &SINGLETON_KEY,
+            record.to_string().as_bytes(),
+        );
     }
 
     pub fn raw(&self, table: &str, id: &[u8]) -> Option<String> {
@@ -110,8 +116,8 @@ impl Consortium {
             .map_or(Value::Null, |text| serde_json::from_str(&text).unwrap())
     }
 
-    pub fn get_only(&self, table: &str) -> Value {
-        self.raw(table, &ONLY)
+    pub fn get_singleton(&self, table: &str) -> Value {
+        self.raw(table, &SINGLETON_KEY)
             .map_or(Value::Null, |text| serde_json::from_str(&text).unwrap())
     }
 
@@ -130,7 +136,7 @@ impl Consortium {
     }
 
     /// Validates a single action and returns its error message, without the prefix and stack trace.
-    pub fn fault(&mut self, name: &str, args: Value) -> Option<String> {
+    pub fn validation_error(&mut self, name: &str, args: Value) -> Option<String> {
         let description = self.validate(&json!([{"name": name, "args": args}]))?;
         let text = description
             .strip_prefix(&format!("{name} at position 0 failed validation: "))
@@ -172,15 +178,19 @@ impl Consortium {
             seed: [1; 32],
             limits: RuntimeLimits::BASE,
         };
-        self.pool
-            .run("test", &call, &mut Service(&mut self.tables), &mut Budget::default())
+        self.pool.run(
+            "test",
+            &call,
+            &mut CertificateEchoTables(&mut self.tables),
+            &mut Budget::default(),
+        )
     }
 }
 
 /// Mock tables that respond to a certificate request by echoing the request.
-struct Service<'a>(&'a mut Memory);
+struct CertificateEchoTables<'a>(&'a mut MemoryTables);
 
-impl Tables for Service<'_> {
+impl Tables for CertificateEchoTables<'_> {
     fn get(&mut self, table: &str, key: &[u8]) -> Option<Vec<u8>> {
         self.0.get(table, key)
     }
@@ -203,7 +213,7 @@ pub fn action(name: &str, args: Value) -> Value {
 }
 
 /// Returns an action list that contains a single action.
-pub fn only(name: &str, args: Value) -> Value {
+pub fn single_action(name: &str, args: Value) -> Value {
     json!([action(name, args)])
 }
 
@@ -231,7 +241,7 @@ pub fn certificate() -> (String, String) {
 
 /// Returns a consortium with one accepted contract, together with its service certificate.
 pub fn consortium() -> (Consortium, String) {
-    let mut consortium = Consortium::of(&["a"]);
+    let mut consortium = Consortium::with_members(&["a"]);
     let (pem, _) = certificate();
     consortium.put("accepted_contracts", "1234", &json!({}));
     consortium.service("Open", &pem);

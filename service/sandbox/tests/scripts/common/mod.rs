@@ -47,10 +47,10 @@ pub fn body(text: &str) -> Call {
 }
 
 pub fn run(call: &Call) -> Result<ScriptOutcome, ScriptError> {
-    run_in(&pool(), call, &mut Memory::default())
+    run_in(&pool(), call, &mut MemoryTables::default())
 }
 
-pub fn run_in(pool: &Pool, call: &Call, tables: &mut Memory) -> Result<ScriptOutcome, ScriptError> {
+pub fn run_in(pool: &Pool, call: &Call, tables: &mut MemoryTables) -> Result<ScriptOutcome, ScriptError> {
     pool.run("member", call, tables, &mut Budget::default())
 }
 
@@ -64,9 +64,9 @@ pub fn threw(result: Result<ScriptOutcome, ScriptError>) -> String {
 
 /// In-memory tables. Every entry reports that it was written at sequence number 7.
 #[derive(Clone, Default)]
-pub struct Memory(pub BTreeMap<String, BTreeMap<Vec<u8>, Vec<u8>>>);
+pub struct MemoryTables(pub BTreeMap<String, BTreeMap<Vec<u8>, Vec<u8>>>);
 
-impl Memory {
+impl MemoryTables {
     pub fn put(&mut self, table: &str, key: &[u8], value: &[u8]) {
         self.0
             .entry(table.to_owned())
@@ -86,7 +86,7 @@ impl Memory {
     }
 }
 
-impl Tables for Memory {
+impl Tables for MemoryTables {
     fn get(&mut self, table: &str, key: &[u8]) -> Option<Vec<u8>> {
         self.0.get(table)?.get(key).cloned()
     }

@@ -7,9 +7,9 @@ use super::consortium::{Consortium, action, certificate};
 /// ID of a pending node that satisfies the join policy.
 pub const NODE: &str = "1111111111111111111111111111111111111111111111111111111111111111";
 /// ID of a pending node whose host data is not allowed by the join policy.
-pub const STRANGER: &str = "2222222222222222222222222222222222222222222222222222222222222222";
+pub const WRONG_HOST_DATA_NODE: &str = "2222222222222222222222222222222222222222222222222222222222222222";
 /// ID of a pending node whose measurement is not allowed by the join policy.
-pub const FORMER: &str = "3333333333333333333333333333333333333333333333333333333333333333";
+pub const WRONG_MEASUREMENT_NODE: &str = "3333333333333333333333333333333333333333333333333333333333333333";
 /// ID of a trusted node.
 pub const TRUSTED: &str = "4444444444444444444444444444444444444444444444444444444444444444";
 pub const CPU: &str = "00a20f12";
@@ -17,9 +17,9 @@ pub const STATES: [&str; 4] = ["Opening", "Open", "Recovering", "WaitingForRecov
 
 /// Returns a service with operator `o`, recovery operator `r`, an invited voting member `c`, and trust settings that an
 /// operator may try to change.
-pub fn operated() -> Consortium {
+pub fn consortium_with_operator() -> Consortium {
     let mut consortium = Consortium::new();
-    consortium.put_only("service.config", &json!({"recovery_threshold": 2}));
+    consortium.put_singleton("service.config", &json!({"recovery_threshold": 2}));
     consortium.put(
         "nodes.snp.uvm_endorsements",
         "did:known",
@@ -31,8 +31,8 @@ pub fn operated() -> Consortium {
     consortium.put("jwt.issuers", "https://i", &issuer);
     consortium.join_policy("measurement", "host data");
     consortium.node(NODE, "Pending", "measurement", "host data");
-    consortium.node(STRANGER, "Pending", "measurement", "other host data");
-    consortium.node(FORMER, "Pending", "other measurement", "host data");
+    consortium.node(WRONG_HOST_DATA_NODE, "Pending", "measurement", "other host data");
+    consortium.node(WRONG_MEASUREMENT_NODE, "Pending", "other measurement", "host data");
     consortium.node(TRUSTED, "Trusted", "measurement", "host data");
     consortium.member("o", "Active", json!({"isOperator": true}));
     consortium.member("r", "Active", json!({"isRecoveryOperator": true}));
@@ -96,7 +96,7 @@ pub fn admit(id: &str) -> Value {
 pub type Case = (Value, bool, bool);
 
 /// Returns the maintenance actions that an operator can always pass without a vote.
-pub fn upkeep() -> Vec<Case> {
+pub fn maintenance_cases() -> Vec<Case> {
     let mut cases: Vec<_> = [
         ("transition_service_to_open", json!({"next_service_identity": "x"})),
         ("trigger_ledger_chunk", Value::Null),
@@ -125,7 +125,7 @@ pub fn upkeep() -> Vec<Case> {
 }
 
 /// Returns the actions that extend, or could extend, trust or voting rights.
-pub fn widenings() -> Vec<Case> {
+pub fn trust_extension_cases() -> Vec<Case> {
     let never = [
         ("add_snp_measurement", json!({"measurement": "ab"})),
         ("remove_snp_measurement", json!({"measurement": "ab"})),
@@ -275,16 +275,16 @@ pub fn role_cases() -> Vec<Case> {
 pub fn admission_cases() -> Vec<Case> {
     vec![
         (admit(NODE), true, true),
-        (admit(STRANGER), true, false),
-        (admit(FORMER), true, false),
+        (admit(WRONG_HOST_DATA_NODE), true, false),
+        (admit(WRONG_MEASUREMENT_NODE), true, false),
         (admit(TRUSTED), true, true),
     ]
 }
 
 pub fn cases() -> Vec<Case> {
     [
-        upkeep(),
-        widenings(),
+        maintenance_cases(),
+        trust_extension_cases(),
         minimum_cases(),
         token_cases(),
         role_cases(),

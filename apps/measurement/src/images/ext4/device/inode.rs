@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{BLOCK_DEVICE, CHARACTER_DEVICE, DIRECTORY, FILE, INODE, PIPE, SYMBOLIC_LINK};
 use crate::images::{
-    ext4::{Attributes, Record, high_half, low, low_half},
+    ext4::{Attributes, Record, high_32_bits, low_16_bits, low_32_bits},
     tar::Time,
 };
 
@@ -25,7 +25,7 @@ const NO_TIME: Time = Time {
 
 /// An inode's mode, owner and timestamps.
 #[derive(Debug, Default, Clone, Copy)]
-pub(crate) struct Description {
+pub(crate) struct InodeMetadata {
     pub(crate) mode: u16,
     pub(crate) owner: u32,
     pub(crate) group: u32,
@@ -37,7 +37,7 @@ pub(crate) struct Description {
 /// An ext4 inode. Its number is determined by its position in the inode table.
 #[derive(Debug, Default)]
 pub(crate) struct Inode {
-    pub(crate) description: Description,
+    pub(crate) description: InodeMetadata,
     pub(crate) size: u64,
     /// The link count, which is the number of names. For a directory, it also counts subdirectories.
     pub(crate) links: u32,
@@ -52,14 +52,14 @@ pub(crate) struct Inode {
     pub(crate) children: BTreeMap<Box<[u8]>, u32>,
 }
 
-impl Description {
+impl InodeMetadata {
     pub(crate) fn kind(&self) -> u16 {
         self.mode & TYPE
     }
 
     /// Round-trips the timestamps as `tar2ext4` does when it reads an inode and writes it back. This alters times
     /// before 1970.
-    pub(crate) fn read_again(self) -> Self {
+    pub(crate) fn round_trip_times(self) -> Self {
         Self {
             times: self.times.map(|time| store_time(read_time(time))),
             ..self
@@ -86,7 +86,7 @@ impl Inode {
     }
 
     pub(crate) fn to_bytes(&self) -> [u8; INODE] {
-        let Description {
+        let InodeMetadata {
             mode,
             owner,
             group,
@@ -96,13 +96,13 @@ impl Inode {
         let [access, change, modification, creation] = times;
         let mut record = Record::<INODE>::new();
         record.put_u16(0, mode);
-        record.put_u16(2, low(owner));
-        record.put_u32(4, low_half(self.size));
-        record.put_u32(8, low_half(access));
-        record.put_u32(12, low_half(change));
-        record.put_u32(16, low_half(modification));
-        record.put_u16(24, low(group));
-        record.put_u16(26, low(self.links));
+        record.put_u16(2, low_16_bits(owner));
+        record.put_u32(4, low_32_bits(self.size));
+        record.put_u32(8, low_32_bits(access));
+        record.put_u32(12, low_32_bits(change));
+        record.put_u32(16, low_32_bits(modification));
+        record.put_u16(24, low_16_bits(group));
+        record.put_u16(26, low_16_bits(self.links));
         record.put_u32(28, self.blocks);
         record.put_u32(32, HUGE_FILE | if self.has_extents { EXTENTS } else { 0 });
         match self.description.kind() {
@@ -117,15 +117,15 @@ impl Inode {
             }
         }
         record.put_u32(104, self.attribute_block.unwrap_or_default());
-        record.put_u32(108, high_half(self.size));
-        record.put_u16(120, low(owner >> 16));
-        record.put_u16(122, low(group >> 16));
+        record.put_u32(108, high_32_bits(self.size));
+        record.put_u16(120, low_16_bits(owner >> 16));
+        record.put_u16(122, low_16_bits(group >> 16));
         record.put_u16(128, 24);
-        record.put_u32(132, high_half(change));
-        record.put_u32(136, high_half(modification));
-        record.put_u32(140, high_half(access));
-        record.put_u32(144, low_half(creation));
-        record.put_u32(148, high_half(creation));
+        record.put_u32(132, high_32_bits(change));
+        record.put_u32(136, high_32_bits(modification));
+        record.put_u32(140, high_32_bits(access));
+        record.put_u32(144, low_32_bits(creation));
+        record.put_u32(148, high_32_bits(creation));
         if let Some(attributes) = &self.attributes {
             record.put(152, &attributes.in_inode().0);
         }
@@ -153,7 +153,7 @@ fn read_time(time: u64) -> Option<Time> {
         Ok(low) => i64::from(low.cast_signed()),
         Err(_) => seconds.cast_signed(),
     };
-    let nanoseconds = low_half(time >> 34);
+    let nanoseconds = low_32_bits(time >> 34);
     let more = nanoseconds / 1_000_000_000;
     let nanoseconds = nanoseconds % 1_000_000_000;
     (time != 0).then_some(Time {

@@ -4,31 +4,31 @@ use client::{Member, assessment::expiry};
 use crypto::Certificate;
 use serde_json::{Map, Value, json};
 
-use super::{Records, SignedValue, Words, text};
+use super::{CurrentRecords, ProposalDescription, SignedValue, string_argument};
 use crate::members::duties;
 
-impl Words {
+impl ProposalDescription {
     /// For an action about a member or user, adds the details that depend on its arguments or on the current state.
-    pub(super) fn of_members(&mut self, name: &str, arguments: &Value, records: &Records<'_>) {
+    pub(super) fn describe_member_action(&mut self, name: &str, arguments: &Value, records: &CurrentRecords<'_>) {
         match name {
             "set_member" => self.new_member(arguments, records),
             "remove_member" => {
-                self.removed_member(text(arguments, "member_id"), records);
+                self.removed_member(string_argument(arguments, "member_id"), records);
                 self.new_holders(arguments, records);
             }
             "set_member_data" => self.member_data(arguments, records),
             "set_user" => {
-                self.certificate(text(arguments, "cert"));
+                self.certificate(string_argument(arguments, "cert"));
                 self.data("Data", arguments.get("user_data"), &[]);
             }
             "set_user_identity" => {
-                let name = text(arguments.get("data").unwrap_or(&Value::Null), "identifier");
+                let name = string_argument(arguments.get("data").unwrap_or(&Value::Null), "identifier");
                 if !name.is_empty() {
                     self.text("Name", name);
                 }
             }
             "remove_user_identity" => {
-                let id = text(arguments, "id");
+                let id = string_argument(arguments, "id");
                 let user = records.identities.iter().find(|user| user.id == id);
                 if let Some(name) = user.and_then(|user| user.data.identifier.as_ref()) {
                     self.text("Name", name);
@@ -52,14 +52,14 @@ impl Words {
         Some(certificate)
     }
 
-    fn new_member(&mut self, arguments: &Value, records: &Records<'_>) {
+    fn new_member(&mut self, arguments: &Value, records: &CurrentRecords<'_>) {
         let member = as_member(arguments);
         let name = member.as_ref().and_then(Member::name).unwrap_or_default();
         let decides = member.as_ref().is_some_and(Member::is_counted);
         self.text("Name", name);
-        let certificate = self.certificate(text(arguments, "cert"));
-        let share_key = text(arguments, "encryption_pub_key");
-        let role = text(arguments, "recovery_role");
+        let certificate = self.certificate(string_argument(arguments, "cert"));
+        let share_key = string_argument(arguments, "encryption_pub_key");
+        let role = string_argument(arguments, "recovery_role");
         self.text(
             "Recovery",
             match role {
@@ -82,7 +82,7 @@ impl Words {
             "name"
         };
         self.data("Other data", data, &[named, "isOperator"]);
-        self.follows(if decides {
+        self.add_consequence(if decides {
             "Once this member has joined, nothing is accepted without its vote."
         } else {
             "This member can maintain nodes and certificates on its own, but cannot vote."
@@ -100,7 +100,7 @@ impl Words {
         }
     }
 
-    fn removed_member(&mut self, id: &str, records: &Records<'_>) {
+    fn removed_member(&mut self, id: &str, records: &CurrentRecords<'_>) {
         self.text("Member", records.names.of(id));
         self.digest("Key", id);
         if records.me == Some(id) {
@@ -118,9 +118,9 @@ impl Words {
     }
 
     /// Lists the members that receive recovery shares as part of a removal.
-    fn new_holders(&mut self, arguments: &Value, records: &Records<'_>) {
+    fn new_holders(&mut self, arguments: &Value, records: &CurrentRecords<'_>) {
         let keys = arguments.get("recovery_keys").and_then(Value::as_array);
-        let holders = keys.into_iter().flatten().map(|key| text(key, "member_id"));
+        let holders = keys.into_iter().flatten().map(|key| string_argument(key, "member_id"));
         for holder in holders {
             self.text("Receives a recovery share", records.names.of(holder));
         }
@@ -141,7 +141,7 @@ impl Words {
     /// Describes who can accept an invitation, or who no longer can.
     fn invitation(&mut self, arguments: &Value) {
         let claims = arguments.get("claims").and_then(Value::as_object);
-        let is_removal = text(arguments, "type") == "remove";
+        let is_removal = string_argument(arguments, "type") == "remove";
         let names_one = |claim: &String| claim != "tid";
         let is_for_all = claims.is_some_and(|claims| !claims.keys().any(names_one));
         for (claim, values) in claims.into_iter().flatten() {
@@ -156,12 +156,12 @@ impl Words {
             }
         }
         if is_removal {
-            self.follows(
+            self.add_consequence(
                 "The invitation will no longer apply to this user. Anyone who has already accepted it is unaffected.",
             );
             return;
         }
-        self.follows(
+        self.add_consequence(
             "The user accepts the invitation with a Microsoft account. The members then hold a second vote to admit \
              the user.",
         );
@@ -170,8 +170,8 @@ impl Words {
         }
     }
 
-    fn member_data(&mut self, arguments: &Value, records: &Records<'_>) {
-        let id = text(arguments, "member_id");
+    fn member_data(&mut self, arguments: &Value, records: &CurrentRecords<'_>) {
+        let id = string_argument(arguments, "member_id");
         let Some(before) = records.members.iter().find(|member| member.id == id) else {
             return;
         };
@@ -180,7 +180,7 @@ impl Words {
             member_data: data.clone(),
             ..before.clone()
         };
-        self.follows("This information is public and is recorded permanently in the ledger.");
+        self.add_consequence("This information is public and is recorded permanently in the ledger.");
         match (before.is_counted(), after.is_counted()) {
             (true, false) => self.warn("This member will lose its vote."),
             (false, true) => {

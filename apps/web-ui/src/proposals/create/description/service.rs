@@ -5,18 +5,23 @@ use jiff::{civil::DateTime, tz::TimeZone};
 use protocol::JsonFields as _;
 use serde_json::Value;
 
-use super::{Records, SignedValue, Words, text};
+use super::{CurrentRecords, ProposalDescription, SignedValue, string_argument};
 use crate::{assessment, service::DELEGATIONS};
 
-impl Words {
+impl ProposalDescription {
     /// For an action about the service, adds the details that depend on its arguments or on the current state. Returns
     /// `false` for an option that can only be shown verbatim.
-    pub(super) fn of_service(&mut self, name: &str, arguments: &Value, records: &Records<'_>) -> bool {
+    pub(super) fn describe_service_action(
+        &mut self,
+        name: &str,
+        arguments: &Value,
+        records: &CurrentRecords<'_>,
+    ) -> bool {
         match name {
             "set_service_certificate_validity" | "set_all_nodes_certificate_validity" => self.validity(arguments),
-            "transition_node_to_trusted" => self.machine(text(arguments, "node_id"), records),
+            "transition_node_to_trusted" => self.describe_node(string_argument(arguments, "node_id"), records),
             "remove_node" => {
-                self.machine(text(arguments, "node_id"), records);
+                self.describe_node(string_argument(arguments, "node_id"), records);
                 if records.nodes.iter().filter(|node| node.status == "Trusted").count() < 2 {
                     self.warn("This is the only node. The service cannot run without it.");
                 }
@@ -27,12 +32,13 @@ impl Words {
             }
             "set_cgs_runtime_options" => return self.delegation(arguments),
             "set_ca_cert_bundle" => {
-                for certificate in certificates_from_pem(text(arguments, "cert_bundle")).unwrap_or_default() {
+                for certificate in certificates_from_pem(string_argument(arguments, "cert_bundle")).unwrap_or_default()
+                {
                     self.text("Certificate authority", certificate.subject());
                     self.digest("Certificate digest", certificate.id());
                 }
             }
-            "set_jwt_issuer" => self.follows(if arguments.get("auto_refresh") == Some(&Value::Bool(true)) {
+            "set_jwt_issuer" => self.add_consequence(if arguments.get("auto_refresh") == Some(&Value::Bool(true)) {
                 "The service fetches the issuer's keys automatically."
             } else if arguments.get("jwks").is_some_and(|keys| !keys.is_null()) {
                 "The issuer's keys are listed in this proposal and remain in use until the members vote to replace \
@@ -49,23 +55,26 @@ impl Words {
     /// Describes which decisions operators can, or can no longer, make without a vote. Returns `false` for an unknown
     /// option.
     fn delegation(&mut self, arguments: &Value) -> bool {
-        let option = text(arguments, "option");
+        let option = string_argument(arguments, "option");
         let Some(known) = DELEGATIONS.iter().find(|candidate| candidate.option == option) else {
             return false;
         };
-        match text(arguments, "status") {
+        match string_argument(arguments, "status") {
             "enabled" => {
-                self.follows("You will no longer be asked to vote on these changes.");
+                self.add_consequence("You will no longer be asked to vote on these changes.");
                 self.warn(known.text);
             }
-            "disabled" => self.follows("These changes will require a vote by the members again."),
+            "disabled" => self.add_consequence("These changes will require a vote by the members again."),
             _ => return false,
         }
         true
     }
 
     fn audiences(&mut self, arguments: &Value) {
-        let issuer = ("Issuer", SignedValue::Text(text(arguments, "issuer").to_owned()));
+        let issuer = (
+            "Issuer",
+            SignedValue::Text(string_argument(arguments, "issuer").to_owned()),
+        );
         if !self.facts.contains(&issuer) {
             self.facts.push(issuer);
         }
@@ -76,7 +85,7 @@ impl Words {
             return;
         }
         self.text("Token audience", audiences.join(" or "));
-        self.follows("Tokens issued for other services will be rejected.");
+        self.add_consequence("Tokens issued for other services will be rejected.");
     }
 
     /// Describes the validity period of the new certificates.
@@ -88,7 +97,7 @@ impl Words {
             Some(days) => format!("{days} days"),
         };
         self.text("Valid for", lasts);
-        let from = DateTime::strptime("%y%m%d%H%M%SZ", text(arguments, "valid_from"));
+        let from = DateTime::strptime("%y%m%d%H%M%SZ", string_argument(arguments, "valid_from"));
         let from = from.and_then(|from| from.to_zoned_datetime(TimeZone::UTC)).ok();
         let from = from.map(|from| from.timestamp().as_second());
         if let Some(from) = from.filter(|from| *from > client::now()) {
@@ -99,7 +108,7 @@ impl Words {
         }
     }
 
-    fn machine(&mut self, id: &str, records: &Records<'_>) {
+    fn describe_node(&mut self, id: &str, records: &CurrentRecords<'_>) {
         self.digest("Key", id);
         let Some(node) = records.nodes.iter().find(|node| node.id == id) else {
             return;
@@ -112,13 +121,13 @@ impl Words {
             && node
                 .quote_info
                 .get("format")
-                .is_some_and(|format| format == assessment::VIRTUAL)
+                .is_some_and(|format| format == assessment::VIRTUAL_PLATFORM)
         {
             self.warn("This node's software cannot be verified. Its host can read everything that the node receives.");
         }
     }
 
-    fn threshold(&mut self, needed: u64, records: &Records<'_>) {
+    fn threshold(&mut self, needed: u64, records: &CurrentRecords<'_>) {
         let holders = u64::try_from(records.holders().count()).unwrap_or(u64::MAX);
         self.text(
             "Current threshold",
@@ -168,13 +177,13 @@ mod tests {
         let member = json!({"memberId": "a", "certificate": "", "recoveryRole": "Participant", "status": "Active"});
         let members: Vec<Member> = vec![serde_json::from_value(member).unwrap(); 3];
         let warning = |needed: u64| {
-            let records = Records {
+            let records = CurrentRecords {
                 members: &members,
                 recovery_threshold: 2,
-                ..Records::default()
+                ..CurrentRecords::default()
             };
-            let mut words = Words::default();
-            words.of_service(
+            let mut words = ProposalDescription::default();
+            words.describe_service_action(
                 "set_recovery_threshold",
                 &json!({"recovery_threshold": needed}),
                 &records,
@@ -196,12 +205,12 @@ mod tests {
             serde_json::from_value(node).unwrap()
         };
         let warnings = |nodes| {
-            let mut words = Words::default();
-            let records = Records {
+            let mut words = ProposalDescription::default();
+            let records = CurrentRecords {
                 nodes,
-                ..Records::default()
+                ..CurrentRecords::default()
             };
-            words.of_service("remove_node", &json!({"node_id": "a"}), &records);
+            words.describe_service_action("remove_node", &json!({"node_id": "a"}), &records);
             words.warnings.len()
         };
         assert_eq!(

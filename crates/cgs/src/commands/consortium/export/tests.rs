@@ -16,8 +16,8 @@ fn record<T: serde::de::DeserializeOwned>(value: Value) -> T {
     serde_json::from_value(value).unwrap()
 }
 
-fn contract(data: Value, terms: &Value, policy: Value) -> PresentContract {
-    PresentContract {
+fn contract(data: Value, terms: &Value, policy: Value) -> CurrentContract {
+    CurrentContract {
         text: record(json!({ "id": "x", "state": "Accepted", "data": data, "terms": terms })),
         status: Some(record(json!({ "time": "", "live": true, "terms": terms }))),
         policy: record(policy),
@@ -27,8 +27,8 @@ fn contract(data: Value, terms: &Value, policy: Value) -> PresentContract {
 }
 
 /// Returns a service state that uses every feature of `consortium.yaml`.
-fn present() -> Present {
-    let mut present = Present::default();
+fn present() -> CurrentState {
+    let mut present = CurrentState::default();
     present.members = (0..NAMES.len())
         .map(|at| {
             record::<Member>(json!({
@@ -89,7 +89,7 @@ fn present() -> Present {
 fn exported_file_plans_no_changes() {
     let mut present = present();
     let folder = tempfile::tempdir().unwrap();
-    let export = Export::of(&present, true).unwrap();
+    let export = Export::from_state(&present, true).unwrap();
     assert_eq!(export.left_out, ["the issuer nothing, which has no keys"]);
     let written = export.write(folder.path(), false).unwrap();
     let text = fs::read_to_string(folder.path().join(NAME)).unwrap();
@@ -102,7 +102,7 @@ fn exported_file_plans_no_changes() {
         assert!(text.contains(line), "{line}\n{text}");
     }
 
-    let people = People::new(present.members.clone());
+    let people = MemberDirectory::new(present.members.clone());
     let read = || text::read_in(folder.path(), &people, Printer::new(Format::Table)).unwrap();
     let plan = Plan::new(&read(), &[], &present);
     assert!(!plan.differs(), "{text}\n{plan:#?}");
@@ -114,7 +114,7 @@ fn exported_file_plans_no_changes() {
 fn recovery_threshold_is_exported_only_if_voted() {
     let present = present();
     for is_voted in [true, false] {
-        let (_, text) = Export::of(&present, is_voted).unwrap().files.pop().unwrap();
+        let (_, text) = Export::from_state(&present, is_voted).unwrap().files.pop().unwrap();
         assert_eq!(text.contains("recovery-threshold"), is_voted, "{text}");
     }
 }
@@ -124,7 +124,7 @@ fn differing_files_are_overwritten_only_with_replace() {
     let present = present();
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path().join("new");
-    let export = Export::of(&present, true).unwrap();
+    let export = Export::from_state(&present, true).unwrap();
     export.write(&folder, false).unwrap();
     let mine = folder.join("trial.json");
     fs::write(&mine, "mine").unwrap();

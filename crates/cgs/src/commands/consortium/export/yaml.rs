@@ -78,7 +78,7 @@ fn scalar(text: &str) -> Cow<'_, str> {
 
 #[cfg(test)]
 mod tests {
-    use deployment::yaml::texts;
+    use deployment::yaml::read_as_strings;
     use proptest::prelude::*;
     use serde_json::json;
 
@@ -97,14 +97,14 @@ mod tests {
                         [https://cgs.example, \"a, b\"]\n  until: 2027-06-30\nlimit: [\"secret ada/vitals: 20\", \"it's\", \
                         \"a\\U0000202e\\\"b\\\\\\n\"]\nempty: {}\nnone: \"\"\n";
         assert_eq!(write(&document), expected);
-        assert_eq!(texts(expected), Ok(document));
+        assert_eq!(read_as_strings(expected), Ok(document));
     }
 
     proptest! {
         #[test]
         fn arbitrary_strings_round_trip(key in ".{0,40}", text in any::<String>(), items in prop::collection::vec(any::<String>(), 0..4)) {
             let document = json!({ "a": { key: text }, "b": items });
-            prop_assert_eq!(texts(&write(&document)), Ok(document));
+            prop_assert_eq!(read_as_strings(&write(&document)), Ok(document));
         }
     }
 }

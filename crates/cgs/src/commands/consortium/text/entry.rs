@@ -11,8 +11,8 @@ use serde_json::Value;
 
 use super::folder::Folder;
 use crate::{
-    error::{CliError, Result, argument, question},
-    support::{files::kind_of, members::People},
+    error::{CliError, Result, argument, did_you_mean},
+    support::{files::kind_of, members::MemberDirectory},
 };
 
 /// Value names that mark an option as taking a file or a member.
@@ -20,13 +20,13 @@ const FILE: &str = "FILE";
 const MEMBER: &str = "MEMBER";
 
 /// The folder and members that an entry's values can refer to.
-pub(super) struct Surroundings<'a> {
+pub(super) struct EntryContext<'a> {
     /// The folder that file names are relative to, or `None` if entries may not refer to files.
     pub(super) folder: Option<&'a Folder>,
-    pub(super) people: &'a People,
+    pub(super) people: &'a MemberDirectory,
 }
 
-impl Surroundings<'_> {
+impl EntryContext<'_> {
     /// Parses an entry whose keys are the long options of `T`. Referenced files must be inside the folder, and
     /// referenced members must exist.
     pub(super) fn read<T: Args>(&self, entry: &Value) -> Result<T> {
@@ -100,7 +100,7 @@ pub(super) fn members(value: &Value) -> Result<Vec<(&str, &Value)>> {
 /// Builds the error for an unknown key, listing the valid keys.
 pub(super) fn unknown<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> CliError {
     let known: Vec<&str> = known.collect();
-    let question = question(key, known.iter().copied());
+    let question = did_you_mean(key, known.iter().copied());
     argument!("unknown key {key:?}. Valid keys are {}{question}", known.join(", "))
 }
 

@@ -8,7 +8,7 @@ use std::{
 use client::{Connection, Consensus, NodeRecord, NodeRole, Service};
 use tokio::{task::JoinSet, time::timeout};
 
-use super::{MIN_SILENCE, addresses};
+use super::{SILENCE_THRESHOLD_MS, addresses};
 use crate::{error::Result, output::short};
 
 /// Maximum time to wait for a node's response.
@@ -30,13 +30,13 @@ impl Outage {
     pub(super) async fn find(service: &Service, nodes: &[NodeRecord], group: &Consensus) -> Result<Option<Self>> {
         match group.has_quorum {
             Some(true) => Ok(None),
-            Some(false) => Ok(Some(Self::of_isolated_primary(nodes, group))),
+            Some(false) => Ok(Some(Self::from_isolated_primary(nodes, group))),
             // A single-node cluster reports no quorum status, because there are no other nodes to respond.
             None if group.is_from_primary() => Ok(None),
             // This client has not reached a primary, but the nodes may still have one.
             None => {
                 let reaches_primary = timeout(TIMEOUT, service.reaches_primary());
-                let (reaches_primary, answering) = tokio::join!(reaches_primary, answering(service, nodes));
+                let (reaches_primary, answering) = tokio::join!(reaches_primary, probe_nodes(service, nodes));
                 if reaches_primary.unwrap_or(Ok(false))? {
                     return Ok(None);
                 }
@@ -47,21 +47,21 @@ impl Outage {
                     .map(|node| node.address.clone());
                 Ok(Some(Self {
                     others_at,
-                    ..Self::of_answering(answering.into_iter().map(|node| node.id))
+                    ..Self::from_responding(answering.into_iter().map(|node| node.id))
                 }))
             }
         }
     }
 
     /// Creates an outage with no primary, in which only `nodes` respond.
-    pub(super) fn of_answering(nodes: impl IntoIterator<Item = String>) -> Self {
+    pub(super) fn from_responding(nodes: impl IntoIterator<Item = String>) -> Self {
         Self {
             answering: nodes.into_iter().collect(),
             ..Self::default()
         }
     }
 
-    fn of_isolated_primary(nodes: &[NodeRecord], group: &Consensus) -> Self {
+    fn from_isolated_primary(nodes: &[NodeRecord], group: &Consensus) -> Self {
         let silence = |id: &str| match group.primary_id.as_deref() == Some(id) {
             true => Some(0),
             false => group.acks.get(id).and_then(|answer| answer.last_received_ms),
@@ -80,7 +80,7 @@ impl Outage {
             .map(Duration::from_millis);
         let answering = known
             .into_iter()
-            .filter(|(_, silence)| *silence < MIN_SILENCE)
+            .filter(|(_, silence)| *silence < SILENCE_THRESHOLD_MS)
             .map(|(id, _)| id)
             .collect();
         Self {
@@ -150,14 +150,14 @@ fn voters<'a>(nodes: &'a [NodeRecord], group: &'a Consensus) -> impl Iterator<It
 }
 
 /// A trusted node that responds to this client.
-struct Answering {
+struct RespondingNode {
     id: String,
     address: String,
     has_primary: bool,
 }
 
 /// Probes each trusted node and returns those that respond to this client.
-async fn answering(service: &Service, nodes: &[NodeRecord]) -> Result<Vec<Answering>> {
+async fn probe_nodes(service: &Service, nodes: &[NodeRecord]) -> Result<Vec<RespondingNode>> {
     let mut asked = JoinSet::new();
     for node in nodes.iter().filter(|node| node.status == "Trusted") {
         let addresses = addresses(node);
@@ -174,7 +174,7 @@ async fn answering(service: &Service, nodes: &[NodeRecord]) -> Result<Vec<Answer
             let service = Service::without_pin(connection);
             timeout(TIMEOUT, service.commit()).await.ok()?.ok()?;
             let has_primary = matches!(timeout(TIMEOUT, service.reaches_primary()).await, Ok(Ok(true)));
-            Some(Answering {
+            Some(RespondingNode {
                 id,
                 address,
                 has_primary,
@@ -208,13 +208,13 @@ mod tests {
     fn isolated_primary_reports_silent_nodes_and_duration() {
         let silence = |b: u64, c: u64| json!({ "b": { "last_received_ms": b }, "c": { "last_received_ms": c } });
         let group = group(&json!({ "has_quorum": false, "acks": silence(35_700, 61_000) }));
-        let outage = Outage::of_isolated_primary(&nodes(), &group);
+        let outage = Outage::from_isolated_primary(&nodes(), &group);
         let since = Some(Duration::from_millis(35_700));
         assert_eq!(
             outage,
             Outage {
                 since,
-                ..Outage::of_answering(["a".to_owned()])
+                ..Outage::from_responding(["a".to_owned()])
             }
         );
         let text = outage.text(&nodes(), &group);
@@ -226,7 +226,7 @@ mod tests {
 
     #[test]
     fn outage_reports_dead_sole_voter() {
-        let outage = Outage::of_answering(["b".to_owned()]);
+        let outage = Outage::from_responding(["b".to_owned()]);
         let group = json!({ "primary_id": "a", "configs": [{ "nodes": { "a": {} } }], "learners": { "b": {} } });
         let text = outage.text(&nodes(), &serde_json::from_value(group).unwrap());
         assert!(
@@ -237,7 +237,7 @@ mod tests {
 
     #[test]
     fn outage_reports_responding_majority_without_primary() {
-        let outage = Outage::of_answering(["b".to_owned(), "c".to_owned()]);
+        let outage = Outage::from_responding(["b".to_owned(), "c".to_owned()]);
         let text = outage.text(&nodes(), &group(&json!({})));
         assert!(
             text.starts_with("there has been no primary, although a majority of the 3 voting nodes are responding."),

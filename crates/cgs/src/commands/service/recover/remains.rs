@@ -19,11 +19,11 @@ use serde_json::{Value, json};
 use crate::{
     commands::ledger,
     error::{CliError, Result, usage},
-    output::{Line, Table, counted, date, one_line, short},
+    output::{ProgressLine, Table, date, one_line, pluralise, short},
 };
 
 /// A service's state as of the last signed transaction in its ledger.
-pub(in crate::commands::service) struct Remains {
+pub(in crate::commands::service) struct RecoverableState {
     pub(in crate::commands::service) service: Certificate,
     /// The last signed transaction.
     pub(in crate::commands::service) last: TxId,
@@ -37,7 +37,7 @@ pub(in crate::commands::service) struct Remains {
     pub(in crate::commands::service) threshold: u64,
 }
 
-impl Remains {
+impl RecoverableState {
     /// Verifies a ledger and reads the service's final state from it. `log` is a stopped node's Raft log, which may
     /// contain further transactions. `expected` is the expected service certificate and the file that it came from.
     pub(in crate::commands::service) fn read(
@@ -50,7 +50,7 @@ impl Remains {
             incomplete_tail: true,
             ..Options::default()
         };
-        let mut line = Line::for_directory(directory);
+        let mut line = ProgressLine::for_directory(directory);
         let others = if snapshots.exists() {
             vec![snapshots]
         } else {
@@ -149,7 +149,7 @@ impl Remains {
                 "discarded",
                 format!(
                     "{} after the last signature, never confirmed to any client",
-                    counted(cut, "transaction")
+                    pluralise(cut, "transaction")
                 ),
             );
         }

@@ -63,7 +63,7 @@ impl Idp {
     }
 }
 
-fn world(idps: &[&Idp]) -> Tx {
+fn tx_with_issuers(idps: &[&Idp]) -> Tx {
     let mut tx = Tx::new(State::default());
     idps.iter().for_each(|idp| idp.register(&mut tx));
     tx
@@ -80,13 +80,17 @@ fn ask(tx: &mut Tx, token: &str) -> Result<Token, String> {
 }
 
 fn refused(token: &str) -> String {
-    ask(&mut world(&[]), token).unwrap_err()
+    ask(&mut tx_with_issuers(&[]), token).unwrap_err()
 }
 
 #[test]
 fn valid_token_identifies_caller() {
     let idp = Idp::new();
-    let token = ask(&mut world(&[&idp]), &idp.token(&json!({"nbf": NOW, "tid": "t"}))).unwrap();
+    let token = ask(
+        &mut tx_with_issuers(&[&idp]),
+        &idp.token(&json!({"nbf": NOW, "tid": "t"})),
+    )
+    .unwrap();
     assert_eq!(token.key_issuer, ISSUER);
     assert_eq!(
         (&token.header["alg"], &token.payload["oid"], &token.payload["tid"]),
@@ -136,7 +140,7 @@ fn only_auto_refresh_issuers_are_checked_for_new_key() {
 #[test]
 fn voted_audiences_exclude_tokens_for_other_services() {
     let idp = Idp::new();
-    let mut tx = world(&[&idp]);
+    let mut tx = tx_with_issuers(&[&idp]);
     for anybody in [json!({}), json!({"aud": "other"}), json!({"aud": 5})] {
         ask(&mut tx, &idp.token(&anybody)).unwrap();
     }
@@ -174,7 +178,7 @@ fn rsa_tokens_are_verified_too() {
     let (public, private) = generate_rsa_pair().unwrap();
     let spki: String = public.lines().filter(|line| !line.starts_with('-')).collect();
     let record = json!([{"issuer": ISSUER, "public_key": spki}]);
-    let mut tx = world(&[]);
+    let mut tx = tx_with_issuers(&[]);
     tx.put(tables::JWT_PUBLIC_SIGNING_KEYS_METADATA, "k1", record.to_string());
     let signed = |alg: &str| {
         let payload = part(&json!({"iss": "anybody", "exp": NOW + 1}));
@@ -193,7 +197,7 @@ fn rsa_tokens_are_verified_too() {
 
 #[test]
 fn error_messages_match_ccf() {
-    let mut tx = world(&[]);
+    let mut tx = tx_with_issuers(&[]);
     assert_eq!(
         check(&HeaderMap::new(), &mut tx, NOW).unwrap_err(),
         "Missing authorization header"
@@ -237,7 +241,7 @@ fn signature_times_and_issuer_are_checked_in_this_order() {
         ..Idp::new()
     };
     let stranger = Idp::new();
-    let mut tx = world(&[&idp]);
+    let mut tx = tx_with_issuers(&[&idp]);
     let mut reason = |idp: &Idp, claims: Value| ask(&mut tx, &idp.token(&claims)).unwrap_err();
     assert_eq!(reason(&stranger, json!({"exp": 1})), "Signature verification failed");
     assert_eq!(
@@ -264,7 +268,7 @@ fn signature_times_and_issuer_are_checked_in_this_order() {
 #[test]
 fn token_is_rejected_at_expiration_time() {
     let idp = Idp::new();
-    let mut tx = world(&[&idp]);
+    let mut tx = tx_with_issuers(&[&idp]);
     ask(&mut tx, &idp.token(&json!({"exp": NOW + 1}))).unwrap();
     let error = ask(&mut tx, &idp.token(&json!({"exp": NOW}))).unwrap_err();
     assert_eq!(
@@ -280,7 +284,7 @@ fn several_issuers_may_use_the_same_key_id() {
         issuer: "https://two.example.com",
         ..Idp::new()
     };
-    let mut tx = world(&[&one, &two]);
+    let mut tx = tx_with_issuers(&[&one, &two]);
     assert_eq!(ask(&mut tx, &one.token(&json!({}))).unwrap().key_issuer, ISSUER);
     assert_eq!(
         ask(&mut tx, &two.token(&json!({}))).unwrap().key_issuer,
@@ -302,7 +306,7 @@ fn entra_token_issuer_must_match_tenant() {
         constraint,
         ..Idp::new()
     };
-    let mut tx = world(&[&idp]);
+    let mut tx = tx_with_issuers(&[&idp]);
     let iss = "https://login.microsoftonline.com/t1/v2.0";
     ask(&mut tx, &idp.token(&json!({"iss": iss, "tid": "t1"}))).unwrap();
     for claims in [
@@ -333,7 +337,7 @@ fn entra_v1_tokens_are_accepted_and_audience_is_explained() {
         constraint: Some(issuer),
         ..Idp::new()
     };
-    let mut tx = world(&[&idp]);
+    let mut tx = tx_with_issuers(&[&idp]);
     tx.put(AUDIENCES, issuer, r#"["4711"]"#);
     let first =
         |aud: &str| idp.token(&json!({"iss": "https://sts.windows.net/t1/", "tid": "t1", "aud": aud, "ver": "1.0"}));
@@ -349,7 +353,7 @@ fn entra_v1_tokens_are_accepted_and_audience_is_explained() {
 fn github_workflow_is_identified_by_repository_ids() {
     let issuer = "https://token.actions.githubusercontent.com";
     let idp = Idp { issuer, ..Idp::new() };
-    let mut tx = world(&[&idp]);
+    let mut tx = tx_with_issuers(&[&idp]);
     let named = "repo:ada/trial:ref:refs/heads/main";
     let with_ids = "repo:ada@1/trial@2:ref:refs/heads/main";
     let token = |subject: &str, id: &str| {
@@ -383,14 +387,14 @@ fn github_workflow_is_identified_by_repository_ids() {
 #[test]
 fn fetched_key_verifies_issuer_tokens_for_any_tenant() {
     let idp = Idp::new();
-    let mut tx = world(&[]);
+    let mut tx = tx_with_issuers(&[]);
     tx.put(
         tables::JWT_ISSUERS,
         ISSUER,
         r#"{"auto_refresh":true,"ca_cert_bundle_name":"b"}"#,
     );
     tx.put(tables::TLS_CA_CERT_BUNDLES, "b", r#""PEM""#);
-    let bundle = jwt::Bundle {
+    let bundle = jwt::IssuerCaBundle {
         name: "b".into(),
         text: "PEM".into(),
     };
@@ -445,7 +449,7 @@ fn d04_malformed_tokens_are_refused() {
 #[test]
 fn ambiguous_tokens_are_refused() {
     let idp = Idp::new();
-    let mut tx = world(&[&idp]);
+    let mut tx = tx_with_issuers(&[&idp]);
     let raw = |text: &str| BASE64_URL_SAFE_NO_PAD.encode(text);
     let header = part(&json!({"alg": "ES256", "kid": "k1"}));
     let payload = raw(&format!(
@@ -474,7 +478,7 @@ fn ambiguous_tokens_are_refused() {
 #[test]
 fn claim_types_and_token_size_are_validated() {
     let idp = Idp::new();
-    let mut tx = world(&[&idp]);
+    let mut tx = tx_with_issuers(&[&idp]);
     for (claims, text) in [
         (
             json!({"exp": "1700000060"}),
@@ -514,7 +518,7 @@ proptest! {
     #[test]
     fn modified_token_is_never_valid(at in 0_usize..300, bit in 0_u8..6) {
         let idp = Idp::new();
-        let mut tx = world(&[&idp]);
+        let mut tx = tx_with_issuers(&[&idp]);
         let mut token = idp.token(&json!({})).into_bytes();
         let at = at % token.len();
         token[at] ^= 1 << bit;

@@ -11,20 +11,20 @@ use crate::run::metrics::Metrics;
 
 const MAX_WAITING: usize = PENDING.slots;
 
-const SOON: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const SURPLUS: usize = 100;
 /// Number of queued transactions that arrive as HTTP requests. The rest are submitted directly to the commit path,
 /// which is faster.
 const REQUESTS: usize = 100;
 
-async fn open() -> Arc<World> {
+async fn open_world() -> Arc<World> {
     let world = world().await;
     world.open().await;
     world.activate().await;
     Arc::new(world)
 }
 
-fn refused(world: &World, reason: &str) -> String {
+fn refused_count(world: &World, reason: &str) -> String {
     let service = &world.dispatcher.context.service;
     let page = Metrics::new(service.clone(), service.counters(), vec![world.interface.clone()], now)
         .page()
@@ -39,7 +39,7 @@ fn refused(world: &World, reason: &str) -> String {
 /// Holds an exclusive slot to block the commit path, so that writes queue up.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_beyond_queue_limit_fail_immediately_without_data_loss() {
-    let world = open().await;
+    let world = open_world().await;
     let replica = world.dispatcher.context.service.replica().clone();
     let state = replica.state();
     let hold = replica.exclusive_slot(Duration::from_secs(10)).await.unwrap();
@@ -61,14 +61,18 @@ async fn writes_beyond_queue_limit_fail_immediately_without_data_loss() {
             let path = format!("/app/contracts/c{number}");
             (
                 path.clone(),
-                world.ask_as_member("PUT", &path, r#"{"data":{"a":1}}"#).await,
+                world.request_as_member("PUT", &path, r#"{"data":{"a":1}}"#).await,
             )
         });
     }
     let mut turned_away = Vec::new();
     let mut slowest_read = Duration::ZERO;
     while turned_away.len() < SURPLUS {
-        let (path, reply) = timeout(SOON, writers.join_next()).await.unwrap().unwrap().unwrap();
+        let (path, reply) = timeout(WAIT_TIMEOUT, writers.join_next())
+            .await
+            .unwrap()
+            .unwrap()
+            .unwrap();
         assert_eq!(
             (reply.status, reply.code(), reply.header("retry-after")),
             (503, "TooManyPendingTransactions", Some("1"))
@@ -81,21 +85,21 @@ async fn writes_beyond_queue_limit_fail_immediately_without_data_loss() {
         assert_eq!(text, expected);
         turned_away.push(path);
         let asked = Instant::now();
-        assert_eq!(world.ask_as_member("GET", "/app/contracts", "").await.status, 200);
+        assert_eq!(world.request_as_member("GET", "/app/contracts", "").await.status, 200);
         slowest_read = slowest_read.max(asked.elapsed());
     }
     println!("the slowest read beside them took {slowest_read:?}");
-    assert_eq!(refused(&world, "commit_path"), SURPLUS.to_string());
+    assert_eq!(refused_count(&world, "commit_path"), SURPLUS.to_string());
     drop(hold);
-    while let Some(done) = timeout(SOON, others.join_next()).await.unwrap() {
+    while let Some(done) = timeout(WAIT_TIMEOUT, others.join_next()).await.unwrap() {
         done.unwrap().unwrap();
     }
     let mut written = 0;
-    while let Some(done) = timeout(SOON, writers.join_next()).await.unwrap() {
+    while let Some(done) = timeout(WAIT_TIMEOUT, writers.join_next()).await.unwrap() {
         let (path, reply) = done.unwrap();
         assert_eq!(reply.status, 200, "{path}: {}", reply.body);
         assert_eq!(
-            world.ask_as_member("POST", &path, "").await.body["version"].as_str(),
+            world.request_as_member("POST", &path, "").await.body["version"].as_str(),
             reply.header("x-ms-ccf-transaction-id")
         );
         written += 1;
@@ -103,9 +107,9 @@ async fn writes_beyond_queue_limit_fail_immediately_without_data_loss() {
     assert_eq!(written, REQUESTS);
     // Refused requests succeed on a retry.
     for path in &turned_away[..20] {
-        assert_eq!(world.ask_as_member("POST", path, "").await.status, 404, "{path}");
+        assert_eq!(world.request_as_member("POST", path, "").await.status, 404, "{path}");
         assert_eq!(
-            world.ask_as_member("PUT", path, r#"{"data":1}"#).await.status,
+            world.request_as_member("PUT", path, r#"{"data":1}"#).await.status,
             200,
             "{path}"
         );
@@ -115,7 +119,7 @@ async fn writes_beyond_queue_limit_fail_immediately_without_data_loss() {
 /// Requests time out instead of waiting forever on a blocked commit path.
 #[tokio::test]
 async fn write_timeout_reports_unknown_outcome() {
-    let world = open().await;
+    let world = open_world().await;
     let hold = world
         .dispatcher
         .context
@@ -139,11 +143,11 @@ async fn write_timeout_reports_unknown_outcome() {
         "{}",
         refusal.message
     );
-    assert_eq!(refused(&world, "late"), "1");
+    assert_eq!(refused_count(&world, "late"), "1");
     drop(hold);
     assert_eq!(
         world
-            .ask_as_member("PUT", "/app/contracts/c2", r#"{"data":1}"#)
+            .request_as_member("PUT", "/app/contracts/c2", r#"{"data":1}"#)
             .await
             .status,
         200
@@ -156,7 +160,7 @@ async fn write_timeout_reports_unknown_outcome() {
 
 impl World {
     /// Sends a request without reading the response.
-    async fn unread(&self, path: &str, caller: Option<&Certificate>) -> HttpResponse {
+    async fn send_without_reading(&self, path: &str, caller: Option<&Certificate>) -> HttpResponse {
         let certificate = caller.map(|caller| ClientCertificate::from_der(caller.der()).unwrap());
         let request = HttpRequest {
             method: "GET".parse().unwrap(),
@@ -172,10 +176,10 @@ impl World {
     }
 
     /// Accumulates unread responses until a request is rejected. Returns the unread responses and the rejection.
-    async fn fill_room_for_answers(&self) -> (Vec<HttpResponse>, HttpResponse) {
+    async fn exhaust_response_memory(&self) -> (Vec<HttpResponse>, HttpResponse) {
         let mut unread = Vec::new();
         loop {
-            let answer = self.unread("/node/api", None).await;
+            let answer = self.send_without_reading("/node/api", None).await;
             if answer.status() != 200 {
                 return (unread, answer);
             }
@@ -189,8 +193,8 @@ impl World {
 /// memory.
 #[tokio::test]
 async fn unread_responses_use_bounded_memory() {
-    let world = open().await;
-    let (mut unread, refused_answer) = world.fill_room_for_answers().await;
+    let world = open_world().await;
+    let (mut unread, refused_answer) = world.exhaust_response_memory().await;
     assert_eq!(
         (
             refused_answer.status().as_u16(),
@@ -198,7 +202,7 @@ async fn unread_responses_use_bounded_memory() {
         ),
         (503, &HeaderValue::from_static("1"))
     );
-    assert_eq!(refused(&world, "answer"), "1");
+    assert_eq!(refused_count(&world, "answer"), "1");
     let bytes: usize = unread
         .iter()
         .map(|answer| {
@@ -211,21 +215,21 @@ async fn unread_responses_use_bounded_memory() {
         .sum();
     assert!(bytes <= 256 << 20, "{bytes} bytes");
     // Small responses and writes are still served.
-    assert_eq!(world.ask("GET", "/node/commit").await.status, 200);
+    assert_eq!(world.request("GET", "/node/commit").await.status, 200);
     assert_eq!(
         world
-            .ask_as_member("PUT", "/app/contracts/c1", r#"{"data":1}"#)
+            .request_as_member("PUT", "/app/contracts/c1", r#"{"data":1}"#)
             .await
             .status,
         200
     );
     unread.clear();
-    assert_eq!(world.unread("/node/api", None).await.status(), 200);
+    assert_eq!(world.send_without_reading("/node/api", None).await.status(), 200);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn always_conflicting_write_fails_after_limited_retries() {
-    let world = open().await;
+    let world = open_world().await;
     let service = world.dispatcher.context.service.clone();
     let other = service.clone();
     let runtime = tokio::runtime::Handle::current();
@@ -259,7 +263,7 @@ const STREAM: &str = "/app/contracts/c1/events/stream";
 
 #[tokio::test]
 async fn number_of_event_streams_is_limited() {
-    let world = open().await;
+    let world = open_world().await;
     let service = &world.dispatcher.context.service;
     let user = |number: usize| {
         let key = SigningKey::generate(Curve::P384).unwrap();
@@ -282,19 +286,23 @@ async fn number_of_event_streams_is_limited() {
     let mut open = Vec::new();
     for user in &users {
         for number in 0..32 {
-            open.push(world.unread(STREAM, Some(user)).await);
+            open.push(world.send_without_reading(STREAM, Some(user)).await);
             assert_eq!(open.last().unwrap().status(), 200, "stream {number}");
         }
-        let surplus = world.unread(STREAM, Some(user)).await;
+        let surplus = world.send_without_reading(STREAM, Some(user)).await;
         let reply = (surplus.status().as_u16(), &surplus.headers()["retry-after"]);
         assert_eq!(reply, (503, &HeaderValue::from_static("10")), "the limit of one caller");
     }
     let member = Some(&world.member);
-    assert_eq!(world.unread(STREAM, member).await.status(), 503, "there are 256");
-    assert_eq!(refused(&world, "stream"), "9");
+    assert_eq!(
+        world.send_without_reading(STREAM, member).await.status(),
+        503,
+        "there are 256"
+    );
+    assert_eq!(refused_count(&world, "stream"), "9");
     open.clear();
     // Retry until the dropped streams notice that their clients have disconnected and release their slots.
-    while world.unread(STREAM, member).await.status() != 200 {
+    while world.send_without_reading(STREAM, member).await.status() != 200 {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -302,20 +310,20 @@ async fn number_of_event_streams_is_limited() {
 /// While the response memory is exhausted, pending events stay in the ledger instead of being buffered in memory.
 #[tokio::test]
 async fn unread_events_use_bounded_memory() {
-    let world = open().await;
+    let world = open_world().await;
     let event = json!({"timestamp": "1796000000000", "data": "x".repeat(900_000)}).to_string();
     let write = |tx: &mut Tx| {
         tx.put("public:events-c1", "c1", event.clone());
         Ok(Output::empty())
     };
     world.dispatcher.context.service.write(write).await.unwrap();
-    let (unread, _) = world.fill_room_for_answers().await;
+    let (unread, _) = world.exhaust_response_memory().await;
     let mut stream = world
-        .unread(&format!("{STREAM}?from_seqno=1"), Some(&world.member))
+        .send_without_reading(&format!("{STREAM}?from_seqno=1"), Some(&world.member))
         .await
         .into_body();
     let mut next = async || {
-        timeout(SOON, stream.frame())
+        timeout(WAIT_TIMEOUT, stream.frame())
             .await
             .unwrap()
             .unwrap()

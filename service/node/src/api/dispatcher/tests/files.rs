@@ -29,7 +29,7 @@ impl World {
     }
 
     /// Returns the download path of the ledger chunk that is still being written.
-    async fn open_chunk(&self) -> String {
+    async fn open_chunk_path(&self) -> String {
         let path = "/node/ledger_chunk?since=1&include_committed_prefix=true";
         let (status, headers, _) = self.fetch("GET", path, None).await;
         assert_eq!(
@@ -45,7 +45,7 @@ impl World {
 async fn members_can_read_committed_prefix_of_open_chunk() {
     let world = world().await;
     let last = world.dispatcher.context.service.last_signature();
-    let path = world.open_chunk().await;
+    let path = world.open_chunk_path().await;
     assert_eq!(
         path,
         format!("/node/ledger_chunk/committed_prefix/ledger_1-{last}.committed_prefix")
@@ -69,7 +69,7 @@ async fn members_can_read_committed_prefix_of_open_chunk() {
     assert_eq!(world.fetch("GET", &later, None).await.0, 404, "not committed");
     assert_eq!(
         world
-            .ask_as_member("GET", "/node/ledger_chunk?since=1", "")
+            .request_as_member("GET", "/node/ledger_chunk?since=1", "")
             .await
             .code(),
         "ResourceNotFound"
@@ -79,7 +79,7 @@ async fn members_can_read_committed_prefix_of_open_chunk() {
 #[tokio::test]
 async fn downloads_can_be_resumed_and_compared() {
     let world = world().await;
-    let path = world.open_chunk().await;
+    let path = world.open_chunk_path().await;
     let (_, headers, whole) = world.fetch("HEAD", &path, None).await;
     let length: usize = headers["content-length"].to_str().unwrap().parse().unwrap();
     assert!(length > 100 && whole.is_empty());
@@ -123,7 +123,7 @@ async fn ledger_chunks_are_served_under_both_path_spellings() {
 #[tokio::test]
 async fn download_etag_is_sha256_of_body() {
     let world = world().await;
-    let path = world.open_chunk().await;
+    let path = world.open_chunk_path().await;
     for range in [None, Some(("range", "bytes=0-99"))] {
         let (_, headers, body) = world.fetch("GET", &path, range).await;
         let digest = BASE64_STANDARD.encode(crypto::sha256(&body));
@@ -142,7 +142,7 @@ async fn ledger_files_require_membership() {
             "/node/ledger_chunk/ledger_1-2.committed",
             "/node/ledger_chunk/committed_prefix/ledger_1-2.committed_prefix",
         ] {
-            let refused = world.ask(method, path).await;
+            let refused = world.request(method, path).await;
             assert_eq!(
                 (refused.status, refused.code()),
                 (401, "InvalidAuthenticationInfo"),
@@ -150,13 +150,13 @@ async fn ledger_files_require_membership() {
             );
         }
     }
-    let none = world.ask_as_member("GET", "/node/snapshot?since=5", "").await;
+    let none = world.request_as_member("GET", "/node/snapshot?since=5", "").await;
     assert_eq!(
         none.body["error"]["message"],
         "This node has no committed snapshots since 5"
     );
     let none = world
-        .ask_as_member("GET", "/node/snapshot/..%2Fledger%2Fledger_1", "")
+        .request_as_member("GET", "/node/snapshot/..%2Fledger%2Fledger_1", "")
         .await;
     assert_eq!((none.status, none.code()), (404, "ResourceNotFound"));
 }

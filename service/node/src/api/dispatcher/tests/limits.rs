@@ -8,7 +8,7 @@ use governance::envelope::MAX_NESTING;
 use tokio::task::JoinSet;
 
 use super::{
-    preview::{ID, Slow, propose},
+    preview::{ID, SlowScriptEngine, propose},
     *,
 };
 
@@ -63,7 +63,7 @@ impl World {
     }
 
     /// Returns a signed proposal that carries one extra protected header.
-    fn with(&self, label: impl Into<Cbor>, value: impl Into<Cbor>) -> Vec<u8> {
+    fn proposal_with_header(&self, label: impl Into<Cbor>, value: impl Into<Cbor>) -> Vec<u8> {
         let mut header = self.header("proposal");
         header.push((label.into(), value.into()));
         self.sign(&encode(&Cbor::Map(header)), Vec::new(), b"{}")
@@ -75,7 +75,7 @@ impl World {
         self.send("POST", path, headers, body, false).await
     }
 
-    fn of_member(&self, what: &str) -> String {
+    fn member_path(&self, what: &str) -> String {
         format!("/gov/members/{what}?api-version=2024-07-01").replace("MEMBER", &self.member.id())
     }
 
@@ -85,7 +85,7 @@ impl World {
 
     /// Asserts that each request is rejected quickly, with a short message that contains the expected text, and that
     /// nothing is written.
-    async fn refuses(&self, path: &str, cases: Vec<(Vec<u8>, &str)>) {
+    async fn assert_rejects(&self, path: &str, cases: Vec<(Vec<u8>, &str)>) {
         let before = self.seqno();
         for (body, says) in cases {
             let started = Instant::now();
@@ -118,7 +118,7 @@ impl World {
 }
 
 /// Creates an open service with one Active member and one Open proposal.
-async fn working() -> World {
+async fn world_with_open_proposal() -> World {
     let world = world().await;
     world.open().await;
     world.activate().await;
@@ -132,7 +132,7 @@ fn nested(depth: usize) -> String {
 
 #[tokio::test]
 async fn oversized_or_malformed_envelopes_are_rejected() {
-    let world = working().await;
+    let world = world_with_open_proposal().await;
     let long = "x".repeat(9000);
     let deep = (0..=MAX_NESTING).fold(Cbor::Null, |inner, _| Cbor::Array(vec![inner]));
     let not_text = |mut header: Vec<u8>| {
@@ -146,7 +146,7 @@ async fn oversized_or_malformed_envelopes_are_rejected() {
     raw_kid[1].1 = Cbor::Bytes(vec![0xff; 32]);
     let cases = vec![
         (
-            world.with("x", long.as_str()),
+            world.proposal_with_header("x", long.as_str()),
             "the protected header is 9133 bytes long, but the limit is 8192 bytes",
         ),
         (
@@ -157,7 +157,10 @@ async fn oversized_or_malformed_envelopes_are_rejected() {
             encode(&Cbor::Tag(18, Box::new(vec![Cbor::Null; 500_000].into()))),
             "payload and signature",
         ),
-        (world.with("x", deep.clone()), "at most 16 levels of nesting"),
+        (
+            world.proposal_with_header("x", deep.clone()),
+            "at most 16 levels of nesting",
+        ),
         (
             world.sign(&plain(), vec![text("x", deep)], b"{}"),
             "nested more than 16 levels deep",
@@ -169,11 +172,11 @@ async fn oversized_or_malformed_envelopes_are_rejected() {
         ),
         (vec![0xc1; 1 << 20], "not tagged"),
         (
-            world.with(4, Cbor::Bytes(b"other".to_vec())),
+            world.proposal_with_header(4, Cbor::Bytes(b"other".to_vec())),
             "duplicate label 4 in the headers",
         ),
         (
-            world.with(TYPE, "ballot"),
+            world.proposal_with_header(TYPE, "ballot"),
             "duplicate label \"ccf.gov.msg.type\" in the headers",
         ),
         (
@@ -186,12 +189,12 @@ async fn oversized_or_malformed_envelopes_are_rejected() {
             "kid must be a UTF-8 member ID",
         ),
     ];
-    world.refuses(CREATE, cases).await;
+    world.assert_rejects(CREATE, cases).await;
 }
 
 #[tokio::test]
 async fn oversized_or_malformed_signed_payloads_are_rejected() {
-    let world = working().await;
+    let world = world_with_open_proposal().await;
     let cases = vec![
         (
             vec![b' '; (2 << 20) + 1],
@@ -211,7 +214,7 @@ async fn oversized_or_malformed_signed_payloads_are_rejected() {
             .map(|(payload, says)| (world.signed(kind, payload), says))
             .collect::<Vec<_>>()
     };
-    world.refuses(CREATE, signed("proposal", cases)).await;
+    world.assert_rejects(CREATE, signed("proposal", cases)).await;
     let ballot = |text: &str| json!({ "ballot": text }).to_string().into_bytes();
     let cases = vec![
         (
@@ -229,16 +232,16 @@ async fn oversized_or_malformed_signed_payloads_are_rejected() {
         ),
         (b"{\"ballot\":\"\xff\"}".to_vec(), "invalid unicode code point"),
     ];
-    let path = world.of_member(&format!("proposals/{ID}/ballots/MEMBER:submit"));
-    world.refuses(&path, signed("ballot", cases)).await;
+    let path = world.member_path(&format!("proposals/{ID}/ballots/MEMBER:submit"));
+    world.assert_rejects(&path, signed("ballot", cases)).await;
     let large = vec![b' '; 4097];
     let cases = vec![(
         large.clone(),
         "The signed withdrawal is 4097 bytes long, but the limit is 4096 bytes",
     )];
     world
-        .refuses(
-            &world.of_member(&format!("proposals/{ID}:withdraw")),
+        .assert_rejects(
+            &world.member_path(&format!("proposals/{ID}:withdraw")),
             signed("withdrawal", cases),
         )
         .await;
@@ -247,8 +250,8 @@ async fn oversized_or_malformed_signed_payloads_are_rejected() {
         "The signed state_digest is 4097 bytes long, but the limit is 4096 bytes",
     )];
     world
-        .refuses(
-            &world.of_member("state-digests/MEMBER:update"),
+        .assert_rejects(
+            &world.member_path("state-digests/MEMBER:update"),
             signed("state_digest", cases),
         )
         .await;
@@ -262,13 +265,13 @@ async fn oversized_or_malformed_signed_payloads_are_rejected() {
         (b"{\"stateDigest\":\"\xff\"}".to_vec(), "invalid unicode code point"),
     ];
     world
-        .refuses(&world.of_member("state-digests/MEMBER:ack"), signed("ack", cases))
+        .assert_rejects(&world.member_path("state-digests/MEMBER:ack"), signed("ack", cases))
         .await;
 }
 
 #[tokio::test]
 async fn malformed_documents_and_queries_are_rejected() {
-    let world = working().await;
+    let world = world_with_open_proposal().await;
     let cases = vec![
         (nested(200).into_bytes(), "recursion limit exceeded"),
         (br#"{"data":1,"data":2}"#.to_vec(), r#"duplicate member "data""#),
@@ -278,20 +281,22 @@ async fn malformed_documents_and_queries_are_rejected() {
             "duplicate member \"xxx",
         ),
     ];
-    world.refuses("/app/contracts/c1", cases).await;
+    world.assert_rejects("/app/contracts/c1", cases).await;
     // If a query parameter is repeated, the last value wins, as in Azure CGS. Invalid UTF-8 is decoded lossily, so it
     // matches no API version.
     let reply = world
-        .ask("GET", "/gov/service/info?api-version=nope&api-version=2024-07-01")
+        .request("GET", "/gov/service/info?api-version=nope&api-version=2024-07-01")
         .await;
     assert_eq!(reply.status, 200);
-    let reply = world.ask("GET", "/gov/service/info?api-version=2024-07-01%ff").await;
+    let reply = world
+        .request("GET", "/gov/service/info?api-version=2024-07-01%ff")
+        .await;
     assert_eq!((reply.status, reply.code()), (400, "UnsupportedApiVersionValue"));
 }
 
 #[tokio::test]
 async fn exclusive_slot_lasts_as_long_as_script_budget() {
-    let world = working().await;
+    let world = world_with_open_proposal().await;
     let raise = |tx: &mut Tx| {
         tx.put(
             tables::JS_RUNTIME_OPTIONS,
@@ -328,7 +333,7 @@ async fn exclusive_slot_lasts_as_long_as_script_budget() {
 /// Anyone with a copy of the ledger can replay signed requests any number of times, so a replay must have no effect.
 #[tokio::test]
 async fn replayed_requests_run_no_scripts() {
-    let engine = Arc::new(Slow::default());
+    let engine = Arc::new(SlowScriptEngine::default());
     let world = world_with(engine.clone()).await;
     world.activate().await;
     let proposal = world.signed("proposal", "{}");
@@ -339,9 +344,9 @@ async fn replayed_requests_run_no_scripts() {
 }
 
 /// A mock script engine whose constitution is slow and leaves every proposal open.
-struct Undecided;
+struct NeverResolvingEngine;
 
-impl Engine for Undecided {
+impl Engine for NeverResolvingEngine {
     fn run(&self, _: &str, call: &Call, _: &mut dyn Tables, _: &mut Budget) -> Result<ScriptOutcome, ScriptError> {
         let value = match call.function.as_str() {
             "validate" => json!({"valid": true}),
@@ -362,10 +367,10 @@ impl Engine for Undecided {
 /// A replayed ballot causes the proposal to be resolved again (D6), even if the sender is not the member who signed it.
 #[tokio::test]
 async fn replayed_requests_do_not_block_signing_member() {
-    let world = Arc::new(world_with(Arc::new(Undecided)).await);
+    let world = Arc::new(world_with(Arc::new(NeverResolvingEngine)).await);
     world.activate().await;
     propose(&world).await;
-    let path = world.of_member(&format!("proposals/{ID}/ballots/MEMBER:submit"));
+    let path = world.member_path(&format!("proposals/{ID}/ballots/MEMBER:submit"));
     let ballot = world.signed("ballot", r#"{"ballot":"x"}"#);
     assert_eq!(world.post(&path, ballot.clone()).await.status, 200);
     let mut others = JoinSet::new();
@@ -386,7 +391,7 @@ async fn replayed_requests_do_not_block_signing_member() {
 /// concurrently.
 #[tokio::test]
 async fn concurrent_ballots_share_one_quota() {
-    let world = Arc::new(world_with(Arc::new(Undecided)).await);
+    let world = Arc::new(world_with(Arc::new(NeverResolvingEngine)).await);
     world.activate().await;
     let ids: Vec<String> = (0..40).map(|number| hex::encode(crypto::sha256(&[number]))).collect();
     let info = json!({"proposer_id": world.member.id(), "state": "Open", "ballots": {}}).to_string();
@@ -408,7 +413,7 @@ async fn concurrent_ballots_share_one_quota() {
         let ballot = world.sign(&encode(&Cbor::Map(header)), Vec::new(), payload.as_bytes());
         let (world, path) = (
             world.clone(),
-            world.of_member(&format!("proposals/{id}/ballots/MEMBER:submit")),
+            world.member_path(&format!("proposals/{id}/ballots/MEMBER:submit")),
         );
         ballots.spawn(async move { world.post(&path, ballot).await });
     }

@@ -8,7 +8,7 @@ use crate::run::metrics::Metrics;
 #[tokio::test]
 async fn unsupported_features_return_empty_responses() {
     let world = world().await;
-    let limits = world.ask("GET", "/node/js_metrics").await;
+    let limits = world.request("GET", "/node/js_metrics").await;
     assert!(limits.header("x-ms-ccf-transaction-id").is_some());
     assert_eq!(
         (&limits.body["bytecode_used"], &limits.body["bytecode_size"]),
@@ -21,10 +21,10 @@ async fn unsupported_features_return_empty_responses() {
         ),
         (&json!(1000), 6)
     );
-    assert_eq!(world.ask("GET", "/node/index/strategies").await.body, json!([]));
+    assert_eq!(world.request("GET", "/node/index/strategies").await.body, json!([]));
     // CCF uses these endpoints only for node-to-node communication.
     for path in ["/node/create", "/node/network/nodes/set_retired_committed"] {
-        let status = world.ask("POST", path).await.status;
+        let status = world.request("POST", path).await.status;
         assert!([404, 405].contains(&status), "{path}: {status}");
     }
 }
@@ -33,13 +33,13 @@ async fn unsupported_features_return_empty_responses() {
 async fn only_node_cannot_be_removed() {
     let world = world().await;
     let id = world.dispatcher.context.service.node().node_id.clone();
-    let reply = world.ask("DELETE", &format!("/node/network/nodes/{id}")).await;
+    let reply = world.request("DELETE", &format!("/node/network/nodes/{id}")).await;
     assert_eq!((reply.status, reply.code()), (400, "NodeNotRetiredCommitted"));
     assert_eq!(reply.body["error"]["message"], "Node is not completely retired");
-    let reply = world.ask("DELETE", "/node/network/nodes/abc").await;
+    let reply = world.request("DELETE", "/node/network/nodes/abc").await;
     assert_eq!((reply.status, reply.code()), (404, "ResourceNotFound"));
     assert_eq!(reply.body["error"]["message"], "No such node");
-    assert_eq!(world.ask("GET", "/node/network/nodes/self").await.status, 200);
+    assert_eq!(world.request("GET", "/node/network/nodes/self").await.status, 200);
 }
 
 #[tokio::test]
@@ -52,16 +52,19 @@ async fn fully_retired_node_can_be_removed() {
         Ok(Output::empty())
     };
     world.dispatcher.context.service.write(add).await.unwrap();
-    let removable = world.ask("GET", "/node/network/removable_nodes").await.body;
+    let removable = world.request("GET", "/node/network/removable_nodes").await.body;
     assert_eq!(removable["nodes"][0]["node_id"], id.as_str());
-    let reply = world.ask("DELETE", &format!("/node/network/nodes/{id}")).await;
+    let reply = world.request("DELETE", &format!("/node/network/nodes/{id}")).await;
     assert_eq!((reply.status, &reply.body), (200, &json!(true)));
     assert!(reply.header("x-ms-ccf-transaction-id").is_some());
     assert_eq!(
-        world.ask("GET", "/node/network/removable_nodes").await.body,
+        world.request("GET", "/node/network/removable_nodes").await.body,
         json!({"nodes": []})
     );
-    assert_eq!(world.ask("GET", &format!("/node/network/nodes/{id}")).await.status, 404);
+    assert_eq!(
+        world.request("GET", &format!("/node/network/nodes/{id}")).await.status,
+        404
+    );
 }
 
 #[tokio::test]
@@ -74,7 +77,7 @@ async fn requests_are_counted_by_actor_and_status() {
         "/gov/nope",
         "/app/contracts",
     ] {
-        world.ask("GET", path).await;
+        world.request("GET", path).await;
     }
     let service = &world.dispatcher.context.service;
     let metrics = Metrics::new(service.clone(), service.counters(), vec![world.interface.clone()], now);
@@ -112,7 +115,7 @@ async fn requests_are_counted_by_actor_and_status() {
 async fn active_member_list_is_signed_by_node() {
     let world = world().await;
     let members = async || {
-        let body = world.ask("GET", "/node/service/witnesses").await.body;
+        let body = world.request("GET", "/node/service/witnesses").await.body;
         let node = Certificate::from_pem(body["certificate"].as_str().unwrap()).unwrap();
         node.verify_issued_by(&world.service).unwrap();
         let message = BASE64_STANDARD.decode(body["message"].as_str().unwrap()).unwrap();
@@ -163,11 +166,17 @@ async fn d51_member_names_and_recovery_drills_are_hidden_from_outsiders() {
     };
 
     let path = "/node/service/witnesses";
-    assert_eq!(signed_member(world.ask_as_member("GET", path, "").await)["name"], "ada");
-    let public = signed_member(world.ask("GET", path).await);
+    assert_eq!(
+        signed_member(world.request_as_member("GET", path, "").await)["name"],
+        "ada"
+    );
+    let public = signed_member(world.request("GET", path).await);
     assert_eq!((&public["id"], public.get("name")), (&json!(id), None));
 
     let path = "/node/service/recoveries";
-    assert_eq!(world.ask_as_member("GET", path, "").await.body["rehearsals"][&id], 7);
-    assert_eq!(world.ask("GET", path).await.body, json!({ "recoveries": [] }));
+    assert_eq!(
+        world.request_as_member("GET", path, "").await.body["rehearsals"][&id],
+        7
+    );
+    assert_eq!(world.request("GET", path).await.body, json!({ "recoveries": [] }));
 }

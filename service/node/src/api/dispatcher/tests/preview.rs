@@ -24,13 +24,13 @@ async fn previewed_certificates_are_not_signed_by_service() {
     world.activate().await;
     propose(&world).await;
     let path = format!("/gov/members/proposals/{ID}/effect?api-version=2024-07-01");
-    let reply = world.ask_as_member("GET", &path, "").await;
+    let reply = world.request_as_member("GET", &path, "").await;
     assert_eq!(reply.status, 200, "{}", reply.body);
     let write = reply.body["writes"]
         .as_array()
         .unwrap()
         .iter()
-        .find(|write| write["table"] == MADE)
+        .find(|write| write["table"] == RENEWED_CERTIFICATE_TABLE)
         .unwrap();
     let made = Certificate::from_pem(write["after"].as_str().unwrap()).unwrap();
     // The previewed certificate keeps the service's public key, because a service record with a different key would be
@@ -47,13 +47,13 @@ async fn previewed_certificates_are_not_signed_by_service() {
 
 /// A slow mock script engine that records the number of calls and the peak number of concurrent calls.
 #[derive(Default)]
-pub(super) struct Slow {
+pub(super) struct SlowScriptEngine {
     running: AtomicUsize,
     most: AtomicUsize,
     pub(super) calls: AtomicUsize,
 }
 
-impl Engine for Slow {
+impl Engine for SlowScriptEngine {
     fn run(
         &self,
         who: &str,
@@ -65,7 +65,7 @@ impl Engine for Slow {
         self.most.fetch_max(self.running.fetch_add(1, SeqCst) + 1, SeqCst);
         std::thread::sleep(Duration::from_millis(50));
         self.running.fetch_sub(1, SeqCst);
-        NoScripts.run(who, call, tables, budget)
+        MockScriptEngine.run(who, call, tables, budget)
     }
 }
 
@@ -105,19 +105,19 @@ async fn open_proposals_are_reevaluated_at_startup() {
 
 #[tokio::test]
 async fn cancelled_request_holds_slot_until_scripts_finish() {
-    let engine = Arc::new(Slow::default());
+    let engine = Arc::new(SlowScriptEngine::default());
     let world = world_with(engine.clone()).await;
     world.activate().await;
     propose(&world).await;
     let path = format!("/gov/members/proposals/{ID}/effect?api-version=2024-07-01");
     for _ in 0..5 {
-        let asked = world.ask_as_member("GET", &path, "");
+        let asked = world.request_as_member("GET", &path, "");
         assert!(
             tokio::time::timeout(Duration::from_millis(15), asked).await.is_err(),
             "it was answered at once"
         );
     }
-    assert_eq!(world.ask_as_member("GET", &path, "").await.status, 200);
+    assert_eq!(world.request_as_member("GET", &path, "").await.status, 200);
     assert_eq!(engine.most.load(SeqCst), 1, "they ran side by side");
     assert!(
         engine.calls.load(SeqCst) < 6,

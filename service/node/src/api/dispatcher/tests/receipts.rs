@@ -6,7 +6,7 @@ use ledger::receipt::{Receipt, cose_components, verify_cose_receipt};
 
 use super::*;
 
-async fn bytes(world: &World, path: &str, member: bool) -> (Option<String>, Bytes) {
+async fn fetch_bytes(world: &World, path: &str, member: bool) -> (Option<String>, Bytes) {
     let certificate = member.then(|| ClientCertificate::from_der(world.member.der()).unwrap());
     let peer = Arc::new(Peer {
         certificate,
@@ -33,10 +33,10 @@ async fn bytes(world: &World, path: &str, member: bool) -> (Option<String>, Byte
 async fn cose_receipt_is_public_and_entry_is_served_to_members() {
     let world = world().await;
     for actor in ["node", "gov"] {
-        let (kind, receipt) = bytes(&world, &format!("/{actor}/receipt/cose?transaction_id=2.1"), false).await;
+        let (kind, receipt) = fetch_bytes(&world, &format!("/{actor}/receipt/cose?transaction_id=2.1"), false).await;
         assert_eq!(kind.as_deref(), Some("application/cose"));
         let verified = verify_cose_receipt(&receipt, &world.service).unwrap();
-        let json = world.ask("GET", "/node/receipt?transaction_id=2.1").await.body;
+        let json = world.request("GET", "/node/receipt?transaction_id=2.1").await.body;
         let json: Receipt = serde_json::from_value(json).unwrap();
         assert_eq!(
             (verified.tx_id, json.components().unwrap()),
@@ -44,14 +44,14 @@ async fn cose_receipt_is_public_and_entry_is_served_to_members() {
         );
 
         // Ledger entries are served even before the service opens, so that members can verify its genesis transaction.
-        let (kind, entry) = bytes(&world, "/app/receipt/entry?transaction_id=2.1", true).await;
+        let (kind, entry) = fetch_bytes(&world, "/app/receipt/entry?transaction_id=2.1", true).await;
         assert_eq!(kind.as_deref(), Some("application/octet-stream"));
         let read = cose_components(&receipt).unwrap();
         let read = read.read_entry(&entry).unwrap();
         assert!(read.public.map(tables::SERVICE_INFO).is_some());
     }
     // The receipt of a signature transaction is the signature itself, as in CCF.
-    let (_, signature) = bytes(&world, "/node/receipt/cose?transaction_id=2.2", false).await;
+    let (_, signature) = fetch_bytes(&world, "/node/receipt/cose?transaction_id=2.2", false).await;
     crypto::cose::Sign1::from_bytes(&signature).unwrap();
     assert!(cose_components(&signature).is_err());
 }
@@ -60,17 +60,20 @@ async fn cose_receipt_is_public_and_entry_is_served_to_members() {
 async fn missing_receipts_return_specific_errors() {
     let world = world().await;
     assert_eq!(
-        world.ask("GET", "/app/receipt/entry?transaction_id=2.1").await.status,
+        world
+            .request("GET", "/app/receipt/entry?transaction_id=2.1")
+            .await
+            .status,
         401
     );
     for path in ["/node/receipt/cose", "/app/receipt/entry"] {
         assert_eq!(
-            world.ask_as_member("GET", path, "").await.code(),
+            world.request_as_member("GET", path, "").await.code(),
             "TransactionInvalid",
             "{path}"
         );
         let unknown = world
-            .ask_as_member("GET", &format!("{path}?transaction_id=2.99"), "")
+            .request_as_member("GET", &format!("{path}?transaction_id=2.99"), "")
             .await;
         assert_eq!(
             (unknown.status, unknown.code()),
@@ -84,7 +87,7 @@ async fn missing_receipts_return_specific_errors() {
     };
     let private = world.dispatcher.context.service.write(write).await.unwrap().tx_id;
     let reply = world
-        .ask_as_member("GET", &format!("/app/receipt/entry?transaction_id={private}"), "")
+        .request_as_member("GET", &format!("/app/receipt/entry?transaction_id={private}"), "")
         .await;
     assert_eq!((reply.status, reply.code()), (403, "PrivateTransaction"));
     assert!(
@@ -95,7 +98,7 @@ async fn missing_receipts_return_specific_errors() {
     );
     assert_eq!(
         world
-            .ask("GET", &format!("/node/receipt?transaction_id={private}"))
+            .request("GET", &format!("/node/receipt?transaction_id={private}"))
             .await
             .status,
         200

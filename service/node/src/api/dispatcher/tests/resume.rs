@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     execute::attested::tests::{accept_contract, request},
     startup::{
-        Started,
+        StartedNode,
         tests::{Fixture, NOW, open_service},
     },
 };
@@ -26,8 +26,8 @@ async fn stopped_service() -> (Fixture, TxId) {
 }
 
 /// Restarts the stopped service. The caller must hold on to the returned directory lock.
-async fn restarted(fixture: &Fixture) -> (World, disk::Lock) {
-    let Started {
+async fn restart_service(fixture: &Fixture) -> (World, disk::Lock) {
+    let StartedNode {
         replica,
         identity,
         node,
@@ -37,7 +37,7 @@ async fn restarted(fixture: &Fixture) -> (World, disk::Lock) {
     } = fixture.start_at(NOW).await.unwrap();
     let executor = Executor::new(replica, Arc::default());
     let decider = Decider {
-        engine: Arc::new(NoScripts),
+        engine: Arc::new(MockScriptEngine),
         budget: Duration::from_secs(1),
         secrets,
         issuer: identity.clone(),
@@ -60,12 +60,12 @@ async fn restarted(fixture: &Fixture) -> (World, disk::Lock) {
 
 impl World {
     /// Sends a request as a clean room would, with evidence and no credentials.
-    async fn ask_as_clean_room(&self, path: &str) -> Reply {
+    async fn request_as_clean_room(&self, path: &str) -> Reply {
         self.send("POST", path, HeaderMap::new(), request().body, false).await
     }
 
     async fn statement(&self) -> Value {
-        self.ask("GET", "/node/service/resume").await.body["resume"]["statement"].clone()
+        self.request("GET", "/node/service/resume").await.body["resume"]["statement"].clone()
     }
 
     async fn witness(&self, statement: &Value) -> Reply {
@@ -90,7 +90,7 @@ impl World {
 #[tokio::test]
 async fn d31_clean_rooms_wait_until_members_confirm_restart() {
     let (fixture, last) = stopped_service().await;
-    let (world, _lock) = restarted(&fixture).await;
+    let (world, _lock) = restart_service(&fixture).await;
     let member = world.member.id();
 
     // Until the restart is confirmed, clean rooms receive no secrets or information, and application writes are
@@ -101,37 +101,42 @@ async fn d31_clean_rooms_wait_until_members_confirm_restart() {
         "/app/contracts/c/consentcheck/execution",
         "/app/contracts/c/text",
     ] {
-        let reply = world.ask_as_clean_room(path).await;
+        let reply = world.request_as_clean_room(path).await;
         assert_eq!((reply.status, reply.code()), (503, "ServiceResuming"), "{path}");
         assert_eq!(reply.header("retry-after"), Some("5"));
     }
-    let put = world.ask_as_member("PUT", "/app/contracts/d", r#"{"data":1}"#).await;
+    let put = world
+        .request_as_member("PUT", "/app/contracts/d", r#"{"data":1}"#)
+        .await;
     assert_eq!((put.status, put.code()), (503, "ServiceResuming"));
     // Only authenticated callers learn that the service is waiting for confirmation.
-    assert_eq!(world.ask("PUT", "/app/contracts/d").await.status, 401);
+    assert_eq!(world.request("PUT", "/app/contracts/d").await.status, 401);
     // Reads, governance and the `/node` endpoints remain available.
-    assert_eq!(world.ask_as_member("POST", CONSENT, "").await.status, 200);
-    assert_eq!(
-        world.ask_as_member("GET", "/app/contracts/c/terms", "").await.status,
-        200
-    );
-    assert_eq!(world.ask_as_member("GET", "/app/contracts", "").await.status, 200);
-    assert_ne!(world.ask("GET", "/app/oidc/keys").await.status, 503);
+    assert_eq!(world.request_as_member("POST", CONSENT, "").await.status, 200);
     assert_eq!(
         world
-            .ask("GET", "/gov/service/info?api-version=2024-07-01")
+            .request_as_member("GET", "/app/contracts/c/terms", "")
+            .await
+            .status,
+        200
+    );
+    assert_eq!(world.request_as_member("GET", "/app/contracts", "").await.status, 200);
+    assert_ne!(world.request("GET", "/app/oidc/keys").await.status, 503);
+    assert_eq!(
+        world
+            .request("GET", "/gov/service/info?api-version=2024-07-01")
             .await
             .status,
         200
     );
     assert_eq!(
-        world.ask("GET", "/node/state").await.body["resume"]["awaited"],
+        world.request("GET", "/node/state").await.body["resume"]["awaited"],
         json!([member])
     );
 
     // A single response contains both the resume statement and a receipt for the last transaction that the member saw.
     let shown = world
-        .ask("GET", &format!("/node/service/resume?seen={last}"))
+        .request("GET", &format!("/node/service/resume?seen={last}"))
         .await
         .body;
     assert_eq!(
@@ -144,10 +149,10 @@ async fn d31_clean_rooms_wait_until_members_confirm_restart() {
         ledger::receipt::verify(&receipt, &world.service).unwrap().tx_id,
         Some(last)
     );
-    let unknown = world.ask("GET", "/node/service/resume?seen=2.9999").await;
+    let unknown = world.request("GET", "/node/service/resume?seen=2.9999").await;
     assert_eq!((unknown.status, unknown.code()), (404, "TransactionInvalid"));
     assert_eq!(
-        world.ask("GET", "/node/service/resume?seen=x").await.code(),
+        world.request("GET", "/node/service/resume?seen=x").await.code(),
         "TransactionInvalid"
     );
 
@@ -162,16 +167,16 @@ async fn d31_clean_rooms_wait_until_members_confirm_restart() {
         (world.witness(&statement).await.status, world.committed()),
         (200, committed)
     );
-    assert_eq!(world.ask_as_clean_room(SECRET).await.status, 200);
+    assert_eq!(world.request_as_clean_room(SECRET).await.status, 200);
     assert_eq!(
         world
-            .ask_as_member("PUT", "/app/contracts/d", r#"{"data":1}"#)
+            .request_as_member("PUT", "/app/contracts/d", r#"{"data":1}"#)
             .await
             .status,
         200
     );
     assert_eq!(
-        world.ask("GET", "/node/state").await.body["resume"].get("awaited"),
+        world.request("GET", "/node/state").await.body["resume"].get("awaited"),
         None
     );
     world.stop().await;
@@ -180,17 +185,17 @@ async fn d31_clean_rooms_wait_until_members_confirm_restart() {
 #[tokio::test]
 async fn d31_each_restart_needs_new_signatures() {
     let (fixture, _) = stopped_service().await;
-    let (world, lock) = restarted(&fixture).await;
+    let (world, lock) = restart_service(&fixture).await;
     let earlier = world.statement().await;
     assert_eq!(world.witness(&earlier).await.status, 200);
     world.stop().await;
     drop(lock);
 
-    let (world, _lock) = restarted(&fixture).await;
-    assert_eq!(world.ask_as_clean_room(SECRET).await.code(), "ServiceResuming");
+    let (world, _lock) = restart_service(&fixture).await;
+    assert_eq!(world.request_as_clean_room(SECRET).await.code(), "ServiceResuming");
     assert_eq!(world.witness(&earlier).await.code(), "ResumeMismatch");
-    assert_eq!(world.ask_as_clean_room(SECRET).await.code(), "ServiceResuming");
+    assert_eq!(world.request_as_clean_room(SECRET).await.code(), "ServiceResuming");
     assert_eq!(world.witness(&world.statement().await).await.status, 200);
-    assert_eq!(world.ask_as_clean_room(SECRET).await.status, 200);
+    assert_eq!(world.request_as_clean_room(SECRET).await.status, 200);
     world.stop().await;
 }

@@ -13,16 +13,16 @@ async fn snapshot_requests_require_interface_that_allows_them() {
     let mut settings = world.dispatcher.context.service.node().config.network.rpc_interfaces[0].clone();
     settings.name = "other".into();
     let open = std::mem::replace(&mut world.interface, Arc::new(HttpInterface::new(&settings)));
-    let refused = world.ask("POST", CREATE).await;
+    let refused = world.request("POST", CREATE).await;
     assert_eq!((refused.status, refused.code()), (404, "ResourceNotFound"));
     assert_eq!(world.dispatcher.context.service.last_signature(), before);
 
     world.interface = open;
-    let done = world.ask("POST", CREATE).await;
+    let done = world.request("POST", CREATE).await;
     assert_eq!((done.status, done.header("content-length")), (204, None));
     let find = format!("/node/snapshot?since={before}");
     let written = async {
-        while world.ask_as_member("GET", &find, "").await.status != 308 {
+        while world.request_as_member("GET", &find, "").await.status != 308 {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };

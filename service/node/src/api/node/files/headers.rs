@@ -7,7 +7,7 @@ use crypto::Digest;
 use handler::{ApiError, Body, Output, Result};
 use http::{HeaderMap, Method, header};
 
-use super::transfer::{Source, Transfer};
+use super::transfer::{DownloadSource, Transfer};
 
 /// The request headers that select a byte range of a file or ask for its digest.
 pub(super) struct Conditions {
@@ -18,7 +18,7 @@ pub(super) struct Conditions {
 }
 
 impl Conditions {
-    pub(super) fn of(method: &Method, headers: &HeaderMap) -> Self {
+    pub(super) fn from_request(method: &Method, headers: &HeaderMap) -> Self {
         let text = |name: &str| {
             headers
                 .get(name)
@@ -37,7 +37,7 @@ impl Conditions {
     ///
     /// # Errors
     /// Returns 400 `InvalidHeaderValue` for an invalid header, or 500 if the file cannot be read.
-    pub(super) fn apply(&self, source: Source) -> Result<Transfer> {
+    pub(super) fn apply(&self, source: DownloadSource) -> Result<Transfer> {
         let range = self
             .range
             .as_deref()
@@ -53,8 +53,12 @@ impl Conditions {
         }
         output = output.with_header("content-type", "application/octet-stream");
         let digest = source.digest(part.clone())?;
-        output = output.with_header("etag", format!("\"{}\"", structured(&digest)));
-        if self.none_match.as_ref().is_some_and(|known| matches(known, &digest)) {
+        output = output.with_header("etag", format!("\"{}\"", format_digest_field(&digest)));
+        if self
+            .none_match
+            .as_ref()
+            .is_some_and(|known| etag_matches(known, &digest))
+        {
             output.status = 304;
             return Ok(Transfer {
                 output,
@@ -69,7 +73,7 @@ impl Conditions {
             } else {
                 digest
             };
-            output = output.with_header("repr-digest", structured(&whole));
+            output = output.with_header("repr-digest", format_digest_field(&whole));
         }
         let (name, value) = &source.name;
         output = output.with_header(name, value.as_str());
@@ -83,15 +87,15 @@ impl Conditions {
 }
 
 /// Formats a SHA-256 digest as an RFC 9530 structured field.
-fn structured(digest: &Digest) -> String {
+fn format_digest_field(digest: &Digest) -> String {
     format!("sha-256=:{}:", BASE64_STANDARD.encode(digest))
 }
 
 /// Returns whether a list of entity tags contains a tag that matches `digest`. Both tag formats that CCF has used are
 /// accepted.
-fn matches(list: &str, digest: &Digest) -> bool {
+fn etag_matches(list: &str, digest: &Digest) -> bool {
     let ours = [
-        structured(digest),
+        format_digest_field(digest),
         format!("sha-256:{}", hex::encode(digest)),
         "*".into(),
     ];
@@ -183,10 +187,10 @@ mod tests {
     fn entity_tags_are_digests() {
         let digest = crypto::sha256(b"content");
         let hex = format!("\"sha-256:{}\"", hex::encode(digest));
-        let structured = format!("\"{}\"", structured(&digest));
+        let structured = format!("\"{}\"", format_digest_field(&digest));
         for list in [&hex, &structured, &format!("\"other\", W/{structured}"), "*"] {
-            assert!(matches(list, &digest), "{list}");
+            assert!(etag_matches(list, &digest), "{list}");
         }
-        assert!(!matches("\"other\"", &digest));
+        assert!(!etag_matches("\"other\"", &digest));
     }
 }

@@ -27,8 +27,8 @@ fn find(directories: &Directories, endpoint: FileEndpoint, query: &str, name: &s
         ..Input::default()
     };
     directories.find(endpoint, &input).map(|found| match found {
-        Found::Name { status, path } => format!("{status} {path}"),
-        Found::File(_) => "file".into(),
+        FileLookup::Name { status, path } => format!("{status} {path}"),
+        FileLookup::File(_) => "file".into(),
     })
 }
 

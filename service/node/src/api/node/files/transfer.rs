@@ -5,31 +5,31 @@ use std::{fs::File, ops::Range, os::unix::fs::FileExt as _, sync::Arc, time::Dur
 use bytes::Bytes;
 use crypto::{Digest, Hasher};
 use handler::{ApiError, Output, Result};
-use limiter::{Exceeded, Limit, Limiter, Permit};
+use limiter::{Limit, LimitExceeded, Limiter, Permit};
 use tokio::sync::mpsc;
 
-use crate::server::http::{HttpResponse, respond, respond_in_pieces};
+use crate::server::http::{HttpResponse, respond, respond_streamed};
 
 /// Number of bytes read and sent at a time.
-const PIECE: u64 = 256 << 10;
+const TRANSFER_CHUNK_SIZE: u64 = 256 << 10;
 /// Maximum time to wait for a client to accept the next chunk of a download.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Limit on concurrent downloads, each of which holds a few chunks in memory.
-pub(crate) const DOWNLOADS: Limit = Limit::slots("ledger file downloads", 32).per_caller(4).retry_after(10);
+pub(crate) const DOWNLOAD_LIMIT: Limit = Limit::slots("ledger file downloads", 32).per_caller(4).retry_after(10);
 
-pub(crate) struct Downloads(Limiter);
+pub(crate) struct DownloadLimiter(Limiter);
 
-impl Default for Downloads {
+impl Default for DownloadLimiter {
     fn default() -> Self {
-        Self(Limiter::new(DOWNLOADS))
+        Self(Limiter::new(DOWNLOAD_LIMIT))
     }
 }
 
-impl Downloads {
+impl DownloadLimiter {
     /// Acquires a download permit. `caller` is a member ID, or empty for an anonymous caller, to whom only the overall
     /// limit applies.
-    pub(super) fn admit(&self, caller: &str) -> Result<Permit, Exceeded> {
+    pub(super) fn admit(&self, caller: &str) -> Result<Permit, LimitExceeded> {
         if caller.is_empty() {
             self.0.admit()
         } else {
@@ -39,7 +39,7 @@ impl Downloads {
 }
 
 /// An open file to be served.
-pub(super) struct Source {
+pub(super) struct DownloadSource {
     file: File,
     /// Number of bytes to serve.
     pub(super) length: u64,
@@ -47,7 +47,7 @@ pub(super) struct Source {
     pub(super) name: (&'static str, String),
 }
 
-impl Source {
+impl DownloadSource {
     /// Creates a source that serves the first `length` bytes of `file`.
     pub(super) fn new(file: File, length: u64, header: &'static str, name: &str) -> Self {
         Self {
@@ -79,7 +79,7 @@ impl Source {
     /// Returns 500 if the file cannot be read.
     pub(super) fn digest(&self, part: Range<u64>) -> Result<Digest> {
         let mut hasher = Hasher::default();
-        for piece in pieces(part) {
+        for piece in split_range(part) {
             let piece = read(&self.file, piece);
             let piece = piece.map_err(|why| self.unreadable(&why))?;
             hasher.update(&piece);
@@ -94,12 +94,12 @@ impl Source {
     }
 }
 
-/// Splits a byte range into consecutive ranges of at most `PIECE` bytes.
-fn pieces(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+/// Splits a byte range into consecutive ranges of at most `TRANSFER_CHUNK_SIZE` bytes.
+fn split_range(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
     let end = range.end;
-    std::iter::successors(Some(range.start), |at| Some(at + PIECE))
+    std::iter::successors(Some(range.start), |at| Some(at + TRANSFER_CHUNK_SIZE))
         .take_while(move |at| *at < end)
-        .map(move |at| at..end.min(at + PIECE))
+        .map(move |at| at..end.min(at + TRANSFER_CHUNK_SIZE))
 }
 
 fn read(file: &File, range: Range<u64>) -> std::io::Result<Bytes> {
@@ -112,7 +112,7 @@ fn read(file: &File, range: Range<u64>) -> std::io::Result<Bytes> {
 pub(super) struct Transfer {
     /// The response status and headers.
     pub(super) output: Output,
-    pub(super) source: Source,
+    pub(super) source: DownloadSource,
     pub(super) part: Range<u64>,
     /// Whether to send the file content in addition to the headers.
     pub(super) has_body: bool,
@@ -128,22 +128,22 @@ impl Transfer {
             return response;
         }
         if !self.has_body {
-            return respond_in_pieces(self.output, length, None);
+            return respond_streamed(self.output, length, None);
         }
         let (sender, receiver) = mpsc::channel(1);
         tokio::spawn(async move {
             let _held = permit;
             send(self.source, self.part, sender).await;
         });
-        respond_in_pieces(self.output, length, Some(receiver))
+        respond_streamed(self.output, length, Some(receiver))
     }
 }
 
 /// Sends a byte range of the file in chunks. On failure the body ends short of its declared length, which lets the
 /// client detect the error.
-async fn send(source: Source, part: Range<u64>, sender: mpsc::Sender<Bytes>) {
+async fn send(source: DownloadSource, part: Range<u64>, sender: mpsc::Sender<Bytes>) {
     let source = Arc::new(source);
-    for piece in pieces(part) {
+    for piece in split_range(part) {
         let reading = source.clone();
         let read = tokio::task::spawn_blocking(move || read(&reading.file, piece)).await;
         let sent = match read {
@@ -166,22 +166,28 @@ mod tests {
 
     #[test]
     fn split_range_covers_whole_range() {
-        assert_eq!(pieces(3..3).count(), 0);
-        assert_eq!(pieces(3..4).next(), Some(3..4));
-        let end = 2 * PIECE + 10;
+        assert_eq!(split_range(3..3).count(), 0);
+        assert_eq!(split_range(3..4).next(), Some(3..4));
+        let end = 2 * TRANSFER_CHUNK_SIZE + 10;
         assert_eq!(
-            pieces(5..end).collect::<Vec<_>>(),
-            [5..5 + PIECE, 5 + PIECE..5 + 2 * PIECE, 5 + 2 * PIECE..end]
+            split_range(5..end).collect::<Vec<_>>(),
+            [
+                5..5 + TRANSFER_CHUNK_SIZE,
+                5 + TRANSFER_CHUNK_SIZE..5 + 2 * TRANSFER_CHUNK_SIZE,
+                5 + 2 * TRANSFER_CHUNK_SIZE..end
+            ]
         );
     }
 
     #[test]
     fn downloads_are_bounded() {
-        let downloads = Downloads::default();
+        let downloads = DownloadLimiter::default();
         let of_one: Vec<_> = (0..4).map(|_| downloads.admit("a").unwrap()).collect();
         let refused = ApiError::from(downloads.admit("a").unwrap_err());
         assert_eq!((refused.status, refused.code), (503, "TooManyPendingTransactions"));
-        let others: Vec<_> = (4..DOWNLOADS.slots).map(|_| downloads.admit("").unwrap()).collect();
+        let others: Vec<_> = (4..DOWNLOAD_LIMIT.slots)
+            .map(|_| downloads.admit("").unwrap())
+            .collect();
         assert!(downloads.admit("b").is_err());
         drop((of_one, others));
         downloads.admit("b").unwrap();

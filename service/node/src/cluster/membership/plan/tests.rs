@@ -2,13 +2,13 @@ use super::*;
 
 const CURRENT: MemberHealth = MemberHealth::Current;
 
-fn nodes(all: &[(&str, Standing)]) -> Nodes {
+fn nodes(all: &[(&str, NodeLedgerStatus)]) -> Nodes {
     all.iter().map(|(id, standing)| ((*id).to_owned(), *standing)).collect()
 }
 
 fn trusted(ids: &str) -> Nodes {
     ids.split_whitespace()
-        .map(|id| (id.to_owned(), Standing::Trusted))
+        .map(|id| (id.to_owned(), NodeLedgerStatus::Trusted))
         .collect()
 }
 
@@ -31,7 +31,7 @@ fn group(voters: &str, learners: &str) -> Members {
     all(voters, true).into_iter().chain(all(learners, false)).collect()
 }
 
-fn with(mut members: Members, id: &str, health: MemberHealth) -> Members {
+fn with_health(mut members: Members, id: &str, health: MemberHealth) -> Members {
     let member = members.get_mut(id).unwrap();
     (member.health, member.has_all) = (health, health == CURRENT);
     members
@@ -67,10 +67,10 @@ fn trusted_node_catches_up_before_voting() {
         change("a", &all, &group("a", "b")),
         Some(MembershipChange::Add("c".into()))
     );
-    let joined = plan("a", &all, &with(group("a", "b c"), "c", MemberHealth::Behind));
+    let joined = plan("a", &all, &with_health(group("a", "b c"), "c", MemberHealth::Behind));
     assert_eq!(
         (joined.change, &joined.waiting[0]),
-        (None, &Waiting::Behind("c".into()))
+        (None, &MembershipWaitReason::Behind("c".into()))
     );
     assert_eq!(
         change("a", &all, &group("a", "b c")),
@@ -85,7 +85,7 @@ fn second_node_stays_learner_until_third_joins() {
         lone,
         MembershipPlan {
             change: None,
-            waiting: vec![Waiting::Spare("b".into())]
+            waiting: vec![MembershipWaitReason::Spare("b".into())]
         }
     );
     let fourth = plan("a", &trusted("a b c d"), &group("a b c", "d"));
@@ -93,7 +93,7 @@ fn second_node_stays_learner_until_third_joins() {
         fourth,
         MembershipPlan {
             change: None,
-            waiting: vec![Waiting::Spare("d".into())]
+            waiting: vec![MembershipWaitReason::Spare("d".into())]
         }
     );
     assert_eq!(
@@ -104,7 +104,7 @@ fn second_node_stays_learner_until_third_joins() {
 
 #[test]
 fn pending_node_is_not_replicated_to() {
-    let all = nodes(&[("a", Standing::Trusted), ("b", Standing::Pending)]);
+    let all = nodes(&[("a", NodeLedgerStatus::Trusted), ("b", NodeLedgerStatus::Pending)]);
     assert_eq!(plan("a", &all, &group("a", "")), MembershipPlan::default());
     assert_eq!(
         change("a", &all, &group("a", "b")),
@@ -116,22 +116,22 @@ fn pending_node_is_not_replicated_to() {
 fn learner_replaces_retired_or_lost_voter_in_one_change() {
     let swap = Some(MembershipChange::SetVoters(ids("a b d")));
     let mut retired = trusted("a b d");
-    retired.insert("c".into(), Standing::Retired);
+    retired.insert("c".into(), NodeLedgerStatus::Retired);
     for health in [MemberHealth::Current, MemberHealth::Silent, MemberHealth::Lost] {
         assert_eq!(
-            change("a", &retired, &with(group("a b c", "d"), "c", health)),
+            change("a", &retired, &with_health(group("a b c", "d"), "c", health)),
             swap,
             "{health:?}"
         );
     }
     let all = trusted("a b c d");
     assert_eq!(
-        change("a", &all, &with(group("a b c", "d"), "c", MemberHealth::Lost)),
+        change("a", &all, &with_health(group("a b c", "d"), "c", MemberHealth::Lost)),
         swap
     );
     for health in [MemberHealth::Behind, MemberHealth::Silent] {
         assert_eq!(
-            change("a", &all, &with(group("a b c", "d"), "c", health)),
+            change("a", &all, &with_health(group("a b c", "d"), "c", health)),
             None,
             "{health:?}: it may come back"
         );
@@ -146,13 +146,13 @@ fn learner_replaces_retired_or_lost_voter_in_one_change() {
 #[test]
 fn retired_node_is_removed_before_departure_is_recorded() {
     let mut all = trusted("a b d");
-    all.insert("c".into(), Standing::Retired);
+    all.insert("c".into(), NodeLedgerStatus::Retired);
     assert_eq!(
-        change("a", &all, &with(group("a b d", "c"), "c", MemberHealth::Behind)),
+        change("a", &all, &with_health(group("a b d", "c"), "c", MemberHealth::Behind)),
         None
     );
     for health in [MemberHealth::Current, MemberHealth::Silent] {
-        let members = with(group("a b d", "c"), "c", health);
+        let members = with_health(group("a b d", "c"), "c", health);
         assert_eq!(
             change("a", &all, &members),
             Some(MembershipChange::Remove(ids("c"))),
@@ -163,26 +163,26 @@ fn retired_node_is_removed_before_departure_is_recorded() {
         change("a", &all, &group("a b d", "")),
         Some(MembershipChange::RecordRetired(ids("c")))
     );
-    all.insert("c".into(), Standing::Left);
+    all.insert("c".into(), NodeLedgerStatus::Left);
     assert_eq!(change("a", &all, &group("a b d", "")), None);
 }
 
 #[test]
 fn retired_leader_hands_over_first() {
     let mut all = trusted("b c d");
-    all.insert("a".into(), Standing::Retired);
+    all.insert("a".into(), NodeLedgerStatus::Retired);
     assert_eq!(
         change("a", &all, &group("a b c", "d")),
         Some(MembershipChange::HandOver("b".into()))
     );
-    let busy = with(group("a b c", "d"), "b", MemberHealth::Behind);
+    let busy = with_health(group("a b c", "d"), "b", MemberHealth::Behind);
     assert_eq!(change("a", &all, &busy), Some(MembershipChange::HandOver("c".into())));
     assert_eq!(
         change("b", &all, &group("a b c", "d")),
         Some(MembershipChange::SetVoters(ids("b c d")))
     );
 
-    let pair = nodes(&[("a", Standing::Retired), ("b", Standing::Trusted)]);
+    let pair = nodes(&[("a", NodeLedgerStatus::Retired), ("b", NodeLedgerStatus::Trusted)]);
     assert_eq!(
         change("a", &pair, &group("a", "b")),
         Some(MembershipChange::SetVoters(ids("a b")))
@@ -195,14 +195,17 @@ fn retired_leader_hands_over_first() {
         change("b", &pair, &group("a b", "")),
         Some(MembershipChange::SetVoters(ids("b")))
     );
-    let late = plan("a", &pair, &with(group("a", "b"), "b", MemberHealth::Behind));
-    assert_eq!((late.change, late.waiting.last()), (None, Some(&Waiting::NoSuccessor)));
+    let late = plan("a", &pair, &with_health(group("a", "b"), "b", MemberHealth::Behind));
+    assert_eq!(
+        (late.change, late.waiting.last()),
+        (None, Some(&MembershipWaitReason::NoSuccessor))
+    );
 }
 
 #[test]
 fn no_change_is_planned_without_majority() {
-    let members = with(
-        with(group("a b c", "d e"), "b", MemberHealth::Lost),
+    let members = with_health(
+        with_health(group("a b c", "d e"), "b", MemberHealth::Lost),
         "c",
         MemberHealth::Silent,
     );
@@ -211,7 +214,7 @@ fn no_change_is_planned_without_majority() {
         blocked,
         MembershipPlan {
             change: None,
-            waiting: vec![Waiting::NoMajority {
+            waiting: vec![MembershipWaitReason::NoMajority {
                 answering: 1,
                 voters: 3
             }]
@@ -261,12 +264,12 @@ impl World {
         let trusted = self
             .nodes
             .values()
-            .filter(|standing| **standing == Standing::Trusted)
+            .filter(|standing| **standing == NodeLedgerStatus::Trusted)
             .count();
         match self.below(5) {
-            0 | 1 if self.nodes.len() < 12 => drop(self.nodes.insert(format!("{next:03}"), Standing::Trusted)),
-            2 if trusted > 1 && self.nodes[&id] == Standing::Trusted => {
-                self.nodes.insert(id, Standing::Retired);
+            0 | 1 if self.nodes.len() < 12 => drop(self.nodes.insert(format!("{next:03}"), NodeLedgerStatus::Trusted)),
+            2 if trusted > 1 && self.nodes[&id] == NodeLedgerStatus::Trusted => {
+                self.nodes.insert(id, NodeLedgerStatus::Retired);
             }
             3 if id != self.leader && 2 * (self.answering() - 1) > self.voters() => {
                 self.members.get_mut(&id).unwrap().health = [MemberHealth::Silent, MemberHealth::Lost][next % 2];
@@ -308,11 +311,12 @@ impl World {
             MembershipChange::RecordRetired(ids) => {
                 for id in ids {
                     assert!(!self.members.contains_key(&id), "{id} is still a member");
-                    self.nodes.insert(id, Standing::Left);
+                    self.nodes.insert(id, NodeLedgerStatus::Left);
                 }
             }
         }
-        let is_replaced = |(id, member): (&String, &Member)| member.is_voter && self.nodes[id] == Standing::Retired;
+        let is_replaced =
+            |(id, member): (&String, &Member)| member.is_voter && self.nodes[id] == NodeLedgerStatus::Retired;
         let hands_over = self.voters() == 2 && self.members.iter().any(is_replaced);
         assert!(self.voters() % 2 == 1 || hands_over, "{:?}", self.members);
         assert!(2 * self.answering() > self.voters(), "{:?}", self.members);
@@ -343,7 +347,7 @@ fn group_converges_to_ledger_after_random_events() {
         let trusted: Vec<_> = world
             .nodes
             .iter()
-            .filter(|(_, one)| **one == Standing::Trusted)
+            .filter(|(_, one)| **one == NodeLedgerStatus::Trusted)
             .map(|(id, _)| id)
             .collect();
         assert_eq!(world.members.keys().collect::<Vec<_>>(), trusted, "seed {seed}");
@@ -361,7 +365,7 @@ fn unfinished_voter_change_completes_with_ledger_nodes() {
         Some(ids("a b c d")),
         "a retired leader hands over afterwards"
     );
-    let silent = with(with(joint, "c", MemberHealth::Silent), "d", MemberHealth::Silent);
+    let silent = with_health(with_health(joint, "c", MemberHealth::Silent), "d", MemberHealth::Silent);
     assert_eq!(
         voters("b", &trusted("b c d"), &silent),
         None,

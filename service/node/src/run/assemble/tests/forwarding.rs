@@ -22,8 +22,8 @@ use crate::{
 };
 
 struct Nodes {
-    primary: Running,
-    backup: Running,
+    primary: RunningTestNode,
+    backup: RunningTestNode,
     fixtures: [Fixture; 2],
     stop: watch::Sender<bool>,
 }
@@ -41,18 +41,18 @@ async fn links(stop: &watch::Sender<bool>) -> (Links, Address) {
 }
 
 /// Connects a started node to the mock script engine and enables request forwarding.
-fn run(started: Started, links: &Links, config: &Config) -> Running {
-    let running = Running::connect(started, config);
+fn run(started: StartedNode, links: &Links, config: &Config) -> RunningTestNode {
+    let running = RunningTestNode::connect(started, config);
     running
         .dispatcher
-        .forward_with(Forwarder::new(links.clone(), running.ready.service.replica().clone()));
+        .set_forwarder(Forwarder::new(links.clone(), running.ready.service.replica().clone()));
     links.serve_requests(&running.dispatcher);
     running
 }
 
 /// Starts a second node with the primary's service keys, as joining would.
 #[expect(clippy::too_many_lines, reason = "a node has many parts")]
-async fn join(fixture: &Fixture, links: &Links, address: Address, primary: &Ready) -> Started {
+async fn join(fixture: &Fixture, links: &Links, address: Address, primary: &ReadyService) -> StartedNode {
     let mut config = Config::clone(&fixture.parsed());
     config.network.node_to_node = address;
     let config = Arc::new(config);
@@ -114,7 +114,7 @@ async fn join(fixture: &Fixture, links: &Links, address: Address, primary: &Read
     let lock = disk.lock(&config.state_directory.join("lock")).unwrap();
     let ledger = replication::open(options, &LedgerSecrets::default(), &[]).unwrap();
     let first = primary.service.node();
-    links.expect(
+    links.set_initial_nodes(
         &identity,
         [(
             first.node_id.clone(),
@@ -144,7 +144,7 @@ async fn join(fixture: &Fixture, links: &Links, address: Address, primary: &Read
     let stored = StoredSecrets::new(Arc::new(keystore), (*joined.secrets()).clone(), next);
     let secrets = LedgerSecretStore::new(joined.clone(), stored);
     let names = plan.names;
-    Started {
+    StartedNode {
         replica: joined,
         identity: Arc::new(identity),
         node,

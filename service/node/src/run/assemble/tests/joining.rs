@@ -19,8 +19,8 @@ use crate::{
 };
 
 /// The service's first node, with the interface that joining nodes contact.
-struct First {
-    running: Running,
+struct FirstTestNode {
+    running: RunningTestNode,
     fixture: Fixture,
     address: String,
     stop: watch::Sender<bool>,
@@ -38,7 +38,7 @@ async fn listen() -> (TcpListener, Address) {
     )
 }
 
-impl First {
+impl FirstTestNode {
     async fn start() -> Self {
         Self::start_in(None).await
     }
@@ -56,7 +56,7 @@ impl First {
             .start_linked(Arc::new(config.clone()), links, now())
             .await
             .unwrap();
-        let running = Running::connect(started, &config);
+        let running = RunningTestNode::connect(started, &config);
         let (listener, Address { bind, .. }) = listen().await;
         let certificates = tls::CertificateResolver::empty();
         let identity = &running.ready.identity;
@@ -84,7 +84,7 @@ impl First {
     }
 
     /// Starts a node that joins this service.
-    async fn join(&self) -> Joining {
+    async fn join(&self) -> JoiningTestNode {
         let mut fixture = Fixture::new();
         fixture.guest.clone_from(&self.fixture.guest);
         let certificate = fixture.path("pinned.pem");
@@ -94,7 +94,7 @@ impl First {
             "service_certificate_file": certificate,
             "join": { "target_rpc_address": self.address, "retry_timeout": "20ms" },
         });
-        Joining::start(fixture).await
+        JoiningTestNode::start(fixture).await
     }
 
     /// Joins a new node and then stops it. Returns the node's ID and its fixture.
@@ -104,7 +104,7 @@ impl First {
         self.trust(&id).await;
         self.replica().add_learner(&id).await.unwrap();
         // Stop the node, because its directories are locked while it runs.
-        let Joined { node, fixture, .. } = joining.joined().await;
+        let JoinedTestNode { node, fixture, .. } = joining.joined().await;
         node.replica.stop().await.unwrap();
         (id, fixture)
     }
@@ -169,21 +169,21 @@ impl First {
 }
 
 /// A test node that is waiting to join.
-struct Joining {
-    started: JoinHandle<(Fixture, Result<Started, NodeError>)>,
+struct JoiningTestNode {
+    started: JoinHandle<(Fixture, Result<StartedNode, NodeError>)>,
     directory: PathBuf,
     /// Dropping this sender closes the connections to other nodes.
     stop: watch::Sender<bool>,
 }
 
-struct Joined {
-    node: Started,
+struct JoinedTestNode {
+    node: StartedNode,
     fixture: Fixture,
     /// Dropping this sender closes the connections to other nodes.
     stop: watch::Sender<bool>,
 }
 
-impl Joining {
+impl JoiningTestNode {
     async fn start(fixture: Fixture) -> Self {
         let (listener, address) = listen().await;
         let (stop, stopping) = watch::channel(false);
@@ -202,12 +202,12 @@ impl Joining {
         }
     }
 
-    async fn joined(self) -> Joined {
+    async fn joined(self) -> JoinedTestNode {
         let (fixture, started) = tokio::time::timeout(Duration::from_secs(60), self.started)
             .await
             .unwrap()
             .unwrap();
-        Joined {
+        JoinedTestNode {
             node: started.unwrap(),
             fixture,
             stop: self.stop,
@@ -233,7 +233,7 @@ async fn promote(replica: &Replica, id: &str, voters: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn joined_nodes_continue_without_first_node() {
-    let first = First::start().await;
+    let first = FirstTestNode::start().await;
     let own = first.running.ready.service.node().node_id.clone();
     let mut joined = Vec::new();
     for _ in 0..2 {
@@ -294,11 +294,11 @@ async fn joined_nodes_continue_without_first_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restarted_node_keeps_its_identity() {
-    let first = First::start().await;
+    let first = FirstTestNode::start().await;
     let (id, fixture) = first.joined_and_stopped().await;
 
     first.running.write(PRIVATE, "missed").await;
-    let Joined { node, fixture, .. } = Joining::start(fixture).await.joined().await;
+    let JoinedTestNode { node, fixture, .. } = JoiningTestNode::start(fixture).await.joined().await;
     assert_eq!(node.node.node_id, id);
     let state = node.replica.state();
     assert_eq!(
@@ -311,7 +311,7 @@ async fn restarted_node_keeps_its_identity() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_removed_while_offline_learns_of_removal() {
-    let first = First::start().await;
+    let first = FirstTestNode::start().await;
     let (id, fixture) = first.joined_and_stopped().await;
 
     first.replica().remove_members(&[id.clone()].into()).await.unwrap();
@@ -322,7 +322,7 @@ async fn node_removed_while_offline_learns_of_removal() {
         .submit(PendingTransaction::new(tx, [0; 32]))
         .await
         .unwrap();
-    let why = Joining::start(fixture).await.refused().await;
+    let why = JoiningTestNode::start(fixture).await.refused().await;
     assert!(why.contains("the members rejected its request"), "{why}");
 }
 
@@ -330,7 +330,7 @@ async fn node_removed_while_offline_learns_of_removal() {
 /// removed.
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_node_is_informed_only_after_losing_its_vote() {
-    let first = First::start().await;
+    let first = FirstTestNode::start().await;
     let joining = first.join().await;
     let id = first.pending().await;
     first.trust(&id).await;
@@ -357,7 +357,7 @@ async fn removed_node_is_informed_only_after_losing_its_vote() {
 /// The attestation agents in Azure containers cannot bind a nonce.
 #[tokio::test(flavor = "multi_thread")]
 async fn tee_node_joins_without_nonce_in_evidence() {
-    let first = First::start_in(Guest::new().behind_agent()).await;
+    let first = FirstTestNode::start_in(Guest::new().behind_agent()).await;
     let joining = first.join().await;
     let id = first.admitted().await;
     first.replica().add_learner(&id).await.unwrap();
@@ -371,8 +371,8 @@ async fn tee_node_joins_without_nonce_in_evidence() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn joining_node_rejects_wrong_service_certificate() {
-    let first = First::start().await;
-    let other = First::start().await;
+    let first = FirstTestNode::start().await;
+    let other = FirstTestNode::start().await;
     fs::copy(
         other.fixture.path("service_cert.pem"),
         first.fixture.path("service_cert.pem"),
@@ -390,7 +390,7 @@ async fn joining_node_rejects_wrong_service_certificate() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rejected_join_reports_claim_and_aborts_startup() {
-    let first = First::start().await;
+    let first = FirstTestNode::start().await;
     let mut tx = Tx::new(first.replica().state());
     for (measurement, _) in tx.entries(tables::NODES_VIRTUAL_MEASUREMENTS) {
         tx.remove(tables::NODES_VIRTUAL_MEASUREMENTS, measurement);
@@ -409,7 +409,7 @@ async fn rejected_join_reports_claim_and_aborts_startup() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn joining_node_stops_when_its_request_is_rejected() {
-    let first = First::start().await;
+    let first = FirstTestNode::start().await;
     let joining = first.join().await;
     let refuse = async {
         for _ in 0..100 {
@@ -439,16 +439,16 @@ async fn last_remaining_node_resumes_service() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn last_remaining_tee_node_resumes_service() {
-    the_last_node_resumes(Guest::new().found()).await;
+    the_last_node_resumes(Guest::new().direct_access()).await;
 }
 
 /// Checks that the last node can resume the service by itself. All other nodes have left, so none could readmit it.
 async fn the_last_node_resumes(guest: Option<attestation::Guest>) {
-    let first = First::start_in(guest).await;
+    let first = FirstTestNode::start_in(guest).await;
     let joining = first.join().await;
     let id = first.admitted().await;
     first.replica().add_learner(&id).await.unwrap();
-    let Joined { node, fixture, stop } = joining.joined().await;
+    let JoinedTestNode { node, fixture, stop } = joining.joined().await;
     let own = first.running.ready.service.node().node_id.clone();
     first.replica().set_voters(&[id.clone()].into()).await.unwrap();
     let mut view = node.replica.watch_group();
@@ -461,5 +461,8 @@ async fn the_last_node_resumes(guest: Option<attestation::Guest>) {
     node.replica.stop().await.unwrap();
     drop((node, stop));
     first.stop.send_replace(true);
-    assert_eq!(Joining::start(fixture).await.joined().await.node.node.node_id, id);
+    assert_eq!(
+        JoiningTestNode::start(fixture).await.joined().await.node.node.node_id,
+        id
+    );
 }

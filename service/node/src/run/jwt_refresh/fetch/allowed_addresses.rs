@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// Identifies who chose a URL's host, which determines the IP addresses that it may resolve to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Chosen {
+pub(crate) enum HostOrigin {
     /// The host is the issuer's own, which the members approved by vote.
     ByMembers,
     /// The issuer specified the host in its discovery document.
@@ -17,7 +17,7 @@ pub(crate) enum Chosen {
 /// Fails if no address is allowed.
 pub(super) fn allowed_addresses(
     host: &str,
-    chosen: Chosen,
+    chosen: HostOrigin,
     addresses: impl Iterator<Item = SocketAddr>,
 ) -> Result<Vec<SocketAddr>, String> {
     let (good, bad): (Vec<_>, Vec<_>) = addresses.partition(|address| is_allowed(host, chosen, address.ip()));
@@ -31,11 +31,11 @@ pub(super) fn allowed_addresses(
     }
 }
 
-fn is_allowed(host: &str, chosen: Chosen, address: IpAddr) -> bool {
-    let by_members = chosen == Chosen::ByMembers;
+fn is_allowed(host: &str, chosen: HostOrigin, address: IpAddr) -> bool {
+    let by_members = chosen == HostOrigin::ByMembers;
     match address.to_canonical() {
         address if address.is_unspecified() || address.is_multicast() || is_link_local(address) => false,
-        address if address.is_loopback() => by_members && names_loopback(host),
+        address if address.is_loopback() => by_members && is_explicit_loopback(host),
         address => by_members || !is_private(address),
     }
 }
@@ -62,7 +62,7 @@ fn is_shared(address: Ipv4Addr) -> bool {
 }
 
 /// Returns whether `host` is literally `localhost` or a loopback IP address.
-fn names_loopback(host: &str) -> bool {
+fn is_explicit_loopback(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
@@ -70,7 +70,7 @@ fn names_loopback(host: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn may(host: &str, chosen: Chosen, address: &str) -> bool {
+    fn may_connect(host: &str, chosen: HostOrigin, address: &str) -> bool {
         let address = SocketAddr::new(address.parse().unwrap(), 443);
         allowed_addresses(host, chosen, std::iter::once(address)).is_ok()
     }
@@ -86,18 +86,27 @@ mod tests {
             "::1",
             "::ffff:10.0.0.1",
         ] {
-            assert!(!may("keys.example.net", Chosen::ByIssuer, address), "{address}");
+            assert!(
+                !may_connect("keys.example.net", HostOrigin::ByIssuer, address),
+                "{address}"
+            );
         }
-        assert!(!may("localhost", Chosen::ByIssuer, "127.0.0.1"));
+        assert!(!may_connect("localhost", HostOrigin::ByIssuer, "127.0.0.1"));
         for address in ["203.0.113.7", "2001:db8::1", "100.128.0.1"] {
-            assert!(may("keys.example.net", Chosen::ByIssuer, address), "{address}");
+            assert!(
+                may_connect("keys.example.net", HostOrigin::ByIssuer, address),
+                "{address}"
+            );
         }
     }
 
     #[test]
     fn members_can_choose_private_networks_but_not_metadata_services() {
         for address in ["10.0.0.1", "fd12::1", "203.0.113.7"] {
-            assert!(may("idp.example.com", Chosen::ByMembers, address), "{address}");
+            assert!(
+                may_connect("idp.example.com", HostOrigin::ByMembers, address),
+                "{address}"
+            );
         }
         for address in [
             "169.254.169.254",
@@ -108,26 +117,32 @@ mod tests {
             "224.0.0.1",
             "0.1.2.3",
         ] {
-            assert!(!may("idp.example.com", Chosen::ByMembers, address), "{address}");
+            assert!(
+                !may_connect("idp.example.com", HostOrigin::ByMembers, address),
+                "{address}"
+            );
         }
         // DNS must not be able to point an approved host name at this machine. Members who want loopback must specify
         // it explicitly.
-        assert!(!may("idp.example.com", Chosen::ByMembers, "127.0.0.1"));
-        assert!(may("localhost", Chosen::ByMembers, "127.0.0.1") && may("::1", Chosen::ByMembers, "::1"));
+        assert!(!may_connect("idp.example.com", HostOrigin::ByMembers, "127.0.0.1"));
+        assert!(
+            may_connect("localhost", HostOrigin::ByMembers, "127.0.0.1")
+                && may_connect("::1", HostOrigin::ByMembers, "::1")
+        );
     }
 
     #[test]
     fn allowed_addresses_are_used_and_rejected_addresses_reported() {
         let addresses = ["10.0.0.1", "203.0.113.7"].map(|ip| SocketAddr::new(ip.parse().unwrap(), 443));
         assert_eq!(
-            allowed_addresses("a", Chosen::ByIssuer, addresses.into_iter()).unwrap(),
+            allowed_addresses("a", HostOrigin::ByIssuer, addresses.into_iter()).unwrap(),
             addresses[1..]
         );
-        let why = allowed_addresses("a", Chosen::ByIssuer, addresses.into_iter().take(1)).unwrap_err();
+        let why = allowed_addresses("a", HostOrigin::ByIssuer, addresses.into_iter().take(1)).unwrap_err();
         assert_eq!(
             why,
             "a resolves to 10.0.0.1, and fetching keys from that address is not allowed"
         );
-        assert!(allowed_addresses("a", Chosen::ByMembers, std::iter::empty()).is_err());
+        assert!(allowed_addresses("a", HostOrigin::ByMembers, std::iter::empty()).is_err());
     }
 }

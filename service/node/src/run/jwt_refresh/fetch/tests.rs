@@ -48,7 +48,7 @@ impl Server {
     /// Like the Kubernetes API server, this server rejects a client that does not accept the key set media type
     /// (`pkg/routes/openidmetadata.go` in kubernetes/kubernetes). It also compresses the response if the client
     /// specifies no encoding, as RFC 9110 section 12.5.3 allows.
-    async fn answer(&self, head: &str, body: &[u8]) -> String {
+    async fn respond_once(&self, head: &str, body: &[u8]) -> String {
         let (stream, _) = self.listener.accept().await.unwrap();
         let Ok(mut stream) = self.acceptor.accept(stream).await else {
             return String::new();
@@ -70,19 +70,19 @@ impl Server {
     }
 
     async fn fetch(&self, url: &str, head: &str, body: &[u8]) -> (Result<Value, Failure>, String) {
-        let fetcher = Fetcher::trusting(&bundle(&self.authority.to_pem())).unwrap();
-        tokio::join!(fetcher.get(url, Chosen::ByMembers), self.answer(head, body))
+        let fetcher = Fetcher::from_bundle(&bundle(&self.authority.to_pem())).unwrap();
+        tokio::join!(fetcher.get(url, HostOrigin::ByMembers), self.respond_once(head, body))
     }
 
-    async fn refused(&self, head: &str, body: &[u8]) -> String {
+    async fn fetch_error(&self, head: &str, body: &[u8]) -> String {
         let url = self.url("localhost");
         let error = self.fetch(&url, head, body).await.0.unwrap_err().why;
         error.strip_prefix(&format!("{url}: ")).unwrap_or(&error).to_owned()
     }
 }
 
-fn bundle(text: &str) -> Bundle {
-    Bundle {
+fn bundle(text: &str) -> IssuerCaBundle {
+    IssuerCaBundle {
         name: "b".into(),
         text: text.into(),
     }
@@ -117,7 +117,7 @@ async fn ca_certificate_used_by_server_gets_helpful_error() {
         listener: TcpListener::bind("127.0.0.1:0").await.unwrap(),
         acceptor,
     };
-    let why = server.refused("200 OK", b"{}").await;
+    let why = server.fetch_error("200 OK", b"{}").await;
     assert!(
         why.contains("CA:TRUE") && why.contains("add that CA to the bundle"),
         "{why}"
@@ -128,9 +128,12 @@ async fn ca_certificate_used_by_server_gets_helpful_error() {
 async fn untrusted_servers_receive_no_request() {
     let server = Server::new().await;
     let other = Server::new().await.authority.to_pem();
-    let fetcher = Fetcher::trusting(&bundle(&other)).unwrap();
+    let fetcher = Fetcher::from_bundle(&bundle(&other)).unwrap();
     let url = server.url("localhost");
-    let (error, request) = tokio::join!(fetcher.get(&url, Chosen::ByMembers), server.answer("200 OK", b"{}"));
+    let (error, request) = tokio::join!(
+        fetcher.get(&url, HostOrigin::ByMembers),
+        server.respond_once("200 OK", b"{}")
+    );
     let error = error.unwrap_err().why;
     assert!(
         error.starts_with(&format!("{url}: TLS: invalid peer certificate")),
@@ -149,9 +152,9 @@ async fn untrusted_servers_receive_no_request() {
 #[tokio::test]
 async fn internal_addresses_chosen_by_issuer_are_rejected() {
     let server = Server::new().await;
-    let fetcher = Fetcher::trusting(&bundle(&server.authority.to_pem())).unwrap();
+    let fetcher = Fetcher::from_bundle(&bundle(&server.authority.to_pem())).unwrap();
     let url = server.url("localhost");
-    let error = fetcher.get(&url, Chosen::ByIssuer).await.unwrap_err().why;
+    let error = fetcher.get(&url, HostOrigin::ByIssuer).await.unwrap_err().why;
     assert!(
         error.contains("fetching keys from that address is not allowed"),
         "{error}"
@@ -165,9 +168,11 @@ async fn internal_addresses_chosen_by_issuer_are_rejected() {
 #[tokio::test]
 async fn redirects_and_invalid_responses_are_rejected() {
     let server = Server::new().await;
-    let moved = server.refused("302 Found\r\nlocation: https://localhost/", b"").await;
+    let moved = server
+        .fetch_error("302 Found\r\nlocation: https://localhost/", b"")
+        .await;
     assert_eq!(moved, "status 302 Found; redirects are not followed");
-    assert_eq!(server.refused("404 Not Found", b"{}").await, "status 404 Not Found");
+    assert_eq!(server.fetch_error("404 Not Found", b"{}").await, "status 404 Not Found");
     let busy = server
         .fetch(
             &server.url("localhost"),
@@ -181,30 +186,32 @@ async fn redirects_and_invalid_responses_are_rejected() {
     let busy = server.fetch(&server.url("localhost"), date, b"").await.0;
     assert_eq!(busy.unwrap_err().retry_after, Some(Duration::from_secs(120)));
     assert_eq!(
-        server.refused("200 OK", &[b' '; MAX_BODY + 1]).await,
+        server.fetch_error("200 OK", &[b' '; MAX_BODY + 1]).await,
         "the response exceeds the limit of 1048576 bytes"
     );
     let head = format!("200 OK\r\nx: {}", "x".repeat(4 * MAX_HEAD));
-    assert!(!server.refused(&head, b"{}").await.is_empty());
+    assert!(!server.fetch_error(&head, b"{}").await.is_empty());
     assert!(
         server
-            .refused("200 OK", b"<html>")
+            .fetch_error("200 OK", b"<html>")
             .await
             .starts_with("the response is not valid JSON")
     );
-    let twice = server.refused("200 OK", br#"{"jwks_uri":"a","jwks_uri":"b"}"#).await;
+    let twice = server
+        .fetch_error("200 OK", br#"{"jwks_uri":"a","jwks_uri":"b"}"#)
+        .await;
     assert!(twice.contains("duplicate member"), "{twice}");
-    let cut = server.refused("200 OK\r\ncontent-length: 10", b"{}").await;
+    let cut = server.fetch_error("200 OK\r\ncontent-length: 10", b"{}").await;
     assert!(!cut.is_empty());
 }
 
 #[tokio::test]
 async fn fetches_time_out() {
     let server = Server::new().await;
-    let mut fetcher = Fetcher::trusting(&bundle(&server.authority.to_pem())).unwrap();
+    let mut fetcher = Fetcher::from_bundle(&bundle(&server.authority.to_pem())).unwrap();
     fetcher.timeout = Duration::from_millis(100);
     let url = server.url("localhost");
-    let error = fetcher.get(&url, Chosen::ByMembers).await.unwrap_err().why;
+    let error = fetcher.get(&url, HostOrigin::ByMembers).await.unwrap_err().why;
     assert_eq!(
         error,
         format!("{url}: no complete response within 100ms"),
@@ -220,19 +227,19 @@ async fn fetches_time_out() {
     // Discard the first connection, which is still in the listener's accept queue.
     drop(server.listener.accept().await);
     tokio::select! {
-        fetched = fetcher.get(&url, Chosen::ByMembers) => assert!(fetched.is_err()),
+        fetched = fetcher.get(&url, HostOrigin::ByMembers) => assert!(fetched.is_err()),
         () = drip => panic!("the client hung up without an answer"),
     }
 }
 
 #[test]
 fn only_https_urls_are_valid_targets() {
-    let target = Target::of("https://[::1]:8443/a?b=c").unwrap();
+    let target = Target::from_url("https://[::1]:8443/a?b=c").unwrap();
     assert_eq!((target.host.as_str(), target.port), ("::1", 8443));
     let request = target.request().unwrap();
     assert_eq!(request.uri().to_string(), "/a?b=c");
     assert_eq!(request.headers()["host"], "[::1]:8443");
-    assert_eq!(Target::of("https://idp.example.com").unwrap().port, 443);
+    assert_eq!(Target::from_url("https://idp.example.com").unwrap().port, 443);
     for url in [
         "http://a/",
         "a",
@@ -244,7 +251,7 @@ fn only_https_urls_are_valid_targets() {
         "ftp://a",
         "",
     ] {
-        assert!(Target::of(url).is_err(), "{url}");
+        assert!(Target::from_url(url).is_err(), "{url}");
     }
 }
 
@@ -255,7 +262,7 @@ fn bundle_without_valid_certificates_is_rejected() {
         "nonsense",
         "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
     ] {
-        let error = Fetcher::trusting(&bundle(text)).map(|_| ()).unwrap_err();
+        let error = Fetcher::from_bundle(&bundle(text)).map(|_| ()).unwrap_err();
         assert!(error.starts_with(r#"the CA bundle "b" cannot be used"#), "{error}");
     }
 }

@@ -7,7 +7,7 @@ use super::*;
 /// Sends a request on a new connection. Returns the caller ID that the server echoed, and the kind of handshake.
 async fn ask(server: &Server, config: &ClientConfig) -> (String, HandshakeKind) {
     let mut stream = server.connect_with(config.clone()).await.unwrap();
-    let text = one(&mut stream, "GET / HTTP/1.1\r\n\r\n").await;
+    let text = round_trip(&mut stream, "GET / HTTP/1.1\r\n\r\n").await;
     let kind = stream.get_ref().1.handshake_kind().unwrap();
     (text.rsplit(' ').next().unwrap().to_owned(), kind)
 }

@@ -11,31 +11,31 @@ async fn sessions_have_soft_and_hard_limits() {
     };
     let server = serve_with(limits, Duration::from_secs(60)).await;
     let mut first = server.connect(None, b"http/1.1").await.unwrap();
-    one(&mut first, "GET / HTTP/1.1\r\n\r\n").await;
+    round_trip(&mut first, "GET / HTTP/1.1\r\n\r\n").await;
     let mut second = server.connect(None, b"http/1.1").await.unwrap();
     assert!(
         server.connect(None, b"http/1.1").await.is_err(),
         "dropped above the hard limit"
     );
     second.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
-    let text = rest(&mut second).await;
+    let text = read_until_closed(&mut second).await;
     assert!(
         text.starts_with("HTTP/1.1 503 SERVICE_UNAVAILABLE\r\n") && text.contains("SessionCapExhausted"),
         "{text}"
     );
     assert!(text.contains("retry-after: 1\r\n"), "{text}");
-    one(&mut first, "GET / HTTP/1.1\r\n\r\n").await;
+    round_trip(&mut first, "GET / HTTP/1.1\r\n\r\n").await;
     let counts = server.interface.counts();
     assert_eq!(
         (counts.peak, counts.opened, counts.surplus, counts.dropped),
         (2, 1, 1, 1)
     );
     // New sessions are accepted again.
-    server.counts(|counts| counts.active == 1).await;
+    server.wait_for_counts(|counts| counts.active == 1).await;
     drop(first);
-    server.counts(|counts| counts.active == 0).await;
+    server.wait_for_counts(|counts| counts.active == 0).await;
     let mut third = server.connect(None, b"http/1.1").await.unwrap();
-    one(&mut third, "GET / HTTP/1.1\r\n\r\n").await;
+    round_trip(&mut third, "GET / HTTP/1.1\r\n\r\n").await;
 }
 
 #[tokio::test]
@@ -47,7 +47,7 @@ async fn failed_tls_handshakes_are_counted() {
     let _ = stream.read_to_end(&mut bytes).await;
     assert!(!bytes.starts_with(b"HTTP"), "{bytes:?}");
     server
-        .counts(|counts| counts.handshake == 1 && counts.active == 0)
+        .wait_for_counts(|counts| counts.handshake == 1 && counts.active == 0)
         .await;
 }
 
@@ -83,25 +83,25 @@ async fn idle_sessions_are_closed_but_busy_sessions_are_not() {
     let mut slow_head = server.connect(None, b"http/1.1").await.unwrap();
     slow_head.write_all(b"GET / HTTP/1.1\r\nx: ").await.unwrap();
     let mut busy = server.connect(None, b"http/1.1").await.unwrap();
-    let text = one(&mut busy, "GET /slow HTTP/1.1\r\n\r\n").await;
+    let text = round_trip(&mut busy, "GET /slow HTTP/1.1\r\n\r\n").await;
     assert!(text.ends_with("GET /slow 0 nobody"), "{text}");
-    assert_eq!(rest(&mut silent).await, "");
-    assert_eq!(rest(&mut slow_head).await, "");
-    assert_eq!(rest(&mut busy).await, "");
-    server.counts(|counts| counts.active == 0).await;
+    assert_eq!(read_until_closed(&mut silent).await, "");
+    assert_eq!(read_until_closed(&mut slow_head).await, "");
+    assert_eq!(read_until_closed(&mut busy).await, "");
+    server.wait_for_counts(|counts| counts.active == 0).await;
 }
 
 #[tokio::test]
 async fn shutdown_lets_requests_finish() {
     let server = server().await;
     let mut idle = server.connect(None, b"http/1.1").await.unwrap();
-    one(&mut idle, "GET / HTTP/1.1\r\n\r\n").await;
+    round_trip(&mut idle, "GET / HTTP/1.1\r\n\r\n").await;
     let mut busy = server.connect(None, b"http/1.1").await.unwrap();
     busy.write_all(b"GET /slow HTTP/1.1\r\n\r\n").await.unwrap();
     tokio::time::sleep(Duration::from_millis(200)).await;
     server.stop.send(true).unwrap();
-    assert_eq!(rest(&mut idle).await, "");
-    assert!(rest(&mut busy).await.ends_with("GET /slow 0 nobody"));
+    assert_eq!(read_until_closed(&mut idle).await, "");
+    assert!(read_until_closed(&mut busy).await.ends_with("GET /slow 0 nobody"));
     timeout(Duration::from_secs(4), server.served).await.unwrap().unwrap();
     assert!(TcpStream::connect(server.address).await.is_err());
 }
@@ -220,6 +220,6 @@ async fn missing_body_does_not_delay_shutdown() {
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(61)).await;
     tokio::time::resume();
-    let text = rest(&mut stream).await;
+    let text = read_until_closed(&mut stream).await;
     assert!(text.starts_with("HTTP/1.1 408 REQUEST_TIMEOUT\r\n"), "{text}");
 }
