@@ -30,12 +30,12 @@ fn main() -> ExitCode {
     }
     let tests: [(&str, fn()); 30] = [
         (
-            "three_members_open_the_service_and_accept_a_contract",
+            "three_members_open_service_and_accept_contract",
             three_members_open_service_and_accept_contract,
         ),
-        ("a_contract_is_decided_once", contract_is_decided_only_once),
+        ("contract_is_decided_only_once", contract_is_decided_only_once),
         (
-            "one_rejection_ends_a_contract_proposal",
+            "single_rejection_rejects_contract_proposal",
             single_rejection_rejects_contract_proposal,
         ),
         (
@@ -47,29 +47,29 @@ fn main() -> ExitCode {
             scripts::d03_unusable_constitutions_are_refused,
         ),
         (
-            "d04_errors_name_the_defect_of_a_proposal",
+            "d04_errors_identify_proposal_defect",
             d04_errors_identify_proposal_defect,
         ),
         (
-            "d05_a_new_constitution_drops_open_proposals",
+            "d05_new_constitution_drops_open_proposals",
             scripts::d05_new_constitution_drops_open_proposals,
         ),
         ("d06_empty_actions_are_refused", d06_empty_actions_are_refused),
         (
-            "apply_gets_certificates_and_sets_keys",
+            "apply_can_request_certificates_and_set_keys",
             scripts::apply_can_request_certificates_and_set_keys,
         ),
         (
-            "limits_of_scripts_are_raised_by_vote",
+            "script_limits_can_be_raised_by_vote",
             scripts::script_limits_can_be_raised_by_vote,
         ),
         (
-            "d18_a_removed_members_ballot_is_ignored",
+            "d18_removed_member_ballot_is_ignored",
             d18_removed_member_ballot_is_ignored,
         ),
-        ("d19_a_failed_apply_is_recorded", d19_failed_apply_is_recorded),
+        ("d19_failed_apply_is_recorded", d19_failed_apply_is_recorded),
         (
-            "d20_an_acknowledgement_resolves_waiting_proposals",
+            "d20_acknowledgement_resolves_waiting_proposals",
             d20_acknowledgement_resolves_waiting_proposals,
         ),
         (
@@ -80,25 +80,22 @@ fn main() -> ExitCode {
             "contracts_do_not_wait_for_withdrawn_invitations",
             contracts_do_not_wait_for_withdrawn_invitations,
         ),
+        ("delegation_resolves_open_proposals", delegation_resolves_open_proposals),
         (
-            "a_delegation_resolves_open_proposals",
-            delegation_resolves_open_proposals,
-        ),
-        (
-            "d39_scripts_see_the_time_of_the_request",
+            "d39_scripts_see_request_signing_time",
             scripts::d39_scripts_see_request_signing_time,
         ),
         (
-            "a_policy_is_replaced_from_a_date_on",
+            "policy_replacement_takes_effect_on_scheduled_date",
             policy_replacement_takes_effect_on_scheduled_date,
         ),
         (
-            "a_replaced_policy_accepts_no_kind_of_evidence",
+            "replacing_policy_clears_claims_of_all_evidence_kinds",
             replacing_policy_clears_claims_of_all_evidence_kinds,
         ),
-        ("a_party_goes_on_under_a_new_id", party_continues_under_new_id),
+        ("party_continues_under_new_id", party_continues_under_new_id),
         (
-            "a_contract_waits_seven_days_for_an_invited_member",
+            "contract_waits_seven_days_for_invited_member",
             contract_waits_seven_days_for_invited_member,
         ),
         (
@@ -131,7 +128,7 @@ fn main() -> ExitCode {
             removals::removal_cannot_let_one_member_recover_alone,
         ),
         (
-            "d41_an_endless_ballot_is_kept_and_counts_as_failed",
+            "d41_endless_ballot_is_recorded_and_counts_as_failed",
             scripts::d41_endless_ballot_is_recorded_and_counts_as_failed,
         ),
     ];

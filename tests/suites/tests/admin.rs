@@ -22,7 +22,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 async fn start(name: &str) -> Result<(Node, Consortium, String)> {
     let directory = scratch(name)?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
-    let consortium = Consortium::of(&keys)?;
+    let consortium = Consortium::from_keys(&keys)?;
     let admin = format!("127.0.0.1:{}", suites::reserve_port()?);
     let settings = Settings {
         admin: Some(admin.clone()),
@@ -30,7 +30,7 @@ async fn start(name: &str) -> Result<(Node, Consortium, String)> {
     };
     let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
     node.start().await?;
-    consortium.bring_to_life(&node).await?;
+    consortium.activate_and_open(&node).await?;
     Ok((node, consortium, admin))
 }
 
@@ -39,7 +39,7 @@ struct MetricsPage {
     series: BTreeMap<String, f64>,
 }
 
-impl Page {
+impl MetricsPage {
     async fn fetch(admin: &str) -> Result<Self> {
         let answer = Client::new().get(format!("http://{admin}/metrics")).send().await?;
         assert_eq!(answer.status(), 200);
@@ -138,9 +138,9 @@ fn check_name(series: &str, (family, kind): &(String, String)) {
 
 /// Waits for the first snapshot after the service opens, then returns the metrics. The snapshot's evidence is itself a
 /// transaction, so it affects the counts.
-async fn wait_for_first_snapshot(admin: &str) -> Result<Page> {
+async fn wait_for_first_snapshot(admin: &str) -> Result<MetricsPage> {
     for _ in 0..1_000 {
-        let page = Page::fetch(admin).await?;
+        let page = MetricsPage::fetch(admin).await?;
         if page.count("cgs_snapshots_total") == 1 {
             assert!(page.count("cgs_snapshot_last_seqno") > 1 && page.count("cgs_snapshot_bytes") > 1_000);
             assert_eq!(page.count("cgs_snapshot_failures_total"), 0);
@@ -154,7 +154,7 @@ async fn wait_for_first_snapshot(admin: &str) -> Result<Page> {
 #[tokio::test]
 async fn metrics_count_observed_events() -> Result<()> {
     let (mut node, consortium, admin) = start("figures").await?;
-    let before = after_the_first_snapshot(&admin).await?;
+    let before = wait_for_first_snapshot(&admin).await?;
     let member = node.api(Some(consortium.first()))?;
     for number in 1..=CONTRACTS {
         member
@@ -163,7 +163,7 @@ async fn metrics_count_observed_events() -> Result<()> {
             .expect_status(200)?;
     }
     node.api(None)?.get("/app/contracts").await?.expect_status(401)?;
-    let page = Page::fetch(&admin).await?;
+    let page = MetricsPage::fetch(&admin).await?;
     let grew = |name: &str| page.count(name) - before.count(name);
     assert_eq!(grew("cgs_transactions_total"), CONTRACTS);
     assert_eq!(grew("cgs_batch_transactions_sum"), CONTRACTS);
@@ -195,7 +195,7 @@ async fn metrics_count_observed_events() -> Result<()> {
     assert_eq!(page.count("cgs_resumes_total"), 0);
     node.stop().await?;
     node.start().await?;
-    assert_eq!(Page::fetch(&admin).await?.count("cgs_resumes_total"), 1);
+    assert_eq!(MetricsPage::fetch(&admin).await?.count("cgs_resumes_total"), 1);
     Ok(())
 }
 
@@ -253,12 +253,12 @@ async fn admin_listener_limits_connections() -> Result<()> {
     let mut surplus = TcpStream::connect(&admin).await?;
     let mut text = Vec::new();
     let _ = surplus.write_all(b"GET /livez HTTP/1.1\r\n\r\n").await;
-    let _ = tokio::time::timeout(SOON, surplus.read_to_end(&mut text)).await?;
+    let _ = tokio::time::timeout(WAIT_TIMEOUT, surplus.read_to_end(&mut text)).await?;
     assert_eq!(text, b"", "dropped without a word");
     drop(idle);
     let asked = Instant::now();
-    while Page::fetch(&admin).await.is_err() {
-        assert!(asked.elapsed() < SOON, "there is room again");
+    while MetricsPage::fetch(&admin).await.is_err() {
+        assert!(asked.elapsed() < WAIT_TIMEOUT, "there is room again");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     Ok(())
@@ -305,7 +305,10 @@ async fn d38_renewed_certificates_are_served_immediately_and_after_restart() -> 
     let api = node.api(None)?;
     let old = certificates(&node).await?;
     let before = std::fs::read_to_string(node.service_certificate())?;
-    assert_eq!(shown(&node, &node.service_certificate()).await?, old[1].1);
+    assert_eq!(
+        presented_certificate(&node, &node.service_certificate()).await?,
+        old[1].1
+    );
     let id = api.get("/node/network").await?.json()?["primary_id"]
         .as_str()
         .unwrap_or_default()
@@ -317,20 +320,20 @@ async fn d38_renewed_certificates_are_served_immediately_and_after_restart() -> 
     assert_eq!(service.public_key()?, old[0].1.public_key()?);
     let asked = Instant::now();
     while std::fs::read_to_string(node.service_certificate())? == before
-        || shown(&node, &node.service_certificate()).await? != endorsed
+        || presented_certificate(&node, &node.service_certificate()).await? != endorsed
     {
-        assert!(asked.elapsed() < SOON, "the new certificates are not shown");
+        assert!(asked.elapsed() < WAIT_TIMEOUT, "the new certificates are not shown");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert_eq!(std::fs::read_to_string(node.service_certificate())?, service.to_pem());
     let network = node.api(None)?.get("/node/network").await?.json()?;
     assert_eq!(network["service_certificate"], service.to_pem());
-    let page = Page::fetch(&admin).await?;
+    let page = MetricsPage::fetch(&admin).await?;
     let ends = page.get("cgs_certificate_expiry_timestamp_seconds{certificate=\"node\"}");
     assert_eq!(ends.to_string(), endorsed.not_after().to_string());
 
     node.stop().await?;
-    node.verify_ledger()?.succeeded("cgs ledger verify")?;
+    node.verify_ledger()?.expect_success("cgs ledger verify")?;
     node.start().await?;
     let [(_, resumed), (_, again)] = certificates(&node).await?;
     assert_eq!(resumed, service);
@@ -338,7 +341,7 @@ async fn d38_renewed_certificates_are_served_immediately_and_after_restart() -> 
         again != endorsed && again.not_before() >= now() - 360,
         "a start renews the certificate of the node"
     );
-    assert_eq!(shown(&node, &node.service_certificate()).await?, again);
+    assert_eq!(presented_certificate(&node, &node.service_certificate()).await?, again);
     Ok(())
 }
 
@@ -362,7 +365,10 @@ async fn first_sigterm_can_act_as_stop_notice() -> Result<()> {
     kill_process(pid, Signal::TERM)?;
     let told = Instant::now();
     while api.get("/node/state").await?.json()?["stop_notice"] != true {
-        assert!(told.elapsed() < SOON, "the node does not say that it is going to stop");
+        assert!(
+            told.elapsed() < WAIT_TIMEOUT,
+            "the node does not say that it is going to stop"
+        );
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     node.stop().await
@@ -412,6 +418,6 @@ fn each_outage_fires_only_its_own_alert() -> Result<()> {
         .env("CGS_BIN", cgs_binary())
         .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
         .env("PYTHONDONTWRITEBYTECODE", "1");
-    print!("{}", run(&mut command)?.succeeded("tests/alarms")?);
+    print!("{}", run(&mut command)?.expect_success("tests/alarms")?);
     Ok(())
 }

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::sidecar::near::Near;
+use crate::sidecar::near::MockJsonServer;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 use suites::{
-    Agent, Answer, Consortium, KeyFolder, Member, Node, Result, Settings, action, cgs_binary, open_service, run,
+    Agent, ApiResponse, Consortium, KeyFolder, Member, Node, Result, Settings, action, cgs_binary, open_service, run,
 };
 
 /// Host data of the allow-all container policy. Nodes need no evidence when this value is expected.
@@ -25,7 +25,7 @@ struct AgentFixture {
     consortium: Consortium,
 }
 
-impl Stage {
+impl AgentFixture {
     async fn start(name: &str) -> Result<Self> {
         let (directory, node, consortium) = open_service(name).await?;
         Ok(Self {
@@ -47,16 +47,16 @@ impl Stage {
     }
 }
 
-fn body_text(answer: &Answer) -> String {
+fn body_text(answer: &ApiResponse) -> String {
     String::from_utf8_lossy(&answer.body).into_owned()
 }
 
 /// Checks the status of an error response, and returns its error code.
-fn error_code(answer: Answer, status: u16) -> Result<Value> {
+fn error_code(answer: ApiResponse, status: u16) -> Result<Value> {
     Ok(answer.expect_status(status)?.json()?["error"]["code"].clone())
 }
 
-fn propose(agent: &Agent) -> Result<Answer> {
+fn propose(agent: &Agent) -> Result<ApiResponse> {
     agent.ask(
         "POST",
         "/proposals/create",
@@ -89,8 +89,8 @@ fn has_plain_key(directory: &Path) -> Result<bool> {
 async fn wait_until(what: &str, mut is_done: impl FnMut() -> Result<bool>) -> Result<()> {
     let started = Instant::now();
     while !is_done()? {
-        if started.elapsed() > WATCH_LIMIT {
-            return Err(format!("{what}: not within {WATCH_LIMIT:?}").into());
+        if started.elapsed() > WATCH_TIMEOUT {
+            return Err(format!("{what}: not within {WATCH_TIMEOUT:?}").into());
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
@@ -99,14 +99,14 @@ async fn wait_until(what: &str, mut is_done: impl FnMut() -> Result<bool>) -> Re
 
 #[tokio::test]
 async fn uploaded_identity_survives_restart_and_is_stored_encrypted() -> Result<()> {
-    let stage = Stage::set("agent-identity").await?;
+    let stage = AgentFixture::start("agent-identity").await?;
     let memory = stage.directory.join("memory");
     std::fs::create_dir(&memory)?;
     let memory_name = memory.display().to_string();
     let start = || stage.agent(&[], &[("XDG_RUNTIME_DIR", memory_name.as_str())]);
     let agent = start()?;
     let answer = agent.ask("GET", "/show", None)?.expect_status(500)?;
-    assert!(text_of(&answer).contains("Invoke /configure first"), "{answer:?}");
+    assert!(body_text(&answer).contains("Invoke /configure first"), "{answer:?}");
 
     let member = stage.consortium.first();
     agent.configure_member(&stage.node, member)?;
@@ -151,7 +151,7 @@ async fn uploaded_identity_survives_restart_and_is_stored_encrypted() -> Result<
     std::fs::create_dir(&memory)?;
     let agent = start()?;
     agent.ask("GET", "/show", None)?.expect_status(500)?;
-    agent.has_logged("configure the agent again")?;
+    agent.wait_for_log("configure the agent again")?;
     let other = &stage.consortium.members[1];
     agent.configure_member(&stage.node, other)?;
     assert_eq!(
@@ -164,8 +164,8 @@ async fn uploaded_identity_survives_restart_and_is_stored_encrypted() -> Result<
 
 #[tokio::test]
 async fn invalid_settings_are_rejected_and_change_nothing() -> Result<()> {
-    let stage = Stage::set("agent-settings").await?;
-    let agent = stage.agent_of_member(&[])?;
+    let stage = AgentFixture::start("agent-settings").await?;
+    let agent = stage.member_agent(&[])?;
     let shown = agent.ask("GET", "/show", None)?.json()?;
     let [first, second] = [&stage.consortium.members[0], &stage.consortium.members[1]];
     let file = |field: &str, path: &Path| format!("{field}=@{}", path.display());
@@ -222,15 +222,15 @@ async fn invalid_settings_are_rejected_and_change_nothing() -> Result<()> {
         let form: Vec<&str> = fields.iter().flat_map(|field| ["--form", field]).collect();
         let answer = agent.curl("/configure", &form)?.expect_status(400)?;
         assert!(
-            text_of(&answer).starts_with(expected),
+            body_text(&answer).starts_with(expected),
             "{fields:?}: {}",
-            text_of(&answer)
+            body_text(&answer)
         );
     }
     let answer = agent
         .ask("POST", "/configure", Some(&json!({"AuthMode": "LocalIdp"})))?
         .expect_status(400)?;
-    assert!(text_of(&answer).contains("multipart/form-data"), "{answer:?}");
+    assert!(body_text(&answer).contains("multipart/form-data"), "{answer:?}");
     assert_eq!(agent.ask("GET", "/show", None)?.json()?, shown);
     propose(&agent)?.expect_status(200)?;
     Ok(())
@@ -238,10 +238,10 @@ async fn invalid_settings_are_rejected_and_change_nothing() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn user_agent_gets_tokens_from_local_provider() -> Result<()> {
-    let stage = Stage::set("agent-user").await?;
+    let stage = AgentFixture::start("agent-user").await?;
     let claims = URL_SAFE_NO_PAD.encode(json!({"oid": "u1", "tid": "t1", "nonce": "n"}).to_string());
     let token = format!("e30.{claims}.c2ln");
-    let provider = Near::answering(&json!({"accessToken": token})).await?;
+    let provider = MockJsonServer::responding_with(&json!({"accessToken": token})).await?;
     let url = format!("http://127.0.0.1:{}/token", provider.port);
     let environment = [("LOCAL_IDP_ENDPOINT", url.as_str())];
     let agent = stage.agent(&[], &environment)?;
@@ -269,7 +269,7 @@ async fn user_agent_gets_tokens_from_local_provider() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn microsoft_token_is_refreshed_like_cgs_client() -> Result<()> {
-    let stage = Stage::set("agent-microsoft").await?;
+    let stage = AgentFixture::start("agent-microsoft").await?;
     let token = |exp: u64| {
         format!(
             "e30.{}.c2ln",
@@ -277,7 +277,9 @@ async fn microsoft_token_is_refreshed_like_cgs_client() -> Result<()> {
         )
     };
     let renewed = token(4_000_000_000);
-    let entra = Near::answering(&json!({"id_token": renewed, "refresh_token": "second", "access_token": "a"})).await?;
+    let entra =
+        MockJsonServer::responding_with(&json!({"id_token": renewed, "refresh_token": "second", "access_token": "a"}))
+            .await?;
     let cache = stage.directory.join("token_cache.json");
     let entry = |secret: &str| json!({"secret": secret, "home_account_id": "ana", "environment": "127.0.0.1", "client_id": "c"});
     let content =
@@ -316,8 +318,8 @@ async fn microsoft_token_is_refreshed_like_cgs_client() -> Result<()> {
 
 #[tokio::test]
 async fn rejects_cross_site_requests_and_missing_required_token() -> Result<()> {
-    let stage = Stage::set("agent-guards").await?;
-    let agent = stage.agent_of_member(&[])?;
+    let stage = AgentFixture::start("agent-guards").await?;
+    let agent = stage.member_agent(&[])?;
     let proposals = || agent.ask("GET", "/proposals", None)?.expect_status(200)?.json();
     let before = proposals()?;
     let body = json!({"actions": [action("enable_signing", &json!({"kid": "k"}))]}).to_string();
@@ -331,10 +333,10 @@ async fn rejects_cross_site_requests_and_missing_required_token() -> Result<()> 
     ] {
         for request in [&["--data", body.as_str()][..], &["--request", "GET"]] {
             let answer = agent.curl("/proposals/create", &[&["--header", header][..], request].concat())?;
-            assert_eq!(refusal(answer, 403)?, code, "{header}");
+            assert_eq!(error_code(answer, 403)?, code, "{header}");
         }
         let form = ["--header", header, "--form", "AuthMode=MsLogin"];
-        assert_eq!(refusal(agent.curl("/configure", &form)?, 403)?, code, "{header}");
+        assert_eq!(error_code(agent.curl("/configure", &form)?, 403)?, code, "{header}");
     }
     assert_eq!(proposals()?, before);
     drop(agent);
@@ -363,7 +365,7 @@ async fn rejects_cross_site_requests_and_missing_required_token() -> Result<()> 
         .args(["--token-file", &file, "--require-token"])
         .spawn()?;
     let ask = |header: &str| run(Command::new("curl").args(["--silent", "--include", "--header", header, &url]));
-    let answered = until("an answer", || {
+    let answered = wait_until("an answer", || {
         Ok(ask("x-none: 1")?.stdout.contains("AgentTokenMissing"))
     })
     .await;
@@ -383,7 +385,7 @@ async fn rejects_cross_site_requests_and_missing_required_token() -> Result<()> 
 
 #[tokio::test]
 async fn request_headers_select_another_service() -> Result<()> {
-    let stage = Stage::set("agent-services").await?;
+    let stage = AgentFixture::start("agent-services").await?;
     let keys = KeyFolder::generate(&stage.directory.join("other-keys"))?;
     let mut other = Node::prepare(&stage.directory.join("other"), keys.path(), Settings::on_free_port()?)?;
     other.start().await?;
@@ -398,7 +400,7 @@ async fn request_headers_select_another_service() -> Result<()> {
         .curl("/configure", &["--form", &identity[0], "--form", &identity[1]])?
         .expect_status(200)?;
     let answer = agent.ask("GET", "/network/show", None)?.expect_status(500)?;
-    assert!(text_of(&answer).contains("CCF endpoint is mandatory."), "{answer:?}");
+    assert!(body_text(&answer).contains("CCF endpoint is mandatory."), "{answer:?}");
 
     let headers = |node: &Node, certificate: &Node| {
         let pem = std::fs::read(certificate.service_certificate())?;
@@ -431,10 +433,10 @@ async fn request_headers_select_another_service() -> Result<()> {
     )?
     .expect_status(200)?;
     let answer = ask(headers(&other, &stage.node)?, "/network/show", &[])?;
-    assert_eq!(refusal(answer, 502)?, "ServiceNotProven");
+    assert_eq!(error_code(answer, 502)?, "ServiceNotProven");
     let endpoint = format!("x-ms-ccf-endpoint: {}", other.url());
     assert_eq!(
-        refusal(agent.curl("/network/show", &["--header", &endpoint])?, 400)?,
+        error_code(agent.curl("/network/show", &["--header", &endpoint])?, 400)?,
         "ServiceCertMissing"
     );
     Ok(())
@@ -442,12 +444,14 @@ async fn request_headers_select_another_service() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn agent_discovers_service_certificate() -> Result<()> {
-    let stage = Stage::set("agent-discovery").await?;
+    let stage = AgentFixture::start("agent-discovery").await?;
     let certificate = std::fs::read_to_string(stage.node.service_certificate())?;
     let payload =
         json!({"serviceCert": certificate, "constitutionDigest": "sha256:1", "jsappBundleDigest": "sha256:2"});
     let payload = STANDARD.encode(payload.to_string());
-    let node = Near::answering(&json!({"platform": "snp", "report": null, "reportDataPayload": payload})).await?;
+    let node =
+        MockJsonServer::responding_with(&json!({"platform": "snp", "report": null, "reportDataPayload": payload}))
+            .await?;
     let agent = stage.agent(&[], &[])?;
     let member = stage.consortium.first();
     let configure = |host_data: &str, constitution: &str, application: &str| {
@@ -479,9 +483,12 @@ async fn agent_discovers_service_certificate() -> Result<()> {
             ],
         )
     };
-    assert_eq!(refusal(configure(&"0".repeat(64), "", "")?, 502)?, "ServiceNotProven");
     assert_eq!(
-        refusal(configure(ALLOW_ALL, "sha256:2", "sha256:2")?, 502)?,
+        error_code(configure(&"0".repeat(64), "", "")?, 502)?,
+        "ServiceNotProven"
+    );
+    assert_eq!(
+        error_code(configure(ALLOW_ALL, "sha256:2", "sha256:2")?, 502)?,
         "ServiceNotProven"
     );
     agent.ask("GET", "/show", None)?.expect_status(500)?;
@@ -495,13 +502,13 @@ async fn agent_discovers_service_certificate() -> Result<()> {
 
 #[tokio::test]
 async fn agent_uses_identity_from_profile() -> Result<()> {
-    let stage = Stage::set("agent-profile").await?;
+    let stage = AgentFixture::start("agent-profile").await?;
     let member: &Member = stage.consortium.first();
     let profiles = stage.directory.join("agent/profiles");
     stage
         .node
         .log_in(&profiles, "ada", member, &[])?
-        .succeeded("cgs login")?;
+        .expect_success("cgs login")?;
     let agent = stage.agent(&["--profile", "ada"], &[])?;
     assert_eq!(
         agent.ask("GET", "/show", None)?.expect_status(200)?.json()?["memberId"],
@@ -511,6 +518,6 @@ async fn agent_uses_identity_from_profile() -> Result<()> {
     let answer = agent
         .curl("/configure", &["--form", "AuthMode=MsLogin"])?
         .expect_status(400)?;
-    assert!(text_of(&answer).contains("uses the profile ada"), "{answer:?}");
+    assert!(body_text(&answer).contains("uses the profile ada"), "{answer:?}");
     Ok(())
 }

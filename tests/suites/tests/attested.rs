@@ -2,7 +2,7 @@
 //! public, so the node can use it without SEV-SNP hardware.
 
 use serde_json::{Value, json};
-use suites::{API_VERSION, Consortium, Finished, KeyFolder, Node, Result, Settings, cgs, repository, scratch};
+use suites::{API_VERSION, Consortium, KeyFolder, Node, ProgramOutput, Result, Settings, cgs, repository, scratch};
 
 const HOST_DATA: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
 const NOT_VERIFIABLE: i32 = 12;
@@ -21,12 +21,12 @@ async fn open(name: &str, evidence: bool) -> Result<(Node, KeyFolder)> {
     };
     let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
     node.start().await?;
-    Consortium::of(&keys)?.bring_to_life(&node).await?;
+    Consortium::from_keys(&keys)?.activate_and_open(&node).await?;
     Ok((node, keys))
 }
 
 /// Runs `cgs login` as the first member.
-fn log_in(node: &Node, keys: &KeyFolder, profile: &str, more: &[&str]) -> Result<Finished> {
+fn log_in(node: &Node, keys: &KeyFolder, profile: &str, more: &[&str]) -> Result<ProgramOutput> {
     node.log_in(&node.directory().join("profiles"), profile, &keys.members()?[0], more)
 }
 
@@ -40,14 +40,14 @@ fn verify(node: &Node, profile: &str) -> Result<(i32, Value)> {
 #[tokio::test]
 async fn members_verify_evidence_before_sending_requests() -> Result<()> {
     let (node, keys) = open("attested", true).await?;
-    log_in(&node, &keys, "promised", &["--expect-host-data", HOST_DATA])?.succeeded("cgs login")?;
+    log_in(&node, &keys, "promised", &["--expect-host-data", HOST_DATA])?.expect_success("cgs login")?;
     let (code, assessment) = verify(&node, "promised")?;
     assert_eq!((code, &assessment["verdict"]), (0, &json!("verified")), "{assessment}");
 
     // Logging in again without `--expect-*` options keeps the previously expected claims.
-    log_in(&node, &keys, "promised", &[])?.succeeded("cgs login")?;
+    log_in(&node, &keys, "promised", &[])?.expect_success("cgs login")?;
     assert_eq!(verify(&node, "promised")?.0, 0);
-    log_in(&node, &keys, "promised", &["--replace"])?.succeeded("cgs login")?;
+    log_in(&node, &keys, "promised", &["--replace"])?.expect_success("cgs login")?;
     assert_eq!(verify(&node, "promised")?.0, NOT_VERIFIABLE);
 
     let refused = log_in(&node, &keys, "other", &["--expect-host-data", &"ab".repeat(32)])?;
@@ -57,7 +57,7 @@ async fn members_verify_evidence_before_sending_requests() -> Result<()> {
     );
 
     // Without an expected container policy, valid evidence alone is not enough to verify the service.
-    log_in(&node, &keys, "unknown", &[])?.succeeded("cgs login")?;
+    log_in(&node, &keys, "unknown", &[])?.expect_success("cgs login")?;
     let (code, assessment) = verify(&node, "unknown")?;
     assert_eq!(code, NOT_VERIFIABLE, "{assessment}");
     assert!(

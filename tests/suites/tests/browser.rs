@@ -24,6 +24,6 @@ fn web_ui_passes_browser_tests() -> Result<()> {
         .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
         .env("PYTHONDONTWRITEBYTECODE", "1");
     let done = run(command.arg(repository().join("tests/browser")))?;
-    print!("{}", done.succeeded("tests/browser")?);
+    print!("{}", done.expect_success("tests/browser")?);
     Ok(())
 }

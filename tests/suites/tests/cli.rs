@@ -6,9 +6,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
-use suites::{Finished, Result, cgs_binary, copy_directory, python, repository, run, scratch};
+use suites::{ProgramOutput, Result, cgs_binary, copy_directory, python, repository, run, scratch};
 
-fn cgs(arguments: &[&str]) -> Result<Finished> {
+fn cgs(arguments: &[&str]) -> Result<ProgramOutput> {
     run(Command::new(cgs_binary()).args(arguments))
 }
 
@@ -18,7 +18,7 @@ fn demo_runs_to_completion() -> Result<()> {
     let directory = scratch("demo")?;
     let started = Instant::now();
     let place = directory.display().to_string();
-    let said = cgs(&["demo", "--dir", &place])?.succeeded("cgs demo")?;
+    let said = cgs(&["demo", "--dir", &place])?.expect_success("cgs demo")?;
     println!("{said}\n{:.2} s", started.elapsed().as_secs_f64());
     let file = |name: &str| directory.join(name);
     let script = |name: &str| {
@@ -34,9 +34,9 @@ fn demo_runs_to_completion() -> Result<()> {
         .arg(file("receipts"))
         .arg("--service-cert")
         .arg(&service);
-    run(&mut ledger)?.succeeded("ledger.py")?;
+    run(&mut ledger)?.expect_success("ledger.py")?;
     let mut receipts = script("receipts.py");
-    run(receipts.arg(file("receipts")).arg("--service-cert").arg(&service))?.succeeded("receipts.py")?;
+    run(receipts.arg(file("receipts")).arg("--service-cert").arg(&service))?.expect_success("receipts.py")?;
     let mut token = script("id_token.py");
     token.arg(file("issued/token.txt")).arg(file("issued/jwks.json"));
     token.args([
@@ -44,20 +44,20 @@ fn demo_runs_to_completion() -> Result<()> {
         "api://cloud.example",
         "sepsis-early-warning",
     ]);
-    run(&mut token)?.succeeded("id_token.py")?;
+    run(&mut token)?.expect_success("id_token.py")?;
     let mut openssl = Command::new("openssl");
     openssl.args(["verify", "-verify_hostname", "sepsis.example", "-CAfile"]);
     openssl
         .arg(file("issued/authority.pem"))
         .arg(file("issued/certificate.pem"));
-    run(&mut openssl)?.succeeded("openssl verify")?;
+    run(&mut openssl)?.expect_success("openssl verify")?;
     Ok(())
 }
 
 #[test]
 fn ledger_verify_accepts_genuine_ledger_and_explains_tampering() -> Result<()> {
     let genuine = repository().join("tests/data/ccf-ledgers/cose_flipflop_service/ledger");
-    verify(&genuine)?.succeeded("cgs ledger verify")?;
+    verify(&genuine)?.expect_success("cgs ledger verify")?;
     let changed = scratch("changed-ledger")?;
     copy_directory(&genuine, &changed)?;
     let chunk = changed.join("ledger_15-46.committed");
@@ -72,6 +72,6 @@ fn ledger_verify_accepts_genuine_ledger_and_explains_tampering() -> Result<()> {
     Ok(())
 }
 
-fn verify(ledger: &Path) -> Result<Finished> {
+fn verify(ledger: &Path) -> Result<ProgramOutput> {
     cgs(&["ledger", "verify", &ledger.display().to_string()])
 }

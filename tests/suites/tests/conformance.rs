@@ -22,7 +22,7 @@ async fn responses_match_azure_cgs() -> Result<()> {
     let directory = scratch("conformance")?;
     let kit = repository().join("tests/conformance");
     let keys = directory.join("keys");
-    run(Command::new(python()).arg(kit.join("make_keys.py")).arg(&keys))?.succeeded("make_keys.py")?;
+    run(Command::new(python()).arg(kit.join("make_keys.py")).arg(&keys))?.expect_success("make_keys.py")?;
     let keys = KeyFolder::existing(&keys);
     let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;
     node.start().await?;
@@ -33,13 +33,13 @@ async fn responses_match_azure_cgs() -> Result<()> {
     });
     std::fs::write(&target, info.to_string())?;
     let exchanges = directory.join("run");
-    play(&kit, &target, &exchanges)?;
+    run_scenario(&kit, &target, &exchanges)?;
     let report = compare(&kit, &exchanges)?;
     std::fs::write(directory.join("report.txt"), &report)?;
     assert!(
-        !node.has_ended()?,
+        !node.has_exited()?,
         "the node did not survive the scenario:\n{}",
-        node.log_end()
+        node.log_tail()
     );
 
     let scores = scores(&report)?;
@@ -59,7 +59,7 @@ fn run_scenario(kit: &Path, target: &Path, out: &Path) -> Result<()> {
     let finished = run(command.arg("--out").arg(out))?;
     // Exit code 2 means that the scenario stopped early. The comparison then lists the missing exchanges.
     if finished.code != 0 && finished.code != 2 {
-        finished.succeeded("run.py")?;
+        finished.expect_success("run.py")?;
     }
     Ok(())
 }

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use suites::{
-    API_VERSION, Api, Consortium, Dice, KeyFolder, Node, Result, Settings, chunks, python, repository, run, scratch,
+    API_VERSION, Api, Consortium, KeyFolder, Node, Result, SeededRng, Settings, chunks, python, repository, run,
+    scratch,
 };
 use tokio::task::JoinSet;
 
@@ -33,24 +34,24 @@ struct ExpectedContract {
     open: Option<Value>,
 }
 
-type ExpectedContracts = BTreeMap<String, Known>;
+type ExpectedContracts = BTreeMap<String, ExpectedContract>;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn d40_acknowledged_writes_survive_sigkill() -> Result<()> {
-    let mut dice = Dice::roll()?;
+    let mut dice = SeededRng::roll()?;
     let directory = scratch("crash")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
-    let consortium = Consortium::of(&keys)?;
+    let consortium = Consortium::from_keys(&keys)?;
     let settings = Settings {
         chunk_size: TINY_CHUNK.to_owned(),
         ..Settings::on_free_port()?
     };
     let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
     node.start().await?;
-    consortium.bring_to_life(&node).await?;
+    consortium.activate_and_open(&node).await?;
 
     let kills: u64 = std::env::var("CGS_KILLS").ok().map_or(Ok(KILLS), |text| text.parse())?;
-    let mut book = Book::new();
+    let mut book = ExpectedContracts::new();
     let mut killed = 0;
     let mut round = 0;
     while killed < kills {
@@ -68,13 +69,13 @@ async fn d40_acknowledged_writes_survive_sigkill() -> Result<()> {
             killed += kill_during_resume(&mut node, &mut dice).await?;
         }
         node.start().await?;
-        settle(&node, &consortium, &mut book, round).await?;
+        reconcile_after_restart(&node, &consortium, &mut book, round).await?;
         round += 1;
         if round % ROUNDS_PER_VERIFICATION == 0 {
-            node.verify_ledger()?.succeeded("cgs ledger verify")?;
+            node.verify_ledger()?.expect_success("cgs ledger verify")?;
         }
     }
-    node.verify_ledger()?.succeeded("cgs ledger verify")?;
+    node.verify_ledger()?.expect_success("cgs ledger verify")?;
     let answered = book.values().filter(|known| known.answered.is_some()).count();
     println!("{killed} kills, {round} rounds under load, {answered} contracts, all there");
     assert!(
@@ -93,10 +94,10 @@ async fn d40_acknowledged_writes_survive_sigkill() -> Result<()> {
 /// during a request.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kill_before_opening_loses_no_acknowledged_request() -> Result<()> {
-    let mut dice = Dice::roll()?;
+    let mut dice = SeededRng::roll()?;
     let directory = scratch("crash-before-open")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
-    let consortium = Consortium::of(&keys)?;
+    let consortium = Consortium::from_keys(&keys)?;
     let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;
     node.start().await?;
 
@@ -135,24 +136,24 @@ async fn kill_before_opening_loses_no_acknowledged_request() -> Result<()> {
         .await?
         .expect_status(200)?;
     node.stop().await?;
-    node.verify_ledger()?.succeeded("cgs ledger verify")?;
+    node.verify_ledger()?.expect_success("cgs ledger verify")?;
     verify_with_python(&node)
 }
 
-async fn restart(node: &mut Node, dice: &mut Dice) -> Result<()> {
+async fn restart(node: &mut Node, dice: &mut SeededRng) -> Result<()> {
     node.kill()?;
     kill_during_resume(node, dice).await?;
     node.start().await
 }
 
 /// Starts the node and kills it during startup, up to three times. Returns the number of kills.
-async fn kill_during_resume(node: &mut Node, dice: &mut Dice) -> Result<u64> {
+async fn kill_during_resume(node: &mut Node, dice: &mut SeededRng) -> Result<u64> {
     let times = 1 + dice.below(3);
     for _ in 0..times {
         node.spawn()?;
         tokio::time::sleep(dice.millis(0, 150)).await;
-        if node.has_ended()? {
-            return Err(format!("the node refused to resume:\n{}", node.log_end()).into());
+        if node.has_exited()? {
+            return Err(format!("the node refused to resume:\n{}", node.log_tail()).into());
         }
         node.kill()?;
     }
@@ -172,7 +173,12 @@ async fn wait_for_chunk_close(node: &Node) -> Result<()> {
     Ok(())
 }
 
-fn start_writers(node: &Node, consortium: &Consortium, book: &Book, round: u64) -> Result<JoinSet<Result<Book>>> {
+fn start_writers(
+    node: &Node,
+    consortium: &Consortium,
+    book: &ExpectedContracts,
+    round: u64,
+) -> Result<JoinSet<Result<ExpectedContracts>>> {
     let mut writing = JoinSet::new();
     for writer in 0..WRITERS {
         let member = &consortium.members[writer % consortium.members.len()];
@@ -187,8 +193,13 @@ fn start_writers(node: &Node, consortium: &Consortium, book: &Book, round: u64) 
 
 /// Writes contracts on one connection until a request gets no response. Every third write updates the previous
 /// contract, and the other writes create new contracts.
-async fn write(api: Api, own: String, last: Option<(String, Known)>, round: u64) -> Result<Book> {
-    let mut book = Book::from_iter(last.clone());
+async fn write(
+    api: Api,
+    own: String,
+    last: Option<(String, ExpectedContract)>,
+    round: u64,
+) -> Result<ExpectedContracts> {
+    let mut book = ExpectedContracts::from_iter(last.clone());
     let mut last = last.and_then(|(id, known)| Some((id, known.answered?.0)));
     for count in 0..WRITES_PER_ROUND {
         let data = json!({"round": round, "count": count, "text": "x".repeat(300)});
@@ -210,7 +221,7 @@ async fn write(api: Api, own: String, last: Option<(String, Known)>, round: u64)
             .ok_or("an answer without its transaction id")?;
         book.insert(
             id.clone(),
-            Known {
+            ExpectedContract {
                 answered: Some((version.clone(), data)),
                 open: None,
             },
@@ -221,7 +232,12 @@ async fn write(api: Api, own: String, last: Option<(String, Known)>, round: u64)
 }
 
 /// After a restart, checks every contract written in this round, and determines which unacknowledged writes persisted.
-async fn reconcile_after_restart(node: &Node, consortium: &Consortium, book: &mut Book, round: u64) -> Result<()> {
+async fn reconcile_after_restart(
+    node: &Node,
+    consortium: &Consortium,
+    book: &mut ExpectedContracts,
+    round: u64,
+) -> Result<()> {
     let api = node.api(Some(consortium.first()))?;
     let this_round = format!("-{round:04}-");
     let touched = book
@@ -250,7 +266,7 @@ async fn list(api: &Api) -> Result<BTreeSet<String>> {
 }
 
 /// Checks that a contract contains the data from its last acknowledged write or from a later unacknowledged write.
-async fn check_contract(api: &Api, id: &str, known: &mut Known) -> Result<()> {
+async fn check_contract(api: &Api, id: &str, known: &mut ExpectedContract) -> Result<()> {
     let answer = api.post(&format!("/app/contracts/{id}")).await?;
     let open = known.open.take();
     if answer.status == 404 {
@@ -283,10 +299,10 @@ async fn check_contract(api: &Api, id: &str, known: &mut Known) -> Result<()> {
 
 /// Checks the contracts over several connections, and returns them with the outcome of each unacknowledged write
 /// resolved.
-async fn check(node: &Node, consortium: &Consortium, contracts: Book) -> Result<Book> {
+async fn check(node: &Node, consortium: &Consortium, contracts: ExpectedContracts) -> Result<ExpectedContracts> {
     let mut readers = JoinSet::new();
-    let mut checked = Book::new();
-    let contracts: Vec<(String, Known)> = contracts.into_iter().collect();
+    let mut checked = ExpectedContracts::new();
+    let contracts: Vec<(String, ExpectedContract)> = contracts.into_iter().collect();
     for part in contracts.chunks(contracts.len().div_ceil(READERS).max(1)) {
         let api = node.api(Some(consortium.first()))?;
         let mut part = part.to_vec();
@@ -307,6 +323,6 @@ fn verify_with_python(node: &Node) -> Result<()> {
     let script = repository().join("tests/interop/ledger.py");
     let mut command = Command::new(python());
     let finished = run(command.arg(script).arg(node.ledger()).arg("--secret-chain"))?;
-    finished.succeeded("tests/interop/ledger.py")?;
+    finished.expect_success("tests/interop/ledger.py")?;
     Ok(())
 }

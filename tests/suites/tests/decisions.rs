@@ -11,7 +11,7 @@ use suites::{Consortium, KeyFolder, Node, Result, Settings, World, action, scrat
 async fn start(name: &str) -> Result<(Node, Consortium)> {
     let directory = scratch(name)?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
-    let consortium = Consortium::of(&keys)?;
+    let consortium = Consortium::from_keys(&keys)?;
     let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;
     node.start().await?;
     Ok((node, consortium))
@@ -47,7 +47,7 @@ async fn d17_accepted_member_can_read_but_not_write() -> Result<()> {
 #[tokio::test]
 async fn d22_historical_query_succeeds_on_first_request() -> Result<()> {
     let (node, consortium) = start("d22").await?;
-    consortium.bring_to_life(&node).await?;
+    consortium.activate_and_open(&node).await?;
     let contract = json!({"contractId": "c", "contract": {"data": "x"}});
     let proposal = consortium
         .pass(&node.api(None)?, &[action("set_contract", &contract)])
@@ -80,7 +80,7 @@ async fn d29_clients_read_policies_set_by_older_sidecars() -> Result<()> {
         let data = json!({"type": "add", "claims": {"x-ms-sevsnpvm-hostdata": old}});
         let old = format!("/app/contracts/c/{old}");
         let new = format!("/app/contracts/c/{new}");
-        let body = world.room.asks(&data)?.to_string().into_bytes();
+        let body = world.room.full_request(&data)?.to_string().into_bytes();
         sidecar
             .send(Method::POST, &old, "application/json", body)
             .await?
@@ -113,10 +113,10 @@ async fn d29_clients_read_policies_set_by_older_sidecars() -> Result<()> {
 #[tokio::test]
 async fn d35_state_directory_is_owner_only() -> Result<()> {
     let (node, consortium) = start("d35").await?;
-    consortium.bring_to_life(&node).await?;
+    consortium.activate_and_open(&node).await?;
     let state = node.directory().join("ledger.state");
     assert!(
-        for_the_owner_only(&state)? >= 3,
+        assert_owner_only(&state)? >= 3,
         "the state directory holds keys, secrets and a log"
     );
     for file in std::fs::read_dir(node.ledger())? {

@@ -11,11 +11,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use company::{CLIENT, Company};
+use company::{CLIENT_ID, MockProvider};
 use serde_json::{Value, json};
-use suites::{API_VERSION, Member, Node, Result, Running, cgs, cgs_binary, open_service, run};
+use suites::{API_VERSION, ChildGuard, Member, Node, Result, cgs, cgs_binary, open_service, run};
 
-use crate::sidecar::near::Near;
+use crate::sidecar::near::MockJsonServer;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -23,12 +23,12 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 struct Desk {
     directory: PathBuf,
     origin: String,
-    process: Running,
+    process: ChildGuard,
 }
 
 impl Desk {
     /// Starts a team portal that sends notifications about pending items to the webhook `hook`.
-    fn start(directory: &Path, origin: &str, hook: &Near) -> Result<Self> {
+    fn start(directory: &Path, origin: &str, hook: &MockJsonServer) -> Result<Self> {
         let log = File::create(directory.join("desk.log"))?;
         let process = Command::new(cgs_binary())
             .arg("--profile-dir")
@@ -44,7 +44,7 @@ impl Desk {
         let mut desk = Self {
             directory: directory.to_path_buf(),
             origin: origin.to_owned(),
-            process: Running(process),
+            process: ChildGuard(process),
         };
         let started = Instant::now();
         while !desk
@@ -52,7 +52,7 @@ impl Desk {
             .get("/ready")
             .is_ok_and(|answer| answer.status == 200)
         {
-            if desk.process.0.try_wait()?.is_some() || started.elapsed() > START_LIMIT {
+            if desk.process.0.try_wait()?.is_some() || started.elapsed() > START_TIMEOUT {
                 let log = fs::read_to_string(directory.join("desk.log"))?;
                 return Err(format!("the desk does not answer:\n{log}").into());
             }
@@ -69,7 +69,7 @@ impl Desk {
         }
     }
 
-    fn sign_in(&self, company: &Company, person: &str) -> Result<Browser> {
+    fn sign_in(&self, company: &MockProvider, person: &str) -> Result<Browser> {
         let browser = self.browser(person);
         let sent = browser.get("/desk/sign-in?to=/ui/contracts")?;
         let back = company.sign_in(&sent.location, person);
@@ -136,7 +136,7 @@ impl Browser {
             .args(usual)
             .args(["--cookie-jar", &cookies, &url])
             .args(arguments);
-        let output = run(&mut command)?.succeeded(&format!("curl {path}"))?;
+        let output = run(&mut command)?.expect_success(&format!("curl {path}"))?;
         let (head, text) = output.split_once("\r\n\r\n").ok_or("an answer without a head")?;
         let status = head.split(' ').nth(1).ok_or("an answer without a status")?;
         let location = head.lines().find_map(|line| line.strip_prefix("location: "));
@@ -149,7 +149,7 @@ impl Browser {
 }
 
 /// Writes the portal's configuration and TLS certificate, and returns the portal's origin.
-fn configure(directory: &Path, company: &Company) -> Result<String> {
+fn configure(directory: &Path, company: &MockProvider) -> Result<String> {
     let key = crypto::SigningKey::generate(crypto::Curve::P256)?;
     let now = i64::try_from(
         std::time::SystemTime::now()
@@ -173,7 +173,7 @@ fn configure(directory: &Path, company: &Company) -> Result<String> {
             "certificate_file": "desk_cert.pem",
             "key_file": "desk_privk.pem",
         },
-        "provider": {"issuer": company.issuer, "client_id": CLIENT},
+        "provider": {"issuer": company.issuer, "client_id": CLIENT_ID},
         "roles": {"draft": ["engineering"], "sign": ["legal"]},
         "two_people": ["votes", "proposals", "confirmations"],
     });
@@ -183,7 +183,8 @@ fn configure(directory: &Path, company: &Company) -> Result<String> {
 
 /// Returns the number of votes cast on a proposal.
 fn vote_count(profiles: &Path, proposal: &str) -> Result<u64> {
-    let shown = cgs(profiles, &["--output", "json", "proposal", "show", proposal])?.succeeded("cgs proposal show")?;
+    let shown =
+        cgs(profiles, &["--output", "json", "proposal", "show", proposal])?.expect_success("cgs proposal show")?;
     let shown: Value = serde_json::from_str(&shown)?;
     Ok(shown["proposal"]["ballotCount"]
         .as_u64()
@@ -204,15 +205,15 @@ fn log_in(profiles: &Path, node: &Node, me: &Member) -> Result<()> {
         "--member-cert",
         &certificate,
     ];
-    cgs(profiles, &[&login[..], &["--member-key", &key]].concat())?.succeeded("cgs login")?;
+    cgs(profiles, &[&login[..], &["--member-key", &key]].concat())?.expect_success("cgs login")?;
     Ok(())
 }
 
 /// Waits for the webhook notification about a pending dual approval, and returns the notification item.
-fn wait_for_pending_approval(hook: &Near) -> Result<Value> {
+fn wait_for_pending_approval(hook: &MockJsonServer) -> Result<Value> {
     let started = Instant::now();
-    while started.elapsed() < START_LIMIT {
-        let messages = hook.asked();
+    while started.elapsed() < START_TIMEOUT {
+        let messages = hook.received_bodies();
         let mut items = messages
             .iter()
             .filter_map(|message| message["items"].as_array())
@@ -228,14 +229,14 @@ fn wait_for_pending_approval(hook: &Near) -> Result<Value> {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_users_sign_for_their_company_by_dual_approval() -> Result<()> {
     let (directory, node, consortium) = open_service("desk").await?;
-    let company = Company::start(&[("lea", &["legal"]), ("lou", &["legal"]), ("eve", &["engineering"])]).await;
-    let hook = Near::answering(&json!({})).await?;
+    let company = MockProvider::start(&[("lea", &["legal"]), ("lou", &["legal"]), ("eve", &["engineering"])]).await;
+    let hook = MockJsonServer::responding_with(&json!({})).await?;
     let origin = configure(&directory, &company)?;
     let profiles = directory.join("profiles");
     let me = consortium.first();
     log_in(&profiles, &node, me)?;
     let config = directory.join("desk.json").display().to_string();
-    cgs(&profiles, &["agent", "check", &config])?.succeeded("cgs agent check")?;
+    cgs(&profiles, &["agent", "check", &config])?.expect_success("cgs agent check")?;
 
     // The engineer writes a draft, and another member submits the proposal that the lawyers will vote on.
     let desk = Desk::start(&directory, &origin, &hook)?;
@@ -263,7 +264,7 @@ async fn two_users_sign_for_their_company_by_dual_approval() -> Result<()> {
     let lea = desk.sign_in(&company, "lea")?;
     let address = format!("/ui/proposals/{proposal}");
     for reader in [&eve, &lea] {
-        may_send_its_forms(reader, &address)?;
+        assert_visible_forms_are_permitted(reader, &address)?;
     }
     let page = lea.get(&address)?;
     let [token, seen, basis] = ["form_token", "seen", "basis"].map(|name| page.field(name));
@@ -288,8 +289,8 @@ async fn two_users_sign_for_their_company_by_dual_approval() -> Result<()> {
         "{}",
         own.text
     );
-    assert_eq!(votes(&profiles, &proposal)?, 0);
-    let told = second_signature(&hook)?;
+    assert_eq!(vote_count(&profiles, &proposal)?, 0);
+    let told = wait_for_pending_approval(&hook)?;
     assert_eq!(told["page"], format!("{origin}{}", asked.location), "{told:#}");
     assert_eq!(told["byName"], "lea of ada", "{told:#}");
     drop(desk);
@@ -305,7 +306,7 @@ async fn two_users_sign_for_their_company_by_dual_approval() -> Result<()> {
     let digest = request.field("digest")?;
     let signed = lou.post(&format!("{}/confirm", asked.location), &[("digest", &digest)])?;
     assert_eq!(signed.location, address, "{}", signed.text);
-    assert_eq!(votes(&profiles, &proposal)?, 1);
+    assert_eq!(vote_count(&profiles, &proposal)?, 1);
     assert_eq!(lou.get(&asked.location)?.status, 404);
 
     let record = lou.get("/desk/record?find=lou+signed")?.text;
@@ -318,12 +319,12 @@ async fn two_users_sign_for_their_company_by_dual_approval() -> Result<()> {
         "{record}"
     );
     let file = directory.join("desk/record.jsonl").display().to_string();
-    let verified = cgs(&profiles, &["agent", "verify", &file])?.succeeded("cgs agent verify-log")?;
+    let verified = cgs(&profiles, &["agent", "verify", &file])?.expect_success("cgs agent verify-log")?;
     assert!(verified.contains(&me.id), "{verified}");
 
-    two_people_confirm_a_rollback(&node, me, &desk.sign_in(&company, "lea")?, &lou).await?;
+    confirm_rollback_with_dual_approval(&node, me, &desk.sign_in(&company, "lea")?, &lou).await?;
     company.behaviour().groups.remove("lou");
-    is_out_with_the_next_step(&lou)
+    assert_removed_user_is_signed_out(&lou)
 }
 
 /// Checks that confirming a rollback needs dual approval. The portal requires dual approval for confirmations, but not

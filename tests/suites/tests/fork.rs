@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
-use suites::secrets::Secrets;
+use suites::secrets::LedgerSecrets;
 use suites::{Consortium, KeyFolder, Node, Result, Settings, cgs, chunks, copy_directory, open_service, scratch};
 
 mod witnessed;
@@ -21,10 +21,10 @@ const ROLLED_BACK: i32 = 11;
 async fn forked_copies_never_reuse_key_and_iv() -> Result<()> {
     let directory = scratch("fork")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
-    let consortium = Consortium::of(&keys)?;
+    let consortium = Consortium::from_keys(&keys)?;
     let mut original = Node::prepare(&directory.join("original"), keys.path(), Settings::on_free_port()?)?;
     original.start().await?;
-    consortium.bring_to_life(&original).await?;
+    consortium.activate_and_open(&original).await?;
     write(&original, &consortium, "before").await?;
     original.kill()?;
 
@@ -49,7 +49,7 @@ async fn forked_copies_never_reuse_key_and_iv() -> Result<()> {
     let share_key = keys.share_key()?;
     let mut used = BTreeMap::new();
     for (number, entries) in copies.iter().enumerate() {
-        let secrets = Secrets::recover(entries, &share_key)?;
+        let secrets = LedgerSecrets::recover(entries, &share_key)?;
         assert!(
             secrets.count() >= 3,
             "each of three starts draws a ledger secret, there are {}",
@@ -57,7 +57,7 @@ async fn forked_copies_never_reuse_key_and_iv() -> Result<()> {
         );
         for entry in entries.iter().skip(if number == 0 { 0 } else { common }) {
             secrets.open(entry)?;
-            let twin = used.insert((secrets.of(entry.seqno)?, entry.iv), entry.id());
+            let twin = used.insert((secrets.for_seqno(entry.seqno)?, entry.iv), entry.id());
             assert!(
                 twin.is_none(),
                 "{} is encrypted with the secret and IV of {twin:?}",
@@ -91,7 +91,7 @@ async fn start_with_stale_copy(name: &str) -> Result<(PathBuf, Node, Consortium)
     today.start().await?;
     today
         .log_in(&directory.join("profiles"), "here", consortium.first(), &[])?
-        .succeeded("cgs login")?;
+        .expect_success("cgs login")?;
     write(&today, &consortium, "today").await?;
     Ok((directory, today, consortium))
 }
@@ -106,18 +106,18 @@ fn prepare_stale_node(directory: &Path, today: &Node) -> Result<Node> {
 /// certificate. Only the pinned receipt in the member's profile distinguishes it from the real service.
 #[tokio::test]
 async fn d31_cli_rejects_rolled_back_service() -> Result<()> {
-    let (directory, mut today, consortium) = copied("rewind").await?;
+    let (directory, mut today, consortium) = start_with_stale_copy("rewind").await?;
     let profiles = directory.join("profiles");
-    let seen = cgs(&profiles, &["contract", "list", "--output", "json"])?.succeeded("cgs contract list")?;
+    let seen = cgs(&profiles, &["contract", "list", "--output", "json"])?.expect_success("cgs contract list")?;
     assert!(seen.contains("today-0"), "{seen}");
     // The pinned receipt remains valid while the real service continues, even across restarts.
     today.kill()?;
     today.start().await?;
-    let seen = cgs(&profiles, &["contract", "show", "today-0"])?.succeeded("cgs contract show")?;
+    let seen = cgs(&profiles, &["contract", "show", "today-0"])?.expect_success("cgs contract show")?;
     assert!(seen.contains("today-0"), "{seen}");
     today.kill()?;
 
-    let mut yesterday = earlier(&directory, &today)?;
+    let mut yesterday = prepare_stale_node(&directory, &today)?;
     // Start the copy as many times as the original, so that both are in the same view.
     yesterday.start().await?;
     yesterday.kill()?;
@@ -146,11 +146,11 @@ async fn d31_cli_rejects_rolled_back_service() -> Result<()> {
 /// The stale copy's ledger ends before the last transaction that the member saw.
 #[tokio::test]
 async fn d31_cli_rejects_truncated_copy() -> Result<()> {
-    let (directory, mut today, _) = copied("behind").await?;
+    let (directory, mut today, _) = start_with_stale_copy("behind").await?;
     let profiles = directory.join("profiles");
-    cgs(&profiles, &["contract", "list"])?.succeeded("cgs contract list")?;
+    cgs(&profiles, &["contract", "list"])?.expect_success("cgs contract list")?;
     today.kill()?;
-    let mut yesterday = earlier(&directory, &today)?;
+    let mut yesterday = prepare_stale_node(&directory, &today)?;
     yesterday.start().await?;
     let refused = cgs(&profiles, &["contract", "list"])?;
     assert_eq!(refused.code, ROLLED_BACK, "{refused:?}");
@@ -170,7 +170,7 @@ async fn node_directory_is_locked_against_second_process() -> Result<()> {
     assert!(
         refused.is_err_and(|why| why.to_string().contains("lock")),
         "{}",
-        second.log_end()
+        second.log_tail()
     );
     first.api(None)?.get("/node/network").await?.expect_status(200)?;
     Ok(())
@@ -191,7 +191,7 @@ async fn d35_startup_rejects_ledger_without_state_directory() -> Result<()> {
     assert!(
         started.is_err_and(|why| why.to_string().contains("Recover")),
         "{}",
-        node.log_end()
+        node.log_tail()
     );
     assert!(before == chunks::read(&node.ledger())?, "the ledger was touched");
     Ok(())
@@ -203,15 +203,15 @@ async fn d35_startup_rejects_ledger_without_state_directory() -> Result<()> {
 async fn ledger_secrets_are_never_stored_in_plaintext() -> Result<()> {
     let directory = scratch("secrets")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
-    let consortium = Consortium::of(&keys)?;
+    let consortium = Consortium::from_keys(&keys)?;
     let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;
     node.start().await?;
-    consortium.bring_to_life(&node).await?;
+    consortium.activate_and_open(&node).await?;
     node.kill()?;
     node.start().await?;
     write(&node, &consortium, "a").await?;
     node.stop().await?;
-    let secrets = Secrets::recover(&chunks::read(&node.ledger())?, &keys.share_key()?)?;
+    let secrets = LedgerSecrets::recover(&chunks::read(&node.ledger())?, &keys.share_key()?)?;
     assert!(secrets.count() >= 2);
     let files = files_below(node.directory())?;
     assert!(files.len() > 5, "a node leaves more than {} files", files.len());

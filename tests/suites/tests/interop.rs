@@ -5,8 +5,8 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use suites::{
-    API_VERSION, Consortium, Finished, KeyFolder, Node, Result, Settings, action, cgs_binary, copy_directory, python,
-    read_ledger_with_ccf, repository, run, run_with_ccf, scratch,
+    API_VERSION, Consortium, KeyFolder, Node, ProgramOutput, Result, Settings, action, cgs_binary, copy_directory,
+    python, read_ledger_with_ccf, repository, run, run_with_ccf, scratch,
 };
 
 /// Starts a node for a new service that is not yet open, and returns it with the members' keys.
@@ -26,13 +26,13 @@ fn script(name: &str) -> PathBuf {
 fn with_each_ccf(name: &str, arguments: &[&Path]) -> Result<Vec<String>> {
     run_with_ccf(name, arguments)?
         .into_iter()
-        .map(|finished| finished.succeeded(name))
+        .map(|finished| finished.expect_success(name))
         .collect()
 }
 
 #[tokio::test]
 async fn ccf_cose_sign1_and_curl_open_service() -> Result<()> {
-    let (node, keys) = fresh("interop-governance").await?;
+    let (node, keys) = start_unopened_service("interop-governance").await?;
     let programs = python().parent().map(Path::to_path_buf).unwrap_or_default();
     let mut command = Command::new(script("governance.sh"));
     command
@@ -40,7 +40,7 @@ async fn ccf_cose_sign1_and_curl_open_service() -> Result<()> {
         .arg(node.service_certificate())
         .arg(keys.path())
         .arg(programs);
-    run(&mut command)?.succeeded("tests/interop/governance.sh")?;
+    run(&mut command)?.expect_success("tests/interop/governance.sh")?;
     let info = node
         .api(None)?
         .get(&format!("/gov/service/info?{API_VERSION}"))
@@ -53,9 +53,9 @@ async fn ccf_cose_sign1_and_curl_open_service() -> Result<()> {
 /// Verifies the ledger after a rekey, a kill and a clean stop, and verifies receipts for every kind of transaction.
 #[tokio::test]
 async fn ccf_verifies_ledger_and_receipts() -> Result<()> {
-    let (mut node, keys) = fresh("interop-ledger").await?;
-    let consortium = Consortium::of(&keys)?;
-    consortium.bring_to_life(&node).await?;
+    let (mut node, keys) = start_unopened_service("interop-ledger").await?;
+    let consortium = Consortium::from_keys(&keys)?;
+    consortium.activate_and_open(&node).await?;
     let receipts = node.directory().join("receipts");
     std::fs::create_dir_all(&receipts)?;
 
@@ -81,9 +81,9 @@ async fn ccf_verifies_ledger_and_receipts() -> Result<()> {
 /// Covers COSE receipts both as the service returns them and with the attachments that `cgs` adds.
 #[tokio::test]
 async fn cose_receipts_verify_with_other_tools() -> Result<()> {
-    let (node, keys) = fresh("interop-cose").await?;
-    let consortium = Consortium::of(&keys)?;
-    consortium.bring_to_life(&node).await?;
+    let (node, keys) = start_unopened_service("interop-cose").await?;
+    let consortium = Consortium::from_keys(&keys)?;
+    consortium.activate_and_open(&node).await?;
     let receipts = node.directory().join("receipts");
     std::fs::create_dir_all(&receipts)?;
     let transactions = write(&node, &consortium, "cose").await?;
@@ -103,7 +103,7 @@ async fn cose_receipts_verify_with_other_tools() -> Result<()> {
             .arg("--profile-dir")
             .arg(&profiles)
             .args(line))?
-        .succeeded("cgs")
+        .expect_success("cgs")
     };
     let url = node.url().to_string();
     let login = ["login", "first", "--url", &url, "--service-cert"].map(std::ffi::OsStr::new);
@@ -183,7 +183,7 @@ fn check_ledger(node: &Node, receipts: &Path) -> Result<()> {
 fn verify_with_cgs(ledger: &Path) -> Result<(String, u64)> {
     let command = ["ledger", "verify", "--output", "json", "--strict"];
     let report: Value =
-        serde_json::from_str(&run(Command::new(cgs_binary()).args(command).arg(ledger))?.succeeded("cgs")?)?;
+        serde_json::from_str(&run(Command::new(cgs_binary()).args(command).arg(ledger))?.expect_success("cgs")?)?;
     assert_eq!(report["verified"], report["last"], "{report}");
     let last = report["last"]
         .as_str()
@@ -202,7 +202,7 @@ fn python_and_cgs_agree_on_ccf_ledgers() -> Result<()> {
     let ledgers = repository().join("tests/data/ccf-ledgers");
     for service in ["expired_service", "cose_flipflop_service"] {
         let ledger = ledgers.join(service).join("ledger");
-        let (last, signatures) = judged(&ledger)?;
+        let (last, signatures) = verify_with_cgs(&ledger)?;
         let expected = format!(": {last} transactions, {signatures} signatures, verified until {last}\n");
         for said in with_each_ccf("ledger.py", &[&ledger, Path::new("--deprecated")])? {
             assert!(said.ends_with(&expected), "{said}");
@@ -246,9 +246,9 @@ fn python_and_cgs_reject_modified_ccf_ledger() -> Result<()> {
 
 #[tokio::test]
 async fn curl_connects_with_http1_and_http2() -> Result<()> {
-    let (node, keys) = fresh("interop-curl").await?;
-    let consortium = Consortium::of(&keys)?;
-    consortium.bring_to_life(&node).await?;
+    let (node, keys) = start_unopened_service("interop-curl").await?;
+    let consortium = Consortium::from_keys(&keys)?;
+    consortium.activate_and_open(&node).await?;
     for (option, version) in [("--http1.1", "1.1"), ("--http2", "2")] {
         let said = curl(
             &node,
@@ -286,10 +286,10 @@ async fn curl_connects_with_http1_and_http2() -> Result<()> {
 }
 
 fn curl(node: &Node, member: Option<&Consortium>, options: &[&str], path: &str) -> Result<String> {
-    curl_may_fail(node, member, options, path)?.succeeded("curl")
+    curl_may_fail(node, member, options, path)?.expect_success("curl")
 }
 
-fn curl_may_fail(node: &Node, member: Option<&Consortium>, options: &[&str], path: &str) -> Result<Finished> {
+fn curl_may_fail(node: &Node, member: Option<&Consortium>, options: &[&str], path: &str) -> Result<ProgramOutput> {
     let mut command = Command::new("curl");
     command
         .args(["--silent", "--show-error", "--fail-with-body", "--cacert"])
@@ -307,8 +307,8 @@ fn curl_may_fail(node: &Node, member: Option<&Consortium>, options: &[&str], pat
 
 #[tokio::test]
 async fn openssl_handshake_succeeds_with_and_without_client_certificate() -> Result<()> {
-    let (node, keys) = fresh("interop-openssl").await?;
-    let consortium = Consortium::of(&keys)?;
+    let (node, keys) = start_unopened_service("interop-openssl").await?;
+    let consortium = Consortium::from_keys(&keys)?;
     let address = format!("127.0.0.1:{}", node.port());
     for version in ["-tls1_2", "-tls1_3"] {
         for member in [None, Some(consortium.first())] {
@@ -331,7 +331,7 @@ async fn openssl_handshake_succeeds_with_and_without_client_certificate() -> Res
                     .arg("-key")
                     .arg(&member.key_file);
             }
-            let said = run(&mut command)?.succeeded("openssl s_client")?;
+            let said = run(&mut command)?.expect_success("openssl s_client")?;
             assert!(said.contains("Verify return code: 0 (ok)"), "{version}: {said}");
         }
     }

@@ -77,7 +77,7 @@ async fn proposal_is_created_in_time_under_load() -> Result<()> {
     let answered = done.load(Ordering::Relaxed);
     println!("the slowest of {PROPOSALS} proposals took {slowest:?} beside {answered} other requests");
     assert!(answered > 1000, "{answered} requests are no load");
-    assert!(slowest < PROPOSAL_LIMIT, "{slowest:?}");
+    assert!(slowest < PROPOSAL_TIMEOUT, "{slowest:?}");
     Ok(())
 }
 
@@ -111,7 +111,7 @@ async fn hostile_ballots_do_not_block_other_members() -> Result<()> {
     let calm = create(&consortium, &api, "calm").await?;
     let mut hostile = JoinSet::new();
     for number in 0..HOSTILE_BALLOTS {
-        let (about, body) = HOSTILE[number % HOSTILE.len()];
+        let (about, body) = HOSTILE_SCRIPTS[number % HOSTILE_SCRIPTS.len()];
         let proposal = create(&consortium, &api, &format!("hostile-{number}")).await?;
         let path = ballot_path(&proposal, &consortium.members[1].id);
         let payload =
@@ -130,8 +130,8 @@ async fn hostile_ballots_do_not_block_other_members() -> Result<()> {
         .expect_status(200)?;
     let read = asked.elapsed();
     println!("beside {HOSTILE_BALLOTS} hostile ballots a vote took {vote:?}, a read {read:?}");
-    assert!(vote < VOTE_LIMIT, "{vote:?}");
-    assert!(read < VOTE_LIMIT, "{read:?}");
+    assert!(vote < VOTE_TIMEOUT, "{vote:?}");
+    assert!(read < VOTE_TIMEOUT, "{read:?}");
     let mut kept = 0;
     while let Some(finished) = hostile.join_next().await {
         let (about, answer) = finished?;
@@ -150,7 +150,7 @@ async fn hostile_ballots_do_not_block_other_members() -> Result<()> {
 async fn d41_ballot_exceeding_limit_counts_as_failed() -> Result<()> {
     let (node, consortium) = open("limits").await?;
     let api = node.api(None)?;
-    for (about, body) in HOSTILE {
+    for (about, body) in HOSTILE_SCRIPTS {
         let proposal = create(&consortium, &api, about).await?;
         let path = ballot_path(&proposal, &consortium.members[1].id);
         let payload =
@@ -166,7 +166,7 @@ async fn d41_ballot_exceeding_limit_counts_as_failed() -> Result<()> {
         consortium.accept(&api, 0, &proposal).await?;
         consortium.accept(&api, 2, &proposal).await?;
         assert!(
-            asked.elapsed() < VOTE_LIMIT,
+            asked.elapsed() < VOTE_TIMEOUT,
             "{about} was run again: {:?}",
             asked.elapsed()
         );

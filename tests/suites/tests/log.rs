@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
-use suites::{Consortium, Finished, Node, Result, World, action, audit_report, cgs, open_service};
+use suites::{Consortium, Node, ProgramOutput, Result, World, action, audit_report, cgs, open_service};
 
 /// Profile names, in the same order as the consortium's members.
 const PROFILES: [&str; 3] = ["ada", "birch", "cedar"];
@@ -80,12 +80,12 @@ struct LogFixture {
     consortium: Consortium,
 }
 
-impl Stage {
+impl LogFixture {
     async fn launch(name: &str) -> Result<Self> {
         let (directory, node, consortium) = open_service(name).await?;
         for (profile, member) in PROFILES.iter().zip(&consortium.members) {
             node.log_in(&directory.join("profiles"), profile, member, &[])?
-                .succeeded("cgs login")?;
+                .expect_success("cgs login")?;
         }
         Ok(Self {
             directory,
@@ -94,7 +94,7 @@ impl Stage {
         })
     }
 
-    fn try_command(&self, profile: &str, arguments: &[&str]) -> Result<Finished> {
+    fn try_command(&self, profile: &str, arguments: &[&str]) -> Result<ProgramOutput> {
         cgs(
             &self.directory.join("profiles"),
             &[&["--profile", profile], arguments].concat(),
@@ -102,7 +102,8 @@ impl Stage {
     }
 
     fn run(&self, profile: &str, arguments: &[&str]) -> Result<String> {
-        self.try_command(profile, arguments)?.succeeded(&arguments.join(" "))
+        self.try_command(profile, arguments)?
+            .expect_success(&arguments.join(" "))
     }
 
     fn json(&self, profile: &str, arguments: &[&str]) -> Result<Value> {
@@ -129,10 +130,10 @@ impl Stage {
 
 #[tokio::test]
 async fn vote_reason_is_visible_to_other_members() -> Result<()> {
-    let stage = Stage::set("history-reason").await?;
+    let stage = LogFixture::launch("history-reason").await?;
     stage.draft("trial", &[])?;
     stage.run("birch", &["proposal", "show"])?;
-    let refused = stage.ask("birch", &["proposal", "vote", "--accept", "--reason", "two\nlines"])?;
+    let refused = stage.try_command("birch", &["proposal", "vote", "--accept", "--reason", "two\nlines"])?;
     assert!(
         refused.code == 2 && refused.stderr.contains("line breaks"),
         "{refused:?}"
@@ -169,7 +170,7 @@ async fn vote_reason_is_visible_to_other_members() -> Result<()> {
         text.lines().count() == 3 && text.contains("Accepted: set_contract trial"),
         "{text}"
     );
-    let unknown = stage.ask("ada", &["log", "--contract", "unknown"])?;
+    let unknown = stage.try_command("ada", &["log", "--contract", "unknown"])?;
     assert!(
         unknown.code == 4 && unknown.stderr.contains("ContractNotFound"),
         "{unknown:?}"
@@ -177,14 +178,14 @@ async fn vote_reason_is_visible_to_other_members() -> Result<()> {
 
     let report = stage.directory.join("report.json").display().to_string();
     let certificate = stage.node.service_certificate();
-    audit_report(&stage.node.ledger(), &certificate, &["--file", &report])?.succeeded("cgs audit report")?;
+    audit_report(&stage.node.ledger(), &certificate, &["--file", &report])?.expect_success("cgs audit report")?;
     assert!(std::fs::read_to_string(report)?.contains(REASON));
     Ok(())
 }
 
 #[tokio::test]
 async fn vote_reason_is_rejected_for_sealed_contract() -> Result<()> {
-    let stage = Stage::set("history-sealed").await?;
+    let stage = LogFixture::launch("history-sealed").await?;
     let parties = [0, 1].map(|at| stage.consortium.members[at].id.as_str());
     stage.draft(
         "secret-trial",
@@ -192,7 +193,7 @@ async fn vote_reason_is_rejected_for_sealed_contract() -> Result<()> {
     )?;
     stage.run("birch", &["contract", "show", "secret-trial"])?;
     let vote = ["contract", "vote", "secret-trial", "--accept"];
-    let refused = stage.ask("birch", &[&vote[..], &["--reason", REASON]].concat())?;
+    let refused = stage.try_command("birch", &[&vote[..], &["--reason", REASON]].concat())?;
     assert!(
         refused.code == 1 && refused.stderr.contains("Vote without --reason"),
         "{refused:?}"
@@ -203,8 +204,8 @@ async fn vote_reason_is_rejected_for_sealed_contract() -> Result<()> {
 
 #[tokio::test]
 async fn proposal_can_be_selected_without_its_id() -> Result<()> {
-    let stage = Stage::set("history-names").await?;
-    let none = stage.ask("birch", &["proposal", "vote", "--accept"])?;
+    let stage = LogFixture::launch("history-names").await?;
+    let none = stage.try_command("birch", &["proposal", "vote", "--accept"])?;
     assert!(
         none.code == 1 && none.stderr.contains("no proposals are waiting for your vote"),
         "{none:?}"
@@ -213,7 +214,7 @@ async fn proposal_can_be_selected_without_its_id() -> Result<()> {
     stage.draft("two", &[])?;
     stage.run("birch", &["proposal", "show", "one"])?;
     stage.run("birch", &["proposal", "show", "two"])?;
-    let several = stage.ask("birch", &["proposal", "vote", "--accept"])?;
+    let several = stage.try_command("birch", &["proposal", "vote", "--accept"])?;
     assert_eq!(several.code, 2, "{several:?}");
     let offered: Vec<&str> = several
         .stderr
@@ -226,7 +227,7 @@ async fn proposal_can_be_selected_without_its_id() -> Result<()> {
     );
     // The suggested command works exactly as printed.
     let words: Vec<&str> = offered[0].split_whitespace().skip(1).collect();
-    cgs(&stage.directory.join("profiles"), &words[2..])?.succeeded("the offered command")?;
+    cgs(&stage.directory.join("profiles"), &words[2..])?.expect_success("the offered command")?;
     stage.run("birch", &["proposal", "vote", "--accept"])?;
 
     assert!(
@@ -234,17 +235,17 @@ async fn proposal_can_be_selected_without_its_id() -> Result<()> {
             .run("ada", &["proposal", "show", "two"])?
             .contains("the text of two")
     );
-    let unknown = stage.ask("ada", &["proposal", "show", "three"])?;
+    let unknown = stage.try_command("ada", &["proposal", "show", "three"])?;
     assert!(
         unknown.code == 1 && unknown.stderr.contains("no open proposal matches \"three\""),
         "{unknown:?}"
     );
-    assert_eq!(stage.ask("ada", &["proposal", "withdraw"])?.code, 2);
+    assert_eq!(stage.try_command("ada", &["proposal", "withdraw"])?.code, 2);
     stage.run("ada", &["proposal", "withdraw", "one"])?;
     stage.run("ada", &["proposal", "withdraw"])?;
     let snapshot = [action("trigger_snapshot", &Value::Null)];
     stage.consortium.propose(&stage.node.api(None)?, 1, &snapshot).await?;
-    let others = stage.ask("ada", &["proposal", "withdraw"])?;
+    let others = stage.try_command("ada", &["proposal", "withdraw"])?;
     assert!(
         others.code == 1 && others.stderr.contains("you have no open proposals"),
         "{others:?}"

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use reqwest::Client;
 use rustix::process::{Pid, Signal, kill_process};
-use suites::{Consortium, Group, KeyFolder, Node, Result, Running, Settings, cgs, cgs_binary, node_binary, scratch};
+use suites::{ChildGuard, Consortium, Group, KeyFolder, Node, Result, Settings, cgs, cgs_binary, node_binary, scratch};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -39,14 +39,14 @@ impl World {
 async fn node_keeps_serving_after_log_reader_exits() -> Result<()> {
     let World { keys, mut node, .. } = World::new("machine-gone", Settings::on_free_port()?)?;
     node.spawn_with(Stdio::null(), Stdio::piped())?;
-    node.wait_until_answering().await?;
+    node.wait_until_responding().await?;
     drop(node.take_log());
     // Each SIGHUP makes the node write a log line.
     for _ in 0..3 {
         node.signal(Signal::HUP)?;
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Consortium::of(&keys)?.bring_to_life(&node).await?;
+    Consortium::from_keys(&keys)?.activate_and_open(&node).await?;
     node.stop().await
 }
 
@@ -58,10 +58,10 @@ async fn node_keeps_serving_while_log_reader_stalls() -> Result<()> {
     };
     let World { mut node, .. } = World::new("machine-still", settings)?;
     node.spawn_with(Stdio::null(), Stdio::piped())?;
-    node.wait_until_answering().await?;
+    node.wait_until_responding().await?;
     let api = node.api(None)?;
     for _ in 0..REQUESTS {
-        let answer = tokio::time::timeout(SOON, api.get("/node/network")).await??;
+        let answer = tokio::time::timeout(WAIT_TIMEOUT, api.get("/node/network")).await??;
         assert_eq!(answer.status, 200);
     }
     let mut log = node.take_log().ok_or("no pipe")?;
@@ -71,7 +71,7 @@ async fn node_keeps_serving_while_log_reader_stalls() -> Result<()> {
     });
     node.stop().await?;
     let text = reading.join().map_err(|_| "the reader panicked")??;
-    assert!(text.len() > PIPE, "the pipe was not full");
+    assert!(text.len() > PIPE_CAPACITY, "the pipe was not full");
     assert!(text.contains("stopping"), "the last lines arrive");
     Ok(())
 }
@@ -81,8 +81,8 @@ async fn node_starts_and_stops_with_full_log_disk() -> Result<()> {
     let World { keys, mut node, .. } = World::new("machine-full", Settings::on_free_port()?)?;
     let full = OpenOptions::new().write(true).open("/dev/full")?;
     node.spawn_with(full.try_clone()?, full)?;
-    node.wait_until_answering().await?;
-    Consortium::of(&keys)?.bring_to_life(&node).await?;
+    node.wait_until_responding().await?;
+    Consortium::from_keys(&keys)?.activate_and_open(&node).await?;
     node.stop().await
 }
 
@@ -139,17 +139,17 @@ async fn agent_keeps_serving_after_sighup_and_without_log_reader() -> Result<()>
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()?;
-    let mut agent = Running(agent);
+    let mut agent = ChildGuard(agent);
     let is_ready = || async { status(&format!("http://127.0.0.1:{port}/ready")).await == Some(200) };
     let started = Instant::now();
     while !is_ready().await {
-        assert!(started.elapsed() < SOON, "the agent does not respond");
-        tokio::time::sleep(POLL).await;
+        assert!(started.elapsed() < WAIT_TIMEOUT, "the agent does not respond");
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     drop(agent.0.stderr.take());
     kill_process(Pid::from_child(&agent.0), Signal::HUP)?;
     for _ in 0..20 {
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         assert!(is_ready().await);
     }
     Ok(())
@@ -172,8 +172,8 @@ async fn waiting_node_responds_to_probes_and_service_manager() -> Result<()> {
     let waiting = Node::prepare(&directory.join("waiting"), &directory.join("keys"), settings)?;
     std::fs::copy(node.service_certificate(), waiting.service_certificate())?;
     let manager = UnixDatagram::bind(directory.join("notify"))?;
-    manager.set_read_timeout(Some(SOON))?;
-    let mut running = Running(start(waiting.directory(), &directory.join("notify"))?);
+    manager.set_read_timeout(Some(WAIT_TIMEOUT))?;
+    let mut running = ChildGuard(start(waiting.directory(), &directory.join("notify"))?);
     let mut message = [0; 1024];
     let length = manager.recv(&mut message)?;
     let message = String::from_utf8_lossy(&message[..length]).into_owned();
@@ -219,15 +219,15 @@ async fn backup_does_not_rely_on_removed_node() -> Result<()> {
     for profiles in [&known, &fresh] {
         removed
             .log_in(profiles, "service", group.consortium.first(), &[])?
-            .succeeded("cgs login")?;
+            .expect_success("cgs login")?;
     }
     let copy = directory.join("copy").display().to_string();
     let backup = |profiles: &Path| cgs(profiles, &["node", "backup", &copy]);
-    let before = backup(&known)?.succeeded("cgs ledger backup")?;
+    let before = backup(&known)?.expect_success("cgs ledger backup")?;
     let last = |said: &str| said.split_whitespace().last().map(str::to_owned);
 
     removed.signal(Signal::STOP)?;
-    group.forget(id).await?;
+    group.remove_node(id).await?;
     let (_, other) = group.nodes.first().ok_or("no such node")?;
     let member = other.api(Some(group.consortium.first()))?;
     member
@@ -239,7 +239,7 @@ async fn backup_does_not_rely_on_removed_node() -> Result<()> {
     // The `fresh` profile has no other node's URL to fall back on.
     let unconfirmed = backup(&fresh)?;
     assert_eq!(unconfirmed.code, 3, "{unconfirmed:?}");
-    let complete = backup(&known)?.succeeded("cgs ledger backup")?;
+    let complete = backup(&known)?.expect_success("cgs ledger backup")?;
     assert_ne!(last(&complete), last(&before), "the later transactions are there");
     Ok(())
 }

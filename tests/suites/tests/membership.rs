@@ -106,31 +106,33 @@ async fn assert_locked_out(node: &Node, member: &Member, open: &mut [Session], p
 
 #[tokio::test]
 async fn removed_member_is_rejected_on_open_connection() -> Result<()> {
-    let (node, consortium) = opened("membership-removed").await?;
+    let (node, consortium) = start_with_draft("membership-removed").await?;
     let api = node.api(None)?;
     let leaving = &consortium.members[2];
-    let waiting = proposed(&consortium, &api, 0, &[contract("waiting")]).await?;
+    let waiting = create_open_proposal(&consortium, &api, 0, &[contract("waiting")]).await?;
     let mut open = connections(&node, leaving).await?;
     consortium.pass(&api, &[removal(leaving)]).await?;
-    is_shut_out(&node, leaving, &mut open, &waiting).await
+    assert_locked_out(&node, leaving, &mut open, &waiting).await
 }
 
 /// Removing a recovery share holder also renews the ledger secret and the shares. The member's open connections must be
 /// rejected in this case too.
 #[tokio::test]
 async fn removed_share_holder_is_rejected_on_open_connection() -> Result<()> {
-    let (node, consortium) = opened("membership-holder").await?;
+    let (node, consortium) = start_with_draft("membership-holder").await?;
     let api = node.api(None)?;
     let [leaving, staying, _] = &consortium.members[..] else {
         return Err("not three members".into());
     };
     let (key, _) = crypto::wrap::generate_rsa_pair()?;
-    consortium.pass(&api, &[again(staying, Some(&key))?]).await?;
+    consortium
+        .pass(&api, &[reset_member_action(staying, Some(&key))?])
+        .await?;
     consortium.acknowledge(&api, staying).await?;
-    let waiting = proposed(&consortium, &api, 1, &[contract("waiting")]).await?;
+    let waiting = create_open_proposal(&consortium, &api, 1, &[contract("waiting")]).await?;
     let mut open = connections(&node, leaving).await?;
     consortium.pass(&api, &[removal(leaving)]).await?;
-    is_shut_out(&node, leaving, &mut open, &waiting).await?;
+    assert_locked_out(&node, leaving, &mut open, &waiting).await?;
     let active = node.api(Some(staying))?;
     active
         .put("/app/contracts/afterwards", &json!({"data": "x"}))
@@ -144,12 +146,12 @@ async fn removed_share_holder_is_rejected_on_open_connection() -> Result<()> {
 /// acknowledges the state digest.
 #[tokio::test]
 async fn reset_member_is_read_only_until_it_acknowledges() -> Result<()> {
-    let (node, consortium) = opened("membership-again").await?;
+    let (node, consortium) = start_with_draft("membership-again").await?;
     let api = node.api(None)?;
     let member = &consortium.members[2];
-    let waiting = proposed(&consortium, &api, 0, &[contract("waiting")]).await?;
+    let waiting = create_open_proposal(&consortium, &api, 0, &[contract("waiting")]).await?;
     let mut open = connections(&node, member).await?;
-    consortium.pass(&api, &[again(member, None)?]).await?;
+    consortium.pass(&api, &[reset_member_action(member, None)?]).await?;
     for session in &mut open {
         assert_eq!(read_draft(session).await?, 200);
         assert_eq!(write_draft(session).await?, 403);
@@ -165,20 +167,20 @@ async fn reset_member_is_read_only_until_it_acknowledges() -> Result<()> {
 /// resolves the proposal.
 #[tokio::test]
 async fn d20_open_proposal_is_resolved_when_accepted_member_activates() -> Result<()> {
-    let (node, consortium) = opened("membership-activation").await?;
+    let (node, consortium) = start_with_draft("membership-activation").await?;
     let api = node.api(None)?;
     let third = &consortium.members[2];
-    let waiting = proposed(&consortium, &api, 0, &[contract("waiting")]).await?;
-    let other = proposed(&consortium, &api, 0, &[contract("other")]).await?;
+    let waiting = create_open_proposal(&consortium, &api, 0, &[contract("waiting")]).await?;
+    let other = create_open_proposal(&consortium, &api, 0, &[contract("other")]).await?;
     consortium.accept(&api, 2, &waiting).await?;
-    consortium.pass(&api, &[again(third, None)?]).await?;
+    consortium.pass(&api, &[reset_member_action(third, None)?]).await?;
     for member in 0..2 {
         let answer = consortium.accept(&api, member, &waiting).await?.json()?;
         assert_eq!(answer["proposalState"], "Open", "it waits for the third: {answer}");
         consortium.accept(&api, member, &other).await?;
     }
     consortium.acknowledge(&api, third).await?;
-    assert_eq!(decided(&api, &waiting).await?, "Accepted");
+    assert_eq!(wait_for_decision(&api, &waiting).await?, "Accepted");
     let accepted = node
         .api(Some(third))?
         .post("/app/contracts/waiting")
@@ -210,13 +212,13 @@ async fn removing_member_resolves_proposals_waiting_for_it() -> Result<()> {
             )
         }),
     ] {
-        let (node, consortium) = opened(&format!("membership-{name}")).await?;
+        let (node, consortium) = start_with_draft(&format!("membership-{name}")).await?;
         let api = node.api(None)?;
         let third = &consortium.members[2];
         consortium.pass(&api, &[contract("old")]).await?;
         let mut waiting = Vec::new();
-        for one in of_every_kind() {
-            let id = proposed(&consortium, &api, 0, &[one]).await?;
+        for one in actions_of_every_kind() {
+            let id = create_open_proposal(&consortium, &api, 0, &[one]).await?;
             for member in 0..2 {
                 consortium.accept(&api, member, &id).await?;
             }
@@ -227,7 +229,7 @@ async fn removing_member_resolves_proposals_waiting_for_it() -> Result<()> {
         // The third member casts the last ballot.
         consortium.pass(&api, &[change(third)]).await?;
         for id in &waiting {
-            assert_eq!(decided(&api, id).await?, "Accepted", "{name}");
+            assert_eq!(wait_for_decision(&api, id).await?, "Accepted", "{name}");
         }
         let accepted = node
             .api(Some(consortium.first()))?
@@ -239,7 +241,7 @@ async fn removing_member_resolves_proposals_waiting_for_it() -> Result<()> {
             wanted,
             "an operator still approves documents"
         );
-        let told = agrees(&node)?;
+        let told = assert_both_audits_pass(&node)?;
         assert!(
             told.contains("was re-evaluated after") && told.contains("voted on the proposal to"),
             "{told}"
@@ -298,9 +300,9 @@ async fn propose_to(node: &Node, consortium: &Consortium, approvers: [usize; 2])
 /// Checks that neither audit implementation finds a contradiction, and returns the audit report.
 fn assert_both_audits_pass(node: &Node) -> Result<String> {
     let ledger = node.ledger();
-    recompute(&ledger, &["--ids"])?.succeeded("recompute.mjs")?;
+    recompute(&ledger, &["--ids"])?.expect_success("recompute.mjs")?;
     let file = ledger.with_extension("report.json").display().to_string();
-    audit_report(&ledger, &node.service_certificate(), &["--file", &file])?.succeeded("cgs audit report")?;
+    audit_report(&ledger, &node.service_certificate(), &["--file", &file])?.expect_success("cgs audit report")?;
     Ok(std::fs::read_to_string(file)?)
 }
 

@@ -14,18 +14,25 @@ const KNOWN_VALUE_PROBABILITY: f32 = 0.8;
 #[tokio::test]
 async fn responses_match_openapi_description() -> Result<()> {
     let mut world = World::start("openapi").await?;
-    world.make_keys().await?;
+    world.generate_keys().await?;
     let directory = scratch("openapi-run")?;
     let config = directory.join("schemathesis.toml");
     let usual = std::fs::read_to_string(repository().join("tests/openapi/schemathesis.toml"))?;
-    std::fs::write(&config, format!("{}\n{usual}\n{}", connection(&world), words(&world)?))?;
+    std::fs::write(
+        &config,
+        format!(
+            "{}\n{usual}\n{}",
+            connection_settings(&world),
+            parameter_settings(&world)?
+        ),
+    )?;
     let mut failures = String::new();
     for actor in ["app", "gov", "node"] {
-        let said = ask(&config, &directory, &format!("{}/{actor}/api", world.node.url()))?;
+        let said = run_schemathesis(&config, &directory, &format!("{}/{actor}/api", world.node.url()))?;
         assert!(
-            !world.node.has_ended()?,
+            !world.node.has_exited()?,
             "the node did not survive /{actor}:\n{}",
-            world.node.log_end()
+            world.node.log_tail()
         );
         println!(
             "/{actor}: {}",
@@ -71,7 +78,7 @@ fn connection_settings(world: &World) -> String {
 
 /// Returns schemathesis settings with known parameter values, so that generated requests get past the initial checks.
 fn parameter_settings(world: &World) -> Result<String> {
-    let shown = world.room.asks(&json!({"value": "v"}))?;
+    let shown = world.room.full_request(&json!({"value": "v"}))?;
     let ids = json!([
         "c",
         "d",
@@ -130,7 +137,7 @@ fn parameter_settings(world: &World) -> Result<String> {
         for place in used {
             writeln!(
                 parameters,
-                "\"{place}\" = {{ dictionary = \"{name}\", probability = {OFTEN} }}"
+                "\"{place}\" = {{ dictionary = \"{name}\", probability = {KNOWN_VALUE_PROBABILITY} }}"
             )?;
         }
     }

@@ -15,7 +15,7 @@ fn test(script: &str) -> Result<()> {
         .env("PYTHONDONTWRITEBYTECODE", "1");
     print!(
         "{}",
-        run(command.arg(repository().join("tests/packages").join(script)))?.succeeded(script)?
+        run(command.arg(repository().join("tests/packages").join(script)))?.expect_success(script)?
     );
     Ok(())
 }

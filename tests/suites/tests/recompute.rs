@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
-use suites::{Dice, KeyFolder, Node, Settings, audit_report, chunks, recompute, repository, run, scratch};
+use suites::{KeyFolder, Node, SeededRng, Settings, audit_report, chunks, recompute, repository, run, scratch};
 use world::World;
 
 mod actions;
@@ -67,7 +67,7 @@ async fn d39_every_decision_in_long_history_is_recomputed_from_ledger() -> Resul
     };
     let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
     node.start().await?;
-    let mut world = World::found(Dice::roll()?, keys, &node).await?;
+    let mut world = World::for_new_service(SeededRng::roll()?, keys, &node).await?;
     let first = decisions / 8;
     let rest = decisions - decisions / 8;
 
@@ -75,26 +75,26 @@ async fn d39_every_decision_in_long_history_is_recomputed_from_ledger() -> Resul
     for founder in &founders {
         world.acknowledge(founder).await?;
     }
-    world.disagree().await?;
+    world.withdraw_and_reject().await?;
     world.wait_for_a_member(&founders[2]).await?;
     // Make some decisions before the service is open.
-    world.go_on(first).await?;
+    world.run_decisions(first).await?;
     world.open().await?;
-    world.change_the_rules().await?;
+    world.change_constitution().await?;
     world.wait_for_a_newcomer().await?;
-    world.go_on(rest / 2).await?;
+    world.run_decisions(rest / 2).await?;
     // The audit script can also read the incomplete chunk of a running node.
-    recompute(&node.ledger(), &[])?.succeeded("recompute.mjs on the ledger of a running node")?;
+    recompute(&node.ledger(), &[])?.expect_success("recompute.mjs on the ledger of a running node")?;
     node.stop().await?;
     node.start().await?;
     world.reconnect(&node)?;
-    world.go_on(rest - rest / 2).await?;
+    world.run_decisions(rest - rest / 2).await?;
     world.wait_for_a_newcomer().await?;
     node.kill()?;
 
-    let report = recompute(&node.ledger(), &["--ids", "--json"])?.succeeded("recompute.mjs")?;
+    let report = recompute(&node.ledger(), &["--ids", "--json"])?.expect_success("recompute.mjs")?;
     let report: Value = serde_json::from_str(&report)?;
-    tell(&world, &report);
+    print_summary(&world, &report);
     let recomputed = report["decisionsRecomputed"].as_u64().unwrap_or_default();
     assert!(
         recomputed >= u64::try_from(decisions / 2)?,
@@ -107,8 +107,8 @@ async fn d39_every_decision_in_long_history_is_recomputed_from_ledger() -> Resul
             "no decision of kind {kind}: {report}"
         );
     }
-    forgery::is_named(&node.ledger(), &directory.join("forged"))?;
-    forgery::requests_without_payload_are_read(&node.ledger(), &directory.join("detached"))?;
+    forgery::assert_forgeries_are_located(&node.ledger(), &directory.join("forged"))?;
+    forgery::assert_detached_payloads_are_accepted(&node.ledger(), &directory.join("detached"))?;
     Ok(())
 }
 
@@ -118,7 +118,7 @@ async fn start_with_active_founders(name: &str) -> Result<(Node, World, Vec<Stri
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;
     node.start().await?;
-    let mut world = World::found(Dice::roll()?, keys, &node).await?;
+    let mut world = World::for_new_service(SeededRng::roll()?, keys, &node).await?;
     let founders = world.founders();
     for founder in &founders {
         world.acknowledge(founder).await?;
@@ -130,7 +130,7 @@ async fn start_with_active_founders(name: &str) -> Result<(Node, World, Vec<Stri
 /// audits accept the ledger.
 #[tokio::test]
 async fn member_can_propose_again_after_clock_was_ahead() -> Result<()> {
-    let (mut node, mut world, founders) = founded("clock-ahead").await?;
+    let (mut node, mut world, founders) = start_with_active_founders("clock-ahead").await?;
     let snapshot = json!({"actions": [{"name": "trigger_snapshot"}]}).to_string();
     let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs())?;
     let cases = [
@@ -151,18 +151,18 @@ async fn member_can_propose_again_after_clock_was_ahead() -> Result<()> {
         );
     }
     node.kill()?;
-    audited(&node)
+    audit_node(&node)
 }
 
 /// Replays the decisions in the node's ledger with both audit implementations.
 fn audit_node(node: &Node) -> Result<()> {
-    agree(&node.ledger(), &node.service_certificate())
+    assert_both_audits_pass(&node.ledger(), &node.service_certificate())
 }
 
 fn assert_both_audits_pass(ledger: &Path, certificate: &Path) -> Result<()> {
-    recompute(ledger, &["--ids"])?.succeeded("recompute.mjs")?;
+    recompute(ledger, &["--ids"])?.expect_success("recompute.mjs")?;
     audit_report(ledger, certificate, &[])?
-        .succeeded("cgs audit report")
+        .expect_success("cgs audit report")
         .map(drop)
 }
 
@@ -184,7 +184,7 @@ fn audit_archives(folder: &str, scratch_name: &str) -> Result<()> {
         let archive = archive?.path();
         let stored = directory.join(archive.file_name().unwrap_or_default());
         std::fs::create_dir(&stored)?;
-        run(Command::new("tar").arg("xJf").arg(&archive).arg("-C").arg(&stored))?.succeeded("tar")?;
+        run(Command::new("tar").arg("xJf").arg(&archive).arg("-C").arg(&stored))?.expect_success("tar")?;
         for node in std::fs::read_dir(&stored)? {
             let node = node?.path();
             let ledger = node.join("ledger");
@@ -194,7 +194,7 @@ fn audit_archives(folder: &str, scratch_name: &str) -> Result<()> {
             // All nodes of a service have the same ledger, so audit each ledger only once.
             let last = chunks::read(&ledger)?.pop().ok_or("an empty ledger")?;
             if audited.insert(last.bytes) {
-                agree(&ledger, &node.join("service_cert.pem"))?;
+                assert_both_audits_pass(&ledger, &node.join("service_cert.pem"))?;
             }
         }
     }
@@ -206,7 +206,7 @@ fn audit_archives(folder: &str, scratch_name: &str) -> Result<()> {
 /// accept the ledger.
 #[tokio::test]
 async fn failed_proposal_that_issued_certificate_is_recomputed() -> Result<()> {
-    let (mut node, mut world, founders) = founded("certificate-lost").await?;
+    let (mut node, mut world, founders) = start_with_active_founders("certificate-lost").await?;
     let issuer = "https://idp.example.com/x";
     let validity = json!({"valid_from": "2026-01-02 03:04:05", "validity_period_days": 30});
     let foreign = json!({
@@ -233,5 +233,5 @@ async fn failed_proposal_that_issued_certificate_is_recomputed() -> Result<()> {
         assert_eq!(answer["proposalState"], "Failed", "{answer}");
     }
     node.kill()?;
-    audited(&node)
+    audit_node(&node)
 }

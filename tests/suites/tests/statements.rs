@@ -10,7 +10,7 @@ use suites::{
 /// Runs `cgs` as the first member, and returns the JSON output.
 fn run_json(profiles: &Path, arguments: &[&str]) -> Result<Value> {
     let arguments = [arguments, &["--output", "json"]].concat();
-    let said = cgs(profiles, &arguments)?.succeeded(&arguments.join(" "))?;
+    let said = cgs(profiles, &arguments)?.expect_success(&arguments.join(" "))?;
     Ok(serde_json::from_str(&said)?)
 }
 
@@ -29,7 +29,7 @@ async fn write_keys(node: &Node, directory: &Path) -> Result<()> {
 /// admitted the publisher.
 async fn publish(node: &Node, consortium: &Consortium, files: &str) -> Result<()> {
     let made = run_with_statements("statements.py", &["issuer", files])?;
-    let issuer = made.succeeded("statements.py issuer")?;
+    let issuer = made.expect_success("statements.py issuer")?;
     let certificate = node.service_certificate().display().to_string();
     let url = node.url();
     let register = ["register", files, url.as_str(), certificate.as_str()];
@@ -44,13 +44,13 @@ async fn publish(node: &Node, consortium: &Consortium, files: &str) -> Result<()
         &json!({"issuer": issuer, "subjects": ["helio/model"]}),
     );
     consortium.pass(&node.api(None)?, &[admission]).await?;
-    register()?.succeeded("statements.py register")?;
+    register()?.expect_success("statements.py register")?;
     Ok(())
 }
 
 fn verify_with_others(files: &str, number: usize) -> Result<()> {
     let said = run_with_statements("statements.py", &["verify", files])?;
-    let said = said.succeeded("statements.py verify")?;
+    let said = said.expect_success("statements.py verify")?;
     assert!(said.starts_with(&format!("{number} statements verify")), "{said}");
     Ok(())
 }
@@ -60,25 +60,25 @@ fn verify_with_others(files: &str, number: usize) -> Result<()> {
 async fn external_tools_verify_decision_and_release_statements() -> Result<()> {
     let directory = scratch("statements")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
-    let consortium = Consortium::of(&keys)?;
+    let consortium = Consortium::from_keys(&keys)?;
     let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;
     node.start().await?;
-    consortium.bring_to_life(&node).await?;
+    consortium.activate_and_open(&node).await?;
     let api = node.api(None)?;
     let contract = json!({"contractId": "trial", "contract": {"data": "helio pays 10"}});
     let proposal = consortium.pass(&api, &[action("set_contract", &contract)]).await?;
     let profiles = directory.join("cli");
     node.log_in(&profiles, "first", consortium.first(), &[])?
-        .succeeded("cgs login")?;
+        .expect_success("cgs login")?;
 
     let files = directory.join("files");
     std::fs::create_dir(&files)?;
     let place = files.display().to_string();
     let decided = files.join("trial.cose").display().to_string();
     let get = ["receipt", "get", "trial", "--format", "statement", "--file", &decided];
-    let first = told(&profiles, &get)?;
-    assert_eq!(told(&profiles, &get)?, first, "a decision is stated once");
-    let proven = &told(&profiles, &["receipt", "verify", &decided])?["statement"];
+    let first = run_json(&profiles, &get)?;
+    assert_eq!(run_json(&profiles, &get)?, first, "a decision is stated once");
+    let proven = &run_json(&profiles, &["receipt", "verify", &decided])?["statement"];
     assert_eq!(proven["isDecision"], true);
     assert_eq!(proven["subject"], "contracts/trial");
     assert_eq!(proven["payload"]["proposalId"], proposal);
@@ -99,7 +99,7 @@ async fn external_tools_verify_decision_and_release_statements() -> Result<()> {
     std::fs::write(&old_certificate, &earlier)?;
     node.stop().await?;
     let settings = Settings::on_free_port()?;
-    let mut recovered = Node::recovering(&directory.join("recovered"), &node.ledger(), &earlier, settings)?;
+    let mut recovered = Node::for_recovery(&directory.join("recovered"), &node.ledger(), &earlier, settings)?;
     recovered.start().await?;
     consortium.recover(&recovered, &keys, &earlier).await?;
     wait_until_recovered(&recovered).await?;
@@ -117,7 +117,7 @@ async fn external_tools_verify_decision_and_release_statements() -> Result<()> {
     let certificate = recovered.service_certificate().display().to_string();
     let mut signers = Vec::new();
     for (file, certificate) in [(&decided, &old_certificate), (&fetched, &certificate)] {
-        let shown = told(&profiles, &["receipt", "verify", file, "--service-cert", certificate])?;
+        let shown = run_json(&profiles, &["receipt", "verify", file, "--service-cert", certificate])?;
         assert_eq!(shown["statement"]["isDecision"], true, "{file}");
         signers.push(shown["statement"]["signedBy"].clone());
     }

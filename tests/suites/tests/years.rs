@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use suites::{Finished, Result, Running, Settings, cgs_binary, chunks, node_binary, recompute, run, scratch};
+use suites::{ChildGuard, ProgramOutput, Result, Settings, cgs_binary, chunks, node_binary, recompute, run, scratch};
 
 const MEMBERS: [&str; 3] = ["ada", "birch", "cedar"];
 const WAIT_TIMEOUT: Duration = Duration::from_secs(150);
@@ -22,7 +22,7 @@ struct Years {
     library: PathBuf,
     url: String,
     day: u32,
-    node: Option<Running>,
+    node: Option<ChildGuard>,
 }
 
 impl Years {
@@ -41,13 +41,14 @@ impl Years {
 
     /// Runs a `cgs` command line without checking its exit code. The leading `cgs` is optional, so commands can be
     /// copied from `next:` lines.
-    fn try_run(&self, line: &str) -> Result<Finished> {
+    fn try_run(&self, line: &str) -> Result<ProgramOutput> {
         let words = line.strip_prefix("cgs ").unwrap_or(line).split_whitespace();
         run(self.command(cgs_binary()).args(words))
     }
 
     fn run_ok(&self, line: &str) -> Result<String> {
-        self.try_run(line)?.succeeded(&format!("day {}: cgs {line}", self.day))
+        self.try_run(line)?
+            .expect_success(&format!("day {}: cgs {line}", self.day))
     }
 
     fn run_json(&self, line: &str) -> Result<Value> {
@@ -72,11 +73,11 @@ impl Years {
         }
         self.set_clock(day)?;
         self.node = Some(self.start_node("service")?);
-        until("the node starts", || self.is_ready(&self.url))
+        wait_until("the node starts", || self.is_ready(&self.url))
     }
 
     /// Starts the node in the directory `name`, and writes its log to that directory.
-    fn start_node(&self, name: &str) -> Result<Running> {
+    fn start_node(&self, name: &str) -> Result<ChildGuard> {
         let directory = self.directory.join(name);
         let log = OpenOptions::new()
             .create(true)
@@ -88,7 +89,7 @@ impl Years {
         command.env("FAKETIME_DONT_FAKE_MONOTONIC", "0");
         command.current_dir(directory).args(["node", "--config", "node.json"]);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        Ok(Running(command.spawn()?))
+        Ok(ChildGuard(command.spawn()?))
     }
 
     fn is_ready(&self, url: &str) -> Result<bool> {
@@ -97,14 +98,14 @@ impl Years {
     }
 
     /// Starts another node and has all members trust it. Returns the node's process and URL.
-    fn join_node(&self, name: &str) -> Result<(Running, String)> {
+    fn join_node(&self, name: &str) -> Result<(ChildGuard, String)> {
         let address = format!("127.0.0.1:{}", Settings::on_free_port()?.port);
         let first = self.url.trim_start_matches("https://");
         self.run_ok(&format!(
             "node init {name} --address {address} --join {first} --service-cert service/service_cert.pem"
         ))?;
         let node = self.start_node(name)?;
-        until("the node asks to join", || {
+        wait_until("the node asks to join", || {
             let nodes = self.run_json("--profile ada node list")?;
             Ok(nodes
                 .as_array()
@@ -117,7 +118,7 @@ impl Years {
             self.run_ok(&format!("--profile {other} proposal vote --accept"))?;
         }
         let url = format!("https://{address}");
-        until("the node joins", || self.is_ready(&url))?;
+        wait_until("the node joins", || self.is_ready(&url))?;
         Ok((node, url))
     }
 
@@ -202,8 +203,8 @@ fn wait_until(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()>
     let started = Instant::now();
     let mut pause = Duration::from_millis(100);
     while !holds()? {
-        if started.elapsed() > LIMIT {
-            return Err(format!("not within {LIMIT:?}: {what}").into());
+        if started.elapsed() > WAIT_TIMEOUT {
+            return Err(format!("not within {WAIT_TIMEOUT:?}: {what}").into());
         }
         std::thread::sleep(pause);
         pause = (2 * pause).min(Duration::from_secs(3));
@@ -222,11 +223,11 @@ fn start_consortium(library: PathBuf, name: &str) -> Result<Years> {
         node: None,
     };
     years.set_clock(0)?;
-    years.say(&format!("node init service --founder ada --address {address}"))?;
-    years.say("member keygen ada --dir service --encryption-key")?;
-    years.go_to(0)?;
+    years.run_ok(&format!("node init service --founder ada --address {address}"))?;
+    years.run_ok("member keygen ada --dir service --encryption-key")?;
+    years.restart_on_day(0)?;
     years.join("ada", &[])?;
-    years.say("--profile ada service open")?;
+    years.run_ok("--profile ada service open")?;
     years.join("birch", &["ada"])?;
     years.join("cedar", &["ada", "birch"])?;
     Ok(years)
@@ -242,23 +243,23 @@ fn faketime() -> Result<PathBuf> {
 #[ignore = "needs libfaketime"]
 fn d43_no_member_is_locked_out_over_two_years() -> Result<()> {
     let library = faketime()?;
-    let mut years = founded(library, "years")?;
+    let mut years = start_consortium(library, "years")?;
     let ids = years.ids()?;
     years.agree("first")?;
-    years.say("--profile birch member spare --dir safe")?;
+    years.run_ok("--profile birch member spare --dir safe")?;
     assert_eq!(years.clear_inboxes()?, [""; 0]);
 
     // Each year, the inboxes list whatever expires within a month, with the command that renews it.
     for (year, day) in [(1, 340), (2, 680)] {
-        years.go_to(day)?;
+        years.restart_on_day(day)?;
         let kinds = years.clear_inboxes()?;
         let count = |wanted: &str| kinds.iter().filter(|kind| *kind == wanted).count();
         assert_eq!((count("certificate"), count("serviceCertificate")), (3, 1), "{kinds:?}");
         // After the previous certificates expire, members can continue without logging in again.
-        years.go_to(day + 40)?;
+        years.restart_on_day(day + 40)?;
         for name in MEMBERS {
             assert_eq!(
-                years.ask(&format!("--profile {name} status"))?["warnings"],
+                years.run_json(&format!("--profile {name} status"))?["warnings"],
                 Value::Array(Vec::new())
             );
         }
@@ -269,29 +270,29 @@ fn d43_no_member_is_locked_out_over_two_years() -> Result<()> {
     // An attacker steals birch's signing key and renews the certificate.
     suites::copy_directory(&years.directory.join("profiles"), &years.directory.join("thief"))?;
     let thief = "--profile-dir thief --profile birch";
-    years.say(&format!("{thief} member renew --dir stolen"))?;
-    let refused = years.attempt("--profile birch contract create mine --file contract.json")?;
+    years.run_ok(&format!("{thief} member renew --dir stolen"))?;
+    let refused = years.try_run("--profile birch contract create mine --file contract.json")?;
     assert!(
         refused.code == 4 && refused.stderr.contains("member renew --spare-key"),
         "{}",
         refused.stderr
     );
-    let refused = years.attempt(&format!("{thief} member spare"))?;
+    let refused = years.try_run(&format!("{thief} member spare"))?;
     assert!(
         refused.code == 1 && refused.stderr.contains("you already have a spare key"),
         "{}",
         refused.stderr
     );
-    years.say("--profile birch member renew --spare-key safe/birch_spare_privk.pem")?;
+    years.run_ok("--profile birch member renew --spare-key safe/birch_spare_privk.pem")?;
     assert_eq!(
         years
-            .attempt(&format!("{thief} contract create theirs --file contract.json"))?
+            .try_run(&format!("{thief} contract create theirs --file contract.json"))?
             .code,
         4
     );
     years.agree("after-the-theft")?;
     assert_eq!(years.ids()?, ids);
-    let log = years.say("--profile cedar log --count 40")?;
+    let log = years.run_ok("--profile cedar log --count 40")?;
     assert!(
         log.contains("renewed its certificate, signed with its spare key"),
         "{log}"
@@ -299,19 +300,19 @@ fn d43_no_member_is_locked_out_over_two_years() -> Result<()> {
 
     // Birch loses its spare key. It registers a new spare key with its signing key, and the new key becomes usable
     // after 30 days.
-    years.say("--profile birch member spare --lost --dir next")?;
+    years.run_ok("--profile birch member spare --lost --dir next")?;
     let renewal = "--profile birch member renew --spare-key next/birch_spare_privk.pem";
-    let early = years.attempt(renewal)?;
+    let early = years.try_run(renewal)?;
     assert_eq!(early.code, 1, "{}", early.stderr);
-    years.go_to(725)?;
+    years.restart_on_day(725)?;
     assert_eq!(
-        years.attempt(renewal)?.code,
+        years.try_run(renewal)?.code,
         1,
         "time in which the service was down does not count"
     );
     years.set_clock(760)?;
     years.agree("after-the-wait")?;
-    until("the new spare key counts", || Ok(years.attempt(renewal)?.code == 0))?;
+    wait_until("the new spare key counts", || Ok(years.try_run(renewal)?.code == 0))?;
 
     // Both audits must accept the members' key and certificate changes.
     audit(&years, &years.directory.join("service/ledger"))
@@ -333,28 +334,28 @@ fn waiting_record(ledger: &Path, proposal: &str) -> Result<Value> {
 /// Replays the decisions in a ledger with both audits.
 fn audit(years: &Years, ledger: &Path) -> Result<()> {
     let directory = ledger.display();
-    years.say(&format!(
+    years.run_ok(&format!(
         "audit report {directory} --service-cert service/service_cert.pem -o report.html"
     ))?;
-    recompute(ledger, &["--ids"])?.succeeded("recompute.mjs").map(drop)
+    recompute(ledger, &["--ids"])?.expect_success("recompute.mjs").map(drop)
 }
 
 #[test]
 #[ignore = "needs libfaketime"]
 fn d47_removal_wait_survives_failover_and_ignores_date_changes() -> Result<()> {
     let library = faketime()?;
-    let mut years = founded(library, "fail-over")?;
+    let mut years = start_consortium(library, "fail-over")?;
     let (second, second_url) = years.join_node("second")?;
     let (third, _) = years.join_node("third")?;
-    until("all nodes vote", || {
-        let nodes = years.ask("--profile ada node list")?;
+    wait_until("all nodes vote", || {
+        let nodes = years.run_json("--profile ada node list")?;
         let votes = |node: &&Value| ["primary", "backup"].iter().any(|role| node["role"] == *role);
         Ok(nodes.as_array().into_iter().flatten().filter(votes).count() == 3)
     })?;
-    let proposal = years.ask("--profile ada member remove cedar --vote")?["proposal"]["proposalId"].clone();
+    let proposal = years.run_json("--profile ada member remove cedar --vote")?["proposal"]["proposalId"].clone();
     let proposal = proposal.as_str().ok_or("the proposal has no id")?;
-    years.say("--profile birch proposal show")?;
-    let decided = years.say("--profile birch proposal vote --accept")?;
+    years.run_ok("--profile birch proposal show")?;
+    let decided = years.run_ok("--profile birch proposal vote --accept")?;
     assert!(
         decided.contains("all other members have voted to remove cedar"),
         "{decided}"
@@ -372,14 +373,14 @@ fn d47_removal_wait_survives_failover_and_ignores_date_changes() -> Result<()> {
             identity
         };
         let service = format!("--url {} --service-cert service/service_cert.pem", years.url);
-        years.say(&format!("login {name} --replace {service} {identity}"))?;
+        years.run_ok(&format!("login {name} --replace {service} {identity}"))?;
     }
     assert_eq!(years.ids()?.len(), 3);
     years.set_clock(31)?;
     // Every clock shows that the waiting period is over, and a member signs a request with that date. However, the
     // service has only been running for a minute.
-    years.say("--profile birch service verify --accept virtual-platform")?;
-    years.say("--profile birch member activate")?;
+    years.run_ok("--profile birch service verify --accept virtual-platform")?;
+    years.run_ok("--profile birch member activate")?;
     std::thread::sleep(Duration::from_secs(5));
     assert_eq!(years.ids()?.len(), 3);
 
@@ -387,14 +388,14 @@ fn d47_removal_wait_survives_failover_and_ignores_date_changes() -> Result<()> {
     let first = years.start_node("service")?;
     let service = format!("--url {} --service-cert service/service_cert.pem", years.url);
     let identity = "--member-cert cedar_cert.pem --member-key cedar_privk.pem";
-    years.say(&format!("login cedar --replace {service} {identity}"))?;
-    years.say("--profile cedar service verify --accept virtual-platform")?;
-    years.say("--profile cedar member activate")?;
+    years.run_ok(&format!("login cedar --replace {service} {identity}"))?;
+    years.run_ok("--profile cedar service verify --accept virtual-platform")?;
+    years.run_ok("--profile cedar member activate")?;
     let ledger = |node: &str| years.directory.join(node).join("ledger");
     for node in ["service", "second", "third"] {
         // Retry on errors, because the last ledger entry may be incomplete while it is being written.
-        until("the node knows that cedar stays", || {
-            Ok(wait_of(&ledger(node), proposal).is_ok_and(|wait| wait["endedBy"].is_string()))
+        wait_until("the node knows that cedar stays", || {
+            Ok(waiting_record(&ledger(node), proposal).is_ok_and(|wait| wait["endedBy"].is_string()))
         })?;
     }
     for process in [first, second, third] {

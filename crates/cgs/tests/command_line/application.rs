@@ -17,7 +17,7 @@ use std::{
 };
 
 use crate::support::{
-    Node, Person,
+    Node, TestUser,
     clean_room::{CleanRoom, HOST_DATA, genuine},
     open_service,
 };
@@ -25,16 +25,16 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 
 /// Starts a service whose only member has accepted the contract `trial`.
-fn with_contract() -> (tempfile::TempDir, Node, Person) {
+fn with_contract() -> (tempfile::TempDir, Node, TestUser) {
     let (scratch, node, person) = open_service();
     person.write("trial.json", &json!({"purpose": "trial"}));
-    person.ask("contract create trial --file trial.json");
+    person.run_json("contract create trial --file trial.json");
     person.decide("contract propose trial");
     (scratch, node, person)
 }
 
 /// Like `with_contract`, but also sets an attestation policy that the recorded evidence satisfies.
-fn with_policy() -> (tempfile::TempDir, Node, Person) {
+fn with_policy() -> (tempfile::TempDir, Node, TestUser) {
     let (scratch, node, person) = with_contract();
     person.decide(&format!("policy propose trial --host-data {HOST_DATA}"));
     (scratch, node, person)
@@ -45,47 +45,47 @@ fn contract_party_can_be_transferred_to_new_member() {
     let (_scratch, _node, person) = open_service();
     let ada = person.with_member("ada");
     person.write("trial.json", &json!({"purpose": "trial"}));
-    person.ask("contract create trial --file trial.json --party member0");
+    person.run_json("contract create trial --file trial.json --party member0");
     person.decide("contract propose trial");
-    let wrong = person.say("contract extend trial --new-id member0").ended_with(2);
+    let wrong = person.run_line("contract extend trial --new-id member0").expect_exit(2);
     assert!(wrong.contains("ada=ada-2027"), "{wrong}");
-    let asked = person.ask("contract extend trial --new-id member0=ada --vote");
+    let asked = person.run_json("contract extend trial --new-id member0=ada --vote");
     assert_eq!(asked["waitingFor"], json!(["ada"]), "the new member agrees as well");
     let proposal = asked["proposal"]["proposalId"].as_str().unwrap();
-    ada.say(&format!("proposal show {proposal}")).ended_with(0);
+    ada.run_line(&format!("proposal show {proposal}")).expect_exit(0);
     assert!(
-        ada.say(&format!("proposal vote {proposal} --accept"))
-            .ended_with(0)
+        ada.run_line(&format!("proposal vote {proposal} --accept"))
+            .expect_exit(0)
             .contains("is Accepted")
     );
-    let terms = ada.ask("contract show trial")["termsStatus"]["terms"].clone();
-    assert_eq!(terms["parties"], json!([ada.ask("member show ada")["memberId"]]));
+    let terms = ada.run_json("contract show trial")["termsStatus"]["terms"].clone();
+    assert_eq!(terms["parties"], json!([ada.run_json("member show ada")["memberId"]]));
 }
 
 #[test]
 fn consent_is_withdrawn_immediately_and_can_be_restored() {
     let (_scratch, node, person) = with_policy();
-    let room = CleanRoom::of(&node);
+    let room = CleanRoom::connect(&node);
     assert!(room.may_run("trial"));
-    let withdrawn = person.say("consent withdraw trial").ended_with(0);
+    let withdrawn = person.run_line("consent withdraw trial").expect_exit(0);
     assert!(
         withdrawn.contains("are not allowed to use trial") && withdrawn.contains("disabled by"),
         "{withdrawn}"
     );
     assert!(withdrawn.contains("acting as member0 on "), "{withdrawn}");
     assert!(!room.may_run("trial"));
-    assert_eq!(person.ask("consent show trial")["consent"], false);
+    assert_eq!(person.run_json("consent show trial")["consent"], false);
     assert!(
         person
-            .say("consent give trial")
-            .ended_with(0)
+            .run_line("consent give trial")
+            .expect_exit(0)
             .contains("all parties consent")
     );
     assert!(room.may_run("trial"));
     assert!(
         person
-            .say("consent withdraw other")
-            .ended_with(4)
+            .run_line("consent withdraw other")
+            .expect_exit(4)
             .contains("cgs contract")
     );
 }
@@ -95,8 +95,8 @@ fn events_and_releases_are_listed_and_followed_across_restart() {
     let (_scratch, mut node, person) = with_policy();
     assert!(
         person
-            .say("event list trial")
-            .ended_with(0)
+            .run_line("event list trial")
+            .expect_exit(0)
             .contains("no matching events have been recorded for trial")
     );
     let mut follower = person.command(&[
@@ -110,39 +110,41 @@ fn events_and_releases_are_listed_and_followed_across_restart() {
         .unwrap();
     let mut lines = BufReader::new(follower.stdout.take().unwrap()).lines();
     let mut next = || serde_json::from_str::<Value>(&lines.next().unwrap().unwrap()).unwrap()["data"].clone();
-    CleanRoom::of(&node).report("trial", "run", &json!({"rows": 1}));
+    CleanRoom::connect(&node).report("trial", "run", &json!({"rows": 1}));
     assert_eq!(next(), json!({"rows": 1}));
     node.kill();
     node.start();
-    let room = CleanRoom::of(&node);
+    let room = CleanRoom::connect(&node);
     room.report("trial", "run", &json!({"rows": 2}));
     assert_eq!(next(), json!({"rows": 2}), "no event is missing or repeated");
     assert!(follower.wait().unwrap().success());
 
-    let events = person.ask("event list trial --scope run");
+    let events = person.run_json("event list trial --scope run");
     let [first, second] = [0, 1].map(|at| events[at]["seqno"].as_u64().unwrap());
     assert!(first < second, "{events:#}");
-    let later = person.ask(&format!("event list trial --scope run --from {second}"));
+    let later = person.run_json(&format!("event list trial --scope run --from {second}"));
     assert_eq!(later.as_array().unwrap().len(), 1);
     assert!(
         person
-            .say("event list trial --scope run")
-            .ended_with(0)
+            .run_line("event list trial --scope run")
+            .expect_exit(0)
             .contains("2025-10-09T08:53:20.000Z  run/trial")
     );
     room.may_run("trial");
-    let released = person.say("release follow trial --from 1 --count 1").ended_with(0);
+    let released = person
+        .run_line("release follow trial --from 1 --count 1")
+        .expect_exit(0);
     assert!(released.contains("contract  consent execution"), "{released}");
     for follow in ["event follow trail", "release follow trail"] {
         assert!(
-            person.say(follow).ended_with(4).contains("cgs contract list"),
+            person.run_line(follow).expect_exit(4).contains("cgs contract list"),
             "nothing would ever come"
         );
     }
     assert!(
         person
-            .say("event list trial --scope a&b")
-            .ended_with(2)
+            .run_line("event list trial --scope a&b")
+            .expect_exit(2)
             .contains("scope")
     );
 }
@@ -150,34 +152,44 @@ fn events_and_releases_are_listed_and_followed_across_restart() {
 #[test]
 fn service_keys_are_enabled_generated_and_exported() {
     let (_scratch, node, person) = with_policy();
-    let early = person.say("oidc export site").ended_with(1);
+    let early = person.run_line("oidc export site").expect_exit(1);
     assert!(early.contains("cgs oidc issuer set URL"), "{early}");
-    assert!(person.say("oidc rotate").ended_with(1).contains("cgs oidc enable"));
-    let enabled = person.ask("oidc enable --vote");
+    assert!(
+        person
+            .run_line("oidc rotate")
+            .expect_exit(1)
+            .contains("cgs oidc enable")
+    );
+    let enabled = person.run_json("oidc enable --vote");
     let kid = enabled["key"]["kid"].as_str().unwrap().to_owned();
     assert!(kid.ends_with("-1"), "{enabled:#}");
-    assert!(person.say("oidc enable").ended_with(1).contains("cgs oidc rotate"));
+    assert!(
+        person
+            .run_line("oidc enable")
+            .expect_exit(1)
+            .contains("cgs oidc rotate")
+    );
     person.decide("oidc issuer set https://tokens.example/cgs");
     assert!(
         person
-            .say("oidc issuer set http://tokens.example --vote")
-            .ended_with(1)
+            .run_line("oidc issuer set http://tokens.example --vote")
+            .expect_exit(1)
             .contains("https://")
     );
     assert!(
         person
-            .say("oidc issuer show")
-            .ended_with(0)
+            .run_line("oidc issuer show")
+            .expect_exit(0)
             .contains("https://tokens.example/cgs")
     );
     assert!(
         person
-            .say("oidc issuer set https://t.example --my-tenant")
-            .ended_with(4)
+            .run_line("oidc issuer set https://t.example --my-tenant")
+            .expect_exit(4)
             .contains("tenant")
     );
-    person.ask("oidc rotate --vote");
-    let export = person.ask("oidc export site");
+    person.run_json("oidc rotate --vote");
+    let export = person.run_json("oidc export site");
     assert_eq!(export["issuer"], "https://tokens.example/cgs");
     let site = |file: &str| {
         let text = fs::read_to_string(person.directory.join("site").join(file)).unwrap();
@@ -189,12 +201,12 @@ fn service_keys_are_enabled_generated_and_exported() {
     person.decide("oidc set token-algorithm RS256");
     person.decide("oidc set token-lifetime 1800");
     person.decide("oidc set key-waiting-time 86400");
-    let rotated = person.say("oidc rotate --vote").ended_with(0);
+    let rotated = person.run_line("oidc rotate --vote").expect_exit(0);
     assert!(
         rotated.contains("which becomes active at 2") && rotated.contains("next: cgs oidc export DIR"),
         "{rotated}"
     );
-    person.ask("oidc export site");
+    person.run_json("oidc export site");
     let kids: Vec<_> = site("keys")["keys"]
         .as_array()
         .unwrap()
@@ -202,49 +214,54 @@ fn service_keys_are_enabled_generated_and_exported() {
         .map(|key| key["kid"].clone())
         .collect();
     assert!(kids.len() == 2 && kids[1].as_str().unwrap().ends_with("-3"), "{kids:?}");
-    let shown = person.say("oidc show").ended_with(0);
+    let shown = person.run_line("oidc show").expect_exit(0);
     assert!(
         shown.contains("RS256") && shown.contains("1800 seconds") && shown.contains("next key"),
         "{shown}"
     );
-    assert_eq!(person.ask("oidc show")["nextKey"]["kid"], kids[1]);
+    assert_eq!(person.run_json("oidc show")["nextKey"]["kid"], kids[1]);
     assert!(
         person
-            .say("oidc set token-algorithm HS256")
-            .ended_with(2)
+            .run_line("oidc set token-algorithm HS256")
+            .expect_exit(2)
             .contains("RS256")
     );
 
-    assert!(person.say("signing show").ended_with(1).contains("cgs signing enable"));
-    person.ask("signing enable --vote");
-    let key = person.say("signing show").ended_with(0);
-    person.ask("signing rotate --vote");
     assert!(
-        key.contains("BEGIN PUBLIC KEY") && key != person.say("signing show").ended_with(0),
+        person
+            .run_line("signing show")
+            .expect_exit(1)
+            .contains("cgs signing enable")
+    );
+    person.run_json("signing enable --vote");
+    let key = person.run_line("signing show").expect_exit(0);
+    person.run_json("signing rotate --vote");
+    assert!(
+        key.contains("BEGIN PUBLIC KEY") && key != person.run_line("signing show").expect_exit(0),
         "{key}"
     );
-    person.say("signing generate-key").ended_with(0);
+    person.run_line("signing generate-key").expect_exit(0);
 
     for early in ["ca show trial", "ca rotate trial"] {
         assert!(
-            person.say(early).ended_with(1).contains("cgs ca enable trial"),
+            person.run_line(early).expect_exit(1).contains("cgs ca enable trial"),
             "{early}"
         );
     }
-    person.ask("ca enable trial --vote");
-    let certificate = person.say("ca show trial").ended_with(0);
+    person.run_json("ca enable trial --vote");
+    let certificate = person.run_line("ca show trial").expect_exit(0);
     assert!(crypto::Certificate::from_pem(&certificate).is_ok(), "{certificate}");
-    person.ask("ca rotate trial --vote");
-    person.say("ca generate-key trial").ended_with(0);
-    let both = person.say("ca show trial").ended_with(0);
+    person.run_json("ca rotate trial --vote");
+    person.run_line("ca generate-key trial").expect_exit(0);
+    let both = person.run_line("ca show trial").expect_exit(0);
     assert!(both != certificate && both.ends_with(&certificate), "{both}");
-    person.ask("ca rotate trial --compromised --vote");
-    let new = person.say("ca show trial").ended_with(0);
+    person.run_json("ca rotate trial --compromised --vote");
+    let new = person.run_line("ca show trial").expect_exit(0);
     assert_eq!(new.matches("BEGIN CERTIFICATE").count(), 1, "{new}");
     assert!(
         person
-            .say("ca enable other")
-            .ended_with(4)
+            .run_line("ca enable other")
+            .expect_exit(4)
             .contains("cgs contract list")
     );
     drop(node);
@@ -253,31 +270,42 @@ fn service_keys_are_enabled_generated_and_exported() {
 #[test]
 fn options_are_enabled_and_disabled_by_proposal() {
     let (_scratch, _node, person) = with_contract();
-    assert_eq!(person.ask("option show logging --contract trial")["status"], "disabled");
+    assert_eq!(
+        person.run_json("option show logging --contract trial")["status"],
+        "disabled"
+    );
     person.decide("option enable logging --contract trial");
-    assert_eq!(person.ask("option show logging --contract trial")["status"], "enabled");
-    let disabled = person.ask("option disable logging --contract trial");
+    assert_eq!(
+        person.run_json("option show logging --contract trial")["status"],
+        "enabled"
+    );
+    let disabled = person.run_json("option disable logging --contract trial");
     assert_eq!(disabled["proposal"]["proposalState"], "Accepted", "without a vote");
     let option = "autoapprove-cleanroompolicy-proposal";
     person.decide(&format!("option enable {option}"));
     assert!(
         person
-            .say(&format!("option show {option}"))
-            .ended_with(0)
+            .run_line(&format!("option show {option}"))
+            .expect_exit(0)
             .contains("is enabled")
     );
-    assert!(person.say("option enable logging").ended_with(2).contains("--contract"));
-    person.say("option show nothing").ended_with(4);
+    assert!(
+        person
+            .run_line("option enable logging")
+            .expect_exit(2)
+            .contains("--contract")
+    );
+    person.run_line("option show nothing").expect_exit(4);
 }
 
 /// Creates and accepts a user document under the contract `trial`, with the only member as its approver.
-fn accept_document(person: &Person, id: &str, data: &Value) {
+fn accept_document(person: &TestUser, id: &str, data: &Value) {
     person.write("document.json", data);
-    person.ask(&format!(
+    person.run_json(&format!(
         "user-document create {id} --contract trial --file document.json --approver member0"
     ));
-    person.ask(&format!("user-document propose {id}"));
-    person.ask(&format!("user-document vote {id} --accept"));
+    person.run_json(&format!("user-document propose {id}"));
+    person.run_json(&format!("user-document vote {id} --accept"));
 }
 
 #[test]
@@ -289,15 +317,15 @@ fn consent_show_lists_withdrawn_tables_and_analyses() {
         "trial.wards",
         &json!({"analysis": {"language": "sql", "text": "select 1"}}),
     );
-    let show = || person.say("consent show trial").ended_with(0);
+    let show = || person.run_line("consent show trial").expect_exit(0);
     assert!(!show().contains("NOT"));
     // Withdrawing from the contract is not reported as a withdrawal from each document.
-    person.ask("consent withdraw trial");
+    person.run_json("consent withdraw trial");
     assert!(!show().contains("trial.claims"));
-    person.ask("consent give trial");
+    person.run_json("consent give trial");
     for (kind, id) in [("table", "trial.claims"), ("analysis", "trial.wards")] {
         assert!(!show().contains(id));
-        person.ask(&format!("consent withdraw trial --document {id}"));
+        person.run_json(&format!("consent withdraw trial --document {id}"));
         let shown = show();
         assert!(
             shown.contains(&format!("the {kind} {id}: consent was withdrawn by member0")),
@@ -305,7 +333,7 @@ fn consent_show_lists_withdrawn_tables_and_analyses() {
         );
     }
     assert_eq!(
-        person.ask("consent show trial"),
+        person.run_json("consent show trial"),
         json!({"consent": true, "reason": null})
     );
 }
@@ -313,7 +341,7 @@ fn consent_show_lists_withdrawn_tables_and_analyses() {
 #[test]
 fn ask_with_query_text_lists_the_approved_analyses() {
     let (_scratch, _node, person) = with_contract();
-    let ask = || person.cgs(&["ask", "trial", "count people by ward"]).ended_with(2);
+    let ask = || person.cgs(&["ask", "trial", "count people by ward"]).expect_exit(2);
     assert!(ask().contains("trial has none yet"));
     accept_document(&person, "trial.claims", &json!({"table": {}}));
     accept_document(
@@ -321,7 +349,7 @@ fn ask_with_query_text_lists_the_approved_analyses() {
         "trial.wards",
         &json!({"analysis": {"language": "sql", "text": "select 1"}}),
     );
-    person.ask("user-document create trial.draft --contract trial --file document.json");
+    person.run_json("user-document create trial.draft --contract trial --file document.json");
     let said = ask();
     assert!(
         said.trim_end().ends_with("approved analyses in trial are: trial.wards"),
@@ -333,10 +361,10 @@ fn ask_with_query_text_lists_the_approved_analyses() {
 fn data_grant_lists_remaining_steps() {
     let (_scratch, _node, person) = open_service();
     person.write("trial.json", &json!({"purpose": "trial"}));
-    person.ask("contract create trial --file trial.json");
-    person.ask("data keygen");
+    person.run_json("contract create trial --file trial.json");
+    person.run_json("data keygen");
     let missing = || {
-        let said = person.say("data grant trial patients").ended_with(0);
+        let said = person.run_line("data grant trial patients").expect_exit(0);
         assert!(said.contains("_patients ENCRYPTED_FILE"), "{said}");
         assert_ne!(
             said.contains("can now decrypt"),
@@ -356,15 +384,15 @@ fn data_grant_lists_remaining_steps() {
 fn data_grant_warns_about_unknown_file_name() {
     let (_scratch, _node, person) = with_contract();
     fs::write(person.directory.join("patients.csv"), "row\n").unwrap();
-    person.ask("data keygen");
-    person.ask("data encrypt patients.csv");
-    let typo = person.say("data grant trial patinets").ended_with(0);
+    person.run_json("data keygen");
+    person.run_json("data encrypt patients.csv");
+    let typo = person.run_line("data grant trial patinets").expect_exit(0);
     assert!(
         typo.contains("warning: no file named \"patinets\"") && typo.contains("this machine: \"patients.csv\""),
         "{typo}"
     );
     for line in ["data grant trial patients", "data grant trial other --any"] {
-        let said = person.say(line).ended_with(0);
+        let said = person.run_line(line).expect_exit(0);
         assert!(!said.contains("no file named"), "{line}: {said}");
     }
 }
@@ -384,7 +412,7 @@ fn data_open_after_withdrawal_exits_with_4_and_names_member() {
     let (_scratch, node, person) = with_policy();
     fs::write(person.directory.join("patients.csv"), "row\n").unwrap();
     for command in ["data keygen", "data encrypt patients.csv", "data grant trial patients"] {
-        person.ask(command);
+        person.run_json(command);
     }
     let evidence = genuine("caci/encryption/attestation.json");
     let mut command = person.command(&["sidecar", "--port", "0", "--contract", "trial", "--endpoint", &node.url]);
@@ -403,9 +431,9 @@ fn data_open_after_withdrawal_exits_with_4_and_names_member() {
         "data open member0/patients patients.csv.age --to - --sidecar {}",
         address.trim()
     );
-    assert!(person.say(&open).ended_with(0).contains("row"));
-    person.ask("consent withdraw trial");
-    let refused = person.say(&open).ended_with(4);
+    assert!(person.run_line(&open).expect_exit(0).contains("row"));
+    person.run_json("consent withdraw trial");
+    let refused = person.run_line(&open).expect_exit(4);
     assert!(refused.contains("member0") && !refused.contains("m["), "{refused}");
 }
 
@@ -421,6 +449,6 @@ fn invalid_argument_values_exit_with_2() {
         "software sign --digest abcd --subject a --svn 1 --key k.pem --cert c.pem --file a.cose",
         "sidecar --contract trial",
     ] {
-        person.say(command).ended_with(2);
+        person.run_line(command).expect_exit(2);
     }
 }

@@ -12,19 +12,19 @@ use std::{
     path::PathBuf,
 };
 
-use crate::support::Person;
+use crate::support::TestUser;
 use serde_json::{Value, json};
 
 /// A test user with a scratch directory for evidence files.
 struct VerifyFixture {
     scratch: tempfile::TempDir,
-    person: Person,
+    person: TestUser,
 }
 
-impl Place {
+impl VerifyFixture {
     fn new() -> Self {
         let scratch = tempfile::tempdir().unwrap();
-        let person = Person::new(scratch.path(), "config");
+        let person = TestUser::new(scratch.path(), "config");
         Self { scratch, person }
     }
 
@@ -33,8 +33,8 @@ impl Place {
         Box::leak(name.to_owned().into_boxed_str())
     }
 
-    fn verify(&self, arguments: &str) -> crate::support::Finished {
-        self.person.say(&format!("attestation verify {arguments}"))
+    fn verify(&self, arguments: &str) -> crate::support::CommandOutput {
+        self.person.run_line(&format!("attestation verify {arguments}"))
     }
 }
 
@@ -54,25 +54,30 @@ fn outcomes(json: &Value) -> Vec<&str> {
 
 #[test]
 fn genuine_evidence_verifies_in_every_format() {
-    let place = Place::new();
+    let place = VerifyFixture::new();
     let wire = {
         let mut canned: Value =
-            serde_json::from_slice(&fs::read(genuine("caci/signing/attestation.json")).unwrap()).unwrap();
+            serde_json::from_slice(&fs::read(genuine_evidence_path("caci/signing/attestation.json")).unwrap()).unwrap();
         let part = canned["report"]["snpCACI"].take();
         json!({"evidence": part["attestation"], "endorsements": part["platformCertificates"], "uvm_endorsements": part["uvmEndorsements"]})
     };
     let machine = {
         let mut canned: Value =
-            serde_json::from_slice(&fs::read(genuine("cvm/encryption/attestation.json")).unwrap()).unwrap();
+            serde_json::from_slice(&fs::read(genuine_evidence_path("cvm/encryption/attestation.json")).unwrap())
+                .unwrap();
         canned["report"]["snpCvm"].take()
     };
     for (arguments, platform, claim) in [
         (
-            genuine("caci/encryption/attestation.json"),
+            genuine_evidence_path("caci/encryption/attestation.json"),
             "snp-caci",
             "uvm_endorsements-feed",
         ),
-        (genuine("cvm/encryption/attestation.json"), "snp-cvm", "pcr23"),
+        (
+            genuine_evidence_path("cvm/encryption/attestation.json"),
+            "snp-cvm",
+            "pcr23",
+        ),
         (
             place.write("wire.json", wire.to_string()).to_owned(),
             "snp-caci",
@@ -84,12 +89,20 @@ fn genuine_evidence_verifies_in_every_format() {
             "pcr0",
         ),
         (
-            format!("{} --chain {}", genuine("genoa/report.bin"), genuine("genoa/chain.pem")),
+            format!(
+                "{} --chain {}",
+                genuine_evidence_path("genoa/report.bin"),
+                genuine_evidence_path("genoa/chain.pem")
+            ),
             "snp-caci",
             "x-ms-ver",
         ),
         (
-            format!("{} --chain {}", genuine("vlek/report.bin"), genuine("vlek/chain.pem")),
+            format!(
+                "{} --chain {}",
+                genuine_evidence_path("vlek/report.bin"),
+                genuine_evidence_path("vlek/chain.pem")
+            ),
             "snp-caci",
             "x-ms-ver",
         ),
@@ -111,9 +124,9 @@ fn genuine_evidence_verifies_in_every_format() {
 
 #[test]
 fn text_output_includes_checks_cpu_and_claims() {
-    let place = Place::new();
-    let evidence = genuine("caci/encryption/attestation.json");
-    let brief = place.verify(&evidence).ended_with(0);
+    let place = VerifyFixture::new();
+    let evidence = genuine_evidence_path("caci/encryption/attestation.json");
+    let brief = place.verify(&evidence).expect_exit(0);
     assert!(
         brief.starts_with("verdict:   verified\n") && brief.contains("uvm_endorsements-svn:"),
         "{brief}"
@@ -126,7 +139,7 @@ fn text_output_includes_checks_cpu_and_claims() {
         brief.contains("chip:") && brief.contains("(db18000000000004)"),
         "{brief}"
     );
-    let text = place.verify(&format!("{evidence} --verbose")).ended_with(0);
+    let text = place.verify(&format!("{evidence} --verbose")).expect_exit(0);
     for part in [
         "verdict:   verified\n",
         "✓ report.signature       The report is signed by the chip's key.",
@@ -140,24 +153,24 @@ fn text_output_includes_checks_cpu_and_claims() {
     }
     let lent = place.verify(&format!(
         "{} --chain {} --verbose",
-        genuine("vlek/report.bin"),
-        genuine("vlek/chain.pem")
+        genuine_evidence_path("vlek/report.bin"),
+        genuine_evidence_path("vlek/chain.pem")
     ));
     assert!(
-        lent.ended_with(0)
+        lent.expect_exit(0)
             .contains("VLEK, issued to CN=cc-eu-west-1.amazonaws.com")
     );
 }
 
 #[test]
 fn tdx_quote_collateral_is_fetched() {
-    let place = Place::new();
+    let place = VerifyFixture::new();
     let machine = attestation::simulated::TdxMachine::new(1_800_000_000).unwrap();
     let quote = hex::encode(machine.evidence(&[7; 64]).unwrap().quote) + "\n";
     let quote = place.write("quote.hex", quote);
-    let with_certificates = format!("{quote} --chain {}", genuine("genoa/chain.pem"));
+    let with_certificates = format!("{quote} --chain {}", genuine_evidence_path("genoa/chain.pem"));
     for arguments in [quote, &with_certificates] {
-        let text = place.verify(arguments).ended_with(1);
+        let text = place.verify(arguments).expect_exit(1);
         assert!(text.contains("--collateral") && text.contains("https://"), "{text}");
     }
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -171,7 +184,7 @@ fn tdx_quote_collateral_is_fetched() {
             .unwrap();
         String::from_utf8_lossy(&request[..length]).into_owned()
     });
-    let text = place.verify(&format!("{quote} --collateral {url}")).ended_with(1);
+    let text = place.verify(&format!("{quote} --collateral {url}")).expect_exit(1);
     assert!(
         text.contains("failed to fetch collateral from Intel") && text.contains("404"),
         "{text}"
@@ -186,12 +199,12 @@ fn tdx_quote_collateral_is_fetched() {
 
 #[test]
 fn failed_check_is_explained_and_stops_verification() {
-    let place = Place::new();
-    let mut report = fs::read(genuine("genoa/report.bin")).unwrap();
+    let place = VerifyFixture::new();
+    let mut report = fs::read(genuine_evidence_path("genoa/report.bin")).unwrap();
     report[0x50] ^= 1;
     let changed = place.write("changed.bin", &report);
-    let arguments = format!("{changed} --chain {}", genuine("genoa/chain.pem"));
-    let text = place.verify(&arguments).ended_with(14);
+    let arguments = format!("{changed} --chain {}", genuine_evidence_path("genoa/chain.pem"));
+    let text = place.verify(&arguments).expect_exit(14);
     assert!(
         text.contains("NOT VERIFIED: SEV-SNP: Chip certificate (VCEK) did not sign this attestation"),
         "{text}"
@@ -207,7 +220,7 @@ fn failed_check_is_explained_and_stops_verification() {
     let json = place
         .verify(&format!(
             "{changed} --chain {} --output json",
-            genuine("vlek/chain.pem")
+            genuine_evidence_path("vlek/chain.pem")
         ))
         .json(14);
     let failed: Vec<&Value> = json["checks"]
@@ -223,7 +236,7 @@ fn failed_check_is_explained_and_stops_verification() {
 
 #[test]
 fn malformed_evidence_is_reported() {
-    let place = Place::new();
+    let place = VerifyFixture::new();
     for (content, part) in [
         (&b"{}"[..], "missing field `evidence`"),
         (b"[1]", "not an object"),
@@ -232,20 +245,20 @@ fn malformed_evidence_is_reported() {
         (br#"{"evidence":"","evidence":""}"#, "duplicate member"),
     ] {
         let file = place.write("odd", content);
-        let text = place.verify(file).ended_with(14);
+        let text = place.verify(file).expect_exit(14);
         assert!(
             text.contains("✗ document.format") && text.contains(part),
             "{part}: {text}"
         );
     }
-    let bare = genuine("genoa/report.bin");
-    assert!(place.verify(&bare).ended_with(1).contains("with --chain"));
-    place.verify("missing.json").ended_with(1);
-    place.verify("").ended_with(2);
+    let bare = genuine_evidence_path("genoa/report.bin");
+    assert!(place.verify(&bare).expect_exit(1).contains("with --chain"));
+    place.verify("missing.json").expect_exit(1);
+    place.verify("").expect_exit(2);
     let large = place.write("large", vec![b' '; (1 << 20) + 1]);
-    assert!(place.verify(large).ended_with(1).contains("larger than"));
+    assert!(place.verify(large).expect_exit(1).contains("larger than"));
     let unprotected = json!({"measurement": "m", "host_data": "00".repeat(32), "report_data": ""}).to_string();
-    let text = place.verify(place.write("virtual.json", unprotected)).ended_with(14);
+    let text = place.verify(place.write("virtual.json", unprotected)).expect_exit(14);
     assert!(
         text.contains("✗ virtual.allowed") && text.contains("platform:  virtual"),
         "{text}"
@@ -254,19 +267,19 @@ fn malformed_evidence_is_reported() {
 
 #[test]
 fn a_policy_is_explained_claim_by_claim() {
-    let place = Place::new();
-    let evidence = genuine("caci/encryption/attestation.json");
+    let place = VerifyFixture::new();
+    let evidence = genuine_evidence_path("caci/encryption/attestation.json");
     let host = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
     let good = json!({"x-ms-sevsnpvm-hostdata": [host], "uvm_endorsements-svn": [100]});
     let good = place.write("good.json", json!({"policy": good, "proposalIds": []}).to_string());
     let bad = json!({"x-ms-sevsnpvm-hostdata": ["ab", "cd"], "x-ms-sevsnpvm-vmpl": [0], "other": []});
     let bad = place.write("bad.json", json!({"type": "add", "claims": bad}).to_string());
-    let text = place.verify(&format!("{evidence} --policy {good}")).ended_with(0);
+    let text = place.verify(&format!("{evidence} --policy {good}")).expect_exit(0);
     assert!(
         text.contains("policy: met") && text.contains("✓ uvm_endorsements-svn: \"103\""),
         "{text}"
     );
-    let text = place.verify(&format!("{evidence} --policy {bad}")).ended_with(13);
+    let text = place.verify(&format!("{evidence} --policy {bad}")).expect_exit(13);
     for part in [
         "verdict:   verified, but the evidence does NOT match",
         "policy: NOT met",
@@ -286,7 +299,7 @@ fn a_policy_is_explained_claim_by_claim() {
     let empty = place.write("empty.json", "{}");
     let text = place
         .verify(&format!("{evidence} --policy {bad} --policy {empty}"))
-        .ended_with(13);
+        .expect_exit(13);
     assert!(
         text.contains("bad.json: NOT met (closest match)") && text.contains("empty.json: can never be met"),
         "{text}"
@@ -295,37 +308,37 @@ fn a_policy_is_explained_claim_by_claim() {
     assert!(
         place
             .verify(&format!("{evidence} --policy {odd}"))
-            .ended_with(1)
+            .expect_exit(1)
             .contains("\"a\"")
     );
 }
 
 #[test]
 fn d16_cvm_pcrs_are_compared_with_policy() {
-    let place = Place::new();
-    let evidence = genuine("cvm/encryption/attestation.json");
+    let place = VerifyFixture::new();
+    let evidence = genuine_evidence_path("cvm/encryption/attestation.json");
     let canned: Value = serde_json::from_slice(&fs::read(&evidence).unwrap()).unwrap();
     let value = &canned["report"]["snpCvm"]["evidence"]["pcrs"]["4"];
     let policy = place.write("policy.json", json!({"pcr4": [value]}).to_string());
-    place.verify(&format!("{evidence} --policy {policy}")).ended_with(0);
+    place.verify(&format!("{evidence} --policy {policy}")).expect_exit(0);
     let policy = place.write("policy.json", json!({"pcr5": [value]}).to_string());
-    place.verify(&format!("{evidence} --policy {policy}")).ended_with(13);
+    place.verify(&format!("{evidence} --policy {policy}")).expect_exit(13);
 }
 
 #[test]
 fn key_binding_requires_exact_match() {
-    let place = Place::new();
-    let container = genuine("caci/encryption/attestation.json");
-    let machine = genuine("cvm/encryption/attestation.json");
-    let key = |name: &str| genuine(&format!("{name}/encryption/pub_key.pem"));
+    let place = VerifyFixture::new();
+    let container = genuine_evidence_path("caci/encryption/attestation.json");
+    let machine = genuine_evidence_path("cvm/encryption/attestation.json");
+    let key = |name: &str| genuine_evidence_path(&format!("{name}/encryption/pub_key.pem"));
     let text = place
         .verify(&format!("{container} --key {}", key("caci")))
-        .ended_with(0);
+        .expect_exit(0);
     assert!(text.contains("✓ bound"), "{text}");
-    place.verify(&format!("{machine} --key {}", key("cvm"))).ended_with(0);
+    place.verify(&format!("{machine} --key {}", key("cvm"))).expect_exit(0);
     let text = place
         .verify(&format!("{container} --key {}", key("cvm")))
-        .ended_with(13);
+        .expect_exit(13);
     assert!(
         text.contains("Attestation report_data value did not match calculated value."),
         "{text}"
@@ -338,20 +351,20 @@ fn key_binding_requires_exact_match() {
         json!({"bound": false, "reason": "Attestation runtimeClaims user-data value did not match calculated value."})
     );
     let longer = place.write("longer.pem", [fs::read(key("caci")).unwrap(), b"\n".to_vec()].concat());
-    place.verify(&format!("{container} --key {longer}")).ended_with(13);
+    place.verify(&format!("{container} --key {longer}")).expect_exit(13);
 }
 
 #[test]
 fn control_characters_in_evidence_are_escaped() {
-    let place = Place::new();
+    let place = VerifyFixture::new();
     let file = place.write("odd.json", "{\"evidence\":{\"pcrs\":{\"\\u001b[2K\\n✓ x\":\"\"},\"tpmQuote\":\"\",\"hclReport\":\"\"},\"nonce\":\"\",\"platformCertificates\":\"\"}");
-    let text = place.verify(file).ended_with(14);
+    let text = place.verify(file).expect_exit(14);
     assert!(!text.contains('\u{1b}') && text.contains("a register named"), "{text}");
 }
 
 #[test]
 fn the_help_has_examples_and_exit_codes() {
-    let help = Place::new().verify("--help").ended_with(0);
+    let help = VerifyFixture::new().verify("--help").expect_exit(0);
     for part in [
         "cgs attestation verify attestation.json --policy policy.json",
         "Exit codes:\n   0  The evidence is valid",

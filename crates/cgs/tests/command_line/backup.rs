@@ -9,10 +9,10 @@
 
 use std::fs;
 
-use crate::support::{Person, copy, open_service};
+use crate::support::{TestUser, copy, open_service};
 use serde_json::json;
 
-fn new_chunk(me: &Person) {
+fn new_chunk(me: &TestUser) {
     me.write("chunk.json", &json!({"actions": [{"name": "trigger_ledger_chunk"}]}));
     me.decide("proposal create chunk.json");
 }
@@ -20,29 +20,29 @@ fn new_chunk(me: &Person) {
 #[test]
 fn backup_is_incremental_and_verifies() {
     let (scratch, _node, me) = open_service();
-    let first = me.ask("node backup copy");
+    let first = me.run_json("node backup copy");
     assert_eq!(
         first["files"][0].as_str().unwrap().split('-').next(),
         Some("ledger_1"),
         "{first:#}"
     );
-    let hint = me.say("node backup copy").ended_with(0);
+    let hint = me.run_line("node backup copy").expect_exit(0);
     assert!(hint.contains("the backup in") && !hint.contains("cron"), "{hint}");
 
     // Add transactions to the chunk that the node is still writing.
     me.write("trial.json", &json!({"text": "§ 1"}));
-    let version = me.ask("contract create trial --file trial.json")["version"]
+    let version = me.run_json("contract create trial --file trial.json")["version"]
         .as_str()
         .unwrap()
         .to_owned();
-    let grown = me.ask("node backup copy");
+    let grown = me.run_json("node backup copy");
     assert_ne!(grown["verified"], first["verified"]);
-    let shown = me.say("ledger show copy/ledger --table contracts").ended_with(0);
+    let shown = me.run_line("ledger show copy/ledger --table contracts").expect_exit(0);
     assert!(shown.contains(&version), "{version}: {shown}");
 
     // Complete that chunk, so that the next backup gets the same transactions in a committed chunk, plus later ones.
     new_chunk(&me);
-    let last = me.ask("node backup copy");
+    let last = me.run_json("node backup copy");
     assert!(
         last["files"]
             .as_array()
@@ -51,11 +51,11 @@ fn backup_is_incremental_and_verifies() {
             .any(|file| file.as_str().unwrap().ends_with(".committed"))
     );
     let verified = me
-        .say("ledger verify copy/ledger --service-cert node/service_cert.pem --strict")
-        .ended_with(0);
+        .run_line("ledger verify copy/ledger --service-cert node/service_cert.pem --strict")
+        .expect_exit(0);
     assert!(verified.contains(last["verified"].as_str().unwrap()), "{verified}");
-    me.say("audit report copy/ledger --service-cert node/service_cert.pem")
-        .ended_with(0);
+    me.run_line("audit report copy/ledger --service-cert node/service_cert.pem")
+        .expect_exit(0);
     let incoming = fs::read_dir(scratch.path().join("copy/incoming")).unwrap().count();
     assert_eq!(incoming, 0, "nothing is left behind");
 }
@@ -74,13 +74,13 @@ fn interrupted_download_is_resumed_or_restarted() {
         ("good", whole[..whole.len() / 2].to_vec()),
         ("bad", vec![7; whole.len() / 2]),
     ] {
-        me.say(&format!("node backup {directory}")).ended_with(0);
+        me.run_line(&format!("node backup {directory}")).expect_exit(0);
         let copy = scratch.path().join(directory);
         fs::read_dir(copy.join("ledger"))
             .unwrap()
             .for_each(|file| fs::remove_file(file.unwrap().path()).unwrap());
         fs::write(copy.join("incoming").join(&first), part).unwrap();
-        me.say(&format!("node backup {directory}")).ended_with(0);
+        me.run_line(&format!("node backup {directory}")).expect_exit(0);
         assert_eq!(
             fs::read(copy.join("ledger").join(&first)).unwrap(),
             whole,
@@ -96,7 +96,7 @@ fn damaged_backup_files_are_reported_and_refetched() {
     let (scratch, _node, me) = open_service();
     new_chunk(&me);
     new_chunk(&me);
-    me.say("node backup copy").ended_with(0);
+    me.run_line("node backup copy").expect_exit(0);
     let copy = scratch.path().join("copy");
     let names = fs::read_dir(copy.join("ledger"))
         .unwrap()
@@ -122,7 +122,7 @@ fn damaged_backup_files_are_reported_and_refetched() {
             if !has_manifest {
                 fs::remove_file(copy.join("manifest.json")).unwrap();
             }
-            let restored = me.say("node backup copy").ended_with(0);
+            let restored = me.run_line("node backup copy").expect_exit(0);
             let is_named = restored.contains("backup was damaged") && restored.contains(name.as_str());
             // Without a manifest, a backup that is missing its last file is indistinguishable from an intact, older
             // backup.
@@ -131,9 +131,9 @@ fn damaged_backup_files_are_reported_and_refetched() {
                 "{name}, {damage:?}: {restored}"
             );
             assert_eq!(fs::read(&file).unwrap(), whole, "{name}, {damage:?}");
-            me.say("ledger verify copy --service-cert node/service_cert.pem --strict")
-                .ended_with(0);
-            let again = me.say("node backup copy").ended_with(0);
+            me.run_line("ledger verify copy --service-cert node/service_cert.pem --strict")
+                .expect_exit(0);
+            let again = me.run_line("node backup copy").expect_exit(0);
             assert!(!again.contains("damaged"), "{again}");
         }
     }
@@ -143,7 +143,7 @@ fn damaged_backup_files_are_reported_and_refetched() {
 fn node_is_reported_damaged_only_if_backup_is_intact() {
     let (scratch, node, me) = open_service();
     new_chunk(&me);
-    me.say("node backup copy").ended_with(0);
+    me.run_line("node backup copy").expect_exit(0);
     let names = fs::read_dir(scratch.path().join("copy/ledger")).unwrap();
     let names = names.map(|file| file.unwrap().file_name().into_string().unwrap());
     let name = names
@@ -156,20 +156,20 @@ fn node_is_reported_damaged_only_if_backup_is_intact() {
     let mut changed = whole.clone();
     changed[whole.len() / 2] ^= 1;
     fs::write(&theirs, &changed).unwrap();
-    let blamed = me.say("node backup copy").ended_with(14);
+    let blamed = me.run_line("node backup copy").expect_exit(14);
     assert!(
         blamed.contains("the node's") && blamed.contains("All files in the backup are intact"),
         "{blamed}"
     );
     // With both files damaged, the error must not suggest restoring the node from the backup.
     fs::write(&ours, "").unwrap();
-    let damaged = me.say("node backup copy").ended_with(14);
+    let damaged = me.run_line("node backup copy").expect_exit(14);
     assert!(
         damaged.contains("the backup is damaged") && !damaged.contains("restore the file from this backup"),
         "{damaged}"
     );
     fs::write(&theirs, &whole).unwrap();
-    me.say("node backup copy").ended_with(0);
+    me.run_line("node backup copy").expect_exit(0);
     assert_eq!(fs::read(&ours).unwrap(), whole);
 }
 
@@ -182,8 +182,8 @@ fn rolled_back_ledger_does_not_overwrite_backup() {
     copy(&now, &earlier);
     node.start();
     me.write("trial.json", &json!({"text": "§ 1"}));
-    me.say("contract create trial --file trial.json").ended_with(0);
-    let before = me.ask("node backup copy");
+    me.run_line("contract create trial --file trial.json").expect_exit(0);
+    let before = me.run_json("node backup copy");
     node.kill();
     for part in ["ledger", "ledger.state", "snapshots"] {
         let _ = fs::remove_dir_all(now.join(part));
@@ -193,26 +193,26 @@ fn rolled_back_ledger_does_not_overwrite_backup() {
     }
     node.start();
     // Use a fresh profile, which has not pinned the later transactions.
-    let other = Person::new(scratch.path(), "fresh");
-    other.say(&crate::support::login("me", &node)).ended_with(0);
-    let refused = other.say("node backup copy").ended_with(11);
+    let other = TestUser::new(scratch.path(), "fresh");
+    other.run_line(&crate::support::login("me", &node)).expect_exit(0);
+    let refused = other.run_line("node backup copy").expect_exit(11);
     assert!(refused.contains(before["verified"].as_str().unwrap()), "{refused}");
-    let kept = me.say("ledger verify copy/ledger").ended_with(0);
+    let kept = me.run_line("ledger verify copy/ledger").expect_exit(0);
     assert!(kept.contains(before["verified"].as_str().unwrap()), "{kept}");
 }
 
 #[test]
 fn backup_requires_membership_and_dedicated_directory() {
     let (_scratch, node, me) = open_service();
-    let refused = me.say("node backup node").ended_with(1);
+    let refused = me.run_line("node backup node").expect_exit(1);
     assert!(refused.contains("Choose a different directory"), "{refused}");
-    let stranger = Person::new(&me.directory, "stranger");
+    let stranger = TestUser::new(&me.directory, "stranger");
     stranger
-        .say(&format!(
+        .run_line(&format!(
             "login x --url {} --service-cert node/service_cert.pem",
             node.url
         ))
-        .ended_with(0);
-    let refused = stranger.say("node backup theirs").ended_with(4);
+        .expect_exit(0);
+    let refused = stranger.run_line("node backup theirs").expect_exit(4);
     assert!(refused.contains("InvalidAuthenticationInfo"), "{refused}");
 }

@@ -10,7 +10,7 @@ use std::{collections::BTreeSet, fs};
 
 use serde_json::Value;
 
-use crate::support::Person;
+use crate::support::TestUser;
 
 const GUIDE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operate/audit.md");
 /// The markers that precede and follow the checklist in the audit guide.
@@ -35,13 +35,17 @@ fn checklist(said: &str) -> String {
     lines.join("\n") + "\n"
 }
 
-/// Asserts that the audit guide contains this checklist, or updates the guide if `WRITES` is set.
+/// Asserts that the audit guide contains this checklist, or updates the guide if `WRITE_DOCS_VARIABLE` is set.
 fn check_guide(checklist: &str) {
     let guide = fs::read_to_string(GUIDE).unwrap();
-    let (before, rest) = guide.split_once(AROUND[0]).unwrap();
-    let (shown, after) = rest.split_once(AROUND[1]).unwrap();
-    if std::env::var_os(WRITES).is_some() {
-        fs::write(GUIDE, [before, AROUND[0], checklist, AROUND[1], after].concat()).unwrap();
+    let (before, rest) = guide.split_once(CHECKLIST_MARKERS[0]).unwrap();
+    let (shown, after) = rest.split_once(CHECKLIST_MARKERS[1]).unwrap();
+    if std::env::var_os(WRITE_DOCS_VARIABLE).is_some() {
+        fs::write(
+            GUIDE,
+            [before, CHECKLIST_MARKERS[0], checklist, CHECKLIST_MARKERS[1], after].concat(),
+        )
+        .unwrap();
     } else {
         assert_eq!(shown, checklist, "the guide for auditors is stale: cargo xtask docs");
     }
@@ -50,12 +54,12 @@ fn check_guide(checklist: &str) {
 #[test]
 fn checklist_commands_find_their_ledger_entries() {
     let scratch = tempfile::tempdir().unwrap();
-    let person = Person::new(scratch.path(), "profiles");
-    person.say("demo --dir demo --fast").ended_with(0);
+    let person = TestUser::new(scratch.path(), "profiles");
+    person.run_line("demo --dir demo --fast").expect_exit(0);
     let report = "audit report demo/node/ledger --service-cert demo/node/service_cert.pem";
 
     let files = "-o report.html -o report.json -o entries.jsonl --time-zone Europe/Berlin";
-    let said = person.say(&format!("{report} --for ehds {files}")).ended_with(0);
+    let said = person.run_line(&format!("{report} --for ehds {files}")).expect_exit(0);
     check_guide(&checklist(&said));
     let read = |name: &str| fs::read_to_string(scratch.path().join(name)).unwrap();
     let page = read("report.html");
@@ -64,7 +68,7 @@ fn checklist_commands_find_their_ledger_entries() {
     let entries = written["timeline"].as_array().unwrap().len();
     assert_eq!(read("entries.jsonl").lines().count(), entries);
 
-    let all = person.ask(&format!("{report} --for ehds --for c5 --for part11"));
+    let all = person.run_json(&format!("{report} --for ehds --for c5 --for part11"));
     let rows = all["checklists"].as_array().unwrap().iter();
     let findings = rows
         .flat_map(|list| list["rows"].as_array().unwrap())
@@ -74,11 +78,11 @@ fn checklist_commands_find_their_ledger_entries() {
         .collect();
     assert!(commands.len() > 10, "{commands:?}");
     for (command, transaction) in commands {
-        let shown = person.paste(command).ended_with(0);
+        let shown = person.paste(command).expect_exit(0);
         let is_there = |id: &str| shown.lines().any(|line| line.starts_with(&format!("{id} (")));
         assert!(transaction.is_none_or(is_there), "{command}: {shown}");
     }
 
-    let why = person.say(&format!("{report} --for gdpr")).ended_with(2);
+    let why = person.run_line(&format!("{report} --for gdpr")).expect_exit(2);
     assert!(why.contains("checklist (ehds, c5, part11)"), "{why}");
 }

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::{
     sign_in::Issuer,
-    support::{Node, Person, open_service},
+    support::{Node, TestUser, open_service},
 };
 
 const TERMS: &str = "party: [member0, ada], until: 2099-06-30, limit: [\"tokens: 5 an hour\"]";
@@ -22,13 +22,13 @@ const ALLOW_ALL: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a611
 
 /// Two members and the `consortium.yaml` that they both apply.
 struct ConsortiumFixture {
-    founder: Person,
-    ada: Person,
+    founder: TestUser,
+    ada: TestUser,
     /// The YAML entries of the `members` section.
     members: String,
 }
 
-impl Text {
+impl ConsortiumFixture {
     /// Writes `consortium.yaml` with `sections` after the members.
     fn write(&self, sections: &str) {
         let text = format!("cgs: 1\nmembers:\n{}{sections}", self.members);
@@ -37,13 +37,13 @@ impl Text {
 
     /// Runs `cgs apply --vote` as both members, and returns the second member's output.
     fn agree(&self) -> String {
-        self.founder.say("apply . --vote").ended_with(0);
-        self.ada.say("apply . --vote").ended_with(0)
+        self.founder.run_line("apply . --vote").expect_exit(0);
+        self.ada.run_line("apply . --vote").expect_exit(0)
     }
 
     /// Returns the name and detail of the step that the founder's plan has for the entry `name`.
     fn step(&self, name: &str) -> (String, Value) {
-        let plan = self.founder.say("plan . --output json").out;
+        let plan = self.founder.run_line("plan . --output json").out;
         let plan: Value = serde_json::from_str(&plan).unwrap();
         let entries = plan["entries"].as_array().unwrap();
         let entry = entries.iter().find(|entry| entry["name"] == name);
@@ -55,7 +55,7 @@ impl Text {
     }
 
     fn proposal_count(&self) -> usize {
-        self.founder.ask("proposal list").as_array().unwrap().len()
+        self.founder.run_json("proposal list").as_array().unwrap().len()
     }
 }
 
@@ -63,14 +63,14 @@ impl Text {
 fn members_apply_shared_consortium_file() {
     let (_scratch, node, founder) = open_service();
     let ada = founder.with_member("ada");
-    let listed = founder.ask("member list");
+    let listed = founder.run_json("member list");
     let ids = listed.as_array().unwrap().iter().map(|member| {
         let name = member["memberData"]["identifier"].as_str().unwrap_or("member0");
         format!("  {name}: {}\n", member["memberId"].as_str().unwrap())
     });
     let members = ids.collect();
-    let text = Text { founder, ada, members };
-    let issuer = Issuer::publishing(&text.founder, &json!({}));
+    let text = ConsortiumFixture { founder, ada, members };
+    let issuer = Issuer::with_published_keys(&text.founder, &json!({}));
     let digests = ["aa", "bb"].map(|digits| json!({ "x-ms-sevsnpvm-hostdata": [digits.repeat(32)] }));
     text.founder.write("policy.json", &digests[0]);
     let file = |name: &str, content: &str| fs::write(text.founder.directory.join(name), content).unwrap();
@@ -87,9 +87,9 @@ fn members_apply_shared_consortium_file() {
     a_second_apply_proposes_nothing(&text);
     plan_works_with_a_token_and_signs_nothing(&text, &node, &issuer);
     a_removed_entry_changes_nothing(&text, &all);
-    what_somebody_has_ended_stays_ended(&text, &all);
+    disabled_option_stays_disabled(&text, &all);
     a_draft_of_another_party_is_not_overwritten(&text, &all);
-    the_same_text_votes_and_another_does_not(&text, &all);
+    apply_votes_only_for_matching_text(&text, &all);
 
     every_way_to_sign_warns_of_an_open_policy(&text);
     a_scheduled_replacement_outdates_the_plan(&text, &digests[1]);
@@ -98,7 +98,7 @@ fn members_apply_shared_consortium_file() {
     // Accepted texts are unchanged, the terms are extended, and a policy is replaced.
     text.founder.write("policy.json", &digests[1]);
     text.write(&all.replace("2099-06-30", "2099-12-31"));
-    let said = text.founder.say("plan .").ended_with(0);
+    let said = text.founder.run_line("plan .").expect_exit(0);
     for part in [
         "until 30 December 2099",
         "replace the attestation policy",
@@ -107,60 +107,61 @@ fn members_apply_shared_consortium_file() {
         assert!(said.contains(part), "{part}: {said}");
     }
     text.agree();
-    text.founder.say("plan . --check").ended_with(0);
+    text.founder.run_line("plan . --check").expect_exit(0);
     file("trial.md", "Two\n\nAda counts.\n");
-    let blocked = text.founder.say("apply . --vote").ended_with(5);
+    let blocked = text.founder.run_line("apply . --vote").expect_exit(5);
     assert!(
         blocked.contains("replaces: trial") && blocked.contains("-One\n+Two\n"),
         "{blocked}"
     );
 }
 
-fn a_second_apply_proposes_nothing(text: &Text) {
-    let before = text.proposals();
-    text.founder.say("plan . --check").ended_with(13);
+fn a_second_apply_proposes_nothing(text: &ConsortiumFixture) {
+    let before = text.proposal_count();
+    text.founder.run_line("plan . --check").expect_exit(13);
     assert_eq!(text.step("annex").0, "later");
-    text.founder.say("apply .").ended_with(0);
-    let made = text.proposals();
+    text.founder.run_line("apply .").expect_exit(0);
+    let made = text.proposal_count();
     assert_eq!(made, before + 2, "an issuer, and a contract with its policy");
-    text.founder.say("apply .").ended_with(0);
-    text.ada.say("apply .").ended_with(0);
-    assert_eq!((text.proposals(), text.step("trial").0.as_str()), (made, "inVote"));
+    text.founder.run_line("apply .").expect_exit(0);
+    text.ada.run_line("apply .").expect_exit(0);
+    assert_eq!((text.proposal_count(), text.step("trial").0.as_str()), (made, "inVote"));
     text.agree();
     text.agree();
-    text.founder.say("plan . --check").ended_with(0);
-    let decided = text.proposals();
+    text.founder.run_line("plan . --check").expect_exit(0);
+    let decided = text.proposal_count();
     text.agree();
-    assert_eq!(text.proposals(), decided);
+    assert_eq!(text.proposal_count(), decided);
     // Consent is each party's own decision, so withdrawing it does not affect the plan.
-    text.ada.say("consent withdraw trial").ended_with(0);
-    text.founder.say("plan . --check").ended_with(0);
+    text.ada.run_line("consent withdraw trial").expect_exit(0);
+    text.founder.run_line("plan . --check").expect_exit(0);
 }
 
-fn plan_works_with_a_token_and_signs_nothing(text: &Text, node: &Node, issuer: &Issuer) {
+fn plan_works_with_a_token_and_signs_nothing(text: &ConsortiumFixture, node: &Node, issuer: &Issuer) {
     let admit = "user identity add --issuer https://login.example --subject ci --vote";
-    let made = text.founder.ask(admit);
+    let made = text.founder.run_json(admit);
     let id = made["proposal"]["proposalId"].as_str().unwrap();
     text.ada
-        .say(&format!("proposal vote {id} --accept --unread"))
-        .ended_with(0);
+        .run_line(&format!("proposal vote {id} --accept --unread"))
+        .expect_exit(0);
     let token = issuer.token(&json!({"iss": "https://login.example", "aud": "api://cgs", "sub": "ci"}));
     fs::write(text.founder.directory.join("token.jwt"), token).unwrap();
-    let ci = Person::new(&text.founder.directory, "ci");
+    let ci = TestUser::new(&text.founder.directory, "ci");
     let login = "--service-cert node/service_cert.pem --token-file token.jwt";
-    ci.say(&format!("login ci --url {} {login}", node.url)).ended_with(0);
-    let before = text.proposals();
-    let said = ci.say("plan . --check -o plan.md").ended_with(0);
+    ci.run_line(&format!("login ci --url {} {login}", node.url))
+        .expect_exit(0);
+    let before = text.proposal_count();
+    let said = ci.run_line("plan . --check -o plan.md").expect_exit(0);
     assert!(said.contains("the service matches consortium.yaml"), "{said}");
     let report = fs::read_to_string(text.founder.directory.join("plan.md")).unwrap();
     assert!(report.starts_with("```diff\n"), "{report}");
-    ci.say("apply . --vote").ended_with(1);
-    assert_eq!(text.proposals(), before);
+    ci.run_line("apply . --vote").expect_exit(1);
+    assert_eq!(text.proposal_count(), before);
 }
 
-fn a_removed_entry_changes_nothing(text: &Text, all: &str) {
+fn a_removed_entry_changes_nothing(text: &ConsortiumFixture, all: &str) {
     text.write("");
-    let said = text.founder.say("plan . --check").ended_with(0);
+    let said = text.founder.run_line("plan . --check").expect_exit(0);
     assert!(
         said.contains("the contract trial") && said.contains("the document annex"),
         "{said}"
@@ -168,13 +169,15 @@ fn a_removed_entry_changes_nothing(text: &Text, all: &str) {
     text.write(all);
 }
 
-fn disabled_option_stays_disabled(text: &Text, all: &str) {
-    text.ada.say("option disable logging --contract trial").ended_with(0);
+fn disabled_option_stays_disabled(text: &ConsortiumFixture, all: &str) {
+    text.ada
+        .run_line("option disable logging --contract trial")
+        .expect_exit(0);
     text.write(&all.replace(
         "contracts:\n",
         &format!("contracts:\n  pilot: {{file: annex.md, {TERMS}}}\n"),
     ));
-    text.founder.say("apply .").ended_with(0);
+    text.founder.run_line("apply .").expect_exit(0);
     let (_, proposals) = text.step("pilot");
     let pilot = proposals[0].as_str().unwrap();
     text.ada
@@ -186,9 +189,9 @@ fn disabled_option_stays_disabled(text: &Text, all: &str) {
             "--reason",
             "four weeks are too long",
         ])
-        .ended_with(0);
-    let before = text.proposals();
-    let said = text.founder.say("apply . --vote").ended_with(0);
+        .expect_exit(0);
+    let before = text.proposal_count();
+    let said = text.founder.run_line("apply . --vote").expect_exit(0);
     for part in [
         "disabled by ada",
         "rejected by ada",
@@ -197,56 +200,62 @@ fn disabled_option_stays_disabled(text: &Text, all: &str) {
     ] {
         assert!(said.contains(part), "{part}: {said}");
     }
-    assert_eq!(text.proposals(), before);
-    text.founder.say("apply . --again trial/logging --vote").ended_with(0);
+    assert_eq!(text.proposal_count(), before);
+    text.founder
+        .run_line("apply . --again trial/logging --vote")
+        .expect_exit(0);
     assert_eq!(
-        (text.proposals(), text.step("trial/logging").0.as_str()),
+        (text.proposal_count(), text.step("trial/logging").0.as_str()),
         (before + 1, "inVote")
     );
-    text.ada.say("apply . --vote").ended_with(0);
+    text.ada.run_line("apply . --vote").expect_exit(0);
     text.write(all);
-    text.founder.say("plan . --check").ended_with(0);
+    text.founder.run_line("plan . --check").expect_exit(0);
 }
 
-fn a_draft_of_another_party_is_not_overwritten(text: &Text, all: &str) {
+fn a_draft_of_another_party_is_not_overwritten(text: &ConsortiumFixture, all: &str) {
     fs::write(text.founder.directory.join("next.md"), "Mine\n").unwrap();
     fs::write(text.founder.directory.join("hers.md"), "Hers\n").unwrap();
     let parties = "--party member0 --party ada --until 2099-06-30";
     text.ada
-        .say(&format!("contract create next --file hers.md --text {parties}"))
-        .ended_with(0);
+        .run_line(&format!("contract create next --file hers.md --text {parties}"))
+        .expect_exit(0);
     text.write(&all.replace(
         "contracts:\n",
         &format!("contracts:\n  next: {{file: next.md, {TERMS}}}\n"),
     ));
-    let before = text.proposals();
-    let refused = text.founder.say("apply . --vote").ended_with(5);
+    let before = text.proposal_count();
+    let refused = text.founder.run_line("apply . --vote").expect_exit(5);
     assert!(
         refused.contains("-Hers\n+Mine\n") && refused.contains("that ada wrote"),
         "{refused}"
     );
-    text.founder.say("apply . --expect 0c14b1820991 --vote").ended_with(5);
-    assert_eq!(text.founder.ask("contract show next")["data"], "Hers\n");
-    assert_eq!(text.proposals(), before);
-    let number = text.founder.ask("plan .")["number"].as_str().unwrap().to_owned();
-    text.founder.say(&format!("apply . --expect {number}")).ended_with(0);
-    assert_eq!(text.founder.ask("contract show next")["data"], "Mine\n");
+    text.founder
+        .run_line("apply . --expect 0c14b1820991 --vote")
+        .expect_exit(5);
+    assert_eq!(text.founder.run_json("contract show next")["data"], "Hers\n");
+    assert_eq!(text.proposal_count(), before);
+    let number = text.founder.run_json("plan .")["number"].as_str().unwrap().to_owned();
+    text.founder
+        .run_line(&format!("apply . --expect {number}"))
+        .expect_exit(0);
+    assert_eq!(text.founder.run_json("contract show next")["data"], "Mine\n");
 }
 
-fn apply_votes_only_for_matching_text(text: &Text, all: &str) {
+fn apply_votes_only_for_matching_text(text: &ConsortiumFixture, all: &str) {
     fs::write(text.founder.directory.join("next.md"), "Other\n").unwrap();
-    let blocked = text.ada.say("apply . --vote").ended_with(5);
+    let blocked = text.ada.run_line("apply . --vote").expect_exit(5);
     assert!(blocked.contains("a conflicting proposal is open"), "{blocked}");
-    assert_eq!(text.founder.ask("contract show next")["state"], "Proposed");
+    assert_eq!(text.founder.run_json("contract show next")["state"], "Proposed");
     fs::write(text.founder.directory.join("next.md"), "Mine\r\n").unwrap();
     text.agree();
-    assert_eq!(text.founder.ask("contract show next")["state"], "Accepted");
+    assert_eq!(text.founder.run_json("contract show next")["state"], "Accepted");
     text.write(all);
 }
 
-fn every_way_to_sign_warns_of_an_open_policy(text: &Text) {
-    let warns = |person: &Person, command: &str| {
-        let said = person.say(command).ended_with(0);
+fn every_way_to_sign_warns_of_an_open_policy(text: &ConsortiumFixture) {
+    let warns = |person: &TestUser, command: &str| {
+        let said = person.run_line(command).expect_exit(0);
         assert_eq!(said.matches("any program").count(), 1, "{command}: {said}");
     };
     text.founder
@@ -263,36 +272,36 @@ fn every_way_to_sign_warns_of_an_open_policy(text: &Text) {
     warns(&text.founder, &format!("proposal vote {id} --accept --unread"));
 }
 
-fn a_scheduled_replacement_outdates_the_plan(text: &Text, policy: &Value) {
+fn a_scheduled_replacement_outdates_the_plan(text: &ConsortiumFixture, policy: &Value) {
     text.founder.write("policy.json", policy);
-    let reviewed = text.founder.ask("plan .")["number"].as_str().unwrap().to_owned();
+    let reviewed = text.founder.run_json("plan .")["number"].as_str().unwrap().to_owned();
     let replace = format!(
         "policy replace trial --host-data {} --from 2099-01-01 --vote",
         "cc".repeat(32)
     );
-    let made = text.ada.ask(&replace);
+    let made = text.ada.run_json(&replace);
     let id = made["proposal"]["proposalId"].as_str().unwrap();
     text.founder
-        .say(&format!("proposal vote {id} --accept --unread"))
-        .ended_with(0);
+        .run_line(&format!("proposal vote {id} --accept --unread"))
+        .expect_exit(0);
     text.founder
-        .say(&format!("apply . --expect {reviewed} --vote"))
-        .ended_with(5);
-    let said = text.founder.say("plan .").ended_with(0);
+        .run_line(&format!("apply . --expect {reviewed} --vote"))
+        .expect_exit(5);
+    let said = text.founder.run_line("plan .").expect_exit(0);
     assert!(said.contains("cancels the policy replacement"), "{said}");
 }
 
-fn only_a_voted_threshold_is_exported(text: &Text) {
+fn only_a_voted_threshold_is_exported(text: &ConsortiumFixture) {
     let is_exported = || {
-        text.founder.say("export exported --replace").ended_with(0);
+        text.founder.run_line("export exported --replace").expect_exit(0);
         let exported = fs::read_to_string(text.founder.directory.join("exported/consortium.yaml"));
         exported.unwrap().contains("recovery-threshold")
     };
     assert!(!is_exported());
-    let made = text.ada.ask("service set recovery-threshold 1 --vote");
+    let made = text.ada.run_json("service set recovery-threshold 1 --vote");
     let id = made["proposal"]["proposalId"].as_str().unwrap();
     text.founder
-        .say(&format!("proposal vote {id} --accept --unread"))
-        .ended_with(0);
+        .run_line(&format!("proposal vote {id} --accept --unread"))
+        .expect_exit(0);
     assert!(is_exported());
 }

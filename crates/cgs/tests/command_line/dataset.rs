@@ -13,12 +13,12 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::support::Person;
+use crate::support::TestUser;
 
-fn owner() -> (tempfile::TempDir, Person) {
+fn owner() -> (tempfile::TempDir, TestUser) {
     let scratch = tempfile::tempdir().unwrap();
-    let person = Person::new(scratch.path(), "config");
-    person.say("data keygen").ended_with(0);
+    let person = TestUser::new(scratch.path(), "config");
+    person.run_line("data keygen").expect_exit(0);
     (scratch, person)
 }
 
@@ -55,26 +55,28 @@ fn encrypted_directory_round_trips() {
     let (_scratch, person) = owner();
     let file = |name: &str| person.directory.join(name);
     assert_eq!(file("data.key").metadata().unwrap().permissions().mode() & 0o777, 0o600);
-    assert!(person.say("data keygen").ended_with(1).contains("already exists"));
+    assert!(person.run_line("data keygen").expect_exit(1).contains("already exists"));
     write_folder(&file("patients"));
-    let said = person.say("data encrypt patients").ended_with(0);
+    let said = person.run_line("data encrypt patients").expect_exit(0);
     assert!(
         said.contains("encrypted patients.tar.age (400010 bytes") && said.contains("cgs data grant"),
         "{said}"
     );
     assert!(
         person
-            .say("data encrypt patients")
-            .ended_with(1)
+            .run_line("data encrypt patients")
+            .expect_exit(1)
             .contains("already exists")
     );
     assert!(
         person
-            .say("data decrypt patients.tar.age")
-            .ended_with(1)
+            .run_line("data decrypt patients.tar.age")
+            .expect_exit(1)
             .contains("patients already exists")
     );
-    person.say("data decrypt patients.tar.age --to back").ended_with(0);
+    person
+        .run_line("data decrypt patients.tar.age --to back")
+        .expect_exit(0);
     assert_same(&file("patients"), &file("back"));
     assert_eq!(
         file("back/run.sh").metadata().unwrap().permissions().mode() & 0o777,
@@ -88,7 +90,7 @@ fn encrypted_folder_can_be_read_with_age_and_tar() {
     let (_scratch, person) = owner();
     let file = |name: &str| person.directory.join(name);
     write_folder(&file("patients"));
-    person.say("data encrypt patients").ended_with(0);
+    person.run_line("data encrypt patients").expect_exit(0);
     let mut age = Command::new(age());
     let age = age
         .args(["-d", "-i", "data.key", "patients.tar.age"])
@@ -114,13 +116,13 @@ fn file_encryption_works_with_pipes_and_other_tools() {
     let (_scratch, person) = owner();
     let file = |name: &str| person.directory.join(name);
     fs::write(file("a.csv"), "row\n".repeat(50_000)).unwrap();
-    let recipient = person.ask("data keygen other.key")["recipient"]
+    let recipient = person.run_json("data keygen other.key")["recipient"]
         .as_str()
         .unwrap()
         .to_owned();
     person
-        .say(&format!("data encrypt a.csv --recipient {recipient}"))
-        .ended_with(0);
+        .run_line(&format!("data encrypt a.csv --recipient {recipient}"))
+        .expect_exit(0);
     let pipe = |arguments: &[&str], from: &str, to: &str| {
         let mut command = person.command(arguments);
         command
@@ -134,7 +136,7 @@ fn file_encryption_works_with_pipes_and_other_tools() {
         "b.csv",
     );
     pipe(&["data", "encrypt", "-"], "b.csv", "b.csv.age");
-    person.say("data decrypt b.csv.age --to c.csv").ended_with(0);
+    person.run_line("data decrypt b.csv.age --to c.csv").expect_exit(0);
     assert!(fs::read(file("a.csv")).unwrap() == fs::read(file("c.csv")).unwrap());
 }
 
@@ -144,14 +146,14 @@ fn file_encrypted_by_age_can_be_decrypted() {
     let (_scratch, person) = owner();
     let file = |name: &str| person.directory.join(name);
     fs::write(file("a.csv"), "row\n".repeat(50_000)).unwrap();
-    let key = person.ask("data keygen other.key");
+    let key = person.run_json("data keygen other.key");
     let recipient = key["recipient"].as_str().unwrap();
     let mut command = Command::new(age());
     command
         .current_dir(&person.directory)
         .args(["-r", recipient, "-o", "d.csv.age", "a.csv"]);
     assert!(command.status().unwrap().success());
-    person.say("data decrypt d.csv.age --key other.key").ended_with(0);
+    person.run_line("data decrypt d.csv.age --key other.key").expect_exit(0);
     assert!(fs::read(file("a.csv")).unwrap() == fs::read(file("d.csv")).unwrap());
 }
 
@@ -160,8 +162,8 @@ fn errors_are_explained_and_leave_no_files() {
     let (_scratch, person) = owner();
     let file = |name: &str| person.directory.join(name);
     fs::write(file("a.csv"), "row\n".repeat(50_000)).unwrap();
-    person.say("data encrypt a.csv").ended_with(0);
-    person.say("data keygen other.key").ended_with(0);
+    person.run_line("data encrypt a.csv").expect_exit(0);
+    person.run_line("data keygen other.key").expect_exit(0);
     let whole = fs::read(file("a.csv.age")).unwrap();
     fs::write(file("short.age"), &whole[..100_000]).unwrap();
     fs::write(file("plain.age"), "row\n").unwrap();
@@ -205,7 +207,7 @@ fn errors_are_explained_and_leave_no_files() {
             "the encrypted file would be included",
         ),
     ] {
-        let said = person.say(&format!("data {arguments}")).ended_with(code);
+        let said = person.run_line(&format!("data {arguments}")).expect_exit(code);
         assert!(said.contains(says) && !said.contains("hunter2"), "{arguments}: {said}");
         assert_eq!(fs::read_dir(&person.directory).unwrap().count(), before, "{arguments}");
     }
@@ -232,13 +234,15 @@ fn describe_requires_person_column_and_omits_rare_values() {
     };
     let rows: String = (0..1800).map(row).collect();
     fs::write(file("visits.csv"), format!("visit_id,mrn,drug,amount\n{rows}")).unwrap();
-    let said = person.say("data describe visits.csv --data ada/visits").ended_with(1);
+    let said = person
+        .run_line("data describe visits.csv --data ada/visits")
+        .expect_exit(1);
     assert!(
         said.contains(r#""visit_id", "mrn""#) && said.contains("--person"),
         "{said}"
     );
 
-    let description = person.ask("data describe visits.csv --data ada/visits --person mrn");
+    let description = person.run_json("data describe visits.csv --data ada/visits --person mrn");
     let columns = &description["table"]["columns"];
     assert_eq!(columns["drug"]["choices"], serde_json::json!(["aspirin", "other"]));
     assert_eq!(columns["amount"]["most"], 500);
@@ -247,7 +251,7 @@ fn describe_requires_person_column_and_omits_rare_values() {
         "describe visits.csv --person mrn",
         "encrypt visits.csv --table visits.json",
     ] {
-        let said = person.say(&format!("data {command}")).ended_with(0);
+        let said = person.run_line(&format!("data {command}")).expect_exit(0);
         for warning in [
             "30 values are not among the choices",
             "300 values are outside the range 0 to 500",
@@ -264,12 +268,12 @@ fn describe_requires_person_column_and_omits_rare_values() {
     let rows = rows.replace("aspirin", "insulin");
     fs::write(file("later.csv"), format!("visit_id,mrn,drug,amount\n{rows}")).unwrap();
     let encrypt = "data encrypt later.csv --table visits.json --to later.age";
-    let said = person.say(encrypt).ended_with(1);
+    let said = person.run_line(encrypt).expect_exit(1);
     assert!(
         said.contains("1800 values are not among") && said.contains("--leave-out"),
         "{said}"
     );
     assert!(!file("later.age").exists());
-    person.say(&format!("{encrypt} --leave-out")).ended_with(0);
+    person.run_line(&format!("{encrypt} --leave-out")).expect_exit(0);
     assert!(file("later.age").exists());
 }

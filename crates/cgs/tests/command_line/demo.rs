@@ -17,7 +17,7 @@ use std::{
 
 use crate::{
     deployment,
-    support::{Person, free_port},
+    support::{TestUser, free_port},
     ui::Browser,
 };
 use rustix::process::{Pid, Signal, kill_process};
@@ -28,14 +28,14 @@ const DEMO_TIMEOUT: Duration = Duration::from_secs(40);
 #[test]
 fn dev_exits_with_workload_exit_code() {
     let scratch = tempfile::tempdir().unwrap();
-    let person = Person::new(scratch.path(), "profiles");
-    let said = person.paste("cgs dev -- sh -c 'exit 7'").ended_with(7);
+    let person = TestUser::new(scratch.path(), "profiles");
+    let said = person.paste("cgs dev -- sh -c 'exit 7'").expect_exit(7);
     assert!(said.contains("sh failed (exit status: 7)"), "{said}");
 }
 
 /// Runs the demo to completion with its temporary files under `scratch`, and returns its output.
 fn run_demo(scratch: &Path, arguments: &[&str]) -> String {
-    let person = Person::new(scratch, "profiles");
+    let person = TestUser::new(scratch, "profiles");
     let output = person.command(arguments).env("TMPDIR", scratch).output().unwrap();
     let said = String::from_utf8(output.stdout).unwrap();
     assert!(
@@ -59,7 +59,7 @@ fn assert_in_order(said: &str, parts: &[&str]) {
 #[test]
 fn demo_summary_fits_on_one_screen() {
     let scratch = tempfile::tempdir().unwrap();
-    let said = watch(scratch.path(), &["demo"]);
+    let said = run_demo(scratch.path(), &["demo"]);
     let story = [
         "without a trusted execution environment",
         "Contract accepted",
@@ -81,7 +81,7 @@ fn demo_summary_fits_on_one_screen() {
 fn the_verbose_demo_prints_all_steps_and_removes_its_files() {
     let scratch = tempfile::tempdir().unwrap();
     let started = Instant::now();
-    let said = watch(scratch.path(), &["demo", "--verbose"]);
+    let said = run_demo(scratch.path(), &["demo", "--verbose"]);
     let elapsed = started.elapsed();
     let story = [
         "without a trusted execution environment",
@@ -118,13 +118,13 @@ fn the_verbose_demo_prints_all_steps_and_removes_its_files() {
         .map(|entry| entry.unwrap().path())
         .collect();
     assert!(left.is_empty(), "{left:?}");
-    assert!(elapsed < LIMIT, "{elapsed:?}");
+    assert!(elapsed < DEMO_TIMEOUT, "{elapsed:?}");
 }
 
 #[test]
 fn three_node_demo_survives_primary_failure() {
     let scratch = tempfile::tempdir().unwrap();
-    let said = watch(scratch.path(), &["demo", "--nodes", "3", "--fast"]);
+    let said = run_demo(scratch.path(), &["demo", "--nodes", "3", "--fast"]);
     let story = [
         "Two more nodes join",
         "is killed during the vote",
@@ -138,7 +138,7 @@ fn three_node_demo_survives_primary_failure() {
 #[test]
 fn ctrl_c_stops_the_node_and_removes_all_files() {
     let scratch = tempfile::tempdir().unwrap();
-    let person = Person::new(scratch.path(), "profiles");
+    let person = TestUser::new(scratch.path(), "profiles");
     let mut command = person.command(&["demo", "--output", "json"]);
     let mut child = command
         .env("TMPDIR", scratch.path())
@@ -183,7 +183,7 @@ fn ask_printed_sidecar(said: &str) -> String {
     let started = Instant::now();
     let mut stream = loop {
         match TcpStream::connect(("127.0.0.1", port)) {
-            Err(_) if started.elapsed() < LIMIT => std::thread::sleep(Duration::from_millis(10)),
+            Err(_) if started.elapsed() < DEMO_TIMEOUT => std::thread::sleep(Duration::from_millis(10)),
             stream => break stream,
         }
     };
@@ -201,8 +201,8 @@ fn ask_printed_sidecar(said: &str) -> String {
 #[test]
 fn printed_commands_work_against_kept_node() {
     let scratch = tempfile::tempdir().unwrap();
-    let person = Person::new(scratch.path(), "unused");
-    let said = person.say("demo --dir demo --keep --fast").ended_with(0);
+    let person = TestUser::new(scratch.path(), "unused");
+    let said = person.run_line("demo --dir demo --keep --fast").expect_exit(0);
     let pid: i32 = said
         .split("(process ")
         .nth(1)
@@ -225,30 +225,30 @@ fn printed_commands_work_against_kept_node() {
             );
         }
         person
-            .say("--profile-dir demo/profiles --profile ada-hospital contract show sepsis-early-warning")
-            .ended_with(0);
+            .run_line("--profile-dir demo/profiles --profile ada-hospital contract show sepsis-early-warning")
+            .expect_exit(0);
         person
-            .say("--profile-dir demo/profiles --profile birch service verify")
-            .ended_with(12);
+            .run_line("--profile-dir demo/profiles --profile birch service verify")
+            .expect_exit(12);
         person
-            .say("--profile-dir demo/profiles --profile ada-hospital consent give sepsis-early-warning")
-            .ended_with(0);
+            .run_line("--profile-dir demo/profiles --profile ada-hospital consent give sepsis-early-warning")
+            .expect_exit(0);
         let generate = "--profile-dir demo/profiles --profile helio deployment generate sepsis-early-warning";
         person
-            .say(&format!(
+            .run_line(&format!(
                 "{generate} --to made --sidecars {}",
                 deployment::locate_fixture("release").display()
             ))
-            .ended_with(0);
+            .expect_exit(0);
         assert!(ask_printed_sidecar(&said).contains(r#"{"status":"enabled"}"#));
         person
-            .say("--profile-dir demo/profiles --profile helio proposal list --output json")
+            .run_line("--profile-dir demo/profiles --profile helio proposal list --output json")
             .json(0)
     };
     let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(answers));
     kill_process(Pid::from_raw(pid).unwrap(), Signal::TERM).unwrap();
     assert_eq!(outcome.unwrap().as_array().unwrap().len(), 6);
     assert!(scratch.path().join("demo/receipt.json").exists());
-    let again = person.say("demo --dir demo").ended_with(1);
+    let again = person.run_line("demo --dir demo").expect_exit(1);
     assert!(again.contains("not empty"), "{again}");
 }

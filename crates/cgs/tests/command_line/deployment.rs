@@ -10,7 +10,7 @@ use std::{fs, path::PathBuf};
 
 use serde_json::{Value, json};
 
-use crate::support::{Person, open_service, shell::project};
+use crate::support::{TestUser, open_service, shell::project};
 
 /// Returns the path of a synthetic contract or of the synthetic release.
 pub(crate) fn locate_fixture(name: &str) -> PathBuf {
@@ -18,8 +18,8 @@ pub(crate) fn locate_fixture(name: &str) -> PathBuf {
 }
 
 /// Runs a command and returns each finding about the last deployment as `level: text`.
-fn findings(person: &Person, line: &str, code: i32) -> Vec<String> {
-    let checked = person.say(&format!("{line} --output json")).json(code);
+fn findings(person: &TestUser, line: &str, code: i32) -> Vec<String> {
+    let checked = person.run_line(&format!("{line} --output json")).json(code);
     let findings = checked["deployments"].as_array().unwrap().last().unwrap()["findings"]
         .as_array()
         .unwrap()
@@ -35,7 +35,9 @@ fn findings(person: &Person, line: &str, code: i32) -> Vec<String> {
 fn generated_deployment_is_accepted_and_changes_are_reported() {
     let (_scratch, _node, founder) = open_service();
     fs::copy(locate_fixture("small.yaml"), founder.directory.join("trial.yaml")).unwrap();
-    founder.say("contract create trial --file trial.yaml").ended_with(0);
+    founder
+        .run_line("contract create trial --file trial.yaml")
+        .expect_exit(0);
     founder.decide("contract propose trial");
     let nothing = findings(&founder, "deployment check trial", 12);
     assert_eq!(
@@ -44,7 +46,7 @@ fn generated_deployment_is_accepted_and_changes_are_reported() {
     );
 
     let sidecars = format!("--sidecars {}", locate_fixture("release").display());
-    let generated = founder.ask(&format!("deployment generate trial {sidecars} --to made"));
+    let generated = founder.run_json(&format!("deployment generate trial {sidecars} --to made"));
     let policy = fs::read(founder.directory.join("made/cleanroom-policy.rego")).unwrap();
     assert_eq!(generated["hostData"], hex::encode(crypto::sha256(&policy)));
     assert_eq!(generated["files"].as_array().unwrap().len(), 4);
@@ -77,25 +79,25 @@ fn generated_deployment_is_accepted_and_changes_are_reported() {
     let mut template: Value = serde_json::from_str(&template).unwrap();
     template["resources"][0]["properties"]["containers"][0]["properties"]["command"][2] = json!("other");
     founder.write("changed.json", &template);
-    let proposed = founder.ask("deployment spec propose trial --file changed.json");
+    let proposed = founder.run_json("deployment spec propose trial --file changed.json");
     let id = proposed["proposal"]["proposalId"].as_str().unwrap();
-    let shown = founder.say(&format!("proposal show {id}")).ended_with(0);
+    let shown = founder.run_line(&format!("proposal show {id}")).expect_exit(0);
     assert!(
         shown.contains("\nwrong:\n") && shown.contains("the command has \"other\""),
         "{shown}"
     );
     findings(&founder, "deployment check trial", 13);
-    let vote = founder.say(&format!("proposal vote {id} --accept"));
+    let vote = founder.run_line(&format!("proposal vote {id} --accept"));
     assert!(
         vote.err.contains("the command has \"other\"") && !vote.err.contains("\nopen:"),
         "{vote:?}"
     );
-    assert!(vote.ended_with(0).contains("is Accepted"), "a warning refuses nothing");
+    assert!(vote.expect_exit(0).contains("is Accepted"), "a warning refuses nothing");
 }
 
 /// Writes a minimal Azure clean room release that contains only the attestation agent, and the images file for a `cgs`
 /// version.
-fn write_releases(person: &Person) {
+fn write_releases(person: &TestUser) {
     let digest = |text: &str| format!("sha256:{}", hex::encode(crypto::sha256(text.as_bytes())));
     let layer = |text: &str| digest(text).replace("sha256:", "");
     let entry = json!({"layers": [layer("agent")], "env_rules": [], "working_dir": "/"});
@@ -128,11 +130,13 @@ fn write_releases(person: &Person) {
 fn plain_contract_generates_query_engine_deployment() {
     let (_scratch, _node, founder) = open_service();
     founder.write("study.json", &json!({"purpose": "count people"}));
-    founder.say("contract create study --file study.json").ended_with(0);
+    founder
+        .run_line("contract create study --file study.json")
+        .expect_exit(0);
     founder.decide("contract propose study");
     write_releases(&founder);
     let generate = "deployment generate study --answers registry.example/cgs --sidecars release";
-    let without = founder.say(&format!("{generate} --to made")).ended_with(1);
+    let without = founder.run_line(&format!("{generate} --to made")).expect_exit(1);
     assert!(without.contains("use --release-images"), "{without}");
     assert!(!founder.directory.join("made").exists());
 
@@ -145,18 +149,18 @@ fn plain_contract_generates_query_engine_deployment() {
         "{fits:#?}"
     );
     let passing = format!("{check} --release-images 1.0.json");
-    let brief = founder.say(&passing).ended_with(0);
+    let brief = founder.run_line(&passing).expect_exit(0);
     assert!(
         brief.starts_with("no problems found: 0 wrong") && !brief.contains("\nfits:"),
         "{brief}"
     );
     assert!(
         founder
-            .say(&format!("{passing} --verbose"))
-            .ended_with(0)
+            .run_line(&format!("{passing} --verbose"))
+            .expect_exit(0)
             .contains("\nfits:")
     );
-    let incomplete = founder.say(check).ended_with(12);
+    let incomplete = founder.run_line(check).expect_exit(12);
     assert!(
         incomplete.starts_with("the check is incomplete") && incomplete.contains("\ncannot be judged:"),
         "{incomplete}"
@@ -181,27 +185,29 @@ fn plain_contract_generates_query_engine_deployment() {
 fn generate_errors_suggest_fix() {
     let (_scratch, _node, founder) = open_service();
     founder.write("trial.json", &json!({"purpose": "trial"}));
-    founder.say("contract create trial --file trial.json").ended_with(0);
-    let how = founder.say("deployment generate trial --to made").ended_with(2);
+    founder
+        .run_line("contract create trial --file trial.json")
+        .expect_exit(0);
+    let how = founder.run_line("deployment generate trial --to made").expect_exit(2);
     assert!(
         how.contains("oras cp --to-oci-layout mcr.microsoft.com/azurecleanroom/sidecar-digests:8.0.0"),
         "{how}"
     );
-    founder.say("deployment generate trial").ended_with(2);
+    founder.run_line("deployment generate trial").expect_exit(2);
     let sidecars = format!("--sidecars {}", locate_fixture("release").display());
     let draft = founder
-        .say(&format!("deployment generate trial {sidecars} --propose"))
-        .ended_with(1);
+        .run_line(&format!("deployment generate trial {sidecars} --propose"))
+        .expect_exit(1);
     assert!(draft.contains("trial is Draft"), "{draft}");
     let other = founder
-        .say(&format!("deployment generate trial {sidecars} --to made"))
-        .ended_with(1);
+        .run_line(&format!("deployment generate trial {sidecars} --to made"))
+        .expect_exit(1);
     assert!(other.contains("no clean room specification"), "{other}");
     let endpoint = founder
-        .say(&format!(
+        .run_line(&format!(
             "deployment generate trial {sidecars} --to made --endpoint cgs:80"
         ))
-        .ended_with(2);
+        .expect_exit(2);
     assert!(endpoint.contains("must start with https://"), "{endpoint}");
     assert!(!founder.directory.join("made").exists());
 }
@@ -211,13 +217,13 @@ fn measure_warns_about_insecure_or_unattestable_pods() {
     const PARAMETERS: &str = "io.katacontainers.config.hypervisor.kernel_params";
     let project = project();
     let scratch = tempfile::tempdir().unwrap();
-    let person = Person::new(scratch.path(), "config");
+    let person = TestUser::new(scratch.path(), "config");
     let pod = |name: &str, value: &str, more: &str| {
         let text = format!("metadata:\n  annotations:\n    {name}: {value}\n    {more}\n");
         fs::write(person.directory.join("pod.yaml"), text).unwrap();
     };
     let warning = |line: &str| {
-        let measured = person.say(line);
+        let measured = person.run_line(line);
         assert_eq!(measured.code, 0, "{measured:?}");
         measured.err
     };
@@ -278,7 +284,7 @@ fn measure_warns_about_insecure_or_unattestable_pods() {
     );
     fs::write(person.directory.join("pod.yaml"), text).unwrap();
     let measure = measure.replace("--cpus 1 ", "");
-    let counted = person.say(&format!("{measure} --append quiet"));
+    let counted = person.run_line(&format!("{measure} --append quiet"));
     assert_eq!(
         (counted.code, counted.err.trim()),
         (0, "note: based on the pod's limits, the guest has 2 vCPUs")

@@ -8,7 +8,7 @@
 
 use std::{fs, path::Path};
 
-use crate::support::{Person, open_service, write_keys};
+use crate::support::{TestUser, open_service, write_keys};
 use serde_json::{Value, json};
 
 fn write(directory: &Path, name: &str, value: &Value) {
@@ -16,20 +16,20 @@ fn write(directory: &Path, name: &str, value: &Value) {
 }
 
 /// Adds a member and logs it in, without activating it.
-fn invite(founder: &Person, name: &str) -> Person {
+fn invite(founder: &TestUser, name: &str) -> TestUser {
     write_keys(name, &founder.directory);
     let added = founder
-        .say(&format!("member add {name} --cert {name}_cert.pem --vote"))
-        .ended_with(0);
+        .run_line(&format!("member add {name} --cert {name}_cert.pem --vote"))
+        .expect_exit(0);
     assert!(added.contains("Accepted"), "{added}");
     founder
-        .say(&format!("member invite {name} --file {name}.json"))
-        .ended_with(0);
-    let member = Person::new(&founder.directory, &format!("profiles-{name}"));
+        .run_line(&format!("member invite {name} --file {name}.json"))
+        .expect_exit(0);
+    let member = TestUser::new(&founder.directory, &format!("profiles-{name}"));
     let keys = format!("--member-cert {name}_cert.pem --member-key {name}_privk.pem");
     let said = member
-        .say(&format!("login {name} --invitation {name}.json {keys}"))
-        .ended_with(0);
+        .run_line(&format!("login {name} --invitation {name}.json {keys}"))
+        .expect_exit(0);
     assert!(
         said.contains(&format!("service verify --invitation {name}.json")),
         "{said}"
@@ -42,15 +42,17 @@ fn d42_a_member_acknowledges_exactly_the_assessed_state() {
     let (_scratch, _node, founder) = open_service();
     let ada = invite(&founder, "ada");
     let wrong = founder
-        .say("member invite ada --file wrong.json --url http://service.example")
-        .ended_with(2);
+        .run_line("member invite ada --file wrong.json --url http://service.example")
+        .expect_exit(2);
     assert!(
         wrong.contains("Use the form https://HOST:PORT") && !founder.directory.join("wrong.json").exists(),
         "{wrong}"
     );
-    let early = ada.say("member activate").ended_with(1);
+    let early = ada.run_line("member activate").expect_exit(1);
     assert!(early.contains("cgs service verify"), "{early}");
-    let judged = ada.say("service verify --invitation ada.json --output json").json(12);
+    let judged = ada
+        .run_line("service verify --invitation ada.json --output json")
+        .json(12);
     let good = |what: &str| {
         let findings = judged["findings"].as_array().unwrap();
         findings
@@ -68,14 +70,14 @@ fn d42_a_member_acknowledges_exactly_the_assessed_state() {
     }
     assert_eq!(judged["constitutionDifference"], "");
     let _birch = invite(&founder, "birch");
-    let refused = ada.say("member activate").ended_with(13);
+    let refused = ada.run_line("member activate").expect_exit(13);
     assert!(
         refused.contains("was added") && refused.contains("was accepted"),
         "{refused}"
     );
-    ada.say("service verify --invitation ada.json").ended_with(12);
-    ada.say("member activate").ended_with(0);
-    let members = ada.say("member list --output json").json(0);
+    ada.run_line("service verify --invitation ada.json").expect_exit(12);
+    ada.run_line("member activate").expect_exit(0);
+    let members = ada.run_line("member list --output json").json(0);
     let status = |name: &str| {
         let member = members
             .as_array()
@@ -98,26 +100,28 @@ fn d42_mismatch_with_invitation_is_reported() {
     let mut invitation: Value = serde_json::from_str(&fs::read_to_string(&path).unwrap()).unwrap();
     invitation["constitution_digest"] = "00".repeat(32).into();
     fs::write(&path, invitation.to_string()).unwrap();
-    let said = ada.say("service verify --invitation ada.json").ended_with(13);
+    let said = ada.run_line("service verify --invitation ada.json").expect_exit(13);
     assert!(said.contains("FAILURE") && said.contains("do not accept"), "{said}");
     assert_eq!(
-        ada.say("member activate").code,
+        ada.run_line("member activate").code,
         1,
         "nothing that failed can be acknowledged"
     );
     let other = "ab".repeat(32);
     founder
-        .say(&format!("service verify --expect-build {other}"))
-        .ended_with(13);
-    founder.say("service verify --expect-build xyz").ended_with(2);
-    let accepted = founder.say("service verify --accept virtual-platform").ended_with(0);
+        .run_line(&format!("service verify --expect-build {other}"))
+        .expect_exit(13);
+    founder.run_line("service verify --expect-build xyz").expect_exit(2);
+    let accepted = founder
+        .run_line("service verify --accept virtual-platform")
+        .expect_exit(0);
     assert!(accepted.contains("verdict: accepted for testing"), "{accepted}");
     founder
-        .say(&format!(
+        .run_line(&format!(
             "service verify --accept virtual-platform --expect-build {other}"
         ))
-        .ended_with(13);
-    founder.say("service verify --accept everything").ended_with(2);
+        .expect_exit(13);
+    founder.run_line("service verify --accept everything").expect_exit(2);
 }
 
 #[test]
@@ -125,8 +129,8 @@ fn d42_mismatch_with_invitation_is_reported() {
 fn contract_is_amended_without_lost_updates_and_accepted() {
     let (scratch, _node, founder) = open_service();
     let ada = invite(&founder, "ada");
-    ada.say("service verify").ended_with(12);
-    ada.say("member activate").ended_with(0);
+    ada.run_line("service verify").expect_exit(12);
+    ada.run_line("member activate").expect_exit(0);
 
     write(scratch.path(), "first.json", &json!({"purpose": "trial", "rows": 10}));
     write(scratch.path(), "ada.json", &json!({"purpose": "trial", "rows": 20}));
@@ -136,33 +140,35 @@ fn contract_is_amended_without_lost_updates_and_accepted() {
         &json!({"purpose": "trial", "rows": 10, "until": 2030}),
     );
     let first = founder
-        .say("contract create trial --file first.json --output json")
+        .run_line("contract create trial --file first.json --output json")
         .json(0);
     let first = first["version"].as_str().unwrap();
-    founder.say("contract create trial --file first.json").ended_with(5);
-    ada.say(&format!("contract update trial --file ada.json --version {first}"))
-        .ended_with(0);
+    founder
+        .run_line("contract create trial --file first.json")
+        .expect_exit(5);
+    ada.run_line(&format!("contract update trial --file ada.json --version {first}"))
+        .expect_exit(0);
     let conflict = founder
-        .say(&format!("contract update trial --file mine.json --version {first}"))
-        .ended_with(5);
+        .run_line(&format!("contract update trial --file mine.json --version {first}"))
+        .expect_exit(5);
     for part in ["-  \"rows\": 20", "+  \"until\": 2030", "--version "] {
         assert!(conflict.contains(part), "{part}: {conflict}");
     }
-    let equal = ada.say("contract diff trial --file ada.json").ended_with(0);
+    let equal = ada.run_line("contract diff trial --file ada.json").expect_exit(0);
     assert!(equal.contains("no difference"), "{equal}");
     founder
-        .say(&format!("contract propose trial --version {first}"))
-        .ended_with(5);
+        .run_line(&format!("contract propose trial --version {first}"))
+        .expect_exit(5);
 
-    let unread = founder.say("contract propose trial --vote").ended_with(5);
+    let unread = founder.run_line("contract propose trial --vote").expect_exit(5);
     assert!(
         unread.contains("nothing was signed") && unread.contains("+  \"rows\": 20"),
         "{unread}"
     );
-    founder.say("contract show trial").ended_with(0);
-    let proposed = founder.say("contract propose trial --vote --output json").json(0);
+    founder.run_line("contract show trial").expect_exit(0);
+    let proposed = founder.run_line("contract propose trial --vote --output json").json(0);
     assert_eq!(proposed["waitingFor"], json!(["ada"]));
-    let inbox = ada.say("proposal list --output json").json(0);
+    let inbox = ada.run_line("proposal list --output json").json(0);
     assert_eq!(
         (&inbox[0]["awaitsMyVote"], &inbox[0]["actions"][0]["name"]),
         (&json!(true), &json!("set_contract"))
@@ -173,14 +179,14 @@ fn contract_is_amended_without_lost_updates_and_accepted() {
             .all(|row| row["awaitsMyVote"] == false),
         "{inbox:#}"
     );
-    let text = ada.say("proposal list").ended_with(0);
+    let text = ada.run_line("proposal list").expect_exit(0);
     assert!(
         text.contains("VOTE NEEDED") && text.contains("waiting for your vote: 1"),
         "{text}"
     );
     let id = &proposed["proposal"]["proposalId"].as_str().unwrap()[..8];
     // Each suggested vote command must work when copied, so `--accept` and `--reject` are on separate lines.
-    let shown = founder.say("--profile me contract show trial").ended_with(0);
+    let shown = founder.run_line("--profile me contract show trial").expect_exit(0);
     for choice in ["--accept", "--reject"] {
         let vote = |line: &str| line.contains(&format!(": cgs --profile me contract vote trial --proposal {id}"));
         assert!(
@@ -189,59 +195,65 @@ fn contract_is_amended_without_lost_updates_and_accepted() {
         );
     }
     assert!(
-        ada.say(&format!("proposal show {id}"))
-            .ended_with(0)
+        ada.run_line(&format!("proposal show {id}"))
+            .expect_exit(0)
             .contains("has not voted")
     );
-    ada.say("contract vote trial --accept --proposal 00000000")
-        .ended_with(5);
+    ada.run_line("contract vote trial --accept --proposal 00000000")
+        .expect_exit(5);
     let voted = ada
-        .say(&format!("contract vote trial --accept --proposal {id} --output json"))
+        .run_line(&format!("contract vote trial --accept --proposal {id} --output json"))
         .json(0);
     assert_eq!(voted["proposal"]["proposalState"], "Accepted");
-    let listed = founder.say("contract list --output json").json(0);
+    let listed = founder.run_line("contract list --output json").json(0);
     assert_eq!(
         (&listed[0]["id"], &listed[0]["state"]),
         (&json!("trial"), &json!("Accepted"))
     );
-    founder.say("contract propose trial").ended_with(1);
-    founder.say(&format!("proposal withdraw {id}")).ended_with(4);
+    founder.run_line("contract propose trial").expect_exit(1);
+    founder.run_line(&format!("proposal withdraw {id}")).expect_exit(4);
 
     // A vote on a contract must not approve other actions in the same proposal.
-    founder.say("contract create second --file first.json").ended_with(0);
+    founder
+        .run_line("contract create second --file first.json")
+        .expect_exit(0);
     let action = |id: &str| json!({"name": "set_contract", "args": {"contractId": id, "contract": {"data": {"a": 1}}}});
     founder.write(
         "two.json",
         &json!({"actions": [action("second"), action("never-shown")]}),
     );
-    let two = founder.say("proposal create two.json --output json").json(0);
+    let two = founder.run_line("proposal create two.json --output json").json(0);
     let two = &two["proposal"]["proposalId"].as_str().unwrap()[..8];
-    let refused = ada.say("contract vote second --accept").ended_with(1);
+    let refused = ada.run_line("contract vote second --accept").expect_exit(1);
     assert!(
         refused.contains("also contains other actions") && refused.contains("cgs proposal show"),
         "{refused}"
     );
     assert!(
-        ada.say(&format!("proposal vote {two} --accept"))
-            .ended_with(1)
+        ada.run_line(&format!("proposal vote {two} --accept"))
+            .expect_exit(1)
             .contains("you have not read")
     );
-    ada.say(&format!("proposal show {two}")).ended_with(0);
-    ada.say(&format!("proposal vote {two} --accept")).ended_with(0);
+    ada.run_line(&format!("proposal show {two}")).expect_exit(0);
+    ada.run_line(&format!("proposal vote {two} --accept")).expect_exit(0);
 
     // Voting requires having read the text. The comparison must tolerate the service writing `1` for `1.0`.
     founder.write("third.json", &json!({"epsilon": 1.0}));
-    founder.say("contract create third --file third.json").ended_with(0);
-    let proposed = founder.say("contract propose third --vote --output json").json(0);
+    founder
+        .run_line("contract create third --file third.json")
+        .expect_exit(0);
+    let proposed = founder.run_line("contract propose third --vote --output json").json(0);
     let id = &proposed["proposal"]["proposalId"].as_str().unwrap()[..8];
     for vote in ["contract vote third --accept", &format!("proposal vote {id} --accept")] {
         assert!(
-            ada.say(vote).ended_with(1).contains("you have not read third yet"),
+            ada.run_line(vote)
+                .expect_exit(1)
+                .contains("you have not read third yet"),
             "{vote}"
         );
     }
-    ada.say(&format!("proposal show {id}")).ended_with(0);
-    ada.say("contract vote third --accept").ended_with(0);
+    ada.run_line(&format!("proposal show {id}")).expect_exit(0);
+    ada.run_line("contract vote third --accept").expect_exit(0);
 }
 
 #[test]
@@ -249,45 +261,47 @@ fn receipts_and_ledger_verify_offline() {
     let (scratch, mut node, founder) = open_service();
     write(scratch.path(), "first.json", &json!({"purpose": "trial"}));
     let first = founder
-        .say("contract create trial --file first.json --output json")
+        .run_line("contract create trial --file first.json --output json")
         .json(0);
     let version = first["version"].as_str().unwrap();
     founder
-        .say(&format!("receipt get {version} --file receipt.json"))
-        .ended_with(0);
+        .run_line(&format!("receipt get {version} --file receipt.json"))
+        .expect_exit(0);
     node.kill();
 
-    let auditor = Person::new(scratch.path(), "auditor");
+    let auditor = TestUser::new(scratch.path(), "auditor");
     let verify = "receipt verify receipt.json --service-cert node/service_cert.pem --output json";
-    assert_eq!(auditor.say(verify).json(0)["transactionId"], version);
+    assert_eq!(auditor.run_line(verify).json(0)["transactionId"], version);
     let receipt = fs::read_to_string(scratch.path().join("receipt.json")).unwrap();
     let changed = receipt.replacen(&format!("ce:{version}:"), &format!("ce:{version}:0"), 1);
     assert_ne!(receipt, changed);
     fs::write(scratch.path().join("receipt.json"), changed).unwrap();
-    assert!(auditor.say(verify).ended_with(14).contains("verification failed"));
+    assert!(auditor.run_line(verify).expect_exit(14).contains("verification failed"));
 
     let verify = "ledger verify node/ledger --service-cert node/service_cert.pem --output json";
-    let report = auditor.say(verify).json(0);
+    let report = auditor.run_line(verify).json(0);
     assert_eq!(report["unverifiedTail"], 0, "{report:#}");
     let other = auditor
-        .say("ledger verify node/ledger --service-cert node/member0_cert.pem")
-        .ended_with(2);
+        .run_line("ledger verify node/ledger --service-cert node/member0_cert.pem")
+        .expect_exit(2);
     assert!(other.contains("belongs to a member in this ledger"), "{other}");
     let shown = auditor
-        .say("ledger show node/ledger --table ^public:ccf.gov.members.info$ --seqno 1..3")
-        .ended_with(0);
+        .run_line("ledger show node/ledger --table ^public:ccf.gov.members.info$ --seqno 1..3")
+        .expect_exit(0);
     assert!(
         shown.starts_with("2.1 (") && shown.contains("Accepted") && !shown.contains("members.certs"),
         "{shown}"
     );
     let none = auditor
-        .say("ledger show node/ledger --table no-such-table")
-        .ended_with(1);
+        .run_line("ledger show node/ledger --table no-such-table")
+        .expect_exit(1);
     assert!(
         none.contains("did not write to any table matching \"no-such-table\""),
         "{none}"
     );
-    let none = auditor.say("ledger show node/ledger --seqno 900000..").ended_with(1);
+    let none = auditor
+        .run_line("ledger show node/ledger --seqno 900000..")
+        .expect_exit(1);
     assert!(
         none.contains("--seqno is out of range. This ledger contains transactions 1 to "),
         "{none}"
@@ -295,25 +309,27 @@ fn receipts_and_ledger_verify_offline() {
 }
 
 /// Accepts a contract and saves its receipts as `proof.json` and `proof.cose`. Returns a user who has only these files.
-fn accepted(data: &Value) -> (tempfile::TempDir, Person) {
+fn accepted(data: &Value) -> (tempfile::TempDir, TestUser) {
     let (scratch, mut node, founder) = open_service();
     write(scratch.path(), "trial.json", data);
-    founder.say("contract create trial --file trial.json").ended_with(0);
-    founder.say("contract propose trial --vote").ended_with(0);
-    let version = founder.say("contract show trial --output json").json(0)["version"]
+    founder
+        .run_line("contract create trial --file trial.json")
+        .expect_exit(0);
+    founder.run_line("contract propose trial --vote").expect_exit(0);
+    let version = founder.run_line("contract show trial --output json").json(0)["version"]
         .as_str()
         .unwrap()
         .to_owned();
     founder
-        .say(&format!("receipt get {version} --file proof.json"))
-        .ended_with(0);
+        .run_line(&format!("receipt get {version} --file proof.json"))
+        .expect_exit(0);
     founder
-        .say(&format!("receipt get {version} --format cose --file proof.cose"))
-        .ended_with(0);
-    founder.say("receipt verify proof.json").ended_with(0);
+        .run_line(&format!("receipt get {version} --format cose --file proof.cose"))
+        .expect_exit(0);
+    founder.run_line("receipt verify proof.json").expect_exit(0);
     node.kill();
-    let outsider = Person::new(scratch.path(), "outsider");
-    let missing = outsider.say("receipt verify proof.json").ended_with(1);
+    let outsider = TestUser::new(scratch.path(), "outsider");
+    let missing = outsider.run_line("receipt verify proof.json").expect_exit(1);
     assert!(missing.contains("--service-cert"), "{missing}");
     (scratch, outsider)
 }
@@ -324,7 +340,7 @@ const VERIFY: &str = "receipt verify --service-cert node/service_cert.pem";
 fn receipt_shows_accepted_contract_and_voters() {
     let (_scratch, outsider) = accepted(&json!({"price": 10, "text": "gr\u{fc}n\u{1b}[2K"}));
     for file in ["proof.json", "proof.cose"] {
-        let shown = outsider.say(&format!("{VERIFY} {file}")).ended_with(0);
+        let shown = outsider.run_line(&format!("{VERIFY} {file}")).expect_exit(0);
         for part in [
             "trial was accepted",
             "\"price\": 10",
@@ -336,7 +352,7 @@ fn receipt_shows_accepted_contract_and_voters() {
             assert!(shown.contains(part), "{file}, {part}: {shown}");
         }
         assert!(!shown.contains('\u{1b}'), "{shown}");
-        let told = outsider.say(&format!("{VERIFY} {file} --output json")).json(0);
+        let told = outsider.run_line(&format!("{VERIFY} {file} --output json")).json(0);
         let record = &told["content"]["writes"]["public:ccf.gov.accepted_contracts"]["trial"];
         assert_eq!(
             (&record["data"]["price"], &told["verified"]),
@@ -355,7 +371,7 @@ fn tampered_receipt_content_is_reported() {
         let mut changed = proof.clone();
         change(&mut changed);
         write(scratch.path(), "changed.json", &changed);
-        let told = outsider.say(&format!("{VERIFY} changed.json")).ended_with(14);
+        let told = outsider.run_line(&format!("{VERIFY} changed.json")).expect_exit(14);
         assert!(
             told.contains("verification failed") && told.contains(says),
             "{says}: {told}"
@@ -393,13 +409,13 @@ fn tampered_receipt_content_is_reported() {
         .unwrap()
         .retain(|name, _| !["writes", "members", "entry"].contains(&name.as_str()));
     write(scratch.path(), "old.json", &old);
-    let told = outsider.say(&format!("{VERIFY} old.json")).ended_with(0);
+    let told = outsider.run_line(&format!("{VERIFY} old.json")).expect_exit(0);
     assert!(
         told.contains("NOT included") && told.contains("cgs receipt get 2."),
         "{told}"
     );
     assert_eq!(
-        outsider.say(&format!("{VERIFY} old.json --output json")).json(0)["content"],
+        outsider.run_line(&format!("{VERIFY} old.json --output json")).json(0)["content"],
         Value::Null
     );
 
@@ -407,6 +423,6 @@ fn tampered_receipt_content_is_reported() {
     let price = cose.windows(10).position(|part| part == b"\"price\":10").unwrap();
     cose[price + 9] = b'1';
     fs::write(scratch.path().join("changed.cose"), cose).unwrap();
-    let told = outsider.say(&format!("{VERIFY} changed.cose")).ended_with(14);
+    let told = outsider.run_line(&format!("{VERIFY} changed.cose")).expect_exit(14);
     assert!(told.contains("SHA-256 of the ledger entry"), "{told}");
 }

@@ -9,7 +9,7 @@
 
 use std::{fs, path::Path, process::Output};
 
-use crate::support::{Node, Person, login, open_service};
+use crate::support::{Node, TestUser, login, open_service};
 use crypto::{
     KeyParts,
     issue::{Validity, carrier},
@@ -43,64 +43,72 @@ fn private_keys_never_leave_their_files() {
     join(&both, &[&key, &certificate]);
     fs::copy(&both, &certificate).unwrap();
     node.start();
-    let founder = Person::new(scratch.path(), "profiles");
+    let founder = TestUser::new(scratch.path(), "profiles");
     founder
-        .say(&login("me", &node).replace("_privk", "_cert"))
-        .ended_with(0);
-    founder.say("service verify").ended_with(12);
-    founder.say("member activate").ended_with(0);
-    founder.say("service open").ended_with(0);
-    assert_eq!(founder.ask("member show")["certificate"], plain);
+        .run_line(&login("me", &node).replace("_privk", "_cert"))
+        .expect_exit(0);
+    founder.run_line("service verify").expect_exit(12);
+    founder.run_line("member activate").expect_exit(0);
+    founder.run_line("service open").expect_exit(0);
+    assert_eq!(founder.run_json("member show")["certificate"], plain);
 
-    let said = founder.say("ca-bundle set corp --file both.pem --vote").ended_with(0);
+    let said = founder
+        .run_line("ca-bundle set corp --file both.pem --vote")
+        .expect_exit(0);
     assert!(said.contains("private key, which will not be sent"), "{said}");
-    assert_eq!(founder.ask("ca-bundle list")["corp"], plain);
+    assert_eq!(founder.run_json("ca-bundle list")["corp"], plain);
     let key = fs::read_to_string(&key).unwrap();
     founder.write("note.json", &serde_json::json!({"identifier": "member0", "tls": key}));
-    let said = founder.say("member set-data member0 --data note.json").ended_with(1);
+    let said = founder
+        .run_line("member set-data member0 --data note.json")
+        .expect_exit(1);
     assert!(
         said.contains("nothing was sent") && said.contains("member_data.tls"),
         "{said}"
     );
     founder.write("contract.json", &serde_json::json!({"server": {"key": key}}));
-    let said = founder.say("contract create trial --file contract.json").ended_with(1);
+    let said = founder
+        .run_line("contract create trial --file contract.json")
+        .expect_exit(1);
     assert!(said.contains("(PEM) in data.server.key"), "{said}");
     assert!(!ledger(&node).contains("PRIVATE KEY"));
     assert_eq!(
-        founder.ask("ledger verify node/ledger")["privateKeys"],
+        founder.run_json("ledger verify node/ledger")["privateKeys"],
         serde_json::json!([])
     );
 
     // A data key may be stored as a clean room secret but not as contract text. A member's key must never be sent at
     // all.
-    founder.say("data keygen data.key").ended_with(0);
+    founder.run_line("data keygen data.key").expect_exit(0);
     let said = founder
-        .say("contract create trial --text --file data.key")
-        .ended_with(1);
+        .run_line("contract create trial --text --file data.key")
+        .expect_exit(1);
     assert!(said.contains("a private key (age)"), "{said}");
     founder.write("contract.json", &serde_json::json!({"a": 1}));
-    founder.say("contract create trial --file contract.json").ended_with(0);
-    founder.say("secret put trial data --file data.key").ended_with(0);
+    founder
+        .run_line("contract create trial --file contract.json")
+        .expect_exit(0);
+    founder.run_line("secret put trial data --file data.key").expect_exit(0);
     for options in ["", "--base64", "--replace"] {
         let said = founder
-            .say(&format!(
+            .run_line(&format!(
                 "secret put trial other --file node/member0_privk.pem {options}"
             ))
-            .ended_with(1);
+            .expect_exit(1);
         assert!(said.contains("the private key of member member0"), "{said}");
     }
-    founder.say("member keygen server").ended_with(0);
+    founder.run_line("member keygen server").expect_exit(0);
     founder
-        .say("secret put trial tls --file server_privk.pem")
-        .ended_with(0);
-    assert_eq!(founder.ask("secret list trial").as_array().unwrap().len(), 2);
+        .run_line("secret put trial tls --file server_privk.pem")
+        .expect_exit(0);
+    assert_eq!(founder.run_json("secret list trial").as_array().unwrap().len(), 2);
 }
 
 #[test]
 fn key_vault_exports_work_as_member_credentials() {
     let (_scratch, node, founder) = open_service();
     fs::write(founder.directory.join("passphrase"), "correct\n").unwrap();
-    let with_passphrase = |person: &Person, line: &str| -> Output {
+    let with_passphrase = |person: &TestUser, line: &str| -> Output {
         let mut command = person.command(&line.split_whitespace().collect::<Vec<_>>());
         command
             .env("CGS_PASSPHRASE_FILE", founder.directory.join("passphrase"))
@@ -109,12 +117,12 @@ fn key_vault_exports_work_as_member_credentials() {
     };
     let vault = sample("rc2.pfx");
     let said = founder
-        .say(&format!("member add vault --cert {vault} --vote"))
-        .ended_with(1);
+        .run_line(&format!("member add vault --cert {vault} --vote"))
+        .expect_exit(1);
     assert!(said.contains("CGS_PASSPHRASE_FILE"), "{said}");
     let added = with_passphrase(&founder, &format!("member add vault --cert {vault} --vote"));
     assert!(added.status.success(), "{added:?}");
-    let member = Person::new(&founder.directory, "vault");
+    let member = TestUser::new(&founder.directory, "vault");
     let log_in = format!(
         "login vault --url {} --service-cert node/service_cert.pem --member-cert {} --member-key {}",
         node.url,
@@ -128,22 +136,22 @@ fn key_vault_exports_work_as_member_credentials() {
         let output = with_passphrase(&member, line);
         assert!(output.status.success(), "{output:?}");
     }
-    assert_eq!(founder.ask("member show vault")["status"], "Active");
+    assert_eq!(founder.run_json("member show vault")["status"], "Active");
 }
 
 #[test]
 fn keygen_on_full_disk_leaves_no_partial_file_and_can_be_retried() {
     let scratch = tempfile::tempdir().unwrap();
-    let ada = Person::new(scratch.path(), "profiles");
+    let ada = TestUser::new(scratch.path(), "profiles");
     // Limit the file size so that the key fits but the certificate does not.
     let full = ada
         .paste("trap '' XFSZ; ulimit -f 1; cgs member keygen ada")
-        .ended_with(1);
+        .expect_exit(1);
     assert!(full.contains("ada_cert.pem: "), "{full}");
     let key = scratch.path().join("ada_privk.pem");
     assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 1);
     let before = fs::read(&key).unwrap();
-    ada.say("member keygen ada").ended_with(0);
+    ada.run_line("member keygen ada").expect_exit(0);
     assert!(fs::read(&key).unwrap() == before, "the key stays");
     client::Identity::read(&scratch.path().join("ada_cert.pem"), &key).unwrap();
 }
@@ -156,13 +164,13 @@ fn suggested_login(said: &str) -> &str {
 #[test]
 fn stale_profile_is_pointed_to_renewed_certificate() {
     let (_scratch, node, founder) = open_service();
-    let agent = Person::new(&founder.directory, "agent");
-    agent.say(&login("me", &node)).ended_with(0);
-    founder.say("member renew").ended_with(0);
-    let refused = agent.say("contract list").ended_with(4);
+    let agent = TestUser::new(&founder.directory, "agent");
+    agent.run_line(&login("me", &node)).expect_exit(0);
+    founder.run_line("member renew").expect_exit(0);
+    let refused = agent.run_line("contract list").expect_exit(4);
     assert!(refused.starts_with("cgs: Your certificate was renewed"), "{refused}");
-    agent.paste(named_login(&refused)).ended_with(0);
-    agent.say("contract list").ended_with(0);
+    agent.paste(suggested_login(&refused)).expect_exit(0);
+    agent.run_line("contract list").expect_exit(0);
 
     // Limit the file size so that the new certificate fits, but a profile containing this long path does not.
     let long = format!("{0}/{0}", "x".repeat(200));
@@ -170,64 +178,64 @@ fn stale_profile_is_pointed_to_renewed_certificate() {
         .paste(&format!(
             "trap '' XFSZ; ulimit -f 2; cgs member renew --same-key --dir {long}"
         ))
-        .ended_with(1);
+        .expect_exit(1);
     assert!(renewed.contains("the certificate was renewed and"), "{renewed}");
     assert!(
         founder
-            .say("contract list")
-            .ended_with(4)
+            .run_line("contract list")
+            .expect_exit(4)
             .contains("If you replaced the certificate, update this profile")
     );
-    founder.paste(named_login(&renewed)).ended_with(0);
-    founder.say("contract list").ended_with(0);
+    founder.paste(suggested_login(&renewed)).expect_exit(0);
+    founder.run_line("contract list").expect_exit(0);
 }
 
 #[test]
 fn d43_member_activates_with_spare_key_and_replaces_it_when_lost() {
     let (_scratch, node, founder) = open_service();
-    founder.say("service verify").ended_with(12);
-    let joined = founder.ask("member activate --spare");
+    founder.run_line("service verify").expect_exit(12);
+    let joined = founder.run_json("member activate --spare");
     assert_eq!(joined["spareKey"], "member0_spare_privk.pem");
     let pem = fs::read_to_string(founder.directory.join("member0_spare_privk.pem")).unwrap();
     assert!(
         pem.contains("BEGIN PRIVATE KEY"),
         "no passphrase protects the everyday key"
     );
-    founder.say("service verify").ended_with(12);
+    founder.run_line("service verify").expect_exit(12);
     assert_eq!(
-        founder.ask("member activate --spare").get("spareKey"),
+        founder.run_json("member activate --spare").get("spareKey"),
         None,
         "one is enough"
     );
 
-    let refused = founder.say("member spare").ended_with(1);
+    let refused = founder.run_line("member spare").expect_exit(1);
     assert!(
         refused.contains("you already have a spare key") && refused.contains("--lost"),
         "{refused}"
     );
-    let replaced = founder.say("member spare --lost").ended_with(0);
+    let replaced = founder.run_line("member spare --lost").expect_exit(0);
     assert!(replaced.contains("will replace the lost one on "), "{replaced}");
-    let inbox = founder.ask("inbox");
+    let inbox = founder.run_json("inbox");
     assert_eq!(
         (&inbox[0]["kind"], inbox[0]["next"][0].as_str()),
         (&"spareKey".into(), Some("cgs member show"))
     );
     assert!(
         founder
-            .say("member show")
-            .ended_with(0)
+            .run_line("member show")
+            .expect_exit(0)
             .contains("reported lost, and due to be replaced on ")
     );
 
     // The first spare key was not really lost: an attacker with the stolen signing key claimed that it was.
     founder
-        .say(&login("me", &node).replace("login me", "login me --replace"))
-        .ended_with(0);
+        .run_line(&login("me", &node).replace("login me", "login me --replace"))
+        .expect_exit(0);
     founder
-        .say("member renew --spare-key member0_spare_privk.pem")
-        .ended_with(0);
-    assert_eq!(founder.ask("inbox"), serde_json::json!([]));
-    assert!(!founder.say("member show").ended_with(0).contains("reported lost"));
+        .run_line("member renew --spare-key member0_spare_privk.pem")
+        .expect_exit(0);
+    assert_eq!(founder.run_json("inbox"), serde_json::json!([]));
+    assert!(!founder.run_line("member show").expect_exit(0).contains("reported lost"));
 }
 
 #[test]
@@ -248,37 +256,41 @@ fn unusable_and_foreign_certificates_are_refused() {
     .unwrap()
     .to_pem();
     fs::write(founder.directory.join("rsa.pem"), &rsa).unwrap();
-    let said = founder.say("member add vault --cert rsa.pem --vote").ended_with(1);
+    let said = founder
+        .run_line("member add vault --cert rsa.pem --vote")
+        .expect_exit(1);
     assert!(
         said.contains("rsa.pem") && said.contains("RSA with 2048 bits") && said.contains("P-256"),
         "{said}"
     );
-    let said = founder.say("user add rsa.pem").ended_with(0);
+    let said = founder.run_line("user add rsa.pem").expect_exit(0);
     assert!(said.contains("but not with `cgs login`"), "{said}");
     // The service refuses the same key from other clients.
     let action = |cert: &str| serde_json::json!({"actions": [{"name": "set_member", "args": {"cert": cert}}]});
     founder.write("rsa.json", &action(&rsa));
-    let said = founder.say("proposal create rsa.json").ended_with(4);
+    let said = founder.run_line("proposal create rsa.json").expect_exit(4);
     assert!(
         said.contains("actions[0].args.cert: the key is RSA with 2048 bits"),
         "{said}"
     );
 
-    founder.say("member keygen uni --encryption-key").ended_with(0);
+    founder.run_line("member keygen uni --encryption-key").expect_exit(0);
     founder.decide("member add uni --cert uni_cert.pem --encryption-key uni_enc_pubk.pem");
-    let said = founder.say("member add bank --cert uni_cert.pem --vote").ended_with(1);
+    let said = founder
+        .run_line("member add bank --cert uni_cert.pem --vote")
+        .expect_exit(1);
     assert!(
         said.contains("belongs to uni") && said.contains("cgs member keygen bank"),
         "{said}"
     );
-    let uni = founder.ask("member show uni");
+    let uni = founder.run_json("member show uni");
     assert_eq!(
         (&uni["recoveryRole"], uni["publicEncryptionKey"].is_string()),
         (&"Participant".into(), true)
     );
     let private = founder
-        .say("member add x --cert uni_cert.pem --encryption-key uni_enc_privk.pem")
-        .ended_with(1);
+        .run_line("member add x --cert uni_cert.pem --encryption-key uni_enc_privk.pem")
+        .expect_exit(1);
     let command = private
         .split("openssl ")
         .nth(1)

@@ -8,18 +8,18 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use crate::support::{Person, free_port};
+use crate::support::{TestUser, free_port};
 
-fn person() -> (tempfile::TempDir, Person) {
+fn person() -> (tempfile::TempDir, TestUser) {
     let scratch = tempfile::tempdir().unwrap();
-    let person = Person::new(scratch.path(), "config");
+    let person = TestUser::new(scratch.path(), "config");
     (scratch, person)
 }
 
 #[test]
 fn help_includes_quickstart_and_exit_codes() {
     let (_scratch, person) = person();
-    let help = person.say("--help").ended_with(0);
+    let help = person.run_line("--help").expect_exit(0);
     for part in [
         "cgs demo",
         "Quickstart",
@@ -29,9 +29,9 @@ fn help_includes_quickstart_and_exit_codes() {
     ] {
         assert!(help.contains(part), "{part}: {help}");
     }
-    let help = person.say("contract update --help").ended_with(0);
+    let help = person.run_line("contract update --help").expect_exit(0);
     assert!(help.contains("--version 2.31"), "{help}");
-    assert!(person.say("contract").ended_with(2).contains("propose"));
+    assert!(person.run_line("contract").expect_exit(2).contains("propose"));
 }
 
 /// System services start without `HOME`.
@@ -57,7 +57,7 @@ fn submit_checks_sidecar_before_reading_file() {
     let submit = "cgs result submit /dev/zero --name zeros --summary none --to zeros.encrypted";
     let error = person
         .paste(&format!("timeout 20 {submit} --sidecar {address}"))
-        .ended_with(1);
+        .expect_exit(1);
     assert!(error.contains("Is `cgs sidecar` running there?"), "{error}");
 }
 
@@ -70,25 +70,30 @@ fn completions_include_all_commands() {
         ("fish", "complete --"),
         ("elvish", "activate"),
     ] {
-        let script = person.say(&format!("completions {shell}")).ended_with(0);
+        let script = person.run_line(&format!("completions {shell}")).expect_exit(0);
         assert!(script.contains(part) && !script.contains("No such"), "{shell}");
     }
-    assert!(person.cgs(&["complete", "--", ""]).ended_with(0).contains("contract\t"));
+    assert!(
+        person
+            .cgs(&["complete", "--", ""])
+            .expect_exit(0)
+            .contains("contract\t")
+    );
     assert!(
         person
             .cgs(&["complete", "--", "member", "a"])
-            .ended_with(0)
+            .expect_exit(0)
             .contains("activate\t")
     );
-    person.say("completions tcl").ended_with(2);
+    person.run_line("completions tcl").expect_exit(2);
 }
 
 #[test]
 fn every_command_has_man_page() {
     let (scratch, person) = person();
-    person.say("man --dir manual").ended_with(0);
+    person.run_line("man --dir manual").expect_exit(0);
     let page = |name: &str| std::fs::read_to_string(scratch.path().join(format!("manual/{name}.1"))).unwrap();
-    let commands = person.say("reference commands").ended_with(0);
+    let commands = person.run_line("reference commands").expect_exit(0);
     let mut count = 0;
     for command in commands
         .lines()
@@ -116,7 +121,7 @@ fn reference_pages_are_up_to_date() {
     for (page, file) in [("commands", "commands"), ("limits", "limits"), ("routes", "http-api")] {
         let file = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../docs/reference/{file}.md"));
         let is = std::fs::read_to_string(file).unwrap();
-        let ought = person.say(&format!("reference {page}")).ended_with(0);
+        let ought = person.run_line(&format!("reference {page}")).expect_exit(0);
         assert!(is == ought, "the page of {page} is stale: cargo xtask docs");
     }
 }
@@ -124,12 +129,12 @@ fn reference_pages_are_up_to_date() {
 #[test]
 fn profiles_are_private_and_unreachable_service_is_reported() {
     let (scratch, person) = person();
-    person.say("member keygen ada").ended_with(0);
-    person.say("member keygen srv").ended_with(0);
-    assert!(person.say("service info").ended_with(1).contains("cgs login"));
+    person.run_line("member keygen ada").expect_exit(0);
+    person.run_line("member keygen srv").expect_exit(0);
+    assert!(person.run_line("service info").expect_exit(1).contains("cgs login"));
     let login =
         "login ada --url 127.0.0.1:9 --service-cert srv_cert.pem --member-cert ada_cert.pem --member-key ada_privk.pem";
-    let said = person.say(login).ended_with(3);
+    let said = person.run_line(login).expect_exit(3);
     assert!(
         said.contains("no profile was saved") && !scratch.path().join("config/cgs/ada").exists(),
         "{said}"
@@ -149,39 +154,39 @@ fn profiles_are_private_and_unreachable_service_is_reported() {
     );
     let stored = std::fs::read_to_string(scratch.path().join("config/cgs/ada/profile.json")).unwrap();
     assert!(!stored.contains("PRIVATE KEY"), "the key stays in its file");
-    let said = person.say("service info").ended_with(3);
+    let said = person.run_line("service info").expect_exit(3);
     assert!(said.contains("https://127.0.0.1:9 is unreachable"), "{said}");
     assert!(
         person
-            .say("--profile nobody service info")
-            .ended_with(1)
+            .run_line("--profile nobody service info")
+            .expect_exit(1)
             .contains("nobody")
     );
     person
-        .say("login x --url http://h:1 --service-cert ada_cert.pem")
-        .ended_with(2);
-    let said = person.say("login x --url https://h:1").ended_with(2);
+        .run_line("login x --url http://h:1 --service-cert ada_cert.pem")
+        .expect_exit(2);
+    let said = person.run_line("login x --url https://h:1").expect_exit(2);
     assert!(said.contains("To create it, also pass --service-cert"), "{said}");
 }
 
 #[test]
 fn readable_private_key_triggers_warning() {
     let (scratch, person) = person();
-    person.say("member keygen ada").ended_with(0);
-    person.say("member keygen srv").ended_with(0);
+    person.run_line("member keygen ada").expect_exit(0);
+    person.run_line("member keygen srv").expect_exit(0);
     let key = scratch.path().join("ada_privk.pem");
     std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o644)).unwrap();
     let login =
         "login ada --url 127.0.0.1:9 --service-cert srv_cert.pem --member-cert ada_cert.pem --member-key ada_privk.pem";
-    assert!(person.say(login).ended_with(3).contains("chmod 600"));
+    assert!(person.run_line(login).expect_exit(3).contains("chmod 600"));
 }
 
 #[test]
 fn invalid_node_config_is_explained() {
     let (scratch, person) = person();
-    person.say("node init here").ended_with(0);
+    person.run_line("node init here").expect_exit(0);
     assert!(
-        person.say("node init here").ended_with(1).contains("node.json"),
+        person.run_line("node init here").expect_exit(1).contains("node.json"),
         "nothing is overwritten"
     );
     let file = scratch.path().join("here/node.json");
@@ -189,12 +194,12 @@ fn invalid_node_config_is_explained() {
         .unwrap()
         .replacen("\"logging\"", "\"loging\"", 1);
     std::fs::write(&file, text).unwrap();
-    let said = person.say("node --config here/node.json").ended_with(1);
+    let said = person.run_line("node --config here/node.json").expect_exit(1);
     assert!(said.contains("loging"), "{said}");
     assert!(
         person
-            .say("node --config nowhere.json")
-            .ended_with(1)
+            .run_line("node --config nowhere.json")
+            .expect_exit(1)
             .contains("nowhere.json")
     );
 }
@@ -202,15 +207,15 @@ fn invalid_node_config_is_explained() {
 #[test]
 fn d03_invalid_constitution_prevents_service_start() {
     let (scratch, person) = person();
-    person.say("node init . --address 127.0.0.1:0").ended_with(0);
-    person.say("member keygen member0 --encryption-key").ended_with(0);
+    person.run_line("node init . --address 127.0.0.1:0").expect_exit(0);
+    person.run_line("member keygen member0 --encryption-key").expect_exit(0);
     let text = std::fs::read_to_string(scratch.path().join("node.json")).unwrap();
     let mut config: serde_json::Value = serde_json::from_str(&text).unwrap();
     config["command"]["start"]["constitution_files"] = serde_json::json!(["rules.js"]);
     std::fs::write(scratch.path().join("node.json"), config.to_string()).unwrap();
     for rules in ["", "not JavaScript", "export function validate(input) {}"] {
         std::fs::write(scratch.path().join("rules.js"), rules).unwrap();
-        let said = person.say("node --config node.json").ended_with(1);
+        let said = person.run_line("node --config node.json").expect_exit(1);
         assert!(said.contains("command.start.constitution_files"), "{said}");
     }
     assert!(!scratch.path().join("ledger").exists() && !scratch.path().join("ledger.state").exists());
@@ -220,8 +225,8 @@ fn d03_invalid_constitution_prevents_service_start() {
 #[test]
 fn node_reserves_file_descriptors_for_ledger() {
     let (scratch, person) = person();
-    person.say("node init . --address 127.0.0.1:0").ended_with(0);
-    person.say("member keygen member0 --encryption-key").ended_with(0);
+    person.run_line("node init . --address 127.0.0.1:0").expect_exit(0);
+    person.run_line("member keygen member0 --encryption-key").expect_exit(0);
     let node = |limit: &str| {
         let line = format!(
             "ulimit {limit} && exec timeout --preserve-status 3 {} node --config node.json",

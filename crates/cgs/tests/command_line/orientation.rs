@@ -12,12 +12,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::support::{Node, Person, free_port, login, open_service};
+use crate::support::{Node, TestUser, free_port, login, open_service};
 use serde_json::{Value, json};
 
 /// Returns the shell completions for the last of `words`.
-fn completions_for(person: &Person, words: &[&str]) -> Vec<String> {
-    let lines = person.cgs(&[&["complete", "--"], words].concat()).ended_with(0);
+fn completions_for(person: &TestUser, words: &[&str]) -> Vec<String> {
+    let lines = person.cgs(&[&["complete", "--"], words].concat()).expect_exit(0);
     lines
         .lines()
         .filter_map(|line| line.split('\t').next())
@@ -42,9 +42,9 @@ fn move_to_another_port(node: &mut Node) {
 fn inbox_leads_from_open_proposal_to_vote() {
     let (_scratch, node, founder) = open_service();
     let ada = founder.with_member("ada");
-    assert!(ada.say("inbox").ended_with(0).contains("your inbox is empty"));
+    assert!(ada.run_line("inbox").expect_exit(0).contains("your inbox is empty"));
     founder.write("trial.json", &json!({"purpose": "trial"}));
-    let created = founder.say("contract create trial --file trial.json");
+    let created = founder.run_line("contract create trial --file trial.json");
     assert!(
         created
             .err
@@ -53,14 +53,14 @@ fn inbox_leads_from_open_proposal_to_vote() {
     );
     assert!(
         founder
-            .say("contract create other --file trial.json --output json")
+            .run_line("contract create other --file trial.json --output json")
             .err
             .is_empty()
     );
-    let proposed = founder.ask("contract propose trial --vote");
-    assert!(founder.say("contract list").err.is_empty(), "nothing was changed");
+    let proposed = founder.run_json("contract propose trial --vote");
+    assert!(founder.run_line("contract list").err.is_empty(), "nothing was changed");
 
-    let status = ada.say("status").ended_with(0);
+    let status = ada.run_line("status").expect_exit(0);
     for part in [
         node.url.as_str(),
         "Open, 2 members",
@@ -70,12 +70,12 @@ fn inbox_leads_from_open_proposal_to_vote() {
     ] {
         assert!(status.contains(part), "{part}: {status}");
     }
-    let status = ada.ask("status");
+    let status = ada.run_json("status");
     assert_eq!(
         (&status["me"]["name"], &status["service"]["activeMembers"]),
         (&json!("ada"), &json!(2))
     );
-    let inbox = ada.ask("inbox");
+    let inbox = ada.run_json("inbox");
     assert_eq!(status["inbox"], inbox);
     let item = &inbox[0];
     assert_eq!(
@@ -83,10 +83,10 @@ fn inbox_leads_from_open_proposal_to_vote() {
         (&json!("proposal"), &proposed["proposal"]["proposalId"])
     );
     for next in item["next"].as_array().unwrap() {
-        ada.paste(next.as_str().unwrap()).ended_with(0);
+        ada.paste(next.as_str().unwrap()).expect_exit(0);
     }
-    assert_eq!(ada.ask("inbox"), json!([]));
-    assert!(founder.say("contract list").ended_with(0).contains("Accepted"));
+    assert_eq!(ada.run_json("inbox"), json!([]));
+    assert!(founder.run_line("contract list").expect_exit(0).contains("Accepted"));
 }
 
 #[test]
@@ -94,8 +94,10 @@ fn lists_show_latest_change_first_with_author() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
     founder.write("text.json", &json!({"purpose": "trial"}));
-    founder.say("contract create a-first --file text.json").ended_with(0);
-    ada.say("contract create b-second --file text.json").ended_with(0);
+    founder
+        .run_line("contract create a-first --file text.json")
+        .expect_exit(0);
+    ada.run_line("contract create b-second --file text.json").expect_exit(0);
     let order = |list: &Value| -> Vec<String> {
         list.as_array()
             .unwrap()
@@ -103,23 +105,23 @@ fn lists_show_latest_change_first_with_author() {
             .map(|row| row["id"].as_str().unwrap().to_owned())
             .collect()
     };
-    let listed = founder.ask("contract list");
+    let listed = founder.run_json("contract list");
     assert_eq!(order(&listed), ["b-second", "a-first"]);
     let time = listed[0]["changedAt"].as_str().unwrap();
     assert!(time.starts_with("20") && time.ends_with('Z'), "{listed:#}");
-    assert_eq!(listed[0]["changedBy"], ada.ask("member show")["memberId"]);
-    let text = founder.say("contract list").ended_with(0);
+    assert_eq!(listed[0]["changedBy"], ada.run_json("member show")["memberId"]);
+    let text = founder.run_line("contract list").expect_exit(0);
     let row = text.lines().find(|line| line.starts_with("b-second")).unwrap();
     assert!(row.ends_with("ada") && row.contains(&time[..10]), "{text}");
 
     let update = format!(
         "contract update a-first --file text.json --version {}",
-        founder.ask("contract show a-first")["version"].as_str().unwrap()
+        founder.run_json("contract show a-first")["version"].as_str().unwrap()
     );
-    founder.say(&update).ended_with(0);
-    assert_eq!(order(&founder.ask("contract list")), ["a-first", "b-second"]);
-    founder.say("contract propose a-first --vote").ended_with(0);
-    let proposals = founder.ask("proposal list");
+    founder.run_line(&update).expect_exit(0);
+    assert_eq!(order(&founder.run_json("contract list")), ["a-first", "b-second"]);
+    founder.run_line("contract propose a-first --vote").expect_exit(0);
+    let proposals = founder.run_json("proposal list");
     assert!(
         proposals
             .as_array()
@@ -128,21 +130,21 @@ fn lists_show_latest_change_first_with_author() {
             .all(|row| row["createdAt"].is_string()),
         "{proposals:#}"
     );
-    assert!(ada.ask("inbox")[0]["since"].is_string());
-    assert_eq!(founder.ask("member list")[0]["memberData"]["identifier"], "ada");
+    assert!(ada.run_json("inbox")[0]["since"].is_string());
+    assert_eq!(founder.run_json("member list")[0]["memberData"]["identifier"], "ada");
 }
 
 #[test]
 fn invited_member_sees_remaining_steps() {
     let (_scratch, node, founder) = open_service();
-    founder.say("member keygen ada").ended_with(0);
+    founder.run_line("member keygen ada").expect_exit(0);
     founder.decide("member add ada --cert ada_cert.pem");
-    founder.say("member invite ada --file ada.json").ended_with(0);
-    let ada = Person::new(&founder.directory, "profiles-ada");
-    ada.say("login ada --invitation ada.json --member-cert ada_cert.pem --member-key ada_privk.pem")
-        .ended_with(0);
-    assert!(ada.say("status").ended_with(0).contains("ada, Accepted"));
-    let item = &ada.ask("inbox")[0];
+    founder.run_line("member invite ada --file ada.json").expect_exit(0);
+    let ada = TestUser::new(&founder.directory, "profiles-ada");
+    ada.run_line("login ada --invitation ada.json --member-cert ada_cert.pem --member-key ada_privk.pem")
+        .expect_exit(0);
+    assert!(ada.run_line("status").expect_exit(0).contains("ada, Accepted"));
+    let item = &ada.run_json("inbox")[0];
     assert_eq!(
         (&item["kind"], &item["next"]),
         (
@@ -151,31 +153,33 @@ fn invited_member_sees_remaining_steps() {
         )
     );
     // A profile without a key can still read the service's state.
-    let reader = Person::new(&founder.directory, "profiles-reader");
+    let reader = TestUser::new(&founder.directory, "profiles-reader");
     reader
-        .say(login("x", &node).split(" --member-cert").next().unwrap())
-        .ended_with(0);
-    let status = reader.say("status").ended_with(0);
+        .run_line(login("x", &node).split(" --member-cert").next().unwrap())
+        .expect_exit(0);
+    let status = reader.run_line("status").expect_exit(0);
     assert!(status.contains("anonymous, with no key or token"), "{status}");
-    reader.say("member list").ended_with(0);
+    reader.run_line("member list").expect_exit(0);
 }
 
 #[test]
 fn profile_follows_moved_service_and_keeps_pin() {
     let (scratch, mut node, person) = open_service();
     person.write("trial.json", &json!({"purpose": "trial"}));
-    person.say("contract create trial --file trial.json").ended_with(0);
+    person
+        .run_line("contract create trial --file trial.json")
+        .expect_exit(0);
     let pin = person.profiles.join("me/pin.json");
     let before: Value = serde_json::from_slice(&fs::read(&pin).unwrap()).unwrap();
     node.kill();
     move_to_another_port(&mut node);
     node.start();
-    let moved = person.say(&format!("login me --url {}", node.url)).ended_with(0);
+    let moved = person.run_line(&format!("login me --url {}", node.url)).expect_exit(0);
     assert!(
         moved.contains("service: Open") && !moved.contains("all terminals"),
         "{moved}"
     );
-    person.say("contract show trial").ended_with(0);
+    person.run_line("contract show trial").expect_exit(0);
     let after: Value = serde_json::from_slice(&fs::read(&pin).unwrap()).unwrap();
     let seqno = |pin: &Value| {
         pin["transaction_id"]
@@ -195,13 +199,15 @@ fn profile_follows_moved_service_and_keeps_pin() {
     let mut other = Node::prepare(&elsewhere);
     other.start();
     person
-        .say(&format!(
+        .run_line(&format!(
             "login second --url {} --service-cert node/service_cert.pem",
             node.url
         ))
-        .ended_with(0);
-    person.say(&format!("login me --url {}", other.url)).ended_with(10);
-    let profiles = person.ask("profile list");
+        .expect_exit(0);
+    person
+        .run_line(&format!("login me --url {}", other.url))
+        .expect_exit(10);
+    let profiles = person.run_json("profile list");
     let shown: Vec<_> = profiles
         .as_array()
         .unwrap()
@@ -222,30 +228,30 @@ fn profile_follows_moved_service_and_keeps_pin() {
 fn default_profile_change_is_announced() {
     let (scratch, node, person) = open_service();
     let at = |address: &str, name: &str| {
-        person.say(&format!(
+        person.run_line(&format!(
             "login {name} --url {address} --service-cert node/service_cert.pem"
         ))
     };
     let login = |name: &str| at(&node.url, name);
-    let refused = at(&refusing(), "wrong").ended_with(3);
+    let refused = at(&closing_server(), "wrong").expect_exit(3);
     assert!(
         refused.contains("no profile was saved") && !refused.contains("all terminals"),
         "{refused}"
     );
-    let stored = login("first").ended_with(0);
+    let stored = login("first").expect_exit(0);
     assert!(
         stored.contains("export CGS_PROFILE=me") && stored.contains("has no credentials"),
         "{stored}"
     );
-    assert!(login("second").ended_with(0).contains("export CGS_PROFILE=first"));
+    assert!(login("second").expect_exit(0).contains("export CGS_PROFILE=first"));
     assert!(
-        !login("second").ended_with(0).contains("all terminals"),
+        !login("second").expect_exit(0).contains("all terminals"),
         "it is selected already"
     );
     assert!(
         person
-            .say("profile use first")
-            .ended_with(0)
+            .run_line("profile use first")
+            .expect_exit(0)
             .contains("export CGS_PROFILE=second")
     );
     let mut own = person.command(&["profile", "use", "second"]);
@@ -256,18 +262,18 @@ fn default_profile_change_is_announced() {
             .contains("this terminal still uses first")
     );
 
-    let removed = person.say("profile remove second").ended_with(0);
+    let removed = person.run_line("profile remove second").expect_exit(0);
     assert!(removed.contains("cgs profile use first"), "{removed}");
     assert!(!scratch.path().join("config/cgs/second").exists());
     assert!(
         person
-            .say("contract list")
-            .ended_with(1)
+            .run_line("contract list")
+            .expect_exit(1)
             .contains("no profile is selected")
     );
-    person.say("profile remove second").ended_with(1);
-    person.say("profile remove ../first").ended_with(2);
-    assert_eq!(person.ask("profile list").as_array().unwrap().len(), 2);
+    person.run_line("profile remove second").expect_exit(1);
+    person.run_line("profile remove ../first").expect_exit(2);
+    assert_eq!(person.run_json("profile list").as_array().unwrap().len(), 2);
 }
 
 #[test]
@@ -278,7 +284,7 @@ fn empty_profile_variables_count_as_unset() {
         .json(0);
     assert_eq!(status["me"]["profile"], "me");
     // An empty `--profile` from a script must not fall back to another member's key.
-    person.paste("cgs --profile '' status").ended_with(2);
+    person.paste("cgs --profile '' status").expect_exit(2);
 }
 
 #[test]
@@ -286,9 +292,9 @@ fn vote_prints_actions_only_with_verbose() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
     founder.write("trial.json", &json!({"purpose": "sepsis research"}));
-    founder.ask("contract create trial --file trial.json");
-    founder.ask("contract propose trial");
-    let short = founder.say("contract vote trial --accept");
+    founder.run_json("contract create trial --file trial.json");
+    founder.run_json("contract propose trial");
+    let short = founder.run_line("contract vote trial --accept");
     assert!(
         short.err.starts_with("voting on the request to ") && short.out.contains("is Open"),
         "{short:?}"
@@ -297,8 +303,8 @@ fn vote_prints_actions_only_with_verbose() {
         !short.err.contains("sepsis research") && !short.err.contains("set_contract"),
         "{short:?}"
     );
-    ada.say("contract show trial").ended_with(0);
-    let full = ada.say("contract vote trial --accept --verbose");
+    ada.run_line("contract show trial").expect_exit(0);
+    let full = ada.run_line("contract vote trial --accept --verbose");
     assert!(
         full.err.contains("set_contract") && full.err.contains("sepsis research"),
         "{full:?}"
@@ -315,11 +321,11 @@ fn vote_lists_actions_omitted_from_summary() {
         {"name": "set_recovery_threshold", "args": {"recovery_threshold": 1}},
     ]);
     founder.write("three.json", &json!({ "actions": actions }));
-    founder.ask("proposal create three.json");
-    let voted = founder.say("proposal vote --accept");
+    founder.run_json("proposal create three.json");
+    let voted = founder.run_line("proposal vote --accept");
     let listed: Vec<&str> = voted.err.lines().filter(|line| line.starts_with("  - ")).collect();
     assert!(listed.len() == 3 && listed[2].contains("recover"), "{voted:?}");
-    voted.ended_with(0);
+    voted.expect_exit(0);
 }
 
 #[test]
@@ -328,12 +334,15 @@ fn completion_works_when_service_is_unresponsive() {
     person.write("trial.json", &json!({"purpose": "trial"}));
     for id in ["trial", "other"] {
         person
-            .say(&format!("contract create {id} --file trial.json"))
-            .ended_with(0);
+            .run_line(&format!("contract create {id} --file trial.json"))
+            .expect_exit(0);
     }
-    assert_eq!(completed(&person, &["contract", "show", "t"]), ["trial"]);
-    assert_eq!(completed(&person, &["member", "show", ""]), ["member0"]);
-    assert_eq!(completed(&person, &["member", "list", "--profile="]), ["--profile=me"]);
+    assert_eq!(completions_for(&person, &["contract", "show", "t"]), ["trial"]);
+    assert_eq!(completions_for(&person, &["member", "show", ""]), ["member0"]);
+    assert_eq!(
+        completions_for(&person, &["member", "list", "--profile="]),
+        ["--profile=me"]
+    );
     assert_eq!(
         person
             .cgs(&["complete", "--", "contract", "create", "x", "--file", ""])
@@ -349,29 +358,29 @@ fn completion_works_when_service_is_unresponsive() {
     stored["askedAt"] = 0.into();
     fs::write(&names, stored.to_string()).unwrap();
     let started = Instant::now();
-    assert_eq!(completed(&person, &["contract", "show", "t"]), ["trial"]);
+    assert_eq!(completions_for(&person, &["contract", "show", "t"]), ["trial"]);
     assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
     drop(silent);
-    let stranger = Person::new(&person.directory, "nobody");
-    assert!(completed(&stranger, &["contract", "show", ""]).is_empty());
+    let stranger = TestUser::new(&person.directory, "nobody");
+    assert!(completions_for(&stranger, &["contract", "show", ""]).is_empty());
 }
 
 #[test]
 fn node_check_validates_config_without_starting() {
     let (scratch, person) = offline();
     let written = person
-        .say("node init here --founder ada --address 0.0.0.0:8080")
-        .ended_with(0);
+        .run_line("node init here --founder ada --address 0.0.0.0:8080")
+        .expect_exit(0);
     assert!(written.contains("clients cannot verify 0.0.0.0:8080"), "{written}");
     assert!(written.contains("member keygen ada"), "{written}");
-    let here = Person::new(&scratch.path().join("here"), "config");
-    let early = here.say("node check node.json").ended_with(1);
+    let here = TestUser::new(&scratch.path().join("here"), "config");
+    let early = here.run_line("node check node.json").expect_exit(1);
     assert!(
         early.contains("would refuse to start") && early.contains("ada_cert.pem"),
         "{early}"
     );
-    here.say("member keygen ada --encryption-key").ended_with(0);
-    let checked = here.ask("node check node.json");
+    here.run_line("member keygen ada --encryption-key").expect_exit(0);
+    let checked = here.run_json("node check node.json");
     assert_eq!(checked["start"], "create");
     assert!(
         checked["warnings"][0].as_str().unwrap().contains("published_address"),
@@ -380,7 +389,7 @@ fn node_check_validates_config_without_starting() {
     for name in ["ledger", "ledger.state", "snapshots", "service_cert.pem"] {
         assert!(!here.directory.join(name).exists(), "{name} was written");
     }
-    let nobody = person.say("node init unnamed").ended_with(0);
+    let nobody = person.run_line("node init unnamed").expect_exit(0);
     assert!(
         nobody.contains("member keygen member0"),
         "nobody is asked without a terminal: {nobody}"
@@ -396,9 +405,9 @@ fn closing_server() -> String {
 }
 
 /// Returns a test user who has a member certificate but no service.
-fn offline() -> (tempfile::TempDir, Person) {
+fn offline() -> (tempfile::TempDir, TestUser) {
     let scratch = tempfile::tempdir().unwrap();
-    let person = Person::new(scratch.path(), "config");
-    person.say("member keygen ada").ended_with(0);
+    let person = TestUser::new(scratch.path(), "config");
+    person.run_line("member keygen ada").expect_exit(0);
     (scratch, person)
 }

@@ -8,16 +8,16 @@
 
 use std::{fs, path::Path};
 
-use crate::support::{Node, Person, copy, login, open_service};
+use crate::support::{Node, TestUser, copy, login, open_service};
 
-fn draft(person: &Person, id: &str) {
+fn draft(person: &TestUser, id: &str) {
     fs::write(person.directory.join("draft.json"), "{\"n\":1}").unwrap();
     person
-        .say(&format!("contract create {id} --file draft.json"))
-        .ended_with(0);
+        .run_line(&format!("contract create {id} --file draft.json"))
+        .expect_exit(0);
 }
 
-fn pinned(person: &Person) -> (u64, u64) {
+fn pinned(person: &TestUser) -> (u64, u64) {
     let pin: serde_json::Value =
         serde_json::from_str(&fs::read_to_string(person.profiles.join("me/pin.json")).unwrap()).unwrap();
     let (view, seqno) = pin["transaction_id"].as_str().unwrap().split_once('.').unwrap();
@@ -38,7 +38,7 @@ fn d31_resumed_service_advances_pin() {
     let before = pinned(&person);
     node.kill();
     node.start();
-    person.say("contract show before").ended_with(0);
+    person.run_line("contract show before").expect_exit(0);
     assert!(pinned(&person) > before);
 }
 
@@ -47,9 +47,9 @@ fn damaged_pin_is_error_until_rollback_is_accepted() {
     let (_scratch, _node, person) = open_service();
     draft(&person, "first");
     fs::write(person.profiles.join("me/pin.json"), "{").unwrap();
-    assert!(person.say("contract list").ended_with(1).contains("pin.json"));
-    person.say("contract list --accept-rollback").ended_with(0);
-    person.say("contract list").ended_with(0);
+    assert!(person.run_line("contract list").expect_exit(1).contains("pin.json"));
+    person.run_line("contract list --accept-rollback").expect_exit(0);
+    person.run_line("contract list").expect_exit(0);
 }
 
 #[test]
@@ -66,20 +66,20 @@ fn d31_rolled_back_service_is_refused_even_past_pinned_seqno() {
 
     replace(&node, &yesterday);
     node.start();
-    let refused = person.say("contract list").ended_with(11);
+    let refused = person.run_line("contract list").expect_exit(11);
     assert!(
         refused.contains("rolled back or forked") && refused.contains(&format!("{}.{}", pin.0, pin.1)),
         "{refused}"
     );
 
     // A client without a pin advances the service past the pinned seqno.
-    let other = Person::new(scratch.path(), "profiles-other");
-    other.say(&login("me", &node)).ended_with(0);
+    let other = TestUser::new(scratch.path(), "profiles-other");
+    other.run_line(&login("me", &node)).expect_exit(0);
     for number in 0..8 {
         draft(&other, &format!("other-{number}"));
     }
     assert!(pinned(&other).1 > pin.1, "{:?} {pin:?}", pinned(&other));
-    let refused = person.say("contract list").ended_with(11);
+    let refused = person.run_line("contract list").expect_exit(11);
     let names = format!("in the receipt for transaction {}.{}", pin.0, pin.1);
     assert!(
         refused.contains(&names),
@@ -87,8 +87,8 @@ fn d31_rolled_back_service_is_refused_even_past_pinned_seqno() {
     );
     assert_eq!(pinned(&person), pin, "a refused service does not move the pin");
 
-    person.say("contract list --accept-rollback").ended_with(0);
-    person.say("contract list").ended_with(0);
+    person.run_line("contract list --accept-rollback").expect_exit(0);
+    person.run_line("contract list").expect_exit(0);
 }
 
 #[test]
@@ -109,13 +109,15 @@ fn d31_different_service_at_same_address_is_refused() {
     )
     .unwrap();
     node.start();
-    let refused = person.say("service info").ended_with(10);
+    let refused = person.run_line("service info").expect_exit(10);
     assert!(
         refused.contains("could not be verified as the pinned service"),
         "{refused}"
     );
-    let refused = person.say(&login("me", &node)).ended_with(1);
+    let refused = person.run_line(&login("me", &node)).expect_exit(1);
     assert!(refused.contains("--replace"), "{refused}");
-    person.say(&format!("{} --replace", login("me", &node))).ended_with(0);
-    person.say("service info").ended_with(0);
+    person
+        .run_line(&format!("{} --replace", login("me", &node)))
+        .expect_exit(0);
+    person.run_line("service info").expect_exit(0);
 }

@@ -13,7 +13,7 @@ use std::{
     thread,
 };
 
-use crate::support::{Finished, Person, open_service};
+use crate::support::{CommandOutput, TestUser, open_service};
 
 /// Starts a proxy that tunnels every request to `node`, whatever the requested target. Requests without the right
 /// credentials get a 407 challenge (RFC 9110 section 15.5.8).
@@ -61,7 +61,7 @@ fn serve(mut client: TcpStream, node: &str, requests: &Sender<String>) {
     let _ = back.join();
 }
 
-fn behind(person: &Person, proxy: &str, line: &str) -> Finished {
+fn behind(person: &TestUser, proxy: &str, line: &str) -> CommandOutput {
     person.paste(&format!(
         "unset NO_PROXY no_proxy https_proxy; export HTTPS_PROXY={proxy}; cgs {line}"
     ))
@@ -77,8 +77,8 @@ fn service_is_reached_through_proxy() {
          --member-key node/member0_privk.pem"
     );
     let right = format!("http://ada:hunter2@127.0.0.1:{port}");
-    behind(&founder, &right, &login).ended_with(0);
-    let said = behind(&founder, &right, "member list").ended_with(0);
+    behind(&founder, &right, &login).expect_exit(0);
+    let said = behind(&founder, &right, "member list").expect_exit(0);
     assert!(said.contains("member0"), "{said}");
     assert!(
         asked
@@ -86,18 +86,18 @@ fn service_is_reached_through_proxy() {
             .all(|request| request.starts_with(&format!("CONNECT {outside} HTTP/1.1\r\n")))
     );
 
-    let wrong = behind(&founder, &format!("http://ada:wrong1@127.0.0.1:{port}"), "member list").ended_with(3);
+    let wrong = behind(&founder, &format!("http://ada:wrong1@127.0.0.1:{port}"), "member list").expect_exit(3);
     assert!(
         wrong.contains(&format!("the proxy http://127.0.0.1:{port} rejected the username")),
         "{wrong}"
     );
-    let none = behind(&founder, &format!("127.0.0.1:{port}"), "member list").ended_with(3);
+    let none = behind(&founder, &format!("127.0.0.1:{port}"), "member list").expect_exit(3);
     assert!(none.contains("Add them to HTTPS_PROXY"), "{none}");
-    let socks = behind(&founder, "socks5://ada:wrong1@127.0.0.1:1", "member list").ended_with(3);
+    let socks = behind(&founder, "socks5://ada:wrong1@127.0.0.1:1", "member list").expect_exit(3);
     assert!(socks.contains("SOCKS"), "{socks}");
     for said in [wrong, none, socks] {
         assert!(!said.contains("hunter2") && !said.contains("wrong1"), "{said}");
     }
     let direct = founder.paste("HTTPS_PROXY=http://127.0.0.1:1 NO_PROXY=127.0.0.0/8 cgs --profile me member list");
-    direct.ended_with(0);
+    direct.expect_exit(0);
 }

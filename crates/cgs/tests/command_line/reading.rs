@@ -8,17 +8,20 @@
 
 use std::fs;
 
-use crate::support::{Finished, Person, login, open_service};
+use crate::support::{CommandOutput, TestUser, login, open_service};
 use serde_json::{Value, json};
 
 const HOST_DATA: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
 
-fn proposed(founder: &Person, line: &str) -> String {
-    founder.ask(line)["proposal"]["proposalId"].as_str().unwrap().to_owned()
+fn proposed(founder: &TestUser, line: &str) -> String {
+    founder.run_json(line)["proposal"]["proposalId"]
+        .as_str()
+        .unwrap()
+        .to_owned()
 }
 
-fn accept(person: &Person, id: &str) -> Finished {
-    person.say(&format!("proposal vote {id} --accept"))
+fn accept(person: &TestUser, id: &str) -> CommandOutput {
+    person.run_line(&format!("proposal vote {id} --accept"))
 }
 
 /// Extracts the command that an error message suggests as the next step.
@@ -31,14 +34,16 @@ fn next_step(said: &str) -> &str {
 
 /// Adds a second member, has both members accept a contract, and writes the files to propose. Returns the second
 /// member.
-fn prepare(founder: &Person) -> Person {
+fn prepare(founder: &TestUser) -> TestUser {
     let ada = founder.with_member("ada");
     founder.write("trial.json", &json!({"purpose": "trial"}));
-    founder.say("contract create trial --file trial.json").ended_with(0);
-    founder.ask("contract propose trial --vote");
-    ada.say("contract show trial").ended_with(0);
+    founder
+        .run_line("contract create trial --file trial.json")
+        .expect_exit(0);
+    founder.run_json("contract propose trial --vote");
+    ada.run_line("contract show trial").expect_exit(0);
     assert_eq!(
-        ada.ask("contract vote trial --accept")["proposal"]["proposalState"],
+        ada.run_json("contract vote trial --accept")["proposal"]["proposalState"],
         "Accepted"
     );
     founder.write("template.json", &json!({"resources": ["clean room"]}));
@@ -49,7 +54,7 @@ fn prepare(founder: &Person) -> Person {
         "host.json",
         &json!({"actions": [{"name": "add_snp_host_data", "args": admitted}]}),
     );
-    founder.say("constitution show --file rules.js").ended_with(0);
+    founder.run_line("constitution show --file rules.js").expect_exit(0);
     let rules = founder.directory.join("rules.js");
     fs::write(&rules, fs::read_to_string(&rules).unwrap() + "// Agreed in May.\n").unwrap();
     ada
@@ -67,13 +72,16 @@ fn every_text_kind_requires_review_before_signing() {
         ("constitution propose rules.js", "\n+// Agreed in May.\n"),
     ] {
         let id = proposed(&founder, line);
-        let refused = accept(&ada, &id).ended_with(1);
+        let refused = accept(&ada, &id).expect_exit(1);
         assert!(
             refused.contains("nothing was signed: you have not read") && refused.contains("--unread"),
             "{refused}"
         );
-        assert!(ada.say(next_step(&refused)).ended_with(0).contains(shown), "{line}");
-        let signed = ada.say(&format!("proposal vote {id} --accept --verbose"));
+        assert!(
+            ada.run_line(next_step(&refused)).expect_exit(0).contains(shown),
+            "{line}"
+        );
+        let signed = ada.run_line(&format!("proposal vote {id} --accept --verbose"));
         assert!(
             signed.err.contains("voting on") && signed.err.contains(shown),
             "{line}: {signed:?}"
@@ -83,7 +91,7 @@ fn every_text_kind_requires_review_before_signing() {
             "the result stays clean: {signed:?}"
         );
         // The proposer needs no review.
-        assert!(accept(&founder, &id).ended_with(0).contains("is Accepted"), "{line}");
+        assert!(accept(&founder, &id).expect_exit(0).contains("is Accepted"), "{line}");
     }
 }
 
@@ -92,8 +100,8 @@ fn unread_option_skips_review() {
     let (_scratch, _node, founder) = open_service();
     let ada = prepare(&founder);
     let id = proposed(&founder, "constitution propose rules.js --vote");
-    accept(&ada, &id).ended_with(1);
-    let voted = ada.ask(&format!("proposal vote {id} --accept --unread"));
+    accept(&ada, &id).expect_exit(1);
+    let voted = ada.run_json(&format!("proposal vote {id} --accept --unread"));
     assert_eq!(voted["proposal"]["proposalState"], "Accepted");
     assert!(
         voted["actions"][0]["args"]["constitution"]
@@ -102,12 +110,14 @@ fn unread_option_skips_review() {
             .ends_with("// Agreed in May.\n")
     );
 
-    founder.say("contract create second --file trial.json").ended_with(0);
-    founder.ask("contract propose second --vote");
-    ada.say("contract vote second --accept").ended_with(1);
+    founder
+        .run_line("contract create second --file trial.json")
+        .expect_exit(0);
+    founder.run_json("contract propose second --vote");
+    ada.run_line("contract vote second --accept").expect_exit(1);
     let voted = ada
-        .say("contract vote second --accept --unread --verbose")
-        .ended_with(0);
+        .run_line("contract vote second --accept --unread --verbose")
+        .expect_exit(0);
     assert!(
         voted.contains("\"purpose\": \"trial\"") && voted.contains("is Accepted"),
         "{voted}"
@@ -121,11 +131,11 @@ fn settings_and_votes_against_require_no_review() {
     let ada = prepare(&founder);
     founder.write("data.json", &json!({"identifier": "ada", "department": "research"}));
     let id = proposed(&founder, "member set-data ada --data data.json --vote");
-    assert!(accept(&ada, &id).ended_with(0).contains("is Accepted"));
+    assert!(accept(&ada, &id).expect_exit(0).contains("is Accepted"));
     let id = proposed(&founder, "deployment spec propose trial --file template.json --vote");
     assert!(
-        ada.say(&format!("proposal vote {id} --reject"))
-            .ended_with(0)
+        ada.run_line(&format!("proposal vote {id} --reject"))
+            .expect_exit(0)
             .contains("is Rejected")
     );
 }
@@ -135,24 +145,27 @@ fn settings_and_votes_against_require_no_review() {
 fn review_counts_for_users_other_profiles() {
     let (_scratch, node, founder) = open_service();
     let ada = prepare(&founder);
-    ada.say(&login("other", &node)).ended_with(0);
+    ada.run_line(&login("other", &node)).expect_exit(0);
     let policy = proposed(&founder, &format!("policy propose trial --host-data {HOST_DATA}"));
-    accept(&ada, &policy).ended_with(1);
-    let shown = ada.say(&format!("--profile ada proposal show {policy}")).ended_with(0);
+    accept(&ada, &policy).expect_exit(1);
+    let shown = ada
+        .run_line(&format!("--profile ada proposal show {policy}"))
+        .expect_exit(0);
     assert!(shown.contains("vote: cgs --profile ada proposal vote "), "{shown}");
-    assert!(accept(&ada, &policy).ended_with(0).contains("is Open"));
+    assert!(accept(&ada, &policy).expect_exit(0).contains("is Open"));
 
     let rules = proposed(&founder, "constitution propose rules.js");
-    ada.say(&format!("--profile ada proposal show {rules}")).ended_with(0);
-    accept(&ada, &rules).ended_with(1);
+    ada.run_line(&format!("--profile ada proposal show {rules}"))
+        .expect_exit(0);
+    accept(&ada, &rules).expect_exit(1);
     let refused = ada
-        .say(&format!("--profile other proposal vote {rules} --accept"))
-        .ended_with(1);
+        .run_line(&format!("--profile other proposal vote {rules} --accept"))
+        .expect_exit(1);
     assert!(
         next_step(&refused).starts_with("--profile other proposal show"),
         "{refused}"
     );
-    let known: Value = ada.ask(next_step(&refused));
+    let known: Value = ada.run_json(next_step(&refused));
     assert_eq!(known["proposal"]["proposalId"], rules.as_str());
-    assert!(accept(&ada, &rules).ended_with(0).contains("is Open"));
+    assert!(accept(&ada, &rules).expect_exit(0).contains("is Open"));
 }

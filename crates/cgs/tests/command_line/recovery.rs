@@ -16,7 +16,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::support::{CGS, Node, Person, copy, free_port, open_service};
+use crate::support::{CGS, Node, TestUser, copy, free_port, open_service};
 use serde_json::json;
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -27,7 +27,7 @@ struct RecoveryNode {
     child: Child,
 }
 
-impl Successor {
+impl RecoveryNode {
     fn address() -> String {
         format!("127.0.0.1:{}", free_port())
     }
@@ -52,14 +52,18 @@ impl Successor {
         while TcpStream::connect(address).is_err() || !directory.join("service_cert.pem").exists() {
             let ended = started.child.try_wait().unwrap();
             let log = || fs::read_to_string(directory.join("node.log")).unwrap();
-            assert!(ended.is_none() && begun.elapsed() < PATIENCE, "{ended:?}\n{}", log());
+            assert!(
+                ended.is_none() && begun.elapsed() < WAIT_TIMEOUT,
+                "{ended:?}\n{}",
+                log()
+            );
             std::thread::sleep(Duration::from_millis(20));
         }
         started
     }
 }
 
-impl Drop for Successor {
+impl Drop for RecoveryNode {
     fn drop(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
@@ -67,17 +71,17 @@ impl Drop for Successor {
 }
 
 /// Starts a second node and waits until the members have admitted it.
-fn add_second_node(scratch: &Path, first: &Node, me: &Person) -> Node {
+fn add_second_node(scratch: &Path, first: &Node, me: &TestUser) -> Node {
     let mut second = Node::join(scratch, "second", first);
     admit(&mut second, me);
     second
 }
 
 /// Votes to trust a pending node, and waits until it has joined.
-fn admit(node: &mut Node, me: &Person) {
+fn admit(node: &mut Node, me: &TestUser) {
     let begun = Instant::now();
-    while me.say("node trust --vote").code != 0 {
-        assert!(begun.elapsed() < PATIENCE, "{}", node.log());
+    while me.run_line("node trust --vote").code != 0 {
+        assert!(begun.elapsed() < WAIT_TIMEOUT, "{}", node.log());
         std::thread::sleep(Duration::from_millis(50));
     }
     node.wait_until_open();
@@ -89,14 +93,14 @@ fn admit(node: &mut Node, me: &Person) {
 #[test]
 fn restarted_backup_takes_over_from_removed_primary() {
     let (scratch, mut first, me) = open_service();
-    let mut second = joined(scratch.path(), &first, &me);
+    let mut second = add_second_node(scratch.path(), &first, &me);
     second.kill();
     second.start();
     let address = first.url.trim_start_matches("https://").to_owned();
-    me.say(&format!("node remove {address} --vote")).ended_with(0);
+    me.run_line(&format!("node remove {address} --vote")).expect_exit(0);
     assert_eq!(first.exit_code(), Some(0), "{}", first.log());
     me.write("trial.json", &json!({"text": "§ 1"}));
-    me.say("contract create trial --file trial.json").ended_with(0);
+    me.run_line("contract create trial --file trial.json").expect_exit(0);
     assert!(!second.log().contains("resuming the service"), "{}", second.log());
 }
 
@@ -104,21 +108,21 @@ fn restarted_backup_takes_over_from_removed_primary() {
 #[test]
 fn primary_is_removable_right_after_both_nodes_restart() {
     let (scratch, mut first, me) = open_service();
-    let mut second = joined(scratch.path(), &first, &me);
+    let mut second = add_second_node(scratch.path(), &first, &me);
     first.kill();
     second.kill();
     second.spawn();
     let begun = Instant::now();
     while !second.log().contains("resuming from disk") {
-        assert!(begun.elapsed() < PATIENCE, "{}", second.log());
+        assert!(begun.elapsed() < WAIT_TIMEOUT, "{}", second.log());
         std::thread::sleep(Duration::from_millis(20));
     }
     first.start();
     let address = first.url.trim_start_matches("https://").to_owned();
-    me.say(&format!("node remove {address} --vote")).ended_with(0);
+    me.run_line(&format!("node remove {address} --vote")).expect_exit(0);
     assert_eq!(first.exit_code(), Some(0), "{}", first.log());
     me.write("trial.json", &json!({"text": "§ 1"}));
-    me.say("contract create trial --file trial.json").ended_with(0);
+    me.run_line("contract create trial --file trial.json").expect_exit(0);
     assert!(!second.log().contains("resuming the service"), "{}", second.log());
 }
 
@@ -127,14 +131,14 @@ fn primary_is_removable_right_after_both_nodes_restart() {
 #[test]
 fn backup_offline_during_primary_removal_takes_over_on_return() {
     let (scratch, mut first, me) = open_service();
-    let mut second = joined(scratch.path(), &first, &me);
+    let mut second = add_second_node(scratch.path(), &first, &me);
     second.kill();
     let address = first.url.trim_start_matches("https://").to_owned();
-    me.say(&format!("node remove {address} --vote")).ended_with(0);
+    me.run_line(&format!("node remove {address} --vote")).expect_exit(0);
     second.start();
     assert_eq!(first.exit_code(), Some(0), "{}", first.log());
     me.write("trial.json", &json!({"text": "§ 1"}));
-    me.say("contract create trial --file trial.json").ended_with(0);
+    me.run_line("contract create trial --file trial.json").expect_exit(0);
     assert!(!second.log().contains("resuming the service"), "{}", second.log());
 }
 
@@ -154,11 +158,11 @@ fn damage(directory: &Path, offset: impl Fn(usize) -> usize) -> String {
 #[test]
 fn last_node_reports_its_damaged_files() {
     let (scratch, mut first, me) = open_service();
-    let mut second = joined(scratch.path(), &first, &me);
+    let mut second = add_second_node(scratch.path(), &first, &me);
     let address = first.url.trim_start_matches("https://").to_owned();
-    me.say(&format!("node remove {address} --vote")).ended_with(0);
+    me.run_line(&format!("node remove {address} --vote")).expect_exit(0);
     assert_eq!(first.exit_code(), Some(0), "{}", first.log());
-    me.say("contract list").ended_with(0);
+    me.run_line("contract list").expect_exit(0);
     second.kill();
     let intact = scratch.path().join("intact");
     copy(&second.directory, &intact);
@@ -166,12 +170,12 @@ fn last_node_reports_its_damaged_files() {
     let chunk = damage(&second.directory.join("ledger"), |length| length / 2);
     // Remove the snapshots, because a node that starts from a snapshot does not read the earlier chunks.
     let _ = fs::remove_dir_all(second.directory.join("snapshots"));
-    let why = refused(&second.directory);
+    let why = expect_startup_failure(&second.directory);
     assert!(why.contains(&chunk) && why.contains("cgs ledger verify"), "{why}");
 
     // Without its Raft log, the node cannot tell that it was the last node.
     let segment = damage(&intact.join("ledger.state/log"), |_| 0);
-    let why = refused(&intact);
+    let why = expect_startup_failure(&intact);
     assert!(
         why.contains(&segment) && why.contains("recover the service with the members' recovery shares"),
         "{why}"
@@ -183,7 +187,7 @@ fn last_node_reports_its_damaged_files() {
 #[test]
 fn node_with_damaged_log_waits_for_peer_and_rejoins() {
     let (scratch, mut first, me) = open_service();
-    let mut second = joined(scratch.path(), &first, &me);
+    let mut second = add_second_node(scratch.path(), &first, &me);
     first.kill();
     second.kill();
     let state = first.directory.join("ledger.state");
@@ -192,7 +196,7 @@ fn node_with_damaged_log_waits_for_peer_and_rejoins() {
     damage(&state.join("log"), |_| 0);
     damage(&second.directory.join("ledger.state/log"), |_| 0);
     // The node that created the service has no join target, so it does not rejoin automatically.
-    let why = refused(&first.directory);
+    let why = expect_startup_failure(&first.directory);
     assert!(
         why.contains("If the service has other nodes, start them first"),
         "{why}"
@@ -202,7 +206,7 @@ fn node_with_damaged_log_waits_for_peer_and_rejoins() {
     let begun = Instant::now();
     while !second.log().contains("waiting for one of these nodes") {
         let has_ended = second.log().contains("No other node of the service is reachable");
-        assert!(!has_ended && begun.elapsed() < PATIENCE, "{}", second.log());
+        assert!(!has_ended && begun.elapsed() < WAIT_TIMEOUT, "{}", second.log());
         std::thread::sleep(Duration::from_millis(20));
     }
     assert!(second.log().contains("cgs service recover"), "{}", second.log());
@@ -222,11 +226,11 @@ fn lose_machine(node: &mut Node) {
 }
 
 /// Prepares a recovery node from the ledger backup `copy`, and returns the node's address.
-fn prepare(scratch: &Path, me: &Person, copy: &str) -> String {
-    let address = Successor::address();
+fn prepare(scratch: &Path, me: &TestUser, copy: &str) -> String {
+    let address = RecoveryNode::address();
     let prepared = me
-        .say(&format!("service recover new --from {copy} --address {address}"))
-        .ended_with(0);
+        .run_line(&format!("service recover new --from {copy} --address {address}"))
+        .expect_exit(0);
     assert!(prepared.contains("cd new && cgs node --config node.json"), "{prepared}");
     let file = scratch.join("new/node.json");
     let mut configuration: serde_json::Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
@@ -236,56 +240,56 @@ fn prepare(scratch: &Path, me: &Person, copy: &str) -> String {
 }
 
 /// Prepares and starts a recovery node from the ledger backup `copy`.
-fn recover(scratch: &Path, me: &Person, copy: &str) -> Successor {
+fn recover(scratch: &Path, me: &TestUser, copy: &str) -> RecoveryNode {
     let address = prepare(scratch, me, copy);
-    Successor::start(&scratch.join("new"), &address)
+    RecoveryNode::start(&scratch.join("new"), &address)
 }
 
 #[test]
 fn service_is_recovered_from_backup_with_two_commands() {
     let (scratch, mut node, me) = open_service();
     me.write("trial.json", &json!({"text": "§ 1"}));
-    me.say("contract create trial --file trial.json").ended_with(0);
-    let last = me.ask("node backup copy")["verified"].as_str().unwrap().to_owned();
-    lose(&mut node);
-    let later = me.say("contract list").ended_with(3);
+    me.run_line("contract create trial --file trial.json").expect_exit(0);
+    let last = me.run_json("node backup copy")["verified"].as_str().unwrap().to_owned();
+    lose_machine(&mut node);
+    let later = me.run_line("contract list").expect_exit(3);
     assert!(later.contains("is unreachable"), "{later}");
 
     let successor = recover(scratch.path(), &me, "copy");
     let waits = me
-        .say(&format!("service recover --url {} --no-wait", successor.url))
-        .ended_with(6);
+        .run_line(&format!("service recover --url {} --no-wait", successor.url))
+        .expect_exit(6);
     assert!(
         waits.contains("recovery shares submitted") && waits.contains("cgs member recover"),
         "{waits}"
     );
-    let early = me.say("contract list").ended_with(6);
+    let early = me.run_line("contract list").expect_exit(6);
     assert!(early.contains("member recover"), "the next step is named: {early}");
-    let given = me.say("member recover").ended_with(0);
+    let given = me.run_line("member recover").expect_exit(0);
     assert!(
         given.contains("submitted your recovery share") && given.contains("the service is open"),
         "{given}"
     );
     assert!(given.contains(&last), "{given}");
-    let open = me.say("service recover").ended_with(0);
+    let open = me.run_line("service recover").expect_exit(0);
     assert!(open.contains("the service is open"), "{open}");
 
-    let contract = me.ask("contract show trial");
+    let contract = me.run_json("contract show trial");
     assert_eq!(contract["data"]["text"], "§ 1");
-    me.say("contract create second --file trial.json").ended_with(0);
-    let again = me.say("member recover").ended_with(0);
+    me.run_line("contract create second --file trial.json").expect_exit(0);
+    let again = me.run_line("member recover").expect_exit(0);
     assert!(again.contains("the service is open"), "{again}");
     let verified = me
-        .say("ledger verify new/ledger --service-cert new/service_cert.pem")
-        .ended_with(0);
+        .run_line("ledger verify new/ledger --service-cert new/service_cert.pem")
+        .expect_exit(0);
     assert!(verified.contains("recovered as:"), "{verified}");
-    let grown = me.ask("node backup copy");
+    let grown = me.run_json("node backup copy");
     assert!(
         grown["files"].as_array().unwrap().len() > 1,
         "the copy goes on: {grown:#}"
     );
-    me.say("ledger verify copy --service-cert new/service_cert.pem")
-        .ended_with(0);
+    me.run_line("ledger verify copy --service-cert new/service_cert.pem")
+        .expect_exit(0);
 }
 
 /// Starts a node that is expected to refuse to run, and returns its error output.
@@ -304,25 +308,25 @@ fn expect_startup_failure(directory: &Path) -> String {
 #[test]
 fn profile_that_accepted_rollback_early_follows_service() {
     let (scratch, mut node, me) = open_service();
-    me.say("node backup copy").ended_with(0);
+    me.run_line("node backup copy").expect_exit(0);
     me.write("trial.json", &json!({"text": "§ 1"}));
-    me.say("contract create late --file trial.json").ended_with(0);
-    lose(&mut node);
+    me.run_line("contract create late --file trial.json").expect_exit(0);
+    lose_machine(&mut node);
     let successor = recover(scratch.path(), &me, "copy");
-    me.say(&format!(
+    me.run_line(&format!(
         "--accept-rollback service recover --url {} --no-wait",
         successor.url
     ))
-    .ended_with(6);
-    me.say("contract list").ended_with(6);
-    me.say("--accept-rollback member recover --no-wait").ended_with(0);
+    .expect_exit(6);
+    me.run_line("contract list").expect_exit(6);
+    me.run_line("--accept-rollback member recover --no-wait").expect_exit(0);
     let begun = Instant::now();
     loop {
-        let listed = me.say("contract list");
+        let listed = me.run_line("contract list");
         if listed.code == 0 {
             break;
         }
-        assert!(listed.code == 6 && begun.elapsed() < PATIENCE, "{listed:?}");
+        assert!(listed.code == 6 && begun.elapsed() < WAIT_TIMEOUT, "{listed:?}");
         std::thread::sleep(Duration::from_millis(100));
     }
 }
@@ -330,10 +334,10 @@ fn profile_that_accepted_rollback_early_follows_service() {
 #[test]
 fn recover_rejects_mismatched_service_certificate() {
     let (scratch, _node, me) = open_service();
-    me.say("node backup copy").ended_with(0);
+    me.run_line("node backup copy").expect_exit(0);
     let refused = me
-        .say("service recover new --from copy --service-cert node/nodecert.pem")
-        .ended_with(2);
+        .run_line("service recover new --from copy --service-cert node/nodecert.pem")
+        .expect_exit(2);
     assert!(refused.contains("belongs to a node"), "{refused}");
     assert!(!scratch.path().join("new").exists());
 }
@@ -341,17 +345,17 @@ fn recover_rejects_mismatched_service_certificate() {
 #[test]
 fn recovery_refuses_to_start_while_service_is_running() {
     let (scratch, mut node, me) = open_service();
-    me.say("node backup copy").ended_with(0);
+    me.run_line("node backup copy").expect_exit(0);
     prepare(scratch.path(), &me, "copy");
     let new = scratch.path().join("new");
-    let why = refused(&new);
+    let why = expect_startup_failure(&new);
     assert!(
         why.contains(&format!("still running at {}", node.url.trim_start_matches("https://")))
             && why.contains("cgs node init"),
         "{why}"
     );
     assert!(!new.join("ledger.state").exists());
-    lose(&mut node);
+    lose_machine(&mut node);
 }
 
 /// The recovery node could start only because the original service was down. If the members opened it, there would be
@@ -359,7 +363,7 @@ fn recovery_refuses_to_start_while_service_is_running() {
 #[test]
 fn member_refuses_to_open_duplicate_service() {
     let (scratch, mut node, me) = open_service();
-    me.say("node backup copy").ended_with(0);
+    me.run_line("node backup copy").expect_exit(0);
     node.kill();
     let copy = recover(scratch.path(), &me, "copy");
     node.start();
@@ -374,7 +378,7 @@ fn member_refuses_to_open_duplicate_service() {
         "--accept-rollback member recover",
         "login me",
     ] {
-        let refused = me.say(&format!("{command} --url {}", copy.url)).ended_with(13);
+        let refused = me.run_line(&format!("{command} --url {}", copy.url)).expect_exit(13);
         assert!(refused.contains(&format!("still running at {}", node.url)), "{refused}");
         assert_eq!(profile(), before, "{command}");
     }
@@ -385,22 +389,23 @@ fn member_refuses_to_open_duplicate_service() {
          node/member0_privk.pem",
         copy.url
     );
-    me.say(&by_hand).ended_with(0);
+    me.run_line(&by_hand).expect_exit(0);
     for command in ["member recover", "service open"] {
-        let refused = me.say(command).ended_with(13);
+        let refused = me.run_line(command).expect_exit(13);
         assert!(refused.contains(&format!("still running at {}", node.url)), "{refused}");
     }
-    let proposals = me.ask("proposal list");
+    let proposals = me.run_json("proposal list");
     assert_eq!(
         proposals.as_array().unwrap().len(),
         1,
         "only the one that opened the earlier service: {proposals:#}"
     );
 
-    me.say("profile use me").ended_with(0);
+    me.run_line("profile use me").expect_exit(0);
     node.kill();
-    me.say(&format!("member recover --url {}", copy.url)).ended_with(0);
-    me.say("contract list").ended_with(0);
+    me.run_line(&format!("member recover --url {}", copy.url))
+        .expect_exit(0);
+    me.run_line("contract list").expect_exit(0);
 }
 
 /// A join request leaves a sealed key on the disk of the node that received it.
@@ -411,54 +416,55 @@ fn node_with_pending_join_request_is_recovered_in_place() {
     let state = node.directory.join("ledger.state");
     let begun = Instant::now();
     while !state.join("encryption_key.sealed").exists() {
-        assert!(begun.elapsed() < PATIENCE, "{}", second.log());
+        assert!(begun.elapsed() < WAIT_TIMEOUT, "{}", second.log());
         std::thread::sleep(Duration::from_millis(20));
     }
     second.kill();
     node.kill();
     fs::remove_file(state.join("sealing.key")).unwrap();
-    me.say("service recover node").ended_with(0);
+    me.run_line("service recover node").expect_exit(0);
     let address = node.url.trim_start_matches("https://");
-    let recovered = Successor::start(&node.directory, address);
-    me.say("member recover").ended_with(0);
+    let recovered = RecoveryNode::start(&node.directory, address);
+    me.run_line("member recover").expect_exit(0);
     drop(recovered);
-    let _again = Successor::start(&node.directory, address);
-    me.say("contract list").ended_with(0);
+    let _again = RecoveryNode::start(&node.directory, address);
+    me.run_line("contract list").expect_exit(0);
 }
 
 /// The node's configuration still requests a recovery when the machine loses its keys a second time.
 #[test]
 fn reboot_does_not_repeat_recovery() {
     let (scratch, mut node, me) = open_service();
-    me.say("node backup copy").ended_with(0);
-    lose(&mut node);
+    me.run_line("node backup copy").expect_exit(0);
+    lose_machine(&mut node);
     let successor = recover(scratch.path(), &me, "copy");
-    me.say(&format!("member recover --url {}", successor.url)).ended_with(0);
+    me.run_line(&format!("member recover --url {}", successor.url))
+        .expect_exit(0);
     let address = successor.url.trim_start_matches("https://").to_owned();
     drop(successor);
     let new = scratch.path().join("new");
-    let successor = Successor::start(&new, &address);
-    me.say("contract list").ended_with(0);
+    let successor = RecoveryNode::start(&new, &address);
+    me.run_line("contract list").expect_exit(0);
     drop(successor);
 
     fs::remove_file(new.join("ledger.state/sealing.key")).unwrap();
-    let why = refused(&new);
+    let why = expect_startup_failure(&new);
     assert!(
         why.contains("is not repeated on restart") && why.contains("`cgs service recover ."),
         "{why}"
     );
-    me.say("service recover new").ended_with(0);
-    let _again = Successor::start(&new, &address);
-    me.say("member recover").ended_with(0);
+    me.run_line("service recover new").expect_exit(0);
+    let _again = RecoveryNode::start(&new, &address);
+    me.run_line("member recover").expect_exit(0);
 }
 
 #[test]
 fn node_without_keys_is_advised_to_join_running_service() {
     let (scratch, node, me) = open_service();
-    let mut second = joined(scratch.path(), &node, &me);
+    let mut second = add_second_node(scratch.path(), &node, &me);
     second.kill();
     fs::remove_file(second.directory.join("ledger.state/sealing.key")).unwrap();
-    let why = refused(&second.directory);
+    let why = expect_startup_failure(&second.directory);
     let address = node.url.trim_start_matches("https://");
     assert!(
         why.contains(&format!("still running at {address}")) && why.contains("cgs node init"),
@@ -470,40 +476,43 @@ fn node_without_keys_is_advised_to_join_running_service() {
 #[test]
 fn service_is_recovered_from_surviving_node() {
     let (scratch, mut node, me) = open_service();
-    let mut second = joined(scratch.path(), &node, &me);
+    let mut second = add_second_node(scratch.path(), &node, &me);
     me.write("trial.json", &json!({"text": "§ 1"}));
-    me.say("contract create trial --file trial.json").ended_with(0);
-    lose(&mut node);
+    me.run_line("contract create trial --file trial.json").expect_exit(0);
+    lose_machine(&mut node);
 
-    let early = me.say("service recover new --from second").ended_with(1);
+    let early = me.run_line("service recover new --from second").expect_exit(1);
     assert!(early.contains("Stop that node first"), "{early}");
     second.kill();
-    let found = me.paste("cd second && cgs node check node.json").ended_with(0);
+    let found = me.paste("cd second && cgs node check node.json").expect_exit(0);
     assert!(found.contains("rejoin the other nodes"), "{found}");
-    let in_place = me.say("service recover second").ended_with(1);
+    let in_place = me.run_line("service recover second").expect_exit(1);
     assert!(
         in_place.contains("`cgs service recover NEW_DIRECTORY --from second`"),
         "{in_place}"
     );
     let new = prepare(scratch.path(), &me, "second");
-    let successor = Successor::start(&scratch.path().join("new"), &new);
-    me.say(&format!("member recover --url {}", successor.url)).ended_with(0);
-    assert_eq!(me.ask("contract show trial")["data"]["text"], "§ 1");
+    let successor = RecoveryNode::start(&scratch.path().join("new"), &new);
+    me.run_line(&format!("member recover --url {}", successor.url))
+        .expect_exit(0);
+    assert_eq!(me.run_json("contract show trial")["data"]["text"], "§ 1");
 }
 
 #[test]
 fn member_refuses_recovery_from_outdated_backup() {
     let (scratch, mut node, me) = open_service();
-    me.say("node backup copy").ended_with(0);
+    me.run_line("node backup copy").expect_exit(0);
     me.write("trial.json", &json!({"text": "§ 1"}));
-    let missing = me.ask("contract create trial --file trial.json")["version"]
+    let missing = me.run_json("contract create trial --file trial.json")["version"]
         .as_str()
         .unwrap()
         .to_owned();
-    lose(&mut node);
+    lose_machine(&mut node);
     let successor = recover(scratch.path(), &me, "copy");
     for command in ["service recover --no-wait", "member recover --no-wait"] {
-        let refused = me.say(&format!("{command} --url {}", successor.url)).ended_with(11);
+        let refused = me
+            .run_line(&format!("{command} --url {}", successor.url))
+            .expect_exit(11);
         let seqno = |id: &str| id.split_once('.').unwrap().1.parse::<u64>().unwrap();
         let named = refused.split_whitespace().any(|word| {
             let word = word.trim_matches(|c: char| !c.is_ascii_digit());
@@ -511,22 +520,22 @@ fn member_refuses_recovery_from_outdated_backup() {
         });
         assert!(named, "the missing transaction: {refused}");
     }
-    let state = me.say(&format!(
+    let state = me.run_line(&format!(
         "service recover --url {} --no-wait --accept-rollback",
         successor.url
     ));
     assert!(
-        state.ended_with(6).contains("recovery shares"),
+        state.expect_exit(6).contains("recovery shares"),
         "with the explicit consent"
     );
-    let pinned = me.say("member recover --no-wait").ended_with(1);
+    let pinned = me.run_line("member recover --no-wait").expect_exit(1);
     assert!(
         pinned.contains("accept-rollback"),
         "the loss is accepted once more before the share is given: {pinned}"
     );
-    me.say("member recover --accept-rollback").ended_with(0);
-    me.say("contract list").ended_with(0);
-    me.say("node backup copy").ended_with(0);
+    me.run_line("member recover --accept-rollback").expect_exit(0);
+    me.run_line("contract list").expect_exit(0);
+    me.run_line("node backup copy").expect_exit(0);
 }
 
 /// One member proposes opening the service, one votes and one is absent. All three have seen the consent withdrawal
@@ -536,51 +545,63 @@ fn d57_members_confirm_consents_separately_after_rollback() {
     let (scratch, mut node, me) = open_service();
     let ada = me.with_member("ada");
     me.write("trial.json", &json!({"text": "§ 1"}));
-    me.say("contract create trial --file trial.json").ended_with(0);
+    me.run_line("contract create trial --file trial.json").expect_exit(0);
     me.decide_with(&ada, "trial");
-    let bob = crate::resume::third("bob", &me, &ada);
-    ada.say("secret put trial key --value very-secret").ended_with(0);
-    me.say("node backup copy").ended_with(0);
-    ada.say("consent withdraw trial").ended_with(0);
+    let bob = crate::resume::add_third_member("bob", &me, &ada);
+    ada.run_line("secret put trial key --value very-secret").expect_exit(0);
+    me.run_line("node backup copy").expect_exit(0);
+    ada.run_line("consent withdraw trial").expect_exit(0);
     for member in [&me, &bob] {
-        member.say("consent show trial").ended_with(0);
+        member.run_line("consent show trial").expect_exit(0);
     }
-    lose(&mut node);
+    lose_machine(&mut node);
     let successor = recover(scratch.path(), &me, "copy");
     let accept = format!("--url {} --accept-rollback", successor.url);
-    let proposed = ada.say(&format!("service recover --no-wait {accept}")).ended_with(6);
+    let proposed = ada
+        .run_line(&format!("service recover --no-wait {accept}"))
+        .expect_exit(6);
     assert!(proposed.contains("none of your data will be released"), "{proposed}");
-    me.say(&format!("member recover {accept}")).ended_with(0);
+    me.run_line(&format!("member recover {accept}")).expect_exit(0);
     let (_, hint) = proposed.split_once("pass the flag again: ").unwrap();
-    ada.paste(hint.lines().next().unwrap()).ended_with(0);
-    me.say("contract list").ended_with(0);
+    ada.paste(hint.lines().next().unwrap()).expect_exit(0);
+    me.run_line("contract list").expect_exit(0);
     // Accept the rollback in one command, then run a command that would normally confirm the recovery.
-    bob.say(&format!("login bob {accept}")).ended_with(0);
-    bob.say("member recover").ended_with(0);
-    ada.say("service verify --accept virtual-platform").ended_with(0);
-    let activated = ada.say("member activate").ended_with(0);
+    bob.run_line(&format!("login bob {accept}")).expect_exit(0);
+    bob.run_line("member recover").expect_exit(0);
+    ada.run_line("service verify --accept virtual-platform").expect_exit(0);
+    let activated = ada.run_line("member activate").expect_exit(0);
     assert!(activated.contains("still being withheld"), "{activated}");
 
     let contract = json!({"contract": "trial", "kind": "contract", "name": "trial"});
     let secret = json!({"contract": "trial", "kind": "secret", "name": "key"});
-    assert!(ada.say("member confirm").ended_with(1).contains("cgs member review"));
-    assert_eq!(ada.ask("member review")["permissions"], json!([contract, secret]));
-    let withdrawn = ada.say("consent withdraw trial").ended_with(0);
+    assert!(
+        ada.run_line("member confirm")
+            .expect_exit(1)
+            .contains("cgs member review")
+    );
+    assert_eq!(ada.run_json("member review")["permissions"], json!([contract, secret]));
+    let withdrawn = ada.run_line("consent withdraw trial").expect_exit(0);
     assert!(withdrawn.contains("you have withdrawn your consent"), "{withdrawn}");
-    ada.say("secret delete trial key").ended_with(0);
-    ada.say("secret put trial other --value x").ended_with(0);
-    assert!(ada.say("member confirm").ended_with(13).contains("secret other"));
-    ada.say("secret delete trial other").ended_with(0);
-    assert_eq!(ada.ask("member confirm"), json!({"hasSigned": true, "permissions": []}));
+    ada.run_line("secret delete trial key").expect_exit(0);
+    ada.run_line("secret put trial other --value x").expect_exit(0);
+    assert!(ada.run_line("member confirm").expect_exit(13).contains("secret other"));
+    ada.run_line("secret delete trial other").expect_exit(0);
+    assert_eq!(
+        ada.run_json("member confirm"),
+        json!({"hasSigned": true, "permissions": []})
+    );
     for member in [&me, &bob] {
-        assert_eq!(me.ask("consent show trial")["reason"]["code"], "RecoveryNotConfirmed");
-        let inbox = member.ask("inbox");
+        assert_eq!(
+            me.run_json("consent show trial")["reason"]["code"],
+            "RecoveryNotConfirmed"
+        );
+        let inbox = member.run_json("inbox");
         let item = inbox.as_array().unwrap().iter().find(|item| item["kind"] == "rollback");
-        let review = member.paste(item.unwrap()["next"][0].as_str().unwrap()).ended_with(0);
+        let review = member.paste(item.unwrap()["next"][0].as_str().unwrap()).expect_exit(0);
         assert!(review.contains("consent withdraw trial"), "{review}");
-        assert_eq!(member.ask("member confirm")["permissions"], json!([contract]));
+        assert_eq!(member.run_json("member confirm")["permissions"], json!([contract]));
     }
-    assert_eq!(me.ask("consent show trial")["reason"]["code"], "ContractDisabled");
+    assert_eq!(me.run_json("consent show trial")["reason"]["code"], "ContractDisabled");
 }
 
 /// The host recovers the service a second time, from a backup that lacks the absent member's rollback statement.
@@ -588,65 +609,66 @@ fn d57_members_confirm_consents_separately_after_rollback() {
 fn d57_host_cannot_erase_accepted_rollback() {
     let (scratch, mut node, me) = open_service();
     let ada = me.with_member("ada");
-    let bob = crate::resume::third("bob", &me, &ada);
+    let bob = crate::resume::add_third_member("bob", &me, &ada);
     store_under_foreign_ids(&bob, "bob", &node.url);
-    me.say("node backup copy").ended_with(0);
+    me.run_line("node backup copy").expect_exit(0);
     bob.write("lost.json", &json!({"text": "§ 1"}));
-    bob.say("contract create lost --file lost.json").ended_with(0);
-    lose(&mut node);
+    bob.run_line("contract create lost --file lost.json").expect_exit(0);
+    lose_machine(&mut node);
     let reopen = |copy: &str| {
         let successor = recover(scratch.path(), &me, copy);
         let url = &successor.url;
-        ada.say(&format!("service recover --no-wait --url {url}")).ended_with(6);
+        ada.run_line(&format!("service recover --no-wait --url {url}"))
+            .expect_exit(6);
         for member in [&me, &ada] {
-            member.say(&format!("member recover --url {url}")).ended_with(0);
+            member.run_line(&format!("member recover --url {url}")).expect_exit(0);
         }
-        me.say("contract list").ended_with(0);
+        me.run_line("contract list").expect_exit(0);
         (format!("member recover --url {url}"), successor)
     };
     let (follow, first) = reopen("copy");
-    me.say("node backup before").ended_with(0);
-    let accepted = bob.say(&format!("{follow} --accept-rollback")).ended_with(0);
+    me.run_line("node backup before").expect_exit(0);
+    let accepted = bob.run_line(&format!("{follow} --accept-rollback")).expect_exit(0);
     assert!(accepted.contains("none of your data will be released"), "{accepted}");
     drop(first);
     fs::remove_dir_all(scratch.path().join("new")).unwrap();
 
     let (follow, _second) = reopen("before");
-    bob.say(&follow).ended_with(11);
-    bob.say(&format!("{follow} --accept-rollback")).ended_with(0);
-    assert_eq!(bob.ask("member review")["awaitsConfirmation"], true);
+    bob.run_line(&follow).expect_exit(11);
+    bob.run_line(&format!("{follow} --accept-rollback")).expect_exit(0);
+    assert_eq!(bob.run_json("member review")["awaitsConfirmation"], true);
 
     // A second profile of the same member withdraws everything and confirms. The first profile must not mistake that
     // for the host erasing the hold on its data.
-    let other = Person::new(scratch.path(), "profiles-other");
+    let other = TestUser::new(scratch.path(), "profiles-other");
     copy(
         &scratch.path().join("profiles-bob"),
         &scratch.path().join("profiles-other"),
     );
-    let review = other.say("member review").ended_with(0);
+    let review = other.run_line("member review").expect_exit(0);
     let removals: Vec<&str> = review
         .lines()
         .filter_map(|line| line.strip_prefix("  to remove it: "))
         .collect();
     assert_eq!(removals.len(), 2, "{review}");
     for removal in removals {
-        other.paste(removal).ended_with(0);
+        other.paste(removal).expect_exit(0);
     }
     assert_eq!(
-        other.ask("member confirm"),
+        other.run_json("member confirm"),
         json!({"hasSigned": true, "permissions": []})
     );
-    assert_eq!(bob.ask("member review")["awaitsConfirmation"], false);
+    assert_eq!(bob.run_json("member review")["awaitsConfirmation"], false);
 }
 
 /// Stores a contract draft, a secret and an approved document under IDs that only other clients can create.
-fn store_under_foreign_ids(member: &Person, name: &str, url: &str) {
+fn store_under_foreign_ids(member: &TestUser, name: &str, url: &str) {
     let send = |method: &str, path: &str, body: &serde_json::Value| {
         let options = format!("--silent --fail --insecure --cert {name}_cert.pem --key {name}_privk.pem -X {method}");
         let body = format!("-H 'content-type: application/json' --data '{body}'");
         member
             .paste(&format!("curl {options} {body} '{url}/app/{path}'"))
-            .ended_with(0)
+            .expect_exit(0)
     };
     let certificate = fs::read_to_string(member.directory.join(format!("{name}_cert.pem"))).unwrap();
     let id = crypto::Certificate::from_pem(&certificate).unwrap().id();
@@ -668,19 +690,19 @@ fn store_under_foreign_ids(member: &Person, name: &str, url: &str) {
 #[test]
 fn recovery_mistakes_suggest_correct_step() {
     let (scratch, _node, me) = open_service();
-    let nothing = me.say("service recover new").ended_with(1);
+    let nothing = me.run_line("service recover new").expect_exit(1);
     assert!(nothing.contains("--from"), "{nothing}");
-    let open = me.say("service recover").ended_with(0);
+    let open = me.run_line("service recover").expect_exit(0);
     assert!(open.contains("the service is open"), "{open}");
-    let open = me.say("member recover").ended_with(0);
+    let open = me.run_line("member recover").expect_exit(0);
     assert!(open.contains("the service is open"), "{open}");
-    me.say("node backup copy").ended_with(0);
-    me.say("member keygen other").ended_with(0);
+    me.run_line("node backup copy").expect_exit(0);
+    me.run_line("member keygen other").expect_exit(0);
     let other = me
-        .say("service recover new --from copy --service-cert other_cert.pem")
-        .ended_with(14);
+        .run_line("service recover new --from copy --service-cert other_cert.pem")
+        .expect_exit(14);
     assert!(other.contains("identity at the last signature"), "{other}");
     assert!(!scratch.path().join("new").exists());
-    let empty = me.say("service recover new --from keys").ended_with(1);
+    let empty = me.run_line("service recover new --from keys").expect_exit(1);
     assert!(empty.contains("keys"), "{empty}");
 }

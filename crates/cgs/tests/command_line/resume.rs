@@ -17,7 +17,7 @@ use std::{
 
 use crate::{
     support::{
-        Node, Person,
+        Node, TestUser,
         clean_room::{CleanRoom, HOST_DATA},
         copy, login, open_service_with, write_keys,
     },
@@ -30,7 +30,7 @@ use tempfile::TempDir;
 const AGENT_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Starts a service whose two members, `me` and `ada`, must confirm its restarts.
-fn witnessed_service() -> (TempDir, Node, Person, Person) {
+fn witnessed_service() -> (TempDir, Node, TestUser, TestUser) {
     let (scratch, node, me) =
         open_service_with(|configuration| configuration["command"]["start"]["resume"] = "witnessed".into());
     let ada = me.with_member("ada");
@@ -38,9 +38,9 @@ fn witnessed_service() -> (TempDir, Node, Person, Person) {
 }
 
 /// Returns the names of the members that have yet to confirm the restart.
-fn awaited(person: &Person) -> Vec<String> {
-    let status = person.ask("status");
-    let members = person.ask("member list");
+fn awaited(person: &TestUser) -> Vec<String> {
+    let status = person.run_json("status");
+    let members = person.run_json("member list");
     let name = |id: &Value| {
         let member = members
             .as_array()
@@ -67,7 +67,7 @@ struct Agent {
 }
 
 impl Agent {
-    fn start(person: &Person, profile: &str) -> Self {
+    fn start(person: &TestUser, profile: &str) -> Self {
         let log = person.profiles.join("agent.log");
         let mut command = person.command(&["agent", "serve", "--address", "127.0.0.1:0", "--profile", profile]);
         let child = command
@@ -86,7 +86,7 @@ impl Agent {
     fn wait_for_log(&self, text: &str) {
         let started = Instant::now();
         while !self.log().contains(text) {
-            assert!(started.elapsed() < SOON, "{text}: {}", self.log());
+            assert!(started.elapsed() < AGENT_TIMEOUT, "{text}: {}", self.log());
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -101,49 +101,53 @@ impl Drop for Agent {
 
 #[test]
 fn d31_restart_blocks_key_release_until_all_members_confirm() {
-    let (_scratch, mut node, me, ada) = witnessed();
+    let (_scratch, mut node, me, ada) = witnessed_service();
     me.write("trial.json", &json!({"purpose": "trial"}));
-    me.say("contract create trial --file trial.json").ended_with(0);
+    me.run_line("contract create trial --file trial.json").expect_exit(0);
     me.decide_with(&ada, "trial");
-    me.say(&format!("policy propose trial --host-data {HOST_DATA} --vote"))
-        .ended_with(0);
-    ada.say("proposal show").ended_with(0);
-    ada.say("proposal vote --accept").ended_with(0);
-    let stored = me.ask("secret put trial key --value very-secret");
+    me.run_line(&format!("policy propose trial --host-data {HOST_DATA} --vote"))
+        .expect_exit(0);
+    ada.run_line("proposal show").expect_exit(0);
+    ada.run_line("proposal vote --accept").expect_exit(0);
+    let stored = me.run_json("secret put trial key --value very-secret");
     let secret = format!("/app/contracts/trial/secrets/{}", stored["secretId"].as_str().unwrap());
-    assert_eq!(CleanRoom::of(&node).ask(&secret), 200);
-    let nothing = me.say("member witness").ended_with(0);
+    assert_eq!(CleanRoom::connect(&node).request_status(&secret), 200);
+    let nothing = me.run_line("member witness").expect_exit(0);
     assert!(nothing.contains("no restart for you to confirm"), "{nothing}");
 
-    let agent = Agent::of(&ada, "ada");
-    agent.says("the agent is at");
+    let agent = Agent::start(&ada, "ada");
+    agent.wait_for_log("the agent is at");
     node.kill();
     node.start();
-    assert_eq!(CleanRoom::of(&node).ask(&secret), 503);
-    agent.says("confirmed the service restart");
+    assert_eq!(CleanRoom::connect(&node).request_status(&secret), 503);
+    agent.wait_for_log("confirmed the service restart");
     assert_eq!(awaited(&me), ["member0"]);
-    assert_eq!(CleanRoom::of(&node).ask(&secret), 503);
-    let refused = me.say("secret put trial other --value x").ended_with(6);
+    assert_eq!(CleanRoom::connect(&node).request_status(&secret), 503);
+    let refused = me.run_line("secret put trial other --value x").expect_exit(6);
     assert!(
         refused.contains("ServiceResuming") && refused.contains("cgs member confirm-restart"),
         "{refused}"
     );
-    let status = me.say("status").ended_with(0);
+    let status = me.run_line("status").expect_exit(0);
     assert!(
         status.contains("waiting for member0 (1 of 2 has confirmed)"),
         "{status}"
     );
-    assert!(me.say("service info").ended_with(0).contains("waiting for member0"));
-    let inbox = me.ask("inbox");
+    assert!(
+        me.run_line("service info")
+            .expect_exit(0)
+            .contains("waiting for member0")
+    );
+    let inbox = me.run_json("inbox");
     assert_eq!((&inbox[0]["kind"], &inbox[0]["id"]), (&json!("resume"), &json!("1")));
 
-    let confirmed = me.paste(inbox[0]["next"][0].as_str().unwrap()).ended_with(0);
+    let confirmed = me.paste(inbox[0]["next"][0].as_str().unwrap()).expect_exit(0);
     assert!(confirmed.contains(", the last transaction that you saw"), "{confirmed}");
     assert!(confirmed.contains("no more confirmations are needed"), "{confirmed}");
-    assert_eq!(CleanRoom::of(&node).ask(&secret), 200);
-    me.say("secret put trial other --value x").ended_with(0);
-    assert_eq!(me.ask("inbox"), json!([]));
-    let again = me.ask("member witness");
+    assert_eq!(CleanRoom::connect(&node).request_status(&secret), 200);
+    me.run_line("secret put trial other --value x").expect_exit(0);
+    assert_eq!(me.run_json("inbox"), json!([]));
+    let again = me.run_json("member witness");
     assert_eq!(
         (&again["hasSigned"], &again["awaited"]),
         (&json!(false), &json!([])),
@@ -152,70 +156,75 @@ fn d31_restart_blocks_key_release_until_all_members_confirm() {
 }
 
 /// Adds a third member, with the votes of the first two.
-pub(crate) fn add_third_member(name: &str, me: &Person, ada: &Person) -> Person {
+pub(crate) fn add_third_member(name: &str, me: &TestUser, ada: &TestUser) -> TestUser {
     write_keys(name, &me.directory);
-    me.say(&format!("member add {name} --cert {name}_cert.pem --vote"))
-        .ended_with(0);
+    me.run_line(&format!("member add {name} --cert {name}_cert.pem --vote"))
+        .expect_exit(0);
     agree(&[ada]);
     me.welcome(name)
 }
 
 /// Has each of `others` review and accept the only open proposal.
-fn agree(others: &[&Person]) {
+fn agree(others: &[&TestUser]) {
     for other in others {
-        other.say("proposal show").ended_with(0);
-        other.say("proposal vote --accept").ended_with(0);
+        other.run_line("proposal show").expect_exit(0);
+        other.run_line("proposal vote --accept").expect_exit(0);
     }
 }
 
 #[test]
 fn d43_lost_key_does_not_block_other_members_contracts_after_restart() {
-    let (_scratch, mut node, me, ada) = witnessed();
-    let lost = third("birch", &me, &ada);
+    let (_scratch, mut node, me, ada) = witnessed_service();
+    let lost = add_third_member("birch", &me, &ada);
     me.write("trial.json", &json!({"purpose": "trial"}));
     for (contract, parties, others) in [
         ("pair", "--party member0 --party ada", &[&ada][..]),
         ("all", "", &[&ada, &lost]),
     ] {
-        me.say(&format!("contract create {contract} --file trial.json {parties}"))
-            .ended_with(0);
-        me.say(&format!("contract propose {contract} --vote")).ended_with(0);
+        me.run_line(&format!("contract create {contract} --file trial.json {parties}"))
+            .expect_exit(0);
+        me.run_line(&format!("contract propose {contract} --vote"))
+            .expect_exit(0);
         agree(others);
-        me.say(&format!("policy propose {contract} --host-data {HOST_DATA} --vote"))
-            .ended_with(0);
+        me.run_line(&format!("policy propose {contract} --host-data {HOST_DATA} --vote"))
+            .expect_exit(0);
         agree(others);
     }
     let secret = |contract: &str| {
-        let stored = me.ask(&format!("secret put {contract} key --value very-secret"));
+        let stored = me.run_json(&format!("secret put {contract} key --value very-secret"));
         format!(
             "/app/contracts/{contract}/secrets/{}",
             stored["secretId"].as_str().unwrap()
         )
     };
     let secrets = ["pair", "all"].map(secret);
-    let released = |node: &Node| secrets.each_ref().map(|secret| CleanRoom::of(node).ask(secret));
+    let released = |node: &Node| {
+        secrets
+            .each_ref()
+            .map(|secret| CleanRoom::connect(node).request_status(secret))
+    };
     assert_eq!(released(&node), [200, 200]);
 
     node.kill();
     node.start();
     for member in [&me, &ada] {
-        member.say("member witness").ended_with(0);
+        member.run_line("member witness").expect_exit(0);
     }
     assert_eq!((released(&node), awaited(&me)), ([503, 503], vec!["birch".to_owned()]));
-    me.say("member remove birch --vote").ended_with(0);
+    me.run_line("member remove birch --vote").expect_exit(0);
     assert_eq!(released(&node), [503, 503], "not all others have agreed");
     agree(&[&ada]);
     assert_eq!((released(&node), awaited(&me)), ([200, 503], Vec::new()));
-    let status = me.say("status").ended_with(0);
+    let status = me.run_line("status").expect_exit(0);
     assert!(
         status.contains("withholding data that belongs to birch (pending removal)"),
         "{status}"
     );
 
     // The member turns out to still have its key. Its signature also cancels the pending removal.
-    lost.say("member witness").ended_with(0);
+    lost.run_line("member witness").expect_exit(0);
     assert_eq!(released(&node), [200, 200]);
-    let members = me.ask("member list");
+    let members = me.run_json("member list");
     assert!(
         members
             .as_array()
@@ -228,13 +237,13 @@ fn d43_lost_key_does_not_block_other_members_contracts_after_restart() {
 
 #[test]
 fn d31_member_refuses_to_confirm_restart_from_older_disk() {
-    let (scratch, mut node, me, ada) = witnessed();
+    let (scratch, mut node, me, ada) = witnessed_service();
     node.kill();
     let yesterday = scratch.path().join("yesterday");
     copy(&node.directory, &yesterday);
     node.start();
     // Advance the pinned receipt of only one member.
-    me.say("contract list").ended_with(0);
+    me.run_line("contract list").expect_exit(0);
     node.kill();
     for name in ["ledger", "ledger.state"] {
         fs::remove_dir_all(node.directory.join(name)).unwrap();
@@ -242,11 +251,11 @@ fn d31_member_refuses_to_confirm_restart_from_older_disk() {
     }
     node.start();
 
-    let refused = me.say("member witness").ended_with(11);
+    let refused = me.run_line("member witness").expect_exit(11);
     assert!(refused.contains("rolled back or forked"), "{refused}");
-    let agent = Agent::of(&me, "me");
-    agent.says("rolled back or forked");
-    ada.say("member witness").ended_with(0);
+    let agent = Agent::start(&me, "me");
+    agent.wait_for_log("rolled back or forked");
+    ada.run_line("member witness").expect_exit(0);
     assert_eq!(awaited(&ada), ["member0"]);
     assert_eq!(
         agent.log().matches("confirmed the service restart").count(),
@@ -256,14 +265,14 @@ fn d31_member_refuses_to_confirm_restart_from_older_disk() {
     );
 
     // A new profile has no pinned receipt, so confirming the restart needs the user's explicit consent.
-    let fresh = Person::new(scratch.path(), "profiles-fresh");
-    fresh.say(&login("me", &node)).ended_with(0);
-    let nothing_seen = fresh.say("member witness").ended_with(1);
+    let fresh = TestUser::new(scratch.path(), "profiles-fresh");
+    fresh.run_line(&login("me", &node)).expect_exit(0);
+    let nothing_seen = fresh.run_line("member witness").expect_exit(1);
     assert!(
         nothing_seen.contains("no record of the service before the restart"),
         "{nothing_seen}"
     );
-    fresh.say("member witness --accept-rollback").ended_with(0);
+    fresh.run_line("member witness --accept-rollback").expect_exit(0);
     assert!(awaited(&ada).is_empty());
 }
 
@@ -272,19 +281,19 @@ fn d57_rollback_at_restart_blocks_release_until_consents_confirmed() {
     let (scratch, mut node, me) =
         open_service_with(|configuration| configuration["command"]["start"]["resume"] = "witnessed".into());
     me.write("trial.json", &json!({"purpose": "trial"}));
-    me.say("contract create trial --file trial.json").ended_with(0);
-    me.say("contract propose trial").ended_with(0);
-    me.say("contract vote trial --accept").ended_with(0);
-    me.say(&format!("policy propose trial --host-data {HOST_DATA} --vote"))
-        .ended_with(0);
-    let stored = me.ask("secret put trial key --value very-secret");
+    me.run_line("contract create trial --file trial.json").expect_exit(0);
+    me.run_line("contract propose trial").expect_exit(0);
+    me.run_line("contract vote trial --accept").expect_exit(0);
+    me.run_line(&format!("policy propose trial --host-data {HOST_DATA} --vote"))
+        .expect_exit(0);
+    let stored = me.run_json("secret put trial key --value very-secret");
     let secret = format!("/app/contracts/trial/secrets/{}", stored["secretId"].as_str().unwrap());
     node.kill();
     let yesterday = scratch.path().join("yesterday");
     copy(&node.directory, &yesterday);
     node.start();
-    me.say("member witness").ended_with(0);
-    me.say("consent withdraw trial").ended_with(0);
+    me.run_line("member witness").expect_exit(0);
+    me.run_line("consent withdraw trial").expect_exit(0);
     node.kill();
     for name in ["ledger", "ledger.state"] {
         fs::remove_dir_all(node.directory.join(name)).unwrap();
@@ -292,11 +301,11 @@ fn d57_rollback_at_restart_blocks_release_until_consents_confirmed() {
     }
     node.start();
 
-    me.say("member witness").ended_with(11);
-    me.say("member witness --accept-rollback").ended_with(0);
+    me.run_line("member witness").expect_exit(11);
+    me.run_line("member witness --accept-rollback").expect_exit(0);
     assert!(awaited(&me).is_empty());
-    Agent::of(&me, "me").says("signed the service state");
-    assert_eq!(CleanRoom::of(&node).ask(&secret), 503);
+    Agent::start(&me, "me").wait_for_log("signed the service state");
+    assert_eq!(CleanRoom::connect(&node).request_status(&secret), 503);
     with_browser(&me, |browser| {
         assert!(browser.get("/ui").contains("/ui/rollback"));
         let page = browser.get("/ui/rollback");
@@ -307,15 +316,15 @@ fn d57_rollback_at_restart_blocks_release_until_consents_confirmed() {
         let confirm = |fields: &str| browser.post(&page, "/ui/rollback/confirmation", fields);
         assert!(confirm(&format!("to=on&seen={}", "ab".repeat(32))).starts_with("HTTP/1.1 409"));
         assert!(confirm(&format!("to=off&seen={}", seen(&page))).starts_with("HTTP/1.1 4"));
-        assert_eq!(CleanRoom::of(&node).ask(&secret), 503);
+        assert_eq!(CleanRoom::connect(&node).request_status(&secret), 503);
         assert!(confirm(&format!("to=on&seen={}", seen(&page))).starts_with("HTTP/1.1 303"));
     });
-    assert_eq!(CleanRoom::of(&node).ask(&secret), 200);
+    assert_eq!(CleanRoom::connect(&node).request_status(&secret), 200);
 }
 
 #[test]
 fn d31_web_ui_signs_the_restart_it_displayed() {
-    let (_scratch, mut node, me, _ada) = witnessed();
+    let (_scratch, mut node, me, _ada) = witnessed_service();
     node.kill();
     node.start();
     with_browser(&me, |browser| {
@@ -353,7 +362,7 @@ fn d31_web_ui_signs_the_restart_it_displayed() {
 }
 
 /// Runs `cgs ui` for `person` for the duration of `visit`.
-fn with_browser(person: &Person, visit: impl FnOnce(&Browser)) {
+fn with_browser(person: &TestUser, visit: impl FnOnce(&Browser)) {
     let mut serving = person
         .command(&["ui", "--no-browser"])
         .stdout(Stdio::piped())

@@ -11,7 +11,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use crypto::{Zeroizing, rsa_numbers, sign_rs256, wrap::generate_rsa_pair};
 use serde_json::{Value, json};
 
-use crate::support::{Node, Person, open_service, shell::project};
+use crate::support::{Node, TestUser, open_service, shell::project};
 
 /// Returns the guide's commands for an issuer, in the order in which they are run.
 fn guide(issuer: &str) -> Vec<String> {
@@ -36,7 +36,7 @@ pub(crate) struct Issuer {
 
 impl Issuer {
     /// Generates a key and writes the JWKS that the issuer would publish. `more` holds extra JWK parameters.
-    pub(crate) fn with_published_keys(person: &Person, more: &Value) -> Self {
+    pub(crate) fn with_published_keys(person: &TestUser, more: &Value) -> Self {
         let (public, private) = generate_rsa_pair().unwrap();
         let (n, e) = rsa_numbers(&public).unwrap();
         let number = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
@@ -66,24 +66,24 @@ impl Issuer {
 }
 
 /// Runs the guide's commands for an issuer, and asserts that each proposal is accepted.
-fn vote(founder: &Person, issuer: &str) {
+fn vote(founder: &TestUser, issuer: &str) {
     let commands = guide(issuer);
     assert_eq!(commands.len(), 2, "{commands:?}");
     for command in commands {
-        assert!(founder.paste(&command).ended_with(0).contains("Accepted"), "{command}");
+        assert!(founder.paste(&command).expect_exit(0).contains("Accepted"), "{command}");
     }
 }
 
 /// Logs in with a token, runs `cgs contract list`, asserts that it exits with `code` and returns its output.
-fn contracts(node: &Node, founder: &Person, token: &str, code: i32) -> String {
+fn contracts(node: &Node, founder: &TestUser, token: &str, code: i32) -> String {
     fs::write(founder.directory.join("token.jwt"), token).unwrap();
-    let user = Person::new(&founder.directory, "release");
+    let user = TestUser::new(&founder.directory, "release");
     let login = format!(
         "login release --url {} --service-cert node/service_cert.pem --token-file token.jwt",
         node.url
     );
-    user.say(&login).ended_with(0);
-    user.say("contract list").ended_with(code)
+    user.run_line(&login).expect_exit(0);
+    user.run_line("contract list").expect_exit(code)
 }
 
 /// In a default app registration, `requestedAccessTokenVersion` is null, which means version 1.0 tokens
@@ -92,7 +92,7 @@ fn contracts(node: &Node, founder: &Person, token: &str, code: i32) -> String {
 #[test]
 fn default_entra_app_registration_works_as_documented() {
     let (_scratch, node, founder) = open_service();
-    let entra = Issuer::publishing(
+    let entra = Issuer::with_published_keys(
         &founder,
         &json!({"issuer": "https://login.microsoftonline.com/{tenantid}/v2.0"}),
     );
@@ -123,7 +123,7 @@ fn default_entra_app_registration_works_as_documented() {
 #[test]
 fn github_workflow_signs_in_as_documented() {
     let (_scratch, node, founder) = open_service();
-    let github = Issuer::publishing(&founder, &json!({"alg": "RS256"}));
+    let github = Issuer::with_published_keys(&founder, &json!({"alg": "RS256"}));
     vote(&founder, "GitHub Actions");
     let token = |subject: &str, repository: &str| {
         github.token(&json!({
@@ -141,13 +141,13 @@ fn github_workflow_signs_in_as_documented() {
     assert!(said.contains("CallerNotAuthorized"), "{said}");
 
     let add = "user identity add --issuer https://token.actions.githubusercontent.com --subject";
-    let said = founder.say(&format!("{add} {earlier}")).ended_with(0);
+    let said = founder.run_line(&format!("{add} {earlier}")).expect_exit(0);
     assert!(
         said.contains("identifies ada/trial by name, without IDs") && said.contains("gh api repos/ada/trial --jq"),
         "{said}"
     );
     let said = founder
-        .say(&format!("{add} repo:ada@1/trial@2:ref:refs/heads/main"))
-        .ended_with(0);
+        .run_line(&format!("{add} repo:ada@1/trial@2:ref:refs/heads/main"))
+        .expect_exit(0);
     assert!(!said.contains("without IDs"), "{said}");
 }

@@ -15,7 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::support::{CGS, Person, open_service, shell::stop_process_group};
+use crate::support::{CGS, TestUser, open_service, shell::stop_process_group};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
@@ -65,9 +65,9 @@ fn starting_in_another_directory_creates_no_second_service() {
     node.kill();
     let other = scratch.path().join("other folder");
     fs::create_dir(&other).unwrap();
-    let refused = Person::new(&other, "nobody")
-        .say("node --config ../node/node.json")
-        .ended_with(1);
+    let refused = TestUser::new(&other, "nobody")
+        .run_line("node --config ../node/node.json")
+        .expect_exit(1);
     assert!(!refused.contains("creating a new service"), "{refused}");
     assert_eq!(fs::read_dir(&other).unwrap().count(), 0, "something was written");
     let [resume, found] = commands(&refused)[..] else {
@@ -102,8 +102,8 @@ fn emptied_volume_is_not_treated_as_first_start() {
         // The snapshot that follows the service's opening may not have started yet, so the directory may not exist.
         let _ = fs::remove_dir_all(node.directory.join(name));
     }
-    let operator = Person::new(&node.directory, "nobody");
-    let refused = operator.say("node --config node.json").ended_with(1);
+    let operator = TestUser::new(&node.directory, "nobody");
+    let refused = operator.run_line("node --config node.json").expect_exit(1);
     assert!(
         refused.contains("service_cert.pem is the certificate of a previous service"),
         "{refused}"
@@ -142,12 +142,12 @@ fn unrelated_files_in_ledger_directory_are_ignored() {
     fs::create_dir(ledger.join("lost+found")).unwrap();
     let certificate = "--service-cert node/service_cert.pem";
     for command in ["ledger verify node/ledger", "audit report node/ledger"] {
-        let said = person.say(&format!("{command} {certificate}")).ended_with(0);
+        let said = person.run_line(&format!("{command} {certificate}")).expect_exit(0);
         for name in names.iter().chain(&["lost+found"]) {
             assert_eq!(said.matches(&format!("{name:?}")).count(), 1, "{name}: {said}");
         }
     }
-    person.say("ledger show node/ledger --seqno 1").ended_with(0);
+    person.run_line("ledger show node/ledger --seqno 1").expect_exit(0);
 
     node.start();
     node.wait_for_log(r#""ledger_1 (copy)""#);
@@ -159,14 +159,14 @@ fn unrelated_files_in_ledger_directory_are_ignored() {
     // Try the ledger's parent directory and an empty directory.
     for command in ["ledger verify node", "ledger show node", "audit report node"] {
         let certificate = if command.contains("show") { "" } else { certificate };
-        let said = person.say(&format!("{command} {certificate}")).ended_with(1);
+        let said = person.run_line(&format!("{command} {certificate}")).expect_exit(1);
         assert!(
             said.contains("but node/ledger does") && !said.contains("restore"),
             "{said}"
         );
     }
     fs::create_dir(person.directory.join("empty")).unwrap();
-    let said = person.say("ledger verify empty").ended_with(1);
+    let said = person.run_line("ledger verify empty").expect_exit(1);
     assert!(said.contains("does not contain ledger chunk files"), "{said}");
 }
 
@@ -193,6 +193,6 @@ fn node_runs_scripts_after_its_executable_is_deleted() {
     }
     assert!(has_killed, "no script process was found");
     me.write("trial.json", &json!({"purpose": "trial"}));
-    me.say("contract create trial --file trial.json").ended_with(0);
-    me.say("contract propose trial --vote").ended_with(0);
+    me.run_line("contract create trial --file trial.json").expect_exit(0);
+    me.run_line("contract propose trial --vote").expect_exit(0);
 }

@@ -25,7 +25,7 @@ fn undeployable_contract_is_reported_as_draft() {
         "proposal show trial",
         "contract vote trial --accept",
     ] {
-        let said = founder.say(line).ended_with(0);
+        let said = founder.run_line(line).expect_exit(0);
         assert_eq!(
             said.matches("applications[0].command[2] must be a string").count(),
             1,
@@ -34,13 +34,15 @@ fn undeployable_contract_is_reported_as_draft() {
     }
     assert!(
         !founder
-            .say("contract show trial")
-            .ended_with(0)
+            .run_line("contract show trial")
+            .expect_exit(0)
             .contains("cannot be deployed"),
         "too late"
     );
     founder.write("prose.json", &json!({"purpose": "trial"}));
-    let prose = founder.say("contract create prose --file prose.json").ended_with(0);
+    let prose = founder
+        .run_line("contract create prose --file prose.json")
+        .expect_exit(0);
     assert!(!prose.contains("cannot be deployed"), "{prose}");
 }
 
@@ -50,24 +52,24 @@ fn unworkable_terms_are_rejected_in_draft() {
     let ada = founder.with_member("ada");
     founder.write("c.json", &json!({"purpose": "trial"}));
     let create = "contract create trial --file c.json --party ada --party member0";
-    let past = founder.say(&format!("{create} --until 2020-01-01")).ended_with(2);
+    let past = founder.run_line(&format!("{create} --until 2020-01-01")).expect_exit(2);
     assert!(past.contains("is in the past"), "{past}");
     let endless = founder
         .paste(&format!("cgs {create} --limit 'tokens: 1 an hour'"))
-        .ended_with(2);
+        .expect_exit(2);
     assert!(endless.contains("Add --until DATE"), "{endless}");
     let both = format!("{create} --reviewer ada --reviewer member0 --recipient ada --recipient member0");
-    let stuck = founder.say(&both).ended_with(2);
+    let stuck = founder.run_line(&both).expect_exit(2);
     assert!(
         stuck.contains("--first-reviewer") && stuck.contains("not a --recipient"),
         "{stuck}"
     );
 
     let written = founder
-        .say(&format!("{both} --first-reviewer ada --until 2099-06-30"))
-        .ended_with(0);
+        .run_line(&format!("{both} --first-reviewer ada --until 2099-06-30"))
+        .expect_exit(0);
     assert!(written.contains("its last day is 2099-06-29"), "{written}");
-    let shown = ada.say("contract show trial").ended_with(0);
+    let shown = ada.run_line("contract show trial").expect_exit(0);
     assert!(
         shown.contains("ada reviews each result first") && shown.contains("next: "),
         "{shown}"
@@ -75,9 +77,9 @@ fn unworkable_terms_are_rejected_in_draft() {
 
     founder.write("past.json", &json!({"validUntil": "2020-01-01T00:00:00Z"}));
     founder
-        .say("contract create past --file c.json --terms past.json")
-        .ended_with(0);
-    let refused = founder.say("contract propose past").ended_with(4);
+        .run_line("contract create past --file c.json --terms past.json")
+        .expect_exit(0);
+    let refused = founder.run_line("contract propose past").expect_exit(4);
     assert!(
         refused.contains("ProposalFailedToValidate: set_contract: terms.validUntil is in the past"),
         "{refused}"
@@ -91,19 +93,21 @@ fn renewal_requires_parties_of_both_contracts() {
     let ada = founder.with_member("ada");
     founder.write("c.json", &json!({"purpose": "trial"}));
     founder
-        .say("contract create one --file c.json --party ada --party member0 --budget privacy:2")
-        .ended_with(0);
+        .run_line("contract create one --file c.json --party ada --party member0 --budget privacy:2")
+        .expect_exit(0);
     founder.decide_with(&ada, "one");
     founder
-        .say("contract create two --file c.json --party member0 --replaces one --budget privacy:3 --budget Privacy:3")
-        .ended_with(0);
+        .run_line(
+            "contract create two --file c.json --party member0 --replaces one --budget privacy:3 --budget Privacy:3",
+        )
+        .expect_exit(0);
     assert!(
-        !ada.say("contract show two").ended_with(0).contains("next: "),
+        !ada.run_line("contract show two").expect_exit(0).contains("next: "),
         "she is no party"
     );
-    let proposed = founder.ask("contract propose two --vote");
+    let proposed = founder.run_json("contract propose two --vote");
     assert_eq!(proposed["waitingFor"], json!(["ada"]), "{proposed:#}");
-    let shown = ada.say("proposal show two").ended_with(0);
+    let shown = ada.run_line("proposal show two").expect_exit(0);
     assert!(
         shown.contains("parties:   member0 (only the parties vote") && shown.contains("ada:  "),
         "{shown}"
@@ -115,13 +119,13 @@ fn renewal_requires_parties_of_both_contracts() {
     );
     assert!(!shown.contains("\"parties\"") && shown.contains("--details"), "{shown}");
     assert!(
-        ada.say("proposal show two --details")
-            .ended_with(0)
+        ada.run_line("proposal show two --details")
+            .expect_exit(0)
             .contains("\"parties\"")
     );
     assert!(shown.contains("one, which ends when"), "{shown}");
-    ada.say("proposal vote two --accept").ended_with(0);
-    let accepted = founder.say("contract show two").ended_with(0);
+    ada.run_line("proposal vote two --accept").expect_exit(0);
+    let accepted = founder.run_line("contract show two").expect_exit(0);
     assert!(accepted.contains("one, which ended when"), "{accepted}");
 }
 
@@ -132,38 +136,38 @@ fn members_are_warned_when_pods_would_serve_non_parties() {
     let ada = founder.with_member("ada");
     founder.write("c.json", &json!({"purpose": "trial"}));
     founder
-        .say("contract create trial --file c.json --party member0")
-        .ended_with(0);
+        .run_line("contract create trial --file c.json --party member0")
+        .expect_exit(0);
     founder.decide("contract propose trial");
     let store = "secret put trial key.1 --value x";
     let name = "kbs:///trial/";
-    assert!(ada.say(store).err.contains(name), "she is no party");
-    assert!(!founder.say(store).err.contains(name));
+    assert!(ada.run_line(store).err.contains(name), "she is no party");
+    assert!(!founder.run_line(store).err.contains(name));
 
     founder
-        .say("contract create pair --file c.json --party member0 --party ada")
-        .ended_with(0);
+        .run_line("contract create pair --file c.json --party member0 --party ada")
+        .expect_exit(0);
     founder.decide_with(&ada, "pair");
     founder.write("anybody.json", &json!({"sample-svn": ["1"]}));
-    let proposed = founder.ask("policy propose pair --file anybody.json --kind sample --vote");
+    let proposed = founder.run_json("policy propose pair --file anybody.json --kind sample --vote");
     let id = proposed["proposal"]["proposalId"].as_str().unwrap();
     for line in [
         "inbox",
         &format!("proposal show {id}"),
         &format!("proposal vote {id} --accept"),
     ] {
-        let said = ada.say(line);
+        let said = ada.run_line(line);
         assert!(said.code == 0 && said.err.contains(OPENED), "{line}: {said:?}");
     }
-    assert!(ada.say("policy show pair").err.contains(OPENED));
+    assert!(ada.run_line("policy show pair").err.contains(OPENED));
 
     // The CA that pods trust is stable, and the note about certificate renewal mentions it.
-    let authority = founder.say("service pod-authority");
+    let authority = founder.run_line("service pod-authority");
     assert!(
         authority.out.starts_with("-----BEGIN CERTIFICATE-----"),
         "{authority:?}"
     );
-    assert_eq!(ada.say("service pod-authority").out, authority.out);
-    let renewal = founder.say("service set certificate-validity");
+    assert_eq!(ada.run_line("service pod-authority").out, authority.out);
+    let renewal = founder.run_line("service set certificate-validity");
     assert!(renewal.err.contains("service pod-authority"), "{renewal:?}");
 }

@@ -9,18 +9,18 @@
 
 use std::{fs, process::Command};
 
-use crate::support::{Person, open_service};
+use crate::support::{TestUser, open_service};
 use serde_json::json;
 
 /// Runs each command suggested in the output `answer`, as if pasted into a shell.
-fn run_suggested_commands(person: &Person, answer: &str) {
+fn run_suggested_commands(person: &TestUser, answer: &str) {
     let commands: Vec<&str> = answer.lines().filter_map(|line| line.strip_prefix("  ")).collect();
     assert!(
         !commands.is_empty() && commands.iter().all(|line| line.starts_with("cgs ")),
         "{answer}"
     );
     for command in commands {
-        person.paste(command).ended_with(0);
+        person.paste(command).expect_exit(0);
     }
 }
 
@@ -33,8 +33,10 @@ fn numbers_are_stored_exactly_or_refused() {
         r#"{"share": 0.1, "rows": 1e3, "price": 1.50, "wei": 1000000000000000000}"#,
     )
     .unwrap();
-    person.say("contract create trial --file exact.json").ended_with(0);
-    let draft = person.say("contract show trial").ended_with(0);
+    person
+        .run_line("contract create trial --file exact.json")
+        .expect_exit(0);
+    let draft = person.run_line("contract show trial").expect_exit(0);
     assert!(
         draft.contains("\"price\": 1.5,") && draft.contains("\"wei\": 1000000000000000000"),
         "{draft}"
@@ -64,7 +66,7 @@ fn numbers_are_stored_exactly_or_refused() {
             "policy propose trial --file odd.json",
             "proposal create proposal.json",
         ] {
-            let said = person.say(line).ended_with(1);
+            let said = person.run_line(line).expect_exit(1);
             for part in ["pay[0].account: the number", number, becomes, "write it as a string"] {
                 assert!(said.contains(part), "{line}: {part}: {said}");
             }
@@ -72,7 +74,7 @@ fn numbers_are_stored_exactly_or_refused() {
     }
     assert_eq!(
         person
-            .ask("proposal list")
+            .run_json("proposal list")
             .as_array()
             .unwrap()
             .iter()
@@ -118,15 +120,15 @@ fn service_rejects_number_it_cannot_store_exactly() {
 fn contract_amendment_is_not_lost_during_vote() {
     let (_scratch, node, founder) = open_service();
     let ada = founder.with_member("ada");
-    let data = |person: &Person| person.ask("contract show trial")["data"].clone();
+    let data = |person: &TestUser| person.run_json("contract show trial")["data"].clone();
     founder.write("first.json", &json!({"price": 10}));
     founder.write("second version.json", &json!({"price": 20}));
     founder.write("third.json", &json!({"price": 30}));
-    let version = founder.ask("contract create trial --file first.json")["version"]
+    let version = founder.run_json("contract create trial --file first.json")["version"]
         .as_str()
         .unwrap()
         .to_owned();
-    founder.say("contract propose trial").ended_with(0);
+    founder.run_line("contract propose trial").expect_exit(0);
 
     let update = [
         "contract",
@@ -137,32 +139,35 @@ fn contract_amendment_is_not_lost_during_vote() {
         "--version",
         &version,
     ];
-    let mine = founder.cgs(&update).ended_with(5);
+    let mine = founder.cgs(&update).expect_exit(5);
     assert!(
         mine.contains("nothing was written: trial is open for voting") && mine.contains("Withdraw your proposal"),
         "{mine}"
     );
     assert_eq!(data(&founder), json!({"price": 10}));
-    copy(&founder, &mine);
+    run_suggested_commands(&founder, &mine);
     assert_eq!(
-        (founder.ask("contract show trial")["state"].clone(), data(&founder)),
+        (founder.run_json("contract show trial")["state"].clone(), data(&founder)),
         (json!("Proposed"), json!({"price": 20}))
     );
 
-    let version = ada.ask("contract show trial")["version"].as_str().unwrap().to_owned();
+    let version = ada.run_json("contract show trial")["version"]
+        .as_str()
+        .unwrap()
+        .to_owned();
     let hers = ada
-        .say(&format!("contract update trial --file third.json --version {version}"))
-        .ended_with(5);
+        .run_line(&format!("contract update trial --file third.json --version {version}"))
+        .expect_exit(5);
     assert!(
         hers.contains("or ask member0 to withdraw it (`cgs proposal withdraw "),
         "{hers}"
     );
-    copy(&ada, &hers);
-    founder.say("contract show trial").ended_with(0);
+    run_suggested_commands(&ada, &hers);
+    founder.run_line("contract show trial").expect_exit(0);
     for person in [&founder, &ada] {
-        person.say("contract vote trial --accept").ended_with(0);
+        person.run_line("contract vote trial --accept").expect_exit(0);
     }
-    let accepted = founder.ask("contract show trial");
+    let accepted = founder.run_json("contract show trial");
     assert_eq!(
         (&accepted["state"], &accepted["data"]),
         (&json!("Accepted"), &json!({"price": 30}))
@@ -175,19 +180,19 @@ fn document_amendment_is_not_lost_during_vote() {
     let (_scratch, node, person) = open_service();
     person.write("a.json", &json!({"a": 1}));
     person.write("b.json", &json!({"a": 2}));
-    person.ask("contract create trial --file a.json");
+    person.run_json("contract create trial --file a.json");
     for noun in ["document", "user-document"] {
         let create = format!("{noun} create terms --contract trial --file a.json");
-        let version = person.ask(&create)["version"].as_str().unwrap().to_owned();
-        person.say(&format!("{noun} propose terms")).ended_with(0);
+        let version = person.run_json(&create)["version"].as_str().unwrap().to_owned();
+        person.run_line(&format!("{noun} propose terms")).expect_exit(0);
         let said = person
-            .say(&format!("{noun} update terms --file b.json --version {version}"))
-            .ended_with(5);
+            .run_line(&format!("{noun} update terms --file b.json --version {version}"))
+            .expect_exit(5);
         assert!(said.contains("terms is open for voting"), "{said}");
-        copy(&person, &said);
-        assert_eq!(person.ask(&format!("{noun} show terms"))["data"], json!({"a": 2}));
-        person.say(&format!("{noun} vote terms --accept")).ended_with(0);
-        assert_eq!(person.ask(&format!("{noun} show terms"))["state"], "Accepted");
+        run_suggested_commands(&person, &said);
+        assert_eq!(person.run_json(&format!("{noun} show terms"))["data"], json!({"a": 2}));
+        person.run_line(&format!("{noun} vote terms --accept")).expect_exit(0);
+        assert_eq!(person.run_json(&format!("{noun} show terms"))["state"], "Accepted");
     }
     drop(node);
 }
@@ -206,16 +211,16 @@ fn plain_text_contract_is_shown_and_diffed_by_line() {
         format!("\u{feff}{}", changed.replace('\n', "\r\n")),
     )
     .unwrap();
-    let hint = person.say("contract create trial --file c.txt").ended_with(1);
+    let hint = person.run_line("contract create trial --file c.txt").expect_exit(1);
     assert!(hint.contains("pass --text"), "{hint}");
-    let version = person.ask("contract create trial --text --file c.txt")["version"]
+    let version = person.run_json("contract create trial --text --file c.txt")["version"]
         .as_str()
         .unwrap()
         .to_owned();
-    let shown = person.say("contract show trial --file back.txt").ended_with(0);
+    let shown = person.run_line("contract show trial --file back.txt").expect_exit(0);
     assert!(shown.contains("plain text"), "{shown}");
     assert_eq!(fs::read_to_string(scratch.path().join("back.txt")).unwrap(), text);
-    assert!(person.say("contract show trial").ended_with(0).contains(&text));
+    assert!(person.run_line("contract show trial").expect_exit(0).contains(&text));
 
     let is_one_line = |difference: &str| {
         let lines = |sign: char| {
@@ -227,30 +232,34 @@ fn plain_text_contract_is_shown_and_diffed_by_line() {
         assert_eq!((lines('-'), lines('+')), (1, 1), "{difference}");
         assert!(difference.contains("At most 7000 people."), "{difference}");
     };
-    is_one_line(&person.say("contract diff trial --text --file d.txt").ended_with(0));
+    is_one_line(
+        &person
+            .run_line("contract diff trial --text --file d.txt")
+            .expect_exit(0),
+    );
     person
-        .say(&format!(
+        .run_line(&format!(
             "contract update trial --text --file d.txt --version {version}"
         ))
-        .ended_with(0);
+        .expect_exit(0);
     let conflict = person
-        .say(&format!(
+        .run_line(&format!(
             "contract update trial --text --file c.txt --version {version}"
         ))
-        .ended_with(5);
+        .expect_exit(5);
     assert!(
         conflict.contains("\n-§ 10  At most 7000 people.\n+§ 10  At most 70 people.\n"),
         "{conflict}"
     );
 
-    let proposed = person.ask("contract propose trial");
+    let proposed = person.run_json("contract propose trial");
     let id = &proposed["proposal"]["proposalId"].as_str().unwrap()[..8];
-    let shown = person.say(&format!("proposal show {id}")).ended_with(0);
+    let shown = person.run_line(&format!("proposal show {id}")).expect_exit(0);
     assert!(shown.contains("| § 10  At most 7000 people.\n"), "{shown}");
-    person.say("contract vote trial --accept").ended_with(0);
+    person.run_line("contract vote trial --accept").expect_exit(0);
 
     let report = "audit report node/ledger --service-cert node/service_cert.pem --contract trial -o report.json";
-    person.say(report).ended_with(0);
+    person.run_line(report).expect_exit(0);
     let report = fs::read_to_string(scratch.path().join("report.json")).unwrap();
     let report: serde_json::Value = serde_json::from_str(&report).unwrap();
     assert_eq!(report["contract"]["text"], changed);
@@ -289,10 +298,10 @@ fn editor_encodings_and_line_endings_are_accepted() {
     {
         fs::write(scratch.path().join("c.json"), content).unwrap();
         person
-            .say(&format!("contract create c{number} --file c.json"))
-            .ended_with(0);
+            .run_line(&format!("contract create c{number} --file c.json"))
+            .expect_exit(0);
         assert_eq!(
-            person.ask(&format!("contract show c{number}"))["data"],
+            person.run_json(&format!("contract show c{number}"))["data"],
             json!({"purpose": "größe"})
         );
     }
@@ -307,7 +316,7 @@ fn editor_encodings_and_line_endings_are_accepted() {
         (b"", "the file is empty"),
     ] {
         fs::write(scratch.path().join("c.json"), content).unwrap();
-        let said = person.say("contract create odd --file c.json").ended_with(1);
+        let said = person.run_line("contract create odd --file c.json").expect_exit(1);
         assert!(
             said.contains("c.json") && said.contains(says) && !said.contains("--text"),
             "{said}"

@@ -11,7 +11,7 @@ use std::{
 
 use serde_json::json;
 
-use crate::support::{Person, open_service};
+use crate::support::{TestUser, open_service};
 
 /// A minimal HTTP client that acts as a browser without scripts and stores one cookie.
 pub(crate) struct Browser {
@@ -65,7 +65,7 @@ impl Browser {
 }
 
 /// Runs `cgs ui` for the duration of `work`, which receives the single-use login link.
-fn with_web_ui<T>(person: &Person, arguments: &[&str], work: impl FnOnce(&str) -> T) -> T {
+fn with_web_ui<T>(person: &TestUser, arguments: &[&str], work: impl FnOnce(&str) -> T) -> T {
     let mut serving = person
         .command(&[&["ui", "--no-browser"], arguments].concat())
         .stdout(Stdio::piped())
@@ -86,15 +86,15 @@ fn with_web_ui<T>(person: &Person, arguments: &[&str], work: impl FnOnce(&str) -
 #[test]
 fn mistyped_profile_does_not_create_new_member() {
     let scratch = tempfile::tempdir().unwrap();
-    let person = Person::new(scratch.path(), "profiles");
-    let refused = person.say("--profile adda ui --no-browser").ended_with(1);
+    let person = TestUser::new(scratch.path(), "profiles");
+    let refused = person.run_line("--profile adda ui --no-browser").expect_exit(1);
     assert!(
         refused.contains("profile \"adda\" was not found") && refused.contains("--new NAME"),
         "{refused}"
     );
     assert!(!person.profiles.join("adda").exists());
 
-    let page = with_page(&person, &["--new", "ada"], |address| {
+    let page = with_web_ui(&person, &["--new", "ada"], |address| {
         Browser::open(address).get("/ui/start")
     });
     assert!(page.contains("Create the key"));
@@ -104,12 +104,13 @@ fn mistyped_profile_does_not_create_new_member() {
 fn contract_page_lists_first_page_of_secrets() {
     let (_scratch, _node, me) = open_service();
     me.write("trial.json", &json!({"purpose": "test"}));
-    me.say("contract create trial --file trial.json").ended_with(0);
+    me.run_line("contract create trial --file trial.json").expect_exit(0);
     me.decide("contract propose trial");
     for number in 10..40 {
-        me.say(&format!("secret put trial key{number} --value x")).ended_with(0);
+        me.run_line(&format!("secret put trial key{number} --value x"))
+            .expect_exit(0);
     }
-    let [page, last, found] = with_page(&me, &[], |address| {
+    let [page, last, found] = with_web_ui(&me, &[], |address| {
         let browser = Browser::open(address);
         [
             "/ui/contracts/trial",
@@ -131,7 +132,7 @@ fn contract_page_lists_first_page_of_secrets() {
 #[test]
 fn spare_key_is_created_in_web_ui() {
     let (_scratch, _node, me) = open_service();
-    let file = with_page(&me, &[], |address| {
+    let file = with_web_ui(&me, &[], |address| {
         let browser = Browser::open(address);
         let members = browser.get("/ui/members");
         let own = members.split("href=\"/ui/members/").nth(1).unwrap();
@@ -158,14 +159,14 @@ fn spare_key_is_created_in_web_ui() {
         file[begin..].to_owned()
     });
     std::fs::write(me.directory.join("spare.pem"), file).unwrap();
-    me.say("member renew --spare-key spare.pem").ended_with(0);
+    me.run_line("member renew --spare-key spare.pem").expect_exit(0);
 }
 
 #[test]
 fn login_link_is_single_use_and_starts_with_key_creation() {
     let scratch = tempfile::tempdir().unwrap();
-    let person = Person::new(scratch.path(), "profiles");
-    with_page(&person, &[], |address| {
+    let person = TestUser::new(scratch.path(), "profiles");
+    with_web_ui(&person, &[], |address| {
         let browser = Browser::open(address);
         let page = browser.get("/ui/start");
         assert!(page.contains("Create the key"), "{page}");
@@ -196,7 +197,7 @@ fn login_link_is_single_use_and_starts_with_key_creation() {
         let other = Browser::open(address);
         assert!(other.get("/ui/start").starts_with("HTTP/1.1 401"), "a second browser");
         // A second `cgs ui` finds the running web UI instead of serving its own.
-        let again = person.say("ui --no-browser --output json").json(0);
+        let again = person.run_line("ui --no-browser --output json").json(0);
         assert_eq!(again["serving"], false);
         assert!(
             Browser::open(again["url"].as_str().unwrap())

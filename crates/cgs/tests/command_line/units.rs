@@ -21,7 +21,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{CGS, Node, Person, free_port};
+use crate::support::{CGS, Node, TestUser, free_port};
 
 const UNITS: [&str; 3] = [
     "systemd/cgs-agent.service",
@@ -82,7 +82,7 @@ struct UnitProcess {
     log: PathBuf,
 }
 
-impl Started {
+impl UnitProcess {
     fn new(command: &mut Command, log: PathBuf) -> Self {
         let file = File::create(&log).unwrap();
         let child = command.stdout(file.try_clone().unwrap()).stderr(file).spawn().unwrap();
@@ -98,7 +98,7 @@ impl Started {
                 return;
             }
             let ended = self.child.try_wait().unwrap();
-            assert!(ended.is_none() && begun.elapsed() < START_WITHIN, "{ended:?} {log}");
+            assert!(ended.is_none() && begun.elapsed() < START_TIMEOUT, "{ended:?} {log}");
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -124,7 +124,7 @@ impl Started {
     }
 }
 
-impl Drop for Started {
+impl Drop for UnitProcess {
     fn drop(&mut self) {
         // An error means that the process has already exited.
         let _ = self.child.kill();
@@ -140,7 +140,7 @@ fn user() -> (TempDir, PathBuf) {
     fs::create_dir(&credentials).unwrap();
     let passphrase = credentials.join("passphrase");
     fs::write(&passphrase, "correct horse").unwrap();
-    let person = Person::new(home.path(), ".config");
+    let person = TestUser::new(home.path(), ".config");
     let keygen = person
         .command(&["member", "keygen", "ada", "--passphrase", "--no-encryption-key"])
         .env("CGS_PASSPHRASE_FILE", &passphrase)
@@ -165,9 +165,9 @@ fn agent_unit_starts_and_stops() {
     let mut command = unit.command(home.path(), |_| None);
     set_passphrase(&mut command, &unit, &passphrase);
     command.args(["--address", "127.0.0.1:0"]).current_dir(home.path());
-    let mut agent = Started::new(&mut command, home.path().join("log"));
-    agent.says("the agent is at");
-    agent.stops(&unit);
+    let mut agent = UnitProcess::new(&mut command, home.path().join("log"));
+    agent.wait_for_log("the agent is at");
+    agent.assert_stops(&unit);
 }
 
 /// Returns the command from the team portal's unit, and the directory containing the portal's settings.
@@ -175,7 +175,9 @@ fn desk(unit: &Unit, home: &Path, passphrase: &Path) -> (Command, PathBuf) {
     let folder = home.join("cgs-desk");
     let file = folder.join("desk.json");
     fs::create_dir(&folder).unwrap();
-    Person::new(&folder, "nobody").say("agent init desk.json").ended_with(0);
+    TestUser::new(&folder, "nobody")
+        .run_line("agent init desk.json")
+        .expect_exit(0);
     let mut settings: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
     let port = free_port();
     settings["listen"] = json!({ "address": format!("127.0.0.1:{port}"), "behind_proxy": true });
@@ -193,10 +195,10 @@ fn portal_unit_starts_and_stops() {
     let unit = Unit::read("systemd/cgs-desk.service");
     let (home, passphrase) = user();
     let (mut command, folder) = desk(&unit, home.path(), &passphrase);
-    let mut desk = Started::new(&mut command, home.path().join("log"));
-    desk.says("the team portal is available at");
+    let mut desk = UnitProcess::new(&mut command, home.path().join("log"));
+    desk.wait_for_log("the team portal is available at");
     assert!(folder.join("desk/record.jsonl").exists());
-    desk.stops(&unit);
+    desk.assert_stops(&unit);
 }
 
 /// Minimal systems have no CA certificates, and do not need any to serve the portal behind a TLS-terminating proxy.
@@ -224,19 +226,19 @@ fn node_unit_starts_and_stops() {
     let node = Node::prepare(scratch.path());
     let address = scratch.path().join("notify");
     let manager = UnixDatagram::bind(&address).unwrap();
-    manager.set_read_timeout(Some(START_WITHIN)).unwrap();
+    manager.set_read_timeout(Some(START_TIMEOUT)).unwrap();
     assert_eq!(
         (unit.get("Type"), unit.get("WorkingDirectory")),
         (Some("notify"), Some("/var/lib/cgs/%i"))
     );
     let mut command = unit.command(scratch.path(), |_| None);
     command.env("NOTIFY_SOCKET", address).current_dir(&node.directory);
-    let mut started = Started::new(&mut command, scratch.path().join("log"));
-    started.says("serving");
+    let mut started = UnitProcess::new(&mut command, scratch.path().join("log"));
+    started.wait_for_log("serving");
     let mut message = [0; 4096];
     let length = manager.recv(&mut message).unwrap();
     assert!(message[..length].starts_with(b"READY=1\n"));
-    started.stops(&unit);
+    started.assert_stops(&unit);
 }
 
 /// A failed start may succeed later, for example once an address or hardware token is available or another process has

@@ -9,7 +9,7 @@
 use std::{fs, process::Command};
 
 use crate::support::{
-    CGS, Node, Person,
+    CGS, Node, TestUser,
     clean_room::{CleanRoom, HOST_DATA, genuine},
     login, open_service,
 };
@@ -28,17 +28,17 @@ fn assert_contains_all(said: &str, parts: &[&str]) {
 #[test]
 fn wrong_key_is_explained() {
     let (_scratch, node, founder) = open_service();
-    founder.say("member keygen stranger").ended_with(0);
-    let stranger = Person::new(&founder.directory, "stranger");
+    founder.run_line("member keygen stranger").expect_exit(0);
+    let stranger = TestUser::new(&founder.directory, "stranger");
     let mixed = login("me", &node).replace("node/member0_privk.pem", "stranger_privk.pem");
-    says(
-        &stranger.say(&mixed).ended_with(1),
+    assert_contains_all(
+        &stranger.run_line(&mixed).expect_exit(1),
         &["stranger_privk.pem", "the key does not match", "node/member0_cert.pem"],
     );
     let unknown = login("me", &node).replace("node/member0", "stranger");
-    stranger.say(&unknown).ended_with(0);
-    let said = stranger.say("contract list").ended_with(4);
-    says(
+    stranger.run_line(&unknown).expect_exit(0);
+    let said = stranger.run_line("contract list").expect_exit(4);
+    assert_contains_all(
         &said,
         &[
             "Could not find matching member certificate",
@@ -46,13 +46,13 @@ fn wrong_key_is_explained() {
             "cgs proposal list",
         ],
     );
-    says(
-        &stranger.say("service refresh-shares").ended_with(4),
+    assert_contains_all(
+        &stranger.run_line("service refresh-shares").expect_exit(4),
         &["cgs member list"],
     );
     let public = login("me", &node).replace("member0_privk.pem", "member0_cert.pem");
-    says(
-        &stranger.say(&public).ended_with(1),
+    assert_contains_all(
+        &stranger.run_line(&public).expect_exit(1),
         &["member0_cert.pem is not a member's private key"],
     );
 }
@@ -64,8 +64,8 @@ fn other_service_certificate_is_explained() {
     let certificate = stranger.directory.join("node/service_cert.pem");
     fs::copy(certificate, founder.directory.join("node/other_cert.pem")).unwrap();
     let other = login("other", &node).replace("service_cert.pem", "other_cert.pem");
-    let said = founder.say(&other).ended_with(10);
-    says(
+    let said = founder.run_line(&other).expect_exit(10);
+    assert_contains_all(
         &said,
         &[
             "could not be verified as the pinned service",
@@ -81,15 +81,15 @@ fn member_cert_given_as_service_cert_is_explained() {
     let (_scratch, node, founder) = open_service();
     for profile in ["new", "me"] {
         let own = login(profile, &node).replace("service_cert.pem", "member0_cert.pem");
-        says(
-            &founder.say(&own).ended_with(2),
+        assert_contains_all(
+            &founder.run_line(&own).expect_exit(2),
             &["member0_cert.pem is your member certificate, not the service certificate"],
         );
     }
-    founder.say("member keygen ada").ended_with(0);
+    founder.run_line("member keygen ada").expect_exit(0);
     let of_ada = login("new", &node).replace("node/service_cert.pem", "ada_cert.pem");
-    says(
-        &founder.say(&of_ada).ended_with(10),
+    assert_contains_all(
+        &founder.run_line(&of_ada).expect_exit(10),
         &["ada_cert.pem does not look like a service certificate"],
     );
 }
@@ -97,7 +97,7 @@ fn member_cert_given_as_service_cert_is_explained() {
 #[test]
 fn guessed_commands_suggest_correct_command() {
     let scratch = tempfile::tempdir().unwrap();
-    let person = Person::new(scratch.path(), "profiles");
+    let person = TestUser::new(scratch.path(), "profiles");
     for (typed, tip) in [
         ("init", "`cgs node init`"),
         ("--profile ada vote --accept", "`cgs proposal vote`"),
@@ -106,10 +106,13 @@ fn guessed_commands_suggest_correct_command() {
         ("secret get trial key", "secrets are write-only"),
         ("get secret trial key", "secrets are write-only"),
     ] {
-        let said = person.say(typed).ended_with(2);
+        let said = person.run_line(typed).expect_exit(2);
         assert!(said.contains(tip) && !said.contains("similar"), "{typed}: {said}");
     }
-    says(&person.say("contrct list").ended_with(2), &["similar", "'contract'"]);
+    assert_contains_all(
+        &person.run_line("contrct list").expect_exit(2),
+        &["similar", "'contract'"],
+    );
 }
 
 #[test]
@@ -123,7 +126,7 @@ fn invalid_argument_values_exit_with_2() {
         "cgs login new --service-cert node/service_cert.pem",
         "cgs dev --secret ada/key=a --secret ada/key=b",
     ] {
-        founder.paste(line).ended_with(2);
+        founder.paste(line).expect_exit(2);
     }
 }
 
@@ -132,11 +135,11 @@ fn refusal_shows_member_names() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
     founder.write("trial.json", &json!({"purpose": "trial"}));
-    founder.ask("contract create trial --file trial.json");
-    founder.ask("contract propose trial");
-    let said = ada.say("proposal withdraw trial").ended_with(4);
-    let id = ada.ask("member show")["memberId"].as_str().unwrap().to_owned();
-    says(&said, &["member0 (", &format!("ada ({})", &id[..12])]);
+    founder.run_json("contract create trial --file trial.json");
+    founder.run_json("contract propose trial");
+    let said = ada.run_line("proposal withdraw trial").expect_exit(4);
+    let id = ada.run_json("member show")["memberId"].as_str().unwrap().to_owned();
+    assert_contains_all(&said, &["member0 (", &format!("ada ({})", &id[..12])]);
     assert!(!said.contains("m["), "{said}");
 }
 
@@ -145,17 +148,19 @@ fn saving_the_constitution_keeps_local_edits_unless_forced() {
     let (_scratch, _node, founder) = open_service();
     let file = founder.directory.join("rules.js");
     for _ in 0..2 {
-        founder.say("constitution show --to rules.js").ended_with(0);
+        founder.run_line("constitution show --to rules.js").expect_exit(0);
     }
     let current = fs::read_to_string(&file).unwrap();
     for overwrite in ["--to rules.js --force", "--file rules.js"] {
         fs::write(&file, "// edited").unwrap();
-        says(
-            &founder.say("constitution show --to rules.js").ended_with(1),
+        assert_contains_all(
+            &founder.run_line("constitution show --to rules.js").expect_exit(1),
             &["--force"],
         );
         assert_eq!(fs::read_to_string(&file).unwrap(), "// edited");
-        founder.say(&format!("constitution show {overwrite}")).ended_with(0);
+        founder
+            .run_line(&format!("constitution show {overwrite}"))
+            .expect_exit(0);
         assert_eq!(fs::read_to_string(&file).unwrap(), current);
     }
 }
@@ -164,8 +169,8 @@ fn saving_the_constitution_keeps_local_edits_unless_forced() {
 fn stopped_node_is_reported_as_unreachable() {
     let (_scratch, mut node, founder) = open_service();
     node.kill();
-    let said = founder.say("contract list").ended_with(3);
-    says(
+    let said = founder.run_line("contract list").expect_exit(3);
+    assert_contains_all(
         &said,
         &[
             &format!("{} is unreachable", node.url),
@@ -178,34 +183,34 @@ fn stopped_node_is_reported_as_unreachable() {
 fn unaccepted_contract_is_explained() {
     let (_scratch, node, founder) = open_service();
     founder.write("trial.json", &json!({"purpose": "trial"}));
-    says(
-        &founder.say("policy show trial").ended_with(0),
+    assert_contains_all(
+        &founder.run_line("policy show trial").expect_exit(0),
         &["trial has no attestation policy"],
     );
     let policy = format!("policy propose trial --host-data {HOST_DATA}");
-    says(
-        &founder.say(&policy).ended_with(4),
+    assert_contains_all(
+        &founder.run_line(&policy).expect_exit(4),
         &["ContractNotFound", "cgs contract list"],
     );
-    founder.ask("contract create trial --file trial.json");
-    says(
-        &founder.say(&policy).ended_with(1),
+    founder.run_json("contract create trial --file trial.json");
+    assert_contains_all(
+        &founder.run_line(&policy).expect_exit(1),
         &["trial is Draft", "First run: cgs contract propose trial"],
     );
-    founder.ask("contract propose trial");
+    founder.run_json("contract propose trial");
     for command in [
         policy.as_str(),
         "ca enable trial",
         "option enable logging --contract trial",
     ] {
-        let said = founder.say(command).ended_with(1);
-        says(
+        let said = founder.run_line(command).expect_exit(1);
+        assert_contains_all(
             &said,
             &["trial is Proposed", "First run: cgs contract vote trial --accept"],
         );
     }
-    says(
-        &founder.say("consent withdraw trial").ended_with(4),
+    assert_contains_all(
+        &founder.run_line("consent withdraw trial").expect_exit(4),
         &["ContractNotAccepted", "`cgs contract show trial`"],
     );
     drop(node);
@@ -215,23 +220,26 @@ fn unaccepted_contract_is_explained() {
 fn missing_policy_and_mismatched_evidence_are_explained() {
     let (_scratch, node, founder) = open_service();
     founder.write("trial.json", &json!({"purpose": "trial"}));
-    founder.ask("contract create trial --file trial.json");
+    founder.run_json("contract create trial --file trial.json");
     founder.decide("contract propose trial");
     let explain = format!(
         "policy explain trial --evidence {}",
         genuine("caci/encryption/attestation.json")
     );
-    says(
-        &founder.say(&explain).ended_with(13),
+    assert_contains_all(
+        &founder.run_line(&explain).expect_exit(13),
         &["trial has no attestation policy", "next: cgs policy propose trial"],
     );
-    assert_eq!(CleanRoom::of(&node).ask("/app/contracts/trial/secrets/x"), 400);
+    assert_eq!(
+        CleanRoom::connect(&node).request_status("/app/contracts/trial/secrets/x"),
+        400
+    );
 
     let other = "7ec5120f0f497e22b18e59ed702ed82e2732562245c9a944f54cd41db4f491af";
     founder.decide(&format!("policy propose trial --host-data {other}"));
-    let said = founder.say(&explain).ended_with(13);
+    let said = founder.run_line(&explain).expect_exit(13);
     let claim = format!("✗ x-ms-sevsnpvm-hostdata: expected \"{other}\"; found \"{HOST_DATA}\"");
-    says(&said, &["policy: NOT met", &claim]);
+    assert_contains_all(&said, &["policy: NOT met", &claim]);
 }
 
 #[test]
@@ -260,35 +268,40 @@ fn expired_token_is_explained() {
         fs::write(founder.directory.join("token.jwt"), format!("{signed}.{signature}\n")).unwrap();
     };
     write_token(client::now() - 60);
-    let ana = Person::new(&founder.directory, "ana");
+    let ana = TestUser::new(&founder.directory, "ana");
     let login = format!(
         "login ana --url {} --service-cert node/service_cert.pem --token-file token.jwt",
         node.url
     );
-    says(&ana.say(&login).ended_with(0), &["the token's user"]);
-    let said = ana.say("contract list").ended_with(4);
-    says(&said, &["after token's Expiration Time", "Get a new one", "token"]);
+    assert_contains_all(&ana.run_line(&login).expect_exit(0), &["the token's user"]);
+    let said = ana.run_line("contract list").expect_exit(4);
+    assert_contains_all(&said, &["after token's Expiration Time", "Get a new one", "token"]);
     assert!(!said.contains("activate your membership"), "{said}");
 
     write_token(client::now() + 3600);
-    says(
-        &ana.say("contract list").ended_with(4),
+    assert_contains_all(
+        &ana.run_line("contract list").expect_exit(4),
         &["CallerNotAuthorized", "cgs user invitation list"],
     );
-    says(
-        &founder.say("user identity add --invitation analyst").ended_with(1),
+    assert_contains_all(
+        &founder
+            .run_line("user identity add --invitation analyst")
+            .expect_exit(1),
         &["cgs user invitation accept analyst"],
     );
-    says(
-        &ana.say("invitation accept analyst").ended_with(0),
+    assert_contains_all(
+        &ana.run_line("invitation accept analyst").expect_exit(0),
         &["Accepted", "cgs user identity add --invitation analyst"],
     );
     founder.decide("user identity add --invitation analyst --name ana");
-    assert_eq!(founder.ask("invitation show analyst")["status"], "Finalized");
-    says(&founder.say("user identity list").ended_with(0), &["ana", "TENANT"]);
-    says(&ana.say("contract list").ended_with(0), &["no contracts found"]);
+    assert_eq!(founder.run_json("invitation show analyst")["status"], "Finalized");
+    assert_contains_all(
+        &founder.run_line("user identity list").expect_exit(0),
+        &["ana", "TENANT"],
+    );
+    assert_contains_all(&ana.run_line("contract list").expect_exit(0), &["no contracts found"]);
     founder.decide("user identity remove ana");
-    ana.say("contract list").ended_with(4);
+    ana.run_line("contract list").expect_exit(4);
 }
 
 #[test]
@@ -296,10 +309,10 @@ fn port_in_use_is_explained() {
     let scratch = tempfile::tempdir().unwrap();
     let node = Node::prepare(scratch.path());
     let taken = std::net::TcpListener::bind(node.url.trim_start_matches("https://")).unwrap();
-    let person = Person::new(&node.directory, "profiles");
-    let said = person.say("node --config node.json").ended_with(1);
+    let person = TestUser::new(&node.directory, "profiles");
+    let said = person.run_line("node --config node.json").expect_exit(1);
     let address = taken.local_addr().unwrap().to_string();
-    says(
+    assert_contains_all(
         &said,
         &[
             &format!("cannot listen on {address}"),
@@ -313,9 +326,9 @@ fn port_in_use_is_explained() {
 fn full_disk_is_explained() {
     let (_scratch, node, founder) = open_service();
     founder.write("trial.json", &json!({"purpose": "trial"}));
-    founder.ask("contract create trial --file trial.json");
-    let said = founder.say("contract show trial --file /dev/full").ended_with(1);
-    says(
+    founder.run_json("contract create trial --file trial.json");
+    let said = founder.run_line("contract show trial --file /dev/full").expect_exit(1);
+    assert_contains_all(
         &said,
         &["/dev/full", "No space left on device", "next: free some disk space"],
     );
@@ -342,6 +355,6 @@ fn node_on_full_disk_reports_cause() {
     let output = unshare(&script, scratch.path()).unwrap();
     let said = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1), "{said}");
-    says(&said, &["No space left on device", "next: free some disk space"]);
+    assert_contains_all(&said, &["No space left on device", "next: free some disk space"]);
     drop(node);
 }

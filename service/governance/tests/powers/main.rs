@@ -33,13 +33,13 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let tests: [(&str, fn()); 9] = [
-        ("the_table_is_complete", table::powers_table_is_complete),
+        ("powers_table_is_complete", table::powers_table_is_complete),
         (
-            "d32_voting_rights_match_the_table",
+            "d32_voting_rights_match_powers_table",
             walk::d32_voting_rights_match_powers_table,
         ),
         (
-            "d32_the_comparison_detects_gains",
+            "d32_comparison_detects_gained_permissions",
             permissive::d32_comparison_detects_gained_permissions,
         ),
         (
@@ -51,7 +51,7 @@ fn main() -> ExitCode {
             search::d32_all_roles_combined_cannot_extend_rights,
         ),
         (
-            "d32_no_gains_after_the_last_voting_member_left",
+            "d32_no_rights_gained_after_last_voting_member_leaves",
             search::d32_no_rights_gained_after_last_voting_member_leaves,
         ),
         (

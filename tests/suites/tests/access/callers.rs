@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use reqwest::Method;
 use serde_json::{Value, json};
-use suites::{Answer, Api, CleanRoom, Member, Result, World};
+use suites::{Api, ApiResponse, CleanRoom, Member, Result, World};
 
 use crate::access::table::CALLERS;
 
@@ -70,11 +70,17 @@ pub fn callers(world: &World) -> Result<[Caller<'_>; CALLERS]> {
 impl Caller<'_> {
     /// Sends an application request. Every caller sends the same signed body, and clean rooms also attach their
     /// evidence.
-    pub async fn send_app_request(&self, world: &World, method: Method, path: &str, said: &Value) -> Result<Answer> {
+    pub async fn send_app_request(
+        &self,
+        world: &World,
+        method: Method,
+        path: &str,
+        said: &Value,
+    ) -> Result<ApiResponse> {
         if method != Method::POST && method != Method::PUT {
             return self.api.send(method, path, "application/json", Vec::new()).await;
         }
-        let mut body = self.evidence.as_ref().unwrap_or(&world.room).asks(said)?;
+        let mut body = self.evidence.as_ref().unwrap_or(&world.room).full_request(said)?;
         let members = body.as_object_mut().ok_or("an object")?;
         if self.evidence.is_none() {
             members.remove("attestation");
@@ -94,7 +100,7 @@ impl Caller<'_> {
         proposal: Option<&str>,
         path: &str,
         said: &Value,
-    ) -> Result<Answer> {
+    ) -> Result<ApiResponse> {
         let said = said.to_string().into_bytes();
         match self.certificate {
             Some(signer) => self.api.post_signed(path, signer.sign(kind, proposal, &said)?).await,
@@ -103,7 +109,7 @@ impl Caller<'_> {
     }
     /// Sends a proposal in the request format that also carries personal data. The proposal is included only if the
     /// caller has a key to sign it.
-    pub async fn propose_privately(&self, path: &str, said: &Value) -> Result<Answer> {
+    pub async fn propose_privately(&self, path: &str, said: &Value) -> Result<ApiResponse> {
         let mut body = json!({"personalData": []});
         if let Some(signer) = self.certificate {
             let message = signer.sign("proposal", None, said.to_string().as_bytes())?;

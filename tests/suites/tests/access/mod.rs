@@ -10,12 +10,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use callers::{ANONYMOUS, Caller, callers};
 use reqwest::Method;
 use serde_json::{Value, json};
-use suites::{Answer, Result, World, action};
+use suites::{ApiResponse, Result, World, action};
 use table::{Outcome, Row, rows};
 
 #[tokio::test]
 async fn every_route_admits_exactly_callers_in_access_table() -> Result<()> {
-    sweep(&World::start("access").await?, false).await
+    check_access_table(&World::start("access").await?, false).await
 }
 
 /// Rechecks the whole access table with members-only governance enabled. A route must remain public only if its row
@@ -25,7 +25,7 @@ async fn d51_members_only_governance_closes_non_public_routes() -> Result<()> {
     let world = World::start("access-members-only").await?;
     let option = json!({"option": "members-only-governance", "status": "enabled"});
     world.pass(&[action("set_cgs_runtime_options", &option)]).await?;
-    sweep(&world, true).await
+    check_access_table(&world, true).await
 }
 
 /// Calls every route as every kind of caller, and compares the outcomes with the access table.
@@ -33,11 +33,11 @@ async fn check_access_table(world: &World, is_members_only: bool) -> Result<()> 
     let rows = rows(is_members_only)?;
     let known: BTreeSet<String> = rows.iter().map(|row| row.route.clone()).collect();
     assert_eq!(
-        served(world).await?,
+        served_routes(world).await?,
         known,
         "routes that are served, and those that have a row"
     );
-    let mut words = words(world).await?;
+    let mut words = placeholder_values(world).await?;
     let callers = callers(world)?;
     let mut wrong = Vec::new();
     let mut asked = 0;
@@ -52,7 +52,7 @@ async fn check_access_table(world: &World, is_members_only: bool) -> Result<()> 
                     .map_or("none", |member| member.id.as_str())
                     .to_owned(),
             );
-            let answer = ask(world, row, caller, &words).await?;
+            let answer = call_route(world, row, caller, &words).await?;
             let body = String::from_utf8_lossy(&answer.body);
             if is_members_only && caller.name == ANONYMOUS && body.contains(&world.consortium.first().id) {
                 wrong.push(format!(
@@ -85,13 +85,13 @@ async fn events_and_key_releases_are_streamed_live() -> Result<()> {
     let room = &world.room;
     let nobody = world.node.api(None)?;
     let user = nobody.clone().with_token(&world.token(&json!({}))?);
-    let mut events = user.follow("/app/contracts/c/events/stream").await?;
+    let mut events = user.subscribe("/app/contracts/c/events/stream").await?;
     let mut releases = world
         .member()?
-        .follow("/app/contracts/c/releases/stream?from_seqno=1")
+        .subscribe("/app/contracts/c/releases/stream?from_seqno=1")
         .await?;
     let put = async |message: &str| -> Result<String> {
-        let mut body = room.asks(&json!({"message": message}))?;
+        let mut body = room.full_request(&json!({"message": message}))?;
         body["timestamp"] = "1".into();
         let answer = nobody.put("/app/contracts/c/events", &body).await?.expect_status(204)?;
         let transaction = answer.transaction.ok_or("an event without transaction")?;
@@ -107,7 +107,7 @@ async fn events_and_key_releases_are_streamed_live() -> Result<()> {
             (format!("id: {seqno}").as_str(), &message.into())
         );
     }
-    let consent = room.asks(&json!({}))?.to_string().into();
+    let consent = room.full_request(&json!({}))?.to_string().into();
     let path = "/app/contracts/c/runtimeoptions/execution/status";
     nobody
         .send(Method::POST, path, "application/json", consent)
@@ -194,7 +194,12 @@ async fn placeholder_values(world: &World) -> Result<BTreeMap<String, String>> {
         .collect())
 }
 
-async fn call_route(world: &World, row: &Row, caller: &Caller<'_>, words: &BTreeMap<String, String>) -> Result<Answer> {
+async fn call_route(
+    world: &World,
+    row: &Row,
+    caller: &Caller<'_>,
+    words: &BTreeMap<String, String>,
+) -> Result<ApiResponse> {
     let (method, template) = row.route.split_once(' ').ok_or("a route without path")?;
     let mut path = format!("{template}{}", row.query);
     for (name, value) in &row.parameters {
@@ -209,15 +214,17 @@ async fn call_route(world: &World, row: &Row, caller: &Caller<'_>, words: &BTree
     let body = fill(&row.body, words);
     let said: Value = serde_json::from_str(&body).map_err(|why| format!("{}: {why} in {body}", row.route))?;
     let method = Method::from_bytes(method.as_bytes())?;
-    match signed_as(template) {
+    match message_type(template) {
         Some(kind) if method == Method::POST => {
             let proposal = template
                 .contains("{proposalId}")
                 .then(|| fill(&row.parameters["proposalId"], words));
-            caller.sign(kind, proposal.as_deref(), &path, &said).await
+            caller
+                .send_governance_request(kind, proposal.as_deref(), &path, &said)
+                .await
         }
         _ if template.ends_with(":createWithPersonalData") => caller.propose_privately(&path, &said).await,
-        _ => caller.ask(world, method, &path, &said).await,
+        _ => caller.send_app_request(world, method, &path, &said).await,
     }
 }
 
@@ -247,7 +254,7 @@ fn fill(text: &str, words: &BTreeMap<String, String>) -> String {
     })
 }
 
-fn outcome(answer: &Answer) -> Outcome {
+fn outcome(answer: &ApiResponse) -> Outcome {
     let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     // In error responses to pods, `type` is a URL whose last segment is the error code.
     let of_pods = body["type"].as_str().and_then(|kind| kind.rsplit('/').next());

@@ -34,7 +34,7 @@ pub fn rows(is_members_only: bool) -> Result<Vec<Row>> {
     lines()
         .filter(|line| !line.starts_with("let "))
         .map(|line| {
-            row(line, &usual, is_members_only)
+            parse_row(line, &usual, is_members_only)
                 .ok_or_else(|| format!("the table has a line that is no row: {line}").into())
         })
         .collect()

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
-use suites::{Answer, Result, repository};
+use suites::{ApiResponse, Result, repository};
 
 /// Values of the `$name` variables in the recorded exchanges, keyed by name.
 pub type ExchangeVariables = BTreeMap<String, String>;
@@ -29,10 +29,10 @@ pub struct RecordedExchanges {
 }
 
 /// Loads the recorded exchanges from `tests/data/agent-api.txt`.
-pub fn load_exchanges() -> Result<Recorded> {
+pub fn load_exchanges() -> Result<RecordedExchanges> {
     let text = std::fs::read_to_string(repository().join("tests/data/agent-api.txt"))?;
     let mut lines = text.lines().filter(|line| !line.starts_with('#'));
-    let mut recorded = Recorded {
+    let mut recorded = RecordedExchanges {
         exchanges: Vec::new(),
         commands: Vec::new(),
     };
@@ -45,7 +45,7 @@ pub fn load_exchanges() -> Result<Recorded> {
             command = Some(name.to_owned());
         } else {
             let answer = lines.next().and_then(|answer| answer.strip_prefix("    "));
-            let exchange = exchange(line, answer.ok_or("a request without an answer")?, command.clone());
+            let exchange = parse_exchange(line, answer.ok_or("a request without an answer")?, command.clone());
             recorded
                 .exchanges
                 .push(exchange.map_err(|why| format!("{line}: {why}"))?);
@@ -86,7 +86,7 @@ fn parse_exchange(request: &str, answer: &str, command: Option<String>) -> Resul
 
 impl Exchange {
     /// Compares a response with the expected status and shape, and stores newly captured variables in `words`.
-    pub fn compare(&self, answer: &Answer, words: &mut Words) -> std::result::Result<(), String> {
+    pub fn compare(&self, answer: &ApiResponse, words: &mut ExchangeVariables) -> std::result::Result<(), String> {
         let text = String::from_utf8_lossy(&answer.body);
         if answer.status != self.status {
             return Err(format!("status {}", answer.status));
@@ -103,7 +103,7 @@ impl Exchange {
 }
 
 /// Replaces each `$name` string in a JSON value with that variable's value.
-pub fn fill(value: &Value, words: &Words) -> Value {
+pub fn fill(value: &Value, words: &ExchangeVariables) -> Value {
     let text = |text: &str| {
         text.strip_prefix('$')
             .and_then(|name| words.get(name))
@@ -123,7 +123,7 @@ pub fn fill(value: &Value, words: &Words) -> Value {
 }
 
 /// Replaces each `$name` segment in a path with that variable's value.
-pub fn fill_path(path: &str, words: &Words) -> String {
+pub fn fill_path(path: &str, words: &ExchangeVariables) -> String {
     let segment = |segment: &str| {
         let word = segment.strip_prefix('$').and_then(|name| words.get(name));
         word.map_or(segment, String::as_str).to_owned()
@@ -134,11 +134,11 @@ pub fn fill_path(path: &str, words: &Words) -> String {
 /// A mismatch in a response body: its JSON path and a description.
 type Difference = (String, String);
 
-fn compare(shape: &Value, found: &Value, words: &mut Words) -> std::result::Result<(), Difference> {
+fn compare(shape: &Value, found: &Value, words: &mut ExchangeVariables) -> std::result::Result<(), Difference> {
     let differs = || Err((String::new(), format!("{found} instead of {shape}")));
     match (shape, found) {
         (Value::String(shape), _) => {
-            if is_like(shape, found, words) {
+            if matches_shape(shape, found, words) {
                 return Ok(());
             }
             let known = shape.strip_prefix('$').and_then(|name| words.get(name));
@@ -163,7 +163,7 @@ fn compare(shape: &Value, found: &Value, words: &mut Words) -> std::result::Resu
 fn compare_members(
     shapes: &Map<String, Value>,
     members: &Map<String, Value>,
-    words: &mut Words,
+    words: &mut ExchangeVariables,
 ) -> std::result::Result<(), Difference> {
     for (name, shape) in shapes {
         let required = name.strip_suffix('?');
@@ -185,7 +185,7 @@ fn compare_members(
     }
 }
 
-fn matches_shape(shape: &str, found: &Value, words: &mut Words) -> bool {
+fn matches_shape(shape: &str, found: &Value, words: &mut ExchangeVariables) -> bool {
     match (shape, found) {
         ("any", _) | ("text", Value::String(_)) | ("number", Value::Number(_)) => true,
         (_, Value::String(found)) => match (shape.strip_prefix('='), shape.strip_prefix('$')) {

@@ -5,8 +5,8 @@ mod exchanges;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
-use crate::sidecar::near::Near;
-use exchanges::{Exchange, Words, fill, fill_path, recorded};
+use crate::sidecar::near::MockJsonServer;
+use exchanges::{Exchange, ExchangeVariables, fill, fill_path, load_exchanges};
 use serde_json::json;
 use suites::{Agent, Member, Result, World, action, cgs_binary, repository, run};
 
@@ -14,7 +14,7 @@ use suites::{Agent, Member, Result, World, action, cgs_binary, repository, run};
 struct Agents {
     agents: BTreeMap<&'static str, Agent>,
     /// The mock token providers, held so that they run for as long as the agents do.
-    _issuers: Vec<Near>,
+    _issuers: Vec<MockJsonServer>,
 }
 
 impl Agents {
@@ -29,7 +29,7 @@ impl Agents {
         let eva = json!({"oid": "eva", "sub": "s5", "tid": "t5", "preferred_username": "eva@example.com"});
         let mut issuers = Vec::new();
         for (name, claims) in [("uma", json!({})), ("eva", eva)] {
-            let issuer = Near::answering(&json!({"accessToken": world.token(&claims)?})).await?;
+            let issuer = MockJsonServer::responding_with(&json!({"accessToken": world.token(&claims)?})).await?;
             let endpoint = format!("http://127.0.0.1:{}/token", issuer.port);
             let agent = Agent::start(&directory(name), &[], &[("LOCAL_IDP_ENDPOINT", &endpoint)])?;
             agent.configure_user(&world.node)?;
@@ -44,7 +44,7 @@ impl Agents {
 }
 
 /// Returns the initial values of the variables that the recorded exchanges use.
-fn initial_variables(world: &World) -> Result<Words> {
+fn initial_variables(world: &World) -> Result<ExchangeVariables> {
     let members = ["ana", "ben", "cem"]
         .into_iter()
         .zip(world.consortium.members.iter().map(|member| member.id.clone()));
@@ -54,7 +54,7 @@ fn initial_variables(world: &World) -> Result<Words> {
         ("newcomer", Member::create(&keys, "newcomer")?.certificate_file),
         ("privatekey", world.consortium.first().key_file.clone()),
     ];
-    let mut words: Words = members.map(|(name, id)| (name.to_owned(), id)).collect();
+    let mut words: ExchangeVariables = members.map(|(name, id)| (name.to_owned(), id)).collect();
     words.insert("service".to_owned(), world.node.url());
     for (name, file) in files {
         words.insert(name.to_owned(), std::fs::read_to_string(file)?);
@@ -66,7 +66,7 @@ fn initial_variables(world: &World) -> Result<Words> {
 async fn agent_responses_match_cgs_client() -> Result<()> {
     let world = World::start("agent").await?;
     for event in ["", "?id=e1&scope=sc"] {
-        let mut body = world.room.asks(&json!({"message": event}))?;
+        let mut body = world.room.full_request(&json!({"message": event}))?;
         body["timestamp"] = "1".into();
         world
             .node
@@ -80,9 +80,9 @@ async fn agent_responses_match_cgs_client() -> Result<()> {
         .pass(&[action("remove_member", &json!({"member_id": world.invited.id}))])
         .await?;
     let agents = Agents::start(&world).await?;
-    let mut words = words(&world)?;
+    let mut words = initial_variables(&world)?;
     let mut wrong = Vec::new();
-    for exchange in &recorded()?.exchanges {
+    for exchange in &load_exchanges()?.exchanges {
         let Exchange {
             caller, method, path, ..
         } = exchange;
@@ -132,7 +132,7 @@ fn table() -> Result<Vec<Row>> {
         .skip(1)
         .take_while(|line| line.starts_with('|'))
         .filter_map(|line| {
-            let cells: Vec<_> = line.strip_prefix("| ")?.split('|').map(quoted).collect();
+            let cells: Vec<_> = line.strip_prefix("| ")?.split('|').map(code_spans).collect();
             let [command, replacements, routes, ..] = cells.as_slice() else {
                 return None;
             };
@@ -169,7 +169,7 @@ fn matches_route(exchange: &Exchange, route: &str) -> bool {
 
 #[test]
 fn docs_map_every_azure_command_to_existing_routes_and_commands() -> Result<()> {
-    let recorded = recorded()?;
+    let recorded = load_exchanges()?;
     let table = table()?;
     let known: BTreeSet<_> = recorded.commands.iter().collect();
     let documented: BTreeSet<_> = table.iter().map(|row| &row.command).collect();
@@ -179,7 +179,7 @@ fn docs_map_every_azure_command_to_existing_routes_and_commands() -> Result<()> 
         "az cleanroom governance has 78 commands"
     );
     assert_eq!(documented, known);
-    let reference = run(Command::new(cgs_binary()).args(["reference", "commands"]))?.succeeded("cgs reference")?;
+    let reference = run(Command::new(cgs_binary()).args(["reference", "commands"]))?.expect_success("cgs reference")?;
     let titles = reference
         .lines()
         .filter_map(|line| line.trim_start_matches('#').strip_prefix(" cgs "));
@@ -191,12 +191,12 @@ fn docs_map_every_azure_command_to_existing_routes_and_commands() -> Result<()> 
             .filter(|sent| sent.command.as_ref() == Some(&row.command))
             .collect();
         for exchange in &sent {
-            let has_route = row.routes.iter().any(|route| is_for(exchange, route));
+            let has_route = row.routes.iter().any(|route| matches_route(exchange, route));
             assert!(has_route, "{}: {} {}", row.command, exchange.method, exchange.path);
         }
         for route in &row.routes {
             assert!(
-                sent.iter().any(|exchange| is_for(exchange, route)),
+                sent.iter().any(|exchange| matches_route(exchange, route)),
                 "{} does not use {route}",
                 row.command
             );

@@ -7,8 +7,8 @@ use mail_server::MailServer;
 use serde_json::{Value, json};
 use suites::{Result, action, copy_directory};
 
-use super::{Stage, propose, refusal, text_of, until};
-use crate::sidecar::near::Near;
+use super::{AgentFixture, body_text, error_code, propose, wait_until};
+use crate::sidecar::near::MockJsonServer;
 
 /// Starts a mail server without TLS, and returns its port.
 async fn serve_mail(server: MailServer) -> Result<u16> {
@@ -17,7 +17,7 @@ async fn serve_mail(server: MailServer) -> Result<u16> {
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             // Ignore errors from clients that disconnect early.
-            let _ = server.speak(stream, false, true).await;
+            let _ = server.run_session(stream, false, true).await;
         }
     });
     Ok(port)
@@ -25,8 +25,8 @@ async fn serve_mail(server: MailServer) -> Result<u16> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pending_items_are_notified_once() -> Result<()> {
-    let stage = Stage::set("agent-watch").await?;
-    let webhook = Near::answering(&json!({})).await?;
+    let stage = AgentFixture::start("agent-watch").await?;
+    let webhook = MockJsonServer::responding_with(&json!({})).await?;
     let url = format!("http://127.0.0.1:{}/inbox", webhook.port);
     let post = MailServer::default();
     post.state().gone.insert("lou@ada.example".into());
@@ -39,7 +39,7 @@ async fn pending_items_are_notified_once() -> Result<()> {
     std::fs::write(&settings, reminders.to_string())?;
     let settings = settings.display().to_string();
     let arguments = ["--webhook", &url, "--reminders", &settings, "--watch-interval", "1"];
-    let agent = stage.agent_of_member(&arguments)?;
+    let agent = stage.member_agent(&arguments)?;
     let actions = [action("enable_signing", &json!({"kid": "k"}))];
     let proposed = stage
         .consortium
@@ -48,8 +48,8 @@ async fn pending_items_are_notified_once() -> Result<()> {
         .json()?;
     let told = stage.directory.join("agent/profiles/.agent/reminders.json");
     let is_told = || Ok(std::fs::read_to_string(&told).is_ok_and(|told| told.contains("lea@ada.example")));
-    until("a mail", is_told).await?;
-    let message = &webhook.asked()[0];
+    wait_until("a mail", is_told).await?;
+    let message = &webhook.received_bodies()[0];
     assert_eq!(
         (&message["memberId"], &message["service"]),
         (&json!(stage.consortium.first().id), &json!(stage.node.url()))
@@ -79,7 +79,7 @@ async fn pending_items_are_notified_once() -> Result<()> {
         "{}",
         mail.text
     );
-    let page = text_of(&agent.ask("GET", "/ui", None)?.expect_status(200)?);
+    let page = body_text(&agent.ask("GET", "/ui", None)?.expect_status(200)?);
     assert!(page.contains("respond by <time"), "{page}");
 
     // Another member's draft is reported as news, because there is nothing to sign yet.
@@ -87,8 +87,8 @@ async fn pending_items_are_notified_once() -> Result<()> {
     let draft = json!({"data": "1. Purpose", "terms": {"parties": [first.id, second.id]}});
     let author = stage.node.api(Some(second))?;
     author.put("/app/contracts/study", &draft).await?.expect_status(200)?;
-    until("news", || Ok(webhook.asked().len() == 2)).await?;
-    let news = &webhook.asked()[1];
+    wait_until("news", || Ok(webhook.received_bodies().len() == 2)).await?;
+    let news = &webhook.received_bodies()[1];
     assert_eq!(
         (&news["items"], &news["news"][0]["contract"]),
         (&json!([]), &json!("study")),
@@ -97,16 +97,16 @@ async fn pending_items_are_notified_once() -> Result<()> {
 
     drop(agent);
     let agent = stage.agent(&arguments, &[])?;
-    let metrics = || Ok::<_, suites::Failure>(text_of(&agent.ask("GET", "/metrics", None)?));
+    let metrics = || Ok::<_, suites::Failure>(body_text(&agent.ask("GET", "/metrics", None)?));
     // The restarted agent retries the nonexistent email address. Once that has failed, any duplicate notification to
     // the other recipients would already have been sent.
-    until("a check", || {
+    wait_until("a check", || {
         Ok(metrics()?.contains("cgs_agent_mails_total{outcome=\"failed\"} 1"))
     })
     .await?;
     // The email with the news was held back by the minimum interval between emails, which the restart resets.
-    until("a second mail", || Ok(post.state().mails.len() == 2)).await?;
-    assert_eq!((webhook.asked().len(), post.state().mails.len()), (2, 2));
+    wait_until("a second mail", || Ok(post.state().mails.len() == 2)).await?;
+    assert_eq!((webhook.received_bodies().len(), post.state().mails.len()), (2, 2));
     assert!(metrics()?.contains("cgs_agent_service_up 1"), "{}", metrics()?);
     assert!(metrics()?.contains("cgs_agent_inbox_items 1"), "{}", metrics()?);
     assert!(!metrics()?.contains(stage.consortium.first().id.as_str()));
@@ -115,17 +115,17 @@ async fn pending_items_are_notified_once() -> Result<()> {
 
 #[tokio::test]
 async fn rolled_back_service_is_reported_and_not_used() -> Result<()> {
-    let mut stage = Stage::set("agent-rollback").await?;
+    let mut stage = AgentFixture::start("agent-rollback").await?;
     let saved = stage.directory.join("saved");
     stage.node.stop().await?;
     copy_directory(stage.node.directory(), &saved)?;
     stage.node.start().await?;
-    let agent = stage.agent_of_member(&["--watch-interval", "1"])?;
+    let agent = stage.member_agent(&["--watch-interval", "1"])?;
     propose(&agent)?.expect_status(200)?;
     let warning =
         || Ok::<_, suites::Failure>(agent.ask("GET", "/ready", None)?.expect_status(200)?.json()?["warning"].clone());
-    until("a check", || {
-        Ok(text_of(&agent.ask("GET", "/metrics", None)?).contains("cgs_agent_service_up 1"))
+    wait_until("a check", || {
+        Ok(body_text(&agent.ask("GET", "/metrics", None)?).contains("cgs_agent_service_up 1"))
     })
     .await?;
     assert_eq!(warning()?, Value::Null);
@@ -134,8 +134,8 @@ async fn rolled_back_service_is_reported_and_not_used() -> Result<()> {
     std::fs::remove_dir_all(stage.node.directory())?;
     copy_directory(&saved, stage.node.directory())?;
     stage.node.start().await?;
-    assert_eq!(refusal(propose(&agent)?, 502)?, "ServiceRolledBack");
-    until("a warning", || {
+    assert_eq!(error_code(propose(&agent)?, 502)?, "ServiceRolledBack");
+    wait_until("a warning", || {
         Ok(warning()?.as_str().is_some_and(|text| text.contains("rolled back")))
     })
     .await?;

@@ -8,7 +8,7 @@ use ledger::merkle::Tree;
 use ledger::signature::{NodeSignature, write_set};
 use serde_json::Value;
 use suites::chunks::{self, Entry};
-use suites::forge::{Tables, entry_with, write_like};
+use suites::forge::{Tables, entry_with, write_with_same_chunks};
 use suites::{Node, Result};
 
 const SIGNATURES_TABLE: &str = "public:ccf.internal.signatures";
@@ -20,7 +20,7 @@ pub struct LedgerSigningKeys {
     node: SigningKey,
 }
 
-impl Keys {
+impl LedgerSigningKeys {
     /// Reads the keys from the disk of a node that runs without a TEE.
     pub fn steal(node: &Node) -> Result<Self> {
         let state = node.directory().join("ledger.state");
@@ -43,7 +43,7 @@ pub type Forge<'a> = &'a dyn Fn(&mut Tables, &mut Option<[u8; 32]>) -> Option<()
 /// Copies a ledger, applying `forge` to the first transaction that it can modify and recomputing every later Merkle
 /// root. If `keys` is given, the signatures are recomputed too. Returns the sequence number of the modified
 /// transaction.
-pub fn rewrite(original: &Path, copy: &Path, keys: Option<&Keys>, forge: Forge<'_>) -> Result<u64> {
+pub fn rewrite(original: &Path, copy: &Path, keys: Option<&LedgerSigningKeys>, forge: Forge<'_>) -> Result<u64> {
     let mut tree = Tree::new();
     let mut flushed = 0;
     let mut forged = None;
@@ -52,7 +52,7 @@ pub fn rewrite(original: &Path, copy: &Path, keys: Option<&Keys>, forge: Forge<'
         let mut tables = entry.public_tables()?;
         let mut claims = None;
         let mut bytes = entry.bytes.clone();
-        if tables.contains_key(SIGNATURES) {
+        if tables.contains_key(SIGNATURES_TABLE) {
             if forged.is_some() {
                 sign_again(&entry, &mut tables, &tree, flushed, keys)?;
                 bytes = entry_with(&entry, &tables, None);
@@ -65,7 +65,7 @@ pub fn rewrite(original: &Path, copy: &Path, keys: Option<&Keys>, forge: Forge<'
         tree.append(leaf(&bytes, &entry, claims));
         written.push(bytes);
     }
-    write_like(original, copy, &written)?;
+    write_with_same_chunks(original, copy, &written)?;
     forged.ok_or_else(|| "there was nothing to forge".into())
 }
 
@@ -74,15 +74,21 @@ fn leaf(bytes: &[u8], entry: &Entry, claims: Option<[u8; 32]>) -> Digest {
     sha256_parts(&[&sha256(bytes), &digest(41), &claims.unwrap_or_else(|| digest(9))])
 }
 
-fn sign_again(entry: &Entry, tables: &mut Tables, tree: &Tree, flushed: u64, keys: Option<&Keys>) -> Result<()> {
+fn sign_again(
+    entry: &Entry,
+    tables: &mut Tables,
+    tree: &Tree,
+    flushed: u64,
+    keys: Option<&LedgerSigningKeys>,
+) -> Result<()> {
     let tx_id = TxId::new(entry.view.into(), entry.seqno);
     let value = |tables: &Tables, table: &str| tables[table][UNIT_KEY.as_slice()].clone().unwrap_or_default();
-    let mut signature = NodeSignature::from_json(&value(tables, SIGNATURES))?;
+    let mut signature = NodeSignature::from_json(&value(tables, SIGNATURES_TABLE))?;
     let Some(keys) = keys else {
         // Without the keys, update the Merkle root and tree, and leave the signature values unchanged.
         signature.root = hex::encode(tree.root());
-        put(tables, SIGNATURES, signature.to_json()?);
-        put(tables, TREE, tree.serialise(flushed, entry.seqno)?);
+        put(tables, SIGNATURES_TABLE, signature.to_json()?);
+        put(tables, TREE_TABLE, tree.serialise(flushed, entry.seqno)?);
         return Ok(());
     };
     let certificate = signature.cert.unwrap_or_default();

@@ -7,7 +7,7 @@ use suites::forge::Tables;
 use suites::{Node, Result};
 
 use crate::audit::audit;
-use crate::audit::forger::{Forge, Keys, rewrite};
+use crate::audit::forger::{Forge, LedgerSigningKeys, rewrite};
 
 const ACKS: &str = "public:ccf.gov.members.acks";
 const CONSTITUTION: &str = "public:ccf.gov.constitution";
@@ -18,23 +18,27 @@ const RELEASES: &str = "public:cgs.releases";
 /// Forgeries that the audit must detect at the forged transaction. Each entry is a name, the modification, and text
 /// that the first reported contradiction must contain.
 const LOCATABLE_FORGERIES: [(&str, Forge<'static>, &str); 7] = [
-    ("a vote", &a_vote, "final_votes"),
-    ("a ballot", &a_ballot, "ballots"),
-    ("a state digest", &a_state_digest, "state digest"),
+    ("a vote", &forge_vote, "final_votes"),
+    ("a ballot", &forge_ballot, "ballots"),
+    ("a state digest", &forge_state_digest, "state digest"),
     (
         "rules that nobody voted, beside a state digest",
-        &rules_beside_a_digest,
+        &inject_constitution,
         CONSTITUTION,
     ),
-    ("what the constitution decided", &a_state, "state of proposal"),
-    ("the constitution that was voted", &the_constitution, CONSTITUTION),
-    ("a release", &a_release, "key release record"),
+    (
+        "what the constitution decided",
+        &forge_proposal_state,
+        "state of proposal",
+    ),
+    ("the constitution that was voted", &forge_constitution, CONSTITUTION),
+    ("a release", &forge_release, "key release record"),
 ];
 
 /// Applies each forgery both with and without the service's keys, and checks that the audit report locates it.
 pub fn assert_audit_locates_all(node: &Node, copies: &Path) -> Result<()> {
-    let keys = Keys::steal(node)?;
-    for (number, (name, forge, says)) in AT_THE_PLACE.iter().enumerate() {
+    let keys = LedgerSigningKeys::steal(node)?;
+    for (number, (name, forge, says)) in LOCATABLE_FORGERIES.iter().enumerate() {
         for (who, keys) in [("nobody", None), ("service", Some(&keys))] {
             let copy = copies.join(format!("{number}-{who}"));
             let (seqno, first) = first_contradiction(node, &copy, keys, *forge)?;
@@ -47,7 +51,7 @@ pub fn assert_audit_locates_all(node: &Node, copies: &Path) -> Result<()> {
         }
     }
     // If an event is forged without the keys, the next ledger signature exposes it.
-    let (seqno, first) = first_contradiction(node, &copies.join("event"), None, &an_event)?;
+    let (seqno, first) = first_contradiction(node, &copies.join("event"), None, &forge_event)?;
     assert!(
         first["what"]
             .as_str()
@@ -62,7 +66,10 @@ pub fn assert_audit_locates_all(node: &Node, copies: &Path) -> Result<()> {
         "{first}"
     );
     // If a forgery is self-consistent and signed with the service's keys, later member signatures expose it.
-    for (name, forge) in [("event", &an_event as Forge<'_>), ("release", &a_release_that_fits)] {
+    for (name, forge) in [
+        ("event", &forge_event as Forge<'_>),
+        ("release", &forge_release_and_claims_digest),
+    ] {
         let (seqno, first) = first_contradiction(node, &copies.join(format!("{name}-fits")), Some(&keys), forge)?;
         println!("{name} that fits, forged at {seqno}: {first}");
         assert!(
@@ -77,7 +84,12 @@ pub fn assert_audit_locates_all(node: &Node, copies: &Path) -> Result<()> {
     Ok(())
 }
 
-fn first_contradiction(node: &Node, copy: &Path, keys: Option<&Keys>, forge: Forge<'_>) -> Result<(u64, Value)> {
+fn first_contradiction(
+    node: &Node,
+    copy: &Path,
+    keys: Option<&LedgerSigningKeys>,
+    forge: Forge<'_>,
+) -> Result<(u64, Value)> {
     let seqno = rewrite(&node.ledger(), copy, keys, forge)?;
     let (finished, report) = audit(copy, &node.service_certificate(), &copy.with_extension("json"))?;
     assert_eq!(finished.code, 15, "{finished:?}");
@@ -166,7 +178,7 @@ fn forge_release(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
 }
 
 fn forge_release_and_claims_digest(tables: &mut Tables, claims: &mut Option<[u8; 32]>) -> Option<()> {
-    a_release(tables, claims)?;
+    forge_release(tables, claims)?;
     let record = tables[RELEASES].values().next()?.as_ref()?;
     *claims = Some(crypto::sha256(record));
     Some(())

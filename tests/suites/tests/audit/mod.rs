@@ -5,7 +5,9 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use suites::chunks;
-use suites::{Api, Consortium, Finished, KeyFolder, Member, Node, Result, Settings, action, audit_report, scratch};
+use suites::{
+    Api, Consortium, KeyFolder, Member, Node, ProgramOutput, Result, Settings, action, audit_report, scratch,
+};
 
 pub mod forger;
 mod forgeries;
@@ -17,7 +19,7 @@ use room::CleanRoom;
 const TEXT: &str = "Ada & Birch compute <b>sums</b>.\n<script>alert(1)</script>\n</pre><img src=x onerror=alert(2)>";
 
 /// Audits the contract `trial`, and returns the command's output and the JSON report.
-fn audit(ledger: &Path, certificate: &Path, file: &Path) -> Result<(Finished, Value)> {
+fn audit(ledger: &Path, certificate: &Path, file: &Path) -> Result<(ProgramOutput, Value)> {
     let name = file.display().to_string();
     let finished = audit_report(ledger, certificate, &["--contract", "trial", "--file", &name])?;
     let report = std::fs::read(file).map_err(|why| format!("{why}: {finished:?}"))?;
@@ -26,7 +28,7 @@ fn audit(ledger: &Path, certificate: &Path, file: &Path) -> Result<(Finished, Va
 
 /// Builds the history to audit: accepts and executes a contract, and passes several other proposals.
 async fn build_history(node: &mut Node, consortium: &Consortium, newcomer: &Member) -> Result<()> {
-    consortium.bring_to_life(node).await?;
+    consortium.activate_and_open(node).await?;
     let anybody = node.api(None)?;
     let rules = constitution(node)?;
     consortium
@@ -38,7 +40,7 @@ async fn build_history(node: &mut Node, consortium: &Consortium, newcomer: &Memb
             )],
         )
         .await?;
-    take_in(newcomer, consortium, &anybody).await?;
+    add_operator(newcomer, consortium, &anybody).await?;
     let members: Vec<_> = consortium
         .members
         .iter()
@@ -85,7 +87,7 @@ async fn build_history(node: &mut Node, consortium: &Consortium, newcomer: &Memb
         .await?
         .expect_status(204)?;
     let others = json!({"x-ms-sevsnpvm-hostdata": ["ab".repeat(32)]});
-    room.let_in(&anybody, "trial", "key", &others)
+    room.delegate_secret(&anybody, "trial", "key", &others)
         .await?
         .expect_status(200)?;
     members[1]
@@ -125,7 +127,7 @@ async fn add_operator(newcomer: &Member, consortium: &Consortium, anybody: &Api)
 async fn audit_reports_contract_and_locates_forgeries() -> Result<()> {
     let directory = scratch("audit")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
-    let consortium = Consortium::of(&keys)?;
+    let consortium = Consortium::from_keys(&keys)?;
     let settings = Settings {
         chunk_size: "100KB".into(),
         ..Settings::on_free_port()?
@@ -133,17 +135,17 @@ async fn audit_reports_contract_and_locates_forgeries() -> Result<()> {
     let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
     node.start().await?;
     let newcomers = KeyFolder::generate(&directory.join("newcomers"))?.members()?;
-    live(&mut node, &consortium, &newcomers[0]).await?;
+    build_history(&mut node, &consortium, &newcomers[0]).await?;
     let ledger = node.ledger();
     let certificate = node.service_certificate();
     // The audit also works while the node is running.
     let (finished, report) = audit(&ledger, &certificate, &directory.join("report.json"))?;
     assert_eq!(finished.code, 0, "{finished:?}");
     node.kill()?;
-    tells(&report, &consortium);
-    page_is_safe(&ledger, &certificate, &directory.join("report.html"))?;
-    asks_for_what_there_is(&ledger, &certificate, &consortium.first().certificate_file)?;
-    forgeries::are_named(&node, &directory.join("forged"))
+    assert_report_contents(&report, &consortium);
+    assert_html_report_is_safe(&ledger, &certificate, &directory.join("report.html"))?;
+    assert_unknown_inputs_are_rejected(&ledger, &certificate, &consortium.first().certificate_file)?;
+    forgeries::assert_audit_locates_all(&node, &directory.join("forged"))
 }
 
 /// Returns the initial constitution of the service.

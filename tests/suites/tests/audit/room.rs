@@ -3,7 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::RsaKey;
 use serde_json::{Value, json};
-use suites::{Answer, Api, Result, action, evidence};
+use suites::{Api, ApiResponse, Result, action, evidence};
 
 pub struct CleanRoom {
     attestation: Value,
@@ -48,7 +48,7 @@ impl CleanRoom {
     }
 
     /// Sends a POST request with the clean room's evidence.
-    pub async fn ask(&self, api: &Api, path: &str) -> Result<Answer> {
+    pub async fn ask(&self, api: &Api, path: &str) -> Result<ApiResponse> {
         api.send(
             reqwest::Method::POST,
             path,
@@ -70,14 +70,20 @@ impl CleanRoom {
     }
 
     /// Delegates access to a secret to clean rooms that have the given claims.
-    pub async fn delegate_secret(&self, api: &Api, contract: &str, secret: &str, claims: &Value) -> Result<Answer> {
+    pub async fn delegate_secret(
+        &self,
+        api: &Api,
+        contract: &str,
+        secret: &str,
+        claims: &Value,
+    ) -> Result<ApiResponse> {
         let path = format!("/app/contracts/{contract}/cleanroompolicy/delegates/secrets/{secret}");
         api.put(&path, &self.signed_body(&json!({"type": "add", "claims": claims}))?)
             .await
     }
 
     /// Signs an event and submits it to the service.
-    pub async fn report(&self, api: &Api, contract: &str, data: &Value) -> Result<Answer> {
+    pub async fn report(&self, api: &Api, contract: &str, data: &Value) -> Result<ApiResponse> {
         let mut body = self.signed_body(data)?;
         body["timestamp"] = "1796000000000".into();
         api.put(&format!("/app/contracts/{contract}/events"), &body).await

@@ -86,7 +86,7 @@ async fn node_runs_ballot_scripts_and_reports_its_own_digest() -> Result<()> {
 
     let profiles = directory.join("profiles");
     node.log_in(&profiles, "first", consortium.first(), &[])?
-        .succeeded("cgs login")?;
+        .expect_success("cgs login")?;
     let digest = hex::encode(crypto::sha256_of(std::fs::File::open(node_binary())?)?);
     let verify = [
         "service",
@@ -96,6 +96,6 @@ async fn node_runs_ballot_scripts_and_reports_its_own_digest() -> Result<()> {
         "--expect-build",
         &digest,
     ];
-    suites::cgs(&profiles, &verify)?.succeeded("cgs service verify")?;
+    suites::cgs(&profiles, &verify)?.expect_success("cgs service verify")?;
     Ok(())
 }

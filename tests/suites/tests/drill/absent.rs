@@ -3,12 +3,12 @@
 use serde_json::{Value, json};
 use suites::{API_VERSION, Node, Result, action, recompute, wait_until_recovered};
 
-use crate::drill::lost::{CONTRACT, Lost, SECRET, lost};
+use crate::drill::lost::{CONTRACT, LostService, SECRET, lost_service};
 
 /// Recovers the service with only the first two of its three members.
-async fn recover_without_third_member(lost: &Lost, node: &Node) -> Result<()> {
+async fn recover_without_third_member(lost: &LostService, node: &Node) -> Result<()> {
     let consortium = lost.consortium();
-    consortium.consent(node, &lost.identity).await?;
+    consortium.approve_recovery(node, &lost.identity).await?;
     let api = node.api(None)?;
     for member in [0, 1] {
         let share = consortium.share(&api, &lost.keys, member).await?;
@@ -20,10 +20,10 @@ async fn recover_without_third_member(lost: &Lost, node: &Node) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn d46_recovery_by_two_members_preserves_absent_members_say() -> Result<()> {
-    let lost = lost().await?;
+    let lost = lost_service().await?;
     let consortium = lost.consortium();
     let node = lost.start("drill-absent", &lost.ledger()).await?;
-    recover_without_the_third(lost, &node).await?;
+    recover_without_third_member(lost, &node).await?;
     let api = node.api(None)?;
 
     // The contract lists no parties, so the absent third member is also a party to it.
@@ -59,12 +59,12 @@ async fn d46_recovery_by_two_members_preserves_absent_members_say() -> Result<()
     assert_eq!(voted["proposalState"], "Accepted");
     assert_eq!(reason().await?, Value::Null);
     assert_eq!(lost.secret(&node).await?, SECRET);
-    both_audits_accept(&node)
+    assert_both_audits_pass(&node)
 }
 
 /// Signs a statement about a rollback as `member`, with the state digest in the JSON field `field`. Returns the
 /// response status.
-async fn sign_rollback_statement(lost: &Lost, node: &Node, member: usize, field: &str) -> Result<u16> {
+async fn sign_rollback_statement(lost: &LostService, node: &Node, member: usize, field: &str) -> Result<u16> {
     let (api, member) = (node.api(None)?, &lost.consortium().members[member]);
     let path = |verb: &str| format!("/gov/members/state-digests/{}:{verb}?{API_VERSION}", member.id);
     let request = member.sign("state_digest", None, b"")?;
@@ -76,15 +76,19 @@ async fn sign_rollback_statement(lost: &Lost, node: &Node, member: usize, field:
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn d57_member_accepting_rollback_must_still_confirm_consents() -> Result<()> {
-    let lost = lost().await?;
+    let lost = lost_service().await?;
     let consortium = lost.consortium();
     let node = lost.start("drill-rollback", &lost.ledger()).await?;
-    assert_eq!(state(lost, &node, 1, "rollbackAccepted").await?, 204);
-    assert_eq!(state(lost, &node, 1, "consentsConfirmed").await?, 400, "not open yet");
-    recover_without_the_third(lost, &node).await?;
+    assert_eq!(sign_rollback_statement(lost, &node, 1, "rollbackAccepted").await?, 204);
+    assert_eq!(
+        sign_rollback_statement(lost, &node, 1, "consentsConfirmed").await?,
+        400,
+        "not open yet"
+    );
+    recover_without_third_member(lost, &node).await?;
     let api = node.api(None)?;
     // The absent member accepts the rollback later.
-    assert_eq!(state(lost, &node, 2, "rollbackAccepted").await?, 204);
+    assert_eq!(sign_rollback_statement(lost, &node, 2, "rollbackAccepted").await?, 204);
 
     // Submitting a recovery share, an acknowledgement or a ballot does not confirm the member's consents.
     let option = json!({"option": "autoapprove-constitution-proposal", "status": "enabled"});
@@ -103,15 +107,18 @@ async fn d57_member_accepting_rollback_must_still_confirm_consents() -> Result<(
         let member = &consortium.members[index];
         let inbox = node.api(Some(member))?.get("/app/inbox").await?.json()?;
         assert_eq!(inbox["value"], json!([{"kind": "rollback", "id": member.id}]));
-        assert_eq!(state(lost, &node, index, "consentsConfirmed").await?, 204);
+        assert_eq!(
+            sign_rollback_statement(lost, &node, index, "consentsConfirmed").await?,
+            204
+        );
     }
     assert_eq!(lost.secret(&node).await?, SECRET);
-    both_audits_accept(&node)
+    assert_both_audits_pass(&node)
 }
 
 fn assert_both_audits_pass(node: &Node) -> Result<()> {
-    recompute(&node.ledger(), &[])?.succeeded("recompute.mjs")?;
+    recompute(&node.ledger(), &[])?.expect_success("recompute.mjs")?;
     let report = node.directory().join("report.json").display().to_string();
     let audited = suites::audit_report(&node.ledger(), &node.service_certificate(), &["--file", &report])?;
-    audited.succeeded("cgs audit report").map(drop)
+    audited.expect_success("cgs audit report").map(drop)
 }

@@ -9,14 +9,14 @@ use suites::{
     run_with_ccf, scratch,
 };
 
-use crate::drill::lost::{Lost, lost};
+use crate::drill::lost::{LostService, lost_service};
 
 /// The second recovery starts from a snapshot taken before the first recovery, and needs only a recovery owner's share.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ccf_tools_recover_service_twice_and_verify_ledger() -> Result<()> {
-    let lost = lost().await?;
+    let lost = lost_service().await?;
     let mut first = lost.start("drill-first", &lost.ledger()).await?;
-    lost.consortium().consent(&first, &lost.identity).await?;
+    lost.consortium().approve_recovery(&first, &lost.identity).await?;
     for member in [1, 2] {
         submit_with_script(
             &first,
@@ -34,10 +34,10 @@ async fn ccf_tools_recover_service_twice_and_verify_ledger() -> Result<()> {
         ..Settings::on_free_port()?
     };
     let directory = scratch("drill-second")?;
-    let mut second = Node::recovering(&directory, &first.ledger(), &first.identity()?, settings)?;
+    let mut second = Node::for_recovery(&directory, &first.ledger(), &first.identity()?, settings)?;
     copy_directory(&lost.snapshots(), &directory.join("snapshots"))?;
     second.start().await?;
-    everyone.consent(&second, &first.identity()?).await?;
+    everyone.approve_recovery(&second, &first.identity()?).await?;
     submit_with_script(&second, &everyone.members[3], &share_key)?;
     suites::wait_until_recovered(&second).await?;
     lost.check_all_except(&second, &["GET /app/contracts", "GET /gov/service/members"])
@@ -61,7 +61,7 @@ async fn ccf_tools_recover_service_twice_and_verify_ledger() -> Result<()> {
     verify(&second, &receipts)
 }
 
-async fn write(lost: &Lost, node: &Node, id: &str) -> Result<String> {
+async fn write(lost: &LostService, node: &Node, id: &str) -> Result<String> {
     let answer = lost
         .member(node)?
         .put(&format!("/app/contracts/{id}"), &json!({"data": id}))
@@ -92,14 +92,14 @@ fn submit_with_script(node: &Node, member: &Member, share_key: &Path) -> Result<
     command
         .args(["--api-version", "2024-07-01", "--cacert"])
         .arg(node.service_certificate());
-    let said = run(&mut command)?.succeeded("submit_recovery_share.sh")?;
+    let said = run(&mut command)?.expect_success("submit_recovery_share.sh")?;
     assert!(said.contains("successfully submitted"), "{said}");
     Ok(())
 }
 
 /// Adds a fourth member as a recovery owner, which can recover the service alone. Returns all members and the path of
 /// the key that decrypts the owner's share.
-async fn admit_owner(lost: &Lost, node: &Node) -> Result<(Consortium, PathBuf)> {
+async fn admit_owner(lost: &LostService, node: &Node) -> Result<(Consortium, PathBuf)> {
     let keys = KeyFolder::with_share_holders(&node.directory().join("owner"), 1)?;
     let owner = Member::create(keys.path(), "owner")?;
     let public = std::fs::read_to_string(keys.path().join("member0_enc_pubk.pem"))?;
@@ -108,7 +108,7 @@ async fn admit_owner(lost: &Lost, node: &Node) -> Result<(Consortium, PathBuf)> 
     let api = node.api(None)?;
     lost.consortium().pass(&api, &[action("set_member", &member)]).await?;
     lost.consortium().acknowledge(&api, &owner).await?;
-    let mut everyone = Consortium::of(&lost.keys)?;
+    let mut everyone = Consortium::from_keys(&lost.keys)?;
     everyone.members.push(owner);
     Ok((everyone, keys.share_key_file(0)))
 }
@@ -120,8 +120,8 @@ fn verify(node: &Node, receipts: &Path) -> Result<()> {
     let read = run_with_ccf("ledger.py", &[&ledger, chain, option, receipts, service, &certificate])?;
     let verified = run_with_ccf("receipts.py", &[receipts, service, &certificate])?;
     for finished in read.into_iter().chain(verified) {
-        finished.succeeded("CCF's package")?;
+        finished.expect_success("CCF's package")?;
     }
     read_ledger_with_ccf(&ledger)?;
-    node.verify_ledger()?.succeeded("cgs ledger verify").map(drop)
+    node.verify_ledger()?.expect_success("cgs ledger verify").map(drop)
 }

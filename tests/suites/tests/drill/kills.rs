@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use suites::{Dice, Node, Result};
+use suites::{Node, Result, SeededRng};
 
-use crate::drill::lost::{Lost, lost};
+use crate::drill::lost::{LostService, lost_service};
 
 /// Default number of kills. Set `CGS_KILLS` to override it.
 const KILLS: u64 = 6;
@@ -31,16 +31,16 @@ const STEPS: [Step; 5] = [
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn recovery_survives_kills_at_random_moments() -> Result<()> {
-    let mut dice = Dice::roll()?;
+    let mut dice = SeededRng::roll()?;
     let kills: u64 = std::env::var("CGS_KILLS").ok().map_or(Ok(KILLS), |text| text.parse())?;
-    let lost = lost().await?;
+    let lost = lost_service().await?;
     let mut node = lost.prepare("drill-kills", &lost.ledger())?;
     let mut finished = 0;
     for number in 0..kills {
         let step = *dice.pick(&STEPS);
-        let moment = dice.millis(0, LATEST);
+        let moment = dice.millis(0, MAX_KILL_DELAY_MS);
         println!("kill {number}: {moment:?} after the begin of {step:?}");
-        if has_finished(&mut node, step, moment).await? {
+        if kill_during_step(&mut node, step, moment).await? {
             // The recovery has finished, so further kills would only interrupt a normal restart. Start a new recovery.
             lost.check_all(&node).await?;
             finished += 1;
@@ -51,7 +51,7 @@ async fn recovery_survives_kills_at_random_moments() -> Result<()> {
     lost.recover(&node).await?;
     lost.check_all(&node).await?;
     node.stop().await?;
-    node.verify_ledger()?.succeeded("cgs ledger verify")?;
+    node.verify_ledger()?.expect_success("cgs ledger verify")?;
     println!("{kills} kills, {} recoveries", finished + 1);
     Ok(())
 }
@@ -59,7 +59,7 @@ async fn recovery_survives_kills_at_random_moments() -> Result<()> {
 /// Starts the node, performs the recovery steps before `last`, and kills the node during `last`. Returns `true` without
 /// killing the node if the service is already open, because a previous kill came too late.
 async fn kill_during_step(node: &mut Node, last: Step, moment: Duration) -> Result<bool> {
-    let lost = lost().await?;
+    let lost = lost_service().await?;
     if matches!(last, Step::Start) {
         node.spawn()?;
         tokio::time::sleep(moment).await;
@@ -69,9 +69,9 @@ async fn kill_during_step(node: &mut Node, last: Step, moment: Duration) -> Resu
             return Ok(true);
         }
         for step in STEPS.into_iter().skip(1).take_while(|step| (*step as u8) < last as u8) {
-            take(lost, node, step).await?;
+            perform_step(lost, node, step).await?;
         }
-        if let Ok(taken) = tokio::time::timeout(moment, take(lost, node, last)).await {
+        if let Ok(taken) = tokio::time::timeout(moment, perform_step(lost, node, last)).await {
             taken?;
         }
     }
@@ -79,7 +79,7 @@ async fn kill_during_step(node: &mut Node, last: Step, moment: Duration) -> Resu
     Ok(false)
 }
 
-async fn perform_step(lost: &Lost, node: &Node, step: Step) -> Result<()> {
+async fn perform_step(lost: &LostService, node: &Node, step: Step) -> Result<()> {
     let consortium = lost.consortium();
     let api = node.api(None)?;
     let submit = async |member: usize| {
@@ -92,7 +92,7 @@ async fn perform_step(lost: &Lost, node: &Node, step: Step) -> Result<()> {
     };
     match step {
         Step::Start => Ok(()),
-        Step::Vote => consortium.consent(node, &lost.identity).await,
+        Step::Vote => consortium.approve_recovery(node, &lost.identity).await,
         Step::FirstShare => submit(2).await,
         Step::LastShare => submit(0).await,
         Step::PrivateTables => suites::wait_until_recovered(node).await,

@@ -19,7 +19,7 @@ pub(crate) const SECRET: &str = "key of the data set";
 /// A chunk size small enough to produce several complete chunks.
 const CHUNK: &str = "60KB";
 
-static LOST: OnceCell<Lost> = OnceCell::const_new();
+static LOST: OnceCell<LostService> = OnceCell::const_new();
 
 /// The remains of a lost service: copies of its ledger, and the files held by its members and relying parties.
 pub(crate) struct LostService {
@@ -35,8 +35,8 @@ pub(crate) struct LostService {
 }
 
 /// Returns the shared lost-service fixture, building it on first use.
-pub(crate) async fn lost_service() -> Result<&'static Lost> {
-    LOST.get_or_try_init(Lost::create).await
+pub(crate) async fn lost_service() -> Result<&'static LostService> {
+    LOST.get_or_try_init(LostService::create).await
 }
 
 /// Has the members accept a contract that limits key releases, and stores a secret for it.
@@ -72,7 +72,7 @@ async fn agree_on_limits(world: &World) -> Result<()> {
         .map(drop)
 }
 
-impl Lost {
+impl LostService {
     async fn create() -> Result<Self> {
         let directory = scratch("drill-lost")?;
         let keys = KeyFolder::with_share_holders(&directory.join("keys"), 3)?;
@@ -83,11 +83,11 @@ impl Lost {
         };
         let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
         node.start().await?;
-        let mut world = World::of(node, &keys).await?;
+        let mut world = World::from_node(node, &keys).await?;
         world
             .pass(&[action("set_oidc_issuer_url", &json!({"issuer_url": ISSUER}))])
             .await?;
-        world.make_keys().await?;
+        world.generate_keys().await?;
         agree_on_limits(&world).await?;
         world
             .node
@@ -118,12 +118,12 @@ impl Lost {
             world
                 .node
                 .log_in(&profiles, "service", member, &[])?
-                .succeeded("cgs login")?;
-            cgs(&profiles, &["contract", "list"])?.succeeded("cgs contract list")?;
+                .expect_success("cgs login")?;
+            cgs(&profiles, &["contract", "list"])?.expect_success("cgs contract list")?;
         }
         let backup = directory.join("backup").display().to_string();
         let keeper = directory.join("profiles").join(&world.consortium.first().name);
-        cgs(&keeper, &["node", "backup", &backup])?.succeeded("cgs ledger backup")?;
+        cgs(&keeper, &["node", "backup", &backup])?.expect_success("cgs ledger backup")?;
         let identity = world.node.identity()?;
         world.node.kill()?;
         std::fs::remove_dir_all(world.node.directory())?;
@@ -164,7 +164,7 @@ impl Lost {
             chunk_size: CHUNK.to_owned(),
             ..Settings::on_free_port()?
         };
-        Node::recovering(&scratch(name)?, ledger, &self.identity, settings)
+        Node::for_recovery(&scratch(name)?, ledger, &self.identity, settings)
     }
 
     /// Prepares a node as [`Self::prepare`] does, and starts it.
@@ -203,9 +203,9 @@ impl Lost {
         let differences = self.state.differences(&self.member(node)?, &changed).await?;
         assert!(differences.is_empty(), "{}", differences.join("\n"));
         assert!(
-            self.state.found() >= 25,
+            self.state.success_count() >= 25,
             "only {} responses are compared",
-            self.state.found()
+            self.state.success_count()
         );
         assert_eq!(self.secret(node).await?, SECRET);
         self.check_token(node).await
@@ -254,7 +254,7 @@ impl Lost {
         command
             .arg(self.directory.join("issuer.json"))
             .args([ISSUER, "api", CONTRACT]);
-        suites::run(&mut command)?.succeeded("id_token.py").map(drop)
+        suites::run(&mut command)?.expect_success("id_token.py").map(drop)
     }
 
     /// Starts a new sidecar with the previous settings, changing only the service URL, and checks that it receives the

@@ -3,16 +3,16 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
-use suites::{Finished, Node, Result, Settings, audit_report, cgs, recompute, scratch, wait_until_recovered};
+use suites::{Node, ProgramOutput, Result, Settings, audit_report, cgs, recompute, scratch, wait_until_recovered};
 
-use crate::drill::lost::{Lost, SECRET, lost};
+use crate::drill::lost::{LostService, SECRET, lost_service};
 
 /// Each member enters the new service URL once, and then continues to work as before.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_recover_service_with_cli() -> Result<()> {
-    let lost = lost().await?;
+    let lost = lost_service().await?;
     let directory = scratch("drill-machine")?;
-    let profiles = lost.profiles(&directory)?;
+    let profiles = lost.copy_profiles(&directory)?;
     let mut node = prepare(&profiles[0], &lost.backup(), &directory.join("service"))?;
     node.start().await?;
     assert_eq!(node.status().await?, "Recovering");
@@ -24,20 +24,20 @@ async fn members_recover_service_with_cli() -> Result<()> {
         .json()?;
     assert_eq!(closed["error"]["code"], "FrontendNotOpen");
 
-    for (said, name) in at_once(&profiles, &["member", "recover", "--url", &node.url()])
+    for (said, name) in run_concurrently(&profiles, &["member", "recover", "--url", &node.url()])
         .into_iter()
         .zip(0..)
     {
-        println!("member{name}: {}", said?.succeeded("cgs member recover")?);
+        println!("member{name}: {}", said?.expect_success("cgs member recover")?);
     }
     wait_until_recovered(&node).await?;
     for profiles in &profiles {
-        let listed = cgs(profiles, &["contract", "list", "--output", "json"])?.succeeded("cgs contract list")?;
+        let listed = cgs(profiles, &["contract", "list", "--output", "json"])?.expect_success("cgs contract list")?;
         assert!(listed.contains("\"c\""), "{listed}");
     }
     lost.check_all(&node).await?;
     lost.check_sidecar(&node)?;
-    confirm(lost, &node, &profiles).await?;
+    confirm_recovery(lost, &node, &profiles).await?;
 
     let network = node.api(None)?.get("/node/network").await?.json()?;
     assert_eq!(
@@ -59,22 +59,22 @@ async fn members_recover_service_with_cli() -> Result<()> {
         name.to_string_lossy().ends_with(".recovery")
     });
     assert_eq!(unfinished.count(), 0, "files of an unfinished recovery are left");
-    node.verify_ledger()?.succeeded("cgs ledger verify").map(drop)
+    node.verify_ledger()?.expect_success("cgs ledger verify").map(drop)
 }
 
 /// Confirms the recovery as each member. Key releases after the last backup are not counted, so a contract with limits
 /// releases nothing until every party has signed.
-async fn confirm_recovery(lost: &Lost, node: &Node, profiles: &[PathBuf]) -> Result<()> {
+async fn confirm_recovery(lost: &LostService, node: &Node, profiles: &[PathBuf]) -> Result<()> {
     assert_eq!(lost.limited_secret(node).await?, "RecoveryNotConfirmed");
     for profiles in profiles {
-        cgs(profiles, &["service", "verify", "--accept", "virtual-platform"])?.succeeded("cgs service verify")?;
-        cgs(profiles, &["member", "activate"])?.succeeded("cgs member activate")?;
+        cgs(profiles, &["service", "verify", "--accept", "virtual-platform"])?.expect_success("cgs service verify")?;
+        cgs(profiles, &["member", "activate"])?.expect_success("cgs member activate")?;
     }
     assert_eq!(lost.limited_secret(node).await?, SECRET);
-    recompute(&node.ledger(), &[])?.succeeded("recompute.mjs")?;
+    recompute(&node.ledger(), &[])?.expect_success("recompute.mjs")?;
     let report = node.directory().join("report.json").display().to_string();
     let finished = audit_report(&node.ledger(), &node.service_certificate(), &["--file", &report])?;
-    finished.succeeded("cgs audit report").map(drop)
+    finished.expect_success("cgs audit report").map(drop)
 }
 
 /// Runs `cgs service recover` to write the configuration for a node with a different host name and port.
@@ -87,17 +87,17 @@ fn prepare(profiles: &Path, backup: &Path, directory: &Path) -> Result<Node> {
     let from = backup.display().to_string();
     let to = directory.display().to_string();
     let arguments = ["service", "recover", &to, "--from", &from, "--address", &address];
-    cgs(profiles, &arguments)?.succeeded("cgs service recover")?;
+    cgs(profiles, &arguments)?.expect_success("cgs service recover")?;
     let file = directory.join("node.json");
     let mut config: Value = serde_json::from_slice(&std::fs::read(&file)?)?;
     // The default admin port may be in use by another test.
     config["admin"] = json!({"bind_address": "127.0.0.1:0"});
     std::fs::write(&file, config.to_string())?;
-    Ok(Node::prepared(directory, settings))
+    Ok(Node::from_directory(directory, settings))
 }
 
 /// Runs the same command for all members concurrently, because some commands wait for the other members.
-fn run_concurrently(profiles: &[PathBuf], arguments: &[&str]) -> Vec<Result<Finished>> {
+fn run_concurrently(profiles: &[PathBuf], arguments: &[&str]) -> Vec<Result<ProgramOutput>> {
     std::thread::scope(|scope| {
         let running: Vec<_> = profiles
             .iter()
@@ -113,7 +113,7 @@ fn run_concurrently(profiles: &[PathBuf], arguments: &[&str]) -> Vec<Result<Fini
 /// A node that restarts with its recovery configuration continues the recovered service.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn recovered_service_restarts_and_accepts_writes() -> Result<()> {
-    let lost = lost().await?;
+    let lost = lost_service().await?;
     let mut node = lost.start("drill-restart", &lost.ledger()).await?;
     lost.recover(&node).await?;
     lost.check_all(&node).await?;

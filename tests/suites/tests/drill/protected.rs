@@ -16,7 +16,7 @@ const PREVIOUS_CERTIFICATE_FILE: &str = "previous_service_cert.pem";
 async fn tee_node_is_recovered_from_disk_after_reboot() -> Result<()> {
     let directory = scratch("drill-protected")?;
     let keys = KeyFolder::with_share_holders(&directory.join("keys"), 3)?;
-    let consortium = Consortium::of(&keys)?;
+    let consortium = Consortium::from_keys(&keys)?;
     let processor = Processor::start()?;
     let attestation = Some(processor.settings());
     let settings = Settings {
@@ -26,22 +26,22 @@ async fn tee_node_is_recovered_from_disk_after_reboot() -> Result<()> {
     };
     let mut node = Node::prepare(&directory.join("node"), keys.path(), settings.clone())?;
     node.start().await?;
-    node.has_logged("TEST BUILD")?;
-    consortium.bring_to_life(&node).await?;
-    let expected = Processor::expectations();
+    node.wait_for_log("TEST BUILD")?;
+    consortium.activate_and_open(&node).await?;
+    let expected = Processor::login_arguments();
     let expected = expected.each_ref().map(String::as_str);
     for member in &consortium.members {
         let profiles = directory.join(&member.name);
         node.log_in(&profiles, "service", member, &expected)?
-            .succeeded("cgs login")?;
-        cgs(&profiles, &["contract", "list"])?.succeeded("cgs contract list")?;
+            .expect_success("cgs login")?;
+        cgs(&profiles, &["contract", "list"])?.expect_success("cgs contract list")?;
     }
     let answered = write_until_killed(&mut node, &consortium).await?;
     let refused = node.start().await.err().ok_or("a protected node resumed")?.to_string();
     assert!(refused.contains("Recover"), "{refused}");
     let earlier = node.identity()?;
-    std::fs::write(node.directory().join(EARLIER), &earlier)?;
-    let recover = Some(json!({"previous_service_identity_file": EARLIER}));
+    std::fs::write(node.directory().join(PREVIOUS_CERTIFICATE_FILE), &earlier)?;
+    let recover = Some(json!({"previous_service_identity_file": PREVIOUS_CERTIFICATE_FILE}));
     let mut node = Node::prepare(node.directory(), keys.path(), Settings { recover, ..settings })?;
     node.start().await?;
     consortium.recover(&node, &keys, &earlier).await?;
@@ -56,7 +56,7 @@ async fn tee_node_is_recovered_from_disk_after_reboot() -> Result<()> {
     }
     println!("{} answered transactions, all there", answered.len());
     for member in &consortium.members {
-        let said = cgs(&directory.join(&member.name), &["contract", "list"])?.succeeded("cgs contract list")?;
+        let said = cgs(&directory.join(&member.name), &["contract", "list"])?.expect_success("cgs contract list")?;
         assert!(said.contains(&answered[0].0), "{said}");
     }
     Ok(())

@@ -4,27 +4,27 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use suites::chunks::{self, Entry};
-use suites::{Consortium, Finished, KeyFolder, Node, Result, Settings, cgs, forge, scratch};
+use suites::{Consortium, KeyFolder, Node, ProgramOutput, Result, Settings, cgs, forge, scratch};
 
-use crate::drill::lost::lost;
+use crate::drill::lost::lost_service;
 
 /// Exit code when the service's history does not extend the state that the client previously saw.
 const FORKED: i32 = 11;
 
 /// Runs `cgs member recover` to submit a member's recovery share.
-fn run_member_recover(profiles: &Path, node: &Node) -> Result<Finished> {
+fn run_member_recover(profiles: &Path, node: &Node) -> Result<ProgramOutput> {
     cgs(profiles, &["member", "recover", "--no-wait", "--url", &node.url()])
 }
 
 /// The ledger is genuine, but whoever stored it removed the last transactions. Only the members can detect this.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cli_rejects_recovery_from_truncated_ledger() -> Result<()> {
-    let lost = lost().await?;
-    let node = lost.start("drill-cut", &lost.cut_ledger()).await?;
-    for profiles in lost.profiles(node.directory())? {
+    let lost = lost_service().await?;
+    let node = lost.start("drill-cut", &lost.truncated_ledger()).await?;
+    for profiles in lost.copy_profiles(node.directory())? {
         let pin: Value = serde_json::from_slice(&std::fs::read(profiles.join("service/pin.json"))?)?;
         let missing = pin["transaction_id"].as_str().ok_or("the pin names no transaction")?;
-        let refused = help_to_recover(&profiles, &node)?;
+        let refused = run_member_recover(&profiles, &node)?;
         assert_eq!(refused.code, FORKED, "{refused:?}");
         assert!(refused.stderr.contains(missing), "{missing}: {}", refused.stderr);
     }
@@ -33,7 +33,7 @@ async fn cli_rejects_recovery_from_truncated_ledger() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn forged_ledger_is_rejected_with_its_file_name() -> Result<()> {
-    let lost = lost().await?;
+    let lost = lost_service().await?;
     let entries = chunks::read(&lost.ledger())?;
     let forged = scratch("drill-forged")?.join("forged");
     let at = entries
@@ -52,7 +52,7 @@ async fn forged_ledger_is_rejected_with_its_file_name() -> Result<()> {
             Ok(forge::entry_with(entry, &tables, None))
         })
         .collect::<Result<_>>()?;
-    forge::write_like(&lost.ledger(), &forged, &bytes)?;
+    forge::write_with_same_chunks(&lost.ledger(), &forged, &bytes)?;
     let mut node = lost.prepare("drill-forged-node", &forged)?;
     let why = node
         .start()
@@ -78,12 +78,12 @@ fn changes_members(entry: &Entry) -> bool {
 /// wrong ledger.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ledger_of_another_service_is_rejected() -> Result<()> {
-    let lost = lost().await?;
+    let lost = lost_service().await?;
     let directory = scratch("drill-other")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let mut other = Node::prepare(&directory.join("other"), keys.path(), Settings::on_free_port()?)?;
     other.start().await?;
-    Consortium::of(&keys)?.bring_to_life(&other).await?;
+    Consortium::from_keys(&keys)?.activate_and_open(&other).await?;
     other.kill()?;
     let mut node = lost.prepare("drill-other-node", &other.ledger())?;
     let why = node
@@ -101,8 +101,8 @@ async fn ledger_of_another_service_is_rejected() -> Result<()> {
     settings.recover = Some(json!({}));
     let mut node = Node::prepare(node.directory(), keys.path(), settings)?;
     node.start().await?;
-    for profiles in lost.profiles(node.directory())? {
-        let refused = help_to_recover(&profiles, &node)?;
+    for profiles in lost.copy_profiles(node.directory())? {
+        let refused = run_member_recover(&profiles, &node)?;
         assert_eq!(refused.code, FORKED, "{refused:?}");
     }
     Ok(())
@@ -110,7 +110,7 @@ async fn ledger_of_another_service_is_rejected() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn recovery_needs_enough_shares_and_reports_sender_of_wrong_share() -> Result<()> {
-    let lost = lost().await?;
+    let lost = lost_service().await?;
     let node = lost.start("drill-shares", &lost.ledger()).await?;
     let consortium = lost.consortium();
     let api = node.api(None)?;
@@ -124,7 +124,7 @@ async fn recovery_needs_enough_shares_and_reports_sender_of_wrong_share() -> Res
         .expect_status(403)?
         .json()?;
     assert_eq!(early["error"]["code"], "ServiceNotWaitingForRecoveryShares");
-    consortium.consent(&node, &lost.identity).await?;
+    consortium.approve_recovery(&node, &lost.identity).await?;
 
     let first = consortium
         .submit_share(&api, 0, &shares[0])

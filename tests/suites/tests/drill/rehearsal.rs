@@ -7,9 +7,9 @@ use std::{
 };
 
 use serde_json::Value;
-use suites::{Dice, Result, cgs, copy_directory, scratch};
+use suites::{Result, SeededRng, cgs, copy_directory, scratch};
 
-use crate::drill::lost::lost;
+use crate::drill::lost::lost_service;
 
 /// Default number of recovery drills. Set `CGS_REHEARSALS` to override it.
 const DRILL_COUNT: u64 = 3;
@@ -18,7 +18,7 @@ const DRILL_COUNT: u64 = 3;
 const NOT_AS_EXPECTED: i32 = 13;
 
 /// Truncates the ledger at a random byte, as if the last backup had been interrupted there.
-fn truncate_ledger(ledger: &Path, dice: &mut Dice) -> Result<()> {
+fn truncate_ledger(ledger: &Path, dice: &mut SeededRng) -> Result<()> {
     let mut files: Vec<(u64, PathBuf)> = Vec::new();
     for file in fs::read_dir(ledger)? {
         let file = file?.path();
@@ -57,14 +57,14 @@ fn contents(directory: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn recovery_drill_predicts_recovery_and_changes_nothing() -> Result<()> {
-    let lost = lost().await?;
-    let mut dice = Dice::roll()?;
+    let lost = lost_service().await?;
+    let mut dice = SeededRng::roll()?;
     let text = std::env::var("CGS_REHEARSALS").ok();
-    let count = text.map_or(Ok(REHEARSALS), |text| text.parse())?;
+    let count = text.map_or(Ok(DRILL_COUNT), |text| text.parse())?;
     for number in 0..count {
         let copy = scratch("drill-rehearsed")?.join("copy");
         copy_directory(&lost.ledger(), &copy)?;
-        cut(&copy, &mut dice)?;
+        truncate_ledger(&copy, &mut dice)?;
         let before = contents(&copy)?;
         let place = copy.display().to_string();
         let rehearsed = cgs(

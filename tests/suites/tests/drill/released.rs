@@ -12,7 +12,7 @@ const CHANGED: [&str; 2] = ["GET /gov/members/proposals", "GET /gov/service/join
 /// Returns the path of the archived node directory from the first software version. The path comes from `CGS_RELEASED`,
 /// and defaults to a location next to the repository.
 fn first_version_archive() -> PathBuf {
-    std::env::var_os("CGS_RELEASED").map_or_else(|| stored_by("3f34a2b"), PathBuf::from)
+    std::env::var_os("CGS_RELEASED").map_or_else(|| archive_path("3f34a2b"), PathBuf::from)
 }
 
 /// Returns the path, next to the repository, of the archived node directory from the given software version.
@@ -23,7 +23,7 @@ fn archive_path(release: &str) -> PathBuf {
 /// Unpacks an archive, and returns the directory of the node.
 fn unpack(archive: &Path, name: &str) -> Result<PathBuf> {
     let directory = scratch(name)?;
-    run(Command::new("tar").arg("xJf").arg(archive).arg("-C").arg(&directory))?.succeeded("tar")?;
+    run(Command::new("tar").arg("xJf").arg(archive).arg("-C").arg(&directory))?.expect_success("tar")?;
     Ok(directory.join("net"))
 }
 
@@ -32,9 +32,9 @@ fn unpack(archive: &Path, name: &str) -> Result<PathBuf> {
 #[ignore = "needs ../shared/testdata/compat, unexpired sample certificates"]
 async fn services_from_older_versions_start_from_disk() -> Result<()> {
     for release in ["3f34a2b", "b4d24f8"] {
-        let stored = unpack(&stored_by(release), &format!("drill-stored-{release}"))?;
+        let stored = unpack(&archive_path(release), &format!("drill-stored-{release}"))?;
         let keys = KeyFolder::existing(&stored.join("keys"));
-        let consortium = Consortium::of(&keys)?;
+        let consortium = Consortium::from_keys(&keys)?;
         let mut node = Node::prepare(&stored, keys.path(), Settings::on_free_port()?)?;
         node.start().await?;
         let api = node.api(Some(consortium.first()))?;
@@ -46,8 +46,8 @@ async fn services_from_older_versions_start_from_disk() -> Result<()> {
             .await?
             .expect_status(200)?;
         node.stop().await?;
-        node.verify_ledger()?.succeeded("cgs ledger verify")?;
-        println!("{release}: {} responses are as before", before.found());
+        node.verify_ledger()?.expect_success("cgs ledger verify")?;
+        println!("{release}: {} responses are as before", before.success_count());
     }
     Ok(())
 }
@@ -55,13 +55,13 @@ async fn services_from_older_versions_start_from_disk() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs ../shared/testdata/compat/3f34a2b.tar.xz"]
 async fn service_from_first_version_is_recovered_from_ledger() -> Result<()> {
-    let stored = unpack(&first_release(), "drill-released")?;
+    let stored = unpack(&first_version_archive(), "drill-released")?;
     let keys = KeyFolder::existing(&stored.join("keys"));
-    let mut consortium = Consortium::of(&keys)?;
+    let mut consortium = Consortium::from_keys(&keys)?;
     let earlier = std::fs::read_to_string(stored.join("service_cert.pem"))?;
     consortium.members.push(keys.member("stranger")?);
     let settings = Settings::on_free_port()?;
-    let mut node = Node::recovering(
+    let mut node = Node::for_recovery(
         &stored.with_file_name("node"),
         &stored.join("ledger"),
         &earlier,
@@ -74,6 +74,6 @@ async fn service_from_first_version_is_recovered_from_ledger() -> Result<()> {
         .differences(&node.api(Some(consortium.first()))?, &CHANGED)
         .await?;
     assert!(differences.is_empty(), "{}", differences.join("\n"));
-    println!("{} responses are as before", before.found());
+    println!("{} responses are as before", before.success_count());
     Ok(())
 }

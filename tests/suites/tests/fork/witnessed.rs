@@ -52,45 +52,48 @@ async fn request_secret(api: &Api, room: &CleanRoom, secret: &str) -> Result<Str
 async fn d31_rolled_back_service_releases_nothing_to_clean_rooms() -> Result<()> {
     let directory = scratch("witnessed")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
-    let consortium = Consortium::of(&keys)?;
+    let consortium = Consortium::from_keys(&keys)?;
     let settings = Settings {
         resume: Some("witnessed"),
         ..Settings::on_free_port()?
     };
     let mut today = Node::prepare(&directory.join("today"), keys.path(), settings)?;
     today.start().await?;
-    consortium.bring_to_life(&today).await?;
+    consortium.activate_and_open(&today).await?;
     let room = CleanRoom::genuine()?;
-    room.is_admitted(&consortium, &today, "c").await?;
+    room.admit(&consortium, &today, "c").await?;
     let api = today.api(Some(consortium.first()))?;
-    let put = api.put(SECRET, &json!({"value": "hidden"})).await?.expect_status(200)?;
+    let put = api
+        .put(SECRET_PATH, &json!({"value": "hidden"}))
+        .await?
+        .expect_status(200)?;
     let secret = put.json()?["secretId"]
         .as_str()
         .ok_or("the secret has no id")?
         .to_owned();
     let yesterday_seen = pin(&api, put.transaction).await?;
-    assert_eq!(ask(&api, &room, &secret).await?, "hidden");
+    assert_eq!(request_secret(&api, &room, &secret).await?, "hidden");
     let profiles = directory.join("profiles");
     today
         .log_in(&profiles, "here", consortium.first(), &[])?
-        .succeeded("cgs login")?;
-    cgs(&profiles, &["contract", "show", "c"])?.succeeded("cgs contract show")?;
+        .expect_success("cgs login")?;
+    cgs(&profiles, &["contract", "show", "c"])?.expect_success("cgs contract show")?;
     today.kill()?;
     copy_directory(today.directory(), &directory.join("yesterday"))?;
 
     // The genuine service restarts, and its members confirm the restart.
     today.start().await?;
     let anybody = today.api(None)?;
-    assert_eq!(ask(&anybody, &room, &secret).await?, "ServiceResuming");
-    cgs(&profiles, &["member", "witness"])?.succeeded("cgs member confirm-restart")?;
+    assert_eq!(request_secret(&anybody, &room, &secret).await?, "ServiceResuming");
+    cgs(&profiles, &["member", "witness"])?.expect_success("cgs member confirm-restart")?;
     for member in &consortium.members[1..] {
         assert!(confirm(&anybody, member, &yesterday_seen).await?, "{}", member.name);
     }
-    assert_eq!(ask(&anybody, &room, &secret).await?, "hidden");
-    cgs(&profiles, &["consent", "withdraw", "c"])?.succeeded("cgs consent withdraw")?;
-    assert_eq!(ask(&anybody, &room, &secret).await?, "ContractDisabled");
+    assert_eq!(request_secret(&anybody, &room, &secret).await?, "hidden");
+    cgs(&profiles, &["consent", "withdraw", "c"])?.expect_success("cgs consent withdraw")?;
+    assert_eq!(request_secret(&anybody, &room, &secret).await?, "ContractDisabled");
     today.stop().await?;
-    recomputed(&today)?;
+    assert_both_audits_pass(&today)?;
 
     // Two members saw none of the lost transactions, so they confirm the stale copy. The member that withdrew consent
     // refuses.
@@ -102,13 +105,13 @@ async fn d31_rolled_back_service_releases_nothing_to_clean_rooms() -> Result<()>
     for member in &consortium.members[1..] {
         assert!(confirm(&anybody, member, &yesterday_seen).await?, "{}", member.name);
     }
-    assert_eq!(ask(&anybody, &room, &secret).await?, "ServiceResuming");
+    assert_eq!(request_secret(&anybody, &room, &secret).await?, "ServiceResuming");
     let status = "/app/contracts/c/runtimeoptions/execution/status";
     anybody.post_json(status, &room.request()).await?.expect_status(503)?;
     // Restarting again does not bypass the check, and all members must sign again.
     yesterday.kill()?;
     yesterday.start().await?;
-    assert_eq!(ask(&anybody, &room, &secret).await?, "ServiceResuming");
+    assert_eq!(request_secret(&anybody, &room, &secret).await?, "ServiceResuming");
     let state = anybody.get("/node/service/resume").await?.expect_status(200)?.json()?;
     assert_eq!(state["resume"]["awaited"].as_array().map(Vec::len), Some(3), "{state}");
 
@@ -116,16 +119,17 @@ async fn d31_rolled_back_service_releases_nothing_to_clean_rooms() -> Result<()>
     for member in &consortium.members {
         sign(&anybody, member, &state["resume"]["statement"]).await?;
     }
-    assert_eq!(ask(&anybody, &room, &secret).await?, "hidden");
+    assert_eq!(request_secret(&anybody, &room, &secret).await?, "hidden");
     Ok(())
 }
 
 /// Checks that both audit implementations accept the ledger of a service whose restart was confirmed.
 fn assert_both_audits_pass(node: &Node) -> Result<()> {
-    recompute(&node.ledger(), &["--ids"])?.succeeded("recompute.mjs")?;
+    recompute(&node.ledger(), &["--ids"])?.expect_success("recompute.mjs")?;
     let file = node.directory().join("report.json");
     let name = file.display().to_string();
-    audit_report(&node.ledger(), &node.service_certificate(), &["--file", &name])?.succeeded("cgs audit report")?;
+    audit_report(&node.ledger(), &node.service_certificate(), &["--file", &name])?
+        .expect_success("cgs audit report")?;
     let report: Value = serde_json::from_slice(&std::fs::read(file)?)?;
     assert_eq!(report["agrees"], true, "{}", report["contradictions"]);
     let told = report["timeline"].to_string();

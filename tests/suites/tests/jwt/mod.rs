@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use reqwest::{Certificate, Client};
 use serde_json::{Value, json};
 use suites::{
-    API_VERSION, Api, Consortium, Group, Idp, KeyFolder, Manner, Node, Result, Settings, TokenKey, action, scratch,
+    API_VERSION, Api, Consortium, Group, Idp, IssuerBehaviour, KeyFolder, Node, Result, Settings, TokenKey, action,
+    scratch,
 };
 
 /// A timeout longer than any key refresh takes.
@@ -24,14 +25,14 @@ impl World {
     async fn start(name: &str, interval: &str) -> Result<Self> {
         let directory = scratch(name)?;
         let keys = KeyFolder::generate(&directory.join("keys"))?;
-        let consortium = Consortium::of(&keys)?;
+        let consortium = Consortium::from_keys(&keys)?;
         let settings = Settings {
             jwt_key_refresh_interval: Some(interval.to_owned()),
             ..Settings::on_free_port()?
         };
         let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
         node.start().await?;
-        consortium.bring_to_life(&node).await?;
+        consortium.activate_and_open(&node).await?;
         let api = node.api(None)?;
         Ok(Self {
             node,
@@ -73,8 +74,12 @@ impl World {
             if enough(counts) {
                 return Ok(counts);
             }
-            if asked.elapsed() > SOON {
-                return Err(format!("{what}: still {counts:?} after {SOON:?}:\n{}", self.node.log_end()).into());
+            if asked.elapsed() > REFRESH_TIMEOUT {
+                return Err(format!(
+                    "{what}: still {counts:?} after {REFRESH_TIMEOUT:?}:\n{}",
+                    self.node.log_tail()
+                )
+                .into());
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -96,12 +101,12 @@ impl World {
     }
 
     /// Lists contracts, authenticating with `token`.
-    async fn list_contracts(&self, token: &str) -> Result<Told> {
-        self.ask_at(&self.node, token).await
+    async fn list_contracts(&self, token: &str) -> Result<TokenAuthResponse> {
+        self.list_contracts_on(&self.node, token).await
     }
 
     /// Lists contracts on the given node, authenticating with `token`.
-    async fn list_contracts_on(&self, node: &Node, token: &str) -> Result<Told> {
+    async fn list_contracts_on(&self, node: &Node, token: &str) -> Result<TokenAuthResponse> {
         let trusted = Certificate::from_pem(&std::fs::read(self.node.service_certificate())?)?;
         let client = Client::builder().tls_certs_only([trusted]).build()?;
         let request = client.get(format!("{}/app/contracts", node.url())).bearer_auth(token);
@@ -111,7 +116,7 @@ impl World {
             .get("www-authenticate")
             .and_then(|value| value.to_str().ok());
         let challenge = challenge.map(str::to_owned);
-        Ok(Told {
+        Ok(TokenAuthResponse {
             status: response.status().as_u16(),
             challenge,
             body: serde_json::from_slice(&response.bytes().await?)?,
@@ -146,7 +151,10 @@ async fn fetched_keys_validate_tokens_and_responses_match_recording() -> Result<
     let stranger = TokenKey::rsa()?;
     let issuer = world.idp.issuer.clone();
     let token = key.token("one", &issuer, &claims())?;
-    assert_eq!(world.refusal(&token).await?, "JWT signing key not found for kid one");
+    assert_eq!(
+        world.rejection_reason(&token).await?,
+        "JWT signing key not found for kid one"
+    );
     world.idp.publish("one", &key);
     world.trust(&world.idp.authority).await?;
     world
@@ -161,7 +169,7 @@ async fn fetched_keys_validate_tokens_and_responses_match_recording() -> Result<
     assert_eq!(shown["keys"]["one"][0]["issuer"], issuer.as_str());
     assert_eq!(shown["keys"]["one"][0]["discoveredIssuer"], issuer.as_str());
 
-    let unknown = world.ask(&token).await?;
+    let unknown = world.list_contracts(&token).await?;
     let text = "User o1 is not authorized to invoke this endpoint.";
     assert_eq!(
         unknown.body,
@@ -170,9 +178,11 @@ async fn fetched_keys_validate_tokens_and_responses_match_recording() -> Result<
     assert_eq!(unknown.status, 403);
     let identity = json!({"id": "o1", "accountType": "microsoft", "data": {"tenantId": TENANT}});
     world.pass(&[action("set_user_identity", &identity)]).await?;
-    assert_eq!(world.ask(&token).await?.status, 200);
+    assert_eq!(world.list_contracts(&token).await?.status, 200);
 
-    let told = world.ask(&stranger.token("one", &issuer, &claims())?).await?;
+    let told = world
+        .list_contracts(&stranger.token("one", &issuer, &claims())?)
+        .await?;
     let detail = |policy: &str, message: &str| json!({"auth_policy": policy, "code": "InvalidAuthenticationInfo", "message": message});
     let expected = json!({"error": {
         "code": "InvalidAuthenticationInfo",
@@ -188,13 +198,15 @@ async fn fetched_keys_validate_tokens_and_responses_match_recording() -> Result<
         told.challenge.as_deref(),
         Some("Bearer realm=\"JWT bearer token access\", error=\"invalid_token\"")
     );
-    let expired = world.refusal(&key.token("one", &issuer, &json!({"exp": 1}))?).await?;
+    let expired = world
+        .rejection_reason(&key.token("one", &issuer, &json!({"exp": 1}))?)
+        .await?;
     assert!(
         expired.ends_with("is after token's Expiration Time (exp) claim 1"),
         "{expired}"
     );
     let other = world
-        .refusal(&key.token("one", "https://localhost/other", &claims())?)
+        .rejection_reason(&key.token("one", "https://localhost/other", &claims())?)
         .await?;
     assert_eq!(other, format!("Kid one failed issuer constraint validation {issuer}"));
     Ok(())
@@ -222,26 +234,38 @@ async fn rotation_replaces_keys_and_issuer_removal_stops_refresh() -> Result<()>
     world.idp.announce("two", &two);
     world.wait_for_refresh().await?;
     assert_eq!(world.key_ids().await?, ["one", "two"]);
-    assert_eq!(world.ask(&one.token("one", &issuer, &claims())?).await?.status, 403);
+    assert_eq!(
+        world
+            .list_contracts(&one.token("one", &issuer, &claims())?)
+            .await?
+            .status,
+        403
+    );
     world.idp.publish("two", &two);
     world.wait_for_refresh().await?;
     assert_eq!(world.key_ids().await?, ["two"]);
-    let old = world.refusal(&one.token("one", &issuer, &claims())?).await?;
+    let old = world.rejection_reason(&one.token("one", &issuer, &claims())?).await?;
     assert_eq!(old, "JWT signing key not found for kid one");
-    assert_eq!(world.ask(&two.token("two", &issuer, &claims())?).await?.status, 403);
+    assert_eq!(
+        world
+            .list_contracts(&two.token("two", &issuer, &claims())?)
+            .await?
+            .status,
+        403
+    );
 
     world
         .pass(&[action("remove_jwt_issuer", &json!({"issuer": issuer}))])
         .await?;
     assert_eq!(world.key_ids().await?, [""; 0]);
-    let gone = world.refusal(&two.token("two", &issuer, &claims())?).await?;
+    let gone = world.rejection_reason(&two.token("two", &issuer, &claims())?).await?;
     assert_eq!(gone, "JWT signing key not found for kid two");
     // Allow any refresh in progress to finish. No further refresh may start after that.
     tokio::time::sleep(Duration::from_millis(500)).await;
     let asked = world.idp.requests();
-    let counts = world.counts().await?;
+    let counts = world.refresh_counts().await?;
     tokio::time::sleep(Duration::from_millis(2500)).await;
-    assert_eq!((world.idp.requests(), world.counts().await?), (asked, counts));
+    assert_eq!((world.idp.requests(), world.refresh_counts().await?), (asked, counts));
     assert_eq!(world.key_ids().await?, [""; 0]);
     Ok(())
 }
@@ -257,7 +281,7 @@ async fn any_node_accepts_new_issuer_key_immediately() -> Result<()> {
     let world = World {
         api: node.api(None)?,
         node,
-        consortium: Consortium::of(&keys)?,
+        consortium: Consortium::from_keys(&keys)?,
         idp: Idp::start().await?,
     };
     world.idp.publish("one", &TokenKey::ec()?);
@@ -269,18 +293,22 @@ async fn any_node_accepts_new_issuer_key_immediately() -> Result<()> {
     let new = TokenKey::ec()?;
     world.idp.publish("two", &new);
     let token = new.token("two", &world.idp.issuer, &claims())?;
-    let told = world.ask_at(&backup, &token).await?;
+    let told = world.list_contracts_on(&backup, &token).await?;
     assert_eq!(told.status, 403, "{}", told.body);
-    assert_eq!(world.ask(&token).await?.status, 403);
-    assert_eq!(world.counts().await?, (2, 0));
+    assert_eq!(world.list_contracts(&token).await?.status, 403);
+    assert_eq!(world.refresh_counts().await?, (2, 0));
 
     for kid in ["invented", "by", "anybody"] {
         let token = new.token(kid, &world.idp.issuer, &claims())?;
         for node in [&backup, &world.node] {
-            assert_eq!(world.ask_at(node, &token).await?.status, 401);
+            assert_eq!(world.list_contracts_on(node, &token).await?.status, 401);
         }
     }
-    assert_eq!(world.counts().await?, (2, 0), "the issuer is asked once a minute");
+    assert_eq!(
+        world.refresh_counts().await?,
+        (2, 0),
+        "the issuer is asked once a minute"
+    );
     Ok(())
 }
 
@@ -295,31 +323,37 @@ async fn failed_refresh_keeps_existing_issuer_keys() -> Result<()> {
     let token = one.token("one", &world.idp.issuer, &claims())?;
     for (manner, reason) in [
         (
-            Manner::Redirects,
+            IssuerBehaviour::Redirects,
             "status 307 Temporary Redirect; redirects are not followed",
         ),
         (
-            Manner::PlainKeys,
+            IssuerBehaviour::PlainKeys,
             "jwks_uri in the discovery document is not an https URL",
         ),
-        (Manner::OtherIssuer, "the discovery document is for a different issuer"),
-        (Manner::Huge, "the response exceeds the limit of 1048576 bytes"),
-        (Manner::NoJson, "the response is not valid JSON"),
-        (Manner::NoKeys, "jwks.keys has no key that tokens are signed with"),
-        (Manner::NoTenant, "status 400 Bad Request"),
-        (Manner::Throttles, "status 429 Too Many Requests"),
-        (Manner::Slow, "no complete response within 5s"),
+        (
+            IssuerBehaviour::OtherIssuer,
+            "the discovery document is for a different issuer",
+        ),
+        (IssuerBehaviour::Huge, "the response exceeds the limit of 1048576 bytes"),
+        (IssuerBehaviour::NoJson, "the response is not valid JSON"),
+        (
+            IssuerBehaviour::NoKeys,
+            "jwks.keys has no key that tokens are signed with",
+        ),
+        (IssuerBehaviour::NoTenant, "status 400 Bad Request"),
+        (IssuerBehaviour::Throttles, "status 429 Too Many Requests"),
+        (IssuerBehaviour::Slow, "no complete response within 5s"),
     ] {
         // A refresh attempt has just finished, so the next attempt is about a second away.
         world.idp.publish("two", &two);
-        world.idp.behave(manner);
-        let (_, before) = world.counts().await?;
+        world.idp.set_behaviour(manner);
+        let (_, before) = world.refresh_counts().await?;
         world.wait_for_counts(reason, |(_, failures)| failures > before).await?;
         assert_eq!(world.key_ids().await?, ["one"], "{manner:?}");
-        assert_eq!(world.ask(&token).await?.status, 403, "{manner:?}");
-        world.node.has_logged(reason)?;
+        assert_eq!(world.list_contracts(&token).await?.status, 403, "{manner:?}");
+        world.node.wait_for_log(reason)?;
     }
-    world.idp.behave(Manner::Good);
+    world.idp.set_behaviour(IssuerBehaviour::Good);
     world.wait_for_refresh().await?;
     assert_eq!(world.key_ids().await?, ["two"]);
     Ok(())
@@ -338,7 +372,7 @@ async fn d32_issuer_tls_trusts_only_approved_ca() -> Result<()> {
         (successes, world.idp.requests(), world.key_ids().await?),
         (0, 0, Vec::new())
     );
-    world.node.has_logged("invalid peer certificate")?;
+    world.node.wait_for_log("invalid peer certificate")?;
 
     let bundle = json!({"name": "idp", "cert_bundle": world.idp.authority});
     world.pass(&[action("set_ca_cert_bundle", &bundle)]).await?;
@@ -347,14 +381,14 @@ async fn d32_issuer_tls_trusts_only_approved_ca() -> Result<()> {
         .await?;
     assert_eq!(world.key_ids().await?, ["one"]);
 
-    let (_, before) = world.counts().await?;
+    let (_, before) = world.refresh_counts().await?;
     world
         .pass(&[action("remove_ca_cert_bundle", &json!({"name": "idp"}))])
         .await?;
     world
         .wait_for_counts("no authority", |(_, failures)| failures > before)
         .await?;
-    world.node.has_logged("which does not exist")?;
+    world.node.wait_for_log("which does not exist")?;
     assert_eq!(world.key_ids().await?, ["one"]);
     Ok(())
 }

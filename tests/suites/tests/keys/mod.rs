@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::{Value, json};
-use suites::{Consortium, Finished, Node, Result, action, cgs_binary, open_service, run};
+use suites::{Consortium, Node, ProgramOutput, Result, action, cgs_binary, open_service, run};
 
 /// A three-member service, plus a fourth member whose key is under test.
 struct KeyFixture {
@@ -20,7 +20,7 @@ struct KeyFixture {
     environment: Vec<(&'static str, String)>,
 }
 
-impl Stage {
+impl KeyFixture {
     async fn set_up(name: &str) -> Result<Self> {
         let (directory, node, consortium) = open_service(name).await?;
         Ok(Self {
@@ -43,7 +43,7 @@ impl Stage {
     }
 
     /// Runs a `cgs` command as the member, without checking its exit code.
-    fn try_run(&self, arguments: &[&str]) -> Result<Finished> {
+    fn try_run(&self, arguments: &[&str]) -> Result<ProgramOutput> {
         let mut command = Command::new(cgs_binary());
         command
             .args(["--profile-dir", &self.path("profiles")])
@@ -53,7 +53,7 @@ impl Stage {
     }
 
     fn run(&self, arguments: &[&str]) -> Result<String> {
-        self.try_run(arguments)?.succeeded(&arguments.join(" "))
+        self.try_run(arguments)?.expect_success(&arguments.join(" "))
     }
 
     fn json(&self, arguments: &[&str]) -> Result<Value> {
@@ -127,7 +127,7 @@ impl Stage {
         }
         let said = self.json(&["proposal", "vote", id, "--accept"])?;
         assert!(said.to_string().contains("\"Accepted\""), "{said:#}");
-        self.node.verify_ledger()?.succeeded("cgs ledger verify")?;
+        self.node.verify_ledger()?.expect_success("cgs ledger verify")?;
         Ok(())
     }
 }
@@ -151,17 +151,17 @@ fn has_plain_key(directory: &Path) -> Result<bool> {
 
 #[tokio::test]
 async fn encrypted_key_file_requires_passphrase() -> Result<()> {
-    let mut stage = Stage::set("keys-passphrase").await?;
-    stage.refuse(&["member", "keygen", "ada", "--passphrase"], "CGS_PASSPHRASE_FILE")?;
+    let mut stage = KeyFixture::set_up("keys-passphrase").await?;
+    stage.expect_failure(&["member", "keygen", "ada", "--passphrase"], "CGS_PASSPHRASE_FILE")?;
     stage.set_passphrase("correct horse\n")?;
     stage.run(&["member", "keygen", "ada", "--passphrase", "--encryption-key"])?;
     stage.admit("ada_privk.pem").await?;
-    stage.take_part().await?;
+    stage.propose_and_vote().await?;
 
     stage.set_passphrase("wrong horse\n")?;
-    stage.refuse(&["proposal", "list"], "wrong passphrase")?;
+    stage.expect_failure(&["proposal", "list"], "wrong passphrase")?;
     stage.environment.clear();
-    stage.refuse(&["proposal", "list"], "protected by a passphrase")?;
+    stage.expect_failure(&["proposal", "list"], "protected by a passphrase")?;
     // Other programs cannot open the key files without the passphrase either.
     for file in ["ada_privk.pem", "ada_enc_privk.pem"] {
         let open = |passphrase: &str| {
@@ -169,7 +169,7 @@ async fn encrypted_key_file_requires_passphrase() -> Result<()> {
             let secret = format!("pass:{passphrase}");
             run(openssl.args(["pkey", "-noout", "-in", &stage.path(file), "-passin", &secret]))
         };
-        open("correct horse")?.succeeded("openssl pkey")?;
+        open("correct horse")?.expect_success("openssl pkey")?;
         assert_ne!(open("wrong horse")?.code, 0);
     }
     std::fs::remove_dir_all(stage.directory.join("keys"))?;

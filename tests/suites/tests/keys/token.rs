@@ -7,7 +7,7 @@ use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::session::UserType;
 use suites::{Result, run, scratch};
 
-use crate::keys::{Stage, has_plain_key};
+use crate::keys::{KeyFixture, has_plain_key};
 
 /// Environment variable with the path of the SoftHSM2 module, if it differs from Debian's default.
 const MODULE_ENV: &str = "CGS_SOFTHSM2";
@@ -30,9 +30,10 @@ fn create_token(module: &PathBuf) -> Result<()> {
 #[tokio::test]
 #[ignore = "needs SoftHSM2"]
 async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
-    let module = std::env::var_os(MODULE).map_or_else(|| "/usr/lib/softhsm/libsofthsm2.so".into(), PathBuf::from);
+    let module = std::env::var_os(MODULE_ENV).map_or_else(|| "/usr/lib/softhsm/libsofthsm2.so".into(), PathBuf::from);
     assert!(module.exists(), "SoftHSM2 is not at {}", module.display());
-    if std::env::var_os(CONFIGURATION).is_none_or(|file| !file.to_string_lossy().ends_with("keys-token/softhsm2.conf"))
+    if std::env::var_os(CONFIGURATION_ENV)
+        .is_none_or(|file| !file.to_string_lossy().ends_with("keys-token/softhsm2.conf"))
     {
         let directory = scratch("keys-token")?;
         std::fs::create_dir(directory.join("tokens"))?;
@@ -49,7 +50,7 @@ async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
             "--include-ignored",
             "--nocapture",
         ]);
-        let finished = run(again.env(CONFIGURATION, configuration))?;
+        let finished = run(again.env(CONFIGURATION_ENV, configuration))?;
         assert!(
             finished.code == 0 && finished.stdout.contains("1 passed"),
             "{}{}",
@@ -60,7 +61,7 @@ async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
         return Ok(());
     }
     create_token(&module)?;
-    let mut stage = Stage::set("keys-token-service").await?;
+    let mut stage = KeyFixture::set_up("keys-token-service").await?;
     std::fs::write(stage.directory.join("pin"), PIN)?;
     let module = module.display();
     let key = format!(
@@ -70,7 +71,7 @@ async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
     let said = stage.run(&["member", "keygen", "ada", "--key", &key])?;
     assert!(said.contains("not exported") && !said.contains(PIN), "{said}");
     stage.admit(&key).await?;
-    stage.take_part().await?;
+    stage.propose_and_vote().await?;
 
     // A normal renewal keeps the signing key. A renewal with a spare key in the token replaces it with another key in
     // the token.
@@ -84,7 +85,7 @@ async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
 
     // If no location is given for the new key, it is written to a file, which the member may not expect.
     stage.set_passphrase("correct horse")?;
-    let renewed = stage.ask(&["member", "renew", "--spare-key", &at("spare"), "--passphrase"])?;
+    let renewed = stage.try_run(&["member", "renew", "--spare-key", &at("spare"), "--passphrase"])?;
     assert!(
         renewed.code == 0
             && renewed
@@ -100,7 +101,7 @@ async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
     stage.run(&["member", "keygen", "ada", "--key", &key])?;
 
     std::fs::write(stage.directory.join("pin"), "1111")?;
-    let said = stage.refuse(&["proposal", "list"], "the PIN for token \"cgs\" is incorrect")?;
+    let said = stage.expect_failure(&["proposal", "list"], "the PIN for token \"cgs\" is incorrect")?;
     assert!(!said.contains("1111"), "{said}");
     std::fs::remove_dir_all(stage.directory.join("keys"))?;
     assert!(!has_plain_key(&stage.directory)?);

@@ -4,9 +4,9 @@ use serde_json::Value;
 use suites::Result;
 
 use crate::keys::common::vault::Vault;
-use crate::keys::{Stage, has_plain_key};
+use crate::keys::{KeyFixture, has_plain_key};
 
-impl Stage {
+impl KeyFixture {
     /// Removes the key or certificate version from the profile, to mimic profiles written by older software versions.
     fn forget_version(&self, version: &str) -> Result<()> {
         let file = self.path("profiles/ada/profile.json");
@@ -24,7 +24,7 @@ impl Stage {
 
 #[tokio::test]
 async fn key_vault_signs_proposals_and_votes() -> Result<()> {
-    let mut stage = Stage::set("keys-vault").await?;
+    let mut stage = KeyFixture::set_up("keys-vault").await?;
     let vault = Vault::start();
     let key = vault.url("keys/ada");
     stage.set_passphrase("correct horse")?;
@@ -38,7 +38,7 @@ async fn key_vault_signs_proposals_and_votes() -> Result<()> {
         "--passphrase",
     ])?;
     stage.admit(&key).await?;
-    stage.take_part().await?;
+    stage.propose_and_vote().await?;
 
     // The new recovery share key is encrypted, just as the previous key was.
     stage.run(&["member", "renew"])?;
@@ -53,7 +53,7 @@ async fn key_vault_signs_proposals_and_votes() -> Result<()> {
         "--key",
         &vault.url("keys/later"),
     ])?;
-    stage.work("of-ada")?;
+    stage.create_contract("of-ada")?;
     let lines: Vec<String> = vault.requests().into_iter().map(|request| request.line).collect();
     assert!(lines.iter().all(|line| line.contains(" /keys/")), "{lines:?}");
     std::fs::remove_dir_all(stage.directory.join("keys"))?;
@@ -63,22 +63,22 @@ async fn key_vault_signs_proposals_and_votes() -> Result<()> {
 
 #[tokio::test]
 async fn member_identity_survives_new_vault_key_versions() -> Result<()> {
-    let stage = Stage::set("keys-versions").await?;
+    let stage = KeyFixture::set_up("keys-versions").await?;
     let vault = Vault::start();
     let first = vault.add_certificate("ada");
     let certificate = vault.url("certificates/ada");
     std::fs::write(stage.directory.join("ada_cert.pem"), vault.certificate("ada").to_pem())?;
     stage.admit(&vault.url("keys/ada")).await?;
     let second = vault.add_certificate("ada");
-    stage.work("with-a-version")?;
+    stage.create_contract("with-a-version")?;
     // If the profile has no key version, the certificate file determines which version to use.
     stage.forget_version(&first)?;
-    stage.work("without-a-version")?;
+    stage.create_contract("without-a-version")?;
 
     let earlier = format!("{certificate}/{first}");
     stage.log_in("ada", &["--member-key", &earlier])?;
     stage.forget_version(&first)?;
-    let said = stage.refuse(
+    let said = stage.expect_failure(
         &["contract", "create", "refused", "--file", "contract.json"],
         "The vault renewed",
     )?;
@@ -86,13 +86,13 @@ async fn member_identity_survives_new_vault_key_versions() -> Result<()> {
     let (_, command) = said.split_once(" login ").ok_or("no command")?;
     assert!(command.contains(&earlier), "{command}");
     stage.run(&[&["login"][..], &command.split_whitespace().collect::<Vec<_>>()].concat())?;
-    stage.work("as-before")?;
+    stage.create_contract("as-before")?;
 
     // The vault refuses to sign with an expired certificate, so the member switches to the new version before the old
     // one expires.
     stage.run(&["member", "renew", "--key", &certificate])?;
     let profile: Value = serde_json::from_str(&std::fs::read_to_string(stage.path("profiles/ada/profile.json"))?)?;
     assert_eq!(profile["member_key_file"], format!("{certificate}/{second}"));
-    stage.work("renewed")?;
+    stage.create_contract("renewed")?;
     Ok(())
 }

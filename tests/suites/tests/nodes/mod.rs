@@ -13,7 +13,7 @@ fn script(words: &[&str]) -> Result<String> {
     command
         .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
         .env("PYTHONDONTWRITEBYTECODE", "1");
-    let said = run(&mut command)?.succeeded(&words.join(" "))?;
+    let said = run(&mut command)?.expect_success(&words.join(" "))?;
     print!("{said}");
     Ok(said)
 }

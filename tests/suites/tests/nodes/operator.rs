@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use suites::{
-    API_VERSION, Api, Consortium, KeyFolder, Member, Node, Processor, Result, Settings, action, admission, cgs, scratch,
+    API_VERSION, Api, Consortium, KeyFolder, Member, Node, Processor, Result, Settings, action, cgs, scratch,
+    trust_node_action,
 };
 
 /// Launch measurement of the guest that the operator has chosen. `HOST_DATA` is that guest's host data.
@@ -31,28 +32,28 @@ impl Service {
     async fn open(name: &str) -> Result<Self> {
         let directory = scratch(name)?;
         let keys = KeyFolder::generate(&directory.join("keys"))?;
-        let consortium = Consortium::of(&keys)?;
+        let consortium = Consortium::from_keys(&keys)?;
         let settings = Settings {
             attestation: Some(Processor::start()?.settings()),
             ..Settings::on_free_port()?
         };
         let mut first = Node::prepare(&directory.join("first"), keys.path(), settings)?;
         first.start().await?;
-        consortium.bring_to_life(&first).await?;
+        consortium.activate_and_open(&first).await?;
         let operator = Member::create(keys.path(), "operator")?;
         let api = first.api(None)?;
         consortium
-            .pass(&api, &[action("set_member", &becomes_operator(&operator)?)])
+            .pass(&api, &[action("set_member", &operator_arguments(&operator)?)])
             .await?;
         consortium.acknowledge(&api, &operator).await?;
-        let expected = Processor::expectations();
+        let expected = Processor::login_arguments();
         let logged_in = first.log_in(
             &directory.join("profiles"),
             "service",
             &operator,
             &expected.each_ref().map(String::as_str),
         )?;
-        logged_in.succeeded("cgs login")?;
+        logged_in.expect_success("cgs login")?;
         Ok(Self {
             directory,
             keys,
@@ -64,7 +65,7 @@ impl Service {
 
     /// Starts a node that attests with `processor` and requests to join the service.
     fn spawn_joining_node(&self, name: &str, processor: &Processor) -> Result<Node> {
-        self.apply_with(name, processor, None)
+        self.spawn_joining_node_with(name, processor, None)
     }
 
     /// Like [`Self::spawn_joining_node`], but the node also presents a signed statement about its host data.
@@ -87,13 +88,13 @@ impl Service {
     async fn wait_for_pending_node(&self, known: &str) -> Result<String> {
         let api = self.first.api(None)?;
         let started = Instant::now();
-        while started.elapsed() < LIMIT {
+        while started.elapsed() < WAIT_TIMEOUT {
             let nodes = api.get("/node/network/nodes").await?.json()?;
             let waits = |node: &&Value| node["status"] == "Pending" && node["node_id"] != known;
             if let Some(node) = nodes["nodes"].as_array().into_iter().flatten().find(waits) {
                 return Ok(node["node_id"].as_str().unwrap_or_default().to_owned());
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Err("no node asks to join".into())
     }
@@ -104,7 +105,7 @@ impl Service {
             &self.directory.join("profiles"),
             &["--profile", "service", "node", "trust", id],
         )?
-        .succeeded("cgs node trust")
+        .expect_success("cgs node trust")
         .map(drop)
     }
 
@@ -139,7 +140,7 @@ fn policy_weakening_actions(accomplice: &Member) -> Result<Vec<Value>> {
         action("add_snp_uvm_endorsement", &endorsement),
         action("set_snp_minimum_tcb_version_hex", &tcb),
         action("remove_snp_minimum_tcb_version", &json!({"cpuid": "00a00f10"})),
-        action("set_member", &becomes_operator(accomplice)?),
+        action("set_member", &operator_arguments(accomplice)?),
         action("set_constitution", &json!({"constitution": ACCEPTS_EVERYTHING})),
     ])
 }
@@ -153,10 +154,10 @@ async fn wait_until_ready(node: &mut Node) -> Result<()> {
         .await
         .is_ok_and(|answer| answer.status == 204)
     {
-        if node.has_ended()? || started.elapsed() > LIMIT {
-            return Err(format!("the node has not joined:\n{}", node.log_end()).into());
+        if node.has_exited()? || started.elapsed() > WAIT_TIMEOUT {
+            return Err(format!("the node has not joined:\n{}", node.log_tail()).into());
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
@@ -171,7 +172,7 @@ fn has_keys(node: &Node) -> bool {
 async fn assert_operator_cannot_weaken_policy(service: &Service, api: &Api) -> Result<()> {
     let policy = format!("/gov/service/join-policy?{API_VERSION}");
     let voted = api.get(&policy).await?.json()?;
-    for attempt in loosening(&Member::create(service.keys.path(), "accomplice")?)? {
+    for attempt in policy_weakening_actions(&Member::create(service.keys.path(), "accomplice")?)? {
         let lawful = action("trigger_snapshot", &Value::Null);
         for actions in [&[attempt.clone()][..], &[lawful, attempt.clone()]] {
             assert_eq!(service.propose(api, actions).await?.1, "Open", "{attempt}");
@@ -186,23 +187,25 @@ async fn d32_operator_alone_cannot_admit_node_outside_join_policy() -> Result<()
     let service = Service::open("nodes-operator").await?;
     let api = service.first.api(None)?;
     let consortium = &service.consortium;
-    let chosen = Processor::of_guest(MEASUREMENT, HOST_DATA)?;
-    let mut refused = service.apply("refused", &chosen)?;
+    let chosen = Processor::for_guest(MEASUREMENT, HOST_DATA)?;
+    let mut refused = service.spawn_joining_node("refused", &chosen)?;
     let started = Instant::now();
-    while !refused.has_ended()? && started.elapsed() < LIMIT {
-        tokio::time::sleep(POLL).await;
+    while !refused.has_exited()? && started.elapsed() < WAIT_TIMEOUT {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     assert!(
-        refused.log_end().contains("cannot join the service") && !has_keys(&refused),
+        refused.log_tail().contains("cannot join the service") && !has_keys(&refused),
         "{}",
-        refused.log_end()
+        refused.log_tail()
     );
-    cannot_loosen_the_policy(&service, &api).await?;
+    assert_operator_cannot_weaken_policy(&service, &api).await?;
 
     // The members allow the chosen guest in the join policy, then revoke that while such a node is pending.
-    consortium.pass(&api, &loosening(&service.operator)?[..2]).await?;
-    let mut waiting = service.apply("waiting", &chosen)?;
-    let id = service.pending("").await?;
+    consortium
+        .pass(&api, &policy_weakening_actions(&service.operator)?[..2])
+        .await?;
+    let mut waiting = service.spawn_joining_node("waiting", &chosen)?;
+    let id = service.wait_for_pending_node("").await?;
     let measurement = hex::encode(MEASUREMENT);
     let host_data = hex::encode(HOST_DATA);
     let removed = [
@@ -211,19 +214,23 @@ async fn d32_operator_alone_cannot_admit_node_outside_join_policy() -> Result<()
     ];
     consortium.pass(&api, &removed).await?;
     service.trust(&id)?;
-    let (proposal, state) = service.propose(&api, &[admission(&id)]).await?;
+    let (proposal, state) = service.propose(&api, &[trust_node_action(&id)]).await?;
     assert_eq!(state, "Open");
 
     // The operator can admit a node that satisfies the join policy without a vote.
-    let mut fitting = service.apply("fitting", &Processor::start()?)?;
-    let fits = service.pending(&id).await?;
+    let mut fitting = service.spawn_joining_node("fitting", &Processor::start()?)?;
+    let fits = service.wait_for_pending_node(&id).await?;
     service.trust(&fits)?;
-    ready(&mut fitting).await?;
-    assert_eq!(service.pending("").await?, id, "the other one still waits");
+    wait_until_ready(&mut fitting).await?;
+    assert_eq!(
+        service.wait_for_pending_node("").await?,
+        id,
+        "the other one still waits"
+    );
     assert!(
-        has_keys(&fitting) && !has_keys(&waiting) && !waiting.has_ended()?,
+        has_keys(&fitting) && !has_keys(&waiting) && !waiting.has_exited()?,
         "{}",
-        waiting.log_end()
+        waiting.log_tail()
     );
 
     // The members vote to admit the node that no longer satisfies the join policy.
@@ -232,7 +239,7 @@ async fn d32_operator_alone_cannot_admit_node_outside_join_policy() -> Result<()
             break;
         }
     }
-    ready(&mut waiting).await?;
+    wait_until_ready(&mut waiting).await?;
     assert!(has_keys(&waiting));
     Ok(())
 }
@@ -240,11 +247,11 @@ async fn d32_operator_alone_cannot_admit_node_outside_join_policy() -> Result<()
 /// Waits until the service has rejected the node's join request, and returns the end of the node's log.
 async fn wait_for_rejection(node: &mut Node) -> Result<String> {
     let started = Instant::now();
-    while !node.has_ended()? && started.elapsed() < LIMIT {
-        tokio::time::sleep(POLL).await;
+    while !node.has_exited()? && started.elapsed() < WAIT_TIMEOUT {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     assert!(!has_keys(node));
-    Ok(node.log_end())
+    Ok(node.log_tail())
 }
 
 /// A policy script in CCF's format that accepts one publisher's node software from version 7 onwards.
@@ -266,20 +273,20 @@ async fn node_joins_with_registered_host_data_statement() -> Result<()> {
     let service = Service::open("nodes-statement").await?;
     let api = service.first.api(None)?;
     let profiles = service.directory.join("profiles");
-    let [_, measurement, ..] = Processor::expectations();
+    let [_, measurement, ..] = Processor::login_arguments();
     let measurement: [u8; 48] = hex::decode(measurement)?
         .try_into()
         .map_err(|_| "a measurement has 48 bytes")?;
-    let guest = Processor::of_guest(measurement, HOST_DATA)?;
-    let expected = Processor::expectations();
+    let guest = Processor::for_guest(measurement, HOST_DATA)?;
+    let expected = Processor::login_arguments();
     let member = service.consortium.first();
     let logged_in = service
         .first
         .log_in(&profiles, "first", member, &expected.each_ref().map(String::as_str))?;
-    logged_in.succeeded("cgs login")?;
+    logged_in.expect_success("cgs login")?;
 
     let keys = service.directory.join("publisher").display().to_string();
-    cgs(&profiles, &["statement", "keygen", "helio", "--dir", &keys])?.succeeded("cgs software keygen")?;
+    cgs(&profiles, &["statement", "keygen", "helio", "--dir", &keys])?.expect_success("cgs software keygen")?;
     let release = |version: &str| -> Result<PathBuf> {
         let file = service.directory.join(format!("{version}.cose"));
         let path = file.display().to_string();
@@ -297,30 +304,31 @@ async fn node_joins_with_registered_host_data_statement() -> Result<()> {
             version,
         ];
         let signer = ["--key", &key, "--cert", &certificate, "--file", &path];
-        cgs(&profiles, &[&about[..], &signer[..]].concat())?.succeeded("cgs software sign")?;
+        cgs(&profiles, &[&about[..], &signer[..]].concat())?.expect_success("cgs software sign")?;
         let register = ["--profile", "first", "statement", "register", &path];
-        cgs(&profiles, &register)?.succeeded("cgs software register")?;
+        cgs(&profiles, &register)?.expect_success("cgs software register")?;
         Ok(file)
     };
     let old = release("6")?;
     let current = release("7")?;
 
-    let mut early = service.apply_with("early", &guest, Some(current.clone()))?;
-    let said = refusal(&mut early).await?;
+    let mut early = service.spawn_joining_node_with("early", &guest, Some(current.clone()))?;
+    let said = wait_for_rejection(&mut early).await?;
     assert!(said.contains("have not approved a join program"), "{said}");
     let program = action("set_node_join_policy", &json!({"policy": PROGRAM}));
     service.consortium.pass(&api, &[program]).await?;
-    let mut outdated = service.apply_with("outdated", &guest, Some(old))?;
-    let said = refusal(&mut outdated).await?;
+    let mut outdated = service.spawn_joining_node_with("outdated", &guest, Some(old))?;
+    let said = wait_for_rejection(&mut outdated).await?;
     assert!(said.contains("version 6 of helio/node is not accepted"), "{said}");
 
-    let mut node = service.apply_with("current", &guest, Some(current))?;
-    service.trust(&service.pending("").await?)?;
-    ready(&mut node).await?;
+    let mut node = service.spawn_joining_node_with("current", &guest, Some(current))?;
+    service.trust(&service.wait_for_pending_node("").await?)?;
+    wait_until_ready(&mut node).await?;
     assert!(has_keys(&node));
 
     // Clients that rely only on the join policy accept the node, and show members who controls the node's software.
-    node.log_in(&profiles, "joined", member, &[])?.succeeded("cgs login")?;
+    node.log_in(&profiles, "joined", member, &[])?
+        .expect_success("cgs login")?;
     let verified = cgs(&profiles, &["--profile", "joined", "service", "verify"])?;
     assert!(
         verified.code == 12 && verified.stdout.contains("software of nodes") && verified.stdout.contains("helio/node"),

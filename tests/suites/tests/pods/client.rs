@@ -41,7 +41,7 @@ pub struct KbsClient {
     client: Client,
 }
 
-impl Wire {
+impl KbsClient {
     pub fn for_node(node: &Node) -> Result<Self> {
         Self::trusting(node, &std::fs::read_to_string(node.service_certificate())?)
     }
@@ -117,7 +117,7 @@ pub struct Pod {
 
 impl Pod {
     /// Performs KBS attestation, sending `auth` to the first node and `attest` to the second.
-    pub async fn attest(nodes: [&Wire; 2], tee: &str, evidence: Evidence<'_>) -> Result<Self> {
+    pub async fn attest(nodes: [&KbsClient; 2], tee: &str, evidence: Evidence<'_>) -> Result<Self> {
         let key = SigningKey::generate(Curve::P256)?;
         let (x, y) = key.public().point()[1..].split_at(32);
         let jwk = json!({
@@ -135,7 +135,7 @@ impl Pod {
             "runtime-data": { "nonce": begun.body(200)?["nonce"], "tee-pubkey": jwk },
             "tee-evidence": { "primary_evidence": null, "additional_evidence": "" },
         });
-        request["tee-evidence"]["primary_evidence"] = evidence(&bound(&request))?;
+        request["tee-evidence"]["primary_evidence"] = evidence(&binding_digest(&request))?;
         let attested = second.send("POST", "/kbs/v0/attest", Some(&cookie), None, request.to_string());
         let token = attested.await?.body(200)?["token"]
             .as_str()
@@ -145,7 +145,7 @@ impl Pod {
     }
 
     /// Requests the resource at `CONTRACT/TYPE/TAG`.
-    pub async fn get(&self, node: &Wire, resource: &str) -> Result<Reply> {
+    pub async fn get(&self, node: &KbsClient, resource: &str) -> Result<Reply> {
         let path = format!("/kbs/v0/resource/{resource}");
         node.send("GET", &path, None, Some(&self.token), String::new()).await
     }

@@ -14,13 +14,13 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use suites::{CleanRoom, Group, KeyFolder, Node, Result, Running, action, cgs, python, repository, scratch};
+use suites::{ChildGuard, CleanRoom, Group, KeyFolder, Node, Result, action, cgs, python, repository, scratch};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
 };
 
-use crate::pods::client::{Pod, Wire, sample};
+use crate::pods::client::{KbsClient, Pod, sample};
 use crate::sidecar::place::Sidecar;
 
 /// Maximum duration of a round while nodes fail and return. The remaining nodes elect a primary within two seconds.
@@ -48,7 +48,7 @@ for line in sys.stdin:
 /// A TCP proxy between a sidecar and a node that can drop a response after the node has received the request.
 struct LossyProxy {
     url: String,
-    answers: Arc<Answers>,
+    answers: Arc<ResponseChunks>,
 }
 
 /// Counts the response chunks that the proxy forwards.
@@ -59,17 +59,17 @@ struct ResponseChunks {
     lost: AtomicUsize,
 }
 
-impl LossyLine {
+impl LossyProxy {
     async fn for_node(node: &Node) -> Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let url = format!("https://{}", listener.local_addr()?);
         let target = node.url().trim_start_matches("https://").to_owned();
-        let answers = Arc::<Answers>::default();
+        let answers = Arc::<ResponseChunks>::default();
         let counted = answers.clone();
         tokio::spawn(async move {
             while let Ok((near, _)) = listener.accept().await {
                 if let Ok(far) = TcpStream::connect(&target).await {
-                    tokio::spawn(carry(near, far, counted.clone()));
+                    tokio::spawn(relay(near, far, counted.clone()));
                 }
             }
         });
@@ -77,7 +77,7 @@ impl LossyLine {
     }
 }
 
-async fn relay(near: TcpStream, far: TcpStream, answers: Arc<Answers>) -> std::io::Result<()> {
+async fn relay(near: TcpStream, far: TcpStream, answers: Arc<ResponseChunks>) -> std::io::Result<()> {
     let (mut from_near, mut to_near) = near.into_split();
     let (mut from_far, mut to_far) = far.into_split();
     let asking = tokio::spawn(async move { tokio::io::copy(&mut from_near, &mut to_far).await });
@@ -96,7 +96,7 @@ async fn relay(near: TcpStream, far: TcpStream, answers: Arc<Answers>) -> std::i
 
 /// The running workload process.
 struct Program {
-    process: Running,
+    process: ChildGuard,
     answers: BufReader<std::process::ChildStdout>,
 }
 
@@ -110,7 +110,7 @@ impl Program {
             .stdout(Stdio::piped())
             .spawn()?;
         let answers = BufReader::new(process.stdout.take().ok_or("no output")?);
-        let process = Running(process);
+        let process = ChildGuard(process);
         Ok(Self { process, answers })
     }
 
@@ -122,7 +122,7 @@ impl Program {
         let mut said = String::new();
         self.answers.read_line(&mut said)?;
         assert!(
-            started.elapsed() < ROUND_LIMIT,
+            started.elapsed() < ROUND_TIMEOUT,
             "round {number} took {:?}",
             started.elapsed()
         );
@@ -137,15 +137,15 @@ fn encrypt_and_grant_data(group: &Group, home: &Path) -> Result<()> {
     let profiles = home.join("profiles");
     let (_, node) = group.nodes.first().ok_or("no node")?;
     node.log_in(&profiles, "owner", group.consortium.first(), &[])?
-        .succeeded("cgs login")?;
+        .expect_success("cgs login")?;
     let key = home.join("data.key").display().to_string();
-    cgs(&profiles, &["data", "keygen", &key])?.succeeded("keygen")?;
+    cgs(&profiles, &["data", "keygen", &key])?.expect_success("keygen")?;
     for name in ["patients", "others"] {
         let plain = home.join(name).display().to_string();
         fs::write(&plain, name)?;
         let to = store.join(format!("{name}.age")).display().to_string();
-        cgs(&profiles, &["data", "encrypt", &plain, "--key", &key, "--to", &to])?.succeeded("encrypt")?;
-        cgs(&profiles, &["data", "grant", "c", name, "--key", &key])?.succeeded("grant")?;
+        cgs(&profiles, &["data", "encrypt", &plain, "--key", &key, "--to", &to])?.expect_success("encrypt")?;
+        cgs(&profiles, &["data", "grant", "c", name, "--key", &key])?.expect_success("grant")?;
     }
     Ok(())
 }
@@ -184,7 +184,7 @@ async fn agree(group: &Group) -> Result<()> {
 }
 
 /// Checks that a node serves the pod's resource and approves dstack's boot request.
-async fn assert_serves_pod_and_dstack(wire: &Wire, pod: &Pod) -> Result<()> {
+async fn assert_serves_pod_and_dstack(wire: &KbsClient, pod: &Pod) -> Result<()> {
     let resource = pod.get(wire, "c/key/1").await?.body(200)?;
     assert!(resource["ciphertext"].is_string(), "{resource}");
     let digest = "ab".repeat(32);
@@ -206,21 +206,21 @@ async fn data_access_survives_lost_responses_and_node_failures() -> Result<()> {
     let mut group = Group::create(&directory, &keys).await?;
     agree(&group).await?;
     let home = directory.join("owner");
-    bring_data(&group, &home)?;
+    encrypt_and_grant_data(&group, &home)?;
     group.join().await?;
     group.join().await?;
     group.wait_until_voting().await?;
 
     let store = home.join("store");
     let (_, first) = group.nodes.first().ok_or("no node")?;
-    let line = LossyLine::to(first).await?;
+    let line = LossyProxy::for_node(first).await?;
     let data = store.display().to_string();
     let sidecar = Sidecar::start(
         first,
         "detours",
         &["--contract", "c", "--data-dir", &data, "--endpoint", &line.url],
     )?;
-    sidecar.has_logged("ready")?;
+    sidecar.wait_for_log("ready")?;
     let authority = first
         .api(Some(group.consortium.first()))?
         .post("/app/pods/authority")
@@ -261,16 +261,16 @@ async fn data_access_survives_lost_responses_and_node_failures() -> Result<()> {
     );
     group.consortium.pass(&first.api(None)?, &[renewal]).await?;
     round()?;
-    let wire = Wire::trusting(first, &authority)?;
+    let wire = KbsClient::trusting(first, &authority)?;
     let pod = Pod::attest([&wire, &wire], "sample", &sample).await?;
-    answers_others(&wire, &pod).await?;
+    assert_serves_pod_and_dstack(&wire, &pod).await?;
 
     let dead = group.primary().await?;
     group.kill(dead)?;
     round()?;
     let (_, living) = group.nodes.first().ok_or("no node lives")?;
-    let wire = Wire::trusting(living, &authority)?;
-    answers_others(&wire, &pod).await?;
+    let wire = KbsClient::trusting(living, &authority)?;
+    assert_serves_pod_and_dstack(&wire, &pod).await?;
     round()?;
 
     // Each charge and each event is recorded exactly once.

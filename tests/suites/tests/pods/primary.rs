@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use suites::{Group, KeyFolder, Processor, Result, action, guest_evidence, open_service, scratch};
 
-use crate::pods::client::{Pod, Wire, sample};
+use crate::pods::client::{KbsClient, Pod, sample};
 
 #[tokio::test]
 async fn pod_requests_work_across_nodes_and_survive_primary_loss() -> Result<()> {
@@ -37,10 +37,10 @@ async fn pod_requests_work_across_nodes_and_survive_primary_loss() -> Result<()>
         .await?
         .expect_status(200)?;
 
-    let wires: Vec<Wire> = group
+    let wires: Vec<KbsClient> = group
         .nodes
         .iter()
-        .map(|(_, node)| Wire::to(node))
+        .map(|(_, node)| KbsClient::for_node(node))
         .collect::<Result<_>>()?;
     let pod = Pod::attest([&wires[1], &wires[2]], "sample", &sample).await?;
     for wire in &wires {
@@ -81,7 +81,7 @@ async fn tee_pod_gets_resources_based_on_attested_claims() -> Result<()> {
         .await?
         .expect_status(200)?;
 
-    let wire = Wire::to(&node)?;
+    let wire = KbsClient::for_node(&node)?;
     let pod = Pod::attest([&wire, &wire], "snp", &guest_evidence).await?;
     // A pod has no UVM endorsement, so the policy must pin its launch measurement (D54).
     let refused = pod.get(&wire, "c/key/1").await?.body(403)?;
@@ -91,14 +91,14 @@ async fn tee_pod_gets_resources_based_on_attested_claims() -> Result<()> {
             .contains("uvm_endorsements-did is missing"),
         "{refused}"
     );
-    let [_, measurement, ..] = Processor::expectations();
+    let [_, measurement, ..] = Processor::login_arguments();
     let pinned = json!({"contractId": "c", "type": "add", "claims": {"x-ms-sevsnpvm-launchmeasurement": measurement}});
     consortium
         .pass(&api, &[action("set_clean_room_policy", &pinned)])
         .await?;
     let jwe = pod.get(&wire, "c/key/1").await?.body(200)?;
     let answer = json!({"jwe": jwe, "key": *pod.key.to_pem()?, "content": "Imsi"});
-    crate::pods::recorded::open(node.directory(), &[answer])?;
+    crate::pods::recorded::decrypt_responses(node.directory(), &[answer])?;
     let other = Pod::attest([&wire, &wire], "sample", &sample).await?;
     let refused = other.get(&wire, "c/key/1").await?.body(403)?;
     assert!(

@@ -8,7 +8,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 use suites::{CleanRoom, Node, Result, action, open_service, python, repository, run};
 
-use crate::pods::client::{Wire, bound};
+use crate::pods::client::{KbsClient, binding_digest};
 
 /// Responses that deliberately differ from the recording, as (recording name, recorded status, expected status,
 /// reason).
@@ -33,7 +33,7 @@ const JOSE: &str = "jose@6.3.1";
 struct Player<'a> {
     name: &'a str,
     recording: &'a Value,
-    wire: &'a Wire,
+    wire: &'a KbsClient,
     /// Maps each value issued by the recorded server to the corresponding value issued by the node.
     given: BTreeMap<String, String>,
     /// The private key of the current session, if the recording includes it.
@@ -57,7 +57,7 @@ impl Player<'_> {
 
     async fn exchange(&mut self, exchange: &Value, expected: u16) -> Result<()> {
         let request = &exchange["request"];
-        let header = |name: &str| request["headers"][name].as_str().map(|value| self.replaced(value));
+        let header = |name: &str| request["headers"][name].as_str().map(|value| self.substitute(value));
         let cookie = header("cookie");
         let token = header("authorization").map(|value| value.trim_start_matches("Bearer ").to_owned());
         let text = |name: &str| request[name].as_str().unwrap_or_default();
@@ -70,7 +70,7 @@ impl Player<'_> {
             .wire
             .send(text("method"), path, cookie.as_deref(), token.as_deref(), body)
             .await?;
-        let better = BETTER
+        let better = INTENDED_DIFFERENCES
             .iter()
             .find(|(name, status, ..)| *name == self.name && *status == expected);
         let expected = better.map_or(expected, |(_, _, status, _)| *status);
@@ -119,10 +119,10 @@ impl Player<'_> {
     fn attestation(&mut self, body: &str) -> Result<String> {
         let recorded: Value = serde_json::from_str(body)?;
         let pointer = "/tee-evidence/primary_evidence/report_data";
-        let was_bound = recorded.pointer(pointer) == Some(&STANDARD.encode(bound(&recorded)).into());
+        let was_bound = recorded.pointer(pointer) == Some(&STANDARD.encode(binding_digest(&recorded)).into());
         let mut sent: Value = serde_json::from_str(&self.substitute(body))?;
         if was_bound {
-            let again = STANDARD.encode(bound(&sent));
+            let again = STANDARD.encode(binding_digest(&sent));
             *sent.pointer_mut(pointer).ok_or("no report data")? = again.into();
         }
         self.key = self.private_key(&recorded["runtime-data"]["tee-pubkey"])?;
@@ -158,7 +158,7 @@ fn recordings() -> Result<BTreeMap<String, Value>> {
 }
 
 async fn play(node: &Node, recordings: &BTreeMap<String, Value>, refused: bool) -> Result<Vec<Value>> {
-    let wire = Wire::to(node)?;
+    let wire = KbsClient::for_node(node)?;
     let mut opened = Vec::new();
     for (name, recording) in recordings {
         if REFUSED.contains(&name.as_str()) != refused {
@@ -184,7 +184,7 @@ async fn responses_match_recordings_except_intended_differences() -> Result<()> 
     let recordings = recordings()?;
     let (directory, node, consortium) = open_service("pods-recorded").await?;
     // Initially, the policy admits only a different kind of clean room.
-    CleanRoom::genuine()?.is_admitted(&consortium, &node, "default").await?;
+    CleanRoom::genuine()?.admit(&consortium, &node, "default").await?;
     let member = node.api(Some(consortium.first()))?;
     for (name, content) in recordings["resource-pod"]["resources"]
         .as_object()
@@ -204,7 +204,7 @@ async fn responses_match_recordings_except_intended_differences() -> Result<()> 
         .await?;
     let opened = play(&node, &recordings, false).await?;
     assert!(opened.len() >= 8, "{}", opened.len());
-    open(&directory, &opened)
+    decrypt_responses(&directory, &opened)
 }
 
 /// Opens answers as the client does, and with the npm package `jose`.
@@ -214,10 +214,10 @@ pub fn decrypt_responses(directory: &Path, answers: &[Value]) -> Result<()> {
     run(Command::new(python())
         .arg(repository().join("tests/interop/open_jwe.py"))
         .arg(&file))?
-    .succeeded("open_jwe.py")?;
-    let jose = jose()?;
+    .expect_success("open_jwe.py")?;
+    let jose = install_jose()?;
     let script = repository().join("tests/interop/open_jwe.mjs");
-    run(Command::new("node").arg(script).arg(jose).arg(&file))?.succeeded("open_jwe.mjs")?;
+    run(Command::new("node").arg(script).arg(jose).arg(&file))?.expect_success("open_jwe.mjs")?;
     Ok(())
 }
 
@@ -240,7 +240,7 @@ fn install_jose() -> Result<std::path::PathBuf> {
             "--no-fund",
             JOSE,
         ];
-        run(Command::new("npm").args(install))?.succeeded("npm install")?;
+        run(Command::new("npm").args(install))?.expect_success("npm install")?;
     }
     Ok(package)
 }

@@ -6,15 +6,15 @@ use std::process::Command;
 use serde_json::{Value, json};
 use suites::{Result, World, action, cgs, python, repository, run};
 
-use crate::pods::client::{Pod, Wire, sample};
-use crate::sidecar::place::{Got, Sidecar};
+use crate::pods::client::{KbsClient, Pod, sample};
+use crate::sidecar::place::{CurlResponse, Sidecar};
 
 const APP: &str = "0123456789abcdef0123456789abcdef01234567";
 
 /// A clean room, a pod and a dstack application, all admitted by the policy of contract `c`.
 struct AccessPaths {
     world: World,
-    wire: Wire,
+    wire: KbsClient,
     sidecar: Sidecar,
     pod: Pod,
     /// ID of the secret that the callers request.
@@ -33,7 +33,7 @@ fn encrypted_data(world: &World) -> Result<String> {
     world
         .node
         .log_in(&profiles, "owner", member, &[])?
-        .succeeded("cgs login")?;
+        .expect_success("cgs login")?;
     let key = path("data.key");
     for arguments in [
         vec!["data", "keygen", &key],
@@ -48,7 +48,7 @@ fn encrypted_data(world: &World) -> Result<String> {
         ],
         vec!["data", "grant", "c", "patients", "--key", &key],
     ] {
-        cgs(&profiles, &arguments)?.succeeded(&arguments.join(" "))?;
+        cgs(&profiles, &arguments)?.expect_success(&arguments.join(" "))?;
     }
     Ok(path("store"))
 }
@@ -56,10 +56,10 @@ fn encrypted_data(world: &World) -> Result<String> {
 /// The outcome for each access path: the response status, and whether the response contained the resource.
 type AccessOutcomes = BTreeMap<&'static str, (u16, bool)>;
 
-impl Ways {
+impl AccessPaths {
     async fn prepare() -> Result<Self> {
         let world = World::start("pods-ways").await?;
-        world.make_keys().await?;
+        world.generate_keys().await?;
         world
             .pass(&[action(
                 "set_oidc_issuer_url",
@@ -86,7 +86,7 @@ impl Ways {
 
         let data = encrypted_data(&world)?;
         let sidecar = Sidecar::start(&world.node, "sidecar", &["--contract", "c", "--data-dir", &data])?;
-        let wire = Wire::to(&world.node)?;
+        let wire = KbsClient::for_node(&world.node)?;
         let pod = Pod::attest([&wire, &wire], "sample", &sample).await?;
         Ok(Self {
             world,
@@ -98,9 +98,9 @@ impl Ways {
     }
 
     /// Sends a request through every access path.
-    async fn request_all(&self) -> Result<Given> {
-        let mut given = Given::new();
-        let has = |got: &Got, name: &str| {
+    async fn request_all(&self) -> Result<AccessOutcomes> {
+        let mut given = AccessOutcomes::new();
+        let has = |got: &CurlResponse, name: &str| {
             let body: Value = serde_json::from_str(&got.body).unwrap_or_default();
             (got.status, body[name].is_string())
         };
@@ -143,8 +143,8 @@ impl Ways {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn withdrawn_consent_blocks_every_access_path() -> Result<()> {
-    let ways = Ways::prepare().await?;
-    let before = ways.walk().await?;
+    let ways = AccessPaths::prepare().await?;
+    let before = ways.request_all().await?;
     let denied: Vec<_> = before.iter().filter(|(_, (_, given))| !given).collect();
     assert!(denied.is_empty(), "these were no ways: {denied:?}");
     let azure = managed_identity(&ways.world)?;
@@ -152,7 +152,7 @@ async fn withdrawn_consent_blocks_every_access_path() -> Result<()> {
 
     let disable = "/app/contracts/c/runtimeoptions/execution/disable";
     ways.world.member()?.post(disable).await?.expect_status(200)?;
-    let after = ways.walk().await?;
+    let after = ways.request_all().await?;
     let given: Vec<_> = after.iter().filter(|(_, (_, given))| *given).collect();
     assert!(given.is_empty(), "{given:?}");
     // A new pod can still attest, but receives no resources either.
@@ -195,6 +195,6 @@ fn managed_identity(world: &World) -> Result<Value> {
     program
         .arg(port.to_string())
         .arg(format!("http://localhost:{}/msi/token", sidecar.port()));
-    let said = run(&mut program)?.succeeded("managed_identity.py")?;
+    let said = run(&mut program)?.expect_success("managed_identity.py")?;
     Ok(serde_json::from_str(&said)?)
 }

@@ -17,14 +17,14 @@ pub fn arguments(world: &mut World, name: &str) -> crate::recompute::Result<Valu
 
 type GeneratedArguments = crate::recompute::Result<Option<Value>>;
 
-fn people(world: &mut World, name: &str) -> Found {
+fn people(world: &mut World, name: &str) -> GeneratedArguments {
     let number = world.dice.below(6);
     Ok(Some(match name {
         "set_member" => world.newcomer()?,
-        "remove_member" => json!({"member_id": world.somebody(true)}),
+        "remove_member" => json!({"member_id": world.random_member_id(true)}),
         "set_member_data" => {
             let data = world.roles();
-            json!({"member_id": world.somebody(false), "member_data": data})
+            json!({"member_id": world.random_member_id(false), "member_data": data})
         }
         "set_user" => json!({"cert": world.certificate(number)?, "user_data": {"n": number}}),
         "remove_user" => json!({"user_id": world.user_id(number)?}),
@@ -43,7 +43,7 @@ fn people(world: &mut World, name: &str) -> Found {
     }))
 }
 
-fn service(world: &mut World, name: &str) -> Found {
+fn service(world: &mut World, name: &str) -> GeneratedArguments {
     let identity = world.service_certificate.clone();
     Ok(Some(match name {
         "set_recovery_threshold" => json!({"recovery_threshold": world.dice.pick(&[1, 1, 1, 2, 254])}),
@@ -69,7 +69,7 @@ fn service(world: &mut World, name: &str) -> Found {
     }))
 }
 
-fn nodes(world: &mut World, name: &str) -> Found {
+fn nodes(world: &mut World, name: &str) -> GeneratedArguments {
     let node = if world.dice.chance(80) {
         world.node_id.clone()
     } else {
@@ -94,7 +94,7 @@ fn nodes(world: &mut World, name: &str) -> Found {
     }))
 }
 
-fn evidence(world: &mut World, name: &str) -> Found {
+fn evidence(world: &mut World, name: &str) -> GeneratedArguments {
     let digit = world.dice.below(4);
     let did = format!("did:{digit}");
     let feed = format!("feed{}", world.dice.below(2));
@@ -114,7 +114,7 @@ fn evidence(world: &mut World, name: &str) -> Found {
     }))
 }
 
-fn tokens(world: &mut World, name: &str) -> Found {
+fn tokens(world: &mut World, name: &str) -> GeneratedArguments {
     let issuer = format!("https://idp{}.example.com/x", world.dice.below(2));
     Ok(Some(match name {
         "set_ca_cert_bundle" => {
@@ -158,7 +158,7 @@ fn key_set(world: &mut World) -> crate::recompute::Result<Value> {
     Ok(json!({"keys": keys}))
 }
 
-fn contracts(world: &mut World, name: &str) -> Found {
+fn contracts(world: &mut World, name: &str) -> GeneratedArguments {
     let contract = if name == "set_contract" {
         world.new_contract()
     } else {
@@ -195,7 +195,7 @@ fn contracts(world: &mut World, name: &str) -> Found {
     }))
 }
 
-fn keys(world: &mut World, name: &str) -> Found {
+fn keys(world: &mut World, name: &str) -> GeneratedArguments {
     Ok(Some(match name {
         "enable_oidc_issuer" | "enable_signing" => json!({"kid": format!("key{}", world.dice.below(3))}),
         "set_oidc_issuer_url" => json!({"issuer_url": "https://service.example.com"}),

@@ -1,6 +1,6 @@
 //! Random choice without repetition.
 
-use suites::Dice;
+use suites::SeededRng;
 
 /// A shuffled deck: each item is drawn once before any is repeated.
 pub struct Deck<T> {
@@ -14,7 +14,7 @@ impl<T: Clone> Deck<T> {
         Self { left: Vec::new(), all }
     }
 
-    pub fn draw(&mut self, dice: &mut Dice) -> T {
+    pub fn draw(&mut self, dice: &mut SeededRng) -> T {
         if self.left.is_empty() {
             self.left.clone_from(&self.all);
         }

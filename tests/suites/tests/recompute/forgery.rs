@@ -32,39 +32,39 @@ struct Forgery {
 const FORGERIES: [Forgery; 9] = [
     Forgery {
         name: "a final vote",
-        forge: a_final_vote,
+        forge: forge_final_vote,
     },
     Forgery {
         name: "a state",
-        forge: a_state,
+        forge: forge_state,
     },
     Forgery {
         name: "the reason of a failed ballot",
-        forge: a_vote_failure,
+        forge: forge_vote_failure,
     },
     Forgery {
         name: "a ballot",
-        forge: a_ballot,
+        forge: forge_ballot,
     },
     Forgery {
         name: "what was applied",
-        forge: what_was_applied,
+        forge: forge_applied_write,
     },
     Forgery {
         name: "something more that was applied",
-        forge: something_more,
+        forge: add_member_to_decision,
     },
     Forgery {
         name: "the constitution that was voted",
-        forge: a_constitution,
+        forge: forge_constitution,
     },
     Forgery {
         name: "a signed request",
-        forge: a_request,
+        forge: forge_request,
     },
     Forgery {
         name: "a member without a decision",
-        forge: a_member_by_itself,
+        forge: add_member_without_decision,
     },
 ];
 
@@ -73,7 +73,8 @@ pub fn assert_forgeries_are_located(ledger: &Path, copies: &Path) -> Result<()> 
     let entries = chunks::read(ledger)?;
     for (number, Forgery { name, forge }) in FORGERIES.iter().enumerate() {
         let copy = copies.join(number.to_string());
-        let (seqno, expected) = make(&entries, *forge, &copy)?.ok_or_else(|| format!("nowhere to forge {name}"))?;
+        let (seqno, expected) =
+            write_forged_ledger(&entries, *forge, &copy)?.ok_or_else(|| format!("nowhere to forge {name}"))?;
         let found = recompute(&copy, &["--json"])?;
         let report: Value = serde_json::from_str(&found.stdout).map_err(|why| format!("{why}: {found:?}"))?;
         let first = &report["differences"][0];
@@ -102,7 +103,7 @@ pub fn assert_detached_payloads_are_accepted(ledger: &Path, copies: &Path) -> Re
     ];
     for (number, detach) in kinds.into_iter().enumerate() {
         let copy = copies.join(number.to_string());
-        let (seqno, kind) = make(&entries, detach, &copy)?.ok_or("no such request")?;
+        let (seqno, kind) = write_forged_ledger(&entries, detach, &copy)?.ok_or("no such request")?;
         let found = recompute(&copy, &["--json"])?;
         assert_eq!(found.code, 0, "{kind} at {seqno}: {found:?}");
     }
@@ -155,7 +156,7 @@ fn change_proposal_record(tables: &mut Tables, change: impl Fn(&mut Value) -> Op
 }
 
 fn forge_final_vote(tables: &mut Tables) -> Option<String> {
-    record(tables, |record| {
+    change_proposal_record(tables, |record| {
         let vote = record["final_votes"]
             .as_object_mut()?
             .values_mut()
@@ -167,7 +168,7 @@ fn forge_final_vote(tables: &mut Tables) -> Option<String> {
 }
 
 fn forge_state(tables: &mut Tables) -> Option<String> {
-    record(tables, |record| {
+    change_proposal_record(tables, |record| {
         let is_accepted = record["state"] == "Accepted";
         record["state"] = "Rejected".into();
         is_accepted.then_some(())
@@ -176,7 +177,7 @@ fn forge_state(tables: &mut Tables) -> Option<String> {
 }
 
 fn forge_vote_failure(tables: &mut Tables) -> Option<String> {
-    record(tables, |record| {
+    change_proposal_record(tables, |record| {
         let failure = record["vote_failures"].as_object_mut()?.values_mut().next()?;
         failure["reason"] = "Error: something else".into();
         Some(())
@@ -185,7 +186,7 @@ fn forge_vote_failure(tables: &mut Tables) -> Option<String> {
 }
 
 fn forge_ballot(tables: &mut Tables) -> Option<String> {
-    record(tables, |record| {
+    change_proposal_record(tables, |record| {
         let ballot = record["ballots"].as_object_mut()?.values_mut().next()?;
         *ballot = "export function vote() { return 1 > 0 }".into();
         Some(())
@@ -195,7 +196,8 @@ fn forge_ballot(tables: &mut Tables) -> Option<String> {
 
 fn forge_applied_write(tables: &mut Tables) -> Option<String> {
     tables.get(INFO)?;
-    let applied = |name: &&String| name.starts_with("public:ccf.gov.") && !BY_THE_SERVICE.contains(&name.as_str());
+    let applied =
+        |name: &&String| name.starts_with("public:ccf.gov.") && !SERVICE_WRITTEN_TABLES.contains(&name.as_str());
     let name = tables.keys().find(applied)?.clone();
     let value = tables
         .get_mut(&name)?

@@ -20,8 +20,8 @@ print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)";
 
 #[tokio::test]
 async fn audit_memory_does_not_grow_with_decision_count() -> Result<()> {
-    let proposals = number("CGS_PROPOSALS", PROPOSALS)?;
-    let writes = number("CGS_WRITES", 1)?;
+    let proposals = env_number("CGS_PROPOSALS", PROPOSALS)?;
+    let writes = env_number("CGS_WRITES", 1)?;
     let (_, mut node, consortium) = open_service("recompute-growth").await?;
     let anybody = node.api(None)?;
     let member = node.api(Some(consortium.first()))?;
@@ -39,10 +39,14 @@ async fn audit_memory_does_not_grow_with_decision_count() -> Result<()> {
     node.kill()?;
     let mut audit = Command::new(python());
     audit
-        .args(["-c", MEASURED, "node"])
+        .args(["-c", PEAK_MEMORY_SCRIPT, "node"])
         .arg(repository().join("tools/audit/recompute.mjs"))
         .arg(node.ledger());
-    let peak = run(&mut audit)?.succeeded("recompute.mjs")?.trim().parse::<u64>()? / 1024;
+    let peak = run(&mut audit)?
+        .expect_success("recompute.mjs")?
+        .trim()
+        .parse::<u64>()?
+        / 1024;
     println!("{proposals} proposals: {peak} MiB");
     assert!(peak < MAX_MIB, "{peak} MiB for {proposals} proposals");
     Ok(())
@@ -52,7 +56,7 @@ async fn audit_memory_does_not_grow_with_decision_count() -> Result<()> {
 fn audit_scripts_are_isolated_from_each_other() -> Result<()> {
     let folder = repository().join("tools/audit");
     run(Command::new("node").args(["--test", "."]).current_dir(folder))?
-        .succeeded("node --test")
+        .expect_success("node --test")
         .map(drop)
 }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use suites::{API_VERSION, Api, Consortium, Group, Idp, KeyFolder, Node, Settings, TokenKey, action, scratch};
 
-use crate::recompute::{Result, audited};
+use crate::recompute::{Result, audit_node};
 
 /// A timeout longer than both the interval between certificate expiry checks and any key refresh.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -22,28 +22,28 @@ async fn both_audits_accept_node_joins_failures_and_recovery() -> Result<()> {
     };
     let mut node = Node::prepare(&directory.join("first"), keys.path(), refreshing)?;
     node.start().await?;
-    Consortium::of(&keys)?.bring_to_life(&node).await?;
-    let mut group = Group::of(&directory.join("nodes"), &keys, node).await?;
+    Consortium::from_keys(&keys)?.activate_and_open(&node).await?;
+    let mut group = Group::from_node(&directory.join("nodes"), &keys, node).await?;
 
     refresh_token_keys(&group).await?;
-    group.refuse().await?;
+    group.reject_rejoining_node().await?;
     group.join().await?;
     group.join().await?;
     group.wait_until_voting().await?;
     renew_certificates(&group).await?;
     rekey(&group).await?;
-    lose_the_primary(&mut group).await?;
-    group.join_at_others().await?;
-    lose_a_node(&mut group).await?;
+    fail_over_primary(&mut group).await?;
+    group.join_with_target_down().await?;
+    retire_last_node(&mut group).await?;
     start_all_again(&mut group).await?;
     write(&group, "after-the-restart").await?;
     stop_all(&mut group).await?;
-    let last = complete(&group)?;
-    audited(last)?;
+    let last = node_with_full_ledger(&group)?;
+    audit_node(last)?;
 
     let earlier = last.identity()?;
     let ledger = last.ledger();
-    let mut recovered = Node::recovering(
+    let mut recovered = Node::for_recovery(
         &directory.join("recovered"),
         &ledger,
         &earlier,
@@ -51,7 +51,7 @@ async fn both_audits_accept_node_joins_failures_and_recovery() -> Result<()> {
     )?;
     recovered.start().await?;
     group.consortium.recover(&recovered, &keys, &earlier).await?;
-    let mut group = Group::of(&directory.join("later"), &keys, recovered).await?;
+    let mut group = Group::from_node(&directory.join("later"), &keys, recovered).await?;
     group.join().await?;
     group.join().await?;
     group.wait_until_voting().await?;
@@ -59,7 +59,7 @@ async fn both_audits_accept_node_joins_failures_and_recovery() -> Result<()> {
     start_all_again(&mut group).await?;
     write(&group, "after-the-recovery").await?;
     stop_all(&mut group).await?;
-    audited(complete(&group)?)
+    audit_node(node_with_full_ledger(&group)?)
 }
 
 fn anonymous_api(group: &Group) -> Result<Api> {
@@ -83,17 +83,17 @@ async fn wait_for(api: &Api, path: &str, is_reached: impl Fn(&Value) -> bool) ->
         if is_reached(&answer) {
             return Ok(());
         }
-        if started.elapsed() > SOON {
-            return Err(format!("{path} is still {answer} after {SOON:?}").into());
+        if started.elapsed() > WAIT_TIMEOUT {
+            return Err(format!("{path} is still {answer} after {WAIT_TIMEOUT:?}").into());
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Trusts a token issuer and waits for the service to fetch its keys, then rotates the keys and waits again.
 async fn refresh_token_keys(group: &Group) -> Result<()> {
     let issuer = Idp::start().await?;
-    let api = anybody(group)?;
+    let api = anonymous_api(group)?;
     issuer.publish("first", &TokenKey::ec()?);
     let bundle = json!({"name": "idp", "cert_bundle": issuer.authority});
     let trusted = json!({"issuer": issuer.issuer, "auto_refresh": true, "ca_cert_bundle_name": "idp"});
@@ -111,7 +111,7 @@ async fn refresh_token_keys(group: &Group) -> Result<()> {
 /// Has the members renew all certificates. The new node certificates expire soon, so the primary then renews them again
 /// automatically.
 async fn renew_certificates(group: &Group) -> Result<()> {
-    let api = anybody(group)?;
+    let api = anonymous_api(group)?;
     let from = |days: i64| {
         let day = time::OffsetDateTime::now_utc() - time::Duration::days(days);
         format!(
@@ -153,7 +153,7 @@ async fn renew_certificates(group: &Group) -> Result<()> {
 async fn rekey(group: &Group) -> Result<()> {
     group
         .consortium
-        .pass(&anybody(group)?, &[action("trigger_ledger_rekey", &Value::Null)])
+        .pass(&anonymous_api(group)?, &[action("trigger_ledger_rekey", &Value::Null)])
         .await
         .map(drop)
 }
@@ -177,8 +177,8 @@ async fn fail_over_primary(group: &mut Group) -> Result<()> {
 /// Kills the last node permanently and votes to remove it, then waits until its retirement is committed.
 async fn retire_last_node(group: &mut Group) -> Result<()> {
     let lost = group.kill(group.nodes.len() - 1)?;
-    group.forget(&lost).await?;
-    let api = anybody(group)?;
+    group.remove_node(&lost).await?;
+    let api = anonymous_api(group)?;
     wait_for(&api, &format!("/gov/service/nodes/{lost}?{API_VERSION}"), |node| {
         node["retiredCommitted"] == true
     })
@@ -197,7 +197,7 @@ async fn start_all_again(group: &mut Group) -> Result<()> {
     stop_all(group).await?;
     group.nodes.iter_mut().try_for_each(|(_, node)| node.spawn())?;
     for (_, node) in &mut group.nodes {
-        node.wait_until_answering().await?;
+        node.wait_until_responding().await?;
     }
     group.wait_until_voting().await
 }

@@ -30,14 +30,14 @@ async fn audits_replay_recovery_and_detect_forged_steps() -> Result<()> {
     };
     let mut node = Node::prepare(&directory.join("0"), keys.path(), settings()?)?;
     node.start().await?;
-    let consortium = Consortium::of(&keys)?;
-    consortium.bring_to_life(&node).await?;
+    let consortium = Consortium::from_keys(&keys)?;
+    consortium.activate_and_open(&node).await?;
     let first = directory.join("first_service_cert.pem");
     std::fs::copy(node.service_certificate(), &first)?;
     for number in 1..=2 {
         let earlier = node.identity()?;
         node.kill()?;
-        let mut next = Node::recovering(
+        let mut next = Node::for_recovery(
             &directory.join(number.to_string()),
             &node.ledger(),
             &earlier,
@@ -56,7 +56,7 @@ async fn audits_replay_recovery_and_detect_forged_steps() -> Result<()> {
     node.start().await?;
     node.stop().await?;
 
-    let report = recompute(&node.ledger(), &["--ids", "--json"])?.succeeded("recompute.mjs")?;
+    let report = recompute(&node.ledger(), &["--ids", "--json"])?.expect_success("recompute.mjs")?;
     let report: Value = serde_json::from_str(&report)?;
     assert_eq!(report["recoveries"].as_array().map(Vec::len), Some(2), "{report}");
     let report = audit(&node.ledger(), &node.service_certificate())?;
@@ -71,13 +71,13 @@ async fn audits_replay_recovery_and_detect_forged_steps() -> Result<()> {
             .count(),
         2 * 4
     );
-    node.verify_ledger()?.succeeded("cgs ledger verify")?;
+    node.verify_ledger()?.expect_success("cgs ledger verify")?;
     let certificate = node.service_certificate();
     let options = [Path::new("--secret-chain"), Path::new("--service-cert"), &certificate];
     let script = repository().join("tests/interop/ledger.py");
-    run(Command::new(python()).arg(script).arg(node.ledger()).args(options))?.succeeded("ledger.py")?;
-    an_earlier_certificate_is_named(&node, &first)?;
-    forged_steps_are_named(&node, &directory.join("forged"), &first)
+    run(Command::new(python()).arg(script).arg(node.ledger()).args(options))?.expect_success("ledger.py")?;
+    assert_previous_certificate_is_reported(&node, &first)?;
+    assert_forged_steps_are_detected(&node, &directory.join("forged"), &first)
 }
 
 /// Checks that a certificate from before a recovery cannot verify the transactions after it. Only the members' votes

@@ -15,8 +15,8 @@ async fn audit_detects_removal_by_wrong_member() -> Result<()> {
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;
     node.start().await?;
-    let consortium = Consortium::of(&keys)?;
-    consortium.bring_to_life(&node).await?;
+    let consortium = Consortium::from_keys(&keys)?;
+    consortium.activate_and_open(&node).await?;
     let member = node.api(Some(consortium.first()))?;
     member
         .put("/app/contracts/c", &json!({"data": 1}))
@@ -35,16 +35,16 @@ async fn audit_detects_removal_by_wrong_member() -> Result<()> {
     // Have the members sign the state digest, so that the last signature covers the removals.
     consortium.activate(&node.api(None)?).await?;
     node.kill()?;
-    recompute(&node.ledger(), &["--ids"])?.succeeded("recompute.mjs")?;
+    recompute(&node.ledger(), &["--ids"])?.expect_success("recompute.mjs")?;
 
     let entries = chunks::read(&node.ledger())?;
     let forgeries = [
-        ("draft", a_draft as fn(&mut Tables) -> Option<String>),
-        ("secret", a_secret),
+        ("draft", forge_draft_author as fn(&mut Tables) -> Option<String>),
+        ("secret", forge_secret_deleter),
     ];
     for (name, forge) in forgeries {
         let copy = directory.join(name);
-        let (seqno, expected) = forgery::make(&entries, forge, &copy)?.ok_or("nowhere to forge")?;
+        let (seqno, expected) = forgery::write_forged_ledger(&entries, forge, &copy)?.ok_or("nowhere to forge")?;
         let found = recompute(&copy, &["--json"])?;
         let report: Value = serde_json::from_str(&found.stdout)?;
         let first = &report["differences"][0];

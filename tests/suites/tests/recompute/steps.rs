@@ -9,7 +9,7 @@ use crate::recompute::{
     Result,
     actions::arguments,
     ballots::YES,
-    world::{Open, World},
+    world::{OpenProposal, World},
 };
 
 /// When more than this many proposals are open, some are withdrawn.
@@ -56,24 +56,24 @@ impl World {
     async fn step(&mut self) -> Result<()> {
         match self.dice.below(100) {
             0..50 => self.propose_something().await?,
-            50..71 => self.vote_somehow().await?,
+            50..71 => self.cast_random_ballot().await?,
             71..75 => self.wait_for_a_newcomer().await?,
             75..78 => self.withdraw_something().await?,
             78..84 => self.vote_again().await?,
-            84..92 => self.activate_somebody().await?,
-            _ => self.push_something().await?,
+            84..92 => self.activate_random_member().await?,
+            _ => self.resolve_random_proposal().await?,
         }
-        if self.open.len() > MANY_OPEN {
+        if self.open.len() > MAX_OPEN_PROPOSALS {
             self.withdraw_something().await?;
         }
-        self.look_around().await
+        self.refresh().await
     }
 
     // ---- Member actions ----
 
     async fn propose_something(&mut self) -> Result<()> {
         let Some(proposer) = self.active_member() else {
-            return self.activate_somebody().await;
+            return self.activate_random_member().await;
         };
         let count = *self.dice.pick(&[1, 1, 1, 1, 2, 3]);
         let names: Vec<String> = (0..count).map(|_| self.names.draw(&mut self.dice)).collect();
@@ -81,7 +81,7 @@ impl World {
         if let Some(id) = self.propose(&proposer, &names).await?
             && pushed
         {
-            self.push(&id).await?;
+            self.vote_until_resolved(&id).await?;
         }
         Ok(())
     }
@@ -103,7 +103,7 @@ impl World {
             .collect();
         let payload = json!({"actions": actions}).to_string();
         let answer = self.request(proposer, "proposal", None, &payload).await?;
-        let Some(state) = self.took(answer)? else {
+        let Some(state) = self.record_response(answer)? else {
             return Ok(None);
         };
         self.told.proposed.extend(names.iter().cloned());
@@ -112,14 +112,14 @@ impl World {
             .filter_map(|entry| entry["args"]["contractId"].as_str().map(str::to_owned))
             .collect();
         let id = state["proposalId"].as_str().unwrap_or_default().to_owned();
-        self.open.push(Open {
+        self.open.push(OpenProposal {
             id: id.clone(),
             proposer: proposer.to_owned(),
             ballots: BTreeMap::new(),
             names: names.to_vec(),
             contracts,
         });
-        self.follow(&state);
+        self.track_proposal_state(&state);
         Ok(self.open.iter().any(|open| open.id == id).then_some(id))
     }
 
@@ -223,19 +223,19 @@ impl World {
                 self.vote(&id, &member, YES).await?;
             }
         }
-        self.look_around().await?;
+        self.refresh().await?;
         Ok(self.open.iter().any(|open| open.id == id).then_some(id))
     }
 
     async fn resolve_random_proposal(&mut self) -> Result<()> {
-        match self.some_open() {
+        match self.random_open_proposal() {
             Some((id, _)) => self.vote_until_resolved(&id).await,
             None => Ok(()),
         }
     }
 
     async fn cast_random_ballot(&mut self) -> Result<()> {
-        let (Some((id, _)), Some(member)) = (self.some_open(), self.active_member()) else {
+        let (Some((id, _)), Some(member)) = (self.random_open_proposal(), self.active_member()) else {
             return Ok(());
         };
         let ballot = self.ballots.draw(&mut self.dice);
@@ -243,14 +243,16 @@ impl World {
     }
 
     async fn vote_again(&mut self) -> Result<()> {
-        let Some((id, _)) = self.some_open() else { return Ok(()) };
+        let Some((id, _)) = self.random_open_proposal() else {
+            return Ok(());
+        };
         let ballots = self
             .open
             .iter()
             .find(|open| open.id == id)
             .map(|open| open.ballots.clone())
             .unwrap_or_default();
-        let earlier = self.by_name(
+        let earlier = self.sort_by_name(
             ballots
                 .keys()
                 .filter(|member| self.is_active(member))
@@ -272,20 +274,23 @@ impl World {
         if refused_as_closed {
             self.open.retain(|open| open.id != id);
         }
-        if let Some(state) = self.took(answer)? {
+        if let Some(state) = self.record_response(answer)? {
             let open = self.open.iter_mut().find(|open| open.id == id);
             open.map(|open| {
                 open.ballots
                     .entry(member.to_owned())
                     .or_insert_with(|| ballot.to_owned())
             });
-            self.follow(&state);
+            self.track_proposal_state(&state);
         }
         Ok(())
     }
 
     async fn withdraw_something(&mut self) -> Result<()> {
-        let Some((id, proposer)) = self.some_open().filter(|(_, proposer)| self.is_active(proposer)) else {
+        let Some((id, proposer)) = self
+            .random_open_proposal()
+            .filter(|(_, proposer)| self.is_active(proposer))
+        else {
             return Ok(());
         };
         self.withdraw(&id, &proposer).await
@@ -293,8 +298,8 @@ impl World {
 
     async fn withdraw(&mut self, id: &str, proposer: &str) -> Result<()> {
         let answer = self.request(proposer, "withdrawal", Some(id), "").await?;
-        if let Some(state) = self.took(answer)? {
-            self.follow(&state);
+        if let Some(state) = self.record_response(answer)? {
+            self.track_proposal_state(&state);
         }
         Ok(())
     }
@@ -316,6 +321,6 @@ impl World {
             .expect_status(200)?;
         let digest = String::from_utf8(digest.body.to_vec())?;
         self.request(member, "ack", None, &digest).await?.expect_status(204)?;
-        self.look_around().await
+        self.refresh().await
     }
 }

@@ -103,7 +103,7 @@ async fn both_audits_guard_every_governed_table() -> Result<()> {
         .await?
         .expect_status(200)?;
     node.kill()?;
-    let tables: Vec<String> = named_in_sources()?.into_iter().collect();
+    let tables: Vec<String> = table_names_in_sources()?.into_iter().collect();
     let copy = directory.join("forged");
     let first = forge(&chunks::read(&node.ledger())?, &tables, &copy)?;
 
@@ -113,11 +113,14 @@ async fn both_audits_guard_every_governed_table() -> Result<()> {
     let report: Value = serde_json::from_str(&told.stdout).map_err(|why| format!("{why}: {told:?}"))?;
     let report = seqnos(&report["contradictions"]);
     let second = seqnos(&second["differences"]);
-    let free: Vec<&str> = FREE.iter().flat_map(|(_, tables)| tables.iter().copied()).collect();
+    let free: Vec<&str> = UNGOVERNED_TABLES
+        .iter()
+        .flat_map(|(_, tables)| tables.iter().copied())
+        .collect();
     for (seqno, table) in (first..).zip(&tables) {
         let expected = match table.as_str() {
             table if free.contains(&table) => (false, false),
-            table if JUDGED_ONCE.contains(&table) => (true, false),
+            table if SINGLE_AUDIT_TABLES.contains(&table) => (true, false),
             _ => (true, true),
         };
         let found = (report.contains(&seqno), second.contains(&seqno));

@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::Value;
 use suites::{chunks, forge::Tables, repository, run, scratch};
 
-use crate::recompute::{Result, agree, forgery, recompute};
+use crate::recompute::{Result, assert_both_audits_pass, forgery, recompute};
 
 const WAITS: &str = "public:cgs.waiting_decisions";
 const DAY: i64 = 86_400;
@@ -15,9 +15,9 @@ const DAY: i64 = 86_400;
 fn d43_removal_after_waiting_period_is_recomputed() -> Result<()> {
     let directory = scratch("recompute-waits")?;
     let archive = repository().join("tests/data/member-removed.tar.xz");
-    run(Command::new("tar").arg("xJf").arg(archive).arg("-C").arg(&directory))?.succeeded("tar")?;
+    run(Command::new("tar").arg("xJf").arg(archive).arg("-C").arg(&directory))?.expect_success("tar")?;
     let ledger = directory.join("ledger");
-    agree(&ledger, &directory.join("service_cert.pem"))?;
+    assert_both_audits_pass(&ledger, &directory.join("service_cert.pem"))?;
 
     let entries = chunks::read(&ledger)?;
     let forgeries = [
@@ -26,7 +26,7 @@ fn d43_removal_after_waiting_period_is_recomputed() -> Result<()> {
     ];
     for (name, forge) in forgeries {
         let copy = directory.join(name);
-        let (seqno, expected) = forgery::make(&entries, forge, &copy)?.ok_or("nowhere to forge")?;
+        let (seqno, expected) = forgery::write_forged_ledger(&entries, forge, &copy)?.ok_or("nowhere to forge")?;
         let found = recompute(&copy, &["--json"])?;
         let report: Value = serde_json::from_str(&found.stdout)?;
         let differences = report["differences"]

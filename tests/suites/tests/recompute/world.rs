@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use suites::{API_VERSION, Answer, Api, Dice, KeyFolder, Member, Node};
+use suites::{API_VERSION, Api, ApiResponse, KeyFolder, Member, Node, SeededRng};
 
 use crate::recompute::{Result, ballots, deck::Deck, rules};
 
 /// Unix timestamp of the first request. Each later request is up to a few seconds after the previous request.
 const START_TIME: i64 = 1_700_000_000;
-/// Maximum number of attempts while the node is overloaded. `PAUSE` is the delay between attempts.
+/// Maximum number of attempts while the node is overloaded. `RETRY_DELAY` is the delay between attempts.
 const MAX_ATTEMPTS: u32 = 20;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Maximum number of members in addition to the founders.
@@ -18,7 +18,7 @@ const MAX_NEWCOMERS: usize = 4;
 
 /// The state of one randomly generated governance history.
 pub struct World {
-    pub dice: Dice,
+    pub dice: SeededRng,
     pub service_certificate: String,
     pub is_open: bool,
     pub node_id: String,
@@ -31,12 +31,12 @@ pub struct World {
     pub known: BTreeMap<String, Member>,
     pub founders: Vec<String>,
     pub statuses: BTreeMap<String, String>,
-    pub open: Vec<Open>,
+    pub open: Vec<OpenProposal>,
     /// IDs of the accepted contracts.
     pub contracts: Vec<String>,
     pub names: Deck<String>,
     pub ballots: Deck<String>,
-    pub told: Told,
+    pub told: HistoryStats,
 }
 
 pub struct OpenProposal {
@@ -61,7 +61,7 @@ pub struct HistoryStats {
 
 impl World {
     /// Creates the state for a new service whose three founding members are not yet active.
-    pub async fn for_new_service(dice: Dice, keys: KeyFolder, node: &Node) -> Result<Self> {
+    pub async fn for_new_service(dice: SeededRng, keys: KeyFolder, node: &Node) -> Result<Self> {
         let api = node.api(None)?;
         let shipped = api.get(&format!("/gov/service/constitution?{API_VERSION}")).await?.body;
         let shipped = String::from_utf8(shipped.to_vec())?;
@@ -71,7 +71,7 @@ impl World {
             .into_iter()
             .map(|member| (member.id.clone(), member))
             .collect();
-        let actions = names_of_actions(&shipped);
+        let actions = action_names(&shipped);
         let mut world = Self {
             dice,
             service_certificate: String::new(),
@@ -79,7 +79,7 @@ impl World {
             node_id: nodes["value"][0]["nodeId"].as_str().unwrap_or_default().to_owned(),
             keys,
             api,
-            clock: BEGINNING,
+            clock: START_TIME,
             shipped,
             rules: 0,
             founders: known.keys().cloned().collect(),
@@ -89,12 +89,12 @@ impl World {
             contracts: Vec::new(),
             names: Deck::new(actions.clone()),
             ballots: Deck::new(ballots::all()),
-            told: Told {
+            told: HistoryStats {
                 actions,
-                ..Told::default()
+                ..HistoryStats::default()
             },
         };
-        world.look_around().await?;
+        world.refresh().await?;
         Ok(world)
     }
 
@@ -104,7 +104,13 @@ impl World {
         Ok(())
     }
 
-    pub async fn request(&mut self, member: &str, kind: &str, proposal: Option<&str>, payload: &str) -> Result<Answer> {
+    pub async fn request(
+        &mut self,
+        member: &str,
+        kind: &str,
+        proposal: Option<&str>,
+        payload: &str,
+    ) -> Result<ApiResponse> {
         self.clock += i64::try_from(self.dice.below(4))?;
         let message = self.known[member].sign_at(self.clock, kind, proposal, payload.as_bytes())?;
         let proposal = proposal.unwrap_or_default();
@@ -117,19 +123,19 @@ impl World {
         };
         let path = format!("/gov/members/{path}?{API_VERSION}");
         // Retry on 503, which an overloaded node returns without making a decision.
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let answer = self.api.post_signed(&path, message.clone()).await?;
             if answer.status != 503 {
                 return Ok(answer);
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
         self.api.post_signed(&path, message).await
     }
 
     /// Counts a response in the statistics, and returns the proposal state if the request succeeded. A rejected request
     /// is acceptable, but a server error is not.
-    pub fn record_response(&mut self, answer: Answer) -> Result<Option<Value>> {
+    pub fn record_response(&mut self, answer: ApiResponse) -> Result<Option<Value>> {
         match answer.status {
             200 => {
                 self.told.decisions += 1;
@@ -153,7 +159,7 @@ impl World {
             .into_iter()
             .partition(|proposal| state["proposalId"] == proposal.id.as_str());
         self.open = open;
-        for one in Vec::<Open>::into_iter(closed).filter(|_| now == "Accepted") {
+        for one in Vec::<OpenProposal>::into_iter(closed).filter(|_| now == "Accepted") {
             self.told.accepted.extend(one.names);
             self.contracts.extend(one.contracts);
         }
@@ -213,11 +219,11 @@ impl World {
 
     /// Returns the IDs of the founding members.
     pub fn founders(&self) -> Vec<String> {
-        self.by_name(self.founders.clone())
+        self.sort_by_name(self.founders.clone())
     }
 
     pub fn with_status(&self, status: &str) -> Vec<String> {
-        self.by_name(
+        self.sort_by_name(
             self.statuses
                 .iter()
                 .filter(|(_, one)| *one == status)
@@ -303,7 +309,7 @@ impl World {
             .cloned()
             .collect();
         let others = self.sort_by_name(others);
-        let again = others.len() >= MOST_NEWCOMERS || (!others.is_empty() && self.dice.chance(20));
+        let again = others.len() >= MAX_NEWCOMERS || (!others.is_empty() && self.dice.chance(20));
         let id = if again {
             self.dice.pick(&others).clone()
         } else {
@@ -351,7 +357,7 @@ impl World {
         if self.rules.is_multiple_of(2) {
             self.shipped.clone()
         } else {
-            rules::changed(&self.shipped, self.rules / 2)
+            rules::variant(&self.shipped, self.rules / 2)
         }
     }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use suites::chunks::Entry;
-use suites::secrets::{Issued, Secrets, Share};
+use suites::secrets::{LedgerSecrets, RecoveryShareSet, Share};
 use suites::{Api, Consortium, Member, Node, Result, Settings, action, read_ledger_with_ccf, run_with_ccf, scratch};
 
 /// Index of the recovery owner, whose share is the complete secret.
@@ -19,7 +19,7 @@ pub(crate) struct RecoveryConsortium {
     pub(crate) node: Node,
 }
 
-impl Circle {
+impl RecoveryConsortium {
     /// Starts a new service with a recovery threshold of two.
     pub(crate) async fn start(name: &str) -> Result<Self> {
         let directory = scratch(name)?;
@@ -58,7 +58,7 @@ impl Circle {
     /// Like [`Self::start`], but also opens the service.
     pub(crate) async fn open(name: &str) -> Result<Self> {
         let circle = Self::start(name).await?;
-        circle.consortium.bring_to_life(&circle.node).await?;
+        circle.consortium.activate_and_open(&circle.node).await?;
         Ok(circle)
     }
 
@@ -98,24 +98,24 @@ impl Circle {
         self.node.read_ledger()
     }
 
-    pub(crate) fn share(&self, issued: &Issued, number: usize) -> Result<Share> {
+    pub(crate) fn share(&self, issued: &RecoveryShareSet, number: usize) -> Result<Share> {
         issued.share(self.id(number), &self.keys[self.id(number)])
     }
 
     /// Unwraps the ledger secret of a share set with the recovery owner's share.
-    pub(crate) fn unwrap_as_owner(&self, issued: &Issued) -> Result<[u8; 32]> {
+    pub(crate) fn unwrap_as_owner(&self, issued: &RecoveryShareSet) -> Result<[u8; 32]> {
         issued.unwrap(&[self.share(issued, OWNER)?])
     }
 
     /// Decrypts the whole ledger as the recovery owner, and checks that no (key, IV) pair is used twice.
-    pub(crate) fn read_all(&self) -> Result<(Vec<Entry>, Secrets)> {
+    pub(crate) fn read_all(&self) -> Result<(Vec<Entry>, LedgerSecrets)> {
         let entries = self.entries()?;
-        let secrets = Secrets::walk(&entries, self.unwrap_as_owner(&Issued::last(&entries)?)?)?;
+        let secrets = LedgerSecrets::from_latest(&entries, self.unwrap_as_owner(&RecoveryShareSet::last(&entries)?)?)?;
         let mut used = BTreeSet::new();
         for entry in &entries {
             secrets.open(entry)?;
             assert!(
-                used.insert((secrets.of(entry.seqno)?, entry.iv)),
+                used.insert((secrets.for_seqno(entry.seqno)?, entry.iv)),
                 "{} repeats an IV",
                 entry.id()
             );
@@ -130,10 +130,10 @@ impl Circle {
     /// Verifies the ledger with CCF's tools.
     pub(crate) fn check_with_python(&self) -> Result<()> {
         for finished in run_with_ccf("ledger.py", &[&self.node.ledger(), Path::new("--secret-chain")])? {
-            finished.succeeded("ledger.py")?;
+            finished.expect_success("ledger.py")?;
         }
         read_ledger_with_ccf(&self.node.ledger())?;
-        self.node.verify_ledger()?.succeeded("cgs ledger verify")?;
+        self.node.verify_ledger()?.expect_success("cgs ledger verify")?;
         Ok(())
     }
 }

@@ -4,11 +4,11 @@ mod circle;
 
 use std::collections::BTreeSet;
 
-use circle::{Circle, OWNER};
+use circle::{OWNER, RecoveryConsortium};
 use serde_json::{Value, json};
 use suites::chunks::Entry;
-use suites::secrets::{Issued, open_with};
-use suites::{API_VERSION, Dice, Member, Node, Result, Settings, action, copy_directory};
+use suites::secrets::{RecoveryShareSet, open_with};
+use suites::{API_VERSION, Member, Node, Result, SeededRng, Settings, action, copy_directory};
 
 const KILL_ROUNDS: u64 = 10;
 
@@ -18,7 +18,7 @@ fn seqno(transaction: &str) -> Result<u64> {
 
 #[tokio::test]
 async fn latest_shares_recover_all_secrets_across_rekeys_and_restarts() -> Result<()> {
-    let mut circle = Circle::open("rekey-chain").await?;
+    let mut circle = RecoveryConsortium::open("rekey-chain").await?;
     let mut written = vec![circle.write("a").await?];
     circle.pass("trigger_ledger_rekey", Value::Null).await?;
     written.push(circle.write("b").await?);
@@ -38,11 +38,14 @@ async fn latest_shares_recover_all_secrets_across_rekeys_and_restarts() -> Resul
         6,
         "one of the founding, three of rekeys, two of resumes"
     );
-    let under: BTreeSet<_> = written.iter().map(|id| secrets.of(seqno(id)?)).collect::<Result<_>>()?;
+    let under: BTreeSet<_> = written
+        .iter()
+        .map(|id| secrets.for_seqno(seqno(id)?))
+        .collect::<Result<_>>()?;
     assert_eq!(under.len(), 6, "a transaction was written under each of them");
 
-    let issued = Issued::last(&entries)?;
-    let latest = circle.owned(&issued)?;
+    let issued = RecoveryShareSet::last(&entries)?;
+    let latest = circle.unwrap_as_owner(&issued)?;
     let shares = (0..OWNER)
         .map(|number| circle.share(&issued, number))
         .collect::<Result<Vec<_>>>()?;
@@ -73,9 +76,9 @@ async fn latest_shares_recover_all_secrets_across_rekeys_and_restarts() -> Resul
 
 #[tokio::test]
 async fn removed_share_holder_cannot_decrypt_later_transactions() -> Result<()> {
-    let circle = Circle::open("rekey-removal").await?;
+    let circle = RecoveryConsortium::open("rekey-removal").await?;
     circle.write("before").await?;
-    let old = Issued::last(&circle.entries()?)?;
+    let old = RecoveryShareSet::last(&circle.entries()?)?;
     let removed = circle.id(2).to_owned();
     let theirs = circle.share(&old, 2)?;
     let accomplice = circle.share(&old, 1)?;
@@ -83,7 +86,7 @@ async fn removed_share_holder_cannot_decrypt_later_transactions() -> Result<()> 
     circle.pass("remove_member", json!({ "member_id": removed })).await?;
     let after = circle.write("after").await?;
     let (entries, secrets) = circle.read_all()?;
-    let new = Issued::last(&entries)?;
+    let new = RecoveryShareSet::last(&entries)?;
     assert!(new.seqno > old.seqno && new.holders().all(|holder| holder != removed));
     assert_eq!(new.holders().count(), 3);
     let path = format!("/gov/recovery/encrypted-shares/{removed}?{API_VERSION}");
@@ -99,7 +102,7 @@ async fn removed_share_holder_cannot_decrypt_later_transactions() -> Result<()> 
             entry.id()
         );
     }
-    assert!(seqno(&after)? > new.seqno && secrets.of(seqno(&after)?)? != known);
+    assert!(seqno(&after)? > new.seqno && secrets.for_seqno(seqno(&after)?)? != known);
     // The old shares do not yield the new secret, even when combined with a remaining member's new share.
     let fresh = circle.share(&new, 1)?;
     for shares in [
@@ -114,16 +117,16 @@ async fn removed_share_holder_cannot_decrypt_later_transactions() -> Result<()> 
 
 /// Checks that exactly one new share set was issued to `holders` members, and that it unwraps the secret used for later
 /// transactions.
-async fn expect_fresh_shares(circle: &Circle, count: &mut usize, holders: usize, what: &str) -> Result<()> {
+async fn expect_fresh_shares(circle: &RecoveryConsortium, count: &mut usize, holders: usize, what: &str) -> Result<()> {
     let next = circle.write(&format!("after-{count}")).await?;
     let (entries, secrets) = circle.read_all()?;
-    let all = Issued::all(&entries)?;
+    let all = RecoveryShareSet::all(&entries)?;
     assert_eq!(all.len(), *count + 1, "{what}: shares are issued once");
     let issued = all.last().ok_or("no shares")?;
     assert_eq!(issued.holders().count(), holders, "{what}");
     assert_eq!(
-        circle.owned(issued)?,
-        secrets.of(seqno(&next)?)?,
+        circle.unwrap_as_owner(issued)?,
+        secrets.for_seqno(seqno(&next)?)?,
         "{what}: they unwrap the secret that is in use"
     );
     *count += 1;
@@ -132,10 +135,10 @@ async fn expect_fresh_shares(circle: &Circle, count: &mut usize, holders: usize,
 
 #[tokio::test]
 async fn shares_are_reissued_when_holders_or_secrets_change() -> Result<()> {
-    let mut circle = Circle::found("rekey-shares").await?;
+    let mut circle = RecoveryConsortium::start("rekey-shares").await?;
     circle.consortium.activate(&circle.api()?).await?;
     assert!(
-        Issued::all(&circle.entries()?)?.is_empty(),
+        RecoveryShareSet::all(&circle.entries()?)?.is_empty(),
         "nobody holds anything before the service is open"
     );
     circle.consortium.open(&circle.node).await?;
@@ -147,7 +150,7 @@ async fn shares_are_reissued_when_holders_or_secrets_change() -> Result<()> {
         .pass("set_recovery_threshold", json!({"recovery_threshold": 3}))
         .await?;
     expect_fresh_shares(&circle, &mut count, 4, "another threshold").await?;
-    let issued = Issued::last(&circle.entries()?)?;
+    let issued = RecoveryShareSet::last(&circle.entries()?)?;
     let shares = (0..3)
         .map(|number| circle.share(&issued, number))
         .collect::<Result<Vec<_>>>()?;
@@ -164,7 +167,7 @@ async fn shares_are_reissued_when_holders_or_secrets_change() -> Result<()> {
         .pass("set_member", json!({"cert": certificate, "encryption_pub_key": public}))
         .await?;
     assert_eq!(
-        Issued::all(&circle.entries()?)?.len(),
+        RecoveryShareSet::all(&circle.entries()?)?.len(),
         count,
         "one who has not confirmed the state holds nothing"
     );
@@ -194,7 +197,7 @@ async fn shares_are_reissued_when_holders_or_secrets_change() -> Result<()> {
 /// Checks how rekey actions combine within a single proposal, whose effects form one transaction.
 #[tokio::test]
 async fn proposal_rekeys_once_and_only_while_service_is_open() -> Result<()> {
-    let circle = Circle::found("rekey-once").await?;
+    let circle = RecoveryConsortium::start("rekey-once").await?;
     let api = circle.api()?;
     circle.consortium.activate(&api).await?;
     let rekey = || action("trigger_ledger_rekey", &Value::Null);
@@ -230,7 +233,7 @@ async fn proposal_rekeys_once_and_only_while_service_is_open() -> Result<()> {
     circle.write("b").await?;
     let (entries, secrets) = circle.read_all()?;
     assert_eq!(secrets.count(), 3, "two rekeys in one transaction are one");
-    assert_eq!(Issued::all(&entries)?.len(), 2);
+    assert_eq!(RecoveryShareSet::all(&entries)?.len(), 2);
     circle.check_with_python()
 }
 
@@ -242,7 +245,7 @@ fn writes_chain(entry: &Entry) -> bool {
 /// Rekeys and share refreshes run concurrently, each resolved by a different member's vote.
 #[tokio::test]
 async fn shares_refreshed_during_rekey_unwrap_latest_secret() -> Result<()> {
-    let circle = Circle::open("rekey-race").await?;
+    let circle = RecoveryConsortium::open("rekey-race").await?;
     let api = circle.api()?;
     let mut rekeys = 0;
     for round in 0..3 {
@@ -277,7 +280,10 @@ async fn shares_refreshed_during_rekey_unwrap_latest_secret() -> Result<()> {
         let (entries, secrets) = circle.read_all()?;
         assert_eq!(secrets.count(), rekeys + 1);
         let last = entries.last().ok_or("an empty ledger")?;
-        assert_eq!(circle.owned(&Issued::last(&entries)?)?, secrets.of(last.seqno)?);
+        assert_eq!(
+            circle.unwrap_as_owner(&RecoveryShareSet::last(&entries)?)?,
+            secrets.for_seqno(last.seqno)?
+        );
     }
     Ok(())
 }
@@ -286,7 +292,7 @@ async fn shares_refreshed_during_rekey_unwrap_latest_secret() -> Result<()> {
 /// in the same view where possible, and each performs its own rekeys.
 #[tokio::test]
 async fn forked_copies_share_no_secret_after_rekey() -> Result<()> {
-    let mut circle = Circle::open("rekey-copies").await?;
+    let mut circle = RecoveryConsortium::open("rekey-copies").await?;
     circle.pass("trigger_ledger_rekey", Value::Null).await?;
     let place = circle.node.directory().with_file_name("copy");
     circle
@@ -314,7 +320,7 @@ async fn forked_copies_share_no_secret_after_rekey() -> Result<()> {
     assert!(ours.len() > common + 10 && theirs.len() > common + 10);
     let mut alike = 0;
     for entry in &theirs[common..] {
-        let secret = other_secrets.of(entry.seqno)?;
+        let secret = other_secrets.for_seqno(entry.seqno)?;
         assert!(
             secrets.all().all(|known| *known != secret),
             "{} is under a secret of the original",
@@ -333,11 +339,11 @@ async fn forked_copies_share_no_secret_after_rekey() -> Result<()> {
 /// the chain of ledger secrets, whether or not the interrupted rekey took effect.
 #[tokio::test]
 async fn kill_during_rekey_loses_no_secret() -> Result<()> {
-    let mut circle = Circle::open("rekey-kill").await?;
-    let mut dice = Dice::roll()?;
+    let mut circle = RecoveryConsortium::open("rekey-kill").await?;
+    let mut dice = SeededRng::roll()?;
     let mut answered = Vec::new();
     let mut rekeys = 0;
-    for round in 0..ROUNDS_OF_KILLS {
+    for round in 0..KILL_ROUNDS {
         let api = circle.api()?;
         let rekey = [action("trigger_ledger_rekey", &Value::Null)];
         let proposed = circle.consortium.propose(&api, 0, &rekey).await?.json()?;
@@ -385,12 +391,12 @@ async fn kill_during_rekey_loses_no_secret() -> Result<()> {
         assert!(lost.is_empty(), "round {round}: {lost:?}");
     }
     println!(
-        "{} writes and {rekeys} rekeys were answered in {ROUNDS_OF_KILLS} rounds",
+        "{} writes and {rekeys} rekeys were answered in {KILL_ROUNDS} rounds",
         answered.len()
     );
     let (entries, secrets) = circle.read_all()?;
     assert!(
-        secrets.count() >= rekeys + usize::try_from(ROUNDS_OF_KILLS)?,
+        secrets.count() >= rekeys + usize::try_from(KILL_ROUNDS)?,
         "{}",
         secrets.count()
     );

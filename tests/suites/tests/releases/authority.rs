@@ -12,12 +12,12 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use serde_json::{Value, json};
 use suites::{Result, evidence, python, repository, run};
 
-use crate::releases::{CONTRACT, Stage};
+use crate::releases::{CONTRACT, ReleaseFixture};
 
 /// OpenSSL and Python can enforce RFC 5280 strictly. Python does so by default since version 3.13.
 #[tokio::test]
 async fn strict_verifiers_accept_clean_room_certificates() -> Result<()> {
-    let stage = Stage::set("releases-authority").await?;
+    let stage = ReleaseFixture::prepare("releases-authority").await?;
     stage.vote("enable_ca", &json!({"contractId": CONTRACT})).await?;
     let path = |rest: &str| format!("/app/contracts/{CONTRACT}/ca/{rest}");
     let member = stage.node.api(Some(stage.consortium.first()))?;
@@ -31,7 +31,7 @@ async fn strict_verifiers_accept_clean_room_certificates() -> Result<()> {
     let answer = stage
         .node
         .api(None)?
-        .post_json(&path("generateEndorsedCert"), &stage.room.asks(&wanted)?)
+        .post_json(&path("generateEndorsedCert"), &stage.room.full_request(&wanted)?)
         .await?;
     let issued: Value = serde_json::from_str(&stage.room.unwrap(&answer.expect_status(200)?)?)?;
     let leaf = issued["cert"].as_str().ok_or("there is no certificate")?;
@@ -46,7 +46,7 @@ async fn strict_verifiers_accept_clean_room_certificates() -> Result<()> {
             .args(["verify", "-x509_strict", "-purpose", purpose, "-CAfile"])
             .arg(&ca)
             .arg(&room);
-        run(&mut openssl)?.succeeded("openssl verify")?;
+        run(&mut openssl)?.expect_success("openssl verify")?;
     }
     let mut strict = Command::new(python());
     strict
@@ -54,7 +54,7 @@ async fn strict_verifiers_accept_clean_room_certificates() -> Result<()> {
         .arg(&ca)
         .arg(&room);
     strict.arg(evidence().join("priv_key.pem")).arg("room.example.com");
-    run(&mut strict)?.succeeded("strict_tls.py")?;
+    run(&mut strict)?.expect_success("strict_tls.py")?;
     webpki_accepts(&authority, leaf)
 }
 

@@ -4,11 +4,11 @@ use std::{path::Path, process::Command};
 
 use serde_json::{Value, json};
 use suites::forge::Tables;
-use suites::{Api, Finished, Node, Result, action, audit_report, cgs_binary, recompute, run};
+use suites::{Api, Node, ProgramOutput, Result, action, audit_report, cgs_binary, recompute, run};
 
-use crate::audit::forger::{Keys, rewrite};
+use crate::audit::forger::{LedgerSigningKeys, rewrite};
 use crate::releases::{
-    Stage,
+    ReleaseFixture,
     terms::{agree, decide},
 };
 use crate::sidecar::place::Sidecar;
@@ -44,7 +44,7 @@ async fn approve(apis: &[(Api, &str)], id: &str) -> Result<()> {
 }
 
 /// Has the parties raise the budget, then replace the contract with a new one that carries over the remaining budget.
-async fn renew(stage: &Stage, parties: &Value, sidecar: &Sidecar) -> Result<()> {
+async fn renew(stage: &ReleaseFixture, parties: &Value, sidecar: &Sidecar) -> Result<()> {
     let charge = |amount: u32| json!({"amounts": {BUDGET: amount}});
     let more = json!({"contractId": "ours", "budgets": [{"name": BUDGET, "most": 2500}]});
     decide(
@@ -68,7 +68,7 @@ async fn renew(stage: &Stage, parties: &Value, sidecar: &Sidecar) -> Result<()> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_audits_detect_forged_budget_total() -> Result<()> {
-    let mut stage = Stage::set("releases-budgets").await?;
+    let mut stage = ReleaseFixture::prepare("releases-budgets").await?;
     let [ada, birch, _] = &stage.consortium.members[..] else {
         return Err("there are three members".into());
     };
@@ -144,12 +144,17 @@ async fn both_audits_detect_forged_budget_total() -> Result<()> {
     stage.node.stop().await?;
 
     let ledger = stage.node.ledger();
-    recompute(&ledger, &[])?.succeeded("recompute.mjs")?;
+    recompute(&ledger, &[])?.expect_success("recompute.mjs")?;
     for contract in ["ours", "ours-2"] {
-        report(&stage.node, &ledger, contract)?.succeeded("cgs audit report")?;
+        report(&stage.node, &ledger, contract)?.expect_success("cgs audit report")?;
     }
     let copy = stage.node.directory().join("forged");
-    rewrite(&ledger, &copy, Some(&Keys::steal(&stage.node)?), &a_smaller_sum)?;
+    rewrite(
+        &ledger,
+        &copy,
+        Some(&LedgerSigningKeys::steal(&stage.node)?),
+        &forge_smaller_charge,
+    )?;
     let found = recompute(&copy, &[])?;
     assert!(
         found.code == 1
@@ -158,7 +163,7 @@ async fn both_audits_detect_forged_budget_total() -> Result<()> {
                 .contains("add up to 0.500 of 2.000; recorded are 5, and 1995 left"),
         "{found:?}"
     );
-    an_earlier_copy_tells(&stage.node, &ledger, &copy)?;
+    assert_older_copy_exposes_forgery(&stage.node, &ledger, &copy)?;
     let found = report(&stage.node, &copy, "ours")?;
     assert!(found.code == 15 && found.stdout.contains("budget totals"), "{found:?}");
     Ok(())
@@ -195,6 +200,6 @@ fn forge_smaller_charge(tables: &mut Tables, claims: &mut Option<[u8; 32]>) -> O
     Some(())
 }
 
-fn report(node: &Node, ledger: &Path, contract: &str) -> Result<Finished> {
+fn report(node: &Node, ledger: &Path, contract: &str) -> Result<ProgramOutput> {
     audit_report(ledger, &node.service_certificate(), &["--contract", contract])
 }

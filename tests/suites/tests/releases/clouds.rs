@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 use suites::{Result, cgs, python, repository, run};
 
-use crate::releases::{CONTRACT, Stage};
+use crate::releases::{CONTRACT, ReleaseFixture};
 use crate::sidecar::place::Sidecar;
 
 const ISSUER: &str = "https://tokens.example/cgs";
@@ -21,7 +21,7 @@ struct Room {
 }
 
 impl Room {
-    fn start(stage: &Stage, name: &str) -> Result<Self> {
+    fn start(stage: &ReleaseFixture, name: &str) -> Result<Self> {
         let [azure, aws] = ["azure-token", "aws-token"].map(|name| stage.node.directory().join(name));
         let files = [(&azure, "api://AzureADTokenExchange"), (&aws, "sts.amazonaws.com")]
             .map(|(path, audience)| format!("{}={audience}", path.display()));
@@ -45,11 +45,11 @@ impl Room {
         command.args(["--issuer", ISSUER, "--subject", CONTRACT, "--google", &source]);
         command.arg("--azure").arg(&self.azure).arg("--aws").arg(&self.aws);
         let said = run(&mut command)?;
-        Ok(serde_json::from_str(&said.succeeded("clouds.py")?)?)
+        Ok(serde_json::from_str(&said.expect_success("clouds.py")?)?)
     }
 }
 
-impl Stage {
+impl ReleaseFixture {
     /// Exports the issuer's current keys, and returns the path of the key set.
     fn publish(&self, name: &str) -> Result<PathBuf> {
         let profiles = self.node.directory().join("profiles");
@@ -57,9 +57,9 @@ impl Stage {
         if !profiles.exists() {
             self.node
                 .log_in(&profiles, "member", self.consortium.first(), &[])?
-                .succeeded("cgs login")?;
+                .expect_success("cgs login")?;
         }
-        cgs(&profiles, &["oidc", "export", &site.display().to_string()])?.succeeded("cgs oidc export")?;
+        cgs(&profiles, &["oidc", "export", &site.display().to_string()])?.expect_success("cgs oidc export")?;
         Ok(site.join("keys"))
     }
 }
@@ -68,7 +68,7 @@ impl Stage {
 /// is used for signing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn d23_clean_rooms_sign_in_to_three_clouds_across_key_rotation() -> Result<()> {
-    let stage = Stage::set("releases-clouds").await?;
+    let stage = ReleaseFixture::prepare("releases-clouds").await?;
     stage.vote("enable_oidc_issuer", &json!({"kid": "key"})).await?;
     stage
         .vote("set_oidc_issuer_url", &json!({"issuer_url": ISSUER}))
@@ -76,14 +76,17 @@ async fn d23_clean_rooms_sign_in_to_three_clouds_across_key_rotation() -> Result
     stage
         .vote("set_oidc_key_waiting_time", &json!({"seconds": 86_400}))
         .await?;
-    assert_eq!(stage.make_key().await?, json!({"reqId": "1", "kid": "key-1"}));
+    assert_eq!(
+        stage.generate_issuer_key().await?,
+        json!({"reqId": "1", "kid": "key-1"})
+    );
     let all = |key: &str| json!({"azure": key, "aws": key, "google": key});
     let before = stage.publish("before")?;
     let room = Room::start(&stage, "first")?;
     assert_eq!(room.sign_in(&before)?, all("key-1"));
 
     stage.vote("oidc_issuer_enable_rotate_signing_key", &json!({})).await?;
-    let waits = stage.make_key().await?;
+    let waits = stage.generate_issuer_key().await?;
     assert!(waits["kid"] == "key-2" && waits["signsFrom"].is_u64(), "{waits}");
     assert_eq!(
         room.sign_in(&before)?,

@@ -22,11 +22,11 @@ struct ReleaseFixture {
     room: CleanRoom,
 }
 
-impl Stage {
+impl ReleaseFixture {
     async fn prepare(name: &str) -> Result<Self> {
         let directory = scratch(name)?;
         let keys = KeyFolder::generate(&directory.join("keys"))?;
-        let consortium = Consortium::of(&keys)?;
+        let consortium = Consortium::from_keys(&keys)?;
         // All test clean rooms present the same evidence, so raise the rate limit to avoid throttling them.
         let settings = Settings {
             releases_per_second: Some(1_000_000),
@@ -34,9 +34,9 @@ impl Stage {
         };
         let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
         node.start().await?;
-        consortium.bring_to_life(&node).await?;
+        consortium.activate_and_open(&node).await?;
         let room = CleanRoom::genuine()?;
-        room.is_admitted(&consortium, &node, CONTRACT).await?;
+        room.admit(&consortium, &node, CONTRACT).await?;
         Ok(Self { node, consortium, room })
     }
 

@@ -26,7 +26,7 @@ pub(crate) fn verify_token(issuer: &str, certificate: &Path, audience: &str, tok
         .args(["--issuer", issuer, "--audience", audience, "--ca"])
         .arg(certificate)
         .arg(token);
-    let said = run(&mut command)?.succeeded("relying_party.py")?;
+    let said = run(&mut command)?.expect_success("relying_party.py")?;
     println!("{}", said.trim());
     let said: Value = serde_json::from_str(&said)?;
     let one = verdict(&said["authlib"])?;

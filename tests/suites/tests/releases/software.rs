@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use suites::{CleanRoom, Node, Result, action, audit_report, cgs, recompute};
 
 use crate::releases::{
-    Stage,
+    ReleaseFixture,
     terms::{agree, decide},
 };
 use crate::sidecar::place::Sidecar;
@@ -24,7 +24,7 @@ struct TestPublisher {
     digest: Vec<u8>,
 }
 
-impl Maker {
+impl TestPublisher {
     fn new(room: &CleanRoom) -> Result<Self> {
         let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs())?;
         Ok(Self {
@@ -48,16 +48,16 @@ impl Maker {
 
 /// A contract between Ada and Birch with one secret, and the publisher of the software that its clean room runs.
 struct SoftwareFixture {
-    stage: Stage,
-    maker: Maker,
+    stage: ReleaseFixture,
+    maker: TestPublisher,
     secret: String,
     /// Path of the signed statement for version 7.
     file: String,
 }
 
-impl Scene {
+impl SoftwareFixture {
     async fn start() -> Result<Self> {
-        let stage = Stage::set("releases-software").await?;
+        let stage = ReleaseFixture::prepare("releases-software").await?;
         let [ada, birch, _] = &stage.consortium.members[..] else {
             return Err("there are three members".into());
         };
@@ -68,13 +68,16 @@ impl Scene {
             .await?
             .expect_status(200)?;
         let secret = format!("{}_key", ada.id);
-        let maker = Maker::new(&stage.room)?;
+        let maker = TestPublisher::new(&stage.room)?;
         let directory = stage.node.directory();
         std::fs::write(directory.join("keys.cbor"), maker.ledger.key_set()?)?;
         let file = directory.join("room-7.cose");
         std::fs::write(&file, maker.release(7)?)?;
         let profiles = directory.join("cli");
-        stage.node.log_in(&profiles, "ada", ada, &[])?.succeeded("cgs login")?;
+        stage
+            .node
+            .log_in(&profiles, "ada", ada, &[])?
+            .expect_success("cgs login")?;
         let file = file.display().to_string();
         Ok(Self {
             stage,
@@ -87,7 +90,7 @@ impl Scene {
     /// Runs `cgs` as Ada, and returns the JSON output.
     fn run_json(&self, arguments: &[&str]) -> Result<Value> {
         let arguments = [arguments, &["--output", "json"]].concat();
-        let said = cgs(&self.stage.node.directory().join("cli"), &arguments)?.succeeded(&arguments.join(" "))?;
+        let said = cgs(&self.stage.node.directory().join("cli"), &arguments)?.expect_success(&arguments.join(" "))?;
         Ok(serde_json::from_str(&said)?)
     }
 
@@ -158,7 +161,7 @@ impl Scene {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn publisher_signed_software_is_admitted_until_party_blocks_it() -> Result<()> {
-    let mut scene = Scene::set().await?;
+    let mut scene = SoftwareFixture::start().await?;
     // The policy still admits software by digest, so a clean room need not disclose that it runs version 9. Withdrawing
     // by version number alone therefore fails.
     let withdraw = [
@@ -180,7 +183,7 @@ async fn publisher_signed_software_is_admitted_until_party_blocks_it() -> Result
     scene.agree().await?;
     scene.check_refusals().await?;
     let version_7 = scene.maker.release(7)?;
-    assert_eq!(scene.ask(&version_7).await?, "hidden");
+    assert_eq!(scene.request_secret(&version_7).await?, "hidden");
     let evidence = suites::evidence().join("attestation.json").display().to_string();
     let explain = [
         "policy",
@@ -191,19 +194,19 @@ async fn publisher_signed_software_is_admitted_until_party_blocks_it() -> Result
         "--statement",
         &scene.file,
     ];
-    assert_eq!(scene.told(&explain)?["policy"]["met"], true);
+    assert_eq!(scene.run_json(&explain)?["policy"]["met"], true);
 
     // Birch can require a vote on each new software version. A member that is not a party cannot.
     let ours = json!({"contractId": "ours"});
     assert_eq!(scene.propose(2, "hold_software", &ours).await?, "Rejected");
     assert_eq!(scene.propose(1, "hold_software", &ours).await?, "Accepted");
     let version_8 = scene.maker.release(8)?;
-    let held = scene.ask(&version_8).await?;
+    let held = scene.request_secret(&version_8).await?;
     assert!(held.contains("SoftwareHeld"), "{held}");
-    assert_eq!(scene.ask(&version_7).await?, "hidden");
+    assert_eq!(scene.request_secret(&version_7).await?, "hidden");
     let api = scene.stage.node.api(None)?;
     decide(&scene.stage.consortium, &api, &[action("admit_software", &ours)]).await?;
-    assert_eq!(scene.ask(&version_8).await?, "hidden");
+    assert_eq!(scene.request_secret(&version_8).await?, "hidden");
     let birch = scene.stage.node.api(scene.stage.consortium.members.get(1))?;
     let inbox = birch.get("/app/inbox").await?.json()?;
     let digest = &scene.stage.room.host_data;
@@ -230,9 +233,9 @@ async fn publisher_signed_software_is_admitted_until_party_blocks_it() -> Result
         assert_eq!(refused["error"]["code"], "SoftwareWithdrawn", "{path}");
     }
     // Version 8 has the same digest as the withdrawn version, so it is rejected too.
-    let again = scene.ask(&version_8).await?;
+    let again = scene.request_secret(&version_8).await?;
     assert!(again.contains("SoftwareWithdrawn"), "{again}");
-    let listed = scene.told(&["software", "list", "ours"])?;
+    let listed = scene.run_json(&["software", "list", "ours"])?;
     let shown = [&listed["value"][0]["svn"], &listed["value"][1]["withdrawn"]];
     assert_eq!(shown, [&json!(8), &json!(true)], "{listed}");
     drop(sidecar);
@@ -243,7 +246,7 @@ async fn publisher_signed_software_is_admitted_until_party_blocks_it() -> Result
 /// Runs both audits, which check the software that received each key release.
 fn audit(node: &Node) -> Result<()> {
     let ledger = node.ledger();
-    recompute(&ledger, &[])?.succeeded("recompute.mjs")?;
+    recompute(&ledger, &[])?.expect_success("recompute.mjs")?;
     let finished = audit_report(&ledger, &node.service_certificate(), &["--contract", "ours"])?;
-    finished.succeeded("cgs audit report").map(drop)
+    finished.expect_success("cgs audit report").map(drop)
 }

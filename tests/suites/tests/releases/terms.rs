@@ -5,7 +5,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use serde_json::{Value, json};
 use suites::{Api, CleanRoom, Consortium, Node, Result, action, audit_report, recompute};
 
-use crate::releases::Stage;
+use crate::releases::ReleaseFixture;
 
 /// Submits a proposal as the first member, and votes for it as the first two members, which are the contract's parties.
 pub(super) async fn decide(consortium: &Consortium, api: &Api, actions: &[Value]) -> Result<()> {
@@ -22,7 +22,7 @@ pub(super) async fn decide(consortium: &Consortium, api: &Api, actions: &[Value]
 }
 
 /// Drafts a contract, and has the parties accept it together with its policy.
-pub(super) async fn agree(stage: &Stage, id: &str, terms: &Value) -> Result<()> {
+pub(super) async fn agree(stage: &ReleaseFixture, id: &str, terms: &Value) -> Result<()> {
     let api = stage.node.api(None)?;
     let member = stage.node.api(Some(stage.consortium.first()))?;
     let path = format!("/app/contracts/{id}");
@@ -56,7 +56,7 @@ async fn request_secret(room: &CleanRoom, api: &Api, contract: &str, secret: &st
 
 #[tokio::test]
 async fn terms_are_enforced_from_draft_to_renewal() -> Result<()> {
-    let mut stage = Stage::set("releases-terms").await?;
+    let mut stage = ReleaseFixture::prepare("releases-terms").await?;
     let anybody = stage.node.api(None)?;
     let consortium = &stage.consortium;
     let [ada, birch, other] = &consortium.members[..] else {
@@ -86,8 +86,11 @@ async fn terms_are_enforced_from_draft_to_renewal() -> Result<()> {
         .await?
         .expect_status(200)?;
     let secret = format!("{}_key", ada.id);
-    assert_eq!(ask(&stage.room, &anybody, "ours", &secret).await?, "hidden");
-    assert_eq!(ask(&stage.room, &anybody, "ours", &secret).await?, "LimitReached");
+    assert_eq!(request_secret(&stage.room, &anybody, "ours", &secret).await?, "hidden");
+    assert_eq!(
+        request_secret(&stage.room, &anybody, "ours", &secret).await?,
+        "LimitReached"
+    );
     let more = json!({"contractId": "ours", "limits": limits(2)});
     decide(consortium, &anybody, &[action("extend_contract", &more)]).await?;
     let status = stranger
@@ -100,11 +103,17 @@ async fn terms_are_enforced_from_draft_to_renewal() -> Result<()> {
         (&json!(true), &json!([1])),
         "{status}"
     );
-    assert_eq!(ask(&stage.room, &anybody, "ours", &secret).await?, "hidden");
+    assert_eq!(request_secret(&stage.room, &anybody, "ours", &secret).await?, "hidden");
 
     agree(&stage, "ours-2", &json!({"parties": parties, "replaces": "ours"})).await?;
-    assert_eq!(ask(&stage.room, &anybody, "ours", &secret).await?, "ContractEnded");
-    assert_eq!(ask(&stage.room, &anybody, "ours-2", &secret).await?, "hidden");
+    assert_eq!(
+        request_secret(&stage.room, &anybody, "ours", &secret).await?,
+        "ContractEnded"
+    );
+    assert_eq!(
+        request_secret(&stage.room, &anybody, "ours-2", &secret).await?,
+        "hidden"
+    );
     stage.node.stop().await?;
     audit(&stage.node, "extend the contract")
 }
@@ -121,7 +130,7 @@ fn timestamp_after(seconds: u64) -> Result<String> {
 /// A key release can be retried if its response is lost, and a replacement workload can be scheduled for a later date.
 #[tokio::test]
 async fn releases_can_be_retried_and_workloads_replaced_on_schedule() -> Result<()> {
-    let mut stage = Stage::set("releases-dates").await?;
+    let mut stage = ReleaseFixture::prepare("releases-dates").await?;
     let anybody = stage.node.api(None)?;
     let consortium = &stage.consortium;
     let room = &stage.room;
@@ -149,7 +158,7 @@ async fn releases_can_be_retried_and_workloads_replaced_on_schedule() -> Result<
             .await?;
         assert_eq!(room.unwrap(&answer.expect_status(200)?)?, "hidden");
     }
-    assert_eq!(ask(room, &anybody, "ours", &secret).await?, "LimitReached");
+    assert_eq!(request_secret(room, &anybody, "ours", &secret).await?, "LimitReached");
 
     let replace = |from: String| {
         let claims = json!({"x-ms-sevsnpvm-hostdata": "ab".repeat(32)});
@@ -164,13 +173,13 @@ async fn releases_can_be_retried_and_workloads_replaced_on_schedule() -> Result<
             state
         );
     }
-    decide(consortium, &anybody, &[replace(in_seconds(8)?)]).await?;
+    decide(consortium, &anybody, &[replace(timestamp_after(8)?)]).await?;
     let end = Instant::now() + Duration::from_secs(60);
-    while ask(room, &anybody, "ours", &secret).await? == "LimitReached" && Instant::now() < end {
+    while request_secret(room, &anybody, "ours", &secret).await? == "LimitReached" && Instant::now() < end {
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     assert_eq!(
-        ask(room, &anybody, "ours", &secret).await?,
+        request_secret(room, &anybody, "ours", &secret).await?,
         "VerifySnpAttestationFailed"
     );
     assert!(
@@ -187,10 +196,10 @@ async fn releases_can_be_retried_and_workloads_replaced_on_schedule() -> Result<
 /// Replays the decisions with both audits, and checks that the report verifies the key releases and contains `says`.
 fn audit(node: &Node, says: &str) -> Result<()> {
     let ledger = node.ledger();
-    recompute(&ledger, &["--ids"])?.succeeded("recompute.mjs")?;
+    recompute(&ledger, &["--ids"])?.expect_success("recompute.mjs")?;
     let file = node.directory().join("report.json").display().to_string();
     let more = ["--contract", "ours", "--file", &file];
-    audit_report(&ledger, &node.service_certificate(), &more)?.succeeded("cgs audit report")?;
+    audit_report(&ledger, &node.service_certificate(), &more)?.expect_success("cgs audit report")?;
     let report = std::fs::read_to_string(&file)?;
     for words in [
         "The record matches the consent and policy in force at that time, and the contract terms allowed the release.",

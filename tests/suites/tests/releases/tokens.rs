@@ -5,12 +5,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::json;
 use suites::Result;
 
-use crate::releases::relying_parties::{Verdict, judge};
-use crate::releases::{CONTRACT, Stage};
+use crate::releases::relying_parties::{Verdict, verify_token};
+use crate::releases::{CONTRACT, ReleaseFixture};
 
 const AUDIENCE: &str = "api://AzureADTokenExchange";
 
-impl Stage {
+impl ReleaseFixture {
     /// Returns the URL at which the node serves the OIDC issuer documents.
     fn issuer(&self) -> String {
         format!("{}/app/oidc", self.node.url())
@@ -31,7 +31,7 @@ impl Stage {
     }
 
     fn verify(&self, audience: &str, token: &str) -> Result<Verdict> {
-        judge(&self.issuer(), &self.node.service_certificate(), audience, token)
+        verify_token(&self.issuer(), &self.node.service_certificate(), audience, token)
     }
 
     fn signing_key_id(&self, token: &str) -> Result<String> {
@@ -45,56 +45,56 @@ impl Stage {
 /// Checks discovery, keys and tokens from the relying parties' point of view before, during and after a key rotation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn d23_relying_parties_verify_tokens_across_key_rotation() -> Result<()> {
-    let stage = Stage::set("releases-tokens").await?;
+    let stage = ReleaseFixture::prepare("releases-tokens").await?;
     stage.vote("enable_oidc_issuer", &json!({"kid": "key"})).await?;
     stage
         .vote("set_oidc_issuer_url", &json!({"issuer_url": stage.issuer()}))
         .await?;
-    stage.make_key().await?;
+    stage.generate_issuer_key().await?;
     let before = stage.token(0, 300).await?;
-    let first = stage.key_of(&before)?;
+    let first = stage.signing_key_id(&before)?;
 
     // The new key is approved but not yet generated, so the old key remains in use.
     stage.vote("oidc_issuer_enable_rotate_signing_key", &json!({})).await?;
-    assert_eq!(stage.key_of(&before)?, first);
+    assert_eq!(stage.signing_key_id(&before)?, first);
     let meanwhile = stage.token(0, 300).await?;
-    assert_eq!(stage.key_of(&meanwhile)?, first);
+    assert_eq!(stage.signing_key_id(&meanwhile)?, first);
 
-    stage.make_key().await?;
+    stage.generate_issuer_key().await?;
     let after = stage.token(0, 300).await?;
-    let second = stage.key_of(&after)?;
+    let second = stage.signing_key_id(&after)?;
     assert_ne!(second, first);
     assert_eq!(
-        stage.key_of(&before)?,
+        stage.signing_key_id(&before)?,
         first,
         "a token outlives the key that has signed it"
     );
-    assert_eq!(stage.key_of(&meanwhile)?, first);
+    assert_eq!(stage.signing_key_id(&meanwhile)?, first);
 
-    refuse_what_is_not_theirs(&stage, &after).await
+    assert_invalid_tokens_are_rejected(&stage, &after).await
 }
 
-async fn assert_invalid_tokens_are_rejected(stage: &Stage, token: &str) -> Result<()> {
+async fn assert_invalid_tokens_are_rejected(stage: &ReleaseFixture, token: &str) -> Result<()> {
     let refused = |verdict: Verdict| matches!(verdict, Verdict::Refused(_));
-    assert!(refused(stage.judged("another-audience", token)?));
+    assert!(refused(stage.verify("another-audience", token)?));
     let (signed, signature) = token.rsplit_once('.').ok_or("a token has three parts")?;
     let first = if signature.starts_with('A') { "B" } else { "A" };
     let changed = format!("{first}{}", signature.get(1..).unwrap_or_default());
-    assert!(refused(stage.judged(AUDIENCE, &format!("{signed}.{changed}"))?));
+    assert!(refused(stage.verify(AUDIENCE, &format!("{signed}.{changed}"))?));
     let ended = stage.token(-7300, -7200).await?;
-    assert!(refused(stage.judged(AUDIENCE, &ended)?));
+    assert!(refused(stage.verify(AUDIENCE, &ended)?));
     Ok(())
 }
 
 /// A maximum token lifetime set by vote applies from the next token onwards (D24).
 #[tokio::test]
 async fn d24_vote_limits_token_lifetime() -> Result<()> {
-    let stage = Stage::set("releases-lifetime").await?;
+    let stage = ReleaseFixture::prepare("releases-lifetime").await?;
     stage.vote("enable_oidc_issuer", &json!({"kid": "key"})).await?;
     stage
         .vote("set_oidc_issuer_url", &json!({"issuer_url": stage.issuer()}))
         .await?;
-    stage.make_key().await?;
+    stage.generate_issuer_key().await?;
     stage.token(0, 300).await?;
     stage
         .vote("set_oidc_token_lifetime", &json!({"maximum_seconds": 120}))

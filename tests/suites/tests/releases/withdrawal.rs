@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use suites::{Api, CleanRoom, Result, python, repository, run};
 use tokio::task::JoinSet;
 
-use crate::releases::{CONTRACT, Stage};
+use crate::releases::{CONTRACT, ReleaseFixture};
 
 const ROOMS: usize = 64;
 /// Number of key releases to wait for before withdrawing consent.
@@ -31,12 +31,12 @@ struct PollingCleanRoom {
     api: Api,
     room: Arc<CleanRoom>,
     secret: String,
-    course: Arc<Course>,
+    course: Arc<WithdrawalProgress>,
     /// Sequence numbers of the transactions that released the secret (first list) and confirmed consent (second list).
     granted: (Vec<u64>, Vec<u64>),
 }
 
-impl Asking {
+impl PollingCleanRoom {
     async fn run(mut self) -> Result<(Vec<u64>, Vec<u64>)> {
         let secret = format!("/app/contracts/{CONTRACT}/secrets/{}", self.secret);
         let consent = format!("/app/contracts/{CONTRACT}/runtimeoptions/execution/status");
@@ -90,7 +90,7 @@ fn seqno(transaction: Option<&str>) -> Result<u64> {
 /// No key release has a later transaction than the withdrawal. Every release is listed and has a receipt.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn d33_consent_withdrawal_stops_all_releases_immediately() -> Result<()> {
-    let stage = Stage::set("releases-withdrawal").await?;
+    let stage = ReleaseFixture::prepare("releases-withdrawal").await?;
     let member = stage.node.api(Some(stage.consortium.first()))?;
     let path = format!("/app/contracts/{CONTRACT}/secrets/data");
     let put = member
@@ -100,14 +100,14 @@ async fn d33_consent_withdrawal_stops_all_releases_immediately() -> Result<()> {
         .json()?;
     let secret = put["secretId"].as_str().ok_or("the secret has no id")?.to_owned();
 
-    let course = Arc::new(Course::default());
+    let course = Arc::new(WithdrawalProgress::default());
     let room = Arc::new(stage.room.clone());
     let mut rooms = JoinSet::new();
     for _ in 0..ROOMS {
         let course = Arc::clone(&course);
         let room = Arc::clone(&room);
         let secret = secret.clone();
-        let asking = Asking {
+        let asking = PollingCleanRoom {
             api: stage.node.api(None)?,
             room,
             secret,
@@ -149,18 +149,19 @@ async fn d33_consent_withdrawal_stops_all_releases_immediately() -> Result<()> {
 
 /// Checks that the service lists exactly the key releases in `released`, and that CCF's Python package verifies each
 /// record's receipt.
-async fn check_records(stage: &Stage, member: &Api, released: &[u64]) -> Result<()> {
-    let records = listed(member).await?;
+async fn check_records(stage: &ReleaseFixture, member: &Api, released: &[u64]) -> Result<()> {
+    let records = list_releases(member).await?;
     let secrets = records.iter().filter(|(_, record)| record["kind"] == "secret");
     assert_eq!(secrets.map(|(seqno, _)| *seqno).collect::<Vec<_>>(), released);
     let folder = stage.node.directory().join("receipts");
     std::fs::create_dir_all(&folder)?;
     for record in records.into_values() {
-        keep_receipt(member, record, &folder).await?;
+        save_receipt(member, record, &folder).await?;
     }
     let mut command = Command::new(python());
     command.arg(repository().join("tests/interop/receipts.py")).arg(&folder);
-    let said = run(command.arg("--service-cert").arg(stage.node.service_certificate()))?.succeeded("receipts.py")?;
+    let said =
+        run(command.arg("--service-cert").arg(stage.node.service_certificate()))?.expect_success("receipts.py")?;
     println!("{}", said.trim());
     Ok(())
 }

@@ -10,7 +10,8 @@ use crate::sidecar::place::Sidecar;
 use serde_json::{Value, json};
 use suites::forge::Tables;
 use suites::{
-    CleanRoom, Consortium, Finished, KeyFolder, Node, Result, Settings, action, audit_report, cgs, recompute, scratch,
+    CleanRoom, Consortium, KeyFolder, Node, ProgramOutput, Result, Settings, action, audit_report, cgs, recompute,
+    scratch,
 };
 
 const CONTRACT: &str = "trial";
@@ -30,18 +31,18 @@ struct ResultsFixture {
 /// Profile names, in the same order as the consortium's members.
 const PROFILES: [&str; 3] = ["hospital", "owner", "bank"];
 
-impl Stage {
+impl ResultsFixture {
     async fn create(name: &str) -> Result<Self> {
         let directory = scratch(name)?;
         let keys = KeyFolder::generate(&directory.join("keys"))?;
-        let consortium = Consortium::of(&keys)?;
+        let consortium = Consortium::from_keys(&keys)?;
         let settings = Settings {
             log: Some("trace".into()),
             ..Settings::on_free_port()?
         };
         let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
         node.start().await?;
-        consortium.bring_to_life(&node).await?;
+        consortium.activate_and_open(&node).await?;
         let stage = Self {
             directory,
             node,
@@ -51,7 +52,7 @@ impl Stage {
             stage
                 .node
                 .log_in(&stage.file("profiles"), profile, member, &[])?
-                .succeeded("cgs login")?;
+                .expect_success("cgs login")?;
         }
         Ok(stage)
     }
@@ -70,12 +71,12 @@ impl Stage {
     }
 
     /// Runs a `cgs` command with the given profile, without checking its exit code.
-    fn attempt(&self, profile: &str, arguments: &[&str]) -> Result<Finished> {
+    fn attempt(&self, profile: &str, arguments: &[&str]) -> Result<ProgramOutput> {
         cgs(&self.file("profiles"), &[&["--profile", profile], arguments].concat())
     }
 
     fn run(&self, profile: &str, arguments: &[&str]) -> Result<String> {
-        self.attempt(profile, arguments)?.succeeded(&arguments.join(" "))
+        self.attempt(profile, arguments)?.expect_success(&arguments.join(" "))
     }
 
     /// Runs a command that must fail with `text` in its error message.
@@ -134,8 +135,8 @@ impl Stage {
             "--sidecar",
             &sidecar,
         ];
-        let said =
-            cgs(Path::new("none"), &[&submit[..], &["--output", "json"]].concat())?.succeeded("cgs result submit")?;
+        let said = cgs(Path::new("none"), &[&submit[..], &["--output", "json"]].concat())?
+            .expect_success("cgs result submit")?;
         let said: Value = serde_json::from_str(&said)?;
         Ok(said["resultId"].as_str().ok_or("no id")?.to_owned())
     }
@@ -160,7 +161,7 @@ impl Stage {
 
 #[tokio::test]
 async fn results_need_approval_and_sealed_text_never_leaks() -> Result<()> {
-    let mut stage = Stage::set("results").await?;
+    let mut stage = ResultsFixture::create("results").await?;
     stage.agree().await?;
     let room = Sidecar::start(&stage.node, "room", &["--contract", CONTRACT])?;
     assert_eq!(room.post("/contracttext")?.json(200)?["data"], TEXT);
@@ -174,10 +175,10 @@ async fn results_need_approval_and_sealed_text_never_leaks() -> Result<()> {
     let open = ["result", "open", CONTRACT, &id, &one, "--to", &out];
     let review = ["result", "review", CONTRACT, &id, &one, "--to", &out];
     let approve = ["result", "approve", CONTRACT, &id];
-    stage.refuse("owner", &open, "0 of 2 approvals")?;
-    stage.refuse("owner", &review, "0 of 2 required approvals")?;
-    stage.refuse("bank", &review, "neither a recipient nor a reviewer")?;
-    stage.refuse("hospital", &approve, "you have not reviewed")?;
+    stage.expect_refusal("owner", &open, "0 of 2 approvals")?;
+    stage.expect_refusal("owner", &review, "0 of 2 required approvals")?;
+    stage.expect_refusal("bank", &review, "neither a recipient nor a reviewer")?;
+    stage.expect_refusal("hospital", &approve, "you have not reviewed")?;
     stage.run("hospital", &review)?;
     assert_eq!(std::fs::read_to_string(&out)?, RESULT);
     stage.run("hospital", &approve)?;
@@ -185,7 +186,7 @@ async fn results_need_approval_and_sealed_text_never_leaks() -> Result<()> {
 
     stage.node.stop().await?;
     stage.node.start().await?;
-    stage.refuse("owner", &open, "1 of 2 approvals")?;
+    stage.expect_refusal("owner", &open, "1 of 2 approvals")?;
     stage.run("owner", &review)?;
     stage.run("owner", &approve)?;
     std::fs::remove_file(&out)?;
@@ -198,7 +199,7 @@ async fn results_need_approval_and_sealed_text_never_leaks() -> Result<()> {
     )?;
     let two = stage.path("two.enc");
     let other = stage.path("other.csv");
-    stage.refuse(
+    stage.expect_refusal(
         "owner",
         &["result", "open", CONTRACT, &rejected, &two, "--to", &other],
         "its key has been deleted",
@@ -208,15 +209,15 @@ async fn results_need_approval_and_sealed_text_never_leaks() -> Result<()> {
         "Rejected"
     );
 
-    steps_are_listed(&stage).await?;
-    d44_a_recipient_looks_first(&stage, &room)?;
-    nothing_leaks(&stage).await?;
-    audits_follow(&mut stage).await
+    assert_steps_are_listed(&stage).await?;
+    d44_check_first_reviewer(&stage, &room)?;
+    assert_nothing_leaks(&stage).await?;
+    assert_audits_verify_steps(&mut stage).await
 }
 
 /// Checks that terms can specify who reviews a result first, even if the contract was accepted without that term.
 /// Drafts under which no reviewer could go first are rejected.
-fn d44_check_first_reviewer(stage: &Stage, room: &Sidecar) -> Result<()> {
+fn d44_check_first_reviewer(stage: &ResultsFixture, room: &Sidecar) -> Result<()> {
     let [hospital, owner] = [0, 1].map(|at| stage.consortium.members[at].id.as_str());
     let extend = ["contract", "extend", CONTRACT, "--first-reviewer", owner, "--vote"];
     stage.run("hospital", &extend)?;
@@ -246,14 +247,14 @@ fn d44_check_first_reviewer(stage: &Stage, room: &Sidecar) -> Result<()> {
         owner,
     ];
     let create = [&create[..], &both].concat();
-    stage.refuse("hospital", &create, "--first-reviewer")?;
+    stage.expect_refusal("hospital", &create, "--first-reviewer")?;
     stage
         .run("hospital", &[&create[..], &["--first-reviewer", hospital]].concat())
         .map(drop)
 }
 
 /// Checks that all result review steps can be listed and streamed from the beginning.
-async fn assert_steps_are_listed(stage: &Stage) -> Result<()> {
+async fn assert_steps_are_listed(stage: &ResultsFixture) -> Result<()> {
     let member = stage.node.api(Some(&stage.consortium.members[0]))?;
     let path = format!("/app/contracts/{CONTRACT}/resultsteps?from_seqno=1");
     let listed = member.get(&path).await?.expect_status(200)?.json()?;
@@ -281,7 +282,7 @@ async fn assert_steps_are_listed(stage: &Stage) -> Result<()> {
 }
 
 /// Checks that no confidential content appears in the ledger, snapshots, logs or public responses.
-async fn assert_nothing_leaks(stage: &Stage) -> Result<()> {
+async fn assert_nothing_leaks(stage: &ResultsFixture) -> Result<()> {
     let api = stage.node.api(None)?;
     stage
         .consortium
@@ -297,7 +298,7 @@ async fn assert_nothing_leaks(stage: &Stage) -> Result<()> {
     ] {
         canaries.add(name, text);
     }
-    let mut places = BTreeMap::from([("public answers".to_owned(), stage.public_answers().await?)]);
+    let mut places = BTreeMap::from([("public answers".to_owned(), stage.non_party_responses().await?)]);
     read_files(stage.node.directory(), &mut places)?;
     let found = canaries.find(&places)?;
     assert!(found.is_empty(), "{found:#?}");
@@ -305,8 +306,8 @@ async fn assert_nothing_leaks(stage: &Stage) -> Result<()> {
 }
 
 /// Checks that both audits replay the result review steps and detect a forged approval.
-async fn assert_audits_verify_steps(stage: &mut Stage) -> Result<()> {
-    let keys = forger::Keys::steal(&stage.node)?;
+async fn assert_audits_verify_steps(stage: &mut ResultsFixture) -> Result<()> {
+    let keys = forger::LedgerSigningKeys::steal(&stage.node)?;
     stage.node.stop().await?;
     let ledger = stage.node.ledger();
     let forged = stage.file("forged");
@@ -327,8 +328,8 @@ async fn assert_audits_verify_steps(stage: &mut Stage) -> Result<()> {
     ] {
         assert!(titles.contains(step), "{step}");
     }
-    recompute(&ledger, &[])?.succeeded("recompute.mjs")?;
-    forger::rewrite(&ledger, &forged, Some(&keys), &an_approval)?;
+    recompute(&ledger, &[])?.expect_success("recompute.mjs")?;
+    forger::rewrite(&ledger, &forged, Some(&keys), &forge_approval)?;
     let (code, report) = audit(stage, &forged)?;
     let first = &report["contradictions"][0];
     assert!(
@@ -352,7 +353,7 @@ fn forge_approval(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
     Some(())
 }
 
-fn audit(stage: &Stage, ledger: &Path) -> Result<(i32, Value)> {
+fn audit(stage: &ResultsFixture, ledger: &Path) -> Result<(i32, Value)> {
     let file = stage.path("report.json");
     let more = ["--contract", CONTRACT, "--file", &file];
     let finished = audit_report(ledger, &stage.node.service_certificate(), &more)?;

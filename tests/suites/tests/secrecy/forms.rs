@@ -37,7 +37,7 @@ impl Canaries {
     /// Creates a set that initially contains the prefixes of PKCS#8 private keys.
     pub fn new() -> Self {
         Self {
-            named: BEGINNINGS
+            named: PRIVATE_KEY_PREFIXES
                 .iter()
                 .map(|(name, bytes)| ((*name).to_owned(), bytes.to_vec()))
                 .collect(),
@@ -47,7 +47,10 @@ impl Canaries {
     pub fn add(&mut self, name: impl Into<String>, secret: impl AsRef<[u8]>) {
         let name = name.into();
         let secret = secret.as_ref().to_vec();
-        assert!(secret.len() >= SHORTEST, "{name} is too short to be looked for");
+        assert!(
+            secret.len() >= MIN_SECRET_LENGTH,
+            "{name} is too short to be looked for"
+        );
         self.named.push((name, secret));
     }
 
@@ -58,7 +61,7 @@ impl Canaries {
         let der = base64::engine::general_purpose::STANDARD.decode(body)?;
         // The private key material is in the middle of the DER encoding, between the header and an optional public key.
         let middle = der.len() / 3;
-        self.add(name, &der[middle..middle + SHORTEST]);
+        self.add(name, &der[middle..middle + MIN_SECRET_LENGTH]);
         Ok(())
     }
 
@@ -72,7 +75,7 @@ impl Canaries {
             .named
             .iter()
             .flat_map(|(name, secret)| {
-                forms(secret)
+                encodings(secret)
                     .into_iter()
                     .map(move |(form, text)| (format!("{name}, {form}"), text))
             })

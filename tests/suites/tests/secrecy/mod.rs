@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use forms::{Canaries, read_files};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
-use suites::secrets::Secrets;
+use suites::secrets::LedgerSecrets;
 use suites::{API_VERSION, KeyFolder, Node, Result, Settings, World, action, scratch};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -39,23 +39,23 @@ async fn secrets_never_appear_in_files_or_responses() -> Result<()> {
     };
     let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
     node.start().await?;
-    let mut world = World::of(node, &keys).await?;
+    let mut world = World::from_node(node, &keys).await?;
 
     let mut canaries = Canaries::new();
     use_it::store(&world, &mut canaries).await?;
-    use_it::make_mistakes(&world, &mut canaries).await?;
+    use_it::send_invalid_requests(&world, &mut canaries).await?;
     use_it::release(&world, &mut canaries).await?;
     let stored = canaries.count();
-    let answers = use_it::look_everywhere(&world).await?;
+    let answers = use_it::read_all_endpoints(&world).await?;
     take_snapshot(&world, &directory).await?;
-    check_limits(&world.node)?;
+    assert_core_dumps_disabled(&world.node)?;
     world.node.stop().await?;
     world.node.start().await?;
     world.member()?.post("/app/contracts/c").await?.expect_status(200)?;
     let ended = world.node.abort()?;
     assert!(ended.signal().is_some() && !ended.core_dumped(), "{ended:?}");
 
-    let made = add_what_the_ledger_hides(&world, &keys, &mut canaries)?;
+    let made = add_ledger_secrets(&world, &keys, &mut canaries)?;
     assert!(made >= 3, "keys for tokens, signatures and certificates, not {made}");
     for file in std::fs::read_dir(keys.path())? {
         let file = file?.path();
@@ -91,7 +91,7 @@ async fn secrets_never_appear_in_files_or_responses() -> Result<()> {
 pub(crate) async fn take_snapshot(world: &World, directory: &Path) -> Result<()> {
     world.pass(&[action("trigger_snapshot", &Value::Null)]).await?;
     let asked = Instant::now();
-    while asked.elapsed() < SOON {
+    while asked.elapsed() < WAIT_TIMEOUT {
         // A snapshot is only complete once its evidence is committed, which needs further transactions.
         let contract = format!("/app/contracts/s{}", asked.elapsed().as_millis());
         world
@@ -111,7 +111,7 @@ pub(crate) async fn take_snapshot(world: &World, directory: &Path) -> Result<()>
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    Err(format!("there is no snapshot after {SOON:?}").into())
+    Err(format!("there is no snapshot after {WAIT_TIMEOUT:?}").into())
 }
 
 /// Checks that the node and its script hosts cannot write core dumps.
@@ -142,7 +142,7 @@ fn assert_core_dumps_disabled(node: &Node) -> Result<()> {
 /// private keys found.
 fn add_ledger_secrets(world: &World, keys: &KeyFolder, canaries: &mut Canaries) -> Result<usize> {
     let entries = world.node.read_ledger()?;
-    let secrets = Secrets::recover(&entries, &keys.share_key()?)?;
+    let secrets = LedgerSecrets::recover(&entries, &keys.share_key()?)?;
     for (number, secret) in secrets.all().enumerate() {
         canaries.add(format!("ledger secret {number}"), secret);
     }
@@ -161,7 +161,7 @@ fn add_ledger_secrets(world: &World, keys: &KeyFolder, canaries: &mut Canaries) 
     }
     for planted in ["member", "user", "clean room", "HTTP/2"] {
         assert!(
-            text.contains(&use_it::value_of(planted)),
+            text.contains(&use_it::canary_value(planted)),
             "the secret of the {planted} is not in the ledger"
         );
     }

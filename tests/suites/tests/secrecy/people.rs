@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
-use suites::{API_VERSION, Answer, KeyFolder, Node, Result, Settings, World, action, audit_report, recompute, scratch};
+use suites::{
+    API_VERSION, ApiResponse, KeyFolder, Node, Result, Settings, World, action, audit_report, recompute, scratch,
+};
 
 use crate::secrecy::forms::{Canaries, read_files};
 use crate::secrecy::take_snapshot;
@@ -42,7 +44,7 @@ fn invite(id: &str, claim: &Value) -> Value {
 }
 
 /// Proposes an action, sending the personal values alongside the signed request instead of inside it.
-async fn propose(world: &World, action: &Value, values: &Value) -> Result<Answer> {
+async fn propose(world: &World, action: &Value, values: &Value) -> Result<ApiResponse> {
     let payload = json!({"actions": [action]}).to_string();
     let message = world.consortium.first().sign("proposal", None, payload.as_bytes())?;
     let body = json!({"proposal": STANDARD.encode(message), "personalData": values});
@@ -57,7 +59,7 @@ async fn pass(world: &World, action: &Value, value: &Value) -> Result<String> {
         .json()?;
     let id = state["proposalId"].as_str().ok_or("no id")?.to_owned();
     assert_eq!(
-        values_of(world, &id).await?,
+        personal_data(world, &id).await?,
         json!([value]),
         "members read what they vote on"
     );
@@ -135,7 +137,7 @@ async fn invite_and_withdraw(world: &World) -> Result<()> {
         .await?
         .expect_status(200)?;
     assert_eq!(
-        values_of(world, id).await?,
+        personal_data(world, id).await?,
         json!([]),
         "they are deleted with the proposal"
     );
@@ -201,11 +203,11 @@ async fn personal_data_is_not_public_and_is_deleted_with_person() -> Result<()> 
     };
     let mut node = Node::prepare(&directory.join("node"), keys.path(), settings()?)?;
     node.start().await?;
-    let mut world = World::of(node, &keys).await?;
-    make_mistakes(&world).await?;
-    change_the_mind(&world).await?;
-    let proposals = take_in(&world).await?;
-    let told = public_answers(&world, &proposals).await?;
+    let mut world = World::from_node(node, &keys).await?;
+    send_invalid_requests(&world).await?;
+    invite_and_withdraw(&world).await?;
+    let proposals = onboard_user(&world).await?;
+    let told = public_responses(&world, &proposals).await?;
     take_snapshot(&world, &directory).await?;
     world.node.stop().await?;
     world.node.start().await?;
@@ -215,7 +217,7 @@ async fn personal_data_is_not_public_and_is_deleted_with_person() -> Result<()> 
     let earlier = world.node.identity()?;
     world.node.kill()?;
     let old = world.node.directory().to_owned();
-    let mut node = Node::recovering(&directory.join("new"), &world.node.ledger(), &earlier, settings()?)?;
+    let mut node = Node::for_recovery(&directory.join("new"), &world.node.ledger(), &earlier, settings()?)?;
     node.start().await?;
     world.consortium.recover(&node, &keys, &earlier).await?;
     world.node = node;
@@ -233,7 +235,11 @@ async fn personal_data_is_not_public_and_is_deleted_with_person() -> Result<()> 
         .await?;
     assert_eq!(claims(&world).await?, json!([]));
     for id in &proposals {
-        assert_eq!(values_of(&world, id).await?, json!([]), "nothing is left of the person");
+        assert_eq!(
+            personal_data(&world, id).await?,
+            json!([]),
+            "nothing is left of the person"
+        );
     }
     world.node.stop().await?;
 
@@ -261,8 +267,8 @@ async fn personal_data_is_not_public_and_is_deleted_with_person() -> Result<()> 
 
 /// Replays the decisions with both audits. The decisions depend only on the digests, not on the personal values.
 fn audit(node: &Node) -> Result<()> {
-    recompute(&node.ledger(), &["--ids"])?.succeeded("recompute.mjs")?;
+    recompute(&node.ledger(), &["--ids"])?.expect_success("recompute.mjs")?;
     audit_report(&node.ledger(), &node.service_certificate(), &[])?
-        .succeeded("cgs audit report")
+        .expect_success("cgs audit report")
         .map(drop)
 }

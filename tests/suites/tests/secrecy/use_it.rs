@@ -21,8 +21,8 @@ pub fn canary_value(whose: &str) -> String {
 /// Stores a secret through each route that accepts one.
 pub async fn store(world: &World, canaries: &mut Canaries) -> Result<()> {
     let mut plant = |whose: &str| {
-        canaries.add(format!("secret of the {whose}"), value_of(whose));
-        json!({"value": value_of(whose)})
+        canaries.add(format!("secret of the {whose}"), canary_value(whose));
+        json!({"value": canary_value(whose)})
     };
     let token = world.token(&json!({}))?;
     let user = world.node.api(None)?.with_token(&token);
@@ -34,7 +34,7 @@ pub async fn store(world: &World, canaries: &mut Canaries) -> Result<()> {
     user.put(&format!("{SECRETS}/u"), &plant("user"))
         .await?
         .expect_status(200)?;
-    let signed = world.room.asks(&plant("clean room"))?;
+    let signed = world.room.full_request(&plant("clean room"))?;
     world
         .node
         .api(None)?
@@ -56,7 +56,7 @@ pub async fn store(world: &World, canaries: &mut Canaries) -> Result<()> {
 /// Sends invalid requests, because their contents are logged and often quoted in error messages.
 pub async fn send_invalid_requests(world: &World, canaries: &mut Canaries) -> Result<()> {
     let api = world.member()?;
-    let value = value_of("clumsy one");
+    let value = canary_value("clumsy one");
     canaries.add("secret of the clumsy one", &value);
     let path = format!("{SECRETS}/x");
     for body in [
@@ -87,7 +87,7 @@ pub async fn send_invalid_requests(world: &World, canaries: &mut Canaries) -> Re
     // Send a private key where a public key is expected.
     let (_, private) = crypto::wrap::generate_rsa_pair()?;
     canaries.add_key("private key that was sent by mistake", &private)?;
-    let mut body = world.room.asks(&json!({"value": value}))?;
+    let mut body = world.room.full_request(&json!({"value": value}))?;
     for part in ["sign", "encrypt"] {
         body[part]["publicKey"] = STANDARD.encode(private.as_bytes()).into();
     }
@@ -102,11 +102,11 @@ pub async fn send_invalid_requests(world: &World, canaries: &mut Canaries) -> Re
 /// Requests every kind of key release as the clean room.
 pub async fn release(world: &World, canaries: &mut Canaries) -> Result<()> {
     let nobody = world.node.api(None)?;
-    world.make_keys().await?;
+    world.generate_keys().await?;
     let (public, _) = crypto::wrap::generate_rsa_pair()?;
     let leaf =
         json!({"publicKey": public, "subjectName": "CN=x", "subjectAlternateNames": [], "validityPeriodDays": 1});
-    let mut body = world.room.asks(&leaf)?;
+    let mut body = world.room.full_request(&leaf)?;
     body["payload"] = STANDARD.encode("payload").into();
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
     let token = format!(
@@ -125,7 +125,7 @@ pub async fn release(world: &World, canaries: &mut Canaries) -> Result<()> {
             .expect_status(200)?;
         let released = world.room.unwrap(&answer)?;
         match name {
-            "secret" => assert_eq!(released, value_of("member")),
+            "secret" => assert_eq!(released, canary_value("member")),
             "token" => canaries.add("token of the clean room", released),
             _ => {}
         }
@@ -158,12 +158,12 @@ pub async fn read_all_endpoints(world: &World) -> Result<Vec<u8>> {
     Ok(told)
 }
 
-async fn send(api: &Api, method: &str, path: &str) -> Result<suites::Answer> {
+async fn send(api: &Api, method: &str, path: &str) -> Result<suites::ApiResponse> {
     let method = Method::from_bytes(method.to_uppercase().as_bytes())?;
     api.send(method, path, "application/json", Vec::new()).await
 }
 
-async fn post(api: &Api, path: &str, body: &Value) -> Result<suites::Answer> {
+async fn post(api: &Api, path: &str, body: &Value) -> Result<suites::ApiResponse> {
     api.send(Method::POST, path, "application/json", body.to_string().into())
         .await
 }

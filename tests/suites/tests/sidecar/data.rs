@@ -10,7 +10,7 @@ use crate::sidecar::place::Sidecar;
 
 /// Runs a command that must succeed, and returns its JSON output.
 fn run_json(profiles: &Path, arguments: &[&str]) -> Result<Value> {
-    let said = cgs(profiles, &[arguments, &["--output", "json"]].concat())?.succeeded(&arguments.join(" "))?;
+    let said = cgs(profiles, &[arguments, &["--output", "json"]].concat())?.expect_success(&arguments.join(" "))?;
     Ok(serde_json::from_str(&said)?)
 }
 
@@ -28,27 +28,27 @@ async fn clean_room_opens_member_data_by_name() -> Result<()> {
     world
         .node
         .log_in(&profiles, "owner", &world.consortium.members[0], &[])?
-        .succeeded("cgs login")?;
+        .expect_success("cgs login")?;
 
-    ask(&profiles, &["data", "keygen", &key])?;
+    run_json(&profiles, &["data", "keygen", &key])?;
     fs::create_dir(home.join("store"))?;
     let encrypted = path("store/patients.tar.age");
-    ask(
+    run_json(
         &profiles,
         &["data", "encrypt", &folder, "--key", &key, "--to", &encrypted],
     )?;
     let grant = ["data", "grant", "c", "patients", "--key", &key];
-    let granted = ask(&profiles, &grant)?;
+    let granted = run_json(&profiles, &grant)?;
     let id = granted["secretId"].as_str().ok_or("no id")?;
-    ask(&profiles, &grant)?;
+    run_json(&profiles, &grant)?;
     // The general-purpose `cgs secret put` can also store a data key. A stored key is not overwritten without
     // `--replace`.
-    ask(
+    run_json(
         &profiles,
         &["secret", "put", "c", "encoded", "--file", &key, "--base64"],
     )?;
     let other = path("other.key");
-    ask(&profiles, &["data", "keygen", &other])?;
+    run_json(&profiles, &["data", "keygen", &other])?;
     let refused = cgs(&profiles, &["data", "grant", "c", "patients", "--key", &other])?;
     assert!(refused.code == 5 && refused.stderr.contains("--replace"), "{refused:?}");
 
@@ -65,8 +65,8 @@ async fn clean_room_opens_member_data_by_name() -> Result<()> {
     {
         let to = path(&format!("opened-{at}"));
         let opened = ["data", "open", name, &encrypted, "--to", &to, "--sidecar", &address];
-        cgs(Path::new("none"), &opened)?.succeeded("cgs data open")?;
-        run(Command::new("diff").args(["-r", &folder, &to]))?.succeeded("diff")?;
+        cgs(Path::new("none"), &opened)?.expect_success("cgs data open")?;
+        run(Command::new("diff").args(["-r", &folder, &to]))?.expect_success("diff")?;
     }
     // Workloads can read the data as a plain HTTP stream, without any cgs library.
     for name in [
@@ -77,11 +77,11 @@ async fn clean_room_opens_member_data_by_name() -> Result<()> {
         let archive = path("stream.tar");
         let url = format!("http://{address}/data/{name}");
         run(Command::new("curl").args(["--fail", "--silent", "--show-error", "--output", &archive, &url]))?
-            .succeeded("curl")?;
+            .expect_success("curl")?;
         let to = home.join("streamed");
         fs::create_dir(&to)?;
-        run(Command::new("tar").args(["-xf", &archive, "-C"]).arg(&to))?.succeeded("tar")?;
-        run(Command::new("diff").args(["-r", &folder]).arg(to.join("patients")))?.succeeded("diff")?;
+        run(Command::new("tar").args(["-xf", &archive, "-C"]).arg(&to))?.expect_success("tar")?;
+        run(Command::new("diff").args(["-r", &folder]).arg(to.join("patients")))?.expect_success("diff")?;
         fs::remove_dir_all(to)?;
     }
     for (name, status, code) in [
@@ -127,21 +127,21 @@ async fn d52_sidecar_serves_granted_version_in_ranges_or_explains_mismatch() -> 
     world
         .node
         .log_in(&profiles, "owner", owner, &[])?
-        .succeeded("cgs login")?;
+        .expect_success("cgs login")?;
     let key = path("data.key");
-    ask(&profiles, &["data", "keygen", &key])?;
+    run_json(&profiles, &["data", "keygen", &key])?;
     let encrypt = |name: &str, data: &str| -> Result<String> {
         let to = path(&format!("store/{name}.age"));
         fs::write(home.join("plain"), data)?;
         let _ = fs::remove_file(&to);
-        ask(
+        run_json(
             &profiles,
             &["data", "encrypt", &path("plain"), "--key", &key, "--to", &to],
         )?;
         Ok(to)
     };
     let grant = |name: &str, more: &[&str]| {
-        ask(
+        run_json(
             &profiles,
             &[&["data", "grant", "c", name, "--key", &key], more].concat(),
         )
@@ -165,13 +165,16 @@ async fn d52_sidecar_serves_granted_version_in_ranges_or_explains_mismatch() -> 
     let before = releases().await?;
     let open = format!("{data}/adults?open=table-1");
     let expected = |range: &str, text: &str| (206, Some(format!("bytes {range}/900000")), text.to_owned());
-    assert_eq!(part(&sidecar, &open, "bytes=0-8")?, expected("0-8", "adult;36\n"));
+    assert_eq!(get_range(&sidecar, &open, "bytes=0-8")?, expected("0-8", "adult;36\n"));
     assert_eq!(
-        part(&sidecar, &open, "bytes=700002-700007")?,
+        get_range(&sidecar, &open, "bytes=700002-700007")?,
         expected("700002-700007", "adult;")
     );
-    assert_eq!(part(&sidecar, &open, "bytes=-3")?, expected("899997-899999", "36\n"));
-    assert_eq!(part(&sidecar, &open, "bytes=900000-")?.0, 416);
+    assert_eq!(
+        get_range(&sidecar, &open, "bytes=-3")?,
+        expected("899997-899999", "36\n")
+    );
+    assert_eq!(get_range(&sidecar, &open, "bytes=900000-")?.0, 416);
     assert_eq!(releases().await?, before + 1);
     assert_eq!(sidecar.curl(&[&open, "--request", "DELETE"])?.status, 200);
 
@@ -250,9 +253,9 @@ async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
     world
         .node
         .log_in(&profiles, "owner", owner, &[])?
-        .succeeded("cgs login")?;
+        .expect_success("cgs login")?;
     let (key, copy, table) = (path("data.key"), path("copy.key"), path("patients.json"));
-    ask(&profiles, &["data", "keygen", &key])?;
+    run_json(&profiles, &["data", "keygen", &key])?;
     // Simulate another machine, which has the key but not the record stored next to the key file.
     fs::copy(&key, &copy)?;
     for (file, rows) in [(&table, "one"), (&path("changed.json"), "several")] {
@@ -267,7 +270,7 @@ async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
         let (rows, to) = (path("rows.csv"), path(name));
         fs::write(&rows, format!("id\n{name}\n"))?;
         let words = ["data", "encrypt", &rows, "--table", table, "--key", key, "--to", &to];
-        ask(&profiles, &[&words, more].concat())
+        run_json(&profiles, &[&words, more].concat())
     };
     let sidecar = Sidecar::start(
         &world.node,
@@ -304,7 +307,7 @@ async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
     assert_eq!(readable(&files)?, ["first", "nightly"]);
 
     // If the newest file belongs to another contract, it is granted only when the owner specifies it explicitly.
-    ask(&profiles, &["data", "sign", "other", &table, "--key", &key])?;
+    run_json(&profiles, &["data", "sign", "other", &table, "--key", &key])?;
     let grant = ["data", "grant", "study", "patients", "--key", &key];
     let refused = cgs(&profiles, &grant)?;
     assert!(
@@ -316,7 +319,7 @@ async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
         refused.code == 1 && refused.stderr.contains("for a different contract"),
         "{refused:?}"
     );
-    ask(&profiles, &[&grant[..], &["--since", &path("unsigned")]].concat())?;
+    run_json(&profiles, &[&grant[..], &["--since", &path("unsigned")]].concat())?;
     assert_eq!(readable(&files)?, ["unsigned", "nightly"]);
 
     // Two contracts use the table, so a new file that specifies no contract is ambiguous.

@@ -15,22 +15,22 @@ async fn sidecar_fails_over_when_configured_node_dies() -> Result<()> {
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let mut first = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;
     first.start().await?;
-    let World { node: first, .. } = World::of(first, &keys).await?;
-    let mut group = Group::of(&directory.join("nodes"), &keys, first).await?;
+    let World { node: first, .. } = World::from_node(first, &keys).await?;
+    let mut group = Group::from_node(&directory.join("nodes"), &keys, first).await?;
     group.join().await?;
     group.join().await?;
     group.wait_until_voting().await?;
     let (_, mut first) = group.nodes.remove(0);
     let sidecar = Sidecar::start(&first, "sidecar", &CONTRACT)?;
     // The sidecar discovers the other nodes at startup.
-    sidecar.has_logged("ready")?;
+    sidecar.wait_for_log("ready")?;
     tokio::time::sleep(Duration::from_secs(1)).await;
 
     first.kill()?;
     let died = Instant::now();
     let checked = sidecar.post("/consentcheck/execution")?;
     assert_eq!(checked.status, 200, "{checked:?}");
-    assert!(died.elapsed() < FAILOVER_LIMIT, "{:?}", died.elapsed());
+    assert!(died.elapsed() < FAILOVER_TIMEOUT, "{:?}", died.elapsed());
 
     // The next clean room has the same settings, and learns the other nodes' addresses from the pin.
     let (code, pin) = sidecar.stop()?;

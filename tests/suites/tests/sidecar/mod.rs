@@ -11,7 +11,7 @@ mod small;
 use std::{net::TcpStream, process::Command};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use near::Near;
+use near::MockJsonServer;
 use place::Sidecar;
 use recorded::{recorded, shape};
 use serde_json::{Value, json};
@@ -69,9 +69,9 @@ async fn every_sidecar_route_matches_recorded_response() -> Result<()> {
         );
     }
     for path in ["/memberdocuments/md", "/documents/md"] {
-        check(&sidecar.post(path)?.json(200)?, "attested_reads", "memberdocument")?;
+        assert_matches_recording(&sidecar.post(path)?.json(200)?, "attested_reads", "memberdocument")?;
     }
-    check(
+    assert_matches_recording(
         &sidecar.post("/userdocuments/ud")?.json(200)?,
         "attested_reads",
         "userdocument",
@@ -83,7 +83,7 @@ async fn every_sidecar_route_matches_recorded_response() -> Result<()> {
         .into_iter()
         .flatten()
         .find(|entry| entry.get("publicEncryptionKey").is_some());
-    check(&json!({ "value": [first] }), "governance_reads", "members")?;
+    assert_matches_recording(&json!({ "value": [first] }), "governance_reads", "members")?;
     let shown = sidecar.curl(&["/show"])?.json(200)?;
     assert_eq!(shown["ccrgovEndpoint"], world.node.url());
     assert_eq!(
@@ -115,7 +115,7 @@ async fn issued_tokens_and_certificates_verify_with_other_tools() -> Result<()> 
             &json!({"issuer_url": "https://issuer.example"}),
         )])
         .await?;
-    world.make_keys().await?;
+    world.generate_keys().await?;
     let member = world.member()?;
     let sidecar = Sidecar::start(&world.node, "sidecar", &CONTRACT)?;
     let folder = world.node.directory().join("issued");
@@ -124,7 +124,7 @@ async fn issued_tokens_and_certificates_verify_with_other_tools() -> Result<()> 
 
     let query = "sub=my%20room%2B1&tenantId=t&aud=api%3A%2F%2FAzureADTokenExchange";
     let token = sidecar.post(&format!("/oauth/token?{query}"))?.json(200)?;
-    check(&token, "attested_reads", "token")?;
+    assert_matches_recording(&token, "attested_reads", "token")?;
     keep("token.json", &token)?;
     keep("keys.json", &member.get("/app/oidc/keys").await?.json()?)?;
     let key = std::fs::read_to_string(evidence().join("pub_key.pem"))?;
@@ -139,7 +139,7 @@ async fn issued_tokens_and_certificates_verify_with_other_tools() -> Result<()> 
             .map(|bundle| bundle.matches("BEGIN").count()),
         Some(1)
     );
-    check(&json!({"cert": certificate["cert"]}), "attested_reads", "endorsed-cert")?;
+    assert_matches_recording(&json!({"cert": certificate["cert"]}), "attested_reads", "endorsed-cert")?;
     keep("certificate.json", &certificate)?;
     keep(
         "authority.json",
@@ -148,11 +148,11 @@ async fn issued_tokens_and_certificates_verify_with_other_tools() -> Result<()> 
     let signature = sidecar
         .send("POST", "/signing/sign", &json!({"payload": "aGVsbG8="}))?
         .json(200)?;
-    check(&signature, "attested_reads", "sign-payload")?;
+    assert_matches_recording(&signature, "attested_reads", "sign-payload")?;
     keep("signature.json", &signature)?;
     keep("signing.json", &member.post("/app/signing/info").await?.json()?)?;
     let script = repository().join("tests/interop/issued.py");
-    run(Command::new(python()).arg(script).arg(&folder))?.succeeded("issued.py")?;
+    run(Command::new(python()).arg(script).arg(&folder))?.expect_success("issued.py")?;
 
     let missing = sidecar.post("/oauth/token?sub=a")?.json(400)?;
     assert!(
@@ -235,13 +235,13 @@ async fn members_can_see_policies_delegated_by_clean_room() -> Result<()> {
     world
         .node
         .log_in(&profiles, "world", world.consortium.first(), &[])?
-        .succeeded("cgs login")?;
-    let shown = cgs(&profiles, &["policy", "show", "c"])?.succeeded("cgs policy show")?;
+        .expect_success("cgs login")?;
+    let shown = cgs(&profiles, &["policy", "show", "c"])?.expect_success("cgs policy show")?;
     assert!(
         shown.contains("for secrets/s1 only needs these claims") && shown.contains(&other),
         "{shown}"
     );
-    let policy = cgs(&profiles, &["policy", "show", "c", "--output", "json"])?.succeeded("cgs policy show")?;
+    let policy = cgs(&profiles, &["policy", "show", "c", "--output", "json"])?.expect_success("cgs policy show")?;
     let file = world.node.directory().join("policy.json");
     std::fs::write(&file, &policy)?;
     let delegates = serde_json::from_str::<Value>(&policy)?["delegates"].take();
@@ -253,7 +253,8 @@ async fn members_can_see_policies_delegated_by_clean_room() -> Result<()> {
     // The clean room satisfies the contract's policy, but not the policy that it delegated.
     let [file, evidence] = [file, evidence().join("attestation.json")].map(|file| file.display().to_string());
     for command in [["policy", "explain", "c"], ["policy", "test", &file]] {
-        let said = cgs(&profiles, &[&command[..], &["--evidence", &evidence]].concat())?.succeeded("cgs policy")?;
+        let said =
+            cgs(&profiles, &[&command[..], &["--evidence", &evidence]].concat())?.expect_success("cgs policy")?;
         assert!(said.contains("secrets/s1"), "{command:?}: {said}");
     }
 
@@ -261,7 +262,7 @@ async fn members_can_see_policies_delegated_by_clean_room() -> Result<()> {
     assert!(of_delegate.contains("ContainerPlat-AMD-UVM"), "{shown}");
     let replaced = json!({"contractId": "c", "type": "replace", "claims": claims});
     world.pass(&[action("set_clean_room_policy", &replaced)]).await?;
-    let shown = cgs(&profiles, &["policy", "show", "c"])?.succeeded("cgs policy show")?;
+    let shown = cgs(&profiles, &["policy", "show", "c"])?.expect_success("cgs policy show")?;
     assert!(
         shown.contains("inactive delegates:\n  secrets/s1: the clean room that created it")
             && !shown.contains("only needs these claims"),
@@ -289,7 +290,7 @@ async fn tokens_identify_users() -> Result<()> {
         .await?;
     world.allow("jwt", &json!({"oid": "o1"})).await?;
     let token = key.token("one", &issuer.issuer, &json!({"oid": "o1", "tid": "t1"}))?;
-    let near = Near::answering(&json!({"accessToken": token})).await?;
+    let near = MockJsonServer::responding_with(&json!({"accessToken": token})).await?;
     let url = format!("http://127.0.0.1:{}/token", near.port);
     let mode = ["--auth-mode", "LocalIdp", "--local-idp", &url];
     let sidecar = Sidecar::spawn(&world.node, "sidecar", &[&CONTRACT[..], &mode].concat())?.ready()?;
@@ -326,7 +327,7 @@ async fn sidecar_discovers_service_certificate() -> Result<()> {
         json!({"serviceCert": certificate, "constitutionDigest": "sha256:1", "jsappBundleDigest": "sha256:2"});
     let payload = STANDARD.encode(payload.to_string());
     let answer = json!({"platform": "virtual", "report": null, "reportDataPayload": payload});
-    let near = Near::answering(&answer).await?;
+    let near = MockJsonServer::responding_with(&answer).await?;
     let url = format!("http://127.0.0.1:{}/network/report", near.port);
     let discovery = [
         "--discovery-endpoint",
@@ -339,7 +340,7 @@ async fn sidecar_discovers_service_certificate() -> Result<()> {
     assert_eq!(sidecar.post("/consentcheck/execution")?.json(200)?["status"], "enabled");
     let shown = sidecar.curl(&["/show"])?.json(200)?;
     assert_eq!(shown["serviceCertDiscovery"]["hostData"], json!([world.room.host_data]));
-    sidecar.has_logged("accepting a node without evidence")
+    sidecar.wait_for_log("accepting a node without evidence")
 }
 
 /// Mocks the local attestation agent with real recorded evidence. Every check passes except that the evidence must bind
@@ -359,7 +360,7 @@ async fn d28_evidence_must_bind_nonce_when_policy_requires_it() -> Result<()> {
 
     let file = repository().join("tests/data/attestation/cvm/encryption/attestation.json");
     let genuine: Value = serde_json::from_slice(&std::fs::read(file)?)?;
-    let agent = Near::answering(&genuine["report"]["snpCvm"]).await?;
+    let agent = MockJsonServer::responding_with(&genuine["report"]["snpCvm"]).await?;
     let port = ["--cvm-agent-port", &agent.port.to_string()];
     let sidecar = Sidecar::spawn(&world.node, "machine", &[&CONTRACT[..], &port].concat())?.ready()?;
     for path in ["/consentcheck/execution", "/secrets/x"] {
@@ -371,7 +372,7 @@ async fn d28_evidence_must_bind_nonce_when_policy_requires_it() -> Result<()> {
     }
     let decode = |asked: &Value| STANDARD.decode(asked["reportData"].as_str().unwrap_or_default());
     let bound = agent
-        .asked()
+        .received_bodies()
         .iter()
         .map(decode)
         .collect::<std::result::Result<Vec<_>, _>>()?;
@@ -406,7 +407,7 @@ async fn port_opens_only_when_evidence_and_service_are_available() -> Result<()>
         &suites::reserve_port()?.to_string(),
     ];
     let sidecar = Sidecar::spawn(&world.node, "late", &[&CONTRACT[..], &ports].concat())?;
-    sidecar.has_logged("not ready")?;
+    sidecar.wait_for_log("not ready")?;
     assert!(
         TcpStream::connect(("127.0.0.1", sidecar.port())).is_err(),
         "without evidence:\n{}",
@@ -416,8 +417,8 @@ async fn port_opens_only_when_evidence_and_service_are_available() -> Result<()>
     world.node.stop().await?;
     let file = repository().join("tests/data/attestation/cvm/encryption/attestation.json");
     let genuine: Value = serde_json::from_slice(&std::fs::read(file)?)?;
-    let _agent = Near::at(agent, &genuine["report"]["snpCvm"]).await?;
-    sidecar.has_logged("Check that the node is running")?;
+    let _agent = MockJsonServer::on_port(agent, &genuine["report"]["snpCvm"]).await?;
+    sidecar.wait_for_log("Check that the node is running")?;
     assert!(
         TcpStream::connect(("127.0.0.1", sidecar.port())).is_err(),
         "without a service:\n{}",
@@ -431,7 +432,7 @@ async fn port_opens_only_when_evidence_and_service_are_available() -> Result<()>
 #[tokio::test(flavor = "multi_thread")]
 async fn kata_guest_evidence_is_fetched_from_separate_port() -> Result<()> {
     let world = World::start("sidecar-kata").await?;
-    let guest = Near::answering(&json!({"report": "AA=="})).await?;
+    let guest = MockJsonServer::responding_with(&json!({"report": "AA=="})).await?;
     let ports = [
         "--cvm-agent-port",
         &suites::reserve_port()?.to_string(),
@@ -439,7 +440,7 @@ async fn kata_guest_evidence_is_fetched_from_separate_port() -> Result<()> {
         &guest.port.to_string(),
     ];
     let sidecar = Sidecar::spawn(&world.node, "kata", &[&CONTRACT[..], &ports].concat())?;
-    sidecar.has_logged(&format!(
+    sidecar.wait_for_log(&format!(
         "http://localhost:{}/aa/evidence: invalid evidence from the guest",
         guest.port
     ))

@@ -14,9 +14,9 @@ pub struct MockJsonServer {
     asked: Arc<Mutex<Vec<Value>>>,
 }
 
-impl Near {
+impl MockJsonServer {
     pub async fn responding_with(answer: &Value) -> Result<Self> {
-        Self::at(0, answer).await
+        Self::on_port(0, answer).await
     }
 
     /// Starts the server on `port`, or on a free port if `port` is 0.
@@ -29,7 +29,7 @@ impl Near {
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 // Ignore errors from clients that disconnect.
-                let _ = give(stream, &answer, &notes).await;
+                let _ = handle_connection(stream, &answer, &notes).await;
             }
         });
         Ok(Self { port, asked })

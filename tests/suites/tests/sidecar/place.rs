@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use suites::{Node, Result, Running, evidence, run, sidecar_binary, wait_for_text};
+use suites::{ChildGuard, Node, Result, evidence, run, sidecar_binary, wait_for_text};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -21,7 +21,7 @@ pub struct CurlResponse {
     pub body: String,
 }
 
-impl Got {
+impl CurlResponse {
     /// Parses the body as JSON, or returns an error if the status is not `status`.
     pub fn json(&self, status: u16) -> Result<Value> {
         if self.status != status {
@@ -45,7 +45,7 @@ pub struct Sidecar {
     port: u16,
     directory: PathBuf,
     name: String,
-    process: Running,
+    process: ChildGuard,
 }
 
 impl Sidecar {
@@ -90,7 +90,7 @@ impl Sidecar {
         Ok(Self {
             port,
             name: name.to_owned(),
-            process: Running(command.spawn()?),
+            process: ChildGuard(command.spawn()?),
             directory,
         })
     }
@@ -102,24 +102,24 @@ impl Sidecar {
 
     /// Waits until the sidecar is ready.
     pub fn ready(self) -> Result<Self> {
-        self.answering(|got| got.status == 200)
+        self.wait_for_response(|got| got.status == 200)
     }
 
     /// Waits until the sidecar responds to requests, even if it is not ready yet.
     pub fn listening(self) -> Result<Self> {
-        self.answering(|_| true)
+        self.wait_for_response(|_| true)
     }
 
-    fn wait_for_response(mut self, enough: impl Fn(&Got) -> bool) -> Result<Self> {
+    fn wait_for_response(mut self, enough: impl Fn(&CurlResponse) -> bool) -> Result<Self> {
         let started = Instant::now();
         loop {
-            if self.has_ended()? || started.elapsed() > READY_WITHIN {
+            if self.has_exited()? || started.elapsed() > READY_TIMEOUT {
                 return Err(format!("the sidecar does not get ready:\n{}", self.log()).into());
             }
             if self.curl(&["/ready"]).is_ok_and(|got| enough(&got)) {
                 return Ok(self);
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -129,20 +129,20 @@ impl Sidecar {
 
     /// Runs `curl localhost:PORT/PATH …`. The first argument is the path, and the remaining arguments are passed to
     /// curl.
-    pub fn curl(&self, arguments: &[&str]) -> Result<Got> {
+    pub fn curl(&self, arguments: &[&str]) -> Result<CurlResponse> {
         let (path, more) = arguments.split_first().ok_or("a path")?;
         let url = format!("http://localhost:{}{path}", self.port);
         let said = run(Command::new("curl")
             .args(["--silent", "--show-error", "--include", &url])
             .args(more))?;
-        let said = said.succeeded(&format!("curl {path}"))?;
+        let said = said.expect_success(&format!("curl {path}"))?;
         let (headers, body) = said.split_once("\r\n\r\n").ok_or("an answer has a head")?;
         let status = headers
             .split(' ')
             .nth(1)
             .and_then(|word| word.parse().ok())
             .ok_or("a status")?;
-        Ok(Got {
+        Ok(CurlResponse {
             status,
             headers: headers.to_lowercase(),
             body: body.to_owned(),
@@ -150,12 +150,12 @@ impl Sidecar {
     }
 
     /// Sends a POST request without a body, as workloads do.
-    pub fn post(&self, path: &str) -> Result<Got> {
+    pub fn post(&self, path: &str) -> Result<CurlResponse> {
         self.curl(&[path, "--request", "POST"])
     }
 
     /// Sends a request with a JSON body.
-    pub fn send(&self, method: &str, path: &str, body: &Value) -> Result<Got> {
+    pub fn send(&self, method: &str, path: &str, body: &Value) -> Result<CurlResponse> {
         let body = body.to_string();
         self.curl(&[
             path,
@@ -177,12 +177,12 @@ impl Sidecar {
     pub fn stop(mut self) -> Result<(i32, String)> {
         self.ask_to_stop()?;
         let asked = Instant::now();
-        while asked.elapsed() < STOP_WITHIN {
+        while asked.elapsed() < STOP_TIMEOUT {
             if let Some(status) = self.process.0.try_wait()? {
                 let printed = std::fs::read_to_string(self.file("out"))?;
                 return Ok((status.code().unwrap_or(-1), printed));
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Err(format!("the sidecar does not stop:\n{}", self.log()).into())
     }

@@ -11,7 +11,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use suites::{CleanRoom, Result, Running, action, cgs, evidence, open_service, run, sidecar_binary};
+use suites::{ChildGuard, CleanRoom, Result, action, cgs, evidence, open_service, run, sidecar_binary};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// A workload that calls the sidecar using only shell builtins.
@@ -52,7 +52,7 @@ impl Images {
             .arg("-C")
             .arg(&root)
             .arg("."))?
-        .succeeded("tar")?;
+        .expect_success("tar")?;
         fs::remove_dir_all(root)?;
         let digest = hex::encode(crypto::sha256(&fs::read(&archive)?));
         fs::rename(archive, layout.join("blobs/sha256").join(&digest))?;
@@ -98,7 +98,7 @@ impl Images {
             .arg(layout.join("blobs").join(layer))
             .arg("-C")
             .arg(&root))?
-        .succeeded("tar")?;
+        .expect_success("tar")?;
         Ok(root)
     }
 }
@@ -152,7 +152,7 @@ fn container(bwrap: &Path, images: &Images, template: &Value, entry: &Value) -> 
             "json",
         ],
     )?;
-    let measured: Value = serde_json::from_str(&measured.succeeded("cgs deployment layers")?)?;
+    let measured: Value = serde_json::from_str(&measured.expect_success("cgs deployment layers")?)?;
     assert_eq!(measured["layers"], entry["layers"], "the image is the measured one");
     let mut command = Command::new(bwrap);
     command.arg("--bind").arg(images.unpack(image)?).arg("/");
@@ -200,10 +200,10 @@ async fn generated_clean_room_runs_from_its_deployment_files() -> Result<()> {
     let port = suites::reserve_port()?;
     let images = Images(place.join("images"));
     let shell = Path::new("/bin/bash");
-    let program = images.make("program", &[(shell, "/bin/bash")], &["/bin/bash"])?;
-    let sidecar = images.make("cgs", &[(&sidecar_binary(), "/bin/cgs")], &["cgs"])?;
+    let program = images.build("program", &[(shell, "/bin/bash")], &["/bin/bash"])?;
+    let sidecar = images.build("cgs", &[(&sidecar_binary(), "/bin/cgs")], &["cgs"])?;
     // This attestation agent image is only a placeholder, because the test uses recorded evidence.
-    let agent = images.make("skr", &[(shell, "/skr.sh")], &["/skr.sh"])?;
+    let agent = images.build("skr", &[(shell, "/skr.sh")], &["/skr.sh"])?;
 
     let data = contract(&program, port);
     let set = json!({"contractId": "room", "contract": {"data": data}});
@@ -232,12 +232,12 @@ async fn generated_clean_room_runs_from_its_deployment_files() -> Result<()> {
         &profiles,
         &[&login[..], &["--member-cert", &member, "--member-key", &key]].concat(),
     )?
-    .succeeded("cgs login")?;
+    .expect_success("cgs login")?;
     let folder = text(&images.0);
     let to = text(&out);
     let made = ["deployment", "generate", "room", "--images", &folder, "--to", &to];
     let made = [&made[..], &["--sidecar-image", &sidecar, "--evidence-image", &agent]].concat();
-    cgs(&profiles, &made)?.succeeded("cgs deployment generate")?;
+    cgs(&profiles, &made)?.expect_success("cgs deployment generate")?;
 
     let template: Value = serde_json::from_slice(&fs::read(out.join("cleanroom-arm-template.json"))?)?;
     let containers = &template["resources"][0]["properties"]["containers"];
@@ -252,7 +252,7 @@ async fn generated_clean_room_runs_from_its_deployment_files() -> Result<()> {
         .args(["--setenv", "GOVERNANCE_PORT", &port.to_string()])
         .args(words(&entries["cgs-sidecar"]));
     let log = place.join("sidecar.log");
-    let _running = Running(
+    let _running = ChildGuard(
         beside
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -262,11 +262,11 @@ async fn generated_clean_room_runs_from_its_deployment_files() -> Result<()> {
     // The port opens when the sidecar is ready.
     let started = Instant::now();
     while std::net::TcpStream::connect(("127.0.0.1", port)).is_err() {
-        assert!(started.elapsed() < READY_WITHIN, "{}", fs::read_to_string(&log)?);
+        assert!(started.elapsed() < READY_TIMEOUT, "{}", fs::read_to_string(&log)?);
         std::thread::sleep(Duration::from_millis(20));
     }
     let said = run(container(&bwrap, &images, &containers[0], &entries["program"])?.args(words(&entries["program"])))?;
-    let said = said.succeeded("the program")?;
+    let said = said.expect_success("the program")?;
     assert!(
         said.contains("kept in the clean room"),
         "{said}\n{}",

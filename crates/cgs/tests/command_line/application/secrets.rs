@@ -12,8 +12,8 @@ fn invisible_characters_in_secrets_are_reported() {
     ] {
         fs::write(person.directory.join("password.txt"), content).unwrap();
         let told = person
-            .say("secret put trial password --replace --file password.txt")
-            .ended_with(code);
+            .run_line("secret put trial password --replace --file password.txt")
+            .expect_exit(code);
         assert!(told.contains(says), "{told}");
     }
     // Simulates `openssl rand -base64 32 | cgs secret put trial key --base64`, which encodes the key twice.
@@ -22,7 +22,9 @@ fn invisible_characters_in_secrets_are_reported() {
         "q83vASNFZ4mrze8BI0VniavN7wEjRWeJq83vASNFZ4k=\n",
     )
     .unwrap();
-    let told = person.say("secret put trial key --base64 --file key.txt").ended_with(0);
+    let told = person
+        .run_line("secret put trial key --base64 --file key.txt")
+        .expect_exit(0);
     assert!(told.contains("45 characters instead of the 32 bytes"), "{told}");
     drop(node);
 }
@@ -30,28 +32,28 @@ fn invisible_characters_in_secrets_are_reported() {
 #[test]
 fn secret_is_replaced_only_with_replace_flag() {
     let (_scratch, node, person) = with_contract();
-    person.say("secret put trial key --value one").ended_with(0);
+    person.run_line("secret put trial key --value one").expect_exit(0);
     assert!(
         person
-            .say("secret put trial key --value one")
-            .ended_with(0)
+            .run_line("secret put trial key --value one")
+            .expect_exit(0)
             .contains("(value unchanged)")
     );
-    let refused = person.say("secret put trial key --value two").ended_with(5);
+    let refused = person.run_line("secret put trial key --value two").expect_exit(5);
     assert!(
         refused.contains("--replace") && refused.contains("nothing was stored"),
         "{refused}"
     );
     assert!(
         person
-            .say("secret put trial key --value two --replace")
-            .ended_with(0)
+            .run_line("secret put trial key --value two --replace")
+            .expect_exit(0)
             .contains("previous value of this secret was replaced")
     );
-    person.say("secret put trial key --value one").ended_with(5);
-    person.say("secret put trial key --value two").ended_with(0);
-    person.say("secret delete trial key").ended_with(0);
-    person.say("secret put trial key --value one").ended_with(0);
+    person.run_line("secret put trial key --value one").expect_exit(5);
+    person.run_line("secret put trial key --value two").expect_exit(0);
+    person.run_line("secret delete trial key").expect_exit(0);
+    person.run_line("secret put trial key --value one").expect_exit(0);
     drop(node);
 }
 
@@ -75,56 +77,60 @@ fn secrets_are_read_from_file_or_stdin_and_never_shown() {
     fs::write(person.directory.join("key.bin"), [0, 255, 1]).unwrap();
     assert!(
         person
-            .say("secret put trial key --file key.bin")
-            .ended_with(1)
+            .run_line("secret put trial key --file key.bin")
+            .expect_exit(1)
             .contains("--base64")
     );
-    let put = person.say("secret put trial key --file key.bin --base64").ended_with(0);
+    let put = person
+        .run_line("secret put trial key --file key.bin --base64")
+        .expect_exit(0);
     assert!(
         put.contains("cgs policy show trial") && put.contains("acting as member0 on "),
         "{put}"
     );
-    let typed = person.say("secret put trial typed --value very-secret").ended_with(0);
+    let typed = person
+        .run_line("secret put trial typed --value very-secret")
+        .expect_exit(0);
     assert!(
         typed.contains("warning: the value is now in your shell history") && !typed.contains("very-secret"),
         "{typed}"
     );
     assert!(
         person
-            .say("secret put trail key --value=x")
-            .ended_with(4)
+            .run_line("secret put trail key --value=x")
+            .expect_exit(4)
             .contains("cgs contract list")
     );
     assert!(
         person
-            .say("secret put trial empty --value=")
-            .ended_with(1)
+            .run_line("secret put trial empty --value=")
+            .expect_exit(1)
             .contains("nothing was stored")
     );
     for misspelt in ["secret list trail", "policy show trail"] {
         assert!(
             person
-                .say(misspelt)
-                .ended_with(0)
+                .run_line(misspelt)
+                .expect_exit(0)
                 .contains("contract trail does not exist"),
             "{misspelt}"
         );
     }
-    let listed = person.say("secret list trial").ended_with(0);
+    let listed = person.run_line("secret list trial").expect_exit(0);
     assert!(
         listed.lines().count() == 3 && listed.contains(&id) && !listed.contains("very-secret"),
         "{listed}"
     );
 
-    let room = CleanRoom::of(&node);
-    assert_eq!(room.ask(&format!("/app/contracts/trial/secrets/{id}")), 200);
-    let released = person.ask("release list trial");
+    let room = CleanRoom::connect(&node);
+    assert_eq!(room.request_status(&format!("/app/contracts/trial/secrets/{id}")), 200);
+    let released = person.run_json("release list trial");
     assert_eq!(
         (&released[0]["kind"], &released[0]["item"]),
         (&json!("secret"), &json!(id))
     );
     let transaction = released[0]["transactionId"].as_str().unwrap();
     person
-        .say(&format!("receipt get {transaction} --file receipt.json"))
-        .ended_with(0);
+        .run_line(&format!("receipt get {transaction} --file receipt.json"))
+        .expect_exit(0);
 }

@@ -16,7 +16,7 @@ struct BlockAnnotations<'a> {
     file: Option<&'a str>,
 }
 
-impl<'a> Block<'a> {
+impl<'a> BlockAnnotations<'a> {
     /// Parses a code block's info string. Returns `None` for blocks that are not meant to be run.
     fn parse(info: &'a str) -> Option<Self> {
         let mut words = info.split_whitespace();
@@ -84,7 +84,7 @@ pub(super) fn script(page: &str, text: &str) -> String {
             .take_while(|line| *line != "```")
             .fold(String::new(), |text, line| text + line + "\n");
         let place = format!("{page}:{}", number + 1);
-        match Block::of(info) {
+        match BlockAnnotations::parse(info) {
             Some(block) => {
                 block.write(&place, &content, &mut script);
                 exits.push((place, block.exit));

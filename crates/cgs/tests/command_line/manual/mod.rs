@@ -54,7 +54,7 @@ macro_rules! pages {
             #[test]
             #[ignore = "needs user namespaces"]
             fn $name() {
-                type_page($file);
+                run_page($file);
             }
         )+
     };
@@ -98,7 +98,7 @@ fn run(script: &str, directory: &Path, said: &File) -> bool {
     let mut command = Command::new("unshare");
     command
         .args(UNSHARE)
-        .args(["timeout", LIMIT, "bash", "-c", script])
+        .args(["timeout", PAGE_TIMEOUT_SECS, "bash", "-c", script])
         .current_dir(directory);
     let programs = Path::new(CGS).parent().unwrap().display();
     command.env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap()));
@@ -146,6 +146,8 @@ fn every_page_with_commands_is_tested() {
     }
     let has_commands =
         |page: &String| fs::read_to_string(project().join(page)).is_ok_and(|text| text.contains("```sh"));
-    pages.retain(|page| has_commands(page) && !ELSEWHERE.contains(&page.as_str()) && !PAGES.contains(&page.as_str()));
+    pages.retain(|page| {
+        has_commands(page) && !TESTED_ELSEWHERE.contains(&page.as_str()) && !PAGES.contains(&page.as_str())
+    });
     assert!(pages.is_empty(), "not typed: {pages:?}");
 }

@@ -42,7 +42,7 @@ pub struct CommandOutput {
     pub err: String,
 }
 
-impl Finished {
+impl CommandOutput {
     fn capture(command: &mut Command) -> Self {
         let output = command.output().unwrap();
         Self {
@@ -75,7 +75,7 @@ pub struct TestUser {
     configuration: PathBuf,
 }
 
-impl Person {
+impl TestUser {
     pub fn new(directory: &Path, configuration: &str) -> Self {
         let configuration = directory.join(configuration);
         Self {
@@ -104,7 +104,7 @@ impl Person {
     }
 
     /// Runs a command line in a shell, as if the user had pasted it from a command's output.
-    pub fn paste(&self, line: &str) -> Finished {
+    pub fn paste(&self, line: &str) -> CommandOutput {
         let path = format!(
             "{}:{}",
             Path::new(CGS).parent().unwrap().display(),
@@ -117,15 +117,15 @@ impl Person {
             .env("PATH", path)
             .stdin(Stdio::null());
         self.set_environment(&mut shell);
-        Finished::of(&mut shell)
+        CommandOutput::capture(&mut shell)
     }
 
-    pub fn cgs(&self, arguments: &[&str]) -> Finished {
-        Finished::of(&mut self.command(arguments))
+    pub fn cgs(&self, arguments: &[&str]) -> CommandOutput {
+        CommandOutput::capture(&mut self.command(arguments))
     }
 
     /// Runs `cgs` with the whitespace-separated arguments in `line`.
-    pub fn run_line(&self, line: &str) -> Finished {
+    pub fn run_line(&self, line: &str) -> CommandOutput {
         self.cgs(&line.split_whitespace().collect::<Vec<_>>())
     }
 
@@ -170,11 +170,13 @@ impl Person {
     #[track_caller]
     pub fn decide_with(&self, other: &Self, contract: &str) {
         for person in [self, other] {
-            person.say(&format!("contract show {contract}")).ended_with(0);
+            person.run_line(&format!("contract show {contract}")).expect_exit(0);
         }
         self.run_line(&format!("contract propose {contract} --vote"))
-            .ended_with(0);
-        other.say(&format!("contract vote {contract} --accept")).ended_with(0);
+            .expect_exit(0);
+        other
+            .run_line(&format!("contract vote {contract} --accept"))
+            .expect_exit(0);
     }
 
     /// Adds and activates a new member, and returns its test user.
@@ -187,12 +189,12 @@ impl Person {
     /// Invites, logs in and activates a member that has already been added.
     pub fn welcome(&self, name: &str) -> Self {
         self.run_line(&format!("member invite {name} --file {name}.json"))
-            .ended_with(0);
+            .expect_exit(0);
         let member = Self::new(&self.directory, &format!("profiles-{name}"));
         let keys = format!("--member-cert {name}_cert.pem --member-key {name}_privk.pem");
         member
-            .say(&format!("login {name} --invitation {name}.json {keys}"))
-            .ended_with(0);
+            .run_line(&format!("login {name} --invitation {name}.json {keys}"))
+            .expect_exit(0);
         member.online(name, acknowledge);
         member
     }
@@ -244,10 +246,10 @@ impl Node {
     pub fn prepare(scratch: &Path) -> Self {
         let port = free_port();
         let directory = scratch.join("node");
-        let person = Person::new(scratch, "nobody");
+        let person = TestUser::new(scratch, "nobody");
         person
-            .say(&format!("node init node --address 127.0.0.1:{port}"))
-            .ended_with(0);
+            .run_line(&format!("node init node --address 127.0.0.1:{port}"))
+            .expect_exit(0);
         write_keys("member0", &directory);
         any_admin_port(&directory.join("node.json"));
         Self {
@@ -262,9 +264,9 @@ impl Node {
         let port = free_port();
         let directory = scratch.join(name);
         let init = format!("node init {name} --address 127.0.0.1:{port} --service-cert node/service_cert.pem");
-        Person::new(scratch, "nobody")
-            .say(&format!("{init} --join {}", first.url))
-            .ended_with(0);
+        TestUser::new(scratch, "nobody")
+            .run_line(&format!("{init} --join {}", first.url))
+            .expect_exit(0);
         any_admin_port(&directory.join("node.json"));
         let mut node = Self {
             directory,
@@ -306,10 +308,10 @@ impl Node {
     /// Waits until the node responds and reports that the service is opening or open.
     pub fn wait_until_open(&mut self) {
         let started = Instant::now();
-        while std::net::TcpStream::connect(self.url.trim_start_matches("https://")).is_err() || !self.answers() {
+        while std::net::TcpStream::connect(self.url.trim_start_matches("https://")).is_err() || !self.is_serving() {
             let ended = self.child.as_mut().unwrap().try_wait().unwrap();
             assert!(
-                ended.is_none() && started.elapsed() < START_WITHIN,
+                ended.is_none() && started.elapsed() < START_TIMEOUT,
                 "{ended:?}\n{}",
                 self.log()
             );
@@ -336,7 +338,7 @@ impl Node {
     /// Waits for the node to exit on its own, and returns its exit code.
     pub fn exit_code(&mut self) -> Option<i32> {
         let started = Instant::now();
-        while started.elapsed() < START_WITHIN {
+        while started.elapsed() < START_TIMEOUT {
             if let Some(status) = self.child.as_mut().unwrap().try_wait().unwrap() {
                 return status.code();
             }
@@ -357,7 +359,7 @@ impl Node {
     pub fn wait_for_log(&self, text: &str) {
         let started = Instant::now();
         while !self.log().contains(text) {
-            assert!(started.elapsed() < START_WITHIN, "{text} is not in {}", self.log());
+            assert!(started.elapsed() < START_TIMEOUT, "{text} is not in {}", self.log());
             std::thread::sleep(Duration::from_millis(10));
         }
     }
@@ -391,9 +393,9 @@ pub fn write_keys(name: &str, directory: &Path) {
 
 fn generate_keys(name: &str) -> Vec<KeyFile> {
     let scratch = tempfile::tempdir().unwrap();
-    Person::new(scratch.path(), "nobody")
-        .say(&format!("member keygen {name} --dir keys"))
-        .ended_with(0);
+    TestUser::new(scratch.path(), "nobody")
+        .run_line(&format!("member keygen {name} --dir keys"))
+        .expect_exit(0);
     let files = fs::read_dir(scratch.path().join("keys")).unwrap();
     let read = |file: PathBuf| {
         let permissions = fs::metadata(&file).unwrap().permissions();
@@ -407,12 +409,12 @@ fn generate_keys(name: &str) -> Vec<KeyFile> {
 }
 
 /// Starts a new, open service. Its founder is an active member, logged in with the profile `me`.
-pub fn open_service() -> (TempDir, Node, Person) {
+pub fn open_service() -> (TempDir, Node, TestUser) {
     open_service_with(|_| {})
 }
 
 /// Like [`open_service`], but applies `change` to `node.json` first.
-pub fn open_service_with(change: impl FnOnce(&mut Value)) -> (TempDir, Node, Person) {
+pub fn open_service_with(change: impl FnOnce(&mut Value)) -> (TempDir, Node, TestUser) {
     let scratch = tempfile::tempdir().unwrap();
     let mut node = Node::prepare(scratch.path());
     let file = node.directory.join("node.json");
@@ -420,8 +422,8 @@ pub fn open_service_with(change: impl FnOnce(&mut Value)) -> (TempDir, Node, Per
     change(&mut configuration);
     fs::write(&file, configuration.to_string()).unwrap();
     node.start();
-    let person = Person::new(scratch.path(), "profiles");
-    person.say(&login("me", &node)).ended_with(0);
+    let person = TestUser::new(scratch.path(), "profiles");
+    person.run_line(&login("me", &node)).expect_exit(0);
     person.online("me", async |service| {
         acknowledge(service).await?;
         open(service).await

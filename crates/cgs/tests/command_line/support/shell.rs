@@ -32,7 +32,10 @@ pub fn stop_process_group(leader: &mut Child, signal: Signal) {
     let group = leader.id().to_string();
     let started = Instant::now();
     while has_live_thread(&group) {
-        assert!(started.elapsed() < LIMIT, "process group {group} is still running");
+        assert!(
+            started.elapsed() < SCRIPT_TIMEOUT,
+            "process group {group} is still running"
+        );
         std::thread::sleep(Duration::from_millis(10));
     }
 }
@@ -54,7 +57,7 @@ fn has_live_thread(group: &str) -> bool {
 impl Shell {
     fn has_succeeded(&mut self) -> bool {
         let started = Instant::now();
-        while started.elapsed() < LIMIT {
+        while started.elapsed() < SCRIPT_TIMEOUT {
             if let Some(status) = self.0.try_wait().unwrap() {
                 return status.success();
             }
