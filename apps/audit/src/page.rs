@@ -290,10 +290,8 @@ mod tests {
                 value: crate::VoteChoice::For,
             }],
         };
-        let witness = Some(Witness {
-            up_to: 5,
-            by: "2.7".into(),
-        });
+        let by = "2.7".into();
+        let witness = Some(Witness { up_to: 5, by });
         let member = |id: &str, name: Option<&str>, witness| Member {
             id: id.repeat(32),
             name: name.map(str::to_owned),
@@ -301,12 +299,11 @@ mod tests {
             since: "2.1".into(),
             witness,
         };
-        let root = "ef".repeat(32);
         let signature = Signature {
             transaction: "2.9".into(),
             seqno: 9,
             time: None,
-            root,
+            root: "ef".repeat(32),
             good: true,
         };
         Report {

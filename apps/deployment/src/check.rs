@@ -296,6 +296,10 @@ fn check_group(group: &ContainerGroup<'_>, findings: &mut Findings) {
             }
         }
     }
+    check_volumes(group, findings);
+}
+
+fn check_volumes(group: &ContainerGroup<'_>, findings: &mut Findings) {
     for volume in group
         .properties
         .get("volumes")

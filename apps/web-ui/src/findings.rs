@@ -1,7 +1,8 @@
-//! Renders the findings from checking a deployment against its contract.
+//! Renders the findings from checking a proposal, or a deployment against its contract.
 
 use askama::{Template, filters::Safe};
 use deployment::{DeploymentFinding, Level};
+use workflows::check::{ProposalFinding, Severity};
 
 #[derive(Template)]
 #[template(path = "findings.html")]
@@ -59,6 +60,17 @@ fn label(level: &Level) -> &'static str {
         Level::Open => "Left to the operator",
         Level::Fits => "Passed",
     }
+}
+
+/// Formats a finding as a sentence. Its text is not capitalised, because it can begin with the name of a member,
+/// contract or claim.
+pub(crate) fn finding_sentence(finding: &ProposalFinding) -> String {
+    let label = if finding.severity == Severity::Note {
+        "Note"
+    } else {
+        "Warning"
+    };
+    format!("{label}: {}.", finding.text)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use askama::{Template, filters::Safe};
 use client::{ClientError, Names, Service, Write};
 use protocol::tables::CONTRACT_TERMS;
 use serde_json::Value;
-use workflows::check::{ProposalFinding, Severity, check_actions};
+use workflows::check::{ProposalFinding, check_actions};
 
 use super::details::ProposalDetails;
 use crate::{
@@ -113,20 +113,10 @@ async fn warnings(details: &ProposalDetails, service: &Service) -> Result<Option
         return Ok(None);
     }
     let findings = check_actions(&details.actions, service).await?;
-    let paragraph = |finding: &ProposalFinding| format!("<p class=\"no\">{}</p>", escape(&finding_sentence(finding)));
+    let paragraph =
+        |finding: &ProposalFinding| format!("<p class=\"no\">{}</p>", escape(&findings::finding_sentence(finding)));
     let body: String = findings.iter().map(paragraph).collect();
     Ok((!body.is_empty()).then(|| ChangeSection::new("Before you sign", "", Safe(body))))
-}
-
-/// Formats a finding as a sentence. Its text is not capitalised, because it can begin with the name of a member,
-/// contract or claim.
-pub(crate) fn finding_sentence(finding: &ProposalFinding) -> String {
-    let label = if finding.severity == Severity::Note {
-        "Note"
-    } else {
-        "Warning"
-    };
-    format!("{label}: {}.", finding.text)
 }
 
 /// Records that the viewer has been shown the proposal's full text in these sections.

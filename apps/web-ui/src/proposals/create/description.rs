@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::Value;
 use workflows::check::{ProposalFinding, check_actions};
 
-use crate::{context::PageContext, error_page::Result, proposals::change::finding_sentence};
+use crate::{context::PageContext, error_page::Result, findings::finding_sentence};
 
 /// A plain-language description of a proposal.
 #[derive(Debug, Default, PartialEq, Serialize)]
