@@ -1,11 +1,13 @@
 use clap::{Parser, Subcommand};
 
+#[cfg(feature = "web")]
+use crate::commands::{agent, dev, ui};
 use crate::{
     commands::{
-        agent, attestation, audit, ca, ca_bundle, completions, consent, consortium, constitution, contract, data, demo,
-        deployment, dev, document, event, inbox, invitation, jwt_issuer, key_release, ledger, log, login, member, node,
+        attestation, audit, ca, ca_bundle, completions, consent, consortium, constitution, contract, data, demo,
+        deployment, document, event, inbox, invitation, jwt_issuer, key_release, ledger, log, login, member, node,
         oidc, option, policy, profile, proposal, question, receipt, reference, result, secret, service, signing,
-        software, statement, status, ui, user, user_document,
+        software, statement, status, user, user_document,
     },
     context::Global,
     error,
@@ -28,10 +30,12 @@ pub(crate) struct Cli {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Demo(demo::DemoArgs),
+    #[cfg(feature = "web")]
     Dev(dev::DevArgs),
     Login(login::LoginArgs),
     Status(status::StatusArgs),
     Inbox(inbox::InboxArgs),
+    #[cfg(feature = "web")]
     Ui(ui::UiArgs),
     /// List, select and remove profiles
     #[command(subcommand)]
@@ -137,6 +141,7 @@ pub(crate) enum Command {
     Attestation(Noun<attestation::AttestationCommand>),
     /// Run a member agent or team portal
     #[command(subcommand)]
+    #[cfg(feature = "web")]
     Agent(Noun<agent::AgentCommand>),
     Sidecar(Box<cgs_sidecar::SidecarArgs>),
     Completions(completions::CompletionsArgs),

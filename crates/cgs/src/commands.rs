@@ -1,5 +1,6 @@
 //! The commands, in one module for each top-level command.
 
+#[cfg(feature = "web")]
 pub(crate) mod agent;
 pub(crate) mod attestation;
 pub(crate) mod audit;
@@ -13,6 +14,7 @@ pub(crate) mod contract;
 pub(crate) mod data;
 pub(crate) mod demo;
 pub(crate) mod deployment;
+#[cfg(feature = "web")]
 pub(crate) mod dev;
 pub(crate) mod document;
 pub(crate) mod event;
@@ -40,6 +42,7 @@ pub(crate) mod signing;
 pub(crate) mod software;
 pub(crate) mod statement;
 pub(crate) mod status;
+#[cfg(feature = "web")]
 pub(crate) mod ui;
 pub(crate) mod user;
 pub(crate) mod user_document;

@@ -14,6 +14,9 @@
 //! edit, [`support::review`] to ensure that texts are read before they are signed, and [`support::members`] for member
 //! names. [`commands::demo`] and [`commands::dev`] run complete local services using [`support::local_service`].
 
+// The shared modules also contain code that only the commands of the `web` feature use.
+#![cfg_attr(not(feature = "web"), allow(dead_code, unused_imports))]
+
 mod args;
 mod command_line;
 mod commands;
@@ -42,12 +45,15 @@ fn dispatch() -> ExitCode {
     if let Some(exit) = cgs_node::run_if_script_host() {
         return exit;
     }
-    let mut arguments = std::env::args_os().skip(1);
-    if arguments
-        .next()
-        .is_some_and(|first| first == commands::dev::WITH_PARENT)
+    #[cfg(feature = "web")]
     {
-        return commands::dev::run_with_parent(arguments);
+        let mut arguments = std::env::args_os().skip(1);
+        if arguments
+            .next()
+            .is_some_and(|first| first == commands::dev::WITH_PARENT)
+        {
+            return commands::dev::run_with_parent(arguments);
+        }
     }
     let cli = command_line::parse();
     let follow_up = cli.global.follow_up();
@@ -112,6 +118,7 @@ async fn run_online(command: Command, context: &Context) -> Result {
         Command::Login(args) => commands::login::run(&args, context).await,
         Command::Status(args) => commands::status::run(&args, context).await,
         Command::Inbox(args) => commands::inbox::run(&args, context).await,
+        #[cfg(feature = "web")]
         Command::Ui(args) => commands::ui::run(&args, context).await,
         Command::Member(verb) => commands::member::run(&verb, context).await,
         Command::Contract(verb) => commands::contract::run(&verb, context).await,
@@ -148,7 +155,9 @@ async fn run_online(command: Command, context: &Context) -> Result {
         Command::CaBundle(verb) => commands::ca_bundle::run(&verb, context).await,
         Command::Constitution(verb) => commands::constitution::run(&verb, context).await,
         Command::Demo(args) => commands::demo::run(&args, context).await,
+        #[cfg(feature = "web")]
         Command::Dev(args) => commands::dev::run(&args, context).await,
+        #[cfg(feature = "web")]
         Command::Agent(verb) => commands::agent::run(&verb, context).await,
         Command::Complete(_)
         | Command::Sidecar(_)

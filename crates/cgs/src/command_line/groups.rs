@@ -73,8 +73,11 @@ pub(super) fn help_template(root: &Command) -> StyledStr {
     for (heading, names) in GROUPS {
         let _ = writeln!(template, "\n{header}{heading}:{header:#}");
         for name in names {
-            let about = root.find_subcommand(name).and_then(Command::get_about);
-            let about = about.map(ToString::to_string).unwrap_or_default();
+            // A build without the `web` feature lacks some commands.
+            let Some(command) = root.find_subcommand(name) else {
+                continue;
+            };
+            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
             let _ = writeln!(template, "  {literal}{name:width$}{literal:#}  {about}");
         }
     }

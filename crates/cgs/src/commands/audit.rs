@@ -1,5 +1,6 @@
-//! `cgs audit`, which audits a ledger offline. Also provides audit reports for the web UI.
+//! `cgs audit`, which audits a ledger offline.
 
+#[cfg(feature = "web")]
 pub(crate) mod web;
 
 use std::{
@@ -83,6 +84,7 @@ pub(crate) struct ReportArgs {
     #[arg(long = "for", value_name = "LIST", value_parser = checklist)]
     lists: Vec<Checklist>,
     /// Use a team portal's audit log to identify the person behind each signature (can be repeated)
+    #[cfg(feature = "web")]
     #[arg(long = "record", value_name = "JSONL")]
     records: Vec<PathBuf>,
     /// The time zone for the HTML report, such as Europe/Berlin [default: UTC]
@@ -140,8 +142,14 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
         );
     }
     let entries = EntriesFile::from_args(args)?;
-    let records = args.records.iter().map(|record| web::read_portal_audit_log(record));
-    let records = records.collect::<Result<Vec<_>>>()?;
+    #[cfg(feature = "web")]
+    let records = args
+        .records
+        .iter()
+        .map(|record| web::read_portal_audit_log(record))
+        .collect::<Result<Vec<_>>>()?;
+    #[cfg(not(feature = "web"))]
+    let records = [];
     let pool = script_pool().map_err(CliError::Audit)?;
     let directory = crate::commands::ledger::resolve_ledger_directory(&args.dir)?;
     let ledger = shell_path(&args.dir);

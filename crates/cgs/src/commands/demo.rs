@@ -14,8 +14,9 @@ mod training;
 
 use crypto::shell_path;
 
+#[cfg(feature = "web")]
+use crate::commands::{agent::agent_directory, ui::wait_for_ui_url};
 use crate::{
-    commands::{agent::agent_directory, ui::wait_for_ui_url},
     context::Context,
     error::{CliError, Result},
     signals::stop_requested,
@@ -74,6 +75,11 @@ pub(crate) async fn run(args: &DemoArgs, context: &Context) -> Result {
     if let Some(file) = &args.node.node {
         return machine::run_node(file, &args.node);
     }
+    if args.keep && !cfg!(feature = "web") {
+        return Err(CliError::usage(
+            "--keep needs the web UI, which this build does not include. Run `cargo run -- demo --keep` instead",
+        ));
+    }
     let timeline = Timeline::start(context, args.fast);
     let mut environment = Environment::set_up(args.dir.as_deref(), args.keep, args.machine)?;
     let played = tokio::select! {
@@ -87,6 +93,7 @@ pub(crate) async fn run(args: &DemoArgs, context: &Context) -> Result {
     timeline.end()?;
     if args.keep {
         let node = environment.leave_running();
+        #[cfg(feature = "web")]
         timeline.print_links(&start_web_uis(&environment, node).await?)?;
         return timeline.print_text(next_steps(&environment, node)?);
     }
@@ -115,6 +122,7 @@ fn next_steps(environment: &Environment, node: u32) -> Result<String> {
 
 /// Starts a web UI for each party that runs until the node exits, and returns each party's name and URL. A web UI that
 /// fails to start is omitted; running `cgs ui` shows the reason.
+#[cfg(feature = "web")]
 async fn start_web_uis(environment: &Environment, node: u32) -> Result<Vec<(&'static str, String)>> {
     let node = node.to_string();
     let profiles = utf8(environment.profiles.directory())?;
