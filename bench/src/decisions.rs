@@ -12,7 +12,6 @@ const LARGE_CONSORTIUM_SIZE: usize = 50;
 /// Number of proposals that are open while member activation is measured.
 const OPEN_PROPOSALS: usize = 1000;
 
-/// Results of the governance benchmark.
 pub struct DecisionResults {
     /// CPU time per decision (a proposal and its votes) with three members, in milliseconds.
     pub of_three: f64,

@@ -9,7 +9,6 @@ use suites::{Result, repository};
 
 const CASE_DURATION: Duration = Duration::from_secs(2);
 
-/// Verification throughput for one kind of evidence.
 pub struct EvidenceThroughput {
     pub name: &'static str,
     /// Verifications per second without caches.

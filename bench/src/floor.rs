@@ -15,7 +15,8 @@ pub struct BaselineServer {
 }
 
 impl BaselineServer {
-    /// Starts a baseline server whose response bodies are `answer` bytes long, to match the node's responses.
+    /// Starts a baseline server whose response bodies are `answer` bytes long, so that they are the same size as the
+    /// responses of the cgs node being benchmarked.
     pub fn start(directory: &Path, answer: usize) -> Result<Self> {
         std::fs::create_dir_all(directory)?;
         make_certificate(directory)?;

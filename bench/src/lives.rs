@@ -16,8 +16,8 @@ const TRANSACTIONS: u32 = 10_000;
 pub struct StartupTimes {
     /// Time from process start until `/node/network` responds.
     pub answering: f64,
-    /// Time from the first response until the service is open and the application is ready. Includes three
-    /// acknowledgements, a proposal and three votes.
+    /// Time from the node's first response until the service is open and the application is ready. Includes three
+    /// members' acknowledgements, the proposal to open the service and three votes.
     pub open: f64,
     /// Time from process start until a contract can be read, when restarting after SIGKILL with 10,000 transactions on
     /// disk.

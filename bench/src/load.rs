@@ -25,7 +25,7 @@ pub enum Goal {
     Rate(f64),
     /// Maximum median latency, as a multiple of the baseline's median latency.
     P50(f64),
-    /// No target, as for load that only prepares a measurement.
+    /// No performance target, as for load that only prepares a measurement.
     None,
 }
 
@@ -41,7 +41,7 @@ pub struct LoadCase {
 }
 
 impl LoadCase {
-    /// Returns a case that fills the service with writes and is not measured.
+    /// Returns a load case that only fills the service with writes before a measurement, and has no performance target.
     pub fn fill(connections: u32) -> Self {
         Self {
             name: "fill",
@@ -77,7 +77,6 @@ impl CaseResults {
         }
     }
 
-    /// Records the measurements of one round.
     pub fn add(&mut self, node: LoadSample, floor: LoadSample) {
         self.rounds.push((node, floor));
     }

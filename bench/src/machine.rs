@@ -7,12 +7,10 @@ use std::time::Instant;
 
 use suites::Result;
 
-/// Number of synced appends in the disk probe.
 const APPENDS: u64 = 300;
 /// Size of each append in bytes, matching a transaction of about 1 KiB plus its signature.
 const APPEND_SIZE: usize = 1536;
 
-/// A snapshot of the machine's load and disk latency.
 pub struct MachineConditions {
     /// The one-minute load average.
     load: String,
@@ -60,7 +58,6 @@ fn probe(path: &Path) -> Result<(f64, f64)> {
     Ok((times[times.len() / 2], times[times.len() * 9 / 10]))
 }
 
-/// Returns the CPU count and model name for the benchmark report.
 pub fn describe_cpus() -> String {
     let processor = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let name = processor

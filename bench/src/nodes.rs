@@ -18,18 +18,19 @@ const WRITES: LoadCase = LoadCase {
     connections: 64,
     goal: Goal::None,
 };
-/// The leader is killed once per this many `--transactions`, so that `--quick` runs fewer failovers.
+/// The number of times that the failover benchmark kills the leader is `--transactions` divided by this value, so that
+/// `--quick` runs fewer failovers.
 const TRANSACTIONS_PER_KILL: u32 = 10_000;
-/// One cluster-wide power cut is simulated per this many `--transactions`.
+/// The number of simulated cluster-wide power cuts is `--transactions` divided by this value.
 const TRANSACTIONS_PER_POWER_CUT: u32 = 20_000;
-/// Scales the state size so that one million transactions correspond to 1024 MiB.
+/// The state size for the join benchmark, in MiB, is `--transactions` divided by this value. One million transactions
+/// give about 1024 MiB.
 const TRANSACTIONS_PER_MEBIBYTE: u32 = 977;
 /// Timeout for each write attempt after a node is killed. A write that times out is retried.
 const WRITE_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum time to wait for the first successful write after a node is killed.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Results of the three-node cluster benchmark.
 pub struct ClusterResults {
     /// Writes per second with one node and with three nodes, for each round.
     writes: Vec<(f64, f64)>,

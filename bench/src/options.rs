@@ -38,7 +38,6 @@ pub struct Options {
 }
 
 impl Options {
-    /// Parses the process's command-line arguments.
     pub fn parse() -> Result<Self> {
         Self::from_args(std::env::args().skip(1))
     }

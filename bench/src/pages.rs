@@ -6,11 +6,10 @@ use std::process::Command;
 use serde_json::Value;
 use suites::{Result, run};
 
-/// Results of the history pagination benchmark.
 pub struct PaginationResults {
-    /// Number of states in the short history and in the long history.
+    /// Number of entries (past states) in the short history and in the long history.
     pub states: (u64, u64),
-    /// Median time to read a page of 100 states from each history, in milliseconds.
+    /// Median time to read a page of 100 entries from the short history and from the long history, in milliseconds.
     pub milliseconds: (f64, f64),
 }
 

@@ -15,7 +15,6 @@ const SHAPES: [(u32, u32); 2] = [(20_000, 64), (3_000, 1)];
 /// Number of rounds. The two verifiers alternate, so that both run under similar machine conditions.
 const ROUNDS: usize = 3;
 
-/// Verification times for one ledger.
 pub struct VerificationResults {
     /// Total number of transactions, including signature transactions.
     pub transactions: u64,

@@ -14,7 +14,8 @@ use crate::{memory, restart};
 const ROUNDS: usize = 3;
 /// Timeout for each of the two recovery phases.
 const PHASE_TIMEOUT: Duration = Duration::from_secs(600);
-/// Scales the state size so that one million transactions correspond to 1024 MiB.
+/// The state size of the large-state ledger, in MiB, is `--transactions` divided by this value. One million
+/// transactions give about 1024 MiB.
 const TRANSACTIONS_PER_MEBIBYTE: u32 = 977;
 /// Size in bytes of each contract in the large-state ledger. Contracts are stored in public tables.
 const CONTRACT_SIZE: u32 = 60_000;
@@ -22,7 +23,6 @@ const CONTRACT_SIZE: u32 = 60_000;
 const SECRET_SIZE: u32 = 20_000;
 const CONNECTIONS: u32 = 16;
 
-/// Recovery benchmark results for one ledger.
 pub struct RecoveryResults {
     /// A label that describes the ledger's content.
     pub name: String,

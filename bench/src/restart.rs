@@ -17,7 +17,6 @@ const CONNECTIONS: u32 = 128;
 /// Maximum time to wait for a snapshot file to be renamed as committed.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Results of the restart benchmark.
 pub struct RestartResults {
     /// Number of writes, each about 1 KiB.
     pub transactions: u32,

@@ -12,13 +12,14 @@ use crate::options::Options;
 
 const CONTRACT: &str = "joint";
 const SECRET: &str = "the key to the data";
-/// The history for the pagination benchmark contains one event per this many `--transactions`.
+/// The number of events written for the pagination benchmark is `--transactions` divided by this value.
 const WRITES_PER_EVENT: u32 = 20;
 
 /// A request to benchmark, with its performance target.
 struct BenchmarkRequest {
     name: &'static str,
-    /// The equivalent request to the baseline server: either a durable write of the same body or a read.
+    /// The kind of request that is sent to the baseline server for comparison: either a durable write of the same body,
+    /// or a read.
     kind: RequestKind,
     method: &'static str,
     path: String,

@@ -20,7 +20,6 @@ const BURSTS_PER_LINE: usize = 30;
 pub struct SustainedLoadResults {
     /// Time under load, in minutes.
     pub minutes: u64,
-    /// Total number of writes.
     pub writes: u64,
     /// Each node's median memory use during the second tenth of the run, once caches and allocator arenas have filled.
     pub early: Vec<f64>,

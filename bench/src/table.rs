@@ -52,19 +52,15 @@ const PROOFS: [&str; 6] = [
 ];
 const EVIDENCE: [&str; 3] = ["Evidence", "Without caches", "With cached chain and endorsement"];
 
-/// Results from all benchmark steps.
 #[derive(Default)]
 pub struct BenchmarkResults {
     /// Throughput and latency compared with the baseline server.
     pub load: Vec<CaseResults>,
-    /// Startup times.
     pub lives: Option<StartupTimes>,
     pub memory: Option<MemoryUsage>,
     /// Restart time with a long history.
     pub restart: Option<RestartResults>,
-    /// Disaster recovery times.
     pub recoveries: Vec<RecoveryResults>,
-    /// Results for a three-node cluster.
     pub nodes: Option<ClusterResults>,
     /// Time for a three-node cluster to resume after a power cut.
     pub power_cuts: Option<Outages>,
@@ -74,9 +70,7 @@ pub struct BenchmarkResults {
     pub decisions: Option<DecisionResults>,
     /// Time to read a page of past events.
     pub pages: Option<PaginationResults>,
-    /// Ledger verification times.
     pub proofs: Vec<VerificationResults>,
-    /// Evidence verification throughput.
     pub evidence: Vec<EvidenceThroughput>,
 }
 

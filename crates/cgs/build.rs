@@ -36,7 +36,6 @@ fn main() -> io::Result<()> {
     fs::write(variable("OUT_DIR")?.join("answers.rs"), list + "]\n")
 }
 
-/// Recursively collects the Python source files in a folder.
 fn find_sources(folder: &Path, found: &mut Vec<PathBuf>) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();

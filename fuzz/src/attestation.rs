@@ -95,7 +95,8 @@ fn check(rejection: &Rejection) {
     assert!(rejection.to_string().len() <= MAX_REJECTION_BYTES, "{rejection}");
 }
 
-/// Removes the `signature-s` claim, because that ECDSA signature component has two valid forms.
+/// Removes the `signature-s` claim before claims are compared, because the `s` component of an ECDSA signature has two
+/// valid forms.
 fn without_signature(mut claims: Claims) -> Claims {
     claims.remove("signature-s");
     claims

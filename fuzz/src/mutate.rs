@@ -42,13 +42,11 @@ const EDGE_CASE_TOKENS: [&[u8]; 32] = [
     b"-----BEGIN CERTIFICATE-----",
 ];
 
-/// Generates inputs by mutation.
 pub struct Mutator {
     random: fastrand::Rng,
 }
 
 impl Mutator {
-    /// Creates a mutator with the given random seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self {

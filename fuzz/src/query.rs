@@ -23,7 +23,8 @@ pub fn run(data: &[u8]) {
     if let Some(Ok(id)) = query.get("transaction_id").map(str::parse::<TxId>) {
         assert_eq!(id.to_string().parse::<TxId>().expect("it was written by us"), id);
     }
-    // Remove `&` and `=`, because the parser, like Azure CGS, percent-decodes before splitting.
+    // Remove `&` and `=` from the test value. The query parser, like Azure CGS, percent-decodes before splitting, so
+    // these characters would act as separators even when escaped.
     let text: String = raw.chars().filter(|sign| !matches!(sign, '&' | '=')).collect();
     let written = format!("x=1&name={}&y=2", escaped(&text));
     assert_eq!(Query::parse(&written).get("name"), Some(text.as_str()));

@@ -6,7 +6,8 @@ use ledger::{
     snapshot::{Restored, Snapshot, SnapshotName, restore},
 };
 
-/// A snapshot written by cgs for the service in `snapshot/service.pem`. Every byte of its ledger secret is 7.
+/// A genuine snapshot that cgs wrote for the service whose certificate is in `snapshot/service.pem`. Every byte of that
+/// service's ledger secret is 7.
 const OWN: &[u8] = include_bytes!("../corpus/snapshot/own");
 const OWN_NAME: SnapshotName = SnapshotName {
     seqno: 6,

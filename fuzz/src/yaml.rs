@@ -3,14 +3,15 @@
 use deployment::yaml;
 use serde_json::Value;
 
-/// The YAML reader's documented limits.
+/// The YAML reader's documented limit on nesting depth.
 const MAX_NESTING: usize = 128;
 const MAX_VALUES: usize = 250_000;
 
-/// Reads the input in each of the reader's three modes.
+/// Parses the input as YAML with `yaml::check`, `yaml::read` and `yaml::read_as_strings`.
 ///
 /// # Panics
-/// If the reader returns a value that exceeds its limits, or if the modes disagree about the document's shape.
+/// Panics if a parsed value exceeds the reader's limits, or if the three functions disagree about whether the document
+/// is a scalar or a collection.
 pub fn run(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let is_structured = yaml::check(&text);

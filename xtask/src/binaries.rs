@@ -1,4 +1,5 @@
-//! `cargo xtask binaries`: the released binaries, and what the two attested ones may contain.
+//! `cargo xtask binaries`: describes the released binaries, and checks which crates and features the two attested
+//! binaries, `cgs-node` and `cgs-sidecar`, may contain.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -9,10 +10,12 @@ use crate::{Result, counts};
 /// The feature that selects the allocator of the release builds.
 pub(crate) const RELEASE_FEATURE: &str = "jemalloc";
 
-/// The dependency lists are for the platform that supports SEV-SNP, so that they are the same on every machine.
+/// The target for which each binary's `dependencies.txt` is generated. It is fixed to the platform that supports
+/// SEV-SNP, so that the lists are the same on every machine.
 const TARGET: &str = "x86_64-unknown-linux-gnu";
 
-/// Features that add trust anchors or deliberate faults, with their crates.
+/// Test-only features, as (crate, feature). They add trust anchors or deliberate faults, so released binaries must not
+/// enable them.
 const TEST_FEATURES: [(&str, &str); 3] = [
     ("attestation", "simulated-roots"),
     ("attestation", "simulated-processor"),
@@ -105,7 +108,8 @@ impl Dependency {
     }
 }
 
-/// Regenerates the dependency lists and prints the size of each binary. Returns whether the binaries follow the rules.
+/// Regenerates `dependencies.txt` for `cgs-node` and `cgs-sidecar`, and prints each binary's number of crates and
+/// source lines. Returns whether the binaries are free of forbidden dependencies and features.
 pub(crate) fn run() -> Result<bool> {
     println!(
         "{:<14}{:>12}{:>12}{:>20}",
@@ -146,7 +150,8 @@ pub(crate) fn complaints() -> Result<Vec<String>> {
     Ok(complaints)
 }
 
-/// Checks every crate in `service/`, including any that `cgs-node` does not link.
+/// Returns a message for each workspace crate outside `service/` and `crates/` that a crate in `service/` depends on.
+/// Covers every crate in `service/`, including any that `cgs-node` does not link.
 fn service_layer_violations() -> Result<Vec<String>> {
     let mut selection = Vec::new();
     for entry in std::fs::read_dir(repository().join("service"))? {

@@ -10,9 +10,9 @@ use crate::report::Report;
 use crate::{Result, seeds, tidy};
 
 const RERUN_COMMAND: &str = "cargo xtask check";
-/// Selects the packages that have no library. With `--lib`, they add no build target but still enable their features.
-/// Dependencies are therefore compiled as they are for `--workspace`, and both builds share `target/`. `bench` depends
-/// on the remaining crates (see its manifest).
+/// Cargo arguments that additionally select the packages without a library. With `--lib`, these packages add no build
+/// target but still enable their dependencies' features. Dependencies are therefore compiled as they are for
+/// `--workspace`, and both builds share `target/`. `bench` depends on the remaining crates (see its manifest).
 const FEATURE_PACKAGES: [&str; 4] = ["-p", "cgs", "-p", "bench"];
 const BINARIES: [&str; 3] = ["bench", "cgs", "xtask"];
 
@@ -178,9 +178,9 @@ mod tests {
             .collect()
     }
 
-    /// If the features differ, `cargo xtask check` recompiles dependencies. To fix this, find the dependency that
-    /// enables the feature (`cargo tree --workspace -e features -i CRATE`) and add it to the dev-dependencies of
-    /// `bench`.
+    /// Dependencies must have the same features with `FEATURE_PACKAGES` as with `--workspace`, or `cargo xtask check`
+    /// recompiles them. If this test fails, find the dependency that enables the feature
+    /// (`cargo tree --workspace -e features -i CRATE`) and add it to the dev-dependencies of `bench`.
     #[test]
     fn dependency_features_match_workspace_build() {
         let all = features(&["--workspace"]);

@@ -31,7 +31,6 @@ use json::Json;
 /// Name of the file that lists the SHA-256 digest of every package, for `sha256sum --check`.
 const DIGESTS_FILE: &str = "SHA256SUMS";
 
-/// File name suffix of container image archives.
 const IMAGE_SUFFIX: &str = ".oci.tar";
 
 /// Builds the packages. With `--check`, builds them twice in different directories and compares the results. Returns
@@ -187,7 +186,6 @@ fn digest(file: &Path) -> Result<String> {
     Ok(line.split(' ').next().unwrap_or_default().to_owned())
 }
 
-/// Runs a command that must succeed, and returns its standard output.
 fn command_output(command: &mut Command) -> Result<String> {
     let output = command
         .output()
@@ -198,8 +196,6 @@ fn command_output(command: &mut Command) -> Result<String> {
     }
     Ok(String::from_utf8(output.stdout)?.trim_end().to_owned())
 }
-
-// Package names, versions and timestamps.
 
 /// Metadata about the commit from which the packages are built.
 struct Release {
@@ -242,7 +238,8 @@ impl Release {
 
     /// Returns a package's file name, with the version, the architecture and the suffix `end`.
     fn file(&self, name: &str, end: &str) -> String {
-        // Patterns such as `cgs-*.oci.tar` must match only the full binary's files.
+        // Drop the `cgs-` prefix from names such as `cgs-node`, so that patterns such as `cgs-*.oci.tar` match only the
+        // files of the full `cgs` binary.
         let name = name.trim_start_matches("cgs-");
         format!("{name}-{}-{}{end}", self.version, self.architecture)
     }

@@ -8,7 +8,6 @@ use std::sync::{Mutex, PoisonError, mpsc};
 use crate::Result;
 use crate::report::{Outcome, Report};
 
-/// One `cargo test` invocation.
 pub(crate) struct Step {
     pub(crate) title: String,
     /// The command line that reruns this step.
@@ -42,15 +41,17 @@ impl Queue {
     }
 }
 
-/// Runs the steps of `busy` from both ends, and beside them those that mostly wait. The output of those from the front is shown at
-/// once, that of the others between them.
+/// Runs test steps in three concurrent lanes. Two lanes take the CPU-heavy steps from opposite ends of `busy`, and the
+/// third takes the steps in `waiting`, which are mostly idle. The front lane's output is shown live. The other lanes'
+/// output is buffered and printed between the front lane's steps.
 pub(crate) fn run(busy: Vec<Step>, waiting: Vec<Step>, report: &mut Report) -> Result<()> {
     let queue = Mutex::new(Queue {
         busy: busy.into(),
         waiting: waiting.into(),
     });
     let take = |lane| queue.lock().unwrap_or_else(PoisonError::into_inner).take(lane);
-    // Reserve the first step for the front lane, so that a lone step's output is shown live.
+    // Take the first step before the other lanes start. Only the front lane shows its output live, so a lone step must
+    // run there.
     let mut next = take(Lane::Front);
     let (finished, results) = mpsc::channel();
     std::thread::scope(|scope| {

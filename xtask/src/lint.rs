@@ -23,7 +23,8 @@ pub(crate) fn run() -> Result<bool> {
     let loadgen = ["fmt", "--manifest-path", "bench/loadgen/Cargo.toml", "--check"];
     report.check("rustfmt of the load generator", RERUN_COMMAND, cargo().args(loadgen))?;
     if clippy_builds() {
-        // Clippy has already checked the code while `cargo xtask test` compiled it.
+        // No separate clippy run is needed, because `cargo xtask test` has already compiled the workspace with
+        // `clippy-driver`.
         report.skip("rustdoc", "needs a separate build: run `cargo xtask lint`");
     } else {
         compilers(&mut report)?;
@@ -96,7 +97,7 @@ fn check_scripts(report: &mut Report, python: &Path) -> Result<()> {
             &mut tool(&["mypy", "--strict", "."]),
         )?;
     }
-    // Check only `entra.py`, because the other scripts in this directory do not follow the lint rules.
+    // In `tests/interop`, check only `entra.py`, because the other scripts there do not follow the lint rules.
     let tool = |words: &[&str]| python::tool(python, &repository().join("tests/interop"), words);
     let rules = ["--config", "../browser/ruff.toml", "entra.py"];
     let again = "ruff format --config tests/browser/ruff.toml tests/interop/entra.py";

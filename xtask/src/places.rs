@@ -15,13 +15,11 @@ pub(crate) fn package_directory(name: &str) -> Option<PathBuf> {
     candidates.find(|directory| directory.join("Cargo.toml").exists())
 }
 
-/// Returns the repository root.
 pub(crate) fn repository() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     here.parent().unwrap_or(here).to_path_buf()
 }
 
-/// Returns Cargo's target directory.
 pub(crate) fn target() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| repository().join("target"), PathBuf::from)
 }

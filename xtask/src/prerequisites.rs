@@ -9,10 +9,11 @@ use crate::debian;
 use crate::places::{repository, target};
 use crate::tools::{SYSTEM_PROGRAMS, TOOLS};
 
-/// The directory for samples from other projects. Any path below it is a valid prerequisite.
+/// The directory of sample data from other projects. A test can list any path below it as a prerequisite in
+/// `#[ignore = "needs …"]`.
 const SAMPLES: &str = "../shared/testdata/";
 
-/// Variables that `cargo xtask test` always sets.
+/// Environment variables that `cargo xtask test` always sets for the tests.
 const VARIABLES: [&str; 4] = ["CGS_BIN", "CGS_NODE_BIN", "CGS_SIDECAR_BIN", "CGS_PYTHON"];
 
 /// A property of the machine that cannot be installed.
@@ -104,9 +105,10 @@ fn is_target_world_readable() -> bool {
     target.is_ok_and(|target| target.ancestors().all(is_searchable))
 }
 
-/// The `drill` suite starts the services in these archives, and no client connects once their certificates expire.
+/// Returns whether the service certificates in the archived node directories of older versions are still valid. The
+/// `drill` suite starts these services, and clients cannot connect once the certificates have expired.
 fn are_sample_certificates_valid() -> bool {
-    // One hour covers the rest of the test run.
+    // Require the certificate to stay valid for another hour, which covers the rest of the test run.
     let script = r#"tar xJOf "$0" net/service_cert.pem | openssl x509 -checkend 3600 -noout"#;
     ["3f34a2b", "b4d24f8"].iter().all(|version| {
         let archive = repository().join(format!("{SAMPLES}compat/{version}.tar.xz"));

@@ -6,7 +6,6 @@ use std::process::Command;
 use crate::Result;
 use crate::places::{install_once, succeed, target};
 
-/// The Python packages to install.
 const PACKAGES: [&str; 19] = [
     "ccf==6.0.28",
     // The `ccf` package is incompatible with cbor2 version 6.
@@ -111,7 +110,8 @@ pub(crate) fn environment() -> Result<PathBuf> {
     Ok(python)
 }
 
-/// Adds the packages for signed statements in a folder of their own.
+/// Installs pyscitt and its dependencies, which the tests of signed statements need, into `folder` instead of the
+/// virtual environment.
 fn install_scitt_packages(python: &Path, folder: &Path) -> Result<()> {
     install_once(folder, &SCITT_PACKAGES.join("\n"), || {
         let mut install = pip_install(python);

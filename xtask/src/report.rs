@@ -54,7 +54,8 @@ impl Report {
         Ok(good)
     }
 
-    /// Runs `cargo test` and counts its tests. Of several test programs, a slow one has its own line in the summary.
+    /// Runs a `cargo test` command, shows its output live, and records its test counts. If the command runs several
+    /// test binaries, each slow binary gets its own line in the summary.
     pub(crate) fn tests(&mut self, title: &str, again: &str, command: &mut Command) -> Result<()> {
         headline(title);
         let outcome = Outcome::from_command(command, |line| println!("{line}"))?;
@@ -62,7 +63,7 @@ impl Report {
         Ok(())
     }
 
-    /// Adds tests that have run beside others, with their output.
+    /// Records the outcome of a `cargo test` command that ran in the background, and prints its buffered output.
     pub(crate) fn record_finished(&mut self, title: &str, again: &str, outcome: Outcome, output: &[String]) {
         headline(title);
         output.iter().for_each(|line| println!("{line}"));
@@ -160,7 +161,6 @@ impl Report {
     }
 }
 
-/// The result of a `cargo test` run.
 pub(crate) struct Outcome {
     took: Duration,
     passed: u64,

@@ -41,7 +41,8 @@ impl Simulation {
 /// How to make a simulation run at full length.
 #[derive(Clone, Copy)]
 enum Length {
-    /// Run this many seeds unless `--count` is given. The default takes a few minutes on two CPUs.
+    /// Run this many seeds unless `--count` is given. Each simulation's default is chosen to take a few minutes on two
+    /// CPUs.
     Seeds(u64),
     /// Run all cases instead of a sample, by setting this environment variable to this value.
     Whole(&'static str, &'static str),

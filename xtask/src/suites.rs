@@ -17,7 +17,8 @@ pub(crate) const EXCLUSIVE_SUITE: &str = "load";
 /// Suites that leave the CPU mostly idle, because they wait for nodes to start, elect a leader or detect a lost node.
 pub(crate) const WAITING: [&str; 5] = ["nodes", "packages", "audit", "drill", "fork"];
 
-/// All suites. Two lanes run them from opposite ends of the list, so the shorter suites are in the middle.
+/// All end-to-end suites. Two threads take suites from opposite ends of this list and run them concurrently, so the
+/// shorter suites are in the middle.
 pub(crate) const SUITES: &[Suite] = &[
     Suite {
         name: "conformance",

@@ -14,7 +14,7 @@ use crate::tools::{SYSTEM_PROGRAMS, TOOLS};
 use crate::{Result, chromium, python};
 
 const UNIT: &str = "unit";
-/// The only suite that has its own test binary.
+/// Name of the command-line suite, which is the only suite that has its own test binary.
 const COMMAND_LINE: &str = "command_line";
 /// The binaries under test, each with the variable that gives its path to the tests.
 const BINARIES: [(&str, &str); 3] = [
@@ -166,7 +166,8 @@ fn unit_tests(plan: &TestPlan, report: &mut Report) -> Step {
     let mut command = tests(&["--no-fail-fast", "--", "--include-ignored", "--exact"]);
     for (name, reason) in plan.skipped("") {
         report.skip(name, reason);
-        // Test programs with their own `main` would read a separate name as a filter.
+        // Pass `--skip=NAME` as one argument, because test binaries with their own `main` would read a separate `NAME`
+        // as a filter.
         command.arg(format!("--skip={name}"));
     }
     // Use four threads, because many tests spend their time waiting for a process or the disk.
@@ -179,7 +180,8 @@ fn unit_tests(plan: &TestPlan, report: &mut Report) -> Step {
     }
 }
 
-/// Returns `None` if all tests of the suite are skipped.
+/// Returns the step that runs a suite's tests, and reports the tests whose prerequisites are missing as skipped.
+/// Returns `None` if all of the suite's tests are skipped.
 fn suite_tests(Suite { name, about, threads }: &Suite, plan: &TestPlan, report: &mut Report) -> Result<Option<Step>> {
     let (program, prefix) = match *name {
         COMMAND_LINE => (COMMAND_LINE, String::new()),

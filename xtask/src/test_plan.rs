@@ -12,14 +12,15 @@ use crate::report::parse_ignored;
 pub(crate) struct TestPlan {
     /// Every test name. A name appears once for each program that contains it.
     names: Vec<String>,
-    /// The reason for each test that cannot run.
+    /// The tests that cannot run on this machine, keyed by name, each with the reason.
     skipped: BTreeMap<String, String>,
 }
 
 impl TestPlan {
     /// Lists the tests that a `cargo test` command selects, without running them.
     pub(crate) fn from_command(mut command: Command, availability: &mut Availability) -> Result<Self> {
-        // `--list` omits the reasons. With `--bench`, libtest reports every test as ignored and prints its reason.
+        // List the tests with `--bench`, under which libtest reports every test as ignored and prints the reason from
+        // its `#[ignore]` attribute. `--list` would omit these reasons.
         let output = command.args(["--", "--bench"]).output()?;
         if !output.status.success() {
             return Err(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr)).into());

@@ -82,7 +82,8 @@ pub(crate) static TOOLS: [Tool; 10] = [
     },
 ];
 
-/// A program that tests expect in its usual place, so it cannot be unpacked below `target/`.
+/// A program that the tests expect at its standard system path, so it must be installed and cannot be unpacked below
+/// `target/`.
 pub(crate) struct SystemProgram {
     /// The name by which a test declares the program as a prerequisite.
     pub(crate) name: &'static str,

@@ -31,14 +31,15 @@ use crate::{
 
 /// Default directory of the token cache for Microsoft sign-in. It matches the cgs-client container image.
 const TOKEN_CACHE: &str = "/app/token_cache";
-/// Default interval between checks of the service.
+/// Default interval at which the agent polls the service to update the pinned receipts and look for items that await
+/// the member's decision.
 const WATCH_INTERVAL: Duration = Duration::from_secs(60);
-/// Maximum time that a page waits for news from the service.
+/// Maximum time that a web UI page waits for the service's news (updates that need no signature) before it shows the
+/// previously fetched news.
 const NEWS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Minimum length of the remote access token, in characters.
 const MIN_TOKEN_CHARS: usize = 16;
 
-/// Settings for a member agent.
 #[derive(Debug)]
 #[must_use]
 pub struct Settings {
@@ -216,12 +217,11 @@ pub(crate) struct Inner {
     pub(crate) data_store: Option<PathBuf>,
     pub(crate) watched: WatchStatus,
     pub(crate) restarts: Restarts,
-    /// When the agent last signed an acknowledgement of the service state.
+    /// When the agent last signed its automatic daily acknowledgement of the service state.
     pub(crate) last_signature: LastSignature,
     /// Notified when the workspace changes.
     pub(crate) reconfigured: Notify,
     workspace: Mutex<Arc<Workspace>>,
-    /// Lock held by a request while it configures the agent.
     pub(crate) configuring: tokio::sync::Mutex<()>,
 }
 
@@ -297,7 +297,7 @@ impl Agent {
         })
     }
 
-    /// Returns the problem found by the last check of the service, if any.
+    /// Returns the problem that the agent found in its last periodic check of the service, if any.
     #[must_use]
     pub fn problem(&self) -> Option<String> {
         self.0.watched.problem()
@@ -333,7 +333,8 @@ impl Agent {
         self.0.latest_news.lock().clone()
     }
 
-    /// Returns the dual approvals from the last few days that ended without a second user's confirmation.
+    /// Returns the team portal's requests for a second user's approval (dual approval) that were declined or expired in
+    /// the last few days.
     pub async fn ended_signatures(&self) -> Vec<EndedSignature> {
         self.0.ended_signatures().await
     }
@@ -415,7 +416,8 @@ impl Inner {
         };
         let services = self.home.services();
         if let Some(name) = &stored.service {
-            // Apply the identity again, in case the process exited partway through a reconfiguration.
+            // Write the stored identity into the service's profile again, in case the process exited partway through
+            // `POST /configure`.
             set_identity(&services, name, Some(&caller))?;
         }
         let service = stored
@@ -435,7 +437,8 @@ impl Inner {
         Member::read(certificate, key).await.map_err(|why| why.to_string())
     }
 
-    /// Makes the passphrase of a stored key available to the connections that read the key.
+    /// Looks up the passphrase of a stored key file and registers it with the `client` crate, which needs it whenever a
+    /// connection reads the key.
     fn unlock(&self, key: &Path) -> Result<(), String> {
         let passphrase = passphrase_for_stored_key(key, self.home.directory())?;
         let passphrase = passphrase.ok_or("its passphrase was kept only in memory, and the machine has restarted")?;
@@ -458,12 +461,12 @@ impl Inner {
     }
 }
 
-/// Outcome of the last check of the service.
+/// Outcome of the agent's last periodic check of the service.
 #[derive(Debug, Default)]
 pub(crate) struct WatchStatus(Mutex<Option<String>>);
 
 impl WatchStatus {
-    /// Returns the problem found by the last check of the service, if any.
+    /// Returns the problem that the agent found in its last periodic check of the service, if any.
     pub(crate) fn problem(&self) -> Option<String> {
         self.0.lock().clone()
     }

@@ -19,7 +19,8 @@ use crypto::{Digest, Zeroizing, random_bytes, sha256};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use supervisor::Mutex;
 
-/// Path of one-time login links. The same-site retry after a cross-site link also uses this path.
+/// Path of one-time login links. A browser that arrives from another site, and therefore without its `SameSite=Strict`
+/// cookie, is also redirected through this path so that it sends the cookie.
 pub(crate) const OPEN_PATH: &str = "/ui/open";
 /// Maximum number of unused login links. A further link evicts the oldest.
 const MAX_LOGIN_LINKS: usize = 16;
@@ -28,7 +29,6 @@ const MAX_LOGIN_LINK_AGE: Duration = Duration::from_secs(24 * 3600);
 /// Maximum number of signed-in browsers.
 const MAX_BROWSERS: usize = 64;
 
-/// Unused login links and signed-in browsers.
 #[derive(Debug)]
 pub(crate) struct Browsers {
     /// The agent's port. It is part of the cookie name, because a browser sends the same cookies to all agents on one

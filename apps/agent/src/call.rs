@@ -15,7 +15,6 @@ use crate::{agent::Inner, reply::Failure, upstream::Upstream};
 
 const MULTIPART_MEDIA_TYPE: &str = "multipart/form-data";
 
-/// A parsed request to an agent endpoint.
 #[derive(Debug)]
 pub(crate) struct Call {
     /// The service that the request targets.
@@ -30,7 +29,6 @@ pub(crate) struct Call {
     agent: Option<Arc<Inner>>,
 }
 
-/// A body with the media type `multipart/form-data`.
 #[derive(Debug, Clone)]
 pub(crate) struct Form {
     /// The `Content-Type` header, including the multipart boundary.

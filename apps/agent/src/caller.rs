@@ -20,12 +20,10 @@ const AZURE_SCOPE: &str = "https://management.azure.com/.default";
 
 const MICROSOFT_ACCOUNT_CLAIMS: [&str; 5] = ["oid", "preferred_username", "name", "sub", "tid"];
 
-/// The identity that the agent acts as.
 #[derive(Debug)]
 pub(crate) enum Caller {
     /// A member. The key is not copied: each connection reads it from its original location.
     Member(Member),
-    /// A user who authenticates with tokens.
     User(TokenSource),
 }
 
@@ -79,9 +77,7 @@ impl Member {
 /// Source of a user's tokens. The variant names match cgs-client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum AuthMode {
-    /// An Azure CLI sign-in or a managed identity.
     AzureLogin,
-    /// A Microsoft account sign-in.
     MsLogin,
     /// An identity provider on this machine.
     LocalIdp,
@@ -110,9 +106,7 @@ pub(crate) enum TokenSource {
     File(PathBuf),
     /// URL of a local identity provider.
     LocalIdp(String),
-    /// A Microsoft account sign-in.
     MsLogin(Arc<MsLogin>),
-    /// An Azure CLI sign-in or a managed identity.
     AzureLogin,
 }
 

@@ -159,7 +159,6 @@ enum GivenIdentity {
     Files(Zeroizing<Vec<u8>>, Zeroizing<Vec<u8>>),
     /// URL of a certificate whose key is in a vault.
     InVault(String),
-    /// A user who authenticates with tokens.
     User(AuthMode),
 }
 
@@ -205,8 +204,9 @@ impl Inner {
             None => (None, None),
             Some(mut target) => {
                 if let Some(discovery) = &target.discovery {
-                    // Choose the profile by the service's current certificate, because a service that was set up again
-                    // has a different certificate.
+                    // Discover the service's current certificate before choosing its profile. The profile name depends
+                    // on the certificate, and a service that was set up again at the same URL has a different
+                    // certificate.
                     target.certificate = Some(discovery.certificate().await?);
                 }
                 let invalid = |why: Failure| match why.status() {

@@ -34,7 +34,6 @@ const MIN_BODY_RATE: u64 = 128 << 10;
 /// Delay before retrying after `accept` fails, for example because file descriptors ran out.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// Connection limits and timeouts of an HTTP server.
 #[derive(Debug, Clone, Copy)]
 pub struct ConnectionLimits {
     /// Maximum number of concurrent connections. Further connections wait in the socket's backlog.
@@ -47,7 +46,6 @@ pub struct ConnectionLimits {
     pub grace: Duration,
 }
 
-/// The set of open connections of an HTTP server.
 #[derive(Debug)]
 pub struct Connections {
     limits: ConnectionLimits,

@@ -25,7 +25,6 @@ const MAX_LINK_BYTES: u64 = 1024;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Delay before retrying after `accept` fails.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// The listening socket in an agent's directory. The socket file is deleted on drop.
@@ -37,7 +36,7 @@ pub(crate) struct LoginSocket {
 
 impl Drop for LoginSocket {
     fn drop(&mut self) {
-        // The file may already have been deleted along with its directory.
+        // Ignore errors, because the socket file may already have been deleted along with its directory.
         let _ = fs::remove_file(&self.file);
     }
 }

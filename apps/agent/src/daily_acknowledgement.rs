@@ -36,7 +36,8 @@ impl LastSignature {
 /// Acknowledges the service state if a day has passed, or if a recovered service is waiting for the member. Returns
 /// whether it signed. An open connection guarantees that the service's ledger contains everything the agent has seen.
 pub(crate) async fn sign(last: &LastSignature, member: &Member, service: &Service, inbox: &[InboxItem]) -> bool {
-    // A signature would accept a membership or cancel a removal, and only a person may decide either.
+    // Do not sign automatically while the inbox holds the member's own membership or removal. An acknowledgement would
+    // accept the membership or cancel the removal, and only a person may decide either.
     let is_personal = |item: &InboxItem| matches!(item.kind, InboxKind::Membership | InboxKind::OwnRemoval);
     if member.uses_hardware_token() || inbox.iter().any(is_personal) {
         return false;

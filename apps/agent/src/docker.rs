@@ -120,7 +120,6 @@ async fn remove_stale(path: &PathBuf) -> io::Result<()> {
     }
 }
 
-/// Builds a response with a JSON body.
 fn json_response(value: &Value) -> impl IntoResponse {
     ([(header::CONTENT_TYPE, "application/json")], value.to_string())
 }
@@ -226,7 +225,6 @@ fn unsupported_endpoint() -> Refusal {
 pub enum DockerAddress {
     /// A TCP address on the loopback interface.
     Tcp(SocketAddr),
-    /// The path of a Unix socket.
     Unix(PathBuf),
 }
 
@@ -295,7 +293,6 @@ fn program_digest() -> io::Result<Digest> {
     crypto::sha256_of(File::open("/proc/self/exe")?).map(|digest| Digest(hex::encode(digest)))
 }
 
-/// Returns `true` if `name` is a valid Docker container name.
 fn is_container_name(name: &str) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.' | b'-');
     let begins = name.starts_with(|first: char| first.is_ascii_alphanumeric());

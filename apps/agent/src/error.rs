@@ -13,12 +13,7 @@ pub enum AgentError {
     Client(#[from] ClientError),
     /// One of the agent's files cannot be read or written.
     #[error("{}: {source}", path.display())]
-    File {
-        /// Path of the file.
-        path: PathBuf,
-        /// The underlying I/O error.
-        source: std::io::Error,
-    },
+    File { path: PathBuf, source: std::io::Error },
     /// Another agent is already using the directory.
     #[error("another agent is using {}: stop that agent, or use a different directory for this \
         one", directory.display())]
@@ -26,10 +21,8 @@ pub enum AgentError {
         /// Path of the locked directory.
         directory: PathBuf,
     },
-    /// A setting is invalid.
     #[error("{0}")]
     Setting(String),
 }
 
-/// A result whose error type defaults to [`AgentError`].
 pub type Result<T, E = AgentError> = std::result::Result<T, E>;

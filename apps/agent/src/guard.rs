@@ -17,7 +17,6 @@ const FETCH_SITE: &str = "sec-fetch-site";
 const FETCH_MODE: &str = "sec-fetch-mode";
 const FETCH_DEST: &str = "sec-fetch-dest";
 
-/// An agent's access control rules.
 #[derive(Debug, Default)]
 pub(crate) struct Guard {
     /// SHA-256 digest of the token. Comparing digests prevents timing from revealing how much of a guess is correct.
@@ -39,7 +38,6 @@ pub(crate) enum Origin {
 }
 
 impl Guard {
-    /// Accepts requests that present this token.
     pub(crate) fn with_token(self, token: &str) -> Self {
         Self {
             token: Some(sha256(token.as_bytes())),
@@ -75,7 +73,8 @@ impl Guard {
         self.token.is_some()
     }
 
-    /// Returns `true` if the agent is used interactively by a person, who confirms restarts in the web UI.
+    /// Returns `true` if the agent serves only the web UI. A person then uses it interactively and confirms service
+    /// restarts there, so the agent signs nothing automatically.
     pub(crate) fn is_for_own_user(&self) -> bool {
         self.is_for_pages
     }

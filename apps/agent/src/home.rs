@@ -53,12 +53,18 @@ pub(crate) enum StoredCaller {
         /// The vault certificate URL exactly as submitted, if the key is in a vault.
         signing_cert_id: Option<String>,
     },
-    /// A user who authenticates with tokens.
-    User { auth_mode: AuthMode },
+    User {
+        auth_mode: AuthMode,
+    },
     /// A member whose key is stored outside the agent's directory.
-    Own { certificate: PathBuf, key: PathBuf },
+    Own {
+        certificate: PathBuf,
+        key: PathBuf,
+    },
     /// The identity and service come from the named profile.
-    Profile { name: String },
+    Profile {
+        name: String,
+    },
 }
 
 /// An agent's state directory, locked so that no other agent can use it at the same time.

@@ -18,7 +18,8 @@ const PIN_FILE: &str = "pin.json";
 /// Indicates who manages a profile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Owner {
-    /// The agent manages the profile, and completes it on first use.
+    /// The agent created the profile in its own directory, and fills in the remaining settings when it first connects
+    /// to the service.
     Agent,
     /// The user created the profile with `cgs login`.
     User,
@@ -39,8 +40,8 @@ pub struct PinCheck {
 #[derive(Debug)]
 pub(crate) struct ServiceLink {
     live: LiveService<AgentProfile>,
-    /// Caches the open service together with an unauthenticated copy of it, which is used for requests that carry a
-    /// token.
+    /// The connected service client, paired with a cached copy that does not use the agent's identity. Requests that
+    /// authenticate with a bearer token use the copy.
     anonymous: Mutex<Option<(Arc<Service>, Arc<Service>)>>,
 }
 
@@ -78,8 +79,8 @@ impl ServiceLink {
         self.live.source().discovery.as_ref()
     }
 
-    /// Loads the current profile. If the service was recovered, the profile's certificate is newer than the configured
-    /// certificate.
+    /// Loads the service's profile as it is now. After a disaster recovery, the profile holds the new service
+    /// certificate rather than the certificate that the agent was configured with.
     pub(crate) fn profile(&self) -> client::Result<Profile> {
         self.live.source().profile()
     }
@@ -259,7 +260,8 @@ impl AgentProfile {
             return Ok(());
         }
         match trust_on_first_use(&profile.url, &profile.service()?).await {
-            // A changed service identity is handled later, when the profile is opened.
+            // Ignore a changed service certificate here. It is handled later, when the profile is used to connect to
+            // the service.
             Err(ClientError::ServiceChanged { .. }) | Ok(None) => Ok(()),
             Ok(policy) => self.update(|profile| profile.nodes = policy),
             Err(why) => Err(why),

@@ -14,7 +14,8 @@ type Labels = Vec<(&'static str, String)>;
 pub(crate) enum Confirmation {
     /// The agent signed the confirmation.
     Signed,
-    /// The agent refused, because a transaction is missing or it cannot rule that out.
+    /// The agent refused to confirm the restart, because the restarted service's ledger lacks a transaction or the
+    /// agent cannot rule that out.
     Refused,
     /// The signing key or the service did not respond.
     Failed,
@@ -63,7 +64,6 @@ impl Default for Metrics {
     }
 }
 
-/// Creates a metric and adds it to `registry`.
 fn register_metric<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
     let metric = M::default();
     registry.register(name, help, metric.clone());

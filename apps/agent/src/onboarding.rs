@@ -81,8 +81,8 @@ impl Agent {
         Ok(())
     }
 
-    /// Returns `true` if the agent can still obtain a key and join a service by invitation. An agent with an uploaded
-    /// key cannot, because the program that uploaded the key also chooses the service.
+    /// Returns `true` if the agent can still obtain a key and join a service by invitation. An agent whose key was
+    /// uploaded through `POST /configure` cannot, because the program that uploaded the key also chooses the service.
     #[must_use]
     pub fn is_newcomer(&self) -> bool {
         let workspace = self.0.workspace();
@@ -318,7 +318,8 @@ fn invited_service(invitation: &Invitation) -> Result<Certificate, Failure> {
 fn profile(invitation: &Invitation, certificate: &Certificate, member: &Member) -> Profile {
     Profile {
         url: invitation.url.clone(),
-        // Normalised PEM, so that profiles of the same service compare equal.
+        // Re-encode the certificate instead of copying the invitation's PEM text, so that profiles of the same service
+        // compare equal.
         service_certificate: certificate.to_pem(),
         member_certificate_file: Some(member.certificate_file.clone()),
         member_key_file: Some(member.key_file.clone()),

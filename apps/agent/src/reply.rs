@@ -48,7 +48,6 @@ impl Reply {
         }
     }
 
-    /// Creates a reply with a JSON body.
     pub(crate) fn value(value: &Value) -> Self {
         Self {
             status: StatusCode::OK,
@@ -57,7 +56,6 @@ impl Reply {
         }
     }
 
-    /// Creates a reply with a plain-text body.
     pub(crate) fn text(text: impl Into<Bytes>) -> Self {
         Self {
             status: StatusCode::OK,
@@ -187,7 +185,6 @@ impl Failure {
         }
     }
 
-    /// Returns the HTTP status code.
     #[must_use]
     pub fn status(&self) -> u16 {
         self.status.as_u16()

@@ -14,7 +14,8 @@ use crate::{
 
 /// Interval between polls for a restart, on services whose members must confirm restarts.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Maximum number of extra service checks that one restart can trigger.
+/// Maximum number of times that one service restart can make the agent check the service immediately, ahead of its
+/// periodic check.
 const MAX_EXTRA_CHECKS: u32 = 3;
 const WITNESSED: &str = "witnessed";
 
@@ -30,7 +31,8 @@ struct Restart {
 }
 
 impl Restarts {
-    /// Records a sighting of the restart, and returns whether it should trigger an immediate check of the service.
+    /// Records that polling has found the service restart identified by `nonce`. Returns whether the agent should check
+    /// the service immediately, which it does at most `MAX_EXTRA_CHECKS` times per restart.
     fn notice(&self, nonce: &str) -> bool {
         self.with(nonce, |restart| {
             restart.notices += 1;
@@ -38,7 +40,8 @@ impl Restarts {
         })
     }
 
-    /// Returns `true` if the owner of a hardware token may be prompted for a signature. Each restart allows one prompt.
+    /// Returns `true` only on the first call for the service restart identified by `nonce`, so that the owner of a
+    /// hardware token is prompted at most once to sign its confirmation.
     fn may_ask(&self, nonce: &str) -> bool {
         self.with(nonce, |restart| !std::mem::replace(&mut restart.is_asked, true))
     }

@@ -6,9 +6,7 @@ use http::Method;
 
 use crate::{call::Call, reply::EndpointResult};
 
-/// The boxed future that an endpoint handler returns.
 pub(crate) type EndpointFuture = Pin<Box<dyn Future<Output = EndpointResult> + Send>>;
-/// An endpoint's handler function.
 pub(crate) type Endpoint = fn(Call) -> EndpointFuture;
 
 /// Default maximum size of a request body, in bytes. It matches the service's own limit.

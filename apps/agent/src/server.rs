@@ -59,11 +59,10 @@ struct Server {
     browsers: Arc<Browsers>,
 }
 
-/// The client of a connection.
 #[derive(Debug, Clone, Copy)]
 struct Peer {
     ip: IpAddr,
-    /// Whether the client is another user of this machine, whom the agent rejects.
+    /// Whether the agent rejects this client because it runs as a different OS user on this machine.
     is_refused: bool,
 }
 
@@ -256,7 +255,6 @@ async fn page(server: &Server, peer: IpAddr, mut request: Request<Body>) -> Resu
     Ok(response)
 }
 
-/// Builds a request for the locked page, which explains how to sign in.
 fn locked() -> Request<Body> {
     let mut request = Request::new(Body::empty());
     *request.uri_mut() = Uri::from_static(LOCKED_PAGE);

@@ -98,8 +98,9 @@ impl Upstream {
         error_for_status(answer)
     }
 
-    /// Sends a request that gives consent or stores a secret under a contract, conditional on the current state (D56).
-    /// `contract` is an encoded path segment, and `path` is relative to `/app/`.
+    /// Sends a request that gives consent or stores a secret under a contract. It first reads the contract's consent
+    /// status and attaches the transaction ID of that read to the request as a precondition (D56). `contract` is an
+    /// encoded path segment, and `path` is relative to `/app/`.
     ///
     /// # Errors
     /// See [`Self::app`].
@@ -112,14 +113,15 @@ impl Upstream {
     ) -> Result<Answer, Failure> {
         let token = self.token().await?;
         let token = token.as_ref().map(|token| token.as_str());
-        // This is the same read as in `Service::precondition`, but it accepts any contract ID and uses the link's
-        // retries.
+        // Read the contract's consent status to obtain a transaction ID for the precondition. `Service::precondition`
+        // does the same read, but this version accepts any contract ID and uses the link's retries.
         let status = format!("/app/contracts/{contract}/runtimeoptions/execution/status");
         let read = self.link()?.read(Method::POST, &status, token).await?;
         if read.status >= 500 {
             return Err(Failure::from_service_response(&read));
         }
-        // If the read is refused, the write will report its own error.
+        // Continue even if the service refused to return the consent status, because the write that follows will report
+        // its own error.
         let precondition = Precondition::from(read.tx_id.unwrap_or_default());
         self.app(method, &precondition.add_to(path), body).await
     }
@@ -185,7 +187,8 @@ impl Upstream {
         self.submit(MemberRequest::Withdrawal(segment(proposal)?)).await
     }
 
-    /// Runs a typed call that sends a signed request. The pinned receipt is checked beforehand and advanced afterwards.
+    /// Runs `request`, which sends a signed request through the typed service client. Beforehand, checks that the
+    /// service's ledger still contains the pinned receipt's transaction. Afterwards, advances the pinned receipt.
     ///
     /// # Errors
     /// Fails if the pinned receipt check or `request` fails.
@@ -201,8 +204,8 @@ impl Upstream {
         link.service().await?.check_stored_pin().await?;
         let answer = request(service).await?;
         if let Err(why) = link.keep_pin().await {
-            // Only warn, because the request has already taken effect. If the service loses it, the next request is
-            // refused.
+            // A failure to update the pinned receipt is only a warning, because the signed request has already taken
+            // effect. If the service loses that transaction, the next request is refused.
             tracing::warn!(
                 url = link.url(),
                 why = why.message(),
@@ -237,7 +240,6 @@ impl Upstream {
     }
 }
 
-/// Converts a response with an error status into a `Failure`.
 fn error_for_status(answer: Answer) -> Result<Answer, Failure> {
     if answer.status < 400 {
         return Ok(answer);

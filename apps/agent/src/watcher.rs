@@ -45,7 +45,8 @@ impl Agent {
     }
 }
 
-/// Checks the services periodically, after each reconfiguration, and after a restart that the member must confirm.
+/// Runs the agent's monitoring loop: checks the configured service and advances the pinned receipts. The loop repeats
+/// periodically, after each reconfiguration, and after a service restart that the member must confirm.
 async fn inspect(agent: &Inner, inboxes: &Sender<Option<Arc<InboxSnapshot>>>) {
     loop {
         let workspace = agent.workspace();
@@ -58,13 +59,15 @@ async fn inspect(agent: &Inner, inboxes: &Sender<Option<Arc<InboxSnapshot>>>) {
         tokio::select! {
             () = tokio::time::sleep(agent.watch_interval) => {}
             () = agent.reconfigured.notified() => {}
-            // With an interactive agent, the user confirms restarts in the web UI.
+            // An agent that serves only the web UI does not poll for service restarts, because its user confirms them
+            // in the web UI.
             () = resume::wait_for_restart(&agent.restarts, &workspace), if !agent.guard.is_for_own_user() => {}
         }
     }
 }
 
-/// Sends notifications for the latest inbox. This runs again after every check, so failed deliveries are retried.
+/// Sends notifications about the member's latest inbox. This repeats after every periodic check of the service, so
+/// failed deliveries are retried.
 async fn remind(agent: &Inner, mut latest: Receiver<Option<Arc<InboxSnapshot>>>) {
     if !agent.reminding.has_receivers() {
         return;
@@ -77,7 +80,7 @@ async fn remind(agent: &Inner, mut latest: Receiver<Option<Arc<InboxSnapshot>>>)
     }
 }
 
-/// Advances the pinned receipt of every service that requests have used to its latest response.
+/// For each service that requests have used, advances the pinned receipt to that service's latest response.
 async fn keep_pins(workspace: &Workspace) {
     for link in workspace.links() {
         if let Err(why) = link.keep_pin().await {
@@ -134,8 +137,8 @@ async fn check(
     agent.watched.set(problem);
 }
 
-/// Collects the one-off notifications, if any recipients are configured. Anything that cannot be read now is picked up
-/// by a later check.
+/// Collects the news and the declined or expired dual approval requests to notify recipients about. Returns nothing if
+/// no recipients are configured. News that cannot be read now is picked up by a later check of the service.
 async fn reports(agent: &Inner, service: &Service) -> Vec<Report> {
     if !agent.reminding.has_receivers() {
         return Vec::new();
@@ -158,7 +161,7 @@ async fn inbox(
     link: &ServiceLink,
 ) -> Result<(Arc<Service>, Vec<InboxItem>, Option<String>), Failure> {
     let service = upstream.service().await?;
-    // With an interactive agent, the user signs in the web UI, so nothing is signed automatically.
+    // An agent that serves only the web UI signs nothing automatically, because its user signs in the web UI.
     let member = workspace.member().filter(|_| !agent.guard.is_for_own_user());
     let problem = match member {
         Some(member) => resume::confirm(&agent.restarts, &agent.metrics, member, &service)

@@ -30,7 +30,6 @@ pub(crate) struct Target {
 #[derive(Debug, Default)]
 pub(crate) struct Workspace {
     pub(crate) caller: Option<Arc<Caller>>,
-    /// The configured service.
     pub(crate) service: Option<Arc<ServiceLink>>,
     /// The vault certificate URL exactly as submitted, if the key is in a vault.
     pub(crate) signing_cert_id: Option<String>,

@@ -161,7 +161,8 @@ pub(crate) fn describe(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Member
     Ok(description)
 }
 
-/// Returns the only write that a member's request for a state digest may produce.
+/// Returns the writes expected when a member asks the service for a state digest to acknowledge: a single write to that
+/// member's entry in the acknowledgements table.
 fn digest_request_writes(member: &Bytes, value: &Bytes) -> WriteSet {
     let mut writes = WriteSet::default();
     writes.set(tables::MEMBERS_ACKS, member.clone(), Some(value.clone()));

@@ -79,7 +79,8 @@ pub(crate) fn is_active(state: &State, member: &str) -> bool {
     record.is_some_and(|record| text(&json(&record.value), "status") == "Active")
 }
 
-/// Returns the ID and ID type of a draft's author, which the same transaction records.
+/// Returns the ID and ID type of the author of the draft `id`. The transaction that writes a draft records its author
+/// in the table `authors`.
 pub(crate) fn author(entry: &Entry<'_>, authors: &str, id: &str) -> Option<(String, String)> {
     let record = json(entry.public.get(authors, &UNIT_KEY)??);
     (text(&record, "draftId") == id).then(|| (text(&record, "id").to_owned(), text(&record, "idType").to_owned()))
@@ -219,8 +220,8 @@ fn describe_contract_draft(
     description
 }
 
-/// Returns the full text of a first draft, or the diff for a revision. `names` holds the labels for those two cases, in
-/// that order.
+/// Returns the timeline detail for a draft: its full text, labelled `names[0]`, if it is new, or its diff from the
+/// previous version, labelled `names[1]`.
 fn draft_detail(names: [&str; 2], before: Option<&Versioned>, after: &Value) -> Detail {
     let before = before.and_then(|stored| json(&stored.value).get_mut("data").map(Value::take));
     match before {

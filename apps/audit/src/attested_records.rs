@@ -5,8 +5,8 @@ use serde_json::Value;
 
 use crate::{report::Fact, timeline::Description};
 
-/// Returns the evidence date from a key release or charge record. The date is present if the policy limits the age of
-/// the evidence.
+/// Returns the date that was used to determine the age of the attestation evidence, from a key release or charge
+/// record. The record contains this date if the attestation policy limits the age of the evidence.
 pub(crate) fn date_of_evidence(record: &Value) -> Option<Fact> {
     let date = record.get("evidenceDate")?.as_u64()?;
     Some(Fact::new(

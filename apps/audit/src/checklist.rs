@@ -26,7 +26,6 @@ const BUILT_IN: [(&str, &str); 3] = [
 
 /// Maximum size of a checklist file, in bytes.
 pub const MAX_BYTES: u64 = 4 << 20;
-/// Maximum number of rows in a checklist.
 const MAX_ROWS: usize = 2000;
 const SECONDS_PER_DAY: i64 = 86_400;
 
@@ -40,7 +39,6 @@ pub struct Checklist {
     source: String,
     /// Date or edition of the standard on which the checklist is based.
     date: String,
-    /// An introductory note for the reader.
     note: Option<String>,
     rows: Vec<Row>,
 }
@@ -56,7 +54,8 @@ struct Row {
     /// The facts that the ledger must show to satisfy the requirement.
     #[serde(default)]
     facts: Vec<ChecklistFact>,
-    /// A feature that cgs lacks for this requirement. If set, the answer is "not shown".
+    /// A feature that cgs would need in order to meet this requirement, but lacks. If set, the report answers the
+    /// requirement with "not shown".
     gap: Option<String>,
     /// Statements that a person must attest manually, keyed by that person's role.
     #[serde(default)]
@@ -103,7 +102,6 @@ enum ChecklistFact {
 pub struct ChecklistError(String);
 
 impl Checklist {
-    /// Returns the names of the built-in checklists.
     pub fn names() -> impl Iterator<Item = &'static str> {
         BUILT_IN.iter().map(|(name, _)| *name)
     }
@@ -153,7 +151,8 @@ impl Checklist {
         Ok(())
     }
 
-    /// Answers every requirement. If the audit found a contradiction, no fact counts as shown.
+    /// Answers each requirement of the checklist from the ledger's evidence. If the audit found a contradiction, no
+    /// fact is reported as shown by the ledger.
     pub(crate) fn answer(
         &self,
         evidence: &ChecklistEvidence,
@@ -199,10 +198,10 @@ impl Row {
 }
 
 impl ChecklistFact {
-    /// Combines the answers for all the facts that one requirement needs.
+    /// Combines the answers for all the facts that one checklist requirement needs.
     ///
-    /// The requirement is not reported as shown while one of its facts has had no occasion to occur. For example, nodes
-    /// in a TEE prove little if no workload has ever run.
+    /// The requirement is not reported as shown while one of its facts is still untested, unless that fact may
+    /// legitimately never occur. For example, nodes in a TEE prove little if no workload has ever run.
     fn combine_answers(facts: &[(Self, ChecklistAnswer)]) -> ChecklistAnswer {
         let has = |answer: ChecklistAnswer| facts.iter().any(|(_, one)| *one == answer);
         let is_waiting =
@@ -242,7 +241,8 @@ impl ChecklistFact {
         }
     }
 
-    /// Explains which event would have shown this fact but has not occurred.
+    /// Explains why the ledger has no evidence for or against this fact, by describing the event that has not occurred
+    /// yet.
     fn no_case_reason(self) -> &'static str {
         match self {
             Self::Program | Self::Fresh | Self::Proven | Self::Released | Self::Reported => {

@@ -16,7 +16,6 @@ pub struct ChecklistAnswers {
     pub source: String,
     /// Date or edition of the standard.
     pub date: String,
-    /// An introductory note for the reader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
     /// The answered requirements, in checklist order.
@@ -44,7 +43,6 @@ pub struct AnsweredRow {
 }
 
 impl ChecklistAnswers {
-    /// Returns the number of rows that have the given answer.
     #[must_use]
     pub fn count(&self, answer: &ChecklistAnswer) -> usize {
         self.rows.iter().filter(|row| row.answer == *answer).count()

@@ -90,8 +90,8 @@ pub(crate) fn differences(expected: &WriteSet, recorded: &WriteSet) -> Vec<Diffe
 }
 
 fn is_same(table: &str, wanted: Write<'_>, found: Write<'_>) -> bool {
-    // Older versions did not record recovery share digests and proofs, or the service's running time during a waiting
-    // period.
+    // Accept missing writes to three tables, because older versions of cgs did not record recovery share digests,
+    // recovery share proofs, or the service's running time during a waiting period.
     if wanted == found || ([SHARE_DIGESTS, SHARE_PROOFS, RUNNING_TIME].contains(&table) && found.is_none()) {
         return true;
     }
@@ -158,8 +158,8 @@ fn strip_version_dependent_text(value: &mut Value) {
     }
 }
 
-/// Strips encrypted values, leaving only recipients and references. Secret versions are also removed, because verifying
-/// the secret chain covers them.
+/// Blanks the encrypted values in a record, which differ on every replay, so that only recipients and references are
+/// compared. Ledger secret versions are also removed, because verifying the chain of ledger secrets covers them.
 fn strip_secrets(value: &mut Value) {
     match value {
         Value::Object(members) => {
@@ -172,7 +172,8 @@ fn strip_secrets(value: &mut Value) {
     }
 }
 
-/// Strips an endorsement's signature and endorsing key, which are verified along with the service's ledger signatures.
+/// Removes the signature and endorsing key from an endorsement of the previous service identity, so that they are not
+/// compared with the replay. Both are verified along with the service's ledger signatures.
 fn strip_signature(value: &mut Value) {
     if let Value::Object(members) = value {
         members.retain(|name, _| !["endorsement", "endorsing_key"].contains(&name.as_str()));

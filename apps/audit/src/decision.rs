@@ -38,7 +38,6 @@ const RETRY_DELAYS: [Duration; 3] = [
 pub(crate) struct ReplayBase<'a> {
     /// The key-value state before the transaction.
     pub(crate) state: &'a State,
-    /// The Merkle root before the transaction.
     pub(crate) root: &'a Digest,
     /// The JavaScript engine that runs the constitution and ballots.
     pub(crate) engine: &'a dyn Engine,
@@ -56,15 +55,16 @@ impl<'a> ReplayBase<'a> {
 pub(crate) enum DecisionTrigger {
     /// The request asked for the decision directly.
     Requested,
-    /// The request activated a member whose vote was outstanding (D20).
+    /// The signed request activated a member whose vote on the proposal was outstanding, so the proposal was
+    /// re-evaluated (D20).
     Activated,
-    /// A previous decision triggered by the same request changed the voters or the rules.
+    /// The proposal was re-evaluated because a previous decision, triggered by the same signed request, changed the
+    /// voters or the rules.
     Changed,
 }
 
 /// The outcome of replaying a governance decision.
 pub(crate) struct Decision {
-    /// The signed request recorded with the decision.
     pub(crate) request: RecordedRequest,
     /// How the request led to this decision.
     pub(crate) reason: DecisionTrigger,
@@ -72,7 +72,8 @@ pub(crate) struct Decision {
     pub(crate) is_signed: bool,
     /// ID of the proposal that was decided.
     pub(crate) proposal: String,
-    /// Observations collected while the scripts ran.
+    /// Notes from replaying the constitution and ballot scripts: each member's vote, and any scripts that were skipped
+    /// or could not run.
     pub(crate) notes: ReplayNotes,
     /// Differences from the recorded decision.
     pub(crate) differences: Vec<Difference>,
@@ -153,8 +154,8 @@ fn explanations(
             if is_named {
                 return decide(base, request, tx, scripts, context);
             }
-            // Verify only an activating request. An already recorded request may have removed its own signer, so it can
-            // no longer be verified.
+            // Verify the signed request only if it activated a member. Otherwise a previous transaction has already
+            // recorded the request, and its effects may have removed the signer, so it can no longer be verified.
             if reason == DecisionTrigger::Activated {
                 request.verify(tx)?;
             }
@@ -179,7 +180,6 @@ fn updated_open_proposals(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<String
         .collect()
 }
 
-/// Returns the IDs of the proposals whose records the transaction writes.
 pub(crate) fn written_proposals(entry: &Entry<'_>) -> Vec<String> {
     let records = table_writes(entry, tables::PROPOSALS_INFO);
     records.map(|(id, _)| utf8(id)).collect()
@@ -239,7 +239,8 @@ fn attempt(
 /// A callback that replays a decision and returns its proposal ID.
 type Decider<'a> = &'a dyn Fn(&mut Tx, &mut Scripts<'_>, &ServiceContext<'_>) -> Result<String, ApiError>;
 
-/// Runs `decide` as a node would, taking any results that cannot be reproduced from the ledger.
+/// Replays a decision once by running `decide` as a node would. Results that a replay cannot reproduce, such as a
+/// script exceeding a time limit, are taken from the ledger.
 fn attempt_once(
     base: ReplayBase<'_>,
     entry: &Entry<'_>,
@@ -258,7 +259,8 @@ fn attempt_once(
             context,
         )
     });
-    // A successful decision has verified its request. An already recorded request was verified at its first decision.
+    // The request's signature needs no separate check in two cases: a successful replay has verified it, and a request
+    // that a previous transaction recorded was verified with that transaction's decision.
     let is_verified = reason == DecisionTrigger::Changed || decided.is_ok();
     let is_signed = is_verified || request.verify(&mut Tx::new(base.state.clone())).is_ok();
     let recorded = written_proposals(entry).into_iter().next().unwrap_or_default();

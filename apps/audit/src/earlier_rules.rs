@@ -43,7 +43,8 @@ impl LegacyRuleRemarks {
             let digest = text(&record, "evidenceDigest");
             let proven = evidence.as_mut().and_then(|evidence| evidence.claims(digest));
             let gap = release::earlier_rules_gap(&mut Tx::new(base.state.clone()), &contract, &record, proven.as_ref());
-            // An invalid policy is reported as a contradiction elsewhere.
+            // Skip a record whose attestation policy is invalid, because another check of the audit reports that as a
+            // contradiction.
             let Ok(Some(gap)) = gap else { continue };
             let remark = format!(
                 "Policy {} of contract {} admitted a clean room under older attestation rules: {gap}. Later key \

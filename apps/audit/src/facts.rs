@@ -213,7 +213,8 @@ impl<'a> FactCollector<'a> {
             ));
         }
         let kind = text(record, "kind");
-        // Group only secrets and documents by name. Other kinds of item have a different name in every release.
+        // Count releases of secrets and documents per item name. Count all other kinds without the name, because their
+        // item name differs in every release.
         let item = if ["secret", "document"].contains(&kind) {
             text(record, "item")
         } else {
@@ -335,17 +336,15 @@ impl<'a> FactCollector<'a> {
 /// The checklist findings collected from a whole ledger.
 #[derive(Debug, Default)]
 pub(crate) struct ChecklistEvidence {
-    /// Findings by fact name.
+    /// The evidence collected for each checklist fact, keyed by the fact's name.
     pub(crate) found: BTreeMap<&'static str, Vec<ChecklistFinding>>,
     /// Findings about which users signed for members, or `None` if no team portal audit log was supplied.
     pub(crate) people: Option<Vec<ChecklistFinding>>,
     /// RFC 3339 timestamps of the first and last valid signatures.
     pub(crate) kept: Option<[String; 2]>,
-    /// The members that hold a recovery share.
     pub(crate) shares: Vec<ShareHolder>,
 }
 
-/// A member that holds a recovery share.
 #[derive(Debug)]
 pub(crate) struct ShareHolder {
     /// The member's display name.

@@ -67,9 +67,7 @@ pub struct ChecklistFinding {
 /// The paths to use in the commands that a report suggests, ready for use in a shell.
 #[derive(Debug, Clone, Copy)]
 pub struct CommandPaths<'a> {
-    /// Path of the ledger directory.
     pub ledger: &'a str,
-    /// Path of the service certificate.
     pub service_cert: &'a str,
     /// Path of the directory that contains the clean rooms' attestation evidence.
     pub evidence: &'a str,
@@ -121,7 +119,6 @@ pub(crate) struct TableFinding {
 }
 
 impl TableFinding {
-    /// Creates a finding about one transaction.
     pub(crate) fn new(answer: ChecklistAnswer, text: impl Into<String>, table: &'static str, at: TxId) -> Self {
         Self {
             answer,
@@ -161,7 +158,8 @@ impl TableFinding {
 #[derive(Debug, Default)]
 pub(crate) struct FindingList {
     listed: Vec<TableFinding>,
-    /// For each answer, the first finding over the limit and the number of unlisted findings.
+    /// Findings beyond `MAX_LISTED`, which are not listed individually. For each checklist answer, holds the first such
+    /// finding and their total number.
     more: Vec<(TableFinding, u64)>,
 }
 
@@ -213,7 +211,6 @@ impl TransactionTally {
         self.last = self.last.max(other.last);
     }
 
-    /// Counts one more transaction.
     pub(crate) fn note(&mut self, at: TxId) {
         if self.count == 0 {
             self.first = at;

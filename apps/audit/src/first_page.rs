@@ -23,7 +23,7 @@ pub(crate) struct ContractSignature {
     pub(crate) approved: bool,
     /// The user who signed for the member, if the member's team portal audit log was supplied.
     pub(crate) person: Option<String>,
-    /// The signing time according to the signer's clock, or `None` if the report omits that vote.
+    /// The signing time according to the signer's clock, or `None` if the vote was omitted from the report's timeline.
     pub(crate) time: Option<String>,
     pub(crate) reason: Option<String>,
 }

@@ -134,7 +134,6 @@ pub enum AuditError {
     /// The requested contract is not in the ledger.
     #[error("contract {id:?} was not found in this ledger. {}", describe_known_contracts(known))]
     UnknownContract {
-        /// The requested contract ID.
         id: String,
         /// IDs of the contracts that the ledger does contain.
         known: Vec<String>,
@@ -200,7 +199,7 @@ pub fn audit(input: &AuditInput<'_>, engine: &dyn Engine, progress: &mut dyn FnM
             ..
         }) => return Err(source.into()),
         Err(fault) => {
-            // The ledger will be read again, so free the results of the first pass.
+            // A ledger that fails verification is audited again from the start, so free the memory of the first pass.
             drop(walk);
             return walk::audit_unverified(input, fault, engine, progress);
         }
@@ -209,8 +208,8 @@ pub fn audit(input: &AuditInput<'_>, engine: &dyn Engine, progress: &mut dyn FnM
     let Err(wrong) = verified.check_service(input.service) else {
         return Ok(report);
     };
-    // Anyone with a copy of the ledger can modify it or extend it under another service identity, but cannot forge the
-    // members' votes.
+    // The supplied certificate does not match the ledger, but the report may still be useful. Anyone with a copy of the
+    // ledger can modify it or extend it under another service identity, but cannot forge the members' votes.
     let is_open = verified.services.last().is_some_and(|last| last.status == "Open");
     let text = match &wrong {
         _ if report.verdict == Verdict::Contradicts => format!("The certificate does not match this ledger: {wrong}."),

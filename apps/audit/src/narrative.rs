@@ -136,7 +136,8 @@ fn headline(base: ReplayBase<'_>, decision: &Decision, actions: &str, members: &
     }
 }
 
-/// Describes a request that was recorded by a previous transaction.
+/// Describes in words a member's signed request that a previous transaction recorded, such as
+/// `voted on the proposal to …`.
 fn describe_earlier_request(base: ReplayBase<'_>, request: &RecordedRequest, members: &Members) -> String {
     let named = || {
         let text = base.record(tables::PROPOSALS, request.proposal()?.as_bytes())?;

@@ -35,7 +35,6 @@ pub fn page(report: &Report, made: &str, zone: &TimeZone) -> Result<String, std:
 #[derive(Debug, Clone)]
 pub struct TimeZone(jiff::tz::TimeZone);
 
-/// The error returned for an unrecognised time zone name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("unknown time zone {0:?}. Use a name such as Europe/Berlin or UTC")]
 pub struct UnknownTimeZone(String);
@@ -71,7 +70,6 @@ impl TimeZone {
 }
 
 impl TimelineEntry {
-    /// Returns the display label for the entry's kind.
     fn label(&self) -> &'static str {
         match self.kind {
             Kind::Founding => "Creation",
@@ -115,7 +113,8 @@ impl Detail {
 /// The findings for one fact in a checklist row.
 struct FactEvidence<'a> {
     findings: &'a [ChecklistFinding],
-    /// If findings were omitted as repeats, their count and the number of the previous row that lists them.
+    /// If this fact's findings are omitted because a previous checklist row already lists them, the count of omitted
+    /// findings and that row's number.
     others: Option<(usize, &'a str)>,
 }
 

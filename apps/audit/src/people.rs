@@ -31,7 +31,6 @@ pub struct PortalAuditLog {
 /// A team portal user who signed on behalf of a member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PortalSigner {
-    /// The user's display name.
     pub name: String,
     /// The user's ID at the single sign-on provider.
     pub id: String,
@@ -82,7 +81,8 @@ pub(crate) struct SignerAttribution<'a> {
     records: &'a [PortalAuditLog],
     pending: Vec<PendingSignature>,
     findings: FindingList,
-    /// The first signature of each member for which no audit log was supplied.
+    /// For each member whose team portal audit log was not supplied, the transaction and table that hold the member's
+    /// first signature.
     unnamed: BTreeMap<String, (TxId, &'static str)>,
 }
 

@@ -35,8 +35,8 @@ pub(crate) struct AttestationFindings {
     verifier: Verifier,
     /// IDs of all nodes that have ever been trusted.
     nodes: BTreeSet<String>,
-    /// The policies that have been used for a key release: contract, name and version, and whether the older
-    /// attestation rules applied.
+    /// The attestation policies already assessed, so that each is assessed only once. Each entry holds the contract,
+    /// policy name and policy version, and whether the weaker attestation rules of older cgs versions applied.
     policies: BTreeSet<([String; 3], bool)>,
     /// Findings for the `protected` fact: whether each node attested to running in a TEE.
     pub(crate) protected: FindingList,
@@ -60,7 +60,6 @@ impl Default for AttestationFindings {
 }
 
 impl AttestationFindings {
-    /// Records the findings from the next transaction.
     pub(crate) fn record_transaction(&mut self, base: ReplayBase<'_>, entry: &Entry<'_>, scope: AuditScope<'_>) {
         for (id, record) in table_writes(entry, tables::NODES_INFO) {
             let record = record.as_ref().map(|record| json(record)).unwrap_or_default();
@@ -131,7 +130,8 @@ impl AttestationFindings {
             return;
         }
         let found = release::policy_of(&mut Tx::new(base.state.clone()), contract, record);
-        // A missing or invalid policy is reported as a contradiction elsewhere.
+        // Skip a missing or invalid attestation policy, because another check of the audit reports that as a
+        // contradiction.
         let Ok(Some((kind, policy))) = found else { return };
         let whose = if name == "contract" {
             format!("the policy of {}", quoted(contract))

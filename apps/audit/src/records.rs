@@ -34,7 +34,8 @@ pub(crate) const DOCUMENTS: [(&str, &str); 2] = [
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct AuditScope<'a>(pub(crate) Option<&'a str>);
 
-/// Tables in which a contract's records also apply to the contracts that replace it.
+/// Tables in which a contract's records (consent and current software versions) also apply to the contracts that
+/// replace it.
 const LINEAGE_TABLES: [&str; 2] = [EXECUTION, CURRENT];
 
 /// Tables needed to check key releases against a contract's terms.
@@ -49,8 +50,8 @@ const MEMBER_KEY_TABLES: [&str; 2] = [MEMBER_CERTIFICATES, MEMBER_KEYS];
 /// Additional tables on which governance decisions and recovery drills depend.
 const DECISION_INPUT_TABLES: [&str; 5] = [WAITS, RUNNING_TIME, DOCUMENT_CONSENT, REHEARSALS, SHARE_PROOFS];
 
-/// Large tables in signature transactions that no later check needs. The node signature table is needed, because
-/// members acknowledge the last signed root.
+/// Large tables in signature transactions that the audit does not keep in its state, because no later check reads them.
+/// The table of node signatures is not listed, because members acknowledge the last signed root that it holds.
 const UNUSED: [&str; 2] = [tables::COSE_SIGNATURES, tables::TREE];
 
 impl AuditScope<'_> {
@@ -102,7 +103,6 @@ impl AuditScope<'_> {
     }
 }
 
-/// Returns whether a table is needed to verify members' signatures.
 pub(crate) fn is_member_key_table(table: &str) -> bool {
     [tables::MEMBERS_CERTS, tables::MEMBERS_INFO].contains(&table) || MEMBER_KEY_TABLES.contains(&table)
 }

@@ -16,7 +16,6 @@ use crate::{
     timeline::Description,
 };
 
-/// Returns whether a transaction records a recovery drill.
 pub(crate) fn is_recovery_drill(entry: &Entry<'_>) -> bool {
     entry.public.map(REHEARSALS).is_some()
 }

@@ -37,8 +37,8 @@ pub(crate) struct ReplayNotes {
 /// originally exceeded a limit.
 pub(crate) struct ReplayEngine<'a> {
     engine: &'a dyn Engine,
-    /// The caller ID under which scripts are serialised. Using the transaction ID lets one member's scripts run for
-    /// several decisions concurrently.
+    /// The caller ID passed to the script engine, which runs only one script at a time for each caller. It is the
+    /// transaction ID rather than a member ID, so that one member's scripts can run for several decisions concurrently.
     caller: String,
     /// The proposal records that the transaction wrote, by proposal ID.
     proposals: BTreeMap<String, ProposalInfo>,
@@ -70,7 +70,7 @@ impl<'a> ReplayEngine<'a> {
         notes
     }
 
-    /// Returns the limit failure that the ledger records for this script call, if any.
+    /// Returns the recorded failure if the ledger says that this script call exceeded a time or memory limit.
     fn recorded_limit(&self, call: &Call) -> Option<ScriptError> {
         if let Some((proposal, member)) = parse_ballot_module(&call.module_name) {
             return parse_limit_failure(self.proposals.get(proposal)?.limited_ballots.get(member)?, "");
@@ -87,8 +87,8 @@ impl<'a> ReplayEngine<'a> {
         parse_limit_failure(record.failure.as_ref()?, APPLY_FAILED)
     }
 
-    /// For a call to the constitution's `resolve`, describes the ballots that gave no vote because they hit a limit, in
-    /// this or a previous transaction.
+    /// For a call to the constitution's `resolve` function, returns a message for each ballot that gave no vote because
+    /// its script exceeded a time or memory limit, in this or a previous transaction.
     fn limited_ballots(&self, call: &Call) -> Vec<String> {
         let proposal = call
             .arguments

@@ -4,7 +4,6 @@ use serde::Serialize;
 
 use crate::checklist_answers::ChecklistAnswers;
 
-/// The result of auditing a ledger.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Report {
@@ -26,7 +25,6 @@ pub struct Report {
     /// The requested checklists, with their answers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub checklists: Vec<ChecklistAnswers>,
-    /// The service that the ledger belongs to.
     pub service: Service,
     /// The length of the ledger, and how much of it the service's signatures cover.
     pub ledger: LedgerCoverage,
@@ -38,13 +36,11 @@ pub struct Report {
     pub timeline: Vec<TimelineEntry>,
     /// Number of entries omitted from the timeline.
     pub left_out: u64,
-    /// Limitations of this report.
+    /// Limitations of the audit, such as content that could not be verified, and other notes for the reader.
     pub remarks: Vec<Remark>,
-    /// The signatures of the service over the ledger.
     pub signatures: Signatures,
 }
 
-/// The overall result of an audit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Verdict {
@@ -108,9 +104,7 @@ pub struct ContractSummary {
 /// A member's final vote on a contract.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ContractVote {
-    /// Display name of the member.
     pub name: String,
-    /// How the member voted.
     pub value: VoteChoice,
 }
 
@@ -118,7 +112,6 @@ pub struct ContractVote {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum VoteChoice {
-    /// The member approved.
     For,
     /// The member did not approve.
     Against,
@@ -145,9 +138,7 @@ pub struct Budget {
     pub name: String,
     /// The total agreed amount, such as `9.000`.
     pub agreed: String,
-    /// The amount spent.
     pub spent: String,
-    /// The amount remaining.
     pub left: String,
     /// Number of charges under this contract.
     pub charges: u64,
@@ -166,9 +157,7 @@ pub struct Spender {
     pub analysis: Option<String>,
     /// The workload that ran, as far as its attestation evidence identifies it.
     pub program: String,
-    /// The total amount charged.
     pub spent: String,
-    /// Number of charges.
     pub charges: u64,
 }
 
@@ -210,7 +199,7 @@ pub struct Member {
     pub status: String,
     /// The transaction that added the member.
     pub since: String,
-    /// The part of the ledger confirmed by the member's own signatures.
+    /// How much of the ledger's history this member has vouched for, by signing requests that commit to a Merkle root.
     pub witness: Option<Witness>,
 }
 
@@ -230,7 +219,6 @@ pub struct Witness {
 pub struct ReplayCounts {
     pub proposals: u64,
     pub ballots: u64,
-    /// Proposal withdrawals.
     pub withdrawals: u64,
     /// Members' acknowledgements of the service state.
     pub acknowledgements: u64,
@@ -250,13 +238,11 @@ pub struct ReplayCounts {
     pub failed: u64,
 }
 
-/// The kind of event that a timeline entry describes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Kind {
     /// The service was created.
     Founding,
-    /// The service restarted.
     Restart,
     /// A step in a disaster recovery, which gives the service a new identity.
     Recovery,
@@ -266,11 +252,8 @@ pub enum Kind {
     Acknowledgement,
     /// A member renewed its certificate or registered a spare key.
     KeyChange,
-    /// A member submitted a proposal.
     Proposal,
-    /// A member voted on a proposal.
     Vote,
-    /// A proposal was withdrawn.
     Withdrawal,
     /// A draft of a contract or document was changed.
     Draft,
@@ -297,7 +280,6 @@ pub enum Kind {
     Other,
 }
 
-/// A transaction in the timeline.
 #[derive(Debug, Clone, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TimelineEntry {
@@ -343,13 +325,10 @@ pub struct Detail {
     pub text: String,
 }
 
-/// The signatures of the service over the ledger.
 #[derive(Debug, Clone, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Signatures {
-    /// Total number of service signatures.
     pub total: u64,
-    /// Number of valid service signatures.
     pub good: u64,
     /// All service signatures or, for a long ledger, only the signatures that cover timeline entries.
     pub listed: Vec<Signature>,
@@ -366,7 +345,6 @@ pub struct Signature {
     pub time: Option<String>,
     /// The signed Merkle root, hex-encoded.
     pub root: String,
-    /// Whether the signature is valid.
     pub good: bool,
 }
 
@@ -379,7 +357,6 @@ impl Report {
         witnesses.map(|witness| witness.up_to).max().unwrap_or_default()
     }
 
-    /// Returns the number of transactions in the ledger.
     #[must_use]
     pub fn transactions(&self) -> u64 {
         let last = self.ledger.last.as_deref().and_then(|last| last.split_once('.'));

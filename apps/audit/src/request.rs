@@ -111,7 +111,6 @@ impl RecordedRequest {
         message.text_header(REASON).map(str::to_owned)
     }
 
-    /// Returns the signed payload.
     pub(crate) fn payload(&self) -> Vec<u8> {
         let message = Sign1::from_bytes(&self.message).ok();
         message

@@ -57,7 +57,8 @@ pub(crate) fn describe(
             "The terms and the state at that time allowed this step.{signature}"
         ));
     }
-    // Skip announcements, whose claims digest covers their key release record instead.
+    // Check the claims digest, except for the step that announces a result. In that transaction, the digest covers the
+    // key release record instead.
     if step != "announced" && entry.claims_digest != Some(crypto::sha256(value)) {
         description.contradict(
             "claims digest of a result step",
@@ -68,7 +69,8 @@ pub(crate) fn describe(
     description
 }
 
-/// Returns a contradiction for a transaction that writes to a contract's results, unless it also records a result step.
+/// Returns a contradiction for a transaction that writes to a contract's results without also recording a step in a
+/// result's lifecycle, such as an announcement or a reviewer's decision.
 pub(crate) fn check_unrecorded_change(entry: &Entry<'_>, contract: &str) -> Option<Description> {
     if entry.public.get(RESULT_STEPS, contract.as_bytes()).flatten().is_some() {
         return None;

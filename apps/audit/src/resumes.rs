@@ -130,7 +130,8 @@ fn replay_confirmation(base: ReplayBase<'_>, entry: &Entry<'_>, request: &Record
     })
 }
 
-/// Returns a difference if a key release at this point would precede the members' confirmation of a restart.
+/// Returns a difference if the members have yet to confirm the service's last restart, because no key may be released
+/// to a clean room until they have.
 pub(crate) fn early_release(base: ReplayBase<'_>) -> Option<Difference> {
     let error = resume::check(&mut Tx::new(base.state.clone())).err()?;
     Some(Difference::new(
@@ -141,10 +142,11 @@ pub(crate) fn early_release(base: ReplayBase<'_>) -> Option<Difference> {
 }
 
 impl RestartConfirmation {
-    /// Returns the member and the last seqno that its signature confirms, which is the transaction before the restart.
+    /// Returns the member who confirmed a restart, and the last seqno that the member's signature vouches for, which is
+    /// the transaction before the restart.
     ///
-    /// Returns `None` unless the confirmation is valid and the restart is in `verified`, the counters of the restarts
-    /// whose recorded Merkle root was correct.
+    /// Returns `None` unless the confirmation is valid and `verified` contains the restart's counter. `verified` lists
+    /// the restarts whose recorded Merkle root was correct.
     pub(crate) fn covers(&self, verified: &[u64]) -> Option<(&str, u64)> {
         let restart = self
             .restart

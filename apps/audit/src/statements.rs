@@ -86,8 +86,8 @@ fn registration_error(base: ReplayBase<'_>, entry: &Entry<'_>) -> Option<String>
     decision_statement_error(base, &key, statement)
 }
 
-/// Rebuilds the statement about a decision from the preceding state, as the service did, and returns a message if the
-/// two differ.
+/// Checks a statement that the service registered about its decision on `proposal`. Rebuilds the statement from the
+/// preceding state, as the service did, and returns a message if the registered statement differs.
 fn decision_statement_error(base: ReplayBase<'_>, proposal: &str, statement: &Bytes) -> Option<String> {
     let message = Sign1::from_bytes(statement).ok();
     let stated = message.as_ref().and_then(Sign1::payload);

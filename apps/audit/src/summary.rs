@@ -140,7 +140,8 @@ impl ReportBuilder {
         self.signatures.total += 1;
         self.signatures.good += u64::from(signature.good);
         if signature.good && signature.root != root {
-            // A mismatch here means that signature verification and the audit read different files.
+            // The signature is valid, but its Merkle root differs from the root that the audit computed. This means
+            // that signature verification and the audit read different ledger files.
             let found = Difference::new("signed Merkle root", root, signature.root.clone());
             self.add_contradiction(&signature.transaction, signature.seqno, found);
         }

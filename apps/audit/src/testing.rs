@@ -47,7 +47,8 @@ const NOW: i64 = 1_700_000_100;
 /// A mock constitution that accepts every proposal on its first vote.
 #[derive(Default)]
 pub(crate) struct MockConstitution {
-    /// Script failures to inject, each with the function that it applies to. They are consumed from the end.
+    /// Script failures to inject, each paired with the name of the script function that should fail. The last entry in
+    /// the list is used first.
     pub(crate) troubles: Mutex<Vec<(&'static str, ScriptError)>>,
 }
 
@@ -175,7 +176,6 @@ impl TestConsortium {
         world
     }
 
-    /// Creates a service with an active member.
     pub(crate) fn active() -> Self {
         Self::with_genesis(&|_, _| {}).activated()
     }

@@ -14,7 +14,6 @@ use crate::{
     testing::{GenesisChange, MockConstitution, TestConsortium},
 };
 
-/// Returns a service with a proposal that was accepted by vote.
 fn world_with_accepted_proposal(rules: &MockConstitution) -> TestConsortium {
     let mut world = TestConsortium::active();
     let proposal = world.propose(&MockConstitution::default());
@@ -158,7 +157,8 @@ fn starved_replay_is_retried_then_reported_as_unchecked() {
         let report = world.audit(&MockConstitution::failing(2, "vote", &error));
         assert_eq!((report.verdict, witness(&report).as_str()), (Verdict::Agrees, "2.9"));
     }
-    // A vote confirms the history only if both the vote and its proposal's ID could be replayed.
+    // A member's vote vouches for the preceding ledger history only if the audit could replay both the vote and the
+    // proposal whose ID it signs.
     for function in ["vote", "validate"] {
         let report = world.audit(&MockConstitution::failing(4, function, &ScriptError::Starved));
         assert_eq!((report.verdict, report.agrees), (Verdict::NotFullyChecked, false));

@@ -58,7 +58,6 @@ impl Description {
         self.checked.push(text.into());
     }
 
-    /// Records a contradiction.
     pub(crate) fn contradict(
         &mut self,
         what: impl Into<String>,
@@ -172,7 +171,6 @@ impl Timeline {
             .filter_map(|entry| entry.covered_by.as_deref())
     }
 
-    /// Returns the number of omitted entries.
     pub(crate) fn omitted(&self) -> u64 {
         self.kinds
             .values()

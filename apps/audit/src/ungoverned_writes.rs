@@ -37,10 +37,12 @@ use crate::{
 };
 
 const GOVERNANCE: &str = "public:ccf.gov.";
-/// Additional tables in which the service tracks proposals and signed requests.
+/// Tables in which the service tracks proposals, signed requests and member keys. Like the governance tables, they are
+/// checked for writes that no governance decision explains.
 const PROPOSAL_RECORDS: [&str; 9] = [
     OPEN_PROPOSALS,
-    // This table is computed on demand for scripts, so any record of it in the ledger would be forged.
+    // The service computes `OPEN_SUBJECTS` on demand for scripts and never stores it, so any write to it in the ledger
+    // is forged.
     OPEN_SUBJECTS,
     RECENT_PROPOSERS,
     SIGNED_TIME,
@@ -100,8 +102,8 @@ pub(crate) fn check(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> 
     found
 }
 
-/// Checks updates to the service's running time during a waiting period. Each update must apply to an existing counter
-/// and must not decrease it.
+/// Checks writes to the counters of how long the service has been running during a waiting period, which is the delay
+/// before a member can be removed. Each write must apply to an existing counter and must not decrease it.
 fn check_running_time(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> {
     let ran = |value: &Bytes| serde_json::from_slice::<i64>(value).ok();
     let written = table_writes(entry, RUNNING_TIME);
@@ -125,7 +127,8 @@ fn check_running_time(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference
         .collect()
 }
 
-/// Reports software versions that became current while new versions required a vote.
+/// Returns a difference for each contract whose current software version the transaction changes, although a new
+/// version required a vote under that contract at the time.
 fn check_unapproved_software(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> {
     let mut before = Tx::new(base.state.clone());
     let written = table_writes(entry, software::CURRENT);

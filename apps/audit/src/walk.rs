@@ -309,7 +309,8 @@ impl<'a> AuditState<'a> {
         Vec::new()
     }
 
-    /// Adds a decision to the replay counts, and records its unverified parts and the history that it confirms.
+    /// Adds a replayed decision to the report's counts. Also records the parts of the decision that could not be
+    /// verified, and how much of the ledger's history the member's signature vouches for.
     fn count(&mut self, base: ReplayBase<'_>, entry: &Entry<'_>, decision: &Decision) {
         for text in decision.unchecked() {
             self.report.remark(Some(entry.tx_id), text);
@@ -337,8 +338,8 @@ impl<'a> AuditState<'a> {
         }
     }
 
-    /// Records the history that a ballot or withdrawal confirms. Its signature covers the proposal ID, which depends on
-    /// all transactions before the proposal.
+    /// Records how much of the ledger's history a member vouches for with a ballot or withdrawal. The member's
+    /// signature covers the proposal ID, which depends on all transactions before the proposal.
     fn witness(&mut self, base: ReplayBase<'_>, entry: &Entry<'_>, decision: &Decision) {
         if decision.request.kind == MessageType::Proposal {
             self.verified_ids.insert(decision.proposal.clone());

@@ -108,7 +108,6 @@ pub(crate) fn containers(
     ])
 }
 
-/// Builds the query engine's deployment template.
 pub(crate) fn template(containers: &[Container], contract: &str, policy: &str) -> Result<Value, String> {
     render_template(
         include_str!("answers/template.json"),

@@ -36,7 +36,6 @@ const KNOWN_RESOURCE_FIELDS: [&str; 7] = [
 /// A deployment and its contract, either as accepted or as they would be if open proposals passed.
 #[derive(Debug, Clone, Copy)]
 pub struct CheckInput<'a> {
-    /// The contract ID.
     pub contract: &'a str,
     /// The contract's `data` field.
     pub data: &'a Value,
@@ -212,7 +211,8 @@ const KNOWN_CONTAINER_FIELDS: [&str; 7] = [
 ];
 
 fn check_group(group: &ContainerGroup<'_>, findings: &mut Findings) {
-    // The query engine's template has additional resources, which are covered by comparing the whole template.
+    // Allow resources besides the container group only in the query engine's template, which is checked by comparing it
+    // in full with a regenerated template.
     if !group.others.is_empty() && !is_query_engine(group) {
         findings.wrong(
             TEMPLATE_PLACE,

@@ -15,7 +15,6 @@ pub(crate) const TELEMETRY_PATH: &str = "/mnt/telemetry";
 /// The directory in which containers report whether data volumes are mounted.
 pub(crate) const VOLUME_STATUS_PATH: &str = "/mnt/volumestatus";
 
-/// The port on which a workload's launcher listens.
 pub(crate) const LAUNCHER_PORT: u64 = 8200;
 
 /// The local port through which containers call the governance service.
@@ -30,7 +29,6 @@ const IDENTITY_PORT: &str = "8290";
 /// Deployment settings that do not come from the specification.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DeploymentSettings<'a> {
-    /// The contract ID.
     pub(crate) contract: &'a str,
     /// The service URL that is passed to clean rooms.
     pub(crate) endpoint: &'a str,
@@ -61,7 +59,6 @@ impl<'a> DeploymentSettings<'a> {
 /// One container to be instantiated from a sidecar definition in the Azure Clean Room release.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SidecarInstance {
-    /// The sidecar's name.
     pub(crate) sidecar: &'static str,
     /// Values for the placeholders in the sidecar definition.
     pub(crate) values: Values,
@@ -183,8 +180,8 @@ fn common_sidecars(setting: &DeploymentSettings<'_>) -> [SidecarInstance; 4] {
     ]
 }
 
-/// Builds a workload's launcher container. The workload's whole description is passed as one argument, so that it is
-/// measured.
+/// Builds the `code-launcher` container that starts a workload. The workload's whole description is passed as one
+/// command-line argument, so that the container policy, and therefore attestation, covers it.
 fn launcher(application: &Value) -> SidecarInstance {
     let requests = |name: &str| {
         let value = application.pointer(&format!("/runtimeSettings/resource/requests/{name}"));
@@ -213,7 +210,6 @@ pub(crate) fn open_ports(specification: &Specification) -> impl Iterator<Item = 
         .flat_map(ports)
 }
 
-/// Returns the ports on which a workload listens.
 pub(crate) fn ports(application: &Value) -> impl Iterator<Item = u64> {
     let ports = application.pointer("/runtimeSettings/ports").and_then(Value::as_array);
     ports.into_iter().flatten().filter_map(Value::as_u64)
@@ -348,7 +344,6 @@ fn data_keys(point: &Value) -> Result<DataKeySettings, String> {
     })
 }
 
-/// Splits a URL into its host and path.
 fn split_url(url: &str) -> (&str, &str) {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     rest.split_once('/').unwrap_or((rest, ""))

@@ -19,7 +19,7 @@ const DEBUG_SETTINGS: [&str; 3] = [
     "allow_unencrypted_scratch",
 ];
 
-/// Settings that are true in every policy.
+/// Container policy settings that are true in every policy, so enabling them is not reported.
 const STANDARD_SETTINGS: [&str; 3] = [
     "allow_properties_access",
     "allow_environment_variable_dropping",
@@ -31,7 +31,8 @@ const STANDARD_SETTINGS: [&str; 3] = [
 /// container.
 const FRAME: &str = include_str!("container_policy/frame.rego");
 
-/// Additional decisions supported by newer versions of the guest's policy framework.
+/// Names of additional container policy decisions (rules that allow or deny a host request) that newer versions of the
+/// guest's policy framework support.
 const LATER_DECISIONS: [&str; 6] = [
     "rw_mount_device",
     "rw_unmount_device",
@@ -41,7 +42,8 @@ const LATER_DECISIONS: [&str; 6] = [
     "host_network",
 ];
 
-/// Settings written by newer versions of `az confcom`. They expose the guest only when true.
+/// Container policy settings that only newer versions of `az confcom` write. They expose the guest to its host only
+/// when true.
 const LATER_SETTINGS: [&str; 1] = ["allow_host_network"];
 
 /// The feed of the policy fragment that lists Azure's infrastructure containers.
@@ -95,7 +97,8 @@ impl ContainerPolicy {
             seen.push(name);
             policy.apply_statement(name, term)?;
         }
-        // The container list is optional, because without it the framework allows no containers.
+        // `containers` is not among the required statements, because the guest's policy framework allows no containers
+        // if the list is missing.
         for name in ["create_container", "mount_overlay"] {
             if !seen.contains(&name) {
                 return Err(format!("{name} is not set"));
@@ -134,7 +137,8 @@ impl ContainerPolicy {
                 None if LATER_SETTINGS.contains(&name) && !value => Ok(()),
                 None => unknown(),
             },
-            // The decision is delegated to the framework rule of the same name.
+            // Accept `NAME := data.framework.NAME`, which delegates a decision to the rule of the same name in the
+            // guest's policy framework.
             (name, Term::Framework(decision)) if name == decision => Ok(()),
             ("reason", Term::Reason) => Ok(()),
             (name, Term::Json(value)) if is_decision(name) => match value.get("allowed") {
@@ -167,7 +171,8 @@ fn is_pause(entry: &ContainerEntry) -> bool {
         && !entry.allow_elevated
 }
 
-/// Accepts only Azure's infrastructure fragment. The issuer of any other fragment could add containers at any time.
+/// Returns an error unless a policy fragment (a signed addition to the container policy) is the fragment for Azure's
+/// infrastructure containers. The issuer of any other fragment could add containers at any time.
 fn check_fragment(fragment: &Value) -> Result<(), String> {
     let text = |name: &str| fragment.get(name).and_then(Value::as_str).unwrap_or_default();
     let feed = text("feed");
@@ -194,7 +199,8 @@ enum Term<'a> {
     Json(Value),
     /// A reference to the framework rule `data.framework.<name>`.
     Framework(&'a str),
-    /// The standard `reason` value, which exposes the framework's errors for use in messages.
+    /// The standard value of a policy's `reason` statement, which exposes the errors of the guest's policy framework
+    /// for use in messages.
     Reason,
 }
 

@@ -31,7 +31,6 @@ pub enum Level {
 }
 
 impl Level {
-    /// Returns the level's display name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {

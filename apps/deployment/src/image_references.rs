@@ -8,8 +8,8 @@ use crate::{
     template::ContainerGroup,
 };
 
-/// Returns the sidecar and attestation agent image references in a template, or `None` if the template is not for a
-/// small clean room.
+/// Returns the sidecar and attestation agent image references in a template. Returns `None` unless the template is for
+/// a small clean room, which runs the contract's workloads with only those two extra containers.
 #[must_use]
 pub fn references_in(template: &Value) -> Option<[String; 2]> {
     let group = ContainerGroup::find(template).filter(|group| !is_query_engine(group))?;

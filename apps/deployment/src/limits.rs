@@ -18,7 +18,6 @@ const MAX_PORTS: usize = 5;
 const MAX_CPUS: f64 = 31.0;
 const MAX_MEMORY_IN_GB: f64 = 180.0;
 
-/// The resources that a container group requests.
 #[derive(Debug, Default)]
 pub(crate) struct ResourceRequests {
     containers: usize,
@@ -73,7 +72,6 @@ impl ResourceRequests {
         needs
     }
 
-    /// Adds a container's CPU and memory requests.
     fn add(&mut self, requests: Option<&Value>) {
         for (name, value) in requests.and_then(Value::as_object).into_iter().flatten() {
             let value = number(value).unwrap_or_default();
@@ -86,7 +84,7 @@ impl ResourceRequests {
         }
     }
 
-    /// Returns a message for each limit that is exceeded.
+    /// Returns a message for each of Azure's container group limits that these resource requests exceed.
     pub(crate) fn exceeded(&self) -> Vec<String> {
         let count = |number: usize| number as f64;
         let limits = [

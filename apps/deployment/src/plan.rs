@@ -23,7 +23,6 @@ const SET_POLICY_ACTION: &str = "set_clean_room_policy";
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Plan {
-    /// The contract ID.
     pub contract: String,
     /// IDs of the open proposals that would produce this deployment. Empty for the accepted deployment.
     pub proposals: Vec<String>,
@@ -31,7 +30,6 @@ pub struct Plan {
     pub data: Value,
     /// The deployment spec's `data` field, or an empty object if no spec is set.
     pub template: Value,
-    /// The attestation policy.
     pub policy: Map<String, Value>,
     /// The attestation policy currently in force, before the proposals are applied.
     accepted_policy: Map<String, Value>,
@@ -39,7 +37,6 @@ pub struct Plan {
     certificate: Certificate,
 }
 
-/// An open proposal's ID and actions.
 type OpenProposal = (String, Vec<Action>);
 
 /// Returns a contract's deployments: the accepted deployment, if any, and one for each proposed template combined with
@@ -83,7 +80,8 @@ fn affected_contracts(actions: &[Action]) -> BTreeSet<&str> {
 async fn read(service: &Service, contract: &str, except: Option<&str>) -> client::Result<(Plan, Vec<OpenProposal>)> {
     let data = match service.contract(contract).await {
         Ok(contract) => contract.data,
-        // A proposal can refer to a contract that does not exist.
+        // A proposal can refer to a contract that does not exist, so treat a missing contract as having no data rather
+        // than failing.
         Err(ClientError::Refused { status: 404, .. }) => Value::Null,
         Err(error) => return Err(error),
     };

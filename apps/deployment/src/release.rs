@@ -15,10 +15,9 @@ pub const REGISTRY: &str = "mcr.microsoft.com/azurecleanroom";
 const INDEX: &str = "sidecar-digests.yaml";
 /// The file that lists the artefacts in an OCI image layout.
 const LAYOUT: &str = "index.json";
-/// The policy bundle that governs requests to the service.
+/// Registry repository of the Open Policy Agent bundle that governs a clean room's requests to the governance service.
 const GOVERNANCE_BUNDLE: &str = "policies/ccr-governance-opa-policy";
 
-/// An error from reading an Azure Clean Room release.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReleaseError {
@@ -256,7 +255,8 @@ fn find_index<'a>(files: &'a Files, version: Option<&str>) -> Result<Option<Inde
         let tag = manifest
             .pointer("/annotations/org.opencontainers.image.ref.name")
             .and_then(Value::as_str);
-        // Ignore unrelated artefacts in the layout.
+        // Skip any artefact whose content cannot be read, because the OCI image layout can also hold artefacts that are
+        // unrelated to the release.
         let content = content(
             files,
             manifest.get("digest").and_then(Value::as_str).unwrap_or_default(),

@@ -7,7 +7,6 @@ use crate::text::to_indented_json;
 /// The contract to generate a deployment for, and the service that holds it.
 #[derive(Debug, Clone, Copy)]
 pub struct GenerateInput<'a> {
-    /// The contract ID.
     pub contract: &'a str,
     /// The contract's `data` field.
     pub data: &'a Value,

@@ -18,7 +18,7 @@ pub(crate) fn read(name: &str) -> String {
     std::fs::read_to_string(path(name)).expect(name)
 }
 
-/// Reads the sample release, which has the published form of Azure's documents.
+/// Reads the sample Azure Clean Room release, whose sidecar documents have the form in which Azure publishes them.
 pub(crate) fn read_release() -> Files {
     let entries = std::fs::read_dir(path("generated/sidecars")).unwrap();
     let read_file = |entry: DirEntry| {

@@ -10,7 +10,6 @@ use crate::composition::{TELEMETRY_PATH, VOLUME_STATUS_PATH};
 /// The Azure Clean Room version that these definitions come from.
 pub(crate) const RELEASE: &str = "8.0.0";
 
-/// A sidecar container's definition in a deployment template.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Sidecar {
     /// The name of the sidecar's image and of its document in the release.
@@ -18,7 +17,6 @@ pub(crate) struct Sidecar {
     pub(crate) container: &'static str,
     pub(crate) command: Vec<&'static str>,
     pub(crate) variables: Vec<(&'static str, &'static str)>,
-    /// Names of the mounted volumes.
     pub(crate) volumes: Vec<&'static str>,
     pub(crate) is_privileged: bool,
 }

@@ -16,7 +16,8 @@ pub(crate) const SMALL_CONTRACT: &str = include_str!("../../../tests/data/deploy
 /// A contract with identities, encrypted input, an output location and network rules.
 pub(crate) const FULL_CONTRACT: &str = include_str!("../../../tests/data/deployment/synthetic/full.yaml");
 
-/// The policy admits any value for these variables, so only the comparison with the contract detects a change.
+/// Environment variables for which the synthetic release's container policy admits any value. Only comparing the
+/// template with the contract detects a change to them.
 const UNMEASURED_VARIABLES: [&str; 3] = ["CCR_FQDN", "CLIENT_ID", "IdentitySideCarArgs"];
 
 /// Generates the index of a release and one document for each sidecar.
@@ -115,7 +116,8 @@ fn build_policy_entry(sidecar: &Sidecar) -> Value {
     })
 }
 
-/// The command line tests and the manual use the stored copy.
+/// The command line tests and the manual use a copy of the synthetic release in `tests/data`, so that copy must match
+/// what the generator produces.
 #[test]
 fn stored_release_matches_generator() {
     let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/deployment/synthetic/release");

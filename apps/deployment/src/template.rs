@@ -5,7 +5,6 @@ use serde_json::{Map, Value};
 /// The resource type of a container group. Compared case-insensitively.
 const CONTAINER_GROUP_TYPE: &str = "Microsoft.ContainerInstance/containerGroups";
 
-/// The container group in a template.
 #[derive(Debug)]
 pub(crate) struct ContainerGroup<'a> {
     pub(crate) template: &'a Map<String, Value>,
@@ -18,7 +17,6 @@ pub(crate) struct ContainerGroup<'a> {
     pub(crate) others: Vec<&'a str>,
 }
 
-/// A container in a template's container group.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Container<'a> {
     pub(crate) name: &'a str,

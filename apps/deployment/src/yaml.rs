@@ -63,7 +63,6 @@ pub fn check(text: &str) -> Result<bool, String> {
         .ok_or_else(|| "the document has no content".into())
 }
 
-/// Controls how a YAML document is converted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ParseMode {
     /// Scalars are converted to numbers, booleans or strings.
@@ -225,7 +224,8 @@ impl<'a> Reader<'a> {
 
     /// Stores a copy of a node for later aliases. The limits are checked before the copy is made.
     fn anchor(&mut self, anchor: usize, value: &Value, size: Size, height: usize) -> Result<(), String> {
-        // Validation mode needs no limit here, because it stores only scalars and each scalar has at most one anchor.
+        // `ParseMode::Check` does not count anchored copies towards the size limit, because it stores only scalars and
+        // each scalar has at most one anchor.
         if !self.is_check() {
             self.anchored_size = self.anchored_size.plus(size);
         }
@@ -248,7 +248,8 @@ impl<'a> Reader<'a> {
                 self.grow(Size::for_value(text.len()))?;
                 let value = match self.reading {
                     ParseMode::Check => Ok(text.into()),
-                    // Treat the scalar as if it were quoted.
+                    // Treat the scalar as if it were quoted, so that it stays a string instead of becoming a number or
+                    // boolean.
                     ParseMode::Texts => scalar(&text, ScalarStyle::DoubleQuoted, tag.as_deref()),
                     ParseMode::Values => scalar(&text, style, tag.as_deref()),
                 };

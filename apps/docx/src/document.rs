@@ -68,7 +68,8 @@ pub(super) fn read(content: &[u8]) -> Result<FileText, String> {
         for (kind, notes) in &notes {
             reader.read_notes(kind, notes);
         }
-        // Footnotes and endnotes cannot have notes of their own.
+        // Discard any note references found while reading the footnotes and endnotes, because notes cannot have notes
+        // of their own.
         reader.marked.clear();
         reader.follows_fields = follows_fields;
         let mut paragraphs = Vec::new();
@@ -77,7 +78,8 @@ pub(super) fn read(content: &[u8]) -> Result<FileText, String> {
     };
     let (mut reader, mut paragraphs) = read(true);
     if !reader.fields.is_empty() {
-        // An unterminated table of contents would hide everything after it, so read again without tracking fields.
+        // A table of contents is omitted from the text, so a table of contents field that is never closed would hide
+        // everything after it. In that case, read the document again without tracking Word fields.
         (reader, paragraphs) = read(false);
     }
     if reader.length > MAX_PART_BYTES {
@@ -109,13 +111,13 @@ type NoteId = (&'static str, String);
 struct Reader<'d> {
     numbering: &'d ParagraphNumberer<'d>,
     counters: Counters,
-    /// Style of the current paragraph.
     style: Option<String>,
     /// The text of each footnote and endnote.
     notes: HashMap<NoteId, String>,
     /// The notes referenced in the body, in order of reference.
     marked: Vec<NoteId>,
-    /// Whether Word fields are tracked, so that only their results are read.
+    /// Whether to track where Word fields (generated content such as page numbers or a table of contents) begin and
+    /// end, so that only their displayed results are read.
     follows_fields: bool,
     /// Stack of the Word fields that enclose the current position.
     fields: Vec<Field>,
@@ -130,7 +132,8 @@ struct Reader<'d> {
 /// Accumulates paragraphs whose paragraph mark is deleted or hidden, so that the next paragraph continues their text.
 #[derive(Default)]
 struct PendingParagraph<'a, 'input: 'a> {
-    /// Headings with a hidden paragraph mark, each including its number.
+    /// Text and numbers of the preceding headings whose paragraph mark is hidden. Word shows such a heading on the same
+    /// line as the text that follows.
     headings: String,
     words: ParagraphBuilder,
     /// Text boxes anchored in the accumulated paragraphs.
@@ -254,7 +257,8 @@ impl<'d> Reader<'d> {
         if paragraph_mark_has(paragraph, &["del", "moveFrom"]) {
             self.found.has_changes = true;
         } else if paragraph_mark_has(paragraph, &["vanish", "specVanish"]) {
-            // Word shows the heading on the same line as the following text, and shows nothing for an empty paragraph.
+            // A hidden paragraph mark makes Word show this paragraph, usually a heading, on the same line as the
+            // following text. If the paragraph is empty, Word shows nothing for it.
             if !begun.words.is_empty() {
                 begun.headings = self.end_text(begun);
             }
@@ -264,7 +268,8 @@ impl<'d> Reader<'d> {
         }
     }
 
-    /// Joins the pending text into one string. It takes the number of the last paragraph, whose paragraph mark ends it.
+    /// Joins the text of the accumulated paragraphs into one string. Its clause number comes from the last of those
+    /// paragraphs, because that paragraph's mark ends the merged paragraph.
     fn end_text(&mut self, begun: &mut PendingParagraph<'_, '_>) -> String {
         let number = begun.latest.take().map(|paragraph| {
             let numbering = self.numbering;
@@ -448,7 +453,7 @@ impl<'d> Reader<'d> {
         for id in &self.marked {
             if let (Some(note), Entry::Vacant(number)) = (self.notes.get(id), numbers.entry(id)) {
                 number.insert(next);
-                // Note references inside a note are dropped.
+                // Drop any references to other notes from the text of a footnote or endnote.
                 notes += &format!("\n\n[{next}] {}", note.replace(NOTE, ""));
                 next += 1;
             }

@@ -1,6 +1,5 @@
 //! The number formats that word processors use for clause numbers (`ST_NumberFormat` in ISO/IEC 29500-1).
 
-/// The number format of a list level.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct NumberFormat {
     /// The format's name in the standard, such as `lowerRoman`.

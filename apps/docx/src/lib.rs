@@ -20,15 +20,14 @@ use text_diff::sentence;
 pub use write::write;
 pub use zip::result::ZipError;
 
-/// Maximum nesting depth of XML elements.
 const MAX_DEPTH: usize = 100;
 
 /// Maximum number of equals signs in an XML start tag and the text that follows it. This bounds the number of
 /// attributes, which take quadratic time to parse.
 const MAX_EQUALS_SIGNS: usize = 1000;
 
-/// Maximum length of an XML attribute value, in bytes. Every paragraph in a list repeats the attributes of its list
-/// level.
+/// Maximum length of an XML attribute value, in bytes. The limit is needed because the attributes of a list level are
+/// repeated for every paragraph in that list.
 const MAX_ATTRIBUTE_BYTES: usize = 256;
 
 /// Maximum number of XML nodes in one document part, to bound memory use.
@@ -40,13 +39,12 @@ const ENCRYPTED_PACKAGE_NAME: &str = "EncryptedPackage";
 /// Length of the prefix that is inspected to detect markup in a text file, in bytes.
 const MAX_SNIFF_BYTES: usize = 2000;
 
-/// Media type of a `.docx` file.
 pub const DOCX: &str = "application/vnd.openxmlformats-officedocument.wordprocessingml.document";
 
-/// Text imported from a file, with a marker that identifies the draft it was exported from.
+/// Text imported from a file. If the web UI exported the file from a draft, this also holds the marker that identifies
+/// that draft.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileText {
-    /// The content as plain text.
     pub text: String,
     /// Marker of the source draft. Empty if the web UI did not export the document.
     pub mark: String,
@@ -79,7 +77,8 @@ pub fn read(content: &[u8]) -> Result<FileText, String> {
     }
 }
 
-/// Appends advice to save the document as `.docx` or `.txt` to a description of an unsupported file.
+/// Builds the error message for an unsupported file: the description `what`, followed by advice to save the document as
+/// `.docx` or `.txt`.
 fn save_as_docx(what: &str) -> String {
     format!("{what} Save the document as .docx or .txt in your word processor, then choose that file.")
 }

@@ -16,10 +16,8 @@ use super::{
     value,
 };
 
-/// Number of levels in a list.
 const LEVELS: usize = 9;
 
-/// The definition of one list level.
 #[derive(Debug, Clone)]
 struct Level {
     /// The number at which the level starts counting.
@@ -169,7 +167,6 @@ fn change_levels(node: Node<'_, '_>, levels: &mut Levels) {
     }
 }
 
-/// Returns the index of the list level that an element defines.
 fn level_index(level: Node<'_, '_>) -> Option<usize> {
     attribute(level, "ilvl")?.parse().ok()
 }
@@ -188,7 +185,8 @@ pub(super) struct Counters {
 pub(super) struct NumberingWarnings {
     /// Unsupported number formats, whose numbers were written as decimal digits instead.
     pub(super) forms: BTreeSet<String>,
-    /// The first number that repeats its parent's number in a different format, followed by that parent number.
+    /// The first clause number that repeats its parent's number in a different format, paired with that parent number.
+    /// This happens if the parent level uses legal numbering (decimal digits) and this level does not.
     pub(super) mixed: Option<(String, String)>,
 }
 

@@ -39,7 +39,8 @@ pub(super) struct ImportFindings {
 }
 
 impl ImportFindings {
-    /// Records what was omitted from a paragraph. `number` is the paragraph's number.
+    /// Records a paragraph's omitted content, such as struck-through passages, for the import remarks. `number` is the
+    /// paragraph's clause number, which tells the user where the content was.
     pub(super) fn add(&mut self, number: &str, paragraph: &mut ParagraphText) {
         let number = number.trim();
         let place = match number {

@@ -42,7 +42,6 @@ fn archive(parts: &[(String, String)]) -> Vec<u8> {
     package(&parts)
 }
 
-/// Builds a ZIP archive from the given files.
 fn package(files: &[(&str, &str)]) -> Vec<u8> {
     let mut archive = ZipWriter::new(Cursor::new(Vec::new()));
     for (name, content) in files {

@@ -31,7 +31,6 @@ const NUMBER_SUFFIXES: [&str; 17] = [
     "septies",
 ];
 
-/// Accumulates the plain text of a paragraph.
 #[derive(Debug, Default)]
 pub(super) struct ParagraphBuilder {
     text: String,
@@ -66,7 +65,8 @@ impl ParagraphBuilder {
         if words.is_empty() {
             return;
         }
-        // Note references are superscripts in Word, but are written in brackets on the baseline here.
+        // Do not treat a footnote or endnote reference as a superscript. Word displays it raised, but the imported text
+        // shows it as `[n]`.
         let position = if words.contains(NOTE) { Position::Line } else { position };
         if self.pending.0 != position {
             self.flush_pending();

@@ -41,7 +41,7 @@ pub fn write(title: &str, text: &str, mark: &str) -> Result<Vec<u8>, ZipError> {
     if comes_back {
         return Ok(styled);
     }
-    // The styled document does not round-trip, so give up the formatting to preserve the exact text.
+    // Importing the styled document would not reproduce `text` exactly, so export unformatted paragraphs instead.
     let plain = text.split("\n\n").map(|block| paragraph(TEXT, block));
     archive(&properties, &plain.collect::<String>())
 }

@@ -21,7 +21,6 @@ const SHOWN_NAME_BYTES: usize = 200;
 
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// An error from measuring a layer or an image.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -61,7 +60,6 @@ pub enum Error {
     Layer {
         /// The layer's position, starting at 1 for the base layer.
         number: usize,
-        /// The total number of layers in the image.
         total: usize,
         /// The layer's name within the image.
         name: String,

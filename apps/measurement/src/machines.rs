@@ -17,27 +17,18 @@ pub use guest::{Guest, Hypervisor};
 pub use pod::{Platform, Pod};
 pub use spec::PodSpec;
 
-/// An error from measuring a virtual machine or pod.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A file cannot be read.
     #[error("cannot read {file}: {source}")]
-    Read {
-        /// Path of the file.
-        file: String,
-        /// The underlying I/O error.
-        source: std::io::Error,
-    },
+    Read { file: String, source: std::io::Error },
     /// The firmware does not support this way of launching a guest.
     #[error("{file} is not valid SEV-SNP guest firmware: {why}")]
     Firmware {
         /// Path of the firmware file.
         file: String,
-        /// Description of the problem.
         why: String,
     },
-    /// A virtual machine setting is invalid.
     #[error("{0}")]
     Setting(String),
     /// The pod's policy is missing, ambiguous or invalid.
@@ -45,5 +36,4 @@ pub enum Error {
     Pod(String),
 }
 
-/// A result whose error type is [`Error`].
 pub type Result<T> = std::result::Result<T, Error>;

@@ -33,7 +33,6 @@ const MAX_TRACKED_PEOPLE: usize = 1 << 20;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConversionSummary {
-    /// Number of rows written.
     pub rows: u64,
     /// Number of rows dropped because they identify no person and so cannot contribute to any answer.
     pub without_person: u64,
@@ -350,7 +349,8 @@ fn find_header(readings: &[(u8, Vec<Vec<String>>)], described: &[&str]) -> Resul
     for (separator, rows) in readings {
         for (at, row) in rows.iter().enumerate() {
             let found = positions(row, described).into_iter().flatten().count();
-            // Break ties by the number of columns, because a single described column can match under every separator.
+            // Prefer the candidate header row that contains the most described columns, and then the row with the most
+            // fields. The tie-break is needed because a single described column can match under every separator.
             let rank = |found: usize, headers: &[String]| (found, headers.len());
             let is_better = best
                 .as_ref()

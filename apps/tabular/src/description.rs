@@ -23,7 +23,6 @@ pub const MAX_ROW_LIMIT: u32 = 10_000;
 /// The catch-all choice that is proposed for unlisted values.
 pub(crate) const OTHER: &str = "other";
 
-/// Maximum number of columns in a table.
 const MAX_COLUMNS: usize = 256;
 /// Maximum number of choices in a text column. An answer cannot have more groups than this.
 pub(crate) const MAX_CHOICES: usize = 1000;
@@ -115,9 +114,7 @@ pub enum Column {
     },
     /// Integers within a range.
     Integer {
-        /// Minimum allowed value.
         least: i64,
-        /// Maximum allowed value.
         most: i64,
         /// Whether an out-of-range value is clamped to the nearest bound instead of being an error.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -132,7 +129,6 @@ pub enum Column {
     },
 }
 
-/// The reason why a document is not a valid table description.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {why}")]
 #[non_exhaustive]
@@ -177,11 +173,12 @@ impl Table {
         self.most_rows.unwrap_or(DEFAULT_ROW_LIMIT)
     }
 
-    /// Returns a canonical serialisation of the fields that determine an encrypted file's content. Labels and grants
-    /// store its digest, so the output for an existing description must never change.
+    /// Returns a canonical serialisation of the fields that determine an encrypted file's content: the person column,
+    /// the rows per person and the columns. The labels and grants of encrypted data store the digest of this string, so
+    /// the output for an existing description must never change.
     ///
-    /// The owner, the budget and the row limit are omitted, so that they can be corrected between encrypting and
-    /// signing.
+    /// The owner, the budget and the row limit are omitted, so that they can be corrected between encrypting the file
+    /// and signing the description.
     #[must_use]
     pub fn file_schema(&self) -> String {
         let columns: BTreeMap<&String, &Column> = self.columns.iter().collect();

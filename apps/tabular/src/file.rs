@@ -25,7 +25,6 @@ const MAX_ROW_BYTES: u64 = 4 << 20;
 /// Field separators in order of preference. The comma comes last, because it also occurs within text and numbers.
 const SEPARATORS: [u8; 4] = [b'\t', b';', b'|', b','];
 
-/// An error from reading a file as a table.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FileError {
@@ -33,7 +32,6 @@ pub enum FileError {
     Description(#[from] InvalidTable),
     #[error("{0}. If the data is in a spreadsheet or database, export it as CSV")]
     NotText(NotText),
-    /// The file has no header row.
     #[error("the file has no header row. Put the column names on the first line, for example email,day,amount")]
     NoHeader,
     /// The file lacks a column that the description lists.
@@ -75,7 +73,6 @@ pub enum FileError {
     /// Some values do not match the table description.
     #[error("{0}")]
     Misfits(Misfits),
-    /// The file cannot be read.
     #[error("{0}")]
     Read(#[source] io::Error),
     /// The converted output cannot be written.
@@ -96,7 +93,6 @@ fn format_column_list(found: &[String]) -> String {
 /// A reader for a file's data rows, created once the separator and header row have been detected.
 pub(crate) struct TableFile<R: Read> {
     rows: csv::Reader<RowValidator<Text<R>>>,
-    /// The column headers.
     pub(crate) headers: Vec<String>,
     pub(crate) separator: u8,
     record: ByteRecord,
@@ -276,7 +272,6 @@ struct RowValidator<R> {
 enum FieldState {
     FieldStart,
     Field,
-    /// Inside a quoted field.
     Quoted,
     /// After a quotation mark that either closes the field or is the first half of an escaped quote (`""`).
     AfterMark,

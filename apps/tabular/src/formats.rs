@@ -16,10 +16,8 @@ pub enum PersonKind {
 /// The order of day and month in dates written with slashes or hyphens. Serialised as an example date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DateForm {
-    /// The day comes first.
     #[serde(rename = "31/12/2025")]
     DayFirst,
-    /// The month comes first.
     #[serde(rename = "12/31/2025")]
     MonthFirst,
 }
@@ -27,10 +25,8 @@ pub enum DateForm {
 /// The decimal and thousands separators used in numbers. Serialised as an example number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NumberForm {
-    /// The decimal separator is a comma.
     #[serde(rename = "1.234,5")]
     DecimalComma,
-    /// The decimal separator is a point.
     #[serde(rename = "1,234.5")]
     DecimalPoint,
 }

@@ -40,11 +40,11 @@ pub struct Guess {
     /// Index of the column used to count people. `None` if the data owner must choose it, in which case no values are
     /// proposed.
     pub person: Option<usize>,
-    /// Whether the person column was proposed only because no other column is plausible.
+    /// Whether the column proposed for identifying people is only a guess: nothing clearly marks it as a person ID, but
+    /// no other column is plausible.
     pub is_person_guessed: bool,
     /// Indices of the columns that look like person identifiers.
     pub candidates: Vec<usize>,
-    /// Number of rows read.
     pub rows: u64,
     /// Whether the whole file was read.
     pub is_complete: bool,

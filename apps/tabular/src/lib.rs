@@ -5,7 +5,7 @@
 //! run in bounded memory.
 //!
 //! ```
-//! use tables::{convert, guess};
+//! use tabular::{convert, guess};
 //!
 //! let file = "email;day;amount\r\nann@ada.example;31.01.2025;12\r\nbob@ada.example;01.02.2025;7\r\n";
 //! let table = guess(file.as_bytes(), u64::MAX, None)?.table("birch/claims", "privacy of people");
@@ -13,7 +13,7 @@
 //! convert(&table.expect("a column with people"), file.as_bytes(), &mut text)?;
 //! // Two people are too few for a proposed range, so only the person column is described.
 //! assert_eq!(text, b"email\nann@ada.example\nbob@ada.example\n");
-//! # Ok::<(), tables::FileError>(())
+//! # Ok::<(), tabular::FileError>(())
 //! ```
 
 mod conversion;

@@ -13,7 +13,6 @@ const MAX_REPORTED_MISFITS: usize = 10;
 pub struct Misfits {
     /// The first ten mismatches.
     pub first: Vec<Misfit>,
-    /// Total number of mismatches.
     pub total: u64,
     /// A warning for each column in which more values would be clamped, emptied or replaced by the `other` choice than
     /// outliers and rare values can explain. These values do not count towards `total`.
@@ -29,7 +28,6 @@ pub struct Misfit {
     pub line: u64,
     /// Name of the column in the file.
     pub column: String,
-    /// Why the value does not match.
     pub reason: Reason,
 }
 

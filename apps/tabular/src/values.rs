@@ -32,13 +32,11 @@ pub enum Reason {
     Control,
     /// The value is not one of the column's choices.
     NoChoice,
-    /// The value is not a date.
     NoDay,
     /// The date is ambiguous.
     DayTwoWays,
     /// The date is outside the column's range.
     DayOutside,
-    /// The value is not a number.
     NoNumber,
     /// The number is ambiguous.
     NumberTwoWays,
@@ -46,7 +44,6 @@ pub enum Reason {
     Decimals(NumberForm),
     /// The number is outside the column's range.
     NumberOutside,
-    /// The value is not an email address.
     NoEmail,
     /// The value is not a hex-encoded SHA-256 hash.
     NoHash,
@@ -54,7 +51,6 @@ pub enum Reason {
     Shortened,
     /// The value is not in the format that the description specifies.
     OtherForm,
-    /// The person identifier is too long.
     LongId,
     /// The person already has a row, but the description allows only one row per person.
     SecondRow,

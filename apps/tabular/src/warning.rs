@@ -5,7 +5,7 @@ use std::fmt;
 
 use crate::{MIN_PEOPLE, Reason};
 
-/// The notice shown where a data owner signs a table description.
+/// The notice, shown before a data owner signs a table description, that the description is public and permanent.
 pub const PUBLICATION_NOTICE: &str = "Anyone with a copy of the ledger can read the table description, including its \
      column names, listed values and ranges. Once you sign it, it can never be changed or removed.";
 
@@ -39,7 +39,7 @@ pub enum TableWarning {
     Ambiguous { column: String, why: Reason },
     /// A string is treated as a missing value, although it may be meant as a choice.
     MaybeMissing { column: String, word: &'static str },
-    /// Values that the description does not list are replaced by the choice `other`.
+    /// Values that the description does not list as choices are replaced by the column's catch-all `other` choice.
     Folded { column: String, values: u64, other: String },
     /// Out-of-range numbers are clamped to the nearest bound.
     Clamped { column: String, values: u64, range: String },
@@ -213,7 +213,6 @@ fn pluralise(number: u64, one: &str, several: &str) -> String {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LeftOut {
-    /// The column has no values.
     Empty,
     /// The column's header is empty or duplicates another header.
     NoName,

@@ -48,7 +48,6 @@ const PROBE_BYTES: usize = 8 << 10;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum AuditEvent {
-    /// The portal started.
     #[default]
     Started,
     SignedIn,
@@ -63,7 +62,7 @@ pub(crate) enum AuditEvent {
     Declined,
     /// A pending approval was closed without being approved or declined.
     Expired,
-    /// The member's key is about to be used.
+    /// The portal is about to use the member's key to sign on a user's behalf.
     Signing,
     /// The service accepted the signed request.
     Signed,
@@ -129,7 +128,7 @@ pub(crate) struct AuditEntry {
     /// the authentication age.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) proven: Option<String>,
-    /// Digest of the content that the page showed the user.
+    /// Digest of the content that the web UI page showed the user when the form was submitted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) seen: Option<String>,
     /// Transaction IDs that the service returned.
@@ -246,7 +245,8 @@ struct LogWriter {
     length: u64,
     number: u64,
     previous: String,
-    /// ID of the member that endorsed the log key of the last entry found at startup.
+    /// ID of the member that endorsed the signing key of the last entry already in the audit log when the portal
+    /// started.
     member: Option<String>,
 }
 
@@ -290,8 +290,8 @@ impl AuditLog {
         let signed = signed.map_err(|why| failed(&why.message()))?;
         let mut first = AuditEntry::for_new_key(statement, leading_certificate(&member.public), &signed);
         if let Some(earlier) = end.member.as_ref().filter(|earlier| **earlier != member.id) {
-            // A different member key is expected right after a key rotation. At any other time, it means that another
-            // party wrote the previous entries.
+            // Note in the log that a different member key endorsed the previous entries. That is expected right after
+            // the member rotates its key. At any other time, it means that another party wrote those entries.
             first = first.with_note(format!(
                 "the previous entries were signed with a different member key, {earlier}"
             ));
@@ -408,7 +408,7 @@ impl LogWriter {
             previous: INITIAL_PREVIOUS_DIGEST.into(),
             member: None,
         };
-        // The most recent entry that introduced a log key.
+        // The most recent entry that introduced a new signing key for the audit log.
         let mut introducing = None;
         let mut lines = LineReader::open(path).map_err(failed)?;
         while let Some(line) = lines.next().map_err(failed)? {
@@ -491,7 +491,7 @@ impl LogWriter {
             .write_all(format!("{line}\n").as_bytes())
             .and_then(|()| self.file.sync_data());
         if let Err(why) = written {
-            // If truncation fails, it is retried before the next entry is written.
+            // Remove the partially written line. If that fails too, it is retried before the next entry is written.
             let _ = self.file.set_len(self.length);
             return Err(why);
         }

@@ -36,7 +36,8 @@ pub(crate) enum SigningProgress {
     Done,
     /// The service rejected the request.
     Failed,
-    /// The provider, the record, the service or the approval view was out of reach: it can be tried again.
+    /// The identity provider, the audit log, the service or the page that the approver must review was unavailable, so
+    /// the request can be retried.
     Delayed,
 }
 
@@ -54,11 +55,13 @@ pub(crate) struct FormAuthorization {
     noted: AuditEntry,
     /// Whether the form only stops processing, such as withdrawing consent. Such forms never need a second approver.
     only_stops: bool,
-    /// Whether an approval view lists the action. A second approver cannot sign otherwise.
+    /// Whether the requested action is still among those that its page offers for signing, as rendered for the second
+    /// approver. If not, the second approver cannot sign.
     is_reviewable: bool,
     began: Instant,
     progress: Mutex<SigningProgress>,
-    /// The roles that the identity provider confirmed when the signature was authorised and logged. Empty until then.
+    /// The user's roles, as reported by the identity provider when this request was authorised to sign and written to
+    /// the audit log. Empty until then.
     signer: Mutex<Roles>,
 }
 
@@ -108,7 +111,8 @@ impl FormAuthorization {
         answer
     }
 
-    /// Like [`Self::with_pending_approval`], for a confirmation. It is admitted only if `view` lists the requested action.
+    /// Like [`Self::with_pending_approval`], for a user who approves the request. Signing is authorised only if `view`,
+    /// the page rendered for the approver, still offers the requested action.
     pub(crate) fn confirming(self, request: &ApprovalRequest, view: Option<&ApprovalView>) -> Self {
         Self {
             is_reviewable: view.is_some_and(|view| view.intent(&request.form, &request.fields).is_some()),
@@ -145,7 +149,8 @@ impl FormAuthorization {
     }
 
     async fn admit(&self) -> Result<(), Failure> {
-        // A proposal and the proposer's vote come from one form, so they are authorised only once.
+        // Skip the checks if this form has already been authorised. One form can send two signed requests: a proposal
+        // and the proposer's vote.
         if matches!(self.progress(), SigningProgress::Admitted | SigningProgress::Done) {
             return Ok(());
         }
@@ -156,7 +161,8 @@ impl FormAuthorization {
                 "There is nothing to sign on this page.",
             ));
         };
-        // Ignore checks from before this request began: the user may have left the organisation since.
+        // Require the identity provider to have confirmed the user's roles since this request began, because the user
+        // may have left the organisation after an earlier check.
         let standing = self.desk.roles_confirmed_since(&self.session, self.began).await;
         let roles = standing.map_err(|absent| match absent {
             RevalidationFailure::SignedOut => {
@@ -225,7 +231,8 @@ impl FormAuthorization {
         Ok(())
     }
 
-    /// Returns whether this form, which only stops processing, needs to send a service request with the given effect.
+    /// Returns whether a form that only stops processing, and so needs no second approver, may send a service request
+    /// with the given effect. Only the proposal form may, and only to propose and vote.
     fn is_needed_to_stop(&self, effect: FormPermission) -> bool {
         // Withdrawing a software version takes a proposal and the proposer's vote.
         self.noted.form.as_deref() == Some(PROPOSE_FORM_PATH)
@@ -239,8 +246,8 @@ impl RequestFilter for FormAuthorization {
             return Ok(());
         };
         let has_role = self.signer.lock().permissions().contains(&effect);
-        // A form that only stops processing was authorised without a second approver or a recent sign-in, so restrict
-        // the requests it can send.
+        // A form that only stops processing, such as withdrawing consent, was authorised without a second approver or a
+        // recent sign-in. It may therefore send only the service requests needed to stop.
         let is_admitted = has_role && (!self.only_stops || self.is_needed_to_stop(effect));
         let is_alone = self.noted.asked_by.is_none() && !self.only_stops;
         let (code, needs) = if !is_admitted {
@@ -275,7 +282,8 @@ fn only_stops(desk: &Desk, act: FormPermission, form: &str, fields: &[Field]) ->
     match (act, choice(act, form, fields)) {
         (FormPermission::Consent, choice) => choice == Some("off"),
         (FormPermission::Proposals, Some("withdraw")) => true,
-        // Other forms ignore the `actions` field, so it is no evidence of what they sign.
+        // Inspect `actions` only for the proposal form. Other forms ignore that field, so its content says nothing
+        // about what they sign.
         (FormPermission::Proposals, _) if form == PROPOSE_FORM_PATH => {
             field(fields, "actions").is_some_and(|actions| desk.pages().only_stops_processing(actions))
         }
@@ -299,7 +307,8 @@ impl SigningGuard for FormAuthorization {
             None if is_signature => AuditEvent::Signed,
             None if self.noted.act == Some(FormPermission::Prepare) => AuditEvent::Opened,
             None if !written.is_empty() => AuditEvent::Drafted,
-            // No draft was saved: the save failed, conflicted with another edit, or changed nothing.
+            // Write no audit log entry, because no draft was saved: the save failed, conflicted with another edit, or
+            // changed nothing.
             _ => return Box::pin(async {}),
         };
         if event == AuditEvent::Opened {
@@ -307,7 +316,8 @@ impl SigningGuard for FormAuthorization {
         }
         match failure {
             None => self.set_progress(SigningProgress::Done),
-            // The proposal still exists even if the proposer's vote then fails.
+            // Keep the state `Done` if an earlier request from this form succeeded, because a proposal still exists
+            // even if the proposer's vote then fails.
             Some(_) if self.progress() == SigningProgress::Done => {}
             Some(why) if why.status() >= 500 => self.set_progress(SigningProgress::Delayed),
             Some(_) => self.set_progress(SigningProgress::Failed),
@@ -317,8 +327,8 @@ impl SigningGuard for FormAuthorization {
             note: failure.map(Failure::message).or_else(|| self.noted.note.clone()),
             ..self.entry(event)
         };
-        // The audit log already records the start of the signature. While the log is unwritable, nothing else is
-        // signed.
+        // A failure to log the outcome can be ignored, because the audit log already has the `Signing` entry for this
+        // signature. While the log is unwritable, nothing else is signed.
         Box::pin(self.desk.audit(entry))
     }
 }

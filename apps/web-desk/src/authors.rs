@@ -66,13 +66,14 @@ impl AuthorCache {
         let mut lines = LineReader::open_at(path, end)?;
         while let Some(line) = lines.next()? {
             let Some(whole) = line.strip_suffix(b"\n") else {
-                // The last line is still being written.
+                // Stop at a line without a trailing newline, because it is still being written. A later call reads it.
                 break;
             };
             let length = line.len() as u64;
             match parse_entry(whole) {
                 Ok(entry) => self.add(entry),
-                // The first read may start in the middle of a line.
+                // Ignore a parse error in the first line, because the initial read of an existing audit log can start
+                // in the middle of a line.
                 Err(_) if is_first => {}
                 Err(why) => return Err(why.into()),
             }

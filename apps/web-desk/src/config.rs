@@ -46,7 +46,6 @@ pub const EXAMPLE: &str = r#"{
 }
 "#;
 
-/// The team portal's configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
@@ -63,7 +62,6 @@ pub struct Config {
     /// Actions that require dual approval.
     #[serde(default)]
     pub two_people: Vec<FormPermission>,
-    /// Session lifetimes.
     #[serde(default)]
     pub sessions: SessionSettings,
     /// Recipients and deadlines for reminders about the member's pending decisions.
@@ -78,7 +76,6 @@ fn default_directory() -> PathBuf {
     "desk".into()
 }
 
-/// The `listen` section of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ListenSettings {
@@ -102,11 +99,8 @@ pub struct ProviderSettings {
     /// URL of the discovery document, if it differs from the issuer's default. Entra ID applications with custom
     /// signing keys need `?appid=ID` here.
     pub discovery_url: Option<String>,
-    /// The portal's OAuth client ID.
     pub client_id: String,
-    /// File that contains the client secret.
     pub client_secret_file: Option<PathBuf>,
-    /// Environment variable that contains the client secret.
     pub client_secret_variable: Option<String>,
     /// Scopes to request. Many providers issue a refresh token for `offline_access`.
     #[serde(default = "default_scopes")]
@@ -170,7 +164,6 @@ pub struct RoleSettings {
     /// The claim that lists a user's groups, given by name (`groups`) or as a JSON pointer (`/realm_access/roles`).
     #[serde(default = "default_claim")]
     pub claim: String,
-    /// Groups with read access.
     #[serde(default)]
     pub read: Vec<String>,
     /// Groups that can write drafts and comments.
@@ -195,7 +188,6 @@ fn default_claim() -> String {
     "groups".into()
 }
 
-/// The `sessions` section of the configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct SessionSettings {
@@ -399,8 +391,8 @@ impl Config {
     }
 }
 
-/// Actions that support dual approval. The others either are not binding or have a form that contains a key, which must
-/// not be stored.
+/// The kinds of form that can be configured to require dual approval. The other kinds either do not bind the member, or
+/// contain a key, which must not be stored while the form waits for approval.
 const DUAL_APPROVAL_PERMISSIONS: [FormPermission; 5] = [
     FormPermission::Votes,
     FormPermission::Proposals,

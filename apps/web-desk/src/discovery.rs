@@ -55,7 +55,6 @@ pub(crate) struct ProviderDescription {
     pub(crate) keys: Vec<Jwk>,
 }
 
-/// A cache of the identity provider's metadata and signing keys.
 #[derive(Debug)]
 pub(crate) struct DiscoveryCache {
     issuer: String,

@@ -3,9 +3,11 @@
 use http::Method;
 use web_ui::FormPermission;
 
-/// Returns the action that a service request performs, if that action needs the `sign` role and may need dual approval.
+/// Returns the permission that a request to the service requires, if the request binds the member and therefore needs
+/// the `sign` role and possibly dual approval.
 ///
-/// Withdrawing consent or a proposal only stops processing, so the role required by the form is sufficient.
+/// Withdrawing consent or a proposal only stops processing, so the role required by the submitted form is sufficient
+/// for those requests.
 pub(crate) fn required_permission(method: &Method, path: &str) -> Option<FormPermission> {
     if matches!(*method, Method::GET | Method::HEAD) {
         return None;

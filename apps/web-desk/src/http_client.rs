@@ -18,7 +18,6 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum response size. The key sets of large providers are around 10 KiB.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
-/// The reason why a sign-in or check with the identity provider failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum ProviderError {
     /// The provider is currently unavailable.
@@ -47,7 +46,6 @@ pub(crate) fn verification_error(why: impl Into<String>) -> ProviderError {
 
 pub(crate) type ProviderResult<T> = std::result::Result<T, ProviderError>;
 
-/// An HTTP client for the identity provider.
 #[derive(Debug, Clone)]
 pub(crate) struct HttpClient(Client);
 
@@ -91,7 +89,7 @@ impl HttpClient {
         Ok((response.status().as_u16(), response.into_body()))
     }
 
-    /// Posts a form with an optional `Authorization` header. Returns the status.
+    /// Posts a form with an optional `Authorization` header, and returns the response's HTTP status code.
     pub(crate) async fn post(
         &self,
         url: &str,

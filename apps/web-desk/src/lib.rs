@@ -42,17 +42,8 @@ pub use site::{Desk, check};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DeskError {
-    /// A setting is invalid.
     #[error("{}: {field} {why}", file.display())]
-    Config {
-        /// Path of the configuration file.
-        file: PathBuf,
-        /// Name of the invalid setting.
-        field: String,
-        /// Why the setting is invalid.
-        why: String,
-    },
-    /// A file could not be read or written.
+    Config { file: PathBuf, field: String, why: String },
     #[error("{}: {source}", path.display())]
     File { path: PathBuf, source: io::Error },
     /// A file, variable or other resource that a setting refers to is unusable.
@@ -65,7 +56,6 @@ pub enum DeskError {
         path.display()
     )]
     Record {
-        /// Path of the audit log.
         path: PathBuf,
         /// The first line that fails verification.
         fault: AuditLogFault,
@@ -73,7 +63,6 @@ pub enum DeskError {
 }
 
 impl DeskError {
-    /// Creates an error for the configuration setting named `field`.
     pub(crate) fn setting(field: &str, why: impl fmt::Display) -> Self {
         Self::Setting(format!("{field}: {why}"))
     }

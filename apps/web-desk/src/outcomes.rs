@@ -15,7 +15,6 @@ use crate::{
 
 /// Maximum number of stored outcomes. The oldest is evicted to make room.
 const MAX_OUTCOMES: usize = 500;
-/// Maximum size of the outcomes file.
 const MAX_LIST_BYTES: u64 = 4 << 20;
 /// Seconds after which an unread outcome is discarded (30 days).
 const MAX_AGE: i64 = 30 * 24 * 3600;
@@ -26,7 +25,6 @@ const MAX_AGE: i64 = 30 * 24 * 3600;
 pub(crate) enum ApprovalResolution {
     /// A second user approved the request, and it was signed.
     Signed {
-        /// The approver's name.
         by: String,
     },
     Declined {
@@ -39,12 +37,9 @@ pub(crate) enum ApprovalResolution {
     },
 }
 
-/// The outcome of a dual approval request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ApprovalOutcome {
-    /// ID of the approval request.
     pub(crate) id: String,
-    /// The user who requested approval.
     pub(crate) asked_by: UserIdentity,
     #[serde(default, skip_serializing_if = "AccountIdentifiers::is_empty")]
     account: AccountIdentifiers,

@@ -15,7 +15,6 @@ use crate::{
     saved_forms::SavedForm,
 };
 
-/// Number of entries per audit log page.
 pub(crate) const ROWS_PER_PAGE: usize = 50;
 
 /// An error page that explains what failed and what to do next.
@@ -78,7 +77,6 @@ pub(crate) fn render_page(
     }
 }
 
-/// A page of audit log entries.
 #[derive(Template)]
 #[template(path = "record.html")]
 pub(crate) struct AuditLogPage<'a> {
@@ -142,7 +140,6 @@ fn subject(act: FormPermission, form: &str) -> &'static str {
     }
 }
 
-/// The page that shows the outcome of a dual approval request.
 #[derive(Template)]
 #[template(path = "outcome.html")]
 pub(crate) struct OutcomePage<'a> {
@@ -159,7 +156,6 @@ impl<'a> OutcomePage<'a> {
     }
 }
 
-/// The page that lists pending approvals.
 #[derive(Template)]
 #[template(path = "requests.html")]
 pub(crate) struct PendingApprovalsPage {
@@ -186,7 +182,7 @@ pub(crate) struct PendingApprovalPage<'a> {
     /// Whether `reading` contains the page that the requester saw, rather than an explanation of why it cannot be
     /// shown.
     pub(crate) is_readable: bool,
-    /// Whether the approval view of the page lists the requested action.
+    /// Whether the requester's page, as rendered now for the approver, still offers the requested action for signing.
     pub(crate) is_offered: bool,
     /// Whether the approver must open a file before approving.
     pub(crate) must_open: bool,
@@ -204,7 +200,7 @@ pub(crate) struct RestoredFormPage<'a> {
     form_token: &'a str,
     may_save: bool,
     texts: Vec<&'a Field>,
-    /// The form fields that need not be displayed.
+    /// The saved form's remaining fields, which are resubmitted without being displayed.
     others: Vec<&'a Field>,
 }
 
@@ -228,8 +224,8 @@ impl<'a> RestoredFormPage<'a> {
 pub(crate) struct ResumeSigningPage<'a> {
     /// What the form signs, or `None` if the original page no longer describes it.
     pub(crate) intent: Option<&'a SigningIntent>,
-    /// True if `reading` contains the original page or that page no longer exists. Otherwise `reading` explains why the
-    /// page cannot be shown.
+    /// Whether `reading` holds the page on which the user submitted the form. Also true if that page no longer exists.
+    /// If false, `reading` explains why the page cannot be shown.
     pub(crate) is_readable: bool,
     pub(crate) form: &'a str,
     /// URL of the page that contained the form.

@@ -28,12 +28,10 @@ pub(crate) const APPROVALS_PATH: &str = "/desk/requests";
 const MAX_PENDING: usize = 100;
 /// Maximum size of a form that can be held for approval.
 const MAX_FORM_BYTES: usize = 256 << 10;
-/// Maximum size of the pending approvals file.
 const MAX_LIST_BYTES: u64 = 32 << 20;
 /// Seconds after which a pending approval expires (two weeks).
 const MAX_AGE: i64 = 14 * 24 * 3600;
 
-/// A form field's name and value.
 pub(crate) type Field = (String, String);
 
 /// A form's fields, in submission order.
@@ -55,17 +53,16 @@ pub(crate) struct ApprovalRequest {
     wants: String,
     /// The form's fields, excluding the form token, which changes on restart.
     pub(crate) fields: Fields,
-    /// The requester.
     pub(crate) by: UserIdentity,
     /// Identifies the requester even if their subject identifier changes.
     #[serde(default, skip_serializing_if = "AccountIdentifiers::is_empty")]
     account: AccountIdentifiers,
-    /// The portal's client registration when the request was made. Subject identifiers may mean something else under
-    /// another registration.
+    /// The portal's OAuth client ID and issuer when the request was made. Under a different client ID or issuer, the
+    /// requester's subject identifier may mean something else.
     #[serde(default)]
     registration: String,
-    /// Whether the requester was a signatory, for portals that require one of the two users to be. Defaults to true in
-    /// requests saved by older versions.
+    /// Whether the requester had the `signatory` role, which a portal can require of at least one of the two users in a
+    /// dual approval. Defaults to true in requests saved by older versions.
     #[serde(default = "default_true", skip_serializing_if = "Clone::clone")]
     is_signatory: bool,
     /// When the request was made, in Unix seconds.
@@ -76,7 +73,6 @@ fn default_true() -> bool {
     true
 }
 
-/// The user who requests a second approval.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ApprovalRequester<'a> {
     pub(crate) by: &'a UserIdentity,
@@ -116,7 +112,7 @@ impl ApprovalRequest {
         field(&self.fields, name)
     }
 
-    /// Returns the decision submitted in the form, such as `default_true` or `reject`.
+    /// Returns the decision submitted in the form, such as `yes` or `reject`.
     pub(crate) fn choice(&self) -> Option<&str> {
         choice(self.act, &self.form, &self.fields)
     }
@@ -148,7 +144,6 @@ impl ApprovalRequest {
     }
 }
 
-/// Returns whether `text` has the format of a pending approval ID.
 pub(crate) fn is_request_id(text: &str) -> bool {
     text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
@@ -197,7 +192,7 @@ impl Drop for ApprovalClaim<'_> {
 #[derive(Debug)]
 pub(crate) struct ApprovalRequestStore {
     file: PathBuf,
-    /// The portal's current client registration with the identity provider.
+    /// The portal's current OAuth client ID and issuer, which determine what users' subject identifiers mean.
     registration: String,
     state: Mutex<ApprovalStoreState>,
 }
@@ -216,7 +211,8 @@ impl ApprovalRequestStore {
     /// with the identity provider.
     pub(crate) fn open(file: PathBuf, registration: String) -> Result<Self> {
         let mut waiting: Vec<ApprovalRequest> = read_list(&file, MAX_LIST_BYTES)?;
-        // Older versions did not store the registration. Save it now, so that a later change can be detected.
+        // Older versions did not store the OAuth client ID and issuer with each pending approval. Save the current
+        // values now, so that a later change can be detected.
         let unnoted = waiting.iter_mut().filter(|approval| approval.registration.is_empty());
         let count = unnoted
             .map(|approval| approval.registration.clone_from(&registration))
@@ -310,8 +306,8 @@ impl ApprovalRequestStore {
         self.state().waiting.iter().map(of).collect()
     }
 
-    /// Returns up to `most` of the oldest pending approvals to check for changes, or none if the last check was less
-    /// than `pause` ago.
+    /// Returns up to `most` of the oldest pending approvals, so that the caller can check whether the content to be
+    /// signed has changed. Returns none if the last such check was less than `pause` ago.
     pub(crate) fn due_for_check(&self, pause: Duration, most: usize) -> Vec<ApprovalRequest> {
         let mut state = self.state();
         if state.waiting.is_empty() || state.checked.is_some_and(|at| at.elapsed() < pause) {
@@ -338,7 +334,7 @@ impl ApprovalRequestStore {
     }
 
     /// Claims a pending approval, unless another user is already handling it. The approval remains on disk until
-    /// [`Self::end`].
+    /// [`Self::remove_where`] removes it.
     pub(crate) fn claim(&self, id: &str) -> Option<ApprovalClaim<'_>> {
         let mut state = self.state();
         let one = state.waiting.iter().find(|approval| approval.id == id).cloned()?;
@@ -353,7 +349,7 @@ impl ApprovalRequestStore {
         self.remove_locked(self.state(), is_over)
     }
 
-    /// Like [`Self::end`], but skips approvals that a user is currently handling.
+    /// Like [`Self::remove_where`], but skips approvals that a user is currently handling.
     pub(crate) fn remove_unclaimed_where(&self, is_over: impl Fn(&ApprovalRequest) -> bool) -> Vec<ApprovalRequest> {
         let state = self.state();
         let busy = state.busy.clone();
@@ -374,7 +370,8 @@ impl ApprovalRequestStore {
             state.busy.remove(&one.id);
         }
         if let Err(why) = self.replace_all(&mut state, left.clone()) {
-            // If a closed request reappears, approving it fails, because the content to be signed has changed.
+            // If saving fails, a closed request can reappear after a restart. That is safe: approving it fails, because
+            // the content to be signed has changed.
             tracing::warn!(%why, "failed to save pending requests; a closed request may reappear after a restart");
             state.waiting = left;
         }
@@ -387,7 +384,6 @@ impl ApprovalRequestStore {
         self.remove_where(|approval| approval.registration != self.registration)
     }
 
-    /// Removes and returns the expired pending approvals.
     pub(crate) fn remove_expired(&self) -> Vec<ApprovalRequest> {
         let now = client::now();
         self.remove_unclaimed_where(|approval| approval.is_expired(now))
@@ -488,7 +484,7 @@ mod tests {
                 .is_empty()
         );
 
-        // Maximum-size forms can also be reloaded.
+        // Pending approvals whose forms have the maximum size can still be loaded from disk.
         for _ in 0..5 {
             let fields = vec![("actions".into(), "x".repeat(MAX_FORM_BYTES - 7))];
             requests

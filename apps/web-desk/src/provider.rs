@@ -64,7 +64,6 @@ const MAX_EXPLANATION_CHARS: usize = 300;
 /// The event type that identifies a logout token (OpenID Connect Back-Channel Logout 1.0, section 2.4).
 const LOGOUT_EVENT: &str = "http://schemas.openid.net/event/backchannel-logout";
 
-/// The ID token in a token response.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct IdToken {
     #[serde(default)]
@@ -106,7 +105,8 @@ pub(crate) struct Grant {
     /// Scopes to request on the next refresh. Entra ID returns an ID token only if they include `openid` (Microsoft
     /// identity platform, authorization code flow, "Refresh the access token").
     scopes: Vec<Scope>,
-    /// Whether an ID token contained the user's groups.
+    /// Whether the identity provider has reported the user's groups in an ID token, rather than only through its
+    /// UserInfo endpoint.
     has_groups: bool,
 }
 
@@ -150,7 +150,6 @@ pub(crate) struct Callback {
     error_description: Option<String>,
 }
 
-/// A user who has completed sign-in.
 #[derive(Debug)]
 pub(crate) struct AuthenticatedUser {
     pub(crate) subject: String,
@@ -208,7 +207,8 @@ pub(crate) struct IdentityProvider {
     callback: String,
     /// Maximum authentication age in seconds, if limited.
     proof_seconds: Option<i64>,
-    /// Whether to send the client secret by the other method (header or form) than the discovery document suggests.
+    /// Whether the token endpoint rejected the client secret when it was sent as the discovery document suggests, so
+    /// that the portal now uses the other method (`Authorization` header or form field).
     is_secret_elsewhere: AtomicBool,
     http: HttpClient,
     discovery: DiscoveryCache,
@@ -282,7 +282,8 @@ impl IdentityProvider {
         self.is_secret_elsewhere.fetch_xor(true, Ordering::Relaxed);
         let second = send(self.client(metadata)?).await;
         if is_refused(&second) {
-            // Both methods failed, so the secret itself is wrong.
+            // The provider rejected the client secret in both the header and the form, so the secret itself is wrong.
+            // Switch back to the previous method.
             self.is_secret_elsewhere.fetch_xor(true, Ordering::Relaxed);
         }
         Ok(second)
@@ -392,7 +393,8 @@ impl IdentityProvider {
         let claims = if grant.refresh.is_some() {
             self.with_groups(claims, &grant, &subject, metadata).await?
         } else {
-            // Later checks will use the UserInfo endpoint, so verify now that it works.
+            // Without a refresh token, the portal can recheck the user's groups only through the UserInfo endpoint, so
+            // verify at sign-in that the endpoint reports them.
             let told = self.with_groups(Claims::new(), &grant, &subject, metadata).await?;
             let is_mute = claim(&claims, &self.groups).is_some() || metadata.userinfo_endpoint.is_none();
             if is_mute && claim(&told, &self.groups).is_none() {
@@ -452,7 +454,8 @@ impl IdentityProvider {
             .as_ref()
             .is_err_and(|why| is_error(why, &BasicErrorResponseType::InvalidScope))
         {
-            // The refresh token is still valid. Omitting the scopes requests those granted at sign-in.
+            // The provider rejected the scopes, but the refresh token is still valid. Retry without scopes, which
+            // requests those granted at sign-in.
             grant.scopes.clear();
             answer = self.refresh_tokens(&refresh, &[], &known.metadata).await?;
         }

@@ -61,7 +61,6 @@ impl<'a> UserContext<'a> {
         }
     }
 
-    /// Routes the user's request to its handler.
     pub(crate) async fn respond(self, request: Request<Body>) -> Response {
         if !self.roles.read {
             let why = "You are signed in, but none of your groups has a role in this team portal. Ask your \
@@ -204,7 +203,8 @@ impl<'a> UserContext<'a> {
             .map(|kind| kind.as_bytes().to_vec());
         let has_fields = kind.is_some_and(|kind| kind.starts_with(URLENCODED.as_bytes()));
         if !has_fields && supports_dual_approval(act) {
-            // In any other encoding, the form's fields would be hidden from the audit log and the second approver.
+            // Reject a form that supports dual approval unless it is URL-encoded. In any other encoding, its fields
+            // would be hidden from the audit log and the second approver.
             let why = "The form was not submitted in the expected format.";
             return self.refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, "Nothing was signed.", why);
         }
@@ -241,8 +241,8 @@ impl<'a> UserContext<'a> {
         }
     }
 
-    /// Prepares a form's fields for later resubmission. Removes the form token, and expands long `actions` values,
-    /// which are otherwise held in memory under their digest.
+    /// Prepares a form's fields to be stored and resubmitted later. Removes the form token. If an `actions` field holds
+    /// only the digest of a long value that the web UI keeps in memory, replaces the digest with the full value.
     fn fields_for_resubmission(&self, mut fields: Fields) -> Fields {
         fields.retain(|(name, _)| name != "form_token");
         for (_, value) in fields.iter_mut().filter(|(name, _)| name == "actions") {
@@ -266,11 +266,13 @@ impl<'a> UserContext<'a> {
         }
     }
 
-    /// Returns the page on which a form stands, as it is now, and its status. Other pages than 200 say why it cannot be shown.
+    /// Renders the current version of the page that contains a form, and returns the HTTP status with the page's
+    /// approval view. If the status is not 200, the page explains why it cannot be shown.
     ///
-    /// A page that supplies no view yields an empty one, which allows no confirmation.
+    /// A page that supplies no approval view yields an empty view, from which nothing can be approved.
     async fn render_form_page(&self, form: &str, fields: &[Field]) -> (StatusCode, ApprovalView) {
-        // These two forms carry what they sign in their fields, so render their pages from those fields.
+        // The proposal form and the `/describe` form carry the content to be signed in their own fields, so render
+        // their pages by posting those fields. Other pages are fetched by path.
         let request = if form == PROPOSE_FORM_PATH {
             form_request("/ui/propose/shown", &self.with_token(fields))
         } else if let Some(page) = form.strip_suffix("/describe") {
@@ -280,8 +282,8 @@ impl<'a> UserContext<'a> {
             *request.uri_mut() = form_page_path(form).parse().unwrap_or(Uri::from_static("/ui"));
             request
         };
-        // Render with all roles, so that every form's digest is present. The forms themselves are removed before
-        // display.
+        // Render the page as a user with all roles, so that it includes every signing form and the digest of what that
+        // form signs. The forms themselves are removed before display.
         let reading = self.read_only_guard();
         let person = PortalUser {
             is_approval: true,
@@ -309,8 +311,8 @@ impl<'a> UserContext<'a> {
             return self.resume_signing(&written).await;
         }
         let act = self.desk.pages().forms.permission_for(&written.form);
-        // Only drafts can be resubmitted from this page. Anything binding must be signed alongside the content that it
-        // covers.
+        // Only a draft can be resubmitted from the page that restores unsaved text. A form that binds the member must
+        // be submitted from a page that shows what is being signed.
         let may_save = act == Some(FormPermission::Draft) && self.roles.permissions().contains(&FormPermission::Draft);
         let page = RestoredFormPage::new(&written, may_save, self.desk.pages().form_token());
         render_page(Some(&self.layout_user()), StatusCode::OK, "Your unsaved text", &page)
@@ -403,7 +405,6 @@ async fn dispatch_to_web_ui(
     }
 }
 
-/// Builds a URL-encoded POST request from form fields.
 fn form_request(path: &str, fields: &[Field]) -> Request<Body> {
     let mut request = Request::new(Body::from(serde_urlencoded::to_string(fields).unwrap_or_default()));
     *request.method_mut() = Method::POST;

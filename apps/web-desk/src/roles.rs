@@ -5,7 +5,6 @@ use web_ui::FormPermission;
 
 use crate::config::RoleSettings;
 
-/// OpenID Connect claims about a user.
 pub(crate) type Claims = Map<String, Value>;
 
 /// A user's roles. Every role includes read access.

@@ -122,7 +122,6 @@ pub async fn listen(config: &Config) -> Result<TcpListener> {
 // Request routing.
 
 impl Desk {
-    /// Routes a request to its handler.
     pub(crate) async fn respond(&self, request: Request<Body>) -> Response {
         let path = request.uri().path();
         if path == READY_PATH {
@@ -178,7 +177,8 @@ impl Desk {
         let standing = self.current_roles(&session).await;
         let roles = match standing {
             Ok(roles) => roles,
-            // The identity provider usually signs the user back in without prompting.
+            // The session has ended, so treat the request as unauthenticated. The identity provider usually signs the
+            // user back in without prompting.
             Err(RevalidationFailure::SignedOut) => return self.serve_unauthenticated(request).await,
             Err(RevalidationFailure::Removed) if is_fragment_request(&request) => {
                 return stop_polling(SIGNED_OUT_NOTICE);
@@ -215,7 +215,6 @@ impl Desk {
         UserContext::new(self, session, roles, notice).respond(request).await
     }
 
-    /// Responds to a request that has no session.
     async fn serve_unauthenticated(&self, request: Request<Body>) -> Response {
         if is_fragment_request(&request) {
             return stop_polling(SIGNED_OUT_NOTICE);
@@ -236,7 +235,8 @@ impl Desk {
         let fields = web_ui::text_fields(request, MAX_RESTORED_FORM_BYTES).await;
         let typed = web_ui::long_texts_of(&fields);
         let kept = match (typed.is_empty(), self.pages().forms.permission_for(&form)) {
-            // Other forms may contain keys or passphrases, so they are never stored.
+            // Save only the kinds of form listed here for restoring after sign-in. Other forms may contain keys or
+            // passphrases, so they are never stored.
             (
                 false,
                 Some(
@@ -263,7 +263,6 @@ impl Desk {
     }
 }
 
-/// Returns a sign-in URL that redirects to the page `to` afterwards.
 pub(crate) fn sign_in_url(to: &str) -> String {
     let query = serde_urlencoded::to_string([("to", to)]).unwrap_or_default();
     format!("{SIGN_IN_PATH}?{query}")

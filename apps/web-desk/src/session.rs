@@ -41,8 +41,9 @@ const MAX_SESSIONS: usize = 2000;
 const EXPIRY_POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// Sliding window over which a user's form submissions are counted.
 const FORM_RATE_WINDOW: Duration = Duration::from_secs(300);
-/// Number of form submissions per window that each trigger a check with the identity provider. These are in addition to
-/// the check made every minute while the user browses.
+/// Maximum number of form submissions within `FORM_RATE_WINDOW` for which the user is revalidated with the identity
+/// provider each time. Beyond this, a recent check is reused. These checks are in addition to the check made every
+/// minute while the user browses.
 const MAX_CHECKED_FORMS: usize = 7;
 /// Maximum number of opened results that a session remembers.
 const MAX_OPENED: usize = 1000;
@@ -113,7 +114,8 @@ pub(crate) struct Session {
     /// Locked while a request contacts the identity provider, because the provider rotates refresh tokens and treats
     /// reuse as theft.
     pub(crate) grant: tokio::sync::Mutex<Grant>,
-    /// Number of rejected requests counted for the audit log.
+    /// Number of this session's requests that the portal has rejected, used to limit how many rejections are written to
+    /// the audit log.
     refusals: Mutex<usize>,
     /// Times of the user's recent signatures and saves.
     forms: Mutex<VecDeque<Instant>>,
@@ -160,7 +162,8 @@ impl Session {
     pub(crate) fn note_opened(&self, form: &str) {
         let mut opened = self.opened.lock();
         if opened.len() >= MAX_OPENED {
-            // Clearing the set is harmless: at worst the user has to open a result again.
+            // Forget all opened results when the limit is reached. This is harmless: at worst, the user has to open a
+            // result again before approving it.
             opened.clear();
         }
         opened.insert(form.to_owned());
@@ -425,7 +428,8 @@ impl SessionStore {
         notices.push(signed_out.id.clone());
         let is_meant = |session: &Session| match (&signed_out.sid, &session.sid) {
             (Some(ended), Some(own)) => ended == own,
-            // Without a session ID on both sides, end all of the user's sessions.
+            // If the logout token or the portal session has no provider session ID (`sid`), match by subject instead,
+            // which ends all of that user's sessions.
             _ => signed_out.subject.as_ref() == Some(&session.who.id),
         };
         let mut open = self.open.lock();
@@ -440,7 +444,6 @@ impl SessionStore {
     }
 }
 
-/// Returns a `Set-Cookie` value that clears the session cookie.
 pub(crate) fn clear_session_cookie() -> HeaderValue {
     set_cookie(SESSION_COOKIE, "", Some(Duration::ZERO))
 }

@@ -38,7 +38,8 @@ pub(crate) const BACK_CHANNEL_LOGOUT_PATH: &str = "/desk/back-channel-logout";
 /// Base back-off after the identity provider fails to respond. Twice the duration of the failed request is added. No
 /// request waits for the provider during the back-off.
 const PROVIDER_BACKOFF: Duration = Duration::from_secs(3);
-/// How long a provider check is reused for a user who signs or saves frequently.
+/// How long the identity provider's last confirmation of a user's roles is reused if the user signs or saves
+/// frequently, so that the provider does not throttle the portal.
 const MAX_CONFIRMATION_AGE: Duration = Duration::from_secs(60);
 /// Maximum length of a group list in the server log.
 const MAX_LOGGED_CHARS: usize = 1000;
@@ -46,7 +47,6 @@ const MAX_LOGGED_CHARS: usize = 1000;
 /// The reason why a user could not be revalidated, and so cannot sign.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RevalidationFailure {
-    /// The session has ended.
     SignedOut,
     /// The provider rejected the user, who has either left the organisation or must sign in again.
     Removed,
@@ -380,7 +380,8 @@ impl Desk {
                     .await;
                 Err(RevalidationFailure::SignedOut)
             }
-            // A response that fails verification does not confirm the user.
+            // Treat a misconfiguration, or a response that fails verification, like an unavailable identity provider:
+            // the user's roles are not confirmed, so signing is disabled.
             Err(ProviderError::Unanswered(why) | ProviderError::Settings(why) | ProviderError::False(why)) => {
                 tracing::warn!(%why, "failed to verify the user with the identity provider; signing is disabled");
                 session.set_status(UserStatus {

@@ -22,7 +22,6 @@ use crate::{
     config::{ListenSettings, read_setting_file},
 };
 
-/// Interval for checking whether the certificate files have changed.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(30);
 /// Seconds before certificate expiry at which warnings begin. They are logged at startup and then daily.
 const EXPIRY_WARNING_SECONDS: i64 = 14 * 24 * 3600;

@@ -22,7 +22,6 @@ pub(crate) const MAX_CLOCK_SKEW: i64 = 60;
 const MAX_TOKEN_AGE: i64 = 600;
 const MAX_TOKEN_BYTES: usize = 64 << 10;
 
-/// The reason why a token was rejected.
 pub(crate) enum TokenError {
     /// The token was not signed by any known key. The provider may have rotated its keys.
     Key(String),
@@ -152,7 +151,6 @@ pub(crate) fn subject(claims: &Claims) -> ProviderResult<String> {
         .ok_or_else(|| verification_error("the identity provider did not identify the user (sub)"))
 }
 
-/// Returns a claim's value if it is a string.
 pub(crate) fn string_claim<'a>(claims: &'a Claims, name: &str) -> Option<&'a str> {
     claims.get(name).and_then(Value::as_str)
 }

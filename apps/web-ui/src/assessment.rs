@@ -13,11 +13,11 @@ use text_diff::sentence;
 /// An assessment's verdict as a sentence whose second half is highlighted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct VerdictSummary {
-    /// First half of the sentence. Empty if the second half is a complete statement.
+    /// First, unhighlighted half of the verdict sentence. Empty if the highlighted half, `end`, is a complete sentence.
     pub(crate) begin: &'static str,
-    /// CSS class of the second half: `good`, `unsure` or `no`.
+    /// CSS class of the highlighted second half of the verdict sentence: `good`, `unsure` or `no`.
     pub(crate) class: &'static str,
-    /// The highlighted second half of the sentence.
+    /// The highlighted second half of the verdict sentence.
     pub(crate) end: &'static str,
     /// An explanation of what the verdict means for the reader.
     pub(crate) lead: &'static str,
@@ -38,7 +38,7 @@ pub(crate) struct PropertyCheck {
 pub(crate) struct UnilateralPowers {
     /// The parties' names.
     pub(crate) who: Vec<String>,
-    /// The actions that these parties can take, one sentence each.
+    /// The actions that the parties in `who` can take without anyone else's agreement, one sentence each.
     pub(crate) what: Vec<String>,
 }
 
@@ -220,7 +220,8 @@ fn checks_for_property(property: Property, findings: &[&Finding], assessment: &A
     };
     let is_promised = findings.iter().any(|finding| finding.what.starts_with("invitation: "));
     let subject = findings.first().map_or("", |finding| finding.subject());
-    // A self-reported value is compared with the invitation, although that does not prove it.
+    // If the service merely reports a value about itself and that value was compared with the invitation, show the
+    // check as passed, although the comparison does not prove the value.
     let level = if is_promised && level == Level::Note {
         Level::Good
     } else {
@@ -339,7 +340,6 @@ fn describe_sign_in(level: Level, tokens: &str) -> String {
     format!("Users can sign in with {tokens}, even if the tokens were issued for other services.")
 }
 
-/// Returns the number of voting members.
 pub(crate) fn count_voting_members(members: &[Member]) -> usize {
     members.iter().filter(|member| member.decides()).count()
 }

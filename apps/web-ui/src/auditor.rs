@@ -5,7 +5,6 @@ use std::{fmt::Debug, path::Path};
 
 use crypto::Certificate;
 
-/// Audits a copy of the ledger on behalf of the web UI.
 pub trait Auditor: Debug + Send + Sync {
     /// Audits a contract's history. This call blocks, and periodically calls `progress` with the number of ledger bytes
     /// checked so far.
@@ -32,7 +31,6 @@ pub enum AuditVerdict {
     Contradicts,
 }
 
-/// The findings of a ledger audit.
 #[derive(Debug, Clone)]
 pub struct AuditReport {
     pub verdict: AuditVerdict,
@@ -44,8 +42,8 @@ pub struct AuditReport {
     pub proposals: u64,
     /// Number of signed votes on the replayed proposals.
     pub ballots: u64,
-    /// Number of decisions that were partly taken on trust from the ledger, because a script hit a resource limit
-    /// during replay.
+    /// Number of proposal decisions that the audit could not fully replay because a script hit a resource limit. For
+    /// these, the audit partly trusts what the ledger recorded.
     pub limited: u64,
     /// The report as an HTML page.
     pub html: String,

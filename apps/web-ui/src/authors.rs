@@ -4,7 +4,6 @@ use client::EarlierDraft;
 
 use crate::{colleagues::AuthorNames, context::PageContext};
 
-/// The resolved authors of a set of transactions.
 pub(crate) struct TransactionAuthors<'a> {
     visit: &'a PageContext,
     people: AuthorNames,
@@ -31,8 +30,8 @@ impl<'a> TransactionAuthors<'a> {
         Some(found.get(by, &draft.version).to_owned())
     }
 
-    /// Returns the name of the user who made a transaction for the viewer's own organisation, falling back to the
-    /// member's name.
+    /// Returns the display name of a transaction's author. This is the individual user's name if it is known and `by`
+    /// is the viewer's own organisation, and otherwise the name of the member `by`.
     pub(crate) fn get<'b>(&'b self, by: &'b str, transaction: &str) -> &'b str {
         match self.people.get(transaction) {
             Some(name) if self.visit.session.member_id() == Some(by) && !name.trim().is_empty() => name,

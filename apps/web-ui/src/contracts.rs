@@ -51,9 +51,6 @@ pub(crate) fn routes() -> Routes {
         .with_extension(ContractTextCache::default())
 }
 
-// The contract list.
-
-/// Query parameters for the contract list.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct ContractQuery {
@@ -126,7 +123,7 @@ struct ContractsPage<'a> {
     /// Number of contracts that match the query.
     found: usize,
     total: usize,
-    /// Number of drafts. `in_vote` is the number of contracts awaiting votes.
+    /// Number of contracts that are still drafts.
     drafts: usize,
     in_vote: usize,
     pages: usize,
@@ -152,8 +149,8 @@ struct ContractDetails {
     ends: Option<i64>,
     /// Why an accepted contract is not in force.
     over: Option<String>,
-    /// Whether the viewer has not seen the draft's current version. `is_changed` is set if the viewer saw a previous
-    /// version.
+    /// Whether the viewer has yet to see the draft's current version. If the viewer saw a previous version,
+    /// `is_changed` is also set.
     is_unread: bool,
     is_changed: bool,
 }
@@ -231,7 +228,8 @@ async fn row(visit: &PageContext, id: String, state: ContractState) -> ContractR
 }
 
 impl ContractRow {
-    /// Loads the title of an accepted contract, whose other details are fetched without its text.
+    /// Fetches and sets the row's title if the contract is accepted. The row details of an accepted contract are loaded
+    /// without the contract text, which contains the title.
     async fn with_title(mut self, service: &Service) -> Self {
         if self.state == ContractState::Accepted {
             let now = TextKind::Contract.read(service, &self.id).await;

@@ -51,12 +51,12 @@ pub(crate) fn document(data: &Value) -> Safe<String> {
     })
 }
 
-/// Selects the element that is styled as a sheet of paper.
+/// Selects which HTML element around a rendered document is styled as a sheet of paper.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum SheetFrame {
-    /// The document's own element.
+    /// The document's own HTML element is styled as the sheet of paper.
     Own,
-    /// An enclosing element, which also contains the signatures.
+    /// An enclosing HTML element, which also contains the signatures, is styled as the sheet of paper.
     Shared,
 }
 

@@ -238,7 +238,7 @@ impl NextSteps<'_> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProposalObstacle {
     pub(crate) why: String,
-    /// Whether the cause is in the contract's terms, rather than in who the viewer is.
+    /// Whether the draft's terms are what prevents proposing it, rather than who the viewer is.
     is_in_terms: bool,
 }
 
@@ -288,7 +288,7 @@ pub(crate) async fn proposal_log(now: &CurrentText, service: &Service) -> Vec<Lo
     if now.state != ContractState::Accepted || now.proposal.is_empty() {
         return Vec::new();
     }
-    // If the log is unavailable, the page shows the signatures without timestamps.
+    // If the proposal's log is unavailable, the page shows the signatures without timestamps.
     service.proposal_log(&now.proposal).await.unwrap_or_default()
 }
 

@@ -329,8 +329,8 @@ mod tests {
     #[test]
     fn terms_error_prefixes_match_constitution() {
         for (beginning, _) in TERMS_MESSAGES {
-            // The constitution builds some messages by prefixing the field name, and only the service reports missing
-            // parties.
+            // Look for the field name and the rest of the message separately, because the constitution builds some
+            // messages by joining the two. The "is missing" message comes from the service, not the constitution.
             let (field, text) = beginning.split_at(beginning.find([' ', ':']).unwrap_or(beginning.len()));
             let has = |part: &str| sandbox::DEFAULT_CONSTITUTION.contains(part);
             assert!(has(field) && (has(text) || text == " is missing"), "{beginning}");

@@ -64,7 +64,6 @@ pub(crate) struct MultipartForm {
     files: Vec<UploadedFile>,
 }
 
-/// A file uploaded with a form.
 #[derive(Clone)]
 pub(crate) struct UploadedFile {
     field: String,
@@ -75,7 +74,6 @@ pub(crate) struct UploadedFile {
 
 #[cfg(test)]
 impl UploadedFile {
-    /// Creates a file for tests.
     pub(crate) fn new(field: &str, name: &str, content: &'static [u8]) -> Self {
         Self {
             field: field.into(),
@@ -86,7 +84,7 @@ impl UploadedFile {
 }
 
 impl fmt::Debug for UploadedFile {
-    /// Omits the content, which may be a private key.
+    /// Formats the file for debugging without its content, which may be a private key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("File").field("name", &self.name).finish_non_exhaustive()
     }

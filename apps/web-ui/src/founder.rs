@@ -4,7 +4,6 @@ use std::{fmt::Debug, path::PathBuf};
 
 use agent::MemberKey;
 
-/// Starts a new service on behalf of its founding member.
 pub trait Founder: Debug + Send + Sync {
     /// Starts a service on this machine with the key's owner as its first member, and blocks until the service
     /// responds. `address` is the `HOST:PORT` at which other members can reach this machine.
@@ -14,10 +13,8 @@ pub trait Founder: Debug + Send + Sync {
     fn found(&self, key: &MemberKey, address: &str) -> Result<FoundedService, String>;
 }
 
-/// A newly started service.
 #[derive(Debug, Clone)]
 pub struct FoundedService {
-    /// The service's URL.
     pub url: String,
     /// The service certificate, in PEM format.
     pub service_certificate: String,

@@ -58,12 +58,10 @@ async fn inbox(visit: PageContext) -> Result {
     }))
 }
 
-// The live-updating lists below the first proposal.
+// The inbox's lists, which appear below the proposal that is shown in full and poll for updates.
 
-/// Maximum number of rows in a list.
 const MAX_ROWS: usize = 3;
 
-/// Maximum number of pending inbox items shown.
 const MAX_WAITING: usize = 20;
 
 /// Maximum number of the member's own open proposals shown with their missing votes.
@@ -91,7 +89,8 @@ struct InboxLists {
     waiting: Vec<InboxRow>,
     /// Number of pending items omitted from the list.
     more: usize,
-    /// Dual approvals that are waiting for a colleague, or that a colleague has just approved.
+    /// Requests that need a second person's approval in the team portal, and are either waiting for a colleague or were
+    /// just approved by one.
     asked: Vec<InboxRow>,
     news: Safe<String>,
     mine: Vec<InboxRow>,
@@ -116,8 +115,8 @@ enum Headline {
     /// The service is not yet open, and the member has proposed opening it.
     Opening,
     Closed,
-    /// The names (as HTML) of members that may not have received their invitations yet, and the member ID if there is
-    /// only one.
+    /// Some invited members have not joined and may not have received their invitation files. Holds their names as
+    /// HTML, and the member ID if there is only one such member.
     Invited(String, Option<String>),
     /// The viewer is the only member.
     Alone,
@@ -251,7 +250,8 @@ fn title(count: usize) -> String {
     }
 }
 
-/// Returns rows for the dual approvals at the given stage.
+/// Returns inbox rows for the user's requests that need a second person's approval in the team portal and are at the
+/// given stage.
 fn dual_approval_rows(stage: ApprovalStage) -> Vec<InboxRow> {
     let rows = user::approvals_at_stage(stage).into_iter().map(|errand| InboxRow {
         text: escape(&errand.words),
@@ -437,7 +437,8 @@ struct FeaturedProposal {
     /// Whether the change is short enough to show in full in the inbox.
     is_short: bool,
     answer: Option<VoteForm>,
-    /// The accepted contract that the member can stop, and the URL of its consent form.
+    /// The ID of the accepted contract that the proposal concerns and the URL of its consent form, if the member can
+    /// stop that contract by withdrawing consent.
     stop: Option<(String, String)>,
 }
 
@@ -445,7 +446,8 @@ impl FeaturedProposal {
     /// Loads the first proposal in the inbox, unless it has been decided in the meantime.
     async fn load(visit: &PageContext) -> Result<Option<Self>> {
         if user::approvals_needing_attention() > 0 {
-            // A dual approval that is waiting for this user takes priority.
+            // Do not feature a proposal while a dual approval (a request that needs a second person's approval) awaits
+            // this user's attention.
             return Ok(None);
         }
         let Some(item) = visit.inbox.items.iter().find(|item| item.kind == InboxKind::Proposal) else {

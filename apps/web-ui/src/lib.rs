@@ -6,7 +6,7 @@
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let agent = Agent::open(Settings::new("agent".into())).await?;
 //! let listener = tokio::net::TcpListener::bind("127.0.0.1:8290").await?;
-//! let pages = web::pages(agent.clone())?;
+//! let pages = web_ui::pages(agent.clone())?;
 //! agent::serve_with_pages(listener, agent, pages, std::future::pending()).await?;
 //! # Ok(())
 //! # }
@@ -108,7 +108,7 @@ pub fn pages_with(agent: Agent, tools: Tools) -> client::Result<Router> {
     Ok(router(Site::new(agent, tools, false)?).0)
 }
 
-/// A member's web UI as used by the team portal. Each request carries its user as an `Arc<Person>` extension.
+/// A member's web UI as used by the team portal. Each request carries its user as an `Arc<PortalUser>` extension.
 #[derive(Debug, Clone)]
 pub struct PortalUi {
     /// The web UI's router.
@@ -136,7 +136,8 @@ impl PortalUi {
         self.site.member()
     }
 
-    /// Looks up a long proposal's actions, which are held in memory while its form carries only their digest.
+    /// Returns the actions of an unsigned proposal, given their digest. If the actions are too long for the proposal
+    /// form, they are held in memory and the form carries only the digest.
     #[must_use]
     pub fn long_actions(&self, digest: &str) -> Option<String> {
         self.site.cached_actions(digest)

@@ -227,7 +227,6 @@ fn share(member: &Member) -> &'static str {
     }
 }
 
-/// Query parameters for downloading an invitation.
 #[derive(Debug, Default, Deserialize)]
 struct InvitationQuery {
     /// The service URL that the invited party should use. Defaults to the URL that this web UI uses.

@@ -24,7 +24,7 @@ struct OpenedAnswer {
 }
 
 impl fmt::Debug for OpenedAnswer {
-    /// Omits the decrypted answer.
+    /// Formats the cache entry for debugging without revealing the decrypted answer.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("OpenedAnswer")
     }

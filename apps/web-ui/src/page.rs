@@ -15,7 +15,6 @@ pub(crate) use assets::{DROP_SCRIPT, ICON, SCRIPT, STYLE, routes};
 const CSP: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self'; \
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-/// Renders a template as an HTML response.
 pub(crate) fn page(template: &impl Template) -> Response {
     render(template).map_or_else(
         |err| render_failure(&err),
@@ -56,12 +55,10 @@ pub(crate) fn download(kind: &str, disposition: String, content: impl IntoRespon
     (headers, content).into_response()
 }
 
-/// Renders a page fragment to a string.
 pub(crate) fn render(template: &impl Template) -> askama::Result<String> {
     template.render()
 }
 
-/// Middleware that adds the security headers to every response.
 pub(crate) async fn security_headers_middleware(response: Response) -> Response {
     with_security_headers(response)
 }
@@ -181,8 +178,8 @@ pub(crate) mod tests {
         found
     }
 
-    /// Screen readers start with the title, and some do not announce an alert that is already present when the page
-    /// loads.
+    /// A page that shows an error must say so in its title. Screen readers start with the title, and some do not
+    /// announce an alert that is already present when the page loads.
     #[test]
     fn error_pages_signal_error_in_title() {
         let mut pages = 0;

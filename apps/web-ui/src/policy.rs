@@ -17,7 +17,8 @@ const MIN_DIGEST_DIGITS: usize = 32;
 
 /// A plain-language requirement on clean rooms, and the policy claims behind it.
 pub(crate) struct PolicyRequirement {
-    /// Name of the first claim in the proof. It identifies the requirement across versions of a policy.
+    /// Name of the first policy claim behind this requirement. It identifies the requirement across versions of a
+    /// policy.
     pub(crate) name: String,
     pub(crate) sentence: String,
     /// Whether the requirement allows something unsafe.
@@ -26,7 +27,8 @@ pub(crate) struct PolicyRequirement {
     pub(crate) proof: Safe<String>,
 }
 
-/// The requirements for one kind of evidence. A clean room must satisfy those of any one kind.
+/// A policy's requirements for one kind of attestation evidence. If the policy covers several kinds, a clean room must
+/// satisfy the requirements of just one kind.
 pub(crate) struct EvidenceRequirements {
     /// A heading that identifies the kind of clean room to which the requirements apply.
     pub(crate) title: String,

@@ -16,7 +16,6 @@ use crate::{
 /// The polling interval, in htmx syntax.
 const POLL_INTERVAL: &str = "3s";
 
-/// Query parameters of a request that polls a live fragment.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct PollQuery {
@@ -141,7 +140,8 @@ impl LiveFragment {
     /// Returns the polling element, which is replaced when the content changes.
     fn polling_element(&self) -> String {
         if is_approval() {
-            // The content must not change while the second approver reviews it.
+            // Do not poll when the page is shown to a second approver, because the content must not change during their
+            // review.
             return format!(r#"<div class="live">{}</div>"#, self.content);
         }
         let joint = if self.address.contains('?') { '&' } else { '?' };
@@ -236,7 +236,8 @@ mod tests {
             html.ends_with(r#"</div><p class="unseen" role="status" id="news" hx-swap-oob="innerHTML">b<br>c</p>"#),
             "{html}"
         );
-        // The content has changed, but its message was already announced.
+        // The fragment's content has changed, but screen readers have already announced its last message, so the
+        // response does not update the live region.
         let (_, html) = poll(&next, &first.digest, "2.c").await;
         assert!(
             html.starts_with(r#"<div class="live" "#) && !html.contains("status"),

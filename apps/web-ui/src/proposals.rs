@@ -48,7 +48,6 @@ pub(crate) fn routes() -> Routes {
 
 // The proposal list, newest first.
 
-/// Number of proposals per page.
 const PER_PAGE: usize = 20;
 
 #[derive(Debug, Deserialize)]
@@ -59,7 +58,7 @@ struct PageQuery {
 
 struct ProposalRow {
     address: String,
-    /// `request`, `by` and `state` are HTML.
+    /// What the proposal asks for, as HTML. `by` and `state` are also HTML.
     request: String,
     by: String,
     state: String,
@@ -161,7 +160,6 @@ pub(crate) async fn latest_first(service: &Service) -> client::Result<Vec<Propos
 
 // The live-updating votes on a proposal.
 
-/// The page fragment that shows a proposal's votes.
 #[derive(Template)]
 #[template(path = "votes.html")]
 struct VotesFragment {
@@ -178,7 +176,8 @@ async fn poll_votes(context: PartContext, Path(id): Path<String>, Query(known): 
     );
     let details = details?;
     let reader = ProposalViewer::new(&context, rules?);
-    // The summary of what the votes mean is elsewhere on the page, so update it out of band.
+    // The sentence that explains the proposal's status lies outside the votes fragment, so update it with an htmx
+    // out-of-band swap.
     let lead = outlook::lead(&details, reader);
     let beside = format!("<p id=\"outlook\" hx-swap-oob=\"innerHTML\">{lead}</p>");
     let part = polling::LiveFragment::new(&votes_url(&id), &votes(&details, reader.names, reader.me))?;

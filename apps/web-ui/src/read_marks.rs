@@ -24,11 +24,10 @@ const MAX_PAGES: usize = 10;
 #[derive(Debug)]
 pub(crate) struct ReadTracker {
     agent: Agent,
-    /// Loaded on first use.
+    /// The versions shown of each contract or document, loaded from the member agent's note on first use.
     kept: Mutex<Option<BTreeMap<String, ShownVersions>>>,
 }
 
-/// The versions of one contract or document that were shown.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct ShownVersions {
     /// The most recently shown version.
@@ -162,8 +161,8 @@ impl DraftReadState<'_> {
             return Ok(None);
         };
         let shown = self.before(version).map(|version| (version, ReadKind::Shown));
-        // In a team portal, a colleague may have written or voted for the member, so that does not show that this user
-        // has read the version.
+        // Count the member's own edits and votes as reading only in single-user mode. In a team portal, a colleague may
+        // have made them, so they do not show that this user has read the version.
         let own = match crate::user::current_user() {
             Some(_) => None,
             None => {
@@ -190,7 +189,6 @@ pub(crate) enum ReadKind {
     Answered,
 }
 
-/// The version of a contract or document that a member last read.
 #[derive(Debug, Clone)]
 pub(crate) struct LastRead {
     pub(crate) how: ReadKind,

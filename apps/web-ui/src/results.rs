@@ -49,10 +49,8 @@ pub(crate) fn routes() -> Routes {
 
 // A contract's results. The result awaiting the member's review is shown in full, and the others as live-updating rows.
 
-/// Maximum number of results shown on the contract page.
 const MAX_ROWS: usize = 10;
 
-/// Number of rows per page in the full list.
 const ROWS_PER_PAGE: usize = 50;
 
 #[derive(Template)]
@@ -241,7 +239,6 @@ struct ResultView {
     name: String,
     /// When the result last changed.
     changed: Option<i64>,
-    /// The recipients' names.
     recipients: Vec<String>,
     /// The reviewers that have approved, with their reasons.
     approved: Vec<(String, Option<String>)>,
@@ -279,8 +276,8 @@ impl ResultView {
             approved: result.approvals.iter().map(with_reason).collect(),
             rejected: result.rejected_by.as_ref().map(with_reason),
             missing: others.into_iter().map(|id| name(id)).collect(),
-            // A reviewer that is also a recipient can read the result's name only after all other reviewers have
-            // approved.
+            // The service withholds the result's name until this member may read the result, so the name shows whether
+            // it can review yet. A reviewer that is also a recipient must wait until all other reviewers have approved.
             awaits_me: !mine.is_empty() && result.name.is_some(),
             may_reject: !mine.is_empty(),
             transaction: None,
@@ -288,7 +285,7 @@ impl ResultView {
         }
     }
 
-    /// Lists the recipients as HTML, for use in a sentence.
+    /// Lists the result's recipients as HTML, for use in a sentence.
     fn recipients(&self) -> Safe<String> {
         first_names(&self.recipients, "/ui/members")
     }

@@ -109,8 +109,8 @@ async fn review(visit: PageContext) -> Result {
 #[derive(Debug, Deserialize)]
 struct ConfirmationForm {
     seen: String,
-    /// Must be `on`. A team portal reads this field from every consent form and skips dual approval for `off`, so
-    /// accepting `off` here would bypass it.
+    /// The form's `to` field, which must be `on`. A team portal reads this field from every consent form and requires
+    /// no second approver if it is `off`, so accepting `off` here would confirm consents without that approval.
     #[serde(rename = "to")]
     _to: ConsentGiven,
 }
@@ -127,7 +127,8 @@ async fn confirm(visit: PageContext, Form(form): Form<ConfirmationForm>) -> Resu
         let permissions = visit.service().permissions().await?;
         check_seen("Your list of consents", &form.seen, &permissions)?;
         let signed = visit.session.signed(|service| async move {
-            // Return an error, so that a team portal's audit log does not record a signature.
+            // If the consents have changed, nothing was signed. Return an error, so that a team portal's audit log does
+            // not record a signature.
             let changed = |_| ClientError::Refused {
                 status: 409,
                 code: "StateChanged".into(),

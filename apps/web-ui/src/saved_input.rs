@@ -8,8 +8,8 @@ use axum::{
 };
 use http::{HeaderMap, Method, StatusCode, header};
 
-/// Maximum size of a form whose input is preserved, in bytes. Forms with written text are smaller, and larger forms
-/// only open results.
+/// Maximum size, in bytes, of a form whose input is preserved for error pages. Forms with typed text stay below this
+/// limit. The only larger forms upload result files for decryption.
 const MAX_SAVED_FORM_BYTES: usize = 32 << 20;
 
 tokio::task_local! {
@@ -27,7 +27,7 @@ pub(crate) async fn save_input(request: Request, next: Next) -> Response {
     }
     let (head, body) = request.into_parts();
     let Ok(body) = to_bytes(body, MAX_SAVED_FORM_BYTES).await else {
-        // The client has disconnected, so it will not see this response.
+        // Reading the request body failed because the client disconnected, so nobody will see this response.
         return StatusCode::BAD_REQUEST.into_response();
     };
     let copy = Request::from_parts(head.clone(), Body::from(body.clone()));
@@ -98,7 +98,6 @@ pub fn is_long_text(field: &str) -> bool {
     ["text", "comment", "reason"].contains(&field) || field.starts_with("other-")
 }
 
-/// Returns `true` if the request headers indicate a multipart form.
 pub(crate) fn is_multipart(headers: &HeaderMap) -> bool {
     headers
         .get(header::CONTENT_TYPE)

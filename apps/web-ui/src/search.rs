@@ -2,7 +2,6 @@
 
 use serde::Deserialize;
 
-/// Number of rows per page.
 const PER_PAGE: usize = 25;
 
 /// URL query parameters of a searchable, paginated list.
@@ -15,7 +14,6 @@ pub(crate) struct Search {
     pub(crate) page: usize,
 }
 
-/// One page of search results.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct SearchResults<T> {
     pub(crate) items: Vec<T>,

@@ -65,12 +65,10 @@ struct KeyPage<'a> {
 struct UnlockPage {
     frame: PageLayout,
     signer: Option<MemberKey>,
-    /// Path of the key file.
     file: std::path::PathBuf,
     problem: Option<String>,
 }
 
-/// Page on which the member uploads an invitation file.
 #[derive(Template)]
 #[template(path = "start/drop.html")]
 struct InvitationUploadPage<'a> {
@@ -130,7 +128,6 @@ fn key(site: &Site) -> Result<MemberKey> {
     site.agent().member_key().ok_or_else(missing)
 }
 
-/// Form that gives the address for a new service.
 #[derive(Deserialize)]
 struct NewServiceForm {
     address: String,
@@ -158,7 +155,8 @@ async fn found_service(State(site): State<Site>, Form(new): Form<NewServiceForm>
         version: String::new(),
         build: String::new(),
     };
-    // Only the URL and certificate are used. The founder was not invited, so there are no expected values to check.
+    // Build an invitation from the new service's URL and certificate alone. Nobody invited the founder, so there are no
+    // expected values, such as a constitution digest, to check.
     let own = Invitation {
         url: founded.url,
         service_certificate: founded.service_certificate,
@@ -206,10 +204,12 @@ async fn first_page(site: &Site, refused: Option<(String, String)>) -> Result {
     }))
 }
 
-/// Opens a session for a member agent that is configured by another program.
+/// Opens a service session for a member agent whose key and service are configured by another program rather than
+/// through these setup pages.
 ///
 /// # Errors
-/// Returns 409 if no service is configured. The agent's own error would redirect back to this page.
+/// Returns 409 if no service is configured. The agent's own error is not passed on, because it would redirect to the
+/// start page and cause a loop.
 async fn session(site: &Site) -> Result<Session> {
     site.session().await.map_err(|why| match Refusal::from(why) {
         why if why.is_for_start => {

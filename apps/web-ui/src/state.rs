@@ -41,7 +41,8 @@ pub(crate) struct Site(Arc<SiteState>);
 #[derive(Debug)]
 struct SiteState {
     agent: Agent,
-    /// Whether the web UI serves multiple users. If so, nothing is signed unless the request has a user.
+    /// Whether the web UI serves multiple users, as in a team portal. If so, nothing is signed unless the request
+    /// identifies its user.
     is_for_several: bool,
     /// The member's name, as last reported by the service.
     member: Mutex<Option<String>>,
@@ -57,7 +58,8 @@ struct SiteState {
     readings: ReadTracker,
     /// Tracks which of the organisation's users wrote what. Unset in single-user mode.
     colleagues: OnceLock<Arc<dyn AuthorLookup>>,
-    /// Long action lists that have been displayed and are waiting to be signed.
+    /// The actions of unsigned proposals that are too long to fit in a form. They are kept here between being displayed
+    /// and being signed.
     actions: Mutex<ActionCache>,
     /// Proposals created by recently submitted forms, keyed by form ID.
     sent: Mutex<VecDeque<(String, SubmittedProposal)>>,
@@ -74,7 +76,7 @@ pub(crate) struct PendingSpareKey {
 }
 
 impl fmt::Debug for PendingSpareKey {
-    /// Omits the key material.
+    /// Formats the pending spare key for debugging without revealing the key material.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("UnnamedKey")
     }
@@ -82,7 +84,7 @@ impl fmt::Debug for PendingSpareKey {
 
 impl Site {
     /// Creates the shared state. In multi-user mode, nothing is signed unless the request identifies a
-    /// [`Person`](crate::Person).
+    /// [`PortalUser`](crate::PortalUser).
     pub(crate) fn new(agent: Agent, tools: Tools, is_for_several: bool) -> client::Result<Self> {
         let form_token = hex::encode(random_bytes::<16>().map_err(ClientError::from)?);
         let shared = SiteState {
@@ -144,12 +146,14 @@ impl Site {
         self.0.trial.clone()
     }
 
-    /// Installs the tracker of which user wrote what. Only the first call has an effect.
+    /// Sets the lookup that tells which of the organisation's users made a transaction. Only the first call has an
+    /// effect.
     pub(crate) fn set_colleagues(&self, colleagues: Arc<dyn AuthorLookup>) {
         let _ = self.0.colleagues.set(colleagues);
     }
 
-    /// Returns the tracker of which user wrote what, or `None` in single-user mode.
+    /// Returns the lookup that tells which of the organisation's users made a transaction, or `None` in single-user
+    /// mode.
     pub(crate) fn colleagues(&self) -> Option<&Arc<dyn AuthorLookup>> {
         self.0.colleagues.get()
     }
@@ -187,8 +191,8 @@ impl Site {
         *self.0.confirmed.lock()
     }
 
-    /// Caches an action list and returns its digest. The list is cached until it is signed or evicted by newer lists
-    /// from the same user.
+    /// Caches the actions of an unsigned proposal and returns their digest. The actions stay cached until they are
+    /// signed, or evicted by newer actions from the same user.
     pub(crate) fn cache_actions(&self, text: String) -> String {
         let person = user::current_user().map(|person| person.id.clone());
         let mut kept = self.0.actions.lock();
@@ -201,7 +205,8 @@ impl Site {
         kept.text(digest).map(str::to_owned)
     }
 
-    /// Returns the slot for the proposal of the form with this ID, creating an empty slot on first use.
+    /// Returns the slot that holds the proposal created by the form with this ID, so that a duplicate submission can
+    /// reuse that proposal. The slot is created empty on first use.
     pub(crate) fn submitted_proposal(&self, form: &str) -> SubmittedProposal {
         let mut all = self.0.sent.lock();
         if let Some((_, sent)) = all.iter().find(|(known, _)| known == form) {

@@ -93,7 +93,6 @@ pub(crate) fn routes() -> Routes {
         .with_extension(PendingUploads::default())
 }
 
-/// Returns the URL of a contract's tables.
 fn tables_url(contract: &str) -> String {
     format!("/ui/contracts/{}/tables", segment(contract))
 }
@@ -216,7 +215,8 @@ struct TablePage<'a> {
     /// URL of the signed table description.
     document: String,
     file: Option<CurrentTableFile>,
-    /// Whether a new file reaches the clean rooms without the owner having to deliver it.
+    /// Whether clean rooms read the table's encrypted file from where this web UI writes it, so that the owner need not
+    /// copy a new file to their storage.
     is_delivered: bool,
     problem: Option<Problem>,
     /// Warnings about the file that has just replaced the previous one.
@@ -225,7 +225,8 @@ struct TablePage<'a> {
 }
 
 impl TablePage<'_> {
-    /// Returns whether the owner has stored a new file for a withdrawn table, which then only lacks consent.
+    /// Returns whether the viewer owns this withdrawn table and has stored a new file for it, so that only the viewer's
+    /// consent is needed to restore the table.
     fn awaits_consent(&self) -> bool {
         self.row.is_mine && !self.row.is_allowed && self.file.is_some()
     }
@@ -259,11 +260,13 @@ struct CurrentTableFile {
     /// Time at which the file was encrypted, in seconds since the Unix epoch.
     time: i64,
     path: PathBuf,
-    /// Whether clean rooms read the file from this location. If not, the owner must copy it to their storage.
+    /// Whether clean rooms read the file directly from `path`. If not, the owner must copy the file to the storage that
+    /// the clean rooms read.
     is_read: bool,
 }
 
-/// A requested table, with a precondition that was taken before the table was read.
+/// A table, and the ledger position from just before it was fetched. Consent forms submit that position as their
+/// precondition, so that they cannot override a later withdrawal.
 struct LoadedTable(DescribedTable, Precondition);
 
 impl LoadedTable {

@@ -255,7 +255,7 @@ mod tests {
             ("2027-06-28T23:59:59Z", "today"),
             ("2027-06-29T00:00:00Z", "tomorrow"),
             ("2027-06-29T23:59:59Z", "tomorrow"),
-            // Less than 48 hours away, but two calendar days later.
+            // This time is less than 48 hours after `now`, but two calendar days later.
             ("2027-06-30T09:00:00Z", "in 2 days"),
         ] {
             assert_eq!(days_after(now, crate::text::parse(time).unwrap()), expected, "{time}");

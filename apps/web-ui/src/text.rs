@@ -127,7 +127,6 @@ pub(crate) fn list(parts: &[String]) -> String {
     }
 }
 
-/// Maximum number of names listed in a sentence.
 pub(crate) const MAX_LISTED_NAMES: usize = 8;
 
 /// Joins names into an HTML list, like [`list`]. If there are too many, lists the first few and links to `all`, the

@@ -28,7 +28,7 @@ tokio::task_local! {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FormPermission {
-    /// Generates something for the user without changing anything on the service.
+    /// The form only generates something for the user, and changes nothing on the service.
     Look,
     /// Prepares a draft or signature, or opens a result (which the service logs). This is not binding.
     Prepare,
@@ -60,7 +60,6 @@ pub enum FormPermission {
 pub struct PortalUser {
     /// A unique ID, also used to track what the user has read.
     pub id: String,
-    /// The user's display name.
     pub name: String,
     /// The user's permissions. Forms that need any other permission are hidden.
     pub acts: Vec<FormPermission>,
@@ -68,11 +67,12 @@ pub struct PortalUser {
     pub member: Option<String>,
     /// The dual approvals that involve this user.
     pub errands: Vec<PendingApproval>,
-    /// The pending approval, if any, for the form on the requested page.
+    /// The request awaiting a second approver, if there is one for the form on the requested page.
     pub here: Option<PendingApproval>,
     /// A notice that explains why the user currently cannot sign.
     pub notice: Option<String>,
-    /// Requests approval mode: the page responds with an [`ApprovalView`] extension instead of a body.
+    /// Whether the page is requested for review by a second approver ("approval mode"). If so, the page responds with
+    /// an [`ApprovalView`] extension instead of a body.
     pub is_approval: bool,
     /// Authorises each signature made during the request.
     pub guard: Arc<dyn SigningGuard>,
@@ -83,14 +83,16 @@ pub(crate) fn current_user() -> Option<Arc<PortalUser>> {
     CURRENT_USER.try_with(Arc::clone).ok()
 }
 
-/// Returns whether the reader may send forms that do this. Templates ask it for each form.
+/// Returns whether the current user can submit forms that require the permission `act`. Templates call this to decide
+/// whether to show each form.
 ///
-/// Always `false` in approval mode, where pages show no forms.
+/// Always `false` when the page is rendered for a second approver (approval mode), where pages show no forms.
 pub(crate) fn may(act: FormPermission) -> bool {
     has_permission(act) && !is_approval()
 }
 
-/// Returns whether the user's roles allow `act`, regardless of approval mode.
+/// Returns whether the current user's roles grant the permission `act`, even if the page is rendered for a second
+/// approver and therefore shows no forms.
 pub(crate) fn has_permission(act: FormPermission) -> bool {
     current_user().is_none_or(|person| person.acts.contains(&act))
 }
@@ -100,7 +102,6 @@ pub(crate) fn with_current_user<T>(person: &Arc<PortalUser>, make: impl FnOnce()
     CURRENT_USER.sync_scope(person.clone(), make)
 }
 
-/// A signing guard that rejects every signature.
 #[derive(Debug)]
 pub(crate) struct DenyAllGuard;
 
@@ -229,12 +230,13 @@ mod tests {
                 for form in html.split("<form ").skip(1) {
                     let (head, _) = form.split_once('>').unwrap();
                     let action = attribute(head, "action");
-                    // The consent switch is exempt, because it shows its state to every viewer.
+                    // The consent switch need not check the viewer's permission, because it shows its state to every
+                    // viewer.
                     if !head.contains(r#"method="post""#) || action.starts_with("/desk/") || head.contains("consent") {
                         continue;
                     }
                     checked += 1;
-                    // Comment forms get the permission from their page as `may_write`.
+                    // Comment forms do not call `may` themselves. Their page passes the result to them as `may_write`.
                     let asks = |condition: &&&str| condition.contains("crate::may(") || condition.contains("may_write");
                     let asked = conditions.iter().rfind(asks);
                     let asked = asked.unwrap_or_else(|| panic!("{name}: {action} is for everybody"));
@@ -268,7 +270,7 @@ mod tests {
         let all = crate::page::tests::templates();
         let mut whole = all.clone();
         let mut included = Vec::new();
-        // Repeat, because includes can be nested.
+        // Expand the includes several times, because an included template can include others.
         for _ in 0..3 {
             for (_, text) in &mut whole {
                 for (name, part) in &all {
@@ -299,7 +301,8 @@ mod tests {
             "{shown}"
         );
         assert_eq!(shown.matches(who).count(), 1, "{shown}");
-        // A note inside a collapsed section is repeated where it is always visible.
+        // A permission note inside a collapsed section appears once more outside that section, where it is always
+        // visible.
         let folded = permission_note(FormPermission::Votes, true).0;
         let shown = with_permission_notes(&format!("<details>{folded}</details>{left_out}{left_out}"));
         assert_eq!(shown, format!("<details>{note}</details>{note}"));

@@ -237,7 +237,8 @@ fn fill_template(template: &str, action: &Action, name_of: &dyn Fn(&str) -> Stri
         let name = part.trim_start_matches(MARKS);
         let value = argument(action, name).unwrap_or_else(|| "?".into());
         phrase = match part.chars().next() {
-            // A number cannot contain party-supplied wording, so it need not be set off as a name.
+            // Add a numeric argument as ordinary text. Only values that can contain party-supplied wording need to be
+            // marked as names.
             _ if is_number(action, name) => phrase.text(&value),
             Some('@') => phrase.name(&name_of(&value)),
             Some('#') => phrase.name(value.get(..12).unwrap_or(&value)),

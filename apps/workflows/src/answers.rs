@@ -73,7 +73,6 @@ pub struct RowLimits {
     pub row_limits: BTreeMap<String, u32>,
 }
 
-/// The results for one group of people.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
     /// The group's name, with one component for each grouping dimension.
@@ -188,8 +187,8 @@ pub async fn tables_of_analysis(
     let Some(text) = AnalysisText::from_document(data) else {
         return Ok(tables);
     };
-    // The document list is only an optimisation, so tolerate failure. Any member can make the list too large to read by
-    // adding large labels to its own drafts.
+    // Listing the user documents only avoids requests for tables that do not exist, so tolerate a failure. Any member
+    // can make the list too large to read by adding large labels to its own drafts.
     let listed = service.user_documents(None).await.ok();
     for name in text.possible_tables().into_iter().filter(|name| tabular::is_name(name)) {
         let id = crate::tables::document(contract, name);

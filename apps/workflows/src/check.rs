@@ -26,7 +26,6 @@ pub struct ProposalFinding {
     pub text: String,
 }
 
-/// How serious a [`ProposalFinding`] is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Severity {
@@ -154,7 +153,6 @@ pub fn check_deployable(contract: &str, data: &Value) -> Option<ProposalFinding>
     )))
 }
 
-/// Returns the arguments of every action called `name`.
 fn arguments_of<'a>(actions: &'a [Action], name: &'a str) -> impl Iterator<Item = &'a Value> {
     let named = actions.iter().filter(move |action| action.name == name);
     named.filter_map(|action| action.args.as_ref())

@@ -24,7 +24,6 @@ pub use plan::{Difference, EntryKind, Mismatch, Obstacle, OverwrittenDraft, Plan
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Consortium {
     pub members: Vec<WantedMember>,
-    /// Token issuers.
     pub issuers: Vec<WantedIssuer>,
     pub contracts: Vec<WantedContract>,
     /// Documents on which the members vote.
@@ -36,7 +35,6 @@ pub struct Consortium {
 /// A member listed in the consortium file.
 #[derive(Debug, Clone, PartialEq)]
 pub struct WantedMember {
-    /// The member's name in the consortium file.
     pub name: String,
     pub id: String,
     /// The action that admits the member, or `None` if the consortium file gives only its ID.
@@ -78,8 +76,6 @@ pub struct WantedContract {
 #[derive(Debug, Clone, PartialEq)]
 pub struct WantedDocument {
     pub id: String,
-    /// ID of the contract to which the document belongs.
     pub contract: String,
-    /// The document's content.
     pub data: Value,
 }

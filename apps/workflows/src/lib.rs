@@ -19,7 +19,7 @@
 //! use serde_json::json;
 //!
 //! let action = Action::new("remove_jwt_issuer", json!({"issuer": "https://login.example"}));
-//! let request = member::request(&[action], &Names::default());
+//! let request = workflows::request(&[action], &Names::default());
 //! assert_eq!(format!("Ada proposes to {request}."), "Ada proposes to stop accepting tokens from https://login.example.");
 //! ```
 //!

@@ -93,7 +93,7 @@ fn templates(entry: &LogEntry) -> (&'static str, &'static str) {
             "registered a statement: {subject}{ text}",
             "registered a statement about {subject}",
         ),
-        // An entry kind from a newer software version.
+        // Fall back to the raw fields for a kind of log entry that a newer version of the service wrote.
         _ => ("{kind}{ text}{ subject}{ contract}", ""),
     }
 }

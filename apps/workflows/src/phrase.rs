@@ -6,7 +6,6 @@ use time::{Duration, OffsetDateTime, Time, format_description::well_known::Rfc33
 
 use crate::format_moment;
 
-/// Maximum length of a name in a phrase, in characters.
 const MAX_NAME_CHARS: usize = 60;
 
 /// A clause that follows "asks to", such as "remove the member birch".

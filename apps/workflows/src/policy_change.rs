@@ -12,7 +12,6 @@ use serde_json::{Map, Value, json};
 
 use crate::policy_lint::{HOST_DATA, NO_HOST_DATA};
 
-/// The claim that contains the guest's launch measurement.
 pub const LAUNCH_MEASUREMENT: &str = "x-ms-sevsnpvm-launchmeasurement";
 /// The claim that identifies the publisher whose signed software versions a container policy admits.
 pub const SOFTWARE_PUBLISHER: &str = "container-software-issuer";
@@ -34,7 +33,6 @@ pub enum Operation {
 impl Operation {
     const ALL: [Self; 3] = [Self::Add, Self::Remove, Self::Replace];
 
-    /// Returns the operation's name as used in an action's `type` argument.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -179,8 +177,8 @@ impl PolicyChange {
             && self.claims.contains_key(SOFTWARE_PUBLISHER)
             && present.contains_key(HOST_DATA)
         {
-            // Replace the policy, since an addition would require clean rooms to match both the host data and the
-            // publisher.
+            // The change adds a software publisher to a policy that requires host data. Replace the policy, since an
+            // addition would require clean rooms to match both.
             self.operation = Operation::Replace;
             return vec![self];
         }
@@ -196,8 +194,8 @@ impl PolicyChange {
                 if !has_digest && (digests.is_none() || container_policy_warning(present).is_some()) {
                     return vec![self.with_default_claims()];
                 }
-                // Drop other claims that the policy already accepts, since rewriting them would revoke the clean rooms'
-                // delegations.
+                // Apart from host data, drop the claims that the policy already accepts from this change, since
+                // rewriting them would revoke the clean rooms' delegations.
                 self.claims
                     .retain(|claim, values| claim == HOST_DATA || !accepts(present, claim, values));
                 vec![self]
@@ -348,8 +346,8 @@ mod tests {
                 .unwrap()
                 .contains("not require host data")
         );
-        // A policy with neither real host data nor endorsements receives all the default claims. A policy that never
-        // had endorsements only receives a warning.
+        // If the current policy has only the placeholder host data and no UVM endorsement claims, adding host data also
+        // adds all the default claims. If it has real host data but no endorsement claims, it only gets a warning.
         assert_eq!(addition_of("aa", &only(NO_HOST_DATA)), whole);
         assert_eq!(addition_of("bb", &only("aa")), [only("bb")]);
         assert!(

@@ -22,7 +22,6 @@ const ALLOW_ALL_HOST_DATA: [&str; 5] = [
     "ab6ccfea6e8c9c6233b1a4631cfd6440ecf910694b34d7e92e0236738758831e",
     "cadd74f71ebb8fbf9782baab649612520f3c416bc5ce9ac768808ddc8d9b031c",
 ];
-/// Name of the host data claim.
 pub const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
 /// A placeholder host data value that no machine reports.
 ///
@@ -37,7 +36,7 @@ const PARAVISOR: [&str; 3] = [
 ];
 /// Claims that identify the utility VM in which a confidential container group runs. Either is sufficient.
 const UTILITY_VM: [&str; 2] = ["uvm_endorsements-did", "x-ms-sevsnpvm-launchmeasurement"];
-/// The infix of GPU claim names, which follows the machine's prefix.
+/// The substring that marks a claim as a GPU claim. It follows the prefix of the evidence kind in the claim's name.
 const GPU_INFIX: &str = "-gpu-";
 /// Claims that identify software, in addition to the claims that a signed software version can substitute for. A
 /// trailing `*` matches any suffix.
@@ -110,7 +109,8 @@ fn permissiveness_warning(kind: &EvidenceKind, part: &Map<String, Value>) -> Opt
              data";
         return Some(text.to_owned());
     }
-    // Skip token-based policies. Tokens identify users and programs, and only permit writing events.
+    // Do not warn about policies for bearer tokens (the kind with an `oid` claim). Tokens identify users and programs,
+    // and only permit writing events.
     if kind.has("oid") || part.keys().any(|claim| identifies_software(kind, claim)) {
         return None;
     }
@@ -158,7 +158,8 @@ fn unmeasured_gpus(policy: &Map<String, Value>) -> Option<String> {
 #[must_use]
 pub fn unproven_registers(policy: &Map<String, Value>) -> Option<&'static str> {
     let part = Kind::Cvm.part(policy);
-    // A signed software version substitutes for register values, so it also depends on the paravisor.
+    // Count a software publisher claim as a TPM register. A signed software version substitutes for register values, so
+    // it also relies on the paravisor that reports them.
     let is_register = |claim: &String| claim.starts_with("pcr") || claim == "machine-software-issuer";
     let has_registers = part.keys().any(is_register);
     let text = "the owner of any SEV-SNP machine can make it report these registers (pcr…), regardless of what it \
@@ -183,8 +184,9 @@ fn unproven_token_claims(policy: &Map<String, Value>) -> Option<&'static str> {
     )
 }
 
-/// Warns if host data failed to identify a workload, because the enforced claims included neither a launch measurement
-/// nor an endorser.
+/// Warns if a policy requires host data but neither a launch measurement nor a utility VM endorser. Such a policy does
+/// not identify the workload, because the owner of any SEV-SNP machine can launch other software with the same host
+/// data.
 ///
 /// This applies only when auditing old key releases, since policies now imply an endorser (D54).
 #[must_use]

@@ -121,7 +121,7 @@ fn member(write: &Write, record: Option<&Value>) -> Option<Member> {
     })
 }
 
-// Personal data, which actions contain only as digests.
+// Remarks on personal data, such as user names, which a proposal's actions contain only as digests.
 
 /// Returns a label for the field that holds a personal value, such as `preferred_username of invitation analyst`.
 #[must_use]

@@ -3,7 +3,6 @@
 use client::{CleanRoomResult, ResultState, Service};
 use crypto::streaming_aead::Plaintext;
 
-/// A reviewer's decision on a clean room result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResultVerdict {
     /// The result may leave the clean room.

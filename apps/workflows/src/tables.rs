@@ -19,15 +19,14 @@ pub struct NewTable {
     data: Value,
 }
 
-/// How far the signing of a table description has progressed.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum Progress {
     /// No table description with this name exists.
     New,
-    /// A previous attempt left a draft.
+    /// A previous attempt to sign the table description left it as a draft.
     Drafted(UserDocument),
-    /// A previous attempt proposed the description, but it has not been accepted.
+    /// A previous attempt to sign the table description proposed it, but it has not been accepted.
     Proposed(UserDocument),
     /// This exact description has already been signed.
     Signed,
@@ -150,7 +149,7 @@ pub async fn take_back(contract: &str, name: &str, service: &Service) -> client:
         .set_document_option(contract, &document, EXECUTION_OPTION, Switch::Disabled)
         .await?;
     match service.delete_secret(contract, name).await {
-        // The key is already gone, because the table was withdrawn before.
+        // The table's data key has already been deleted, because the table was withdrawn before.
         Err(ClientError::Refused { status: 404, .. }) => Ok(()),
         deleted => deleted.map(drop),
     }

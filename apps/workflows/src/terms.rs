@@ -24,7 +24,6 @@ pub const UNITS: [(&str, u64, &str); 5] = [
     ("week", 604_800, "a"),
 ];
 
-/// One contract term, described as a label and what the service enforces.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TermDescription {
     /// The term's label, such as `Parties`. For a term that this version does not recognise, its raw name.
@@ -478,7 +477,7 @@ mod tests {
 
     #[test]
     fn budget_with_lookalike_name_starts_from_zero() {
-        // The second budget's name contains a Cyrillic "а".
+        // The second budget's name only looks like the first: it contains a Cyrillic "а".
         let terms = json!({"replaces": "old", "budgets": [{"name": "data", "most": 8000}, {"name": "d\u{430}ta", "most": 8000}]});
         let spent = BTreeMap::from([("data".to_owned(), "6.000".to_owned())]);
         let said = renewed_budgets(&Terms::from_json_lossy(&terms), &spent);

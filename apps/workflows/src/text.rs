@@ -16,10 +16,10 @@ use crate::terms::is_sealed;
 /// its ledger.
 const MAX_WAIT: Duration = Duration::from_millis(500);
 
-/// Maximum length of a title in lists and headings, in characters.
 const MAX_TITLE_CHARS: usize = 120;
 
-/// Placeholder contract ID for requests about a removed document. The service looks documents up by their own ID alone.
+/// Placeholder for the contract ID in requests about a removed document, whose contract is unknown. Any value works,
+/// because the service looks documents up by their own ID alone.
 const NO_CONTRACT: &str = "-";
 
 /// The kinds of item that start as a draft and are then approved.
@@ -70,7 +70,6 @@ pub struct CurrentText {
     pub whole: Value,
 }
 
-/// Whether a contract's text is sealed, and whether the caller can read it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Seal {
     /// The text is not sealed.
@@ -221,7 +220,8 @@ pub fn title(data: &Value) -> Option<&str> {
 }
 
 impl CurrentText {
-    /// Returns the terms that this version can read. They are empty for a document or a contract without terms.
+    /// Returns the contract terms that this version of cgs understands, ignoring any others. They are empty for a
+    /// document or a contract without terms.
     #[must_use]
     pub fn known_terms(&self) -> Terms {
         self.terms.as_ref().map(Terms::from_json_lossy).unwrap_or_default()
@@ -237,7 +237,8 @@ impl CurrentText {
                 self.data = text.open(&self.id, &self.data)?.data;
                 self.seal = Seal::Open;
             }
-            // The contract is not sealed. Its data merely looks like a commitment.
+            // The contract is not sealed. Its data merely looks like the commitment that stands in for sealed text, so
+            // keep the data as it is.
             Err(why) if why.code() == Some("ContractNotSealed") => {}
             Err(why) if why.code() == Some("NotParty") => self.seal = Seal::Closed,
             Err(why) => return Err(why),
@@ -268,8 +269,8 @@ impl CurrentText {
         hex::encode(crypto::sha256(text.as_bytes()))
     }
 
-    /// Returns the fields that a proposal for this text would sign, for comparison with what the web UI showed the
-    /// user.
+    /// Returns the fields that a proposal of this contract or document would sign: its version, data, terms and
+    /// contract ID. The web UI compares them with what it showed the user.
     #[must_use]
     pub fn signed(&self) -> (&str, &Value, &Option<Value>, &Option<String>) {
         (&self.version, &self.data, &self.terms, &self.contract)

@@ -143,7 +143,7 @@ impl Args {
         Ok(args)
     }
 
-    /// Replaces `{n}` with the request counter and `{r}` with the run ID.
+    /// Expands a request template, replacing `{n}` with the request counter and `{r}` with the run ID.
     pub fn fill(&self, template: &str, n: u64) -> String {
         if !template.contains('{') {
             return template.to_owned();

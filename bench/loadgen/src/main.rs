@@ -89,7 +89,8 @@ async fn run(args: Arc<Args>) -> Result<(), BoxError> {
     for worker in workers {
         total.merge(worker.await?);
     }
-    // The measured time is shorter than requested if the request limit ended the run early.
+    // Compute the length of the measurement period, which is shorter than requested if the request limit ended the run
+    // early.
     let measured = Instant::now().min(deadline).saturating_duration_since(measure_from);
     report::print(&args, measured, total, &mut handshakes);
     Ok(())
@@ -109,7 +110,7 @@ where
     S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
 {
     let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    // The connection task exits when the sender is dropped.
+    // This task drives the HTTP connection, and exits when `sender` is dropped.
     tokio::spawn(async move {
         let _ = connection.await;
     });

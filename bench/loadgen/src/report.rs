@@ -20,7 +20,8 @@ pub struct Totals {
     statuses: BTreeMap<u16, u64>,
     errors: BTreeMap<String, u64>,
     bytes: u64,
-    /// Number of responses that arrived before the deadline, from which the request rate is computed.
+    /// Number of responses that arrived before the end of the measurement period. The request rate is computed from
+    /// this number.
     in_time: u64,
     pub reconnects: u64,
     first_failure: Option<String>,

@@ -2,7 +2,7 @@
 
 use crypto::sha256;
 
-/// The guest-chosen data that evidence binds.
+/// The data that the guest chose to include in its signed attestation evidence, such as the hash of its public key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Bound {
     /// The hex-encoded report data from a CPU attestation report.
@@ -11,8 +11,8 @@ pub enum Bound {
     UserData {
         /// The hex-encoded user data, if present.
         digits: Option<String>,
-        /// Whether the TPM quote also covers this data (see [`quote_nonce_of`]). The paravisor's report alone does not
-        /// prove that the PCR values come from the same boot.
+        /// Whether the virtual TPM's quote also covers the user data (see [`quote_nonce_of`]). Without that, the
+        /// paravisor's report does not prove that the quote's PCR values come from the same boot.
         is_quoted: bool,
     },
 }
@@ -24,7 +24,7 @@ pub enum BindingError {
     /// The report data is not 64 bytes long.
     #[error("Unexpected string length of attestation.report_data: {0}")]
     ReportDataLength(usize),
-    /// The report data is for a different key.
+    /// The report data in the CPU's attestation report was computed for a different public key.
     #[error("Attestation report_data value did not match calculated value.")]
     ReportData,
     /// The paravisor's runtime claims contain no user data.
@@ -33,7 +33,7 @@ pub enum BindingError {
     /// The user data is not 64 bytes long.
     #[error("Unexpected string length of runtimeClaims user-data: {0}")]
     UserDataLength(usize),
-    /// The user data is for a different key.
+    /// The user data in the paravisor's runtime claims was computed for a different public key.
     #[error("Attestation runtimeClaims user-data value did not match calculated value.")]
     UserData,
     /// The TPM quote does not cover the nonce, so the PCR values may come from a different boot.
@@ -63,10 +63,12 @@ pub fn quote_nonce_of(user_data: &[u8; 64]) -> [u8; 32] {
 }
 
 impl Bound {
-    /// Creates the binding for a confidential VM whose TPM quote contains `nonce`.
+    /// Creates the bound data for a confidential VM, from the hex-encoded user data in its runtime claims and the nonce
+    /// in its TPM quote.
     pub(crate) fn for_cvm(user_data: Option<&str>, nonce: &[u8]) -> Self {
         let bytes = user_data.and_then(|digits| <[u8; 64]>::try_from(hex::decode(digits).ok()?).ok());
-        // The Confidential Containers guest components quote the user data itself rather than its hash.
+        // Also accept the user data itself as the quote's nonce, because the Confidential Containers guest components
+        // use it rather than its hash.
         let is_quoted = bytes.is_some_and(|bytes| quote_nonce_of(&bytes) == nonce || bytes == nonce);
         Self::UserData {
             digits: user_data.map(str::to_owned),
@@ -184,7 +186,8 @@ mod tests {
         let old = bound(&sha256(b"azure-cleanroom"));
         assert_eq!(old.check_key_and_nonce(pem, Some(nonce)), Err(BindingError::Quote));
         assert_eq!(old.check_nonce(nonce), Err(BindingError::Quote));
-        // Without a nonce, a quote with Azure CGS's fixed nonce is accepted.
+        // If the evidence binds no nonce from the service, the TPM quote can contain the fixed nonce that Azure CGS
+        // uses.
         let plain = Bound::for_cvm(
             Some(&hex::encode(report_data_of(pem, None))),
             &sha256(b"azure-cleanroom"),

@@ -28,8 +28,8 @@ impl<V: Clone> FifoCache<V> {
         self.found.len()
     }
 
-    /// Returns the cached value, or runs `verify` and caches its result. `checks` lists the checks that `verify`
-    /// performs, so that a cache hit can add them to the trail. Failures are not cached.
+    /// Returns the cached value for `digest`, or runs `verify` and caches its result. `checks` lists the checks that
+    /// `verify` performs, so that a cache hit can still record them as passed in `trail`. Failures are not cached.
     pub(crate) fn get_or_verify(
         &mut self,
         digest: Digest,

@@ -203,7 +203,7 @@ pub struct Trail {
 }
 
 impl Trail {
-    /// Creates an empty trail.
+    /// Creates a trail in which no verification check has passed yet.
     #[must_use]
     pub fn new() -> Self {
         Self::default()

@@ -80,7 +80,8 @@ pub fn verify(evidence: &Evidence<'_>, cache: &mut ChainCache, trail: &mut Trail
     verify_with_report(evidence, claims, snp, trail)
 }
 
-/// Verifies the rest of the evidence, given an already verified CPU report.
+/// Verifies a confidential VM's runtime claims and TPM quote, given the CPU report `snp`, which the caller has already
+/// verified.
 pub(crate) fn verify_with_report(
     evidence: &Evidence<'_>,
     claims: &[u8],
@@ -222,7 +223,7 @@ const MAX_SELECTIONS: u32 = 16;
 /// Parsing a quote does not verify it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quote<'a> {
-    /// The signed bytes.
+    /// The TPMS_ATTEST structure, which is the part of the quote that the signature covers.
     attest: &'a [u8],
     extra_data: &'a [u8],
     /// The bank and bitmap of each PCR selection.
@@ -232,7 +233,7 @@ pub struct Quote<'a> {
 }
 
 impl<'a> Quote<'a> {
-    /// Returns the signed bytes.
+    /// Returns the TPMS_ATTEST structure, which is the part of the quote that the signature covers.
     #[must_use]
     pub fn attest(&self) -> &'a [u8] {
         self.attest

@@ -13,8 +13,8 @@ use crate::{Check, Rejection, Result, path_validation};
 
 /// Maximum length of a did:x509 identifier, in bytes.
 const MAX_BYTES: usize = 2048;
-/// Maximum number of policies in an identifier, and of attributes in a subject. Real identifiers have one policy and
-/// five attributes.
+/// Maximum number of policies in a did:x509 identifier. The next constant limits the attributes in a subject policy.
+/// Real identifiers have one policy and five attributes.
 const MAX_POLICIES: usize = 8;
 const MAX_ATTRIBUTES: usize = 32;
 /// Supported fingerprint hash functions, by name.

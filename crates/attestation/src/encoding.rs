@@ -46,7 +46,8 @@ pub(crate) fn extract_der(bytes: &[u8]) -> Vec<u8> {
         Some(block.split_once("-----END ")?.0)
     });
     match decode_text(block.unwrap_or(text)) {
-        // Some services encode the data twice, so try decoding it again.
+        // Some services encode the data twice, for example as base64 of PEM, so decode the result again unless it came
+        // from a PEM block.
         Some(inner) if block.is_none() => extract_der(&inner),
         Some(inner) => inner,
         None => bytes.to_vec(),

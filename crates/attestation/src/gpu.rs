@@ -28,7 +28,7 @@ const MAX_CERTIFICATES: usize = 8;
 /// SHA-256 fingerprint of the "NVIDIA Device Identity CA" root certificate.
 const ROOT: &str = "102bf659d5419614c9d8e6aecebc80454eb26b1df6a769ac720b9a690b167b48";
 
-/// Leading bytes of the SPDM 1.1 `GET_MEASUREMENTS` request and of its response.
+/// Leading bytes of the SPDM 1.1 `GET_MEASUREMENTS` request. `RESPONSE` holds those of its response.
 pub(crate) const REQUEST: [u8; 2] = [0x11, 0xe0];
 const RESPONSE: [u8; 2] = [0x11, 0x60];
 
@@ -51,7 +51,8 @@ pub(crate) const VERSIONED_MAGIC: &[u8; 6] = b"NVDAOD";
 /// Highest supported major version of the opaque data format. Lower versions differ only in having fewer entries.
 const MAX_OPAQUE_DATA_VERSION: u8 = 2;
 
-/// Entry type codes in a report's opaque data.
+/// Type code of the driver version entry in a GPU report's opaque data. The following constants are the codes of the
+/// other entries.
 const DRIVER: u16 = 3;
 const VBIOS: u16 = 6;
 const VIDEO_DECODER: u16 = 11;
@@ -61,14 +62,15 @@ const PROTECTED_PCIE: u16 = 21;
 const CHIP: u16 = 35;
 const FEATURE: u16 = 36;
 
-/// Encodings of the on and off values of a status entry.
+/// The value of a status entry in a GPU report's opaque data when the feature is on.
 const ON: &[u8] = &[0xaa];
 const OFF: &[u8] = &[0x55];
 
 /// Index of the video decoder's measurement, which has no reference value when the decoder is disabled.
 const VIDEO_DECODER_INDEX: u16 = 35;
 
-/// The reference value index for the opaque data entry of type 0. Other entry types are offsets from this index.
+/// Offset that maps opaque data entries to indices in NVIDIA's reference values: the entry of type `t` has the index
+/// `OPAQUE_DATA_BASE_INDEX + t`.
 const OPAQUE_DATA_BASE_INDEX: u16 = 0x1000;
 
 /// A device's unverified report and certificates.
@@ -228,8 +230,8 @@ impl Report<'_> {
                     .measurements
                     .iter()
                     .filter(|(known, _)| u16::from(*known) == **index);
-                // Each index should have one reference value, so an index that appears in both manifests counts as a
-                // mismatch.
+                // A measurement must have exactly one reference value, so an index that appears in both the driver and
+                // the firmware manifest counts as a mismatch.
                 let is_single = !(driver.measurements.contains_key(index) && firmware.measurements.contains_key(index));
                 is_single && found.any(|(_, value)| digests.iter().any(|digest| digest == value))
             }
@@ -256,8 +258,8 @@ impl Report<'_> {
     /// Returns the names under which NVIDIA publishes the reference values for this GPU's driver and firmware.
     pub(crate) fn reference_names(&self) -> Option<[String; 2]> {
         let chip = self.chip();
-        // Newer GPUs need the `CC_` prefix, because they also have reference values for drivers without confidential
-        // computing.
+        // For chips other than GH100, the driver's reference values have a `CC_` prefix, because NVIDIA also publishes
+        // values for those chips' drivers without confidential computing.
         let of_driver = if chip == "GH100" { "DRIVER" } else { "CC_DRIVER" };
         let driver = format!("NV_GPU_{of_driver}_{chip}_{}", self.driver()?);
         let firmware = format!("NV_GPU_VBIOS_{}_{}", self.board()?, self.vbios()?.replace('.', ""));

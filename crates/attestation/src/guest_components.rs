@@ -214,7 +214,8 @@ fn build_chain(entries: &[HostCertificateEntry]) -> crypto::Result<String> {
             .iter()
             .find(|entry| entry.cert_type.as_str().is_some_and(|name| names.contains(&name)))
     };
-    // Without the VCEK or VLEK, the other certificates are useless and the whole chain has to be fetched.
+    // Without the certificate of the chip's signing key (VCEK or VLEK), the other certificates are useless. Return an
+    // empty chain, so that the whole chain has to be fetched.
     if named(&["VCEK", "VLEK"]).is_none() {
         return Ok(String::new());
     }
@@ -262,7 +263,8 @@ struct SnpReportFields {
     signature: Signature,
 }
 
-/// A TCB version. The binary layout depends on whether the CPU has an FMC.
+/// The firmware (TCB) versions in an SEV-SNP report. Their binary layout depends on whether the CPU has the FMC
+/// firmware component, as Turin and later families do.
 #[derive(Deserialize)]
 struct Tcb {
     fmc: Option<u8>,
@@ -358,8 +360,8 @@ mod tests {
     use super::*;
     use crate::{Bound, Document, Trail, Verifier, tests::samples};
 
-    /// Returns evidence recorded on a Genoa machine during a session with another server. Its chain contains only the
-    /// VCEK.
+    /// Returns evidence that was recorded on an AMD Genoa machine during a session with a key broker other than cgs.
+    /// Its certificate chain contains only the VCEK.
     fn recorded_evidence() -> Value {
         serde_json::from_slice(&samples::external_sample("../key-broker/evidence/snp-genoa.json")).unwrap()
     }

@@ -103,7 +103,8 @@ kinds! {
 }
 
 impl Platform {
-    /// The three original platforms only. Use [`EvidenceKind::all`] for every evidence kind.
+    /// The SEV-SNP container, SEV-SNP confidential VM and virtual platforms. This list is not exhaustive: use
+    /// [`EvidenceKind::all`] for every evidence kind.
     pub const ALL: [Self; 3] = [Self::SnpCaci, Self::SnpCvm, Self::Virtual];
 
     /// Returns the platform's name as used in requests.
@@ -128,7 +129,8 @@ pub enum ClaimForm {
     Base64(usize),
     /// A number.
     Number,
-    /// The version of a layer below the guest, as a number or a string of digits. Policy values are minimums (D27).
+    /// The version of a component that the guest runs on, such as CPU firmware, as a number or a string of digits.
+    /// Policy values are minimums (D27).
     Version,
     /// The number of days since the date in the named claim. Policy values are maximums. Evidence never contains this
     /// claim; [`EvidenceKind::claims_at`] computes it when the evidence is evaluated.
@@ -150,8 +152,8 @@ pub struct EvidenceKind {
     pub holder: &'static str,
     /// A plural noun phrase for holders of this evidence, such as "confidential containers".
     pub holders: &'static str,
-    /// The claims that policies can contain, grouped by value format. The list is exhaustive (D15), and no other kind
-    /// uses the same names. If it is empty, no policy can admit this kind.
+    /// The claims that policies for this evidence kind can contain, grouped by value format. The list is exhaustive
+    /// (D15), and no other kind uses the same names. If it is empty, no policy can admit this kind.
     claims: &'static [(ClaimForm, &'static [&'static str])],
     /// Claims about attached GPUs, if this kind of machine can have any.
     gpu: Option<GpuClaims>,
@@ -160,19 +162,21 @@ pub struct EvidenceKind {
     /// The claims that identify the software and its protection. Used to generate a policy that admits an attested
     /// machine.
     identifying: &'static [&'static str],
-    /// Claims that a delegate can replace (D55).
+    /// The claims that identify the workload rather than the platform. A delegate, which is another workload that a
+    /// clean room authorises, can replace these claims with its own values (D55).
     workload: WorkloadClaims,
     /// Claims that a policy must contain to admit this kind, because nothing else checks the properties that they
     /// express.
     required: &'static [&'static str],
-    /// The claim that indicates that the evidence binds a nonce from this service (D28).
+    /// Name of the claim that is set if the evidence binds a nonce issued by the cgs service, and is therefore fresh
+    /// (D28).
     nonce_claim: &'static str,
     /// The evidence's JSON format. `None` for tokens.
     format: Option<EvidenceFormat>,
 }
 
-/// The claim that indicates that a container's evidence binds a nonce from this service (D28). It is also an inert
-/// default for kinds whose policies cannot require a nonce.
+/// Name of the claim that is set if a container's evidence binds a nonce issued by the cgs service (D28). Evidence
+/// kinds whose policies cannot require a nonce also use this name, as a placeholder with no effect.
 const NONCE_BOUND: &str = "container-nonce-bound";
 
 /// The JSON encodings of an evidence kind.
@@ -180,7 +184,7 @@ const NONCE_BOUND: &str = "container-nonce-bound";
 struct EvidenceFormat {
     /// The evidence's source as described in error messages, such as "a container".
     origin: &'static str,
-    /// The field of `report` that holds this kind of evidence in canned evidence files.
+    /// The field of the `report` object that holds this kind of evidence in files of pre-recorded ("canned") evidence.
     canned: Option<&'static str>,
     /// Returns whether a JSON object that does not specify its platform is evidence of this kind.
     matches: fn(&Map<String, Value>) -> bool,
@@ -205,7 +209,8 @@ struct RawFormat {
     name: &'static str,
     /// Returns whether the bytes are evidence in this format.
     matches: fn(&[u8]) -> bool,
-    /// A description of the accompanying document, such as "Intel's collateral, JSON". Empty if none is needed.
+    /// A description of the additional document needed to verify evidence in this format, such as "Intel's collateral,
+    /// JSON". Empty if none is needed.
     beside: &'static str,
     /// Converts the raw evidence and its accompanying document to a request's `attestation` object.
     to_json: fn(&[u8], &[u8]) -> Result<Value>,
@@ -250,14 +255,15 @@ pub trait ParsedEvidence: fmt::Debug + Send + Sync {
     /// Adds Intel's collateral for the quote from [`Self::quote_without_collateral`].
     fn add_collateral(&mut self, _collateral: Collateral) {}
 
-    /// Converts the evidence to a [`Document`]. Returns `None` for newer kinds that have no `Document` variant.
+    /// Converts the evidence to a [`Document`]. Returns `None` for evidence kinds that have no `Document` variant.
     fn into_document(self: Box<Self>) -> Option<Document> {
         None
     }
 }
 
 impl EvidenceKind {
-    /// A base value with no claims and no evidence format. No policy can require its nonce claim.
+    /// Default field values for defining an evidence kind: no claims, no evidence format, and a nonce claim that no
+    /// policy can require.
     const EMPTY: Self = Self {
         name: "",
         summary: "",
@@ -351,8 +357,8 @@ impl EvidenceKind {
         if let Some(report) = object.remove("report") {
             return parse_canned(report);
         }
-        // Search in reverse, because the container kind is the first row and accepts anything that no other kind
-        // recognises.
+        // Search `KINDS` in reverse, so that the container kind, which comes first, is tried last. It accepts anything
+        // that no other kind recognises.
         let matches = |kind: &&&Self| kind.format.as_ref().is_some_and(|format| (format.matches)(&object));
         let kind = KINDS.iter().rev().find(matches);
         kind.copied().unwrap_or(Self::of_unnamed()).parse(object.into())
@@ -367,11 +373,11 @@ impl PartialEq for EvidenceKind {
 
 impl Eq for EvidenceKind {}
 
-// Evidence of the original kinds, as a plain value that can be compared and destructured.
+// Container, SEV-SNP confidential VM and virtual evidence, as a plain value that can be compared and destructured.
 
-/// Parsed, unverified evidence of one of the original kinds.
+/// Parsed, unverified evidence from an SEV-SNP container, an SEV-SNP confidential VM or a process without a TEE.
 ///
-/// Callers match exhaustively on the variants, so newer evidence kinds are not added here and are available only as
+/// Callers match exhaustively on the variants, so other evidence kinds are not added here and are available only as
 /// [`ParsedEvidence`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Document {
@@ -468,7 +474,7 @@ pub struct Proven {
     pub uvm: Option<uvm::Endorsement>,
     /// The verified claims, named as in policies.
     pub claims: Claims,
-    /// The guest-chosen data that the evidence binds.
+    /// The data that the guest chose to include in its signed evidence, such as the hash of its public key.
     pub bound: Bound,
     /// An encoding-independent identity for the evidence (D33). It is the SHA-256 hash of the platform name, a zero
     /// byte, and the SHA-256 hash of each signed statement. The statements are:
@@ -533,7 +539,7 @@ pub(crate) fn identity(platform: Platform, statements: &[Digest]) -> Digest {
 /// Maximum size of an evidence document, in bytes.
 const MAX_BYTES: usize = 256 * 1024;
 
-/// Parses the `report` field of a canned evidence file.
+/// Parses the `report` field of a file of pre-recorded ("canned") evidence.
 fn parse_canned(report: Value) -> Result<Box<dyn ParsedEvidence>> {
     let Value::Object(mut parts) = report else {
         return Err(reject("a report that is not an object"));

@@ -168,7 +168,8 @@ pub fn explain(policies: &[(&str, &Policy)], claims: &Claims) -> Explanation {
 
 fn is_accepted(name: &str, accepted: &[Value], found: Option<&Value>) -> bool {
     let Some(found) = found else { return false };
-    // Every listed version or age limit must hold, so that adding a stricter limit takes effect.
+    // For a minimum version or maximum age, the evidence must satisfy every listed value rather than any one of them,
+    // so that adding a stricter limit takes effect.
     match ClaimForm::of(name) {
         Some(ClaimForm::Version) => !accepted.is_empty() && accepted.iter().all(|least| is_at_least(found, least)),
         Some(ClaimForm::Age(_)) => !accepted.is_empty() && accepted.iter().all(|most| is_at_least(most, found)),

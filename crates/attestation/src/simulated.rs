@@ -31,8 +31,8 @@ static ACCEPTED_ROOTS: RwLock<Vec<String>> = RwLock::new(Vec::new());
 #[error("the machine cannot be simulated: {0}")]
 pub struct SimulationError(pub(crate) String);
 
-/// Has this process accept the evidence of simulated machines whose root certificate has this SHA-256, in hexadecimal
-/// digits. Only for a process that serves a demonstration or a test, since anybody with the key of that root can forge
+/// Makes this process accept evidence from simulated machines whose root certificate has the given hex-encoded SHA-256
+/// fingerprint. Call this only in a demonstration or test, since anyone with that root's private key can forge
 /// evidence.
 ///
 /// Requires the `simulated-roots` feature, which is enabled by default.

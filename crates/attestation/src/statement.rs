@@ -48,7 +48,7 @@ const SVN_CLAIM: &str = "svn";
 const LEGACY_ENVELOPE_SUFFIX: &str = "+cose-hash-v";
 /// DID prefix of issuers whose key is bound by a signing service's attestation evidence instead of by certificates.
 const ATTESTED_SERVICE_PREFIX: &str = "did:attestedsvc:";
-/// The "expected" text of the rejection for a statement with an invalid certificate chain.
+/// Describes what was expected, in the rejection of a statement whose certificate chain is invalid.
 const VALID_CHAIN: &str = "a valid certificate chain that leads to its CA";
 /// The checks run on each receipt, in order.
 const RECEIPT_CHECKS: [Check; 4] = [
@@ -194,8 +194,8 @@ impl Statement {
                 "a security version (svn) that is not an integer from 0 to {MAX_VERSION}"
             )));
         }
-        // Allow critical headers from signing services so that their statements can be parsed. Verification rejects
-        // these issuers later.
+        // Critical headers are unsupported, but statements from an attested signing service are let through here so
+        // that they can still be parsed. Verification rejects those issuers later.
         if message.has_critical_headers() && !issuer.starts_with(ATTESTED_SERVICE_PREFIX) {
             return Err(reject("critical headers, which are not supported".into()));
         }

@@ -45,7 +45,7 @@ const CERT_TYPE_PCK_CHAIN: u16 = 5;
 #[derive(Debug)]
 pub(crate) struct VerifiedQuote {
     quote: QuoteClaims,
-    /// SHA-256 over the signed bytes.
+    /// SHA-256 digest of the signed bytes of the TDX quote.
     pub(crate) statement: Digest,
     /// Issue date of the oldest collateral document that Intel renews monthly, in the format of [`date_number`].
     pub(crate) collateral_date: u64,

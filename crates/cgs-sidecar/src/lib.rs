@@ -29,13 +29,12 @@ use tokio::{
 
 use settings::PinHandover;
 
-/// Default port of `cgs sidecar`.
 pub const PORT: u16 = 8300;
 
 /// Time limit for pinning the final receipt at shutdown, in case the service is unresponsive. This is longer than the
 /// service's nodes are allowed to lag.
 const PIN_TIMEOUT: Duration = Duration::from_secs(4);
-/// Time limit for printing the pinned receipt.
+/// Time limit for printing the pinned receipt at shutdown, in case standard output is blocked.
 const PRINT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serve secrets, tokens, certificates and audit events to a clean room's workloads
@@ -176,7 +175,6 @@ struct ReservedPort {
     address: SocketAddr,
 }
 
-/// Maximum number of connections in the accept queue.
 const BACKLOG: u32 = 1024;
 
 impl ReservedPort {
@@ -213,8 +211,8 @@ fn cannot_listen(address: SocketAddr, why: &std::io::Error) -> CommandError {
     ))
 }
 
-/// Prints the pinned receipt at shutdown. If the service does not respond in time, prints the receipt from the last
-/// check.
+/// Pins the latest transaction at shutdown, and prints the pinned receipt. If the service does not respond in time,
+/// prints the previously pinned receipt instead.
 async fn print_final_pin(room: &CleanRoom, output: Printer) -> Result {
     let silent = || {
         let why = format!("the latest transactions could not be pinned within {PIN_TIMEOUT:?}");
@@ -249,7 +247,8 @@ async fn print_final_pin(room: &CleanRoom, output: Printer) -> Result {
 /// Prints a value, giving up after a timeout so that a blocked standard output cannot prevent the process from exiting.
 async fn print(output: Printer, value: Value) -> Result {
     let (done, printed) = oneshot::channel();
-    // Use a plain thread rather than a runtime task, because runtime shutdown would wait for the task.
+    // Print on a plain thread rather than in a runtime task, because runtime shutdown would wait for a task that is
+    // blocked on standard output.
     thread::Builder::new()
         .name("output".into())
         .spawn(move || done.send(output.row(value)))?;

@@ -18,7 +18,7 @@ const SEV_GUEST_DEVICE: &str = "/dev/sev-guest";
 /// Time limit for each request to an endorsement certificate server.
 const CERTIFICATES_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Number of retries for a certificate server that has a fallback.
+/// Number of retries for a server of CPU endorsement certificates, if there is another server to fall back on.
 const CERTIFICATES_RETRIES: u32 = 1;
 
 /// Number of retries for the last certificate server. This takes about two and a half minutes if the server rate-limits
@@ -84,7 +84,8 @@ impl EvidenceSourceArgs {
         Credentials::fresh(Certified::new(agents, certificates))
     }
 
-    /// Returns the source of the CPU's endorsement certificates. `usual` lists the default server types.
+    /// Returns the source of the CPU's endorsement certificates. `usual` lists the types of certificate server to use
+    /// if none is configured.
     fn certificates(&self, usual: &[&str]) -> Result<Certificates> {
         Ok(Certificates::new(
             self.certificates_dir.clone(),

@@ -272,7 +272,8 @@ impl DiscoverySettings {
             ));
         }
         let digests = match (&self.discovery_constitution_digest, &self.discovery_app_digest) {
-            // Templates set both digests to placeholders when digest checks are skipped.
+            // Ignore both digests if digest checks are skipped, because deployment templates then set them to
+            // placeholders.
             _ if self.discovery_skip_digests => None,
             (Some(constitution), Some(application)) => Some(Digests {
                 constitution: constitution.clone(),

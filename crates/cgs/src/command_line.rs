@@ -148,13 +148,14 @@ fn translate(mut typed: Vec<OsString>, root: &Command) -> Vec<OsString> {
         let known = root
             .find_subcommand(word)
             .or_else(|| root.find_subcommand(word.strip_suffix('s')?));
-        // Most nouns have not defined their subcommands yet, so also check whether a subcommand is required.
+        // Subcommands are defined lazily, so most top-level commands (nouns) have none yet. Also recognise a noun by
+        // the fact that it requires a subcommand.
         let has_subcommands = |noun: &&Command| noun.has_subcommands() || noun.is_subcommand_required_set();
         Some(known.filter(has_subcommands)?.get_name().to_owned())
     };
     let Some(first) = words.first() else { return typed };
     if let Some(name) = noun(first) {
-        // Normalise a plural such as `contracts` to the noun's real name.
+        // Replace a plural such as `contracts` with the command's real name.
         typed.splice(at..=at, [OsString::from(name)]);
         return typed;
     }
@@ -212,7 +213,8 @@ fn exit(mut error: clap::Error, typed: &[OsString]) -> ! {
     if error.kind() == ErrorKind::InvalidSubcommand {
         remove_hidden_suggestions(&mut error);
     }
-    // clap counts `CGS_PROFILE` as an argument, and would report a missing subcommand instead of printing the help.
+    // Print the help for a bare `cgs` explicitly. If `CGS_PROFILE` is set, clap counts it as an argument and reports a
+    // missing subcommand instead.
     if error.kind() == ErrorKind::MissingSubcommand && typed.len() == 1 {
         crate::logging::line(command().render_help().to_string().trim_end());
         std::process::exit(error.exit_code())

@@ -196,8 +196,9 @@ impl Context {
         self.report_recoveries(service.recovered());
         match service.report_rollback().await {
             Ok(report) => rollback_notice::print_report(report, self),
-            // Only warn, so that withdrawing consent still works. Requests that would confirm anything retry the
-            // rollback report, and fail if it cannot be delivered.
+            // If an accepted rollback cannot be reported, only warn, so that withdrawing consent still works. Any
+            // request that would confirm the service's state retries the report first, and fails if it cannot be
+            // delivered.
             Err(why) => self.note(format!(
                 "warning: could not report the accepted rollback to the service yet: {why}"
             )),
@@ -214,13 +215,15 @@ impl Context {
             }
             Err(error) if error.is_unknown_caller() => Err(self.explain_unknown(error, &session).await),
             Err(error) if error.is_contract_not_found() => Err(self.suggest(error, &session).await),
-            // Leave the message unchanged in JSON mode, because programs read the full member IDs from it.
+            // In JSON mode, do not replace member IDs in the error message with names, because programs read the full
+            // IDs from it.
             Err(error) if self.output.is_json() => Err(error),
             Err(error) => Err(name_members(error, &session).await),
         };
         let kept = live.keep_pin();
         let kept = match &outcome {
-            // Limit the wait, because the user may have interrupted an unresponsive service.
+            // After Ctrl-C, limit the wait for updating the pinned receipt, because the user may have interrupted the
+            // command when the service was unresponsive.
             Err(CliError::Interrupted) => tokio::time::timeout(PIN_TIMEOUT, kept).await.unwrap_or(Ok(())),
             _ => kept.await,
         };

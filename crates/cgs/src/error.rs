@@ -123,10 +123,11 @@ pub(crate) enum CliError {
     /// An audit could not run.
     #[error("{0}")]
     Audit(String),
-    /// A check reached a negative verdict, which has already been printed.
+    /// A command that verifies something, such as attestation evidence or a service, reached a negative verdict and has
+    /// already printed it. Holds the exit code.
     #[error("the verdict is {0:?}")]
     Verdict(Exit),
-    /// Interrupted by a signal.
+    /// A signal interrupted the command.
     #[error("interrupted")]
     Interrupted,
 }
@@ -235,7 +236,6 @@ impl CliError {
         }
     }
 
-    /// Whether the service refused the request because the contract does not exist.
     pub(crate) fn is_contract_not_found(&self) -> bool {
         self.code() == Some("ContractNotFound")
     }
@@ -245,7 +245,6 @@ impl CliError {
         matches!(self.code(), Some("InvalidAuthenticationInfo" | "CallerNotAuthorized"))
     }
 
-    /// Whether the service has refused a request with this error code.
     pub(crate) fn is_refused_with(&self, code: &str) -> bool {
         self.code() == Some(code)
     }
@@ -307,7 +306,6 @@ impl CliError {
         }
     }
 
-    /// The HTTP status with which the service refused the request.
     pub(crate) fn status(&self) -> Option<u16> {
         match self {
             Self::Client(ClientError::Refused { status, .. }) => Some(*status),

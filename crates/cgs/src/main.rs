@@ -63,7 +63,8 @@ fn dispatch() -> ExitCode {
         Err(error) if error.is_broken_pipe() => ExitCode::SUCCESS,
         Err(error) => {
             if let Some(text) = error.stderr_message() {
-                // Multi-line messages may quote documents, and their commands already include the global options.
+                // Add the caller's profile options to suggested commands only in single-line messages. Multi-line
+                // messages may quote documents, and their commands already include the options.
                 let text = if text.contains('\n') {
                     text
                 } else {
@@ -82,11 +83,11 @@ fn dispatch() -> ExitCode {
 fn run(cli: Cli) -> Result {
     client::advise_with(cli_support::error_hints::advice_for_error);
     if let Command::Sidecar(args) = &cli.command {
-        // Clean rooms have no profiles.
+        // Run the sidecar without a `Context`, because clean rooms have no profiles.
         return Ok(async_runtime()?.block_on(cgs_sidecar::run(args, Printer::new(cli.global.output)))?);
     }
     if let Command::Complete(args) = &cli.command {
-        // Shell completion must never prompt for a passphrase.
+        // Handle shell completion before the passphrase prompt is installed, because completion must never prompt.
         return async_runtime()?.block_on(commands::completions::complete(
             args,
             Cli::command(),

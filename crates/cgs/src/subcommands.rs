@@ -71,8 +71,8 @@ fn define<V: Subcommand>(noun: Command) -> Command {
     // `augment_subcommands` overwrites the help with the enum's doc comment, which is meant for programmers, so restore
     // it.
     let noun = V::augment_subcommands(noun).about(about).long_about(long_about);
-    // `refine` sets the help footer, so its presence shows that the subcommands need refining too. The manual uses the
-    // unrefined definition, with all options and no synonyms.
+    // If `refine` was applied to this command, apply it to the newly defined subcommands too. The help footer shows
+    // this, because `refine` sets it. The manual uses the unrefined definition, with all options and no synonyms.
     let is_refined = noun.get_after_help().is_some();
     if is_refined { refine_subcommands(noun) } else { noun }
 }

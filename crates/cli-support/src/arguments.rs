@@ -1,6 +1,5 @@
 //! Parsers for option values.
 
-/// Parses a value of `DIGITS` hexadecimal digits.
 pub fn hex<const DIGITS: usize>(text: &str) -> Result<String, String> {
     let valid = text.len() == DIGITS && text.chars().all(|c| c.is_ascii_hexdigit());
     if valid {

@@ -9,7 +9,6 @@ use sidecar::SidecarError;
 /// The result of a command or of one of its steps.
 pub type Result<T = (), E = CommandError> = std::result::Result<T, E>;
 
-/// The reason why a command failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CommandError {
     /// A request to the service failed.
@@ -29,7 +28,6 @@ pub enum CommandError {
     File {
         /// The path as the user gave it.
         path: PathBuf,
-        /// The operating system's error.
         source: io::Error,
     },
     /// A system call failed.
@@ -46,7 +44,6 @@ impl CommandError {
         move |source| Self::File { path, source }
     }
 
-    /// Returns the process's exit code for this error.
     pub fn exit(&self) -> Exit {
         match self {
             Self::Client(error) | Self::CleanRoom(SidecarError::Service(error)) => client_exit_code(error),
@@ -73,7 +70,6 @@ macro_rules! argument {
     };
 }
 
-/// Returns the exit code for a failed request.
 pub fn client_exit_code(error: &ClientError) -> Exit {
     match error {
         ClientError::Url { .. }

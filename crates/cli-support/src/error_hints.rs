@@ -56,7 +56,6 @@ fn advice_for_code(code: &str) -> &'static str {
     }
 }
 
-/// Returns advice for a refusal whose error code alone does not identify the cause.
 fn advice_for_cause(cause: RefusalCause) -> &'static str {
     match cause {
         RefusalCause::NobodyReviews => "To propose a reviewer, run `cgs contract extend` with --first-reviewer.",

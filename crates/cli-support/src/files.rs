@@ -27,7 +27,6 @@ pub fn bytes(path: &Path) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Returns the name of an input file for use in error messages.
 pub fn input_name(path: &Path) -> String {
     if path == Path::new("-") {
         "standard input".to_owned()

@@ -60,8 +60,8 @@ pub struct Assessment {
 }
 
 impl Assessment {
-    /// Returns whether the evidence relies solely on a launch measurement. Such a measurement covers cgs only if it was
-    /// computed from an image that contains cgs.
+    /// Returns whether the node's attestation evidence identifies its software by a launch measurement alone. Such a
+    /// measurement covers cgs only if it was computed from an image that contains cgs.
     #[must_use]
     pub fn has_bare_measurement(&self) -> bool {
         self.findings.iter().any(|finding| finding.what == LAUNCH_MEASUREMENT)

@@ -51,13 +51,14 @@ pub struct Backup {
     manifest: Manifest,
     /// Files that have changed or disappeared since they were verified.
     damaged: Vec<Damage>,
-    /// Verification state after the last verified complete chunk.
+    /// The ledger verifier's state after the last complete chunk that it verified, from which it continues with the
+    /// next chunk.
     complete: Continuation,
     /// The chunk that follows the verified complete chunks, if it is missing or damaged.
     broken: Option<Damage>,
     /// The last verified transaction.
     last: Option<TxId>,
-    /// The latest transaction that the backup has ever contained, even if its file is now damaged.
+    /// The latest transaction that the backup has ever contained, even if the file that held it is now damaged.
     known: Option<TxId>,
 }
 
@@ -95,8 +96,8 @@ pub struct Update {
     pub verified: Option<String>,
     /// Lost or damaged backup files that were downloaded again.
     pub restored: Vec<Damage>,
-    /// Whether the primary confirmed that the queried node is up to date. If not, the service may have newer
-    /// transactions.
+    /// Whether the primary confirmed that the node from which the backup was downloaded is up to date. If not, the
+    /// service may have newer transactions than the backup.
     pub is_confirmed: bool,
 }
 
@@ -197,7 +198,8 @@ impl Backup {
     ) -> Result<(), BackupError> {
         self.restore(connection, update, progress).await?;
         while let Some(file) = self.differing_chunk(connection).await? {
-            // A mismatch implicates the node only if the backup itself is intact.
+            // The node's copy of a chunk differs from the backup's. Blame the node only if all backup files still match
+            // the manifest, and otherwise repair the backup and compare again.
             if self.verify_all_files().await? {
                 return Err(BackupError::Changed { file });
             }
@@ -222,7 +224,8 @@ impl Backup {
         Ok(differs.then(|| name.to_string()))
     }
 
-    /// Writes the manifest. New files are added to it only if the backup is intact.
+    /// Writes the backup's manifest of file sizes and digests. New files are added to it only if no backup file is
+    /// missing or damaged.
     async fn write_manifest(&mut self) -> Result<(), BackupError> {
         let directory = self.directory.clone();
         let mut manifest = self.manifest.clone();
@@ -245,7 +248,8 @@ impl Backup {
         update: &mut Update,
         progress: &mut (dyn FnMut(Progress) + Send),
     ) -> Result<(), BackupError> {
-        // Chunks signed by previous service identities are authenticated by the current identity's first signature.
+        // Hold downloaded chunks back until they are authenticated. Chunks signed by a previous service identity are
+        // authenticated only by the current identity's first signature, which may be in a later chunk.
         let mut ahead = self.complete.clone();
         let mut waiting = Vec::new();
         let mut attempts = 0;
@@ -261,7 +265,8 @@ impl Backup {
                 NextChunk::Open(start, _) => self.fetch_open_chunk(connection, &file, start, &ahead, progress).await,
             };
             let (verified, name, bytes) = match step {
-                // The node completed and renamed the chunk in the meantime.
+                // A 404 means that the node completed and renamed the chunk after reporting its name, so ask for the
+                // name again.
                 Err(BackupError::Client(ClientError::Refused { status: 404, .. })) if attempts < MAX_ATTEMPTS => {
                     attempts += 1;
                     continue;
@@ -309,7 +314,8 @@ impl Backup {
             let fetched = fetch::fetch(connection, &path, &self.directory.incoming(&file), &file, progress).await?;
             match self.directory.verify_incoming(&file, name, before).await {
                 Ok(verified) => return Ok((verified, name, fetched.length)),
-                // The partial download from a previous attempt may be corrupt.
+                // A resumed download may fail verification because the part from a previous attempt is corrupt. Discard
+                // the file and download it from the start.
                 Err(_) if fetched.is_resumed => self.directory.discard(&file)?,
                 Err(why) => return Err(self.directory.refuse(&file, why)),
             }

@@ -72,7 +72,7 @@ pub struct Connection {
     policy: Option<NodePolicy>,
     token: Option<Token>,
     rollback_detector: Arc<RollbackDetector>,
-    /// A transaction that the caller saw on a previous connection.
+    /// A transaction that the caller saw on a previous connection. Responses must be at least this recent.
     known: Mutex<Option<TxId>>,
     peer: Mutex<Option<Vec<u8>>>,
     has_written: AtomicBool,
@@ -81,10 +81,11 @@ pub struct Connection {
 /// Determines whether a request can be retried on another node if the first node does not respond.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RetryPolicy {
-    /// Always retry. If no response arrives, the caller does not need to know whether the request took effect.
+    /// Always retry on another node. If no response arrives, the caller does not need to know whether the request took
+    /// effect.
     Always,
-    /// Always retry, because the request is an idempotent write. If no response arrives, the error indicates whether a
-    /// node may have received the request.
+    /// Always retry on another node, because the request is an idempotent write. If no response arrives, the error
+    /// indicates whether a node may have received the request.
     Change,
     /// Retry only if no node can have received the request.
     IfNotSent,
@@ -391,7 +392,8 @@ impl Connection {
             self.leave_unresponsive_node().await;
         }
         let outcome = self.exchange_with_current_node(&mut request, repeat).await;
-        // A 503 from one node says nothing about whether another node already executed the request.
+        // If an earlier attempt got no response, report the outcome as unknown after an error or a 503. Neither says
+        // anything about whether the node that was tried earlier executed the request.
         let says_nothing = outcome.as_ref().map_or(true, |answer| answer.status == 503);
         match request.lost.filter(|_| says_nothing && repeat != RetryPolicy::Always) {
             Some(lost) => Err(error::unknown_outcome(lost, &request.method, request.path)),

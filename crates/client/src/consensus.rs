@@ -164,12 +164,13 @@ impl Service {
     pub async fn reaches_primary(&self) -> Result<bool> {
         let consensus = self.consensus_within(Duration::ZERO).await?;
         if consensus.is_from_primary() {
-            // A single-node cluster does not report `has_quorum`.
+            // Treat a missing `has_quorum` as a quorum, because a single-node cluster does not report it.
             return Ok(consensus.has_quorum != Some(false));
         }
         match self.connection().get(PRIMARY_ONLY_PATH).await {
             Err(ClientError::Refused { status: 503, .. }) => Ok(false),
-            // Any other error response still counts, because the application may not be open yet.
+            // Any response other than a 503 shows that the primary was reached. It may be an error because the
+            // application is not open yet.
             Ok(_) | Err(ClientError::Refused { .. }) => Ok(true),
             Err(error) => Err(error),
         }

@@ -74,7 +74,7 @@ pub(crate) struct NodeRequest<'a> {
     pub(crate) token: Option<&'a str>,
     /// Overrides the default request timeout.
     pub(crate) timeout: Option<Duration>,
-    /// The highest transaction that the client has seen.
+    /// The highest transaction that the client has seen. The node must not respond from an older state.
     pub(crate) seen: Option<TxId>,
     /// Additional request headers.
     pub(crate) headers: &'a [(&'static str, String)],
@@ -305,7 +305,8 @@ impl Endpoint {
         };
         gate.ensure_attested().await.map_err(SendFailure::before_sending)?;
         match self.transmit(request).await {
-            // The request was not sent. A different node may now be serving this URL, so repeat the attestation.
+            // The node's TLS key is not the attested key, so the request was not sent. A different node may now be
+            // serving this URL, so repeat the attestation and try again.
             Err(SendFailure {
                 error: ClientError::NotProven { .. },
                 ..

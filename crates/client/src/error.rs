@@ -387,7 +387,8 @@ fn retry_advice(command: Option<&str>) -> String {
     }
 }
 
-/// Returns extra advice for a PEM key, which may be quoted only as an example.
+/// Returns advice to append to the error for a private key found in a request: if the key is in PEM format, it may be
+/// only an example, whose body can be omitted. Returns an empty string for other formats.
 fn example_key_advice(key: &ExposedKey) -> &'static str {
     if key.form == "PEM" {
         ". If it is only an example, omit the lines between BEGIN and END"

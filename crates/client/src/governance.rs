@@ -176,7 +176,8 @@ impl Service {
         self.submit(MemberRequest::Acknowledgement(&payload)).await.map(|_| ())
     }
 
-    /// Requests a state digest and signs the given statement about it, without reporting a rollback first.
+    /// Requests a state digest and acknowledges it, under the JSON field that `statement` selects. Unlike
+    /// [`Self::sign`], this does not first report a rollback that the profile has accepted.
     pub(crate) async fn acknowledge_with(&self, statement: AckStatement) -> Result<()> {
         let digests = format!("members/state-digests/{}", self.connection().identity()?.id());
         let (update, ack) = (format!("{digests}:update"), format!("{digests}:ack"));

@@ -146,7 +146,8 @@ impl Identity {
         let certificates = read_key_file(certificate_file, "a certificate")?;
         let keys = keys()?;
         let key = keys.signing_key(&|| passphrase_for(key_file)).map_err(|why| {
-            // If the certificate is also for an unsupported key type, its error is more helpful than the key's.
+            // If the private key cannot be used and the certificate is for an unsupported key type too, report the
+            // certificate's error, which is more helpful.
             match certificates.member_certificate() {
                 Err(why) => of_member(why),
                 Ok(_) => ClientError::key_file(key_file, PRIVATE_KEY, why),
@@ -183,7 +184,8 @@ impl Identity {
         if let Some(certificate) = certificates.certificate_for(opened.key.public()) {
             return Self::with_opened_key(certificate.clone(), opened);
         }
-        // The vault may have rotated the key since the certificate was issued.
+        // No certificate matches the current key. The vault may have rotated the key since the certificate was issued,
+        // so try the key's previous versions.
         let versions = if reference.follows_versions() {
             signer::versions(reference)?
         } else {

@@ -149,7 +149,8 @@ impl InboxItem {
     /// after other reviewers have approved it.
     #[must_use]
     pub fn awaits_others(&self) -> bool {
-        // The summary falls back to the ID when the caller is not allowed to read the result's name.
+        // The summary contains the result's ID instead of its name exactly when the caller is not allowed to read that
+        // name yet.
         self.kind == InboxKind::Review && self.summary == format!("result {}", self.id)
     }
 

@@ -14,8 +14,8 @@ pub(crate) struct KnownService {
     /// URLs of all nodes.
     #[serde(default)]
     pub(crate) addresses: Vec<String>,
-    /// URLs that the profile used before it moved to a new URL. They are used only to check whether the original
-    /// service is still running there.
+    /// URLs that the profile used before its URL was changed. They are used only to check, during a recovery, whether
+    /// the original service is still running there.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) left: Vec<String>,
     /// URL of the node that responded most recently, unless it is the profile's own URL.
@@ -36,8 +36,8 @@ impl KnownService {
         }
     }
 
-    /// Returns the updated cache after the profile has moved away from `url`. The published node URLs are demoted too,
-    /// because they may belong to a service that a recovery has replaced.
+    /// Returns the updated cache after the profile's URL was changed from `url`. That URL and the published node URLs
+    /// all become former URLs (`left`), because they may belong to a service that a recovery has replaced.
     pub(crate) fn after_move(self, url: &str) -> Self {
         let mut left = vec![url.to_owned()];
         for known in self.addresses.into_iter().chain(self.left) {
@@ -63,7 +63,7 @@ impl KnownService {
     ) -> Self {
         let note = |why: ClientError| tracing::debug!(%why, "keeping the cached service details");
         let published = addresses.map_err(note).ok().filter(|found| !found.is_empty());
-        // Former URLs can be dropped once the service has published its complete node list.
+        // Forget the URLs that the profile used previously, once the service has published its complete node list.
         let left = if published.is_some() { Vec::new() } else { self.left };
         Self {
             addresses: published.unwrap_or(self.addresses),

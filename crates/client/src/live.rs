@@ -69,7 +69,8 @@ pub trait ServiceSource: Send + Sync {
         self.keep_pin(service)
     }
 
-    /// Returns whether requests can be sent to the open service. If this returns `false`, the service is reopened.
+    /// Returns whether requests can be sent over the existing connection to the service. If this returns `false`,
+    /// [`LiveService`] opens a new connection.
     ///
     /// # Errors
     /// Fails if no requests at all should be sent for now, not even to check the service.
@@ -77,8 +78,8 @@ pub trait ServiceSource: Send + Sync {
         Ok(true)
     }
 
-    /// Called when the service presents a different certificate. Returns whether reopening the service could verify the
-    /// new certificate.
+    /// Called when the service presents a different certificate from the trusted one, as it does after a recovery.
+    /// Returns whether opening a new connection could verify the new certificate.
     fn can_follow(&self) -> bool {
         true
     }
@@ -228,7 +229,8 @@ impl<S: ServiceSource> LiveService<S> {
         for _ in 1..MAX_ATTEMPTS {
             let outcome = self.send_once(&request).await;
             let pause = match &outcome {
-                // The service lost its primary while handling the request. It is not busy, so ignore `Retry-After`.
+                // The service lost its primary while handling the request, so the outcome is unknown. The service is
+                // not busy, so retry after the usual backoff and ignore `Retry-After`.
                 Ok(answer) if is_repeatable && is_uncertain(answer) => backoff,
                 Ok(answer) if is_busy(answer, is_repeatable) => answer
                     .retry_after
@@ -250,7 +252,8 @@ impl<S: ServiceSource> LiveService<S> {
         let mut service = self.service().await?;
         let mut answer = request(service.clone()).await;
         if matches!(answer, Err(ClientError::ServiceChanged { .. })) && self.mark_certificate_changed(&service) {
-            // The request was never sent, so it is safe to retry on the reopened service.
+            // The service's certificate changed, so the request was never sent. It is safe to retry on a new
+            // connection.
             service = self.service().await?;
             answer = request(service.clone()).await;
         }
@@ -268,7 +271,7 @@ impl<S: ServiceSource> LiveService<S> {
                 .is_some_and(|current| Arc::ptr_eq(current, service))
         };
         if !is_current(&self.lock()) {
-            // A concurrent request has already reopened the service.
+            // `service` is no longer the current connection, because a concurrent request has already opened a new one.
             return true;
         }
         let can_follow = self.source.can_follow();
@@ -286,8 +289,8 @@ impl<S: ServiceSource> LiveService<S> {
             self.source.admits()?;
             Ok((!service.connection().is_doubtful()).then_some(Ok(())))
         };
-        // Do not share a certificate change error with the requests waiting on this check, because they can reopen the
-        // service.
+        // Wrap a certificate change error in `Ok`, so that it is not shared with the concurrent requests waiting on
+        // this rollback check. Those requests can open a new connection instead.
         let check = async {
             match self.record_check(self.source.check(service).await) {
                 Err(why) if is_service_changed(&why) => Ok(Err(why)),
@@ -299,7 +302,8 @@ impl<S: ServiceSource> LiveService<S> {
             Err(why) => Err(why),
         };
         checked.map_err(|why| match why.as_client_error() {
-            // These errors would imply that the request was never sent, but its response has already arrived.
+            // Report `OutcomeUnknown` if the rollback check could not reach the service. The original errors would
+            // imply that the caller's request was never sent, but its response has already arrived.
             Some(ClientError::ServiceChanged { url, why } | ClientError::Unreachable { url, why }) => {
                 ClientError::OutcomeUnknown {
                     url: url.clone(),
@@ -314,8 +318,8 @@ impl<S: ServiceSource> LiveService<S> {
     }
 }
 
-/// The error from an attempt that the service may have executed. It is retained because a later attempt's failure says
-/// nothing about that outcome.
+/// The error from an attempt at a request that the service may have executed although no definite response arrived. It
+/// is retained because a later attempt's failure says nothing about that outcome.
 #[derive(Debug, Default)]
 struct LostResponse(Option<ClientError>);
 
@@ -342,8 +346,8 @@ impl LostResponse {
         self.0 = Some(error);
     }
 
-    /// Returns the final attempt's outcome, unless that attempt had no effect and a previous attempt may have been
-    /// executed.
+    /// Returns the outcome of the final attempt at a request. If that attempt had no effect but the service may have
+    /// executed a previous attempt, returns the previous attempt's error instead.
     fn resolve<E: ServiceError>(self, outcome: Result<Answer, E>) -> Result<Answer, E> {
         let has_done_nothing = match &outcome {
             Ok(answer) => answer.status == 503,
@@ -435,7 +439,8 @@ impl ServiceSource for ProfileSource {
 #[derive(Default)]
 struct SingleFlight(tokio::sync::Mutex<Option<FailedAttempt>>);
 
-/// The most recent attempt, if it failed with a slow error that other callers would hit too.
+/// The most recent attempt of a [`SingleFlight`], if it failed with an error that is slow to occur, such as a timeout,
+/// and that the waiting callers would hit too.
 struct FailedAttempt {
     at: Instant,
     error: ClientError,

@@ -265,7 +265,8 @@ impl Service {
         let message = signer.sign_request(member_id, kind, proven).await?;
         let verb = if kind == CERTIFICATE { "renew" } else { "spare" };
         let path = format!("/gov/members/keys/{member_id}:{verb}?{API_VERSION}");
-        // Do not retry: the service rejects a repeated change, and the key that signed it may no longer be valid.
+        // Send the key change only once: the service rejects a repeated change, and the key that signed it may no
+        // longer be valid.
         let answer = self.connection().post_once(&path, Body::Cose(message)).await?;
         answer.json("the member's keys")
     }

@@ -85,8 +85,8 @@ impl Service {
         let Some(removal) = self.removals().await?.remove(&me) else {
             return Ok(None);
         };
-        // A member can cast only one ballot per proposal, so sign any existing ballot again. That also cancels the
-        // removal.
+        // A member can cast only one ballot per proposal, so if the caller has already voted, sign the same ballot
+        // again. That also cancels the removal.
         let earlier = self.ballot(&removal.proposal_id, &me).await?;
         self.vote(&removal.proposal_id, &earlier.unwrap_or(Ballot::Reject))
             .await

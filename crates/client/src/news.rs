@@ -155,14 +155,14 @@ pub struct NewsReader(Mutex<NewsState>);
 
 #[derive(Debug, Default)]
 struct NewsState {
-    /// The caller and service that the cached state belongs to.
+    /// The caller's member ID and the service certificate's ID. The cached news is discarded if either changes.
     whose: String,
     /// The most recently built feed, with the time at which it was built.
     latest: Option<(i64, Vec<News>)>,
     drafts: RecordCache<DraftSummary>,
     /// The contract ID for each document.
     documents: RecordCache<Option<String>>,
-    /// The contracts that recently changed documents belong to.
+    /// Cached facts about the contracts that recently changed documents belong to.
     documented: RecordCache<DraftSummary>,
     contracts: RecordCache<AcceptedContractSummary>,
     decisions: RecordCache<Option<ProposalOutcome>>,
@@ -223,7 +223,8 @@ impl NewsReader {
         };
         let now = now();
         let whose = format!("{} {}", identity.id(), service.connection().service().id());
-        // Concurrent callers wait on this lock and then reuse the first caller's result.
+        // Hold the lock while building the feed, so that concurrent callers wait and then reuse the first caller's
+        // result.
         let mut state = self.0.lock().await;
         if state.whose != whose {
             *state = NewsState {
@@ -399,7 +400,7 @@ impl NewsState {
             else {
                 continue;
             };
-            // An accepted contract is reported as a separate kind of news.
+            // Skip proposals that accepted a contract, which are reported as `NewsKind::Accepted` instead.
             let is_contract = actions.iter().any(|action| action.name == "set_contract");
             if state == "Accepted" && is_contract {
                 continue;

@@ -111,8 +111,9 @@ struct PinFileContents {
 }
 
 impl PinFileContents {
-    /// Returns the file contents after advancing to `pin`. If there are too many previous pins, the oldest ones and the
-    /// newest one are retained.
+    /// Returns the pin file's contents with `pin` as the current pin. The replaced pin joins the previous pins if it is
+    /// from a different Raft view. If there are too many previous pins, the oldest ones and the newest one are
+    /// retained.
     fn advance_to(self, pin: &Pin) -> Self {
         let view = |pin: &Pin| pin.tx_id().map(|tx_id| tx_id.view);
         let mut earlier = self.earlier;
@@ -408,7 +409,7 @@ mod tests {
         assert_eq!((seen.highest(), seen.is_doubtful()), (Some(TxId::new(3, 121)), true));
         let all = seen.highest_per_view();
         assert_eq!(all, [TxId::new(2, 150), TxId::new(3, 121)]);
-        // A transaction that arrived after the check began is not confirmed.
+        // A transaction that is seen after a rollback check began is not covered by that check, and must stay tracked.
         seen.record(TxId::new(2, 151), None);
         seen.confirm(&all);
         assert_eq!(seen.highest_per_view(), [TxId::new(2, 151), TxId::new(3, 121)]);

@@ -44,12 +44,13 @@ impl Service {
         if let Ok(Some(precondition)) = PRECONDITION.try_with(|precondition| *precondition) {
             return Ok(precondition);
         }
-        // The primary serves this request, so the response reflects every acknowledged withdrawal.
+        // Read the contract's consent status for the transaction ID in the response. The primary serves this request,
+        // so that ID is at least as recent as every acknowledged withdrawal of consent.
         let path = path::stored_contract(contract)? + "/runtimeoptions/execution/status";
         let connection = self.connection();
         let answer = connection.send_idempotent(Method::POST, &path, Body::Empty).await?;
-        // If the read is rejected, the write will report its own error. Falling back to an older transaction only makes
-        // the precondition stricter.
+        // Ignore a refusal of this read, because the write that follows will report its own error. Falling back to an
+        // older transaction only makes the precondition stricter.
         let read = answer.success().ok().and_then(|answer| answer.tx_id);
         Ok(Precondition(read.or(connection.highest_seen()).unwrap_or_default()))
     }

@@ -199,8 +199,8 @@ impl Profiles {
         let before: Option<Profile> = files::read_optional_json(&directory.join(PROFILE_FILE), "a profile")?;
         match before {
             Some(before) if !before.has_service_of(profile).unwrap_or(false) => {
-                // The new service may be a recovered copy that lacks the pinned transaction, so record a possible
-                // rollback.
+                // The profile now refers to a different service, which may be a recovered copy that lacks the pinned
+                // transaction. Record a possible rollback before discarding the pinned receipt.
                 self.rollback_file(name)?.record(false)?;
                 self.pin_file(name)?.forget()?;
                 self.forget(name, SERVICE_FILE)?;
@@ -299,7 +299,7 @@ impl Profiles {
     pub(crate) fn urls_for_service(&self, service: &Certificate) -> Result<Vec<String>> {
         let mut addresses = Vec::new();
         for name in self.names()? {
-            // Other profiles only supply extra URLs, so a corrupt profile can be skipped.
+            // Skip a profile that cannot be loaded, since it could only have supplied additional URLs.
             let Ok(profile) = self.load(&name) else { continue };
             if !profile
                 .service()

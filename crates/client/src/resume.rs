@@ -136,8 +136,9 @@ impl Statement {
         ))
     }
 
-    /// Checks that a transaction lies either before or after the restart. A transaction in the gap between them was
-    /// lost.
+    /// Checks that a transaction that the client has seen survived the restart. The transaction must be either no later
+    /// than the last transaction before the restart, or no earlier than the transaction that recorded the restart. Any
+    /// transaction in between was lost.
     fn check_not_lost(&self, tx_id: TxId) -> Result<()> {
         let (last, first) = self.boundary()?;
         let is_before = tx_id.view <= last.view && tx_id.seqno <= last.seqno;
@@ -203,8 +204,8 @@ impl Service {
         Err(ClientError::Forked { fork: Fork::Alternates })
     }
 
-    /// Checks that the ledger containing this restart has every pinned transaction. Returns false if a response refers
-    /// to a different restart.
+    /// Checks that the ledger that contains the restart in `statement` also contains the transaction of every pinned
+    /// receipt. Returns false if a response refers to a different restart, or to none.
     async fn has_pinned_transactions(&self, statement: &Statement, pins: &[Pin]) -> Result<bool> {
         for pin in pins {
             let tx_id = pin.tx_id().unwrap_or_default();

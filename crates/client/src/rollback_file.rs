@@ -11,12 +11,14 @@ use crate::{Result, files, pin::Pin};
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RollbackNote {
-    /// Whether to request a hold on the member's data even if the service is not waiting for the member. Set if the
-    /// pinned receipt was discarded to follow a recovery, or the rollback was reported before.
+    /// Whether to ask the service to withhold the member's data even if the service is not waiting for this member to
+    /// confirm a restart or recovery. Set if the pinned receipt was discarded to follow a recovery, or if the rollback
+    /// has been reported before.
     pub(crate) needs_hold: bool,
-    /// Key ID of the service that received the last report. A restarted recovery has a different key.
+    /// Key ID of the service to which the rollback was last reported. If a recovery is started again, the new service
+    /// has a different key, so this ID no longer matches.
     pub(crate) reported_to: Option<String>,
-    /// Whether the pinned receipt has been discarded again since the last report.
+    /// Whether the profile has discarded its pinned receipt again since it last reported a rollback to the service.
     pub(crate) is_new: bool,
     /// A transaction at which the open service was withholding the member's data. If a ledger contains this transaction
     /// but shows no hold, the member has confirmed its consents from another profile.

@@ -21,7 +21,8 @@ use crate::{
     types::Recovered,
 };
 
-/// Maximum number of attempts while the service responds with 202.
+/// Maximum number of attempts at a GET request while the service responds that the result is still pending (status
+/// 202).
 const MAX_ATTEMPTS: u32 = 8;
 const MAX_RETRY_AFTER_SECONDS: u64 = 3;
 const NODES_PATH: &str = "/node/network/nodes";
@@ -45,7 +46,8 @@ pub struct Service {
     connection: Connection,
     stored: Option<StoredProfile>,
     recovered: Vec<Recovered>,
-    /// The original service, while the members are recovering this service to replace it.
+    /// The original service that this service is a recovered copy of. Set only while the members are still carrying out
+    /// the recovery.
     predecessor: Option<Predecessor>,
     /// The file in which the profile records an accepted rollback. `None` if there is no profile.
     rollback_file: Option<RollbackFile>,
@@ -218,7 +220,8 @@ impl Service {
         self.stored.as_ref().map_or(Ok(Vec::new()), |stored| stored.pin.all())
     }
 
-    /// Discards all pinned receipts except the current one, after the caller has confirmed that the service has them.
+    /// Discards all of the profile's pinned receipts except the latest. Call this only after checking that the
+    /// service's ledger contains their transactions.
     pub(crate) fn forget_earlier_pins(&self) -> Result<()> {
         self.stored
             .as_ref()

@@ -25,8 +25,9 @@ use tokio::{
 
 use crate::{ClientError, Identity, Result, identity::IdentityKey, node_attestation::AttestedKeys};
 
-/// Timeout for a handshake signature. It is shorter than the ten seconds after which a node abandons the handshake, so
-/// that the caller sees the vault's error instead.
+/// Timeout for signing a TLS handshake with an external key, such as a key in a vault. It is shorter than the ten
+/// seconds after which a node abandons the handshake, so that the caller sees the vault's error rather than a closed
+/// connection.
 const SIGNATURE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Creates a TLS 1.2 and 1.3 client configuration that trusts only certificates issued by `service`. If `proven` is
@@ -52,7 +53,8 @@ pub(crate) fn config(
     let builder = match proven {
         None => builder.with_webpki_verifier(webpki),
         Some(proven) => {
-            // If the key is not attested, the handshake fails before the client certificate or any request is sent.
+            // Check during the handshake that the server's key is attested, so that an unattested server receives
+            // neither the client certificate nor any request.
             let accepts = move |server: &PresentedServer<'_>| {
                 webpki.verify_server_cert(
                     server.certificate,

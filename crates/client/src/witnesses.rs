@@ -6,14 +6,14 @@ use crate::{ClientError, Member, Result};
 
 /// The members that can vouch that a recovered service is the successor to a known service.
 ///
-/// A recovery replaces the service key, so the pinned certificate cannot identify the recovered service. The members
-/// can, because they sign a proposal that specifies both identities. A client therefore stores their certificates while
-/// it still trusts the original service.
+/// A recovery replaces the service key, so the service certificate that a client has stored cannot identify the
+/// recovered service. The members can identify it, because they sign a proposal that specifies both the old and the new
+/// identity. A client therefore stores the members' certificates while it still trusts the original service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Witnesses {
-    /// ID of the service key from which the members were read: the hex-encoded SHA-256 hash of the public key.
+    /// The hex-encoded SHA-256 hash of the public key of the service that provided this member list.
     pub service_key: String,
     /// Number of recovery shares needed to restore the ledger secret. The same number of members must vouch for a
     /// successor.

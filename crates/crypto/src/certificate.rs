@@ -399,8 +399,8 @@ mod tests {
         assert!(refused(&large).contains("a certificate has 65537 bytes; there may be 65536"));
     }
 
-    /// Created with `openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost -addext
-    /// subjectAltName=DNS:localhost`.
+    /// A certificate that is both a server certificate and a CA, created with `openssl req -x509 -newkey ec -pkeyopt
+    /// ec_paramgen_curve:P-256 -nodes -subj /CN=localhost -addext subjectAltName=DNS:localhost`.
     const OPENSSL_CERTIFICATE: &str = include_str!("certificate/server-and-authority.pem");
 
     #[test]

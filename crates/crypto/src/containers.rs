@@ -41,7 +41,8 @@ pub(crate) fn is_pkcs12(bytes: &[u8]) -> bool {
     authenticated_safe(bytes).is_some() || is_streamed(bytes)
 }
 
-/// Detects BER with indefinite lengths, which Firefox and macOS write.
+/// Returns whether `bytes` starts like a PKCS#12 file that is encoded in BER with indefinite lengths, as Firefox and
+/// macOS write it.
 fn is_streamed(bytes: &[u8]) -> bool {
     bytes.starts_with(&[SEQUENCE, 0x80, 0x02, 0x01, 0x03, SEQUENCE])
 }

@@ -376,8 +376,6 @@ fn encode(message: CoseSign1) -> Result<Vec<u8>> {
         .map_err(|why| CryptoError::Cose(why.to_string()))
 }
 
-// Verification keys.
-
 /// A public key that can verify COSE signatures.
 pub trait Verifier {
     /// Returns the IANA COSE algorithm IDs that are valid for this key.

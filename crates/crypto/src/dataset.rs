@@ -32,8 +32,8 @@ const GRANT_LINE_PREFIX: &str = "cgs-data: ";
 pub struct DataLabel {
     /// The encrypted file's name, without the `.age` extension.
     pub name: String,
-    /// The version number. It is the encryption time in milliseconds since the Unix epoch, so it increases with each
-    /// version.
+    /// The file's version number. It is the encryption time in milliseconds since the Unix epoch, so it increases with
+    /// each version.
     pub number: u64,
     /// For a table, the digest of the table description that was used to convert the rows.
     pub description: Option<String>,
@@ -101,8 +101,8 @@ pub enum GrantedFiles {
     Since {
         /// The file name and the minimum version number.
         first: DataLabel,
-        /// Whether the owner explicitly requested this restriction. If not, it applies only to files with this name,
-        /// and older cgs versions ignore it.
+        /// Whether the data owner explicitly restricted the grant to this name and minimum version. If the restriction
+        /// was only inferred, it applies only to files with this name, and older cgs versions ignore it.
         is_asked: bool,
     },
     /// Exactly one file, identified by its digests.
@@ -189,7 +189,8 @@ impl DataGrant {
                 format!("{mark}{GRANT_LINE_PREFIX}{}", json!({ "name": name, "since": number }))
             }
             GrantedFiles::Only(version) => format!("{GRANT_LINE_PREFIX}{}", version.to_json()),
-            // Older sidecars ignore `contract` and `description`, but still check the name and version number.
+            // Older sidecars ignore the `contract` and `description` fields of a table grant, but still check its name
+            // and version number.
             GrantedFiles::Table(table) => {
                 let value = json!({
                     "name": table.name, "since": table.since, "contract": table.contract, "description": table.description,

@@ -175,8 +175,8 @@ fn params(name: DistinguishedName, validity: Validity) -> Result<CertificatePara
     Ok(params)
 }
 
-/// Builds a subject without limiting the common name's length, so that nodes and members can keep names that older cgs
-/// versions accepted.
+/// Builds a certificate subject that contains only a common name. The name's length is not limited, so that nodes and
+/// members can keep names that older cgs versions accepted.
 fn distinguished_name(common_name: &str) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     name.push(

@@ -178,7 +178,7 @@ mod tests {
         Ok(data)
     }
 
-    /// Reads a recording beside the repository.
+    /// Reads a recorded key broker session from `shared/testdata/key-broker`, which is outside the repository.
     fn recording(name: &str) -> Value {
         let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../shared/testdata/key-broker");
         let file = format!("{folder}/{name}.json");
@@ -192,7 +192,8 @@ mod tests {
         jwk
     }
 
-    /// Extracts the client's public key and the reference key broker's response from a recording.
+    /// Extracts the client's public key, and the key broker's response encrypted to that key, from a recorded key
+    /// broker session.
     fn exchange(recording: &Value) -> (Value, String) {
         let exchanges = recording["exchanges"].as_array().unwrap();
         let attested: Value = serde_json::from_str(exchanges[1]["request"]["body"].as_str().unwrap()).unwrap();

@@ -49,11 +49,12 @@ const RSA_LABEL: &str = "RSA PRIVATE KEY";
 pub struct KeyFile {
     names: ConversionPaths,
     certificates: Vec<Certificate>,
-    /// SubjectPublicKeyInfo DER.
+    /// The public keys in the file, each as SubjectPublicKeyInfo DER.
     public_keys: Vec<Vec<u8>>,
     private_keys: Vec<PrivateKey>,
     has_request: bool,
-    /// For a PKCS#7 file, OpenSSL's name for the file's encoding.
+    /// For a PKCS#7 file, its encoding as OpenSSL's `-inform` option spells it (`pem` or `der`). Used to suggest a
+    /// conversion command in error messages.
     pkcs7: Option<&'static str>,
 }
 
@@ -85,8 +86,8 @@ struct ConversionPaths {
 }
 
 impl ConversionPaths {
-    /// The output path uses the extension `new.pem`, so that converting `ada.pfx` does not overwrite an existing
-    /// `ada.pem`.
+    /// Creates the paths for a suggested command that converts the file at `path`. The output path uses the extension
+    /// `new.pem`, so that converting `ada.pfx` does not overwrite an existing `ada.pem`.
     fn for_path(path: &Path) -> Self {
         Self {
             from: shell_path(path),
@@ -107,7 +108,7 @@ impl ConversionPaths {
 #[must_use]
 pub fn shell_word(text: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "_@%+=:,./-".contains(c);
-    // Some shells expand a word such as `=cat` to the program's path.
+    // Quote a word that starts with `=`, because some shells expand a word such as `=cat` to the program's path.
     if !text.is_empty() && !text.starts_with('=') && text.chars().all(is_plain) {
         return text.to_owned();
     }
@@ -143,11 +144,11 @@ impl KeyFile {
         match pem_file::text(bytes) {
             Some(text) if text.contains("-----BEGIN ") => file.take_pem(&text)?,
             Some(text) => {
-                // Key vaults return DER in base64 without PEM labels.
+                // The file may be bare base64 without PEM labels, which is how key vaults return DER.
                 let joined: Zeroizing<String> = Zeroizing::new(text.split_whitespace().collect());
                 let decoded = base64::Engine::decode(&crate::pem_file::BASE64, joined.as_bytes()).map(Zeroizing::new);
                 let decoded = decoded.unwrap_or_default();
-                // Kubernetes secrets contain base64-encoded PEM.
+                // The decoded content may itself be PEM, because Kubernetes secrets contain base64-encoded PEM.
                 match pem_file::text(&decoded) {
                     Some(pem) if pem.contains("-----BEGIN ") => file.take_pem(&pem)?,
                     _ => file.take_der(&decoded, passphrase)?,

@@ -23,7 +23,7 @@ use crate::{
 
 /// `-----BEGIN` encoded in base64. Kubernetes and CI systems store PEM in this form.
 const BEGIN_IN_BASE64: &str = "LS0tLS1CRUdJTi";
-/// Format names reported for age keys.
+/// The format name reported for an age private key. The next constant is the name for a base64-encoded age key.
 const AGE_FORM: &str = "age";
 const ENCODED_AGE_FORM: &str = "age in base64";
 /// Prefix of an age private key, the kind of key that decrypts data.
@@ -33,8 +33,9 @@ const AGE_KEY_PREFIX: &str = "AGE-SECRET-KEY-";
 const AGE_IN_BASE64: [&str; 3] = ["QUdFLVNFQ1JFVC1LRVkt", "IyBjcmVhdGVk", "IyBwdWJsaWMga2V5"];
 /// Prefix of a base64-encoded signed request (tagged COSE_Sign1), as stored in the ledger.
 const SIGNED_IN_BASE64: &str = "0oR";
-/// Substrings used as a prefilter: any string in which [`ExposedKey`] can find a key contains at least one. They are
-/// labels, plus base64-encoded OIDs at each of the three alignments. The OIDs also occur in public keys.
+/// Substrings used to skip data that cannot contain a private key: any string in which [`ExposedKey`] can find a key
+/// contains at least one. They are key labels and prefixes, plus key algorithm OIDs in base64 at each of the three
+/// possible byte alignments. The OIDs also occur in public keys.
 const KEY_MARKERS: [&str; 17] = [
     "PRIVATE KEY",
     AGE_KEY_PREFIX,
@@ -98,7 +99,7 @@ impl ExposedKey {
         Self::in_json(value, &mut Vec::new(), MAX_NESTING)
     }
 
-    /// Returns whether this is an age key, which is only used to decrypt data.
+    /// Returns whether the exposed key is an age key, the kind of key that is only used to decrypt data.
     #[must_use]
     pub fn is_of_data(&self) -> bool {
         [AGE_FORM, ENCODED_AGE_FORM].contains(&self.form)

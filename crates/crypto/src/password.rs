@@ -82,7 +82,8 @@ pub(crate) fn decrypt(mut algorithm: Der<'_>, encrypted: &[u8], passphrase: &str
     let kind = oid.strip_prefix(PKCS12_PBE).ok_or(DecryptError::Algorithm)?;
     let mut secrets = vec![utf_16(passphrase)];
     if passphrase.is_empty() {
-        // Some tools encode an empty passphrase as zero bytes, while others include the NUL terminator. Try both.
+        // For the PKCS#12 schemes, some tools encode an empty passphrase as an empty byte string, while others include
+        // the NUL terminator. Try both.
         secrets.push(Zeroizing::default());
     }
     for secret in secrets {

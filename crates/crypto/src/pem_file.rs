@@ -12,7 +12,7 @@ use base64::{
 use pem::{Pem, PemError};
 use zeroize::Zeroizing;
 
-/// Base64 with or without padding.
+/// A base64 engine that decodes input with or without padding.
 pub(crate) const BASE64: GeneralPurpose = GeneralPurpose::new(
     &STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
@@ -20,7 +20,8 @@ pub(crate) const BASE64: GeneralPurpose = GeneralPurpose::new(
 /// Maximum PEM label length, in bytes. The longest known label has 23.
 const MAX_LABEL_BYTES: usize = 64;
 
-/// Maximum PEM tag length, in bytes. The longest known tag has 23.
+/// Maximum length in bytes of the label on a PEM block's BEGIN line, which the `pem` crate calls the tag. The longest
+/// known label has 23 bytes.
 const MAX_TAG_BYTES: usize = 64;
 
 pub(crate) struct PemBlock {
@@ -72,7 +73,7 @@ pub(crate) fn blocks(text: &str) -> Result<Vec<PemBlock>, String> {
 fn block(label: &str, body: &str) -> Result<PemBlock, String> {
     let body = Zeroizing::new(body.replace("\\r", "").replace("\\n", "\n"));
     let lines = || body.lines().map(str::trim);
-    // Headers (RFC 1421) contain a colon, which is not a base64 character.
+    // Skip PEM header lines (RFC 1421). They contain a colon, which is not a base64 character.
     let encoded: Zeroizing<String> = Zeroizing::new(
         lines()
             .filter(|line| !line.contains(':'))

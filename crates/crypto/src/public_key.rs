@@ -25,7 +25,8 @@ const P521_PREFIX: &str = "30819b301006072a8648ce3d020106052b8104002303818600";
 /// Maximum size of an RSA modulus, in bytes.
 const MAX_RSA_MODULUS_BYTES: usize = 2048;
 
-/// SubjectPublicKeyInfo prefixes (RFC 8410). The 32-byte key follows the prefix.
+/// The SubjectPublicKeyInfo prefix for an Ed25519 key (RFC 8410). The 32-byte key follows the prefix. The next constant
+/// is the equivalent for X25519.
 const ED25519_PREFIX: [u8; 12] = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
 
 const X25519_PREFIX: [u8; 12] = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x6e, 0x03, 0x21, 0x00];
@@ -368,8 +369,8 @@ pub fn key_kind(spki_der: &[u8]) -> String {
             _ => "RSA".into(),
         },
         "1.2.840.113549.1.1.10" => "RSA-PSS".into(),
-        // The parser accepts any value as an object identifier, including explicit curve parameters, so the tag is
-        // checked.
+        // Check the tag first, because the ASN.1 parser's `as_oid` accepts any value as an object identifier, including
+        // explicit curve parameters.
         "1.2.840.10045.2.1" => {
             match parameters
                 .filter(|curve| curve.tag() == Tag::Oid)
@@ -453,7 +454,7 @@ mod tests {
         let rsa = generate_rsa_pair().unwrap().0;
         let curves = [Curve::P256, Curve::P384, Curve::P521];
         let ec = curves.map(|curve| SigningKey::generate(curve).unwrap().public().to_pem());
-        // RFC 8410 section 10.1.
+        // The example Ed25519 key from RFC 8410 section 10.1.
         let ed = "-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n-----END PUBLIC KEY-----\n";
         for pem in ec.into_iter().chain([rsa, ed.to_owned(), ed.replace("K2Vw", "K2Vu")]) {
             assert_eq!(KeyParts::from_pem(&pem).unwrap().to_pem().unwrap(), pem);
@@ -539,10 +540,11 @@ mod tests {
         );
         let rsa = PeerPublicKey::from_pem(&generate_rsa_pair().unwrap().0).unwrap();
         assert_eq!(key_kind(rsa.spki_der()), "RSA with 2048 bits");
-        // RFC 8410, section 10.1
+        // An Ed25519 key with the same encoding as the example in RFC 8410 section 10.1.
         let ed = "302a300506032b6570032100".to_owned() + &"19".repeat(32);
         assert_eq!(key_kind(&hex::decode(ed).unwrap()), "Ed25519");
-        // RFC 5480 section 2.1.1 forbids explicit curve parameters. RFC 4055 section 1.2 defines PSS-only keys.
+        // Two unsupported keys: an EC key with explicit curve parameters, which RFC 5480 section 2.1.1 forbids, and a
+        // PSS-only RSA key (RFC 4055 section 1.2).
         let spelled_out = hex::decode("3014300e06072a8648ce3d02013003020101030200ff").unwrap();
         assert_eq!(key_kind(&spelled_out), "EC on an unnamed curve");
         assert_eq!(

@@ -236,7 +236,7 @@ impl Drop for FileAhead {
     fn drop(&mut self) {
         if let Some(creation) = self.creation.take() {
             drop(creation.join());
-            // Ignore errors, because any leftover file is replaced the next time it is created.
+            // Ignore a failure to remove the unused file, because `create_ahead` replaces any leftover file.
             let _ = std::fs::remove_file(&self.path);
         }
     }

@@ -13,10 +13,10 @@ use crate::{Disk, DiskError, DiskFile, FileAhead, Lock, Result, parent};
 /// behind a large write.
 const BACKGROUND_WRITE_STEP: u64 = 1 << 20;
 
-/// Lowers the calling thread's CPU priority, and with it its I/O priority, to the level used for script hosts. Intended
-/// for background work that no request is waiting for.
+/// Lowers the calling thread's CPU priority, and with it its I/O priority, to the level of the processes that run
+/// JavaScript for the node (script hosts). Intended for background work that no request is waiting for.
 ///
-/// The nice value is per thread on Linux, but per process on other systems.
+/// Does nothing outside Linux, where the nice value applies to the whole process rather than to one thread.
 pub fn give_way() {
     #[cfg(target_os = "linux")]
     let _ = rustix::process::nice(10);
@@ -58,8 +58,8 @@ impl Disk for RealDisk {
 
     fn flush_soon(&self, path: &Path) {
         let path = path.to_owned();
-        // The kernel reports a write error once per open file. Opening the file separately ensures that the writer's
-        // next sync still sees any error.
+        // Open the file again instead of sharing the writer's handle. The kernel reports a write error once per open
+        // file, so the writer's next sync still sees any error that this background sync encounters.
         let flush = move || File::open(path).and_then(|file| file.sync_data());
         // Failing to spawn the thread is harmless: the next sync just has more to do.
         drop(thread::Builder::new().name("flush".into()).spawn(flush));
@@ -109,7 +109,8 @@ impl Disk for RealDisk {
         std::fs::read_dir(dir).map_err(|e| DiskError::io("list", dir, e))?;
         let all = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
         match accessat(CWD, dir, all, AtFlags::EACCESS) {
-            // Old kernels do not support this check; the first write will fail instead.
+            // Old kernels cannot check access this way and return `ENOSYS`. Treat that as success: if the directory is
+            // not writable, the first write will fail instead.
             Ok(()) | Err(Errno::NOSYS) => Ok(()),
             Err(e) => Err(DiskError::io("write to", dir, e.into())),
         }
@@ -270,7 +271,7 @@ mod tests {
         );
         let closed = dir.path().join("closed");
         DirBuilder::new().mode(0o500).create(&closed).unwrap();
-        // Root bypasses permissions.
+        // The directory is read-only, so the access check passes only for root, which bypasses permissions.
         assert_eq!(
             RealDisk.check_access(&closed).is_ok(),
             rustix::process::geteuid().is_root()
@@ -344,7 +345,7 @@ mod tests {
 
     #[test]
     fn failed_sync_poisons_file() {
-        // A pipe cannot be synced.
+        // Use a pipe as the file, because syncing a pipe always fails.
         let (reader, _writer) = io::pipe().unwrap();
         let file = File::from(std::os::fd::OwnedFd::from(reader));
         let mut file = RealFile {

@@ -325,8 +325,6 @@ enum ContentChange {
     SetLen(usize),
 }
 
-// File contents.
-
 /// A file's contents, tracking both the durable state and the state that the running system sees.
 #[derive(Clone, Default)]
 struct Content {

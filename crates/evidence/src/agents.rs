@@ -17,7 +17,8 @@ use crate::{
 };
 pub use guest_components::KataAgent;
 
-/// The string whose digest is used as the quote nonce when there is no service nonce to bind, matching Azure CGS.
+/// The string whose digest is sent to a confidential VM's agent as the quote nonce when the service has not supplied a
+/// nonce. Azure CGS uses the same string.
 const DEFAULT_NONCE_INPUT: &[u8] = b"azure-cleanroom";
 
 /// A client for the attestation agent in a confidential container group (`POST /attest/combined`).
@@ -80,7 +81,8 @@ impl CvmAgent {
 }
 
 impl Source for SkrAgent {
-    /// This agent cannot bind a nonce, because it always sets the report data to the key's digest padded with zeros.
+    /// Obtains evidence that binds the public key. Fails if a nonce is given, because the container's attestation agent
+    /// always sets the report data to the key's digest padded with zeros.
     fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
         let request = json!({"runtime_data": BASE64_STANDARD.encode(public_key_pem)});
         Box::pin(async move {

@@ -49,8 +49,8 @@ impl Certificates {
     /// # Errors
     /// Returns [`EvidenceError::Unreachable`] if the HTTP client cannot be created.
     pub fn new(directory: Option<PathBuf>, servers: Vec<Server>, limit: Duration) -> Result<Self> {
-        // The servers do not need to be authenticated, because chains are verified against the report and requests
-        // contain no secrets.
+        // Accept any TLS certificate from the certificate servers. Every fetched chain is verified against the
+        // attestation report, and the requests contain no secrets.
         let http = Http::trusting_anybody(limit)?;
         Ok(Self {
             directory: directory.map(CertificateDirectory),
@@ -81,8 +81,8 @@ impl Certificates {
         self.chain_for(report, None, chip).await
     }
 
-    /// Like [`Self::chain_of`], but uses the `given` chain if it verifies the report. It may not, because a host can
-    /// still provide outdated certificates after a firmware update.
+    /// Like [`Self::chain_of`], but uses the `given` chain if it verifies the report. A chain from the host can fail to
+    /// verify, because a host may still provide outdated certificates after a firmware update.
     ///
     /// # Errors
     /// Fails in the same cases as [`Self::chain_of`].
@@ -192,7 +192,8 @@ impl Certificates {
     }
 }
 
-/// Checks that a chain verifies a report. Defects of the report itself are left to its verifier.
+/// Checks that a certificate chain verifies an attestation report. Failed checks that concern only the report's
+/// contents (`snp::REPORT_CHECKS`) are ignored, and left to whoever verifies the evidence.
 fn check(report: &[u8], chain: &str) -> attestation::Result<()> {
     let evidence = snp::Evidence {
         report,
@@ -296,8 +297,8 @@ pub fn chain_url(base: &str, family: Family, key: ChipKey) -> String {
     )
 }
 
-/// A cache of recently used chains. Lookups verify each chain against the report instead of using a key, which is
-/// practical because a process runs on one chip and a chip has one chain at a time.
+/// A cache of recently used certificate chains. It has no lookup key: a lookup tries each chain against the attestation
+/// report. This is practical because a process runs on one chip, and a chip has one chain at a time.
 #[derive(Debug)]
 struct Cache {
     capacity: usize,
@@ -315,7 +316,7 @@ impl Cache {
 
     /// Returns the newest chain for which `fits` returns true.
     fn find(&self, fits: impl Fn(&str) -> bool) -> Option<String> {
-        // Verification is slow, so copy the chains and release the lock first.
+        // `fits` verifies signatures, which is slow, so copy the chains and release the lock before calling it.
         let chains: Vec<String> = self.lock().iter().rev().cloned().collect();
         chains.into_iter().find(|chain| fits(chain))
     }

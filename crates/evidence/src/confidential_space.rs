@@ -8,8 +8,8 @@ use serde_json::json;
 
 use crate::{EvidenceError, Http, Obtaining, ObtainingAny, Result, Source};
 
-/// The audience requested for tokens. A policy that requires this audience rejects tokens that the clean room obtained
-/// for other relying parties, with their nonces.
+/// The audience requested for attestation tokens. An attestation policy that requires this audience rejects tokens that
+/// the clean room obtained for other relying parties, which carry those parties' nonces.
 const AUDIENCE: &str = "cgs";
 
 /// An evidence source that calls the Google Confidential Space launcher.
@@ -37,8 +37,9 @@ impl ConfidentialSpace {
     }
 
     async fn token(&self, report_data: [u8; 64]) -> Result<VerifierToken> {
-        // A PKI token includes the certificates for its signing key. Google's API reference limits a nonce to 74
-        // characters, which is too short for the report data, so the data is split across two nonces.
+        // Request a token of type `PKI`, which includes the certificates for its signing key. Google's API reference
+        // limits a nonce to 74 characters, which is too short for the 64 bytes of report data in base64, so the data is
+        // split across two nonces.
         let (key, nonce) = report_data.split_at(32);
         let request = json!({
             "audience": AUDIENCE, "token_type": "PKI", "nonces": [BASE64_STANDARD.encode(key), BASE64_STANDARD.encode(nonce)],

@@ -42,7 +42,8 @@ impl DerivedKeys for GuestDevice {
 fn request(inputs: KeyInputs) -> Result<Zeroizing<[u8; 32]>, String> {
     use sev::firmware::guest::Firmware;
 
-    // Use version 1, because a version 2 message is longer than the request that Linux forwards.
+    // Use version 1 of the key request message, because a version 2 message is longer than the request that Linux
+    // forwards to the firmware.
     const MESSAGE_VERSION: u32 = 1;
     let mut device = Firmware::open().map_err(|why| why.to_string())?;
     let key = device.get_derived_key(Some(MESSAGE_VERSION), message(inputs));

@@ -41,7 +41,8 @@ impl<S, D> Default for DocumentCache<S, D> {
 
 impl<S: Clone + PartialEq, D: Clone> DocumentCache<S, D> {
     /// Returns the document for `subject`, using `request` to fetch it from the vendor if it is missing or too old. If
-    /// the request fails, the previous document is returned, and remains usable for as long as policies accept its age.
+    /// the request fails, the previously cached document is returned instead. That document remains usable for as long
+    /// as attestation policies accept its age.
     ///
     /// # Errors
     /// Returns the request's error if no previous document is cached.

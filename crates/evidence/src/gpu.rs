@@ -96,8 +96,9 @@ impl NvidiaReferences {
     }
 }
 
-/// The output of `nvidia-smi`, lowercased and without spaces, when developer mode is off and on. Developer mode lets
-/// the host read GPU memory, and GPU reports do not reveal it.
+/// The output of `nvidia-smi`, lowercased and without spaces, when the GPU's developer mode is off. The next constant
+/// is the output when it is on. Developer mode lets the host read GPU memory, and GPU attestation reports do not reveal
+/// it.
 const DEVELOPER_MODE_OFF: &str = "devtoolsmode:off";
 const DEVELOPER_MODE_ON: &str = "devtoolsmode:on";
 
@@ -187,8 +188,8 @@ impl NvidiaTool {
             Some(service) => service.fetch_for_gpus(&gpus).await,
             None => Ok(Vec::new()),
         };
-        // Continue without reference values, because the attestation policy decides whether they are required. They are
-        // not yet published for the newest versions.
+        // If NVIDIA's reference values cannot be fetched, send the GPU reports without them. The attestation policy
+        // decides whether they are required, and NVIDIA has not always published them yet for the newest versions.
         let references = references.unwrap_or_else(|why| {
             tracing::warn!(%why, "sending the GPU measurements without NVIDIA's reference values");
             Vec::new()

@@ -31,7 +31,8 @@ pub struct Http {
     /// The client for direct connections.
     client: Client,
     trust: Trust,
-    /// Whether the servers are local agents, which must be reached without a proxy.
+    /// Whether this client talks only to attestation agents that run alongside this process, which must be reached
+    /// without a proxy.
     is_beside: bool,
     limit: Duration,
     /// Maximum number of retries after a temporary error status.
@@ -265,8 +266,8 @@ impl Trust {
                 Ok(builder.tls_backend_preconfigured(tls))
             }
             Self::Anybody => {
-                // The HTTP library needs a default crypto provider to build its own TLS configuration. If a provider is
-                // already installed, that works too.
+                // `reqwest` needs a default rustls crypto provider to build its own TLS configuration. Installing one
+                // fails only if a provider is already installed, which works just as well.
                 let _ = aws_lc_rs::default_provider().install_default();
                 Ok(builder.tls_danger_accept_invalid_certs(true))
             }
@@ -288,7 +289,7 @@ async fn status_error(url: &str, response: &mut Response) -> EvidenceError {
                 said.extend(chunk.iter().take(MAX_SHOWN_CHARACTERS * 4));
             }
         };
-        // On a timeout, the part received so far is shown.
+        // If reading the error response's body times out, the error message includes the part received so far.
         let _ = tokio::time::timeout(ERROR_BODY_TIMEOUT, read).await;
     }
     EvidenceError::Refused {

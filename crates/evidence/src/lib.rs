@@ -78,8 +78,8 @@ pub trait Source: Send + Sync {
 
     /// Like [`Self::evidence`], but supports every kind of evidence.
     ///
-    /// Newer kinds of evidence have no [`Document`] variant, because existing callers match on those variants. Sources
-    /// of such evidence implement this method.
+    /// Newer kinds of evidence have no [`Document`] variant, because a new variant would break existing callers that
+    /// match on that enum. Sources of such evidence implement this method.
     ///
     /// # Errors
     /// Fails in the same cases as [`Self::evidence`].
@@ -88,10 +88,12 @@ pub trait Source: Send + Sync {
     }
 }
 
-/// Delay before the first retry, unless the server sends `retry-after`. This matches CCF.
+/// Delay before the first retry of a failed request to an evidence or certificate server, unless the server sends
+/// `retry-after`. CCF uses the same delay.
 const RETRY_PAUSE: Duration = Duration::from_secs(3);
 
-/// Maximum retry delay. If a server asks for a longer delay, the next server is tried instead.
+/// Maximum delay before retrying a request to a certificate server. If a server asks for a longer delay, the next
+/// server is tried instead.
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
 
 /// An error that occurred while obtaining evidence. Each message identifies the component to check.

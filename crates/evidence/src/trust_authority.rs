@@ -94,7 +94,8 @@ impl TrustAuthority {
                 .decode(text)
                 .map_err(|why| EvidenceError::malformed(&url, why))
         };
-        // The quote binds a digest of Intel's nonce and the guest's data. The token then includes the guest's data.
+        // The quote's report data is a SHA-512 digest of Intel's nonce and the caller's `report_data`. Intel's token
+        // then includes the caller's `report_data`.
         let bound = [decode(&nonce.val)?, decode(&nonce.iat)?, report_data.to_vec()].concat();
         let digest = Curve::P521.hash(&bound);
         let digest = <[u8; 64]>::try_from(digest)

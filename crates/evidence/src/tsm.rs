@@ -80,7 +80,8 @@ impl KernelReports {
 impl Source for KernelReports {
     fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
         let report_data = report_data_of(public_key_pem, nonce);
-        // The real kernel populates the request directory, so the callback does nothing.
+        // The callback lets tests populate the configfs request directory. Here the real kernel populates it, so the
+        // callback does nothing.
         Box::pin(self.obtain(report_data, |_| ()))
     }
 }
@@ -116,8 +117,8 @@ fn request_report(directory: &Path, report_data: &[u8; 64], filled: impl FnOnce(
     entry.write("inblob", report_data)?;
     let report = entry.read("outblob")?;
     let table = entry.read("auxblob")?;
-    // Each write increments the generation counter, so an unexpected value means that another process wrote to this
-    // request.
+    // Each write to the configfs request directory increments its generation counter, so an unexpected value means that
+    // another process also wrote to the directory.
     let written = entry.generation()?;
     if written != before + 1 + u64::from(level.is_some()) {
         return Err(entry.kernel_error(format!("the generation counter changed from {before} to {written}")));
@@ -187,7 +188,8 @@ impl ReportRequestDir {
     /// SVSM, the guest kernel runs at a higher VMPL.
     fn lowest_level(&self) -> Result<Option<u8>> {
         let floor = match self.read("privlevel_floor") {
-            // The attribute only exists if the provider supports VMPLs.
+            // The `privlevel_floor` attribute exists only if the kernel's report provider supports VM privilege levels
+            // (VMPLs).
             Err(EvidenceError::File { source, .. }) if source.kind() == io::ErrorKind::NotFound => return Ok(None),
             floor => floor?,
         };
@@ -213,7 +215,8 @@ impl ReportRequestDir {
 
 impl Drop for ReportRequestDir {
     fn drop(&mut self) {
-        // Ignore errors, because a leftover request costs the kernel only a few bytes.
+        // Ignore a failure to remove the request directory, because a leftover directory costs the kernel only a few
+        // bytes.
         let _ = fs::remove_dir(&self.path);
     }
 }

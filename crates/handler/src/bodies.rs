@@ -81,8 +81,9 @@ impl<'a, B> From<&'a Input> for Request<'a, B> {
     }
 }
 
-/// An unvalidated request field, documented as a `T` in OpenAPI. The handler validates the field itself, so that the
-/// order and wording of errors match Azure CGS. A missing field is treated as null.
+/// A request field that accepts any JSON value during deserialisation, but is documented as a `T` in OpenAPI. The
+/// handler validates the field itself, so that the order and wording of errors match Azure CGS. A missing field is
+/// treated as null.
 pub struct UncheckedField<T = Value> {
     value: Value,
     described_as: PhantomData<fn() -> T>,
@@ -126,8 +127,8 @@ impl<'de, T> Deserialize<'de> for UncheckedField<T> {
     }
 }
 
-/// Stored JSON that is copied verbatim into a response, documented as a `T` in OpenAPI. Free-form values must use this
-/// type, because [`to_js_text`] has to put their fields in JavaScript order.
+/// Stored JSON that is copied verbatim into a response, documented as a `T` in OpenAPI. Responses must use this type
+/// for free-form JSON values, so that [`to_js_text`] puts their object keys in the same order as JavaScript would.
 pub struct StoredJson<T = Value> {
     json: Box<RawValue>,
     described_as: PhantomData<fn() -> T>,
@@ -226,7 +227,6 @@ pub struct List<T> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum UntypedBody {}
 
-/// Provides the OpenAPI schema for the body type of an [`Output`].
 pub trait ResponseSchema: 'static {
     /// Returns the body's schema, or `None` for an untyped body.
     fn schema(generator: &mut SchemaGenerator) -> Option<Schema>;

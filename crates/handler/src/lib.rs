@@ -39,13 +39,13 @@ pub enum CallerPolicy {
 /// A bearer token whose signature, validity period and issuer have been verified.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Token {
-    /// The issuer under which the signing key is registered. This can differ from the `iss` claim.
+    /// The issuer under which the token's signing key is registered with the service. This can differ from the token's
+    /// `iss` claim.
     pub key_issuer: String,
     /// Whether both the signing key and the `iss` claim belong to Microsoft Entra, the identity provider for Microsoft
     /// accounts.
     pub of_entra: bool,
     pub header: Map<String, Value>,
-    /// The token's claims.
     pub payload: Map<String, Value>,
 }
 
@@ -73,7 +73,6 @@ impl Token {
 }
 
 impl Caller {
-    /// Creates an unauthenticated caller.
     #[must_use]
     pub fn anonymous() -> Self {
         Self::identified(CallerPolicy::NoAuth, "")
@@ -337,7 +336,6 @@ pub struct ErrorDetail {
     pub message: String,
 }
 
-/// The result type for request handlers.
 pub type Result<T = (), E = ApiError> = std::result::Result<T, E>;
 
 /// An error response with an HTTP status, an OData code and a message that explains how the client can proceed.
@@ -369,7 +367,6 @@ impl ApiError {
         }
     }
 
-    /// Creates a 400 error for invalid input.
     #[must_use]
     pub fn bad_request(code: &'static str, message: impl Into<String>) -> Self {
         Self::new(400, code, message)
@@ -381,7 +378,6 @@ impl ApiError {
         Self::new(403, code, message)
     }
 
-    /// Creates a 404 error for a resource that does not exist.
     #[must_use]
     pub fn not_found(code: &'static str, message: impl Into<String>) -> Self {
         Self::new(404, code, message)
@@ -399,7 +395,6 @@ impl ApiError {
         self
     }
 
-    /// Adds a cause to the error's details.
     #[must_use]
     pub fn with_detail(mut self, detail: ErrorDetail) -> Self {
         self.details.push(detail);

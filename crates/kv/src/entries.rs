@@ -36,7 +36,7 @@ struct Branch {
 
 #[derive(Clone)]
 struct Child {
-    /// The lower bound for this child's keys. It is greater than every key in the previous child.
+    /// The lower bound for the keys in this child's subtree. It is greater than every key in the preceding sibling.
     from: Box<[u8]>,
     node: Arc<Node>,
 }
@@ -80,7 +80,8 @@ impl MapEntries {
 
     /// Removes a key and returns its value.
     pub(crate) fn remove(&mut self, key: &[u8]) -> Option<Versioned> {
-        // Check first, so that removing a missing key does not copy any nodes.
+        // Check that the key exists first, so that removing a missing key does not copy any tree nodes that are shared
+        // with a snapshot.
         self.get(key)?;
         let removed = remove(&mut self.root, key);
         self.len -= usize::from(removed.is_some());

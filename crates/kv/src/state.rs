@@ -42,8 +42,8 @@ impl Map {
 /// All maps as of one transaction. Clones are cheap and independent.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct State {
-    /// Map names are reference-counted, because every transaction clones the tree nodes on the path to each map that it
-    /// writes.
+    /// The maps, by name. The names are reference-counted to make them cheap to clone, because every transaction clones
+    /// the tree nodes on the path to each map that it writes.
     pub(crate) maps: OrdMap<Arc<str>, Map>,
     pub(crate) tx_id: TxId,
 }

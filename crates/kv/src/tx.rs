@@ -171,8 +171,8 @@ impl KeyReads {
         });
     }
 
-    /// Deduplicates the reads and reserves space for as many again. All reads of a key have the same version, because
-    /// they use the same base state.
+    /// Deduplicates the recorded key reads, and reserves capacity for at least twice the number that remain. No
+    /// information is lost: all reads of a key saw the same version, because they used the same base state.
     fn remove_duplicates(&mut self) {
         let distinct: BTreeMap<_, _> = self.iter().map(|(map, key, version)| ((map, key), version)).collect();
         let mut kept = Self::default();

@@ -121,8 +121,9 @@ impl Continuity {
         })
     }
 
-    /// Converts the proof into a receipt for `entry`. The ledger's last signature is not covered by a later signature,
-    /// so its receipt proves the root that it signed itself.
+    /// Converts this proof into a receipt for the signature transaction `entry`. If `entry` is the ledger's last
+    /// signature, no later signature covers it, so the receipt proves the Merkle root that `entry` signed instead of
+    /// the entry's own leaf.
     fn receipt(&self, entry: &Entry<'_>, signed: &NodeSignature) -> Receipt {
         let is_last = self.proof.is_empty() && self.signature == signed.sig;
         Receipt {
@@ -141,8 +142,8 @@ impl Continuity {
     }
 }
 
-/// Checks that the signature transaction covers the pinned receipt's transaction. Only then does a mismatch between
-/// them prove a fork.
+/// Checks that the signature transaction in the proof covers the pinned receipt's transaction. Only then does a
+/// different Merkle root or signing node prove that the ledger has forked.
 fn check_covers(entry: &Entry<'_>, pinned: &Receipt) -> Result<(), ContinuityError> {
     let Some(id) = pinned.tx_id().map_err(ContinuityError::Receipt)? else {
         return Ok(());

@@ -178,8 +178,6 @@ pub(crate) fn snapshot_iv(seqno: u64) -> [u8; 12] {
     iv
 }
 
-// Serialisation.
-
 /// The inputs for serialising an entry.
 #[derive(Debug, Clone, Copy)]
 pub struct EntryInput<'a> {
@@ -217,7 +215,7 @@ pub fn encode(input: EntryInput<'_>) -> Result<Sealed> {
     Domains::from_writes(input.writes).seal(input.tx_id, input.flags, &input.claims_digest, secret)
 }
 
-/// An entry's serialised maps, before its transaction ID is known.
+/// A ledger entry whose public and private maps have been serialised, but whose transaction ID is not known yet.
 ///
 /// Serialising the maps needs neither a key nor a seqno, so it can happen before transactions are ordered. The entry is
 /// later completed in the same buffer.

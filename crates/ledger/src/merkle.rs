@@ -45,7 +45,7 @@ pub struct Tree {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct TreeLevel {
-    /// Index of the first retained node.
+    /// Index of the first node that this tree level still holds. Earlier nodes have been flushed.
     first: u64,
     nodes: Vec<Digest>,
 }

@@ -5,8 +5,8 @@ use std::thread;
 /// Maximum number of threads. Beyond this, the thread that processes the results in order becomes the bottleneck.
 const MAX_THREADS: usize = 16;
 
-/// Applies `each` to all items in parallel and returns the results in order. Uses up to one thread per CPU, and splits
-/// the items into shares of at least `min_share`.
+/// Applies `each` to all items in parallel and returns the results in order. Uses up to one thread per CPU, and gives
+/// each thread except the last at least `min_share` items.
 ///
 /// # Panics
 /// Panics if `each` panics.

@@ -201,7 +201,8 @@ impl Receipt {
         }))
     }
 
-    /// Returns the Merkle leaf, the transaction ID from the commit evidence, and the claims digest.
+    /// Returns the receipt's Merkle leaf, together with the transaction ID from its commit evidence and its claims
+    /// digest.
     fn leaf(&self) -> Result<(Digest, Option<TxId>, Option<Digest>)> {
         match (&self.leaf, self.components()?) {
             (Some(leaf), None) => Ok((parse_digest("leaf", leaf)?, None, None)),
@@ -287,7 +288,7 @@ pub enum ReceiptError {
     },
 }
 
-/// How errors refer to the final issuer in a receipt's certificate chain.
+/// The name that error messages give to the service certificate, the final issuer in a receipt's certificate chain.
 const SERVICE: &str = "the service";
 
 impl ReceiptError {

@@ -329,7 +329,7 @@ mod tests {
             secrets.latest().map(|latest| (latest.version(), latest.key().clone())),
             Some((21, filled_key(3)))
         );
-        // Applying the record again needs no candidates.
+        // Applying the same rekey record again needs no candidate keys, because its secret is already known.
         secrets.apply_record(20, &rekey, &[]).unwrap();
         assert_eq!(secrets.iter().count(), 3);
         assert_eq!(secrets.up_to(20).iter().count(), 2);

@@ -150,8 +150,8 @@ impl SharedSecret {
         Ok(AesKey::from_bytes(key)?)
     }
 
-    /// Derives the wrapping key with HKDF. The secret is also passed as `info`, to match CCF, which declares a label
-    /// but does not use it.
+    /// Derives the key that wraps the ledger secret from this shared secret, using HKDF. The shared secret is passed as
+    /// both the input key and `info`. This matches CCF, which declares a label for `info` but does not use it.
     fn wrapping_key(&self) -> Result<AesKey> {
         let bytes: Zeroizing<Vec<u8>> = Zeroizing::new(self.0.iter().flat_map(|limb| limb.to_le_bytes()).collect());
         Ok(AesKey::from_bytes(hkdf_sha256(&bytes, b"", &bytes)?)?)

@@ -160,7 +160,8 @@ pub(crate) fn check_cose_form(cose: &[u8]) -> Result {
     ))
 }
 
-/// Like [`verify_cose`], but without the encoding check, for a signature that a later signature covers.
+/// Like [`verify_cose`], but does not require CCF's exact CBOR encoding. Use this for a signature transaction that a
+/// later signature covers.
 ///
 /// Also accepts signatures from development builds of CCF 6.0, which put the transaction ID in a different header and
 /// omitted the key ID.

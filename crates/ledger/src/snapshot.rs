@@ -63,7 +63,8 @@ const IGNORED: &str = ".ignored";
 /// The first byte of a COSE_Sign1 message: CBOR tag 18.
 const COSE_SIGN1: u8 = 0xd2;
 
-/// A value of [`tables::SNAPSHOT_EVIDENCE`].
+/// The record with which a snapshot's evidence transaction stores the snapshot's digest in
+/// [`tables::SNAPSHOT_EVIDENCE`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Evidence {
@@ -133,8 +134,6 @@ fn padding(len: u64) -> u64 {
     len.wrapping_neg() % 8
 }
 
-// File names.
-
 /// The name of a snapshot file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SnapshotName {
@@ -177,7 +176,7 @@ impl FromStr for SnapshotName {
             };
             (name.seqno < name.evidence).then_some(name)
         };
-        // Signs and leading zeros are rejected by comparing with the canonical form.
+        // Require the file name to equal its canonical form, which rejects numbers with a sign or leading zeros.
         let parsed = parse().filter(|parsed| parsed.to_string() == name);
         parsed.ok_or_else(|| LedgerError::malformed("snapshot file name", format!("{name:?}")))
     }
@@ -230,8 +229,6 @@ impl Snapshot {
         self.name
     }
 }
-
-// Reading.
 
 /// Reads the fields of a snapshot domain with a declared length. Allocations grow with the bytes actually read, never
 /// with declared lengths.
@@ -320,8 +317,6 @@ impl<R: Read> FieldReader<R> {
         Ok(())
     }
 }
-
-// Receipts.
 
 /// The receipt of a committed snapshot.
 #[derive(Debug, Clone)]

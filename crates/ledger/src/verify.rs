@@ -65,7 +65,8 @@ pub struct Report {
     /// The Merkle root of all transactions up to and including the last signature. Two verification runs that report
     /// the same root have read the same transactions.
     pub root: Option<Digest>,
-    /// The first of the final run of signatures that the service does not endorse.
+    /// The first of the signatures at the end of the ledger that are backed only by a node, and not endorsed by the
+    /// service.
     ///
     /// For these signatures, the service neither added its own COSE signature nor issued the signing node's
     /// certificate, so only the ledger itself says that the node may sign. This is the case for CCF 1 nodes, and for a
@@ -81,7 +82,7 @@ pub struct Report {
     pub private: u64,
     /// Every service certificate and status that a signature covers, in ledger order.
     pub services: Vec<ServiceSeen>,
-    /// Number of links in the chain of service identities.
+    /// Number of verified endorsements in the chain that links each service identity to the previous identity.
     pub endorsements: u64,
     /// The snapshots that were checked against the ledger.
     pub snapshots: Vec<SnapshotSeen>,

@@ -23,7 +23,6 @@ use std::{
     },
 };
 
-/// The concurrency limits for one kind of work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limit {
     /// A plural noun for the work, such as "event streams", used in error messages and documentation.
@@ -107,7 +106,6 @@ pub struct Permit {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LimitExceeded {
     pub limit: Limit,
-    /// The bound that would have been exceeded.
     pub bound: Bound,
 }
 

@@ -134,7 +134,8 @@ mod tests {
         let closed = socket.local_addr().unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let live = listener.local_addr().unwrap();
-        // Tokio does not advance a paused clock while a blocking task runs, so a slow machine cannot fire the timer.
+        // Keep a blocking task running, because Tokio does not advance a paused clock while one runs. The connection
+        // attempt delay therefore cannot elapse, even on a slow machine.
         let (_running, finished) = std::sync::mpsc::channel::<()>();
         tokio::task::spawn_blocking(move || finished.recv_timeout(Duration::from_secs(60)));
         let begin = tokio::time::Instant::now();

@@ -128,7 +128,6 @@ impl Route {
         Ok(Self { target, proxy, tunnel })
     }
 
-    /// Returns whether connections go through a proxy.
     #[must_use]
     pub fn has_proxy(&self) -> bool {
         self.proxy.is_some()

@@ -7,8 +7,8 @@ pub fn variable(name: &str) -> Option<OsString> {
     env::var_os(name).filter(|value| !value.is_empty())
 }
 
-/// Returns `name` for use as an option's default source, or `None` if that environment variable is set but empty, which
-/// counts as unset.
+/// Returns `name`, for use as the environment variable that supplies a command-line option's default. Returns `None` if
+/// that variable is set but empty, so that it counts as unset.
 pub fn unless_empty(name: &'static str) -> Option<&'static str> {
     env::var_os(name).is_none_or(|value| !value.is_empty()).then_some(name)
 }

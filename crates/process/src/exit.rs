@@ -74,7 +74,6 @@ impl From<Exit> for ExitCode {
 pub fn help(before: &str) -> String {
     let mut text = format!("{before}\nExit codes:\n");
     for (code, meaning) in MEANINGS {
-        // Writing to a String cannot fail.
         let _ = writeln!(text, "  {code:>3}  {}", wrap_meaning(meaning));
     }
     text

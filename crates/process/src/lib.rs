@@ -19,8 +19,8 @@ use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior,
 
 use crate::exit::Exit;
 
-/// A node mixes long-lived small allocations with short-lived ones. With glibc's allocator an uncontended write takes a third
-/// longer (`docs/internals/performance.md`).
+/// The global allocator. A node mixes long-lived small allocations with short-lived ones, and with glibc's allocator an
+/// uncontended write request takes a third longer (`docs/internals/performance.md`).
 #[global_allocator]
 #[cfg(not(feature = "jemalloc"))]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

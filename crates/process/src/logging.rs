@@ -44,7 +44,6 @@ const VARIABLE: &str = "CGS_LOG";
 /// and cgs already logs that the node is unreachable.
 const DEFAULT_FILTER: &str = "info,openraft=off";
 
-/// The format of log entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogFormat {
     /// Human-readable lines.
@@ -67,7 +66,7 @@ pub fn detach() {
 /// Starts logging to standard error. Logs the events that `filter` selects, and every panic.
 pub fn start(format: LogFormat, filter: EnvFilter) {
     detach();
-    // Logging is initialised only once per process.
+    // `set` fails only if the format is already set, and logging is initialised only once per process.
     let _ = FORMAT.set(format);
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
@@ -266,7 +265,8 @@ struct LogOutput<W> {
 impl<W: Write> LogOutput<W> {
     fn write(&mut self, text: &[u8]) {
         self.report_lost();
-        // If earlier losses still could not be reported, count these lines as lost too.
+        // If the message about previously dropped lines could not be written, do not try to write these lines, and
+        // count them as dropped too.
         self.lost += if self.lost > 0 {
             count_lines(text)
         } else {
@@ -274,7 +274,6 @@ impl<W: Write> LogOutput<W> {
         };
     }
 
-    /// Writes how many log lines were dropped, if there are any.
     fn report_lost(&mut self) {
         if self.lost == 0 {
             return;
@@ -308,10 +307,11 @@ impl<W: Write> LogOutput<W> {
     }
 }
 
-// The `CGS_LOG` filter. Directives that use a module's path from an older version still apply.
+// The `CGS_LOG` filter. Directives that use a module's path from an older cgs version are translated to its current
+// path.
 
-/// Maps module paths that logged in older versions to their current paths. The longest path that contains a target
-/// applies.
+/// Maps module paths from older cgs versions to their current paths, so that existing `CGS_LOG` filters still work. If
+/// several old paths contain a filter's target, the longest applies.
 const MOVED_MODULES: &str = include_str!("logging/moved.txt");
 
 fn moved() -> impl Iterator<Item = (&'static str, &'static str)> {
@@ -346,8 +346,8 @@ fn translate(directives: &str) -> String {
     for directive in directives.split(',') {
         let (target, filter) = directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()));
         let present = current_path(target);
-        // A directive still applies to modules that have moved out of its target. Their directives go first, because
-        // the last directive for a module takes precedence.
+        // A filter directive also applies to modules that used to be inside its target but have moved elsewhere. Add
+        // directives for those modules at the front, because the last directive for a module takes precedence.
         let left = moved().filter(|(earlier, now)| contains(target, earlier) && !contains(&present, now));
         inner.extend(left.map(|(_, now)| format!("{now}{filter}")));
         translated.push(present + filter);

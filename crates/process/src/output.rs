@@ -59,7 +59,7 @@ impl Printer {
     }
 
     /// Prints a line verbatim regardless of the output format. A closed pipe is ignored, because the command may have
-    /// more work to do and its exit code may convey a verdict.
+    /// more work to do, and its exit code may report the outcome of a check.
     pub fn line(self, text: impl fmt::Display) -> io::Result<()> {
         match self.row(text) {
             Err(why) if why.kind() == io::ErrorKind::BrokenPipe => Ok(()),

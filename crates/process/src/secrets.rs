@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-/// Options after which a user might mistakenly type a secret, although they take no value.
+/// Command-line options that take no value, but after which a user might mistakenly type a secret.
 const SECRET_OPTIONS: [&str; 4] = ["--passphrase", "--password", "--pin", "--secret"];
 
 /// Returns the arguments that may be secrets, because they follow an option such as `--passphrase`.

@@ -24,12 +24,10 @@ pub async fn stop_requested() -> io::Result<()> {
     }
 }
 
-/// A signal that a server should shut down.
 #[derive(Debug, Clone)]
 pub struct StopSignal(watch::Receiver<bool>);
 
 impl StopSignal {
-    /// Waits until a shutdown is requested.
     pub async fn requested(mut self) {
         // An error means that the sender was dropped because the process is exiting.
         let _ = self.0.wait_for(|stopped| *stopped).await;

@@ -19,7 +19,6 @@ pub struct GlobalArgs {
 }
 
 impl GlobalArgs {
-    /// Returns a printer for the selected output format.
     pub fn printer(&self) -> Printer {
         Printer::new(self.output)
     }
@@ -33,7 +32,8 @@ pub fn parse<Cli: Parser>(supported: &str) -> Cli {
     Cli::try_parse_from(&typed).unwrap_or_else(|error| {
         let is_other_command = match error.kind() {
             ErrorKind::InvalidSubcommand => true,
-            // In `cgs --profile ada status`, the parser stops before it reaches the command.
+            // An unknown option can also indicate an unsupported command. In `cgs --profile ada status`, the parser
+            // fails at `--profile` before it reaches the command.
             ErrorKind::UnknownArgument => {
                 let root = Cli::command();
                 !typed.iter().skip(1).any(|word| root.find_subcommand(word).is_some())

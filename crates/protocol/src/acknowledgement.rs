@@ -4,11 +4,12 @@ use serde_json::Value;
 
 use crate::JsonFields;
 
-/// The statement that a member makes by signing a state digest. The payload is a JSON object with the digest under
-/// [`Self::field`].
+/// The statement that a member makes by signing a state digest. The signed payload is a JSON object with the digest
+/// under [`Self::field`].
 ///
-/// The rollback statements use their own fields rather than a flag next to `stateDigest`, so that a node running an
-/// older version rejects them. Such a node would ignore a flag and count the signature as a confirmation.
+/// The two statements about a rollback each use their own field, rather than a flag next to `stateDigest`, so that a
+/// node running an older version rejects them. Such a node would ignore a flag and count the signature as an ordinary
+/// acknowledgement, which confirms the state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AckStatement {
     /// The member acknowledges the state, as in CCF.

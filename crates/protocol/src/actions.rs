@@ -18,7 +18,7 @@ static ACTIONS: LazyLock<BTreeMap<String, ShippedAction>> =
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ShippedAction {
-    /// Describes what the action does, worded to follow "asks to".
+    /// A description of what the action does, worded to complete a sentence such as "The proposal asks to …".
     pub phrase: Phrases,
     /// Dotted path of the argument that holds the ID of the contract that the action applies to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -32,10 +32,12 @@ pub struct ShippedAction {
     /// Whether a single party can decide on the action alone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub one_party: bool,
-    /// The value that the action replaces in its entirety.
+    /// A description of the value that the action replaces in its entirety, such as `the CA bundle {name}`. If two
+    /// proposals replace the same value, the later one wins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<String>,
-    /// A table that the action writes to and that no other decision depends on.
+    /// The name of a key-value table that the action writes to, if no decision on another proposal depends on that
+    /// table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_table: Option<String>,
 }
@@ -62,7 +64,6 @@ impl Phrases {
     }
 }
 
-/// An action in a proposal.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Action {
     /// Name of the action, as defined by the constitution.
@@ -96,7 +97,6 @@ pub fn argument<'a>(arguments: &'a Value, name: &str) -> Option<&'a Value> {
     name.split('.').try_fold(arguments, |value, field| value.get(field))
 }
 
-/// Looks up an action of the built-in constitution by name.
 #[must_use]
 pub fn shipped_action(name: &str) -> Option<&'static ShippedAction> {
     ACTIONS.get(name)

@@ -17,7 +17,6 @@ use crate::{
 /// Name of the action that only asserts the service identity. It does not affect who must approve a proposal.
 const ASSERT_SERVICE_IDENTITY: &str = "assert_service_identity";
 
-/// A borrowed view of an action in a proposal.
 #[derive(Debug, Clone, Copy)]
 pub struct ActionView<'a> {
     pub name: &'a str,

@@ -47,7 +47,6 @@ pub struct Principal {
 }
 
 impl Principal {
-    /// Creates the principal for a member ID.
     #[must_use]
     pub fn member(id: impl Into<String>) -> Self {
         Self {
@@ -66,7 +65,6 @@ impl Principal {
         })
     }
 
-    /// Returns whether this principal is the member with the given ID.
     #[must_use]
     pub fn is_member(&self, id: &str) -> bool {
         self.kind == PrincipalKind::Member && self.id == id

@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 pub struct Rehearsal {
     /// Timestamp of the signed request, in seconds since the Unix epoch.
     pub at: i64,
-    /// Hex-encoded SHA-256 hash of the key that decrypted the recovery share, computed over the key as the service
-    /// stores it.
+    /// Hex-encoded SHA-256 hash of the member's encryption key for the recovery share that was decrypted in the drill.
+    /// The hash is computed over the key as the service stores it.
     pub key: String,
     /// The signed request, as base64-encoded COSE_Sign1.
     pub request: String,
-    /// Whether the recovery share had been issued by a previous software version, in which case the request only
-    /// renewed the share.
+    /// Whether the member's recovery share had been issued by an older cgs version. If so, the drill only made the
+    /// service reissue the share.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_renewed: bool,
 }

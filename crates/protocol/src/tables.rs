@@ -55,8 +55,8 @@ pub const WAITING_DECISIONS: &str = "public:cgs.waiting_decisions";
 /// Maps a member ID to its most recent key change: `{change, certificate, signedBy, spareKey?, request}`.
 pub const MEMBER_KEYS: &str = "public:cgs.member_keys";
 
-/// The latest timestamp in any member's signed request since the first contract with terms: `{createdAt}`, in seconds
-/// since the Unix epoch. Contract expiry does not depend on this value.
+/// The latest timestamp in any member's signed request, recorded once the service has a contract with terms:
+/// `{createdAt}`, in seconds since the Unix epoch. Contract expiry does not depend on this value.
 pub const SIGNED_TIME: &str = "public:cgs.signed_time";
 
 /// Token issuers whose signing keys cannot be fetched. Maps the issuer name to `{since}`, in seconds since the Unix
@@ -87,5 +87,6 @@ pub const RECOVERY_CONFIRMATIONS: &str = "public:cgs.recovery_confirmations";
 pub const UNCONFIRMED_RECOVERY: &str = "public:ccf.gov.members.unconfirmed_recovery";
 
 /// Members that have accepted a rollback but have not yet confirmed their consents. Maps a member ID to `{}`. The
-/// service updates this table when a member signs either statement, regardless of the constitution.
+/// service itself updates this table, regardless of the constitution, when a member signs that it accepts a rollback or
+/// that it confirms its consents.
 pub const ACCEPTED_ROLLBACKS: &str = "public:ccf.gov.members.accepted_rollbacks";

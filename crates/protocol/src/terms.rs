@@ -1,4 +1,4 @@
-//! The form of terms.
+//! The data types and JSON format of contract terms.
 //!
 //! The service reads [`Terms`] strictly, with `Terms::parse`. Programs that only display or edit terms must cope with
 //! newer services, so they use [`TermsDocument`] or [`Terms::from_json_lossy`].
@@ -37,16 +37,18 @@ pub mod key {
     pub const RESULTS: &str = "results";
     /// See [`Terms::replaces`](super::Terms::replaces).
     pub const REPLACES: &str = "replaces";
-    /// A key inside [`RESULTS`].
+    /// The key inside [`RESULTS`] that lists who can open approved results.
     pub const RECIPIENTS: &str = "recipients";
-    /// A key inside [`RESULTS`], and an argument of `extend_contract`.
+    /// The key inside [`RESULTS`] that lists the reviewers that can view a result before others have approved it. It is
+    /// also an argument of the `extend_contract` action.
     pub const FIRST_REVIEWERS: &str = "firstReviewers";
-    /// A key inside each entry of [`BUDGETS`].
+    /// The key inside each entry of [`BUDGETS`] that holds the budget's exact total, if it cannot be expressed in
+    /// thousandths.
     pub const EXACT_MOST: &str = "exactMost";
 }
 
-/// The feature name for a results term that older constitutions do not support. Newer constitutions list it in
-/// `features()`.
+/// The constitution feature that contracts need in order to specify `firstReviewers` in their results term. A
+/// constitution that supports it lists this name in `features()`. Older constitutions do not.
 pub const FIRST_REVIEWERS: &str = "results.firstReviewers";
 
 /// The feature name for exact budget amounts, which older constitutions do not support. Newer constitutions list it in
@@ -73,16 +75,14 @@ const ALL: [&str; 7] = [
 /// Maximum length of a list of parties, owners or reviewers.
 pub const MAX_PARTIES: usize = 64;
 
-/// Maximum number of limits in a contract.
 pub const MAX_LIMITS: usize = 32;
 
-/// Maximum number of budgets in a contract.
 pub const MAX_BUDGETS: usize = 32;
 
 /// Maximum length of a budget's name, in characters.
 pub const MAX_NAME_CHARS: usize = 100;
 
-/// Maximum size of a budget, in thousandths.
+/// Maximum total of a budget, in thousandths of the budget's unit.
 pub const MAX_AMOUNT: u64 = 1_000_000_000_000;
 
 /// Maximum number of key releases in a limit, and maximum length of a limit's window in seconds.
@@ -378,7 +378,8 @@ impl Terms {
         json
     }
 
-    /// Returns the features that the constitution must list for these terms, in addition to the names of the terms.
+    /// Returns the optional features that these terms use, such as exact budget amounts. The constitution must list
+    /// these features as supported, in addition to the name of each term.
     pub fn required_features(&self) -> impl Iterator<Item = &'static str> {
         let has_exact_budget = self.budgets.iter().any(|budget| budget.exact_most.is_some());
         let has_first_reviewers = self.results.iter().any(|results| results.first_reviewers.is_some());
@@ -404,7 +405,6 @@ impl Terms {
             .map(|parties| parties.iter().any(|party| party == member))
     }
 
-    /// Looks up a budget by name.
     #[must_use]
     pub fn budget(&self, name: &str) -> Option<&Budget> {
         self.budgets.iter().find(|budget| budget.name == name)
@@ -419,7 +419,8 @@ impl Limit {
         (&self.kind, self.item.as_deref(), self.per_seconds)
     }
 
-    /// Returns whether the limit is only allowed in a contract with an expiry time.
+    /// Returns whether this limit is only allowed in a contract with an expiry time, which is the case for a limit per
+    /// time window.
     #[must_use]
     pub fn requires_expiry(&self) -> bool {
         self.per_seconds.is_some()

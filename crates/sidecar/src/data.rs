@@ -114,7 +114,8 @@ pub struct OpenData {
     opened: Option<OpenedFile>,
 }
 
-/// An opened encrypted file, which supports random access without another key release.
+/// An encrypted file whose header has been decrypted, so that any range can be read without requesting the key from the
+/// service again.
 #[derive(Debug, Clone)]
 pub(crate) struct OpenedFile {
     file: EncryptedFile,
@@ -226,7 +227,8 @@ impl OpenedFile {
         let name = self.file.to_string();
         let fault = |why: io::Error| read_error(&name, &why);
         let length = self.file.length().map_err(fault)?;
-        // For a version-restricted grant, whole chunks must be verified, so do not limit the fetched range.
+        // If the grant covers one exact version of the file, the file is verified against digests of whole chunks, so
+        // do not cut the fetched range short at `end`.
         let is_versioned = matches!(self.files, GrantedFiles::Only(_));
         let end = end.filter(|_| !is_versioned).map(|end| self.parts.end_in_file(end));
         let input = self.file.open(end).map_err(fault)?;

@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use crate::{Result, SidecarError};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Host data of allow-all container policies. A node without evidence is accepted only if one of these is the expected
-/// host data.
+/// Host data (policy digests) of the container policies that allow any workload. A node without attestation evidence is
+/// accepted only if the expected host data is one of these values.
 const ALLOW_ALL: [&str; 2] = [
     "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20",
     "7ec5120f0f497e22b18e59ed702ed82e2732562245c9a944f54cd41db4f491af",
@@ -135,7 +135,8 @@ fn check_report(report: Value, payload: &[u8], host_data: &[String]) -> Result<(
         .verify(&document, &mut Trail::new())
         .map_err(|why| why.to_string())?;
     check_claims(&proven.claims, host_data)?;
-    // The report data holds the payload's SHA-256 digest, in the same way as for a bound key.
+    // The attestation report binds the payload in the same way as a public key: its report data holds the payload's
+    // SHA-256 digest.
     proven.bound.check_key(payload).map_err(|why| why.to_string())
 }
 

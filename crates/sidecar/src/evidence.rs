@@ -32,7 +32,8 @@ pub(crate) async fn obtain(
     };
     match tool.add_to(&*machine, key, nonce).await {
         Ok(both) => Ok(both),
-        // Continue without GPU evidence. The contract's policy determines whether the service requires it.
+        // If the GPU reports cannot be collected, send the machine's evidence without them. The contract's attestation
+        // policy determines whether the service requires them.
         Err(why) => {
             tracing::warn!(%why, "this clean room has GPUs, but their attestation evidence is unavailable");
             Ok(machine)

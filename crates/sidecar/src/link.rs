@@ -27,10 +27,11 @@ use identity::{KnownIdentity, TrustAnchor};
 /// Maximum duration of one attempt to connect to the service or check its history.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long to wait for a lagging node to catch up before blocking the service.
+/// How long to wait for a lagging node to produce a transaction that the clean room has already seen. After that, the
+/// service is treated as rolled back and requests to it are blocked.
 const MAX_LAG: Duration = Duration::from_secs(3);
 
-/// The error code of a restarted service that releases nothing to clean rooms until its members have confirmed the
+/// The error code with which a restarted service rejects clean room requests until its members have confirmed the
 /// restart.
 const RESUMING_CODE: &str = "ServiceResuming";
 
@@ -284,7 +285,8 @@ impl ServiceSource for PinnedSource {
         let newer = self.remember_fork(newer_pin(service, pin.as_ref()).await)?;
         self.renew_identity(service).await;
         let mut state = self.state();
-        // Only advance the pinned receipt, since another task may already have stored a later receipt.
+        // Replace the pinned receipt only with a later receipt, since another task may have advanced it in the
+        // meantime.
         if let Some(pin) = newer.filter(|pin| pin.tx_id() > state.pin.as_ref().and_then(Pin::tx_id)) {
             state.pin = Some(pin);
         }
@@ -338,7 +340,8 @@ impl PinnedSource {
             Some(earlier) => connection.continuing(earlier.connection()),
             None => connection.with_published(&self.state().addresses),
         };
-        // A service that is already blocked has had time to catch up, so do not wait again.
+        // If requests are already blocked because of missing transactions, the nodes have had time to catch up, so do
+        // not wait for lagging nodes again.
         let max_lag = if self.state().refusal.is_some() {
             Duration::ZERO
         } else {
@@ -386,7 +389,8 @@ async fn newer_pin(service: &Service, pin: Option<&Pin>) -> client::Result<Optio
         return Ok(None);
     };
     match service.receipt(seen).await {
-        // No receipt is available yet, so keep the current pinned receipt, which is still valid.
+        // The receipt for the latest transaction is not available yet, so keep the current pinned receipt, which is
+        // still valid.
         Err(ClientError::NotYet { .. }) => Ok(None),
         receipt => Ok(Some(Pin::new(seen, receipt?))),
     }
@@ -406,12 +410,14 @@ struct ForkBlock {
 }
 
 impl ForkBlock {
-    /// Records a detected fork, taking over the backoff from the `earlier` block, if any.
+    /// Creates the block for a detected fork. If there is an `earlier` block, its delay before the next recheck is
+    /// carried over, and doubled if it has elapsed. A permanent `earlier` block is kept unchanged.
     fn new(fork: Fork, earlier: Option<Self>) -> Self {
         let since = Instant::now();
         match earlier {
             Some(earlier) if earlier.is_final() => earlier,
-            // Do not increase the delay, since several callers may report the result of the same check.
+            // The previous block has not expired, so keep its recheck delay instead of doubling it. Several callers may
+            // report the result of the same failed check.
             Some(earlier) if earlier.is_in_effect() => Self { fork, ..earlier },
             Some(earlier) => Self {
                 fork,

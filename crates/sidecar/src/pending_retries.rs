@@ -16,13 +16,15 @@ pub(crate) const DEDUPLICATION_WINDOW: Duration = Duration::from_secs(600);
 /// Maximum number of unanswered requests to remember.
 const MAX_REQUESTS: usize = 256;
 
-/// Remembers counted or recorded requests whose responses were lost.
+/// Remembers requests whose responses were lost, if the service counts them towards a limit or budget, or records them
+/// in the ledger.
 ///
-/// When a workload asks for the same item again, the original request is repeated, so that it takes effect only once.
+/// When a workload asks for the same item again, the original request is repeated with the same request ID, so that it
+/// takes effect only once.
 #[derive(Debug, Default)]
 pub(crate) struct UnansweredRequests(Mutex<BTreeMap<String, CountedRequest>>);
 
-/// The parts of a request by which the service recognises a repeat.
+/// A request's ID and path, by which the service recognises a repeat and avoids counting the request twice.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CountedRequest {
     /// The hex request ID.

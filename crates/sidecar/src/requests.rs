@@ -124,8 +124,8 @@ impl CleanRoom {
     ///
     /// If the service does not respond, a policy is assumed to exist. The request records nothing in the ledger.
     pub async fn has_policy(&self) -> bool {
-        // Query an option that does not exist. The service checks the policy first, so the error reveals whether there
-        // is one.
+        // Check consent for an option that does not exist, so that the request always fails. The service looks up the
+        // contract's clean room policy first, so the error reveals whether the contract has one.
         match self.consent("none").await {
             Err(SidecarError::Service(refusal)) => refusal.cause() != Some(RefusalCause::PolicyMissing),
             _ => true,
@@ -188,8 +188,8 @@ impl CleanRoom {
                 status: METHOD_NOT_ALLOWED,
                 ..
             })) => {
-                // Fall back for older services. They do not deduplicate events, so retry only if the request was
-                // definitely rejected.
+                // Fall back to `PUT` for older services. They do not deduplicate events, so retry only if the request
+                // was definitely rejected.
                 let answer = self.send(Method::PUT, &path, body, Retry::IfRejected).await?;
                 Ok(without_value(&answer))
             }

@@ -38,7 +38,8 @@ use crate::{
 /// Time allowed for in-flight requests to finish at shutdown. Container runtimes often allow only ten seconds in total.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 
-/// Maximum interval between checks of the pinned receipt.
+/// Maximum interval between updates of the pinned receipt, with which the sidecar detects a rollback or fork of the
+/// service's ledger.
 const PIN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Delay before retrying to obtain evidence and connect to the service after an error.
@@ -47,7 +48,8 @@ const PREPARE_INTERVAL: Duration = Duration::from_secs(5);
 /// Limit on the number of concurrent requests.
 const REQUESTS: Limit = Limit::slots("requests", 256);
 
-/// Time limit for a request, including reading its body. It exceeds the time that the service is allowed to take.
+/// Time limit for a workload's request to the sidecar, including reading its body. It exceeds the time that the sidecar
+/// waits for the governance service.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 const METRICS_TYPE: &str = prometheus_text::CONTENT_TYPE;
@@ -120,8 +122,8 @@ pub async fn serve_data_from(
     }
 }
 
-/// Obtains evidence and connects before the first request, then periodically renews the evidence and the pinned
-/// receipt.
+/// Obtains attestation evidence and connects to the service ahead of the workload's first request. Then periodically
+/// renews the evidence and updates the pinned receipt, which is used to detect a ledger rollback.
 async fn keep_ready(room: &CleanRoom) {
     while let Err(why) = room.prepare().await {
         tracing::warn!(%why, "not ready; retrying in {PREPARE_INTERVAL:?}");

@@ -1,7 +1,7 @@
 //! Maintains files that contain ID tokens, for cloud SDKs that read their token from a file.
 //!
-//! This is the only released value that leaves the process's memory, so the file should be on a tmpfs. It is readable
-//! only by its owner and, optionally, a chosen group, and it is removed on shutdown.
+//! Of everything that the service releases to the sidecar, only these tokens are written to a file, so the file should
+//! be on a tmpfs. It is readable only by its owner and, optionally, a chosen group, and it is removed on shutdown.
 
 use std::{
     convert::Infallible,
@@ -175,7 +175,8 @@ impl TokenFile {
 
 impl Drop for TokenFile {
     fn drop(&mut self) {
-        // Remove the file only if it still holds our token, since another process may have taken it over.
+        // Remove the token file only if it still holds the token that this process wrote, since another process may
+        // have taken the file over.
         let is_ours = |text: &Vec<u8>| Some(sha256(text)) == self.written;
         if self.written.is_some() && fs::read(&self.path).is_ok_and(|text| is_ours(&text)) {
             // Ignore a failure to remove the file, since the token expires anyway.

@@ -21,7 +21,7 @@ use common::{
 use serde_json::{Value, json};
 use sidecar::{CleanRoom, Credentials, Discovery, Link, SidecarError, Trust};
 
-/// A wait that exceeds the first recheck delay after a service is blocked.
+/// Long enough for a clean room that has blocked a service to become due for its first recheck of that service.
 const PAUSE: Duration = Duration::from_millis(1200);
 /// Host data of an allow-all container policy, for which discovery requires no evidence.
 const ANY_SOFTWARE: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
@@ -121,7 +121,8 @@ async fn clean_room_follows_recovered_service() {
     ));
 }
 
-/// At first, the original service responds only to the liveness check, as it would while its nodes are busy.
+/// A clean room must not switch to a recovered copy while the original service is alive. At first, the original
+/// responds only to the liveness check, as it would while its nodes are busy.
 #[tokio::test]
 async fn clean_room_prefers_live_service_over_recovered_copy() {
     let keys = Keys::generate();
@@ -143,7 +144,8 @@ async fn clean_room_prefers_live_service_over_recovered_copy() {
     room.members().await.unwrap();
 }
 
-/// The discovery endpoint attests only the service's software, not that it is the same service as before.
+/// The discovery endpoint attests only the service's software, not that it is the same service as before. After a
+/// recovery, a clean room therefore also needs the members' endorsement of the new identity.
 #[tokio::test]
 async fn discovery_after_recovery_requires_member_endorsement() {
     let keys = Keys::generate();

@@ -54,8 +54,8 @@ const CLI_TIMEOUT: Duration = Duration::from_secs(60);
 /// and `offline_access` for a refresh token.
 const STANDARD_SCOPES: &str = "openid profile offline_access";
 
-/// Maximum total backoff while the identity provider is overloaded. It is short because a client is waiting for the
-/// member agent to respond in the meantime.
+/// Maximum total backoff when redeeming a refresh token while the identity provider is overloaded. It is short because
+/// a client is waiting for the member agent to respond in the meantime.
 const MAX_REFRESH_BACKOFF: Duration = Duration::from_secs(3);
 
 #[derive(Clone)]
@@ -137,8 +137,8 @@ enum TokenSource {
         secret: String,
         client: Option<String>,
     },
-    /// Runs `az account get-access-token`. If the platform has a managed identity with an unsupported interface,
-    /// `unused` holds the platform's name.
+    /// Obtains tokens by running the Azure CLI (`az account get-access-token`). If the hosting platform offers a
+    /// managed identity through an interface that this crate does not support, `unused` holds the platform's name.
     CommandLine {
         program: PathBuf,
         unused: Option<&'static str>,
@@ -485,7 +485,8 @@ pub struct RefreshToken {
     pub tenant: String,
     /// OAuth client ID.
     pub client: String,
-    /// Scope to request. The resulting access token is discarded.
+    /// The OAuth scope to request when redeeming the refresh token. The access token issued for this scope is
+    /// discarded, because only the ID token and the new refresh token are needed.
     pub scope: String,
     /// The refresh token string.
     pub secret: Zeroizing<String>,

@@ -134,7 +134,7 @@ pub(crate) fn generate(reference: &TokenReference, pin: AskPin<'_>) -> Result<Op
     };
     objects::generate(&session, label, &id).map_err(refused)?;
     drop(session);
-    // Reuse the PIN, so that the user is not prompted twice.
+    // Open the new key with the PIN that was entered to generate it, so that the user is not prompted twice.
     let again = || {
         pin.as_ref()
             .map(|pin| pin.0.clone())
@@ -230,10 +230,11 @@ impl KeySession {
             Curve::P384 => Mechanism::EcdsaSha384,
             Curve::P521 => Mechanism::EcdsaSha512,
         };
-        // The login must happen between `C_SignInit` and the signature, which cryptoki allows only for multi-part
-        // signing. The standard defines multi-part signing for the hashing mechanisms (PKCS #11 v2.40, table 3), but
-        // most modules also accept it for plain ECDSA. Try the hashing mechanisms last, because some modules, such as
-        // tpm2-pkcs11 1.9, lose their hash state when queried for the signature length.
+        // For a key that requires the PIN for every signature, the login must happen between `C_SignInit` and the
+        // signature, which cryptoki allows only for multi-part signing. The standard defines multi-part signing for the
+        // mechanisms that also hash the message (PKCS #11 v2.40, table 3), but most modules also accept it for plain
+        // ECDSA. Try the hashing mechanisms last, because some modules, such as tpm2-pkcs11 1.9, lose their hash state
+        // when queried for the signature length.
         let first = match self.sign_in_parts(&Mechanism::Ecdsa, &hash, pin) {
             Err(why) if is_unsupported(&why) => why,
             signed => return signed,
@@ -286,7 +287,8 @@ impl TokenKey {
             };
             match work(&open) {
                 Err(Error::Pkcs11(why, _)) if is_session_lost(why) && !is_new => {}
-                // Drop the session, because its unfinished signing operation would block the next signature.
+                // The login for this signature failed. Drop the session, because its unfinished signing operation would
+                // block the next signature.
                 Err(why @ Error::Pkcs11(_, Function::Login)) => {
                     return Err(module::handle_pin_rejection(
                         &self.module,

@@ -135,7 +135,8 @@ fn next_page(answer: &Value) -> Option<String> {
         .split('&')
         .filter(|parameter| !parameter.starts_with("api-version="));
     let parameters: String = parameters.map(|parameter| format!("&{parameter}")).collect();
-    // A request without parameters would fetch the first page again.
+    // Treat a `nextLink` without paging parameters as the end of the list, because following it would fetch the first
+    // page again.
     Some(parameters).filter(|parameters| !parameters.is_empty())
 }
 
@@ -317,7 +318,8 @@ impl VaultRequest {
             if answer.status == StatusCode::UNAUTHORIZED
                 && let Some(scope) = self.reference.scope
             {
-                // The access token may have been revoked, or issued by a tenant other than the vault's.
+                // After a 401 response, retry once with a new access token. The cached token may have been revoked, or
+                // issued by a tenant other than the vault's.
                 let issuer = azure::forget(scope, self.tenant().as_deref());
                 let wanted = answer.challenge.as_deref().and_then(azure::tenant_from_challenge);
                 if let Some(wanted) = wanted.filter(|wanted| issuer.as_deref() != Some(wanted)) {

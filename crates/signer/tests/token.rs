@@ -196,7 +196,8 @@ fn keys_sharing_id_are_distinguished_by_label_and_public_key() {
         let session = token.session();
         session.login(UserType::User, Some(&PIN.into())).unwrap();
         let curve = vec![0x06, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7];
-        // The last public key has a different label from its private key, as on PIV tokens.
+        // The three key pairs share one ID. The last public key also has a different label from its private key, as on
+        // PIV smart cards.
         for (private, public) in [("a", "a"), ("b", "b"), ("c", "public key of c")] {
             let common = |label: &str| {
                 [
@@ -267,8 +268,8 @@ fn session_object_certificates_are_ignored() {
             ];
             session.create_object(&template).unwrap();
         };
-        // The YubiKey module exposes each key's attestation as a session object like this (yubico-piv-tool,
-        // `ykcs11/objects.c`, `get_atst`).
+        // Store an attestation certificate as a session object with the key's ID, as the YubiKey module does for each
+        // key (yubico-piv-tool, `ykcs11/objects.c`, `get_atst`).
         show(&certify("attestation"), false);
         assert_eq!(token.open("id=%01").unwrap().certificate, None);
         let own = certify("ada");
@@ -350,7 +351,8 @@ fn signing_continues_after_session_ends() {
         let key = token.open("object=ada").unwrap().key;
         let other = token.session();
         for _ in 0..3 {
-            // Login state is shared by the whole process, so this also logs out the key's session.
+            // PKCS#11 login state is shared by the whole process, so logging out of the other session also logs out the
+            // session that the key signs with.
             other.logout().unwrap();
             key.sign(b"message").unwrap();
         }
@@ -375,7 +377,8 @@ fn removed_token_is_reported_in_error() {
             .map(|entry| entry.unwrap().path());
         let directory = tokens.find(|path| path.is_dir()).unwrap();
         fs::rename(&directory, directory.with_extension("removed")).unwrap();
-        // The first signing attempt fails and closes the session.
+        // With the token removed, the first signing attempt fails and closes the session. The second attempt then
+        // reports the missing token.
         key.sign(b"message").unwrap_err();
         let error = key.sign(b"message").unwrap_err().to_string();
         assert!(error.contains("no token matches"), "{error}");

@@ -125,7 +125,7 @@ fn error_advice_matches_cause_of_rejection() {
         open(&vault.url("keys/ada")).unwrap_err().to_string()
     };
     let role = "This operation requires the role Key Vault Crypto User";
-    // The messages and codes match the output of Azure's tools.
+    // The mock error messages and codes in this test match the output of Azure's tools.
     let missing =
         "Caller is not authorized to perform action on resource.\r\nIf role assignments were changed recently, wait.";
     let text = error_of(error(403, "Forbidden", missing, Some("ForbiddenByRbac")));

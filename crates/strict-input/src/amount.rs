@@ -42,8 +42,8 @@ impl Amount {
         (amount <= Self::MAX.0).then_some(Self(amount))
     }
 
-    /// Creates an amount from its representation in records and responses: a number of thousandths, plus an `exact`
-    /// decimal string if more precision is needed.
+    /// Creates an amount from its representation in ledger records and API responses: a number of thousandths, plus an
+    /// `exact` decimal string if more precision is needed. A valid `exact` takes precedence.
     #[must_use]
     pub fn from_record(thousandths: u64, exact: Option<&str>) -> Self {
         exact

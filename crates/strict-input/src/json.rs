@@ -1,8 +1,8 @@
 //! Strict JSON parsing that rejects duplicate keys and numbers that JavaScript would round.
 //!
 //! ```
-//! assert!(strict::json::from_unique_json(br#"{"a": 1, "a": 2}"#).is_err());
-//! assert!(strict::json::from_kept_json(b"9007199254740993").is_err());
+//! assert!(strict_input::json::from_unique_json(br#"{"a": 1, "a": 2}"#).is_err());
+//! assert!(strict_input::json::from_kept_json(b"9007199254740993").is_err());
 //! ```
 //!
 //! Parsers disagree on which of two duplicate keys wins, so a validator could see a different value from the program
@@ -46,7 +46,6 @@ pub fn from_storable_json(text: &[u8]) -> Result<Value, StorableJsonError> {
 /// Start of the `serde_json` error message for a number that is too large for a double.
 const OUT_OF_RANGE: &str = "number out of range";
 
-/// The reason why [`from_storable_json`] rejected its input.
 #[derive(Debug)]
 pub enum StorableJsonError {
     /// The input is not valid JSON, or an object has duplicate keys.

@@ -2,8 +2,8 @@
 //! with any line endings.
 //!
 //! ```
-//! assert_eq!(strict::text::decode(b"\xef\xbb\xbfone\r\ntwo\r\n".to_vec())?, "one\ntwo\n");
-//! # Ok::<(), strict::text::NotText>(())
+//! assert_eq!(strict_input::text::decode(b"\xef\xbb\xbfone\r\ntwo\r\n".to_vec())?, "one\ntwo\n");
+//! # Ok::<(), strict_input::text::NotText>(())
 //! ```
 //!
 //! Files with the same text decode to the same string, with `\n` line endings. The encoding is never guessed, and a

@@ -61,7 +61,8 @@ fn escape_deceptive(text: &str, escape: impl Fn(char, &mut String)) -> Cow<'_, s
             before = Some(c);
         }
     }
-    // Usually the invisible characters are all legitimate spelling, so nothing was escaped.
+    // Return the original text without keeping a copy if nothing was escaped. That is the usual case, because most
+    // invisible characters are part of normal spelling.
     if shown == text {
         Cow::Borrowed(text)
     } else {
@@ -74,8 +75,8 @@ fn is_deceptive(c: char) -> bool {
         '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}' | '\u{180b}'..='\u{180f}'
         | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{2800}' | '\u{3164}'
         | '\u{fe00}'..='\u{fe0f}' | '\u{feff}' | '\u{ffa0}' | '\u{fff0}'..='\u{fffb}' | '\u{e0000}'..='\u{e0fff}');
-    // Allow spaces of other widths, since they are visible as spaces. Word processors insert them, and Japanese text
-    // uses a full-width space.
+    // Do not treat non-ASCII spaces, such as the no-break space, as deceptive, since they are visible as spaces. Word
+    // processors insert them, and Japanese text uses a full-width space.
     let is_blank = matches!(
         c,
         '\u{a0}' | '\u{2000}'..='\u{200a}' | '\u{202f}' | '\u{205f}' | '\u{3000}'

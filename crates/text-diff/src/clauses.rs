@@ -63,7 +63,6 @@ pub fn clauses(text: &str) -> Vec<Clause<'_>> {
     starts.iter().zip(ends).enumerate().filter_map(clause).collect()
 }
 
-/// Returns the byte offset at which each clause starts.
 fn clause_offsets(text: &str) -> Vec<usize> {
     let has_gaps = text.trim().lines().any(|line| line.trim().is_empty());
     let is_list = !has_gaps && !text.lines().any(|line| leading_number(line).is_some());

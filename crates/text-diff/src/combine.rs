@@ -27,7 +27,6 @@ pub struct Conflict {
     pub gap: &'static str,
 }
 
-/// The resolution of a [`Conflict`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Decision {
     /// Keep the `mine` version.
@@ -62,7 +61,8 @@ pub fn combine(
 
 struct Merge<'a> {
     path: Vec<String>,
-    /// Remaining work budget for line-based merges, shared by all strings in the document.
+    /// The CPU work still allowed for line-based merges, measured in squared counts of changed lines. All strings in
+    /// the document share this allowance.
     effort: usize,
     /// The line breaks that separate clauses in the string being merged.
     gap: &'static str,
@@ -196,7 +196,6 @@ const MAX_EFFORT: usize = 10_000 * 10_000;
 /// Minimum length of a conflict marker.
 const MIN_MARKER_LENGTH: usize = 7;
 
-/// The outcome of a three-way merge.
 #[derive(Debug, Clone, PartialEq)]
 pub enum MergeOutcome {
     /// The merged document, containing both changes.

@@ -52,8 +52,8 @@ pub fn documents(old_name: &str, new_name: &str, old: &Value, new: &Value) -> St
     texts(old_name, new_name, &old, &new)
 }
 
-/// Renders two documents in the same layout, such that a string never looks identical to the JSON value that it spells
-/// out.
+/// Renders the old and new documents in the same layout for diffing. Strings are shown as plain text only if neither
+/// document is another kind of JSON value, so that the string `"42"` never looks identical to the number `42`.
 fn render_both(old: Option<&Value>, new: Option<&Value>) -> [String; 2] {
     let are_texts = [old, new].into_iter().flatten().all(Value::is_string);
     [old, new].map(|document| match document {
@@ -135,7 +135,6 @@ pub(crate) fn common_ends(one: &[&str], other: &[&str]) -> (usize, usize) {
     (begin, ends.take_while(|(one, other)| one == other).count())
 }
 
-/// Number of spaces per indentation level.
 const INDENT: usize = 2;
 /// Maximum indentation, in spaces. Without a limit, rendering a deeply nested list would increase its size more than a
 /// hundredfold.
@@ -184,7 +183,6 @@ fn write_value(out: &mut String, value: &Value, indent: usize) {
     }
 }
 
-/// Returns whether `value` is a multi-line string.
 fn is_multiline(value: &Value) -> bool {
     value
         .as_str()

@@ -3,7 +3,7 @@
 //! ```
 //! use serde_json::json;
 //!
-//! let difference = readable::changes(Some(&json!({"rows": 1})), Some(&json!({"rows": 2})));
+//! let difference = text_diff::changes(Some(&json!({"rows": 1})), Some(&json!({"rows": 2})));
 //! assert!(difference.contains("-  \"rows\": 1\n+  \"rows\": 2\n"));
 //! ```
 //!

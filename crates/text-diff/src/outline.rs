@@ -13,7 +13,6 @@ const MAX_FIRST_LINE_CHARS: usize = 60;
 /// Punctuation that ends a sentence or phrase. Titles and headings do not end with these characters.
 const CLOSING_PUNCTUATION: [char; 12] = ['.', ',', ';', ':', '!', '?', '…', '。', '、', '؟', '،', '؛'];
 
-/// The structural role of a clause in its document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// The clause's first line is the document title.
@@ -23,7 +22,6 @@ pub enum Role {
         /// Number of components in the heading's number (2 for `4.1`), or 0 if it is unnumbered.
         level: usize,
     },
-    /// An ordinary clause.
     Clause,
 }
 
@@ -41,7 +39,8 @@ pub fn roles(clauses: &[Clause<'_>]) -> Vec<Role> {
     let has_title = clauses.len() > 1 && clauses.first().is_some_and(is_title);
     let has_numbers = clauses.iter().any(|clause| level(clause) > 0);
     let mut roles = vec![Role::Clause; clauses.len()];
-    // A heading must be followed by body text or by a subheading. List items are followed by neither.
+    // Walk the clauses backwards, because a clause is a heading only if body text or a subheading follows it. Short
+    // list items look like headings, but are followed by neither.
     let mut next: Option<Role> = None;
     for (clause, role) in clauses.iter().zip(&mut roles).rev() {
         let level = level(clause);
@@ -54,7 +53,8 @@ pub fn roles(clauses: &[Clause<'_>]) -> Vec<Role> {
                 Some(Role::Title) | None => false,
             };
         if is_marked && is_headline(clause.text) && mark(clause.text).is_none_or(|mark| mark.level == 0) {
-            // A list item does not count as body text for the preceding item.
+            // Track this clause as a heading even if no text follows it, so that a list item does not count as body
+            // text for the preceding item.
             let found = Role::Heading { level };
             next = Some(found);
             if has_text_below {

@@ -1,7 +1,6 @@
 //! Plain-text tables with one line per row, such as `| May | 10 EUR |`. The bars keep the columns distinguishable in
 //! any font, and the web UI aligns them.
 
-/// Formats cells as a table row.
 pub fn row(cells: &[String]) -> String {
     format!("| {} |", cells.join(" | "))
 }

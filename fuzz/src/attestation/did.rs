@@ -19,7 +19,7 @@ static CHAIN: LazyLock<Vec<Certificate>> = LazyLock::new(|| {
         .collect()
 });
 
-/// The did:x509 policies that the leaf certificate satisfies.
+/// The did:x509 policies that the leaf certificate of the genuine UVM endorsement satisfies.
 const SATISFIED_POLICIES: [&str; 7] = [
     "eku:1.3.6.1.4.1.311.76.59.1.1",
     "eku:1.3.6.1.4.1.311.76.59.1.2",
@@ -63,7 +63,8 @@ fn is_resolved(name: &str) -> bool {
     resolved.is_ok()
 }
 
-/// Checks that each policy is known to be satisfied, or is another combination of subject attributes.
+/// Asserts that each `::`-separated policy of a resolved did:x509 identifier is one that the genuine certificate is
+/// known to satisfy, or another combination of its subject attributes.
 fn check_policies(policies: &str) {
     for policy in policies.split("::") {
         let is_subject = policy.starts_with("subject:");

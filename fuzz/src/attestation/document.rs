@@ -16,7 +16,8 @@ pub fn run(data: &[u8]) {
     assert!(data.len() <= 256 * 1024);
     let Some(claims) = verify(&document) else { return };
     let claims = without_signature(claims);
-    // Genuine evidence is also valid without its UVM endorsement.
+    // Ignore UVM endorsement claims that the fuzzed document lacks, because genuine evidence is also valid without its
+    // UVM endorsement.
     let is_genuine = GENUINE
         .iter()
         .filter_map(verify)

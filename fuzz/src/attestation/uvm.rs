@@ -34,7 +34,8 @@ pub fn run(data: &[u8]) {
         };
         assert_eq!(signed(data), signed(&GENUINE.0), "the vendor did not sign this message");
     }
-    // Signing is the slowest step, so it is done only for headers that reach the signature check.
+    // Signing is this target's slowest step, so try the fuzzed header with a dummy signature first, and sign it only if
+    // verification reaches the signature check.
     let unsigned = message(data, &[0; 96]);
     if let Err(Rejection {
         check: Check::UvmSignature,

@@ -188,7 +188,6 @@ impl Analysis {
         shown
     }
 
-    /// Returns the language and the source text.
     pub(crate) fn source(&self) -> (&str, &str) {
         (&self.language, &self.text)
     }
@@ -266,12 +265,12 @@ pub(crate) fn is_amount(amount: Amount) -> bool {
     !amount.is_zero()
 }
 
-/// Builds a 400 `InvalidAnalysis` error.
 fn invalid(why: impl Into<String>) -> ApiError {
     ApiError::bad_request("InvalidAnalysis", format!("data.analysis: {}.", why.into()))
 }
 
-/// Builds a 400 `InvalidAnalysis` error for a draft whose runs would be rejected.
+/// Converts an error about an analysis's budget amounts, which would make every run fail, into a 400 `InvalidAnalysis`
+/// error for its draft.
 fn invalid_draft(why: &ApiError) -> ApiError {
     ApiError::bad_request("InvalidAnalysis", format!("data.analysis.amounts: {}", why.message))
 }
@@ -447,7 +446,8 @@ fn members_who_accepted(accepted: &Value) -> Result<BTreeSet<String>> {
             *votes.entry(id).or_default() += 1;
         }
     }
-    // Stored votes do not distinguish a member from a user with the same ID, so require a vote from both.
+    // Stored votes do not distinguish a member from a user with the same ID. If both are approvers, count the member as
+    // having accepted only if there are two accepting votes under that ID.
     let approvers: BTreeSet<Principal> = stored_approvers(accepted)?.into_iter().collect();
     let named = |id: &str| approvers.iter().filter(|approver| approver.id == id).count();
     let has_voted = |approver: &&Principal| votes.get(approver.id.as_str()).copied() == Some(named(&approver.id));

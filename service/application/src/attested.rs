@@ -66,15 +66,14 @@ pub struct AttestedContext {
     uptime: Option<Uptime>,
     seed: Zeroizing<[u8; 32]>,
     evidence: Option<Result<VerifiedEvidence>>,
-    /// Verified statements. They are held here as well as in the shared cache, because other requests can evict them
-    /// between two runs of the handler.
+    /// The signed statements verified for this request. They are held here as well as in the shared cache, because
+    /// other requests can evict them from the cache between two runs of the handler.
     statements: Vec<CheckedStatement>,
     rsa_key: Option<Arc<RsaKey>>,
     ec_key: Option<Arc<SigningKey>>,
     caches: Arc<Caches>,
 }
 
-/// The outcome of verifying a request's evidence.
 #[derive(Debug, Clone)]
 pub struct VerifiedEvidence {
     /// The attested claims, or the check that failed.
@@ -96,22 +95,18 @@ pub enum Dependency {
     EcKey,
 }
 
-/// The result of resolving a [`Dependency`].
 pub enum ResolvedDependency {
     /// Result of [`Dependency::Evidence`]. Contains an error if this service did not issue the nonce.
     Evidence(Result<VerifiedEvidence>),
     /// Result of [`Dependency::Statement`].
     Statement(CheckedStatement),
-    /// Result of [`Dependency::RsaKey`].
     RsaKey(Arc<RsaKey>),
-    /// Result of [`Dependency::EcKey`].
     EcKey(Arc<SigningKey>),
 }
 
 /// The reason that a handler returned early.
 #[derive(Debug)]
 pub enum HandlerError {
-    /// The request is refused.
     Refused(ApiError),
     /// The handler must run again with this dependency resolved.
     Needs(Dependency),
@@ -265,7 +260,8 @@ impl AttestedContext {
             }
             return Ok(verified);
         }
-        // Bypass the cache if there is a nonce, because the node consumes the nonce while resolving the dependency.
+        // Bypass the evidence cache if the request has a nonce, because the node consumes a nonce only when it is asked
+        // to verify the evidence.
         let cached = if nonce.is_none() {
             self.caches.evidence.get(&key.digest)
         } else {

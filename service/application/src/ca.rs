@@ -24,10 +24,9 @@ use crate::{
     records::{self, JsonFields, invalid},
 };
 
-/// Maps a contract ID to `{enabled, requestId, compromisedBefore}`, all strings. `compromisedBefore` is the ID of the
-/// key request whose CA replaces earlier CAs with compromised keys.
+/// Table of voted CA settings. Maps a contract ID to `{enabled, requestId, compromisedBefore}`, all strings.
+/// `compromisedBefore` is a key request ID: the keys of CAs generated for earlier requests are compromised.
 const SETTINGS: &str = "public:ccf.gov.ca";
-/// The common name (CN) of every contract CA.
 const CA_COMMON_NAME: &str = "Azure Clean Room CA";
 const DAY: i64 = 86_400;
 /// Validity period of a CA certificate, in days (D25).
@@ -36,7 +35,6 @@ const AUTHORITY_DAYS: i64 = 5 * 365;
 const DEFAULT_LEAF_DAYS: i64 = 398;
 /// Maximum validity period that can be requested for a leaf certificate, in days. A leaf never outlives its CA.
 const MAX_LEAF_DAYS: u64 = 10 * 365;
-/// Maximum number of subject alternative names in a leaf certificate.
 const MAX_NAMES: usize = 64;
 
 /// The generated key of a certificate authority.
@@ -190,7 +188,6 @@ fn voted_request(tx: &mut Tx, contract: &str) -> Result<Option<String>> {
         .map(str::to_owned))
 }
 
-/// Issues the certificate for a new CA.
 fn new_certificate(key: &SigningKey, context: &AttestedContext) -> crypto::Result<Certificate> {
     let from = seconds(context) - DAY;
     let period = Period {
@@ -201,7 +198,6 @@ fn new_certificate(key: &SigningKey, context: &AttestedContext) -> crypto::Resul
     issue::authority(key, CA_COMMON_NAME, period, &serial)
 }
 
-/// A clean room's request for a leaf certificate.
 struct LeafRequest<'a> {
     subject: &'a str,
     /// Subject alternative names, separated by commas.

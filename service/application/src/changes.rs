@@ -210,8 +210,8 @@ struct Authors {
 fn authors(tx: &mut Tx, kind: &str, changes: &[Change], ledger: &dyn LedgerHistory) -> Result<Authors, HistoryError> {
     let mut authors = Authors::default();
     match kind {
-        // Read the proposer from the state, because a transaction that creates a proposal contains its full text and
-        // can be large.
+        // Read a proposal's author from the current state instead of the ledger, because the transaction that created
+        // the proposal contains its full text and can be large.
         "proposals" => {
             for Change { id, .. } in changes {
                 let record = records::get(tx, PROPOSALS_INFO, id.as_bytes())?.unwrap_or_default();

@@ -36,7 +36,6 @@ use crate::{
 /// Maximum length of a charge's purpose, in characters.
 const MAX_PURPOSE_CHARS: usize = 500;
 
-/// Default number of charges per page.
 const DEFAULT_PER_PAGE: usize = 100;
 const MAX_PER_PAGE: usize = 1000;
 
@@ -184,7 +183,6 @@ struct Charge {
     run: Option<AnalysisRun>,
 }
 
-/// A run of an approved analysis.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct AnalysisRun {
     document: String,
@@ -197,14 +195,12 @@ struct AnalysisRun {
 /// The analysis run that a question requests.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct QuestionRun<'a> {
-    /// The question's ID.
     pub(crate) question: &'a str,
     /// ID of the user document that contains the analysis.
     pub(crate) document: &'a str,
     pub(crate) parameters: &'a Map<String, Value>,
 }
 
-/// The result of applying a charge to a contract's budgets.
 struct ChargeOutcome {
     /// The charged budgets, with their remaining amounts.
     budgets: Vec<RemainingBudget>,
@@ -322,8 +318,9 @@ impl Charge {
         if requires_result_review(tx, contract)? {
             record.shift_remove("purpose");
         }
-        // A workload can choose a guessable request ID, so the digest covers only what the charge record already
-        // discloses. A question needs no digest, because the question's own record ensures that it is charged once.
+        // The request digest is public and a workload can choose a guessable request ID, so hash only the fields that
+        // the charge record already discloses. A charge for a question needs no digest, because the question's own
+        // record ensures that it is charged once.
         let of_question = self.run.as_ref().is_some_and(|run| run.question.is_some());
         let digest = charge_digest(request, &to_js_text(&Value::Object(record.clone()))).filter(|_| !of_question);
         let charged = self.apply_to_budgets(tx, contract, digest.as_deref(), context.clocks())?;
@@ -391,8 +388,8 @@ fn put_remaining(into: &mut Map<String, Value>, budgets: &[RemainingBudget]) {
     put_amounts(into, ["left", "exactLeft"], &left.collect(), Amount::thousandths);
 }
 
-/// Marks a response as a repeat of an existing charge and adds that charge's transaction ID. The workload may already
-/// have output a result after the first response.
+/// Marks a response as a repeat of an existing charge and adds that charge's transaction ID. The mark tells the
+/// workload that it may already have output a result for this charge.
 fn mark_repeated(into: &mut Map<String, Value>, transaction: Option<String>) {
     add_some(into, "transactionId", transaction);
     into.insert("repeated".into(), true.into());
@@ -418,7 +415,8 @@ pub fn exact_amounts(record: &Value) -> BTreeMap<String, Amount> {
     serde_json::from_value(amounts_in(record, ["amounts", "exactAmounts"])).unwrap_or_default()
 }
 
-/// Formats the amounts in a charge record, for example `0.500 of privacy of vitals-2025`.
+/// Formats the amounts in a charge record as a comma-separated list of `AMOUNT of BUDGET`, such as `0.500 of privacy`,
+/// or as `nothing` if there are none.
 pub fn format_amounts(record: &Value) -> String {
     let amounts = exact_amounts(record);
     let amounts: Vec<String> = amounts
@@ -559,7 +557,6 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
     policy_difference(tx, contract, record, clock)
 }
 
-/// Reconstructs the charge that a ledger record describes.
 fn charge_from_record(tx: &mut Tx, contract: &str, record: &Value) -> Result<Charge> {
     if let Some(document) = record.text("analysis") {
         let none = Map::new();

@@ -132,8 +132,8 @@ pub fn put_delegate(
     let policy = matching::policy_in_force(tx, contract, context.now())?;
     let mut delegated = delegation::find(tx, contract, delegate, context.now())?;
     if change == PolicyChange::Add && delegated.standing != DelegatorStatus::Admitted {
-        // Start from an empty policy, so that the new delegator does not vouch for claims that an unendorsed machine
-        // may have set.
+        // The existing delegation is no longer admitted, so start from an empty policy. Otherwise the clean room that
+        // makes this request would vouch for claims that a machine without a UVM endorsement may have set.
         delegated = DelegatedPolicy::default();
     }
     change.apply(&mut delegated.claims, claims, "clean room policy")?;

@@ -487,7 +487,6 @@ impl LabelSelector {
         })
     }
 
-    /// Returns whether `labels` has all required labels.
     fn matches(&self, labels: Option<&Value>) -> bool {
         let has = |(name, value): &(String, String)| match labels.and_then(|labels| labels.get(name)) {
             Some(Value::String(label)) => label == value,

@@ -79,7 +79,7 @@ pub(crate) const USER_DOCUMENT: DraftKind = DraftKind {
 };
 
 impl DraftKind {
-    /// Rejects changes to a resource that has already been accepted.
+    /// Rejects changes to a contract or document that has already been accepted.
     ///
     /// # Errors
     /// 405 with this resource kind's error code.
@@ -115,7 +115,6 @@ impl DraftKind {
         Ok(Output::empty())
     }
 
-    /// Records the caller as the author of a change to a draft.
     fn record_author(&self, tx: &mut Tx, caller: &Caller, draft: &str) {
         let Principal { id, kind } = caller.principal();
         let author = json!({ "draftId": draft, "id": id, "idType": kind });
@@ -129,7 +128,6 @@ impl DraftKind {
         all
     }
 
-    /// Builds the 404 error for this kind of resource.
     pub(crate) fn not_found(&self) -> ApiError {
         ApiError::not_found(self.unknown.0, self.unknown.1)
     }
@@ -166,7 +164,7 @@ pub enum DraftState {
     Accepted,
 }
 
-// `C` holds the fields that are specific to contracts or to documents.
+// The type parameter `C` holds the fields that are specific to contracts or to documents.
 /// A contract or document that the consortium accepts by vote.
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(untagged)]

@@ -27,9 +27,9 @@ use crate::{
 /// The TCB status of firmware with no known vulnerabilities.
 const UP_TO_DATE: &str = "UpToDate";
 
-/// Platforms for which an empty TCB status counts as up to date. Nitro Enclaves have no status, and older versions of
-/// dstack send none for the other two. Without this exception, policies accepted without a status would stop admitting
-/// these platforms.
+/// Platforms for which an empty TCB status counts as up to date. Nitro Enclaves have no TCB status, and older versions
+/// of dstack send none for SEV-SNP and AWS NitroTPM. Without this exception, voted policies that specify no status
+/// would stop admitting these platforms.
 const PLATFORMS_WITHOUT_TCB_STATUS: [&str; 3] = ["dstack-amd-sev-snp", "dstack-nitro-enclave", "dstack-aws-nitro-tpm"];
 
 /// Maximum number of characters of a request value to quote in a refusal.
@@ -47,7 +47,7 @@ enum BootTarget {
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct BootInfo {
-    /// Absent in requests from older versions of dstack.
+    /// The TEE platform, such as `dstack-amd-sev-snp`. Absent in requests from older versions of dstack.
     #[serde(default, alias = "attestationMode")]
     tee_variant: String,
     mr_aggregated: String,
@@ -108,7 +108,8 @@ fn authorise(tx: &mut Tx, input: &Input, context: &AttestedContext, booting: Boo
     match judged {
         Ok(Ok(outcome)) => Ok(outcome),
         Err(reason) => Ok(refusal(&reason).into()),
-        // The service has failed or is not ready. The dstack client also treats this error as a refusal, and retries.
+        // A 5xx error means that this service has failed or is not ready, so return it as an HTTP error. The dstack
+        // client also treats it as a refusal, and retries.
         Ok(Err(why)) if why.status >= 500 => Err(why.into()),
         Ok(Err(why)) => Ok(refusal(&why.message).into()),
     }
@@ -213,8 +214,8 @@ fn authorise_under_contract(
         BootTarget::Application => ("dstack-app-id", &info.app_id),
         BootTarget::KeyService => ("dstack-kms-mr-aggregated", &info.mr_aggregated),
     };
-    // Unless the policy constrains the ID, it is arbitrary input from an unauthenticated caller, who could fill the
-    // ledger by varying it.
+    // Record the booting component's ID only if the policy constrains it. Otherwise the ID is arbitrary input from an
+    // unauthenticated caller, who could fill the ledger by varying it.
     let id = if policy.contains_key(claim) {
         normalise_hex(id)
     } else {
@@ -279,8 +280,9 @@ impl BootTarget {
         Ok(self.kind()?.part(&matching::policy_in_force(tx, contract, clock)?))
     }
 
-    /// Checks that the policy pins the whole software stack. An application reports its own ID, so otherwise another
-    /// program could obtain the keys for that ID, and a modified system could report any program.
+    /// Checks that the policy pins the whole software stack, including the operating system. A dstack application
+    /// reports its own ID, so if only the ID were pinned, another program could obtain that application's keys. A
+    /// modified operating system could likewise report any program.
     fn check_software(self, policy: &Map<String, Value>) -> Result<(), String> {
         let has = |claim: &str| policy.contains_key(claim);
         let (is_named, needed) = match self {

@@ -90,7 +90,6 @@ fn deserialize_present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Opt
     Deserialize::deserialize(deserializer).map(Some)
 }
 
-/// Name of the JSON field that holds encrypted event data.
 const SEALED: &str = "sealed";
 
 /// A new event. The caller authenticates either with evidence, as in other signed requests, or with a token that

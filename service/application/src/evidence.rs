@@ -69,8 +69,8 @@ pub(crate) fn keep(tx: &mut Tx, contract: &str, digest: &Digest, caches: &Caches
     if tx.has(&table, digest) {
         return Ok(());
     }
-    // The evidence is not cached if another node verified it. In that case it is stored on a later request or session
-    // that this node verifies.
+    // The evidence document is missing from this node's cache if another node verified it. In that case it is stored
+    // during a later request or session that this node verifies.
     let Some(evidence) = caches.documents.get(digest) else {
         return Ok(());
     };

@@ -53,9 +53,7 @@ pub type TypedLedgerHandler<T> = fn(&mut Tx, &Caller, &Input, &dyn LedgerHistory
 /// A committed write to one key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Write {
-    /// The view of the transaction that made the write.
     pub view: u64,
-    /// The sequence number of the transaction that made the write.
     pub seqno: u64,
     /// The written value, or empty if the key was removed.
     pub value: Bytes,
@@ -65,10 +63,8 @@ pub struct Write {
     pub entry: Bytes,
 }
 
-/// A committed transaction.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Transaction {
-    /// The transaction's ID (view and sequence number).
     pub tx_id: TxId,
     /// Time of the ledger signature that covers the transaction, in seconds since the Unix epoch by the node's clock.
     /// `None` if it is unknown.
@@ -83,7 +79,6 @@ pub struct Search<'a> {
     pub to: u64,
     /// The earliest time to include, in seconds since the Unix epoch.
     pub since: Option<i64>,
-    /// Maximum number of transactions to return.
     pub at_most: usize,
     /// Given a table name, returns the keys to search for in that table.
     pub keys: &'a (dyn Fn(&str) -> Keys<'a> + Sync),
@@ -118,7 +113,6 @@ pub struct Page {
     pub next: Option<u64>,
 }
 
-/// An error from reading a key's history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum HistoryError {
     /// The request is refused, or the ledger cannot be read.
@@ -298,7 +292,6 @@ impl SeqnoRange {
     }
 }
 
-/// Builds a 400 `InvalidQueryParameterValue` error.
 pub(crate) fn invalid_query_value(message: &str) -> ApiError {
     ApiError::bad_request("InvalidQueryParameterValue", message)
 }

@@ -11,8 +11,9 @@ use crate::{
     uptime::Instant,
 };
 
-/// Table of the most recent reports, used to avoid recording any of them twice. It covers both the consent statuses
-/// reported to clean rooms and, despite its name, the events that clean rooms report.
+/// Table that remembers recent reports, so that a repeated report is not written to the ledger twice. It covers the
+/// consent statuses reported to clean rooms and, although the table is called `last_consents`, the events that clean
+/// rooms report.
 pub(crate) const LAST_REPORTS: &str = "public:cgs.last_consents";
 
 /// How long a request can be retried without counting again, in seconds. The window is limited because a retry can have
@@ -37,7 +38,8 @@ impl Effect {
     /// effect again. Each contract has 256 slots for key releases. Charges and events have 4096, because many workloads
     /// share one budget, and a duplicate charge or event cannot be undone.
     fn slot(self, contract: &str, request: &str) -> (&'static str, Vec<u8>) {
-        // Limits and budget totals share this table, but their keys are JSON arrays and cannot collide with these keys.
+        // The `BUDGETS` table also holds the counters for limits and budget totals. Their keys use JSON arrays, so they
+        // cannot collide with these slot keys.
         let (table, name, digits) = match self {
             Self::Release => (BUDGETS, "request", 2),
             Self::Charge => (BUDGETS, "charge", 3),

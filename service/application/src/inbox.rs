@@ -140,8 +140,8 @@ fn member_items(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
     items.extend(removal_items(tx, me)?);
     items.extend(spare_key_item(tx, me, clock)?);
     items.extend(upkeep::member_items(tx, me, clock)?);
-    // One signature confirms the recovery for all contracts, so omit the per-contract items if there is already a
-    // general one.
+    // One signature confirms a recovery for all of a member's contracts, so omit the per-contract recovery items if the
+    // inbox already has a service-wide recovery or rollback item.
     let is_absent = items.iter().any(|item| {
         item.get("kind")
             .is_some_and(|kind| kind == "recovery" || kind == "rollback")
@@ -185,7 +185,6 @@ fn member_items(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
     Ok(items)
 }
 
-/// Builds the inbox item for a key release limit that is nearly used up.
 fn low_limit_item(low: LowLimit) -> Value {
     let released = low.limit.kind.name();
     json!({
@@ -219,8 +218,8 @@ fn removal_items(tx: &mut Tx, me: &str) -> Result<Vec<Value>> {
     Ok(items)
 }
 
-/// Returns an inbox item if the caller's spare key is about to be replaced, after it was declared lost with the signing
-/// key.
+/// Returns an inbox item if the member's spare key has been declared lost, in a request signed with its signing key,
+/// and the waiting period before the replacement takes effect has not ended.
 fn spare_key_item(tx: &mut Tx, me: &str, clock: u64) -> Result<Option<Value>> {
     let Some(record) = records::get(tx, MEMBER_KEYS, me.as_bytes())? else {
         return Ok(None);
@@ -556,7 +555,7 @@ mod tests {
         tx = commit(tx);
         assert_eq!(release(&mut tx, "active_s"), Ok(()));
 
-        // Audits apply the same check.
+        // An audit of the key release record also reports a member that had not confirmed the last restart.
         let record = serde_json::from_slice(&tx.get(RELEASES, b"c").unwrap()).unwrap();
         let mut before = Tx::new(tx.base().clone());
         assert_eq!(inconsistency(&mut before, "c", &record).unwrap(), None);

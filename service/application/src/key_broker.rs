@@ -41,7 +41,6 @@ use session::{Challenge, MAX_TOKEN_BYTES, SessionKeys};
 /// The only supported version of the KBS protocol.
 const PROTOCOL_VERSION: &str = "0.4.0";
 
-/// Name of the cookie that holds the session ID.
 const SESSION_COOKIE: &str = "kbs-session-id";
 
 /// `POST /kbs/v0/auth`: starts a session and returns the nonce that the evidence must bind.
@@ -227,7 +226,6 @@ fn cookie(keys: &SessionKeys, challenge: &Challenge) -> String {
     )
 }
 
-/// Extracts the session ID from the request's cookies.
 fn session_id(input: &Input) -> Option<&str> {
     let mut cookies = input.param("cookie").split(';').map(str::trim);
     cookies.find_map(|cookie| cookie.strip_prefix(SESSION_COOKIE)?.strip_prefix('='))

@@ -210,7 +210,8 @@ const BY_CONTRACT: [&str; 6] = [
     RESULT_STEPS,
 ];
 
-/// The remaining tables whose writes appear in the log.
+/// Tables whose writes appear in the activity log, apart from those keyed by contract ID or document ID and those that
+/// exist once per contract.
 const OTHER_TABLES: [&str; 8] = [
     MEMBERS_INFO,
     MEMBER_KEYS,
@@ -227,7 +228,6 @@ const CONTRACT_TABLE_PREFIXES: [&str; 4] = [EVENTS[0], EVENTS[1], DELEGATES, QUE
 
 type Set = BTreeSet<Vec<u8>>;
 
-/// A filter that selects the requested part of the log.
 enum LogFilter {
     All,
     /// Selects one contract, with the keys of all the records that belong to it.
@@ -317,8 +317,8 @@ impl LogFilter {
                 document_consent,
                 user_proposals,
             } => match table {
-                // Statements about decisions are keyed by proposal ID. Other statements have different keys, so they do
-                // not match.
+                // A signed statement about a decision is keyed by its proposal ID, so filter statements like proposals.
+                // Third-party statements have other keys and never match a contract's filter.
                 PROPOSALS_INFO | STATEMENTS => Keys::Only(proposals),
                 DOCUMENT_CONSENT => Keys::Only(document_consent),
                 user_proposals::PROPOSALS_INFO => Keys::Only(user_proposals),
@@ -352,7 +352,8 @@ impl LogFilter {
 fn keys_mentioning(state: &State, table: &str, name: &str, condition: impl Fn(&Value) -> bool) -> Set {
     let contains = |record: &[u8]| {
         let text = std::str::from_utf8(record);
-        // JSON can encode any character as an escape, so a record that contains an escape might also match.
+        // JSON can encode any character as a `\u` escape, so a record with such an escape might contain `name` even if
+        // the substring search fails.
         text.is_ok_and(|text| text.contains(name) || text.contains("\\u"))
     };
     let records = state.iter(table).filter(|(_, record)| contains(&record.value));

@@ -179,8 +179,9 @@ impl OptionStatus {
         }
     }
 
-    /// Overrides this status with a disabled status caused by an obstacle unrelated to consent. A member that has to
-    /// confirm a recovery needs to see who has withdrawn consent (D57), so in that case the list is preserved.
+    /// Replaces this status with a disabled status that reports `obstacle`, an error unrelated to consent. The list of
+    /// principals who have withdrawn consent is kept only for `RecoveryNotConfirmed`, because a member that has to
+    /// confirm a recovery needs to see it (D57).
     pub(crate) fn overruled_by(self, obstacle: &ApiError) -> Self {
         Self {
             disabled_by: self.disabled_by.filter(|_| obstacle.code == "RecoveryNotConfirmed"),

@@ -81,8 +81,8 @@ impl Permission {
 fn contract_consents(tx: &mut Tx, member: &str) -> BTreeSet<Permission> {
     let mut permissions = BTreeSet::new();
     for contract in drafts::ids(tx, ACCEPTED_CONTRACTS) {
-        // Read only the parties here, so that a contract between other members is not listed merely because its terms
-        // are invalid.
+        // Read only the parties from the contract's terms, without validating the rest. A contract whose consent status
+        // cannot be read is listed, and that must not include contracts between other members.
         let record = records::get(tx, CONTRACT_TERMS, contract.as_bytes()).ok().flatten();
         let parties = record.as_ref().and_then(|record| parties_in(record.get("terms")?));
         let is_party = parties.is_none_or(|parties| parties.iter().any(|party| party == member));
@@ -96,7 +96,7 @@ fn contract_consents(tx: &mut Tx, member: &str) -> BTreeSet<Permission> {
 fn document_consents(tx: &mut Tx, me: &Principal) -> BTreeSet<Permission> {
     let mut permissions = BTreeSet::new();
     for (id, record) in tx.entries(USER_DOCUMENT.accepted) {
-        // A record that is not a JSON object has no approvers, and no clean room can use it.
+        // Skip a document whose record is not a JSON object. It has no approvers, and no clean room can use it.
         let Ok(record) = RawObject::read(USER_DOCUMENT.accepted, &record) else {
             continue;
         };

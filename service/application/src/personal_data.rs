@@ -46,10 +46,8 @@ const DIGEST_LENGTH: usize = DIGEST_PREFIX.len() + 64;
 /// Maximum number of digests in a proposal.
 pub const MAX_VALUES: usize = 1000;
 
-/// Maximum length of a personal value in bytes.
 pub const MAX_VALUE_BYTES: usize = 1024;
 
-/// A personal value, with the salt used for its digest.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct SaltedValue {
     /// 32 bytes, hex-encoded.
@@ -102,7 +100,8 @@ pub(crate) fn reveal(tx: &mut Tx, field: &Field<'_>, content: Value) -> Result<O
     };
     let mut values = Vec::new();
     for item in items {
-        // An invitation can have the same value twice, with different salts.
+        // Remove duplicates, because an invitation can contain the same personal value twice, under digests with
+        // different salts.
         values.extend(reveal(item)?.filter(|value| !values.contains(value)));
     }
     Ok(Some(values.into()))
@@ -144,7 +143,6 @@ pub fn get_proposal_personal_data(tx: &mut Tx, _: &Caller, input: &Input) -> Res
 
 // Digests that stand in for personal values.
 
-/// The kinds of record that contain personal data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PersonalRecord {
     Invitation,
@@ -272,7 +270,8 @@ fn digests_in_use(tx: &mut Tx) -> Result<BTreeSet<String>> {
             .as_ref()
             .and_then(|accepted| accepted.pointer("/userInfo/userId")?.as_str());
         let has_user = answered.contains(&id) || accepted_by.is_some_and(|user| users.contains(user));
-        // A removed user's invitation remains only to record that it was finalised, so its values are not in use.
+        // If the user who accepted an invitation has been removed, the invitation remains only to record that it was
+        // finalised. Its personal values then no longer count as in use.
         if has_user || !tx.has(FINALIZED, id.as_bytes()) {
             tx.entries(&invitation_claims(&id))
                 .iter()
@@ -380,8 +379,8 @@ pub fn check_proposal(tx: &mut Tx, payload: &[u8], proposal: &Value, sent: &Pers
                 format!("data.tenantId of {id:?} cannot be a digest because it is compared with token claims.");
             return Err(invalid(message));
         }
-        // The digest must appear literally, because the search for digests in use scans the raw text without parsing
-        // the JSON.
+        // The digest must appear in the proposal without JSON escapes. The cleanup of unused personal values scans the
+        // raw text for digests, and would otherwise miss this one and delete its value.
         if !literal.contains(digest) {
             return Err(invalid(format!(
                 "The digest in {name} of {id:?} must not contain escape sequences."

@@ -36,7 +36,6 @@ pub(crate) const MEMBER_DOCUMENT: AcceptAction = AcceptAction {
     content: "document",
 };
 
-/// A contract or document in an Open proposal.
 pub(crate) struct ProposedContent {
     pub(crate) proposal_id: String,
     pub(crate) content: Value,
@@ -147,7 +146,8 @@ fn text(args: &Value, name: &str) -> Option<String> {
     args.text(name).map(str::to_owned)
 }
 
-/// Returns whether a proposal's own record has the state Open. The index of open proposals can be stale.
+/// Returns whether a proposal is Open according to its own record, rather than the index of open proposals, which can
+/// be stale.
 pub(crate) fn is_open(tx: &mut Tx, proposal_id: &[u8]) -> Result<bool> {
     let record = records::get(tx, PROPOSALS_INFO, proposal_id)?;
     Ok(record.is_some_and(|record| record.get("state").is_some_and(|state| state == "Open")))

@@ -37,7 +37,7 @@ pub(crate) fn require_data_consent(tx: &mut Tx, contract: &str, id: &str) -> Res
     let approved = ApprovedAnalysis::read(tx, contract, &question.analysis)?;
     let (language, text) = approved.analysis.source();
     let mut names = possible_table_names(language, text);
-    // A parameter value can also be a table name.
+    // A question's parameter values can also be table names, so check consent for those too.
     names.extend(question.parameters.values().filter_map(Value::as_str).flat_map(words));
     for name in names {
         require_table_consent(tx, contract, name, &approved)?;
@@ -53,8 +53,8 @@ fn require_table_consent(tx: &mut Tx, contract: &str, name: &str, analysis: &App
     let Some(data) = data.filter(|_| document.text("contractId") == Some(contract)) else {
         return Ok(());
     };
-    // A clean room reads a table only if the table's owner accepted the analysis. Other members and users can also
-    // describe tables, and must not be able to block a question by doing so.
+    // A clean room reads a table only if the table's owner accepted the analysis, so ignore any other owner. Any member
+    // or user can store a table description, and must not be able to block a question by withdrawing consent to it.
     let mut owners = stored_approvers(&document)?;
     owners.retain(|owner| owner.kind == PrincipalKind::Member && analysis.is_accepted_by(&owner.id));
     if owners.is_empty() {

@@ -60,7 +60,6 @@ pub(crate) enum FailureCode {
     BudgetNotCharged,
 }
 
-/// A question's public record.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct QuestionRecord {
@@ -74,7 +73,6 @@ pub(crate) struct QuestionRecord {
     pub(crate) parameters: Map<String, Value>,
     /// The signed question, in base64.
     pub(crate) request: String,
-    /// The time at which the question was asked.
     pub(crate) time: Moment,
     /// The uptime of the node's machine when the question was asked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -84,14 +82,13 @@ pub(crate) struct QuestionRecord {
     pub(crate) begun: Option<Moment>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) failure: Option<FailureCode>,
-    /// The attestation details of the clean room that answered or failed the question, with the time. For the clean
-    /// room that started the question, these details are in the charge record.
+    /// The attestation details of the clean room that answered or failed the question, and the time at which it did so.
+    /// The details of the clean room that started the question are in the budget charge record instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) room: Option<Map<String, Value>>,
 }
 
 impl QuestionRecord {
-    /// Creates the record for a newly asked question.
     pub(crate) fn new(signed: SignedQuestion, by: &str, request: &[u8], now: &Instant) -> Self {
         Self {
             state: QuestionState::Asked,
@@ -108,7 +105,6 @@ impl QuestionRecord {
         }
     }
 
-    /// Returns the point in time at which the question was asked.
     pub(crate) fn asked_at(&self) -> Instant {
         Instant::from_date_and_uptime(self.time, self.uptime.as_deref())
     }
@@ -158,7 +154,6 @@ impl QuestionRecord {
         }
     }
 
-    /// Returns the analysis run that the question requests.
     pub(crate) fn run<'a>(&'a self, id: &'a str) -> QuestionRun<'a> {
         QuestionRun {
             question: id,
@@ -247,7 +242,6 @@ impl QuestionRecord {
     }
 }
 
-/// Returns whether the contract has a question with the given ID.
 pub(crate) fn is_asked(tx: &mut Tx, contract: &str, id: &str) -> bool {
     tx.has(&table(contract), id.as_bytes())
 }

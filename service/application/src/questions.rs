@@ -116,7 +116,6 @@ pub fn ask(
     Ok(output.into())
 }
 
-/// Builds a 400 `QuestionInvalid` error.
 fn question_invalid(why: String) -> ApiError {
     ApiError::bad_request("QuestionInvalid", format!("The signed question {why}."))
 }

@@ -12,8 +12,8 @@ use crate::records::{self, JsonFields};
 /// Time after a member's last recovery drill at which it is reminded, in seconds (about eleven months).
 const REMIND_AFTER: i64 = 335 * 86_400;
 
-/// Time after a service's creation at which members get their first reminder, in seconds. The creation time is taken
-/// from the service certificate.
+/// Time after a service's creation at which members are first reminded to run a recovery drill, in seconds. The
+/// creation time is taken from the service certificate.
 const FIRST_REMINDER_AFTER: i64 = 30 * 86_400;
 
 /// Returns when a member last proved that its current key decrypts its recovery share, in seconds since the Unix epoch.

@@ -35,7 +35,6 @@ impl ResultState {
     }
 }
 
-/// A reviewer's verdict on a result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Verdict {
@@ -65,7 +64,6 @@ pub(crate) struct ResultRecord {
 }
 
 impl ResultRecord {
-    /// Creates the record for a pending result with no decisions.
     pub(crate) fn new(commitment: String) -> Self {
         Self {
             state: ResultState::Pending,
@@ -107,7 +105,6 @@ impl ResultRecord {
         tx.put(&table(contract), id.to_owned(), to_js_text(&json!(self)));
     }
 
-    /// Returns the IDs of the reviewers that have approved.
     pub(crate) fn approvals(&self) -> impl Iterator<Item = &str> {
         let approvals = self.decisions.iter().filter(|entry| entry.decision == Verdict::Approve);
         approvals.map(|approval| approval.member_id.as_str())
@@ -123,7 +120,7 @@ pub(crate) fn table(contract: &str) -> String {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
     Announced,
-    /// A reviewer fetched its share.
+    /// A reviewer fetched its encrypted share of the secret that protects the result key.
     Reviewed,
     Approved,
     Rejected,
@@ -155,8 +152,9 @@ impl Action {
     }
 }
 
-/// The public record of a result step, which contains no private data. Its digest is the transaction's claims digest,
-/// except for an announcement, which uses its key release record instead.
+/// The public ledger record of one step in a result's lifecycle, such as an approval. It contains no private data. Its
+/// digest becomes the claims digest in the transaction's receipt, except for an announcement, whose receipt covers the
+/// key release record instead.
 #[derive(Debug, Clone)]
 pub(crate) struct RecordedStep {
     contract: String,

@@ -88,8 +88,8 @@ impl ResultRecord {
         }
     }
 
-    /// Returns whether `reader` may read the result's description and file. A reviewer that is not allowed early access
-    /// can read them once its own approval is the only one missing.
+    /// Returns whether `reader` may read the result's description and file. Unless the terms give a reviewer early
+    /// access, it can read a pending result only once its own approval is the only one missing.
     fn is_readable_by(&self, terms: &ResultTerms, reader: &Principal) -> bool {
         match self.state {
             ResultState::Approved => terms.is_reviewer(reader) || terms.recipients.contains(reader),
@@ -273,8 +273,8 @@ pub fn get_result(
     let mut result = record.status(tx, (contract, id), &terms);
     if !is_clean_room && record.is_readable_by(&terms, &caller.principal()) {
         let private = PrivateRecord::read(tx, contract, id)?;
-        // The description contains the answer's digest, from which a reader could recover a short answer by brute
-        // force.
+        // Withhold the description of an answer while consent to its data is withdrawn. The description contains the
+        // answer's digest, from which a reader could recover a short answer by brute force.
         if question_consent::require_data_consent(tx, contract, id).is_ok() {
             result.description = Some(private.description);
             result.salt = Some(private.salt);

@@ -94,7 +94,8 @@ fn set_contract_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
     let by = &caller.principal();
     if enabled {
         let precondition = Precondition::from_query(input)?;
-        // A withdrawal under a replaced contract also applies to its successor.
+        // Check the precondition against replaced contracts too, because a withdrawal of consent under a replaced
+        // contract also applies to its successor.
         for contract in &terms::lineage(tx, contract)? {
             let withdrawal = Grant::Contract { contract, by }.last_withdrawal(tx);
             precondition.check(withdrawal, &format!("You withdrew your consent to contract {contract}"))?;

@@ -16,7 +16,6 @@ pub struct AcceptedClaims(pub BTreeMap<String, Vec<PlainValue>>);
 #[derive(JsonSchema)]
 pub struct Labels(pub BTreeMap<String, PlainValue>);
 
-/// A JSON string, number or boolean.
 pub enum PlainValue {}
 
 impl JsonSchema for PlainValue {

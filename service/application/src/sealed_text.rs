@@ -106,7 +106,8 @@ pub fn get_text(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut Attes
     if caller.policy != handler::CallerPolicy::MemberCert
         || !parties.is_some_and(|parties| parties.iter().any(is_party))
     {
-        // If the contract is not sealed, report that instead of `NotParty`, regardless of the caller.
+        // Try to read the sealed text before refusing the caller, so that a contract without sealed text yields
+        // `ContractNotSealed` instead of `NotParty`, regardless of the caller.
         read_sealed_text(tx, id)?;
         return Err(terms::not_party(&caller.id, id, "read the sealed text").into());
     }
@@ -139,7 +140,6 @@ pub(crate) fn check_draft(tx: &mut Tx, id: &str, data: &Value, terms: Option<&Va
     Ok(())
 }
 
-/// Removes a draft's sealed text, if it has any.
 pub(crate) fn remove(tx: &mut Tx, id: &str) {
     if tx.has(TEXTS, id.as_bytes()) {
         tx.remove(TEXTS, id.to_owned());

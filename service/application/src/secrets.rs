@@ -154,8 +154,9 @@ pub(crate) fn is_deleted(tx: &mut Tx, contract: &str, id: &str) -> Result<bool> 
     Ok(was_deleted && !lineage.iter().any(|contract| tx.has(&table(contract), id.as_bytes())))
 }
 
-/// Returns whether the contract's clean rooms already receive `value` for this secret. A value that was stored without
-/// its encoding does not count, because pods would receive different bytes.
+/// Returns whether the secret `id` is already stored with `value`, under this contract or a contract that it replaced.
+/// If `value` is base64-encoded, a copy that was stored without its `encoding` field does not count, because pods would
+/// receive different bytes.
 ///
 /// # Errors
 /// 409 `SecretExists` if the secret has a different value.
@@ -187,7 +188,8 @@ fn has_value(tx: &mut Tx, contract: &str, id: &str, (value, is_encoded): (&str, 
 pub fn get_secret(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let request = AttestedRequest::read(caller, input)?;
     request.require_encryption_key()?;
-    // `PUT` and `POST` share the `secretName` path parameter, but here it holds the full secret ID.
+    // The path parameter is called `secretName` because this route shares its path with `PUT`, but here it holds the
+    // full secret ID, including the owner.
     let contract = input.param("contractId");
     let id = input.param("secretName");
     let verified = request.verify(tx, context, contract, Some(DelegateName { kind: "secrets", id }))?;
@@ -276,8 +278,8 @@ pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
     if !is_found {
         return Err(not_found(&id));
     }
-    // Record the withdrawal for replaced contracts too. Otherwise a delayed request could store the secret under one of
-    // them, and this contract would inherit it.
+    // Record the deletion as a withdrawal under the replaced contracts too. Otherwise a delayed request could store the
+    // secret again under one of them, and this contract would inherit it.
     for contract in &lineage {
         Grant::Secret { contract, id: &id }.record_withdrawal(tx);
     }
@@ -450,7 +452,8 @@ mod tests {
         assert_eq!(list(&mut tx, "c"), r#"{"value":[]}"#);
     }
 
-    /// A contract's clean rooms also receive the secrets of the contracts that it replaced.
+    /// A contract's clean rooms also receive the secrets of the contracts that it replaced, so deleting a secret must
+    /// remove it from those contracts too.
     #[test]
     fn deleted_secret_is_not_inherited_from_replaced_contract() {
         let mut tx = world();

@@ -29,7 +29,6 @@ pub(crate) struct ServiceKey {
     pub(crate) not_generated: &'static str,
 }
 
-/// A key pair generated for a [`ServiceKey`].
 pub(crate) struct KeyPair {
     pub(crate) kid: String,
     pub(crate) public_pem: String,

@@ -9,7 +9,6 @@ use crate::signed_message;
 /// The message type in the header of a signed question.
 pub(crate) const MESSAGE_TYPE: &str = "result_question";
 
-/// The payload that a member signs to ask a question.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct SignedQuestion {

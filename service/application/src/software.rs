@@ -33,7 +33,8 @@ const MAX_KNOWN_VERSIONS: usize = 100;
 /// How long a newly used software version appears in the parties' inboxes, in seconds.
 const NEWS_SECONDS: i64 = 30 * 86_400;
 
-/// The parts of a signed software version that appear as claims, as passed to `EvidenceKind::release_claim`.
+/// The fields of a publisher's signed statement about a software version that become attestation claims.
+/// `EvidenceKind::release_claim` maps each field to its claim name.
 const RELEASE_CLAIM_PARTS: [&str; 4] = ["issuer", "feed", "svn", "ledgers"];
 
 /// A software version signed by its publisher.
@@ -72,8 +73,8 @@ pub(crate) struct ProvenSoftware {
 pub(crate) struct SoftwareRules {
     withdrawn: Vec<Withdrawal>,
     held_by: Option<String>,
-    /// The software versions known to the contract, which map a digest to its version. Loaded only if something has
-    /// been withdrawn.
+    /// The signed software versions that the contract's clean rooms have run, used to find the version that belongs to
+    /// a software digest. Loaded only if a party has withdrawn any software.
     #[serde(skip)]
     known: Vec<SignedRelease>,
 }
@@ -313,8 +314,8 @@ pub(crate) fn recently_used_versions(tx: &mut Tx, member: &str, clock: u64) -> R
     Ok(news)
 }
 
-/// Returns the withdrawals that other parties have made under a member's contracts and after which nothing has been
-/// released. Contracts that were already idle are omitted, because they need no attention.
+/// Returns the software withdrawals by other parties that appear to have stopped a member's contracts, because no key
+/// has been released since. Contracts that were already idle are omitted, because they need no attention.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -530,8 +531,8 @@ impl SoftwareRules {
         !self.withdrawn.is_empty() && EvidenceKind::of_policies().any(is_stopped)
     }
 
-    /// Returns whether the software is withdrawn, either by its digest or through any signed version with the same
-    /// digest.
+    /// Returns whether a party has withdrawn the software, either by its digest or by withdrawing a publisher-signed
+    /// version that has the same digest.
     fn has_withdrawn(&self, software: &ProvenSoftware) -> bool {
         let same = self.known.iter().filter(|version| version.digest == software.digest);
         let releases: Vec<&SignedRelease> = software.release.iter().chain(same).collect();

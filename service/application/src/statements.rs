@@ -53,13 +53,11 @@ pub const MAX_STATEMENT_BYTES: usize = 48 * 1024;
 /// the statement contains only the digest.
 const MAX_ACTIONS_BYTES: usize = 24 * 1024;
 
-/// Maximum number of statements per page.
 const MAX_PER_PAGE: usize = 500;
 
 /// Maximum number of seconds by which an issuer's clock may be ahead of the node's clock.
 const MAX_SECONDS_AHEAD: i64 = 300;
 
-/// The outcome of registering a statement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Registration {
     /// The statement was already registered in the given transaction.
@@ -68,8 +66,8 @@ pub enum Registration {
     New {
         /// The claims digest to set on the transaction.
         claims: Digest,
-        /// SHA-256 of the approved publisher's name, if no member submitted the statement. The number of such
-        /// statements is limited.
+        /// SHA-256 of the approved publisher's name, if the publisher submitted the statement without a member. The
+        /// node uses it to limit the number of statements that a publisher registers in this way.
         publisher: Option<Digest>,
     },
 }
@@ -171,7 +169,8 @@ pub fn check_record(statement: &[u8], record: &Value) -> Result<(), String> {
     // checked.
     parsed.check_registered().map_err(|why| why.to_string())?;
     let expected = describe(&parsed, &sha256(statement));
-    // Older versions of cgs could not parse every form of `svn` and `issuedAt`, and omitted them in that case.
+    // Allow the index record to lack `svn` and `issuedAt`. Older versions of cgs could not parse every form of these
+    // fields, and omitted them in that case.
     let differs = |(name, value): &(&String, &Value)| match record.get(name.as_str()) {
         Some(found) => found != *value,
         None => !matches!(name.as_str(), "svn" | "issuedAt"),
@@ -220,13 +219,11 @@ pub fn compose_decision(tx: &mut Tx, proposal: &str) -> Result<Decision> {
     })
 }
 
-/// The JSON payload of a decision statement.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct DecisionPayload<'a> {
     proposal_id: &'a str,
     state: &'a str,
-    /// ID of the transaction that decided the proposal.
     transaction_id: String,
     proposer: &'a str,
     votes: BTreeMap<String, Vote>,

@@ -53,7 +53,6 @@ const WARNING_SECONDS: i64 = 30 * 86_400;
 /// Maximum length of a chain of contract replacements to follow. A custom constitution could accept a cycle.
 const MAX_RENEWALS: usize = 1000;
 
-/// The terms currently in force for an accepted contract.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EffectiveTerms {
     /// The terms, including any extensions.
@@ -247,8 +246,9 @@ pub(crate) fn effective_parties(tx: &mut Tx, terms: &Terms) -> Result<Vec<String
     Ok(members)
 }
 
-/// Rejects a secret that a non-party stored before the contract was accepted, because its owner may have been relying
-/// on a vote of the whole consortium. `table` is the contract's secrets table.
+/// Rejects the release of a secret that a non-party stored before the contract was accepted, unless every voting member
+/// was a party. The secret's owner may have expected the whole consortium to vote on the contract. `table` is the
+/// contract's secrets table.
 ///
 /// # Errors
 /// 403 `NotParty`

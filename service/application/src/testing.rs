@@ -132,7 +132,6 @@ fn genuine(platform: &'static str, recording: &Value, attestation: Value) -> Cle
     }
 }
 
-/// Returns a clean room that runs in a confidential container.
 pub(crate) fn container() -> CleanRoom {
     let recording = recording("caci");
     let part = &recording["report"]["snpCACI"];
@@ -144,7 +143,6 @@ pub(crate) fn container() -> CleanRoom {
     genuine("snp-caci", &recording, attestation)
 }
 
-/// Returns a clean room that runs in a confidential VM.
 pub(crate) fn machine() -> CleanRoom {
     let recording = recording("cvm");
     genuine("snp-cvm", &recording, recording["report"]["snpCvm"].clone())

@@ -10,7 +10,6 @@ use serde_json::{Map, Value};
 
 use crate::terms::Moment;
 
-/// Name of the record field that holds an [`Uptime`].
 const FIELD: &str = "uptime";
 
 /// The time since a machine booted.

@@ -285,7 +285,6 @@ fn check_approvers(named: &[Principal], mut required: Vec<Principal>) -> Result 
 
 // Stored proposals.
 
-/// A user document proposal and its status record.
 pub(crate) struct Proposal {
     pub(crate) id: String,
     /// The proposal as it was submitted: its name, approvers and arguments.
@@ -295,7 +294,6 @@ pub(crate) struct Proposal {
 }
 
 impl Proposal {
-    /// Returns the proposed document.
     pub(crate) fn document(&self) -> &Value {
         self.action
             .get("args")
@@ -324,7 +322,6 @@ impl Proposal {
         Err(ApiError::new(409, "ProposalNotOpen", message))
     }
 
-    /// Sets the state and writes the status record.
     fn set_state(&mut self, tx: &mut Tx, state: &str) {
         if let Some(known) = self.info.get_mut("state") {
             *known = state.into();
@@ -354,7 +351,6 @@ impl Proposal {
         })
     }
 
-    /// Returns the ballots in their API response form.
     fn ballots_summary(&self) -> Vec<ApproverBallot> {
         let shown = |(approver, ballot): (Principal, &str)| ApproverBallot {
             approver_id: approver.id,

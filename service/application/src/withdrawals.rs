@@ -13,8 +13,8 @@ use serde_json::json;
 
 use crate::{authorisation::Principal, records};
 
-/// Private table with an entry for every grant that has ever been withdrawn. An entry's version is the transaction of
-/// the latest withdrawal.
+/// Private table with an entry for every consent that has ever been withdrawn and every secret that has ever been
+/// deleted. An entry's version is the transaction of the latest withdrawal.
 const WITHDRAWALS: &str = "withdrawals";
 
 /// The query parameter that holds the transaction at which the caller read the service state.
@@ -41,7 +41,6 @@ impl Grant<'_> {
         tx.put(WITHDRAWALS, self.key(), "{}");
     }
 
-    /// Returns the transaction in which this grant was last withdrawn.
     pub(crate) fn last_withdrawal(self, tx: &mut Tx) -> Option<TxId> {
         tx.written(WITHDRAWALS, self.key().as_bytes())
     }

@@ -16,7 +16,6 @@ use serde_json::json;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
-/// The reason why a node command failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CommandError {
     /// The configuration is invalid, or the node failed to start or stopped with an error.
@@ -38,10 +37,11 @@ pub fn script_hosts() -> sandbox::PoolOptions {
     sandbox::PoolOptions::new(THIS_PROGRAM, [SCRIPT_HOST.into()])
 }
 
-/// Serves scripts if this process was started as a script host. Returns `None` for every other command line.
+/// If this process was started as a script host, the sandboxed child process that runs governance scripts for a node,
+/// serves scripts and returns the exit code. Returns `None` for every other command line.
 pub fn run_if_script_host() -> Option<ExitCode> {
-    // A node starts a script host for each ballot that has a custom script. Handle that before defining the CLI's
-    // commands, which takes longer than running most scripts.
+    // A node starts a script host process for each ballot that has a custom script, so startup must be fast. Inspect
+    // the arguments directly, because building the CLI's argument parser takes longer than running most scripts.
     std::env::args_os()
         .skip(1)
         .eq([SCRIPT_HOST])

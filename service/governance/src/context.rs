@@ -41,7 +41,6 @@ pub struct ServiceContext<'a> {
 pub enum NodeEffect {
     /// Close the ledger chunk at the next signature.
     ChunkLedger,
-    /// Write a snapshot.
     Snapshot,
     /// Encrypt the ledger with this secret, starting with the next transaction.
     Rekey(AesKey),

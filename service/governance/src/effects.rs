@@ -65,7 +65,8 @@ fn open_service(
 }
 
 fn write_opening(tx: &mut Tx, info: ServiceInfo, context: &ServiceContext<'_>) {
-    // If the service restarted before it opened, the chain of ledger secrets already exists (D31d).
+    // Start the chain of ledger secrets only if it does not exist. It already exists if the service restarted before it
+    // opened (D31d).
     if !tx.has(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, &UNIT_KEY) {
         tx.put(
             tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET,

@@ -32,7 +32,6 @@ pub const CONTENT_TYPE: &str = "application/cose";
 /// include the curve (RFC 9864).
 const ALGORITHMS: [i64; 6] = [-7, -35, -36, -9, -51, -52];
 
-/// Determines which members may sign a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Policy {
     /// If true, only Active members may sign. Otherwise, Accepted members may sign too.
@@ -56,8 +55,8 @@ impl Policy {
     }
 }
 
-/// A request whose signature has been verified, so that it can be authenticated against any state without repeating the
-/// signature check.
+/// A signed governance request whose signature has been verified, so that it can be authenticated against any version
+/// of the service state without repeating the signature check.
 ///
 /// The message identifies its signer by a certificate digest (`kid`) and does not contain the certificate.
 /// [`Self::verify`] therefore looks the certificate up in one state, and [`Self::authenticate`] checks that the state
@@ -174,7 +173,6 @@ pub fn authenticate(
     VerifiedEnvelope::verify(tx, body, content_type, policy, expected).map(|envelope| envelope.signed)
 }
 
-/// Builds the 401 response for a signed request that fails authentication.
 #[must_use]
 pub fn unauthenticated(policy: Policy, message: String) -> ApiError {
     const CODE: &str = "InvalidAuthenticationInfo";
@@ -267,7 +265,6 @@ fn verify_signature<'a>(
 // Critical parameters (`crit`, RFC 9052 section 3.1) list the header parameters that a recipient must understand in
 // order to process the message.
 
-/// The COSE header label of `crit`.
 const CRIT: i64 = 2;
 
 /// The header parameters that this implementation understands.

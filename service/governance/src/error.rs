@@ -91,7 +91,6 @@ pub enum GovernanceError {
 }
 
 impl GovernanceError {
-    /// Creates an error for a missing or invalid record in `table`.
     pub(crate) fn stored(table: &'static str, why: impl ToString) -> Self {
         let why = why.to_string();
         Self::Stored { table, why }

@@ -15,7 +15,6 @@ use crate::{
     stored::sorted_text,
 };
 
-/// An initial member of the consortium.
 #[derive(Debug, Clone)]
 pub struct GenesisMember {
     /// The member's PEM certificate, whose digest is the member ID.
@@ -65,7 +64,6 @@ pub struct Application {
     pub node_measurement: String,
 }
 
-/// The inputs from which a service's first transaction is built.
 #[derive(Debug, Clone)]
 pub struct GenesisInput {
     /// Source code of the constitution, stored unchanged.

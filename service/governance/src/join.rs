@@ -46,7 +46,7 @@ pub struct JoinRequest {
 pub struct JoinResponder<'a> {
     pub node_id: &'a str,
     /// The responding node's PEM-encoded RSA key for receiving ledger secrets. A single-node service needs no such key,
-    /// so it is recorded on a join if the ledger does not have it yet.
+    /// so the key is added to the responding node's record when another node joins, if it is still missing.
     pub encryption_key: &'a str,
     /// Issues the certificate of an admitted node.
     pub issuer: &'a dyn Issuer,
@@ -146,8 +146,8 @@ fn renew(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Result
     Ok(())
 }
 
-/// Removes any pending request from a previous process at the same addresses. That process's key is lost, so its
-/// request can no longer be admitted.
+/// Removes any pending join request from a previous node process that had the same RPC addresses. That process's key is
+/// lost, so its request can no longer be admitted.
 fn replace_pending(tx: &mut Tx, info: &Value) -> Result {
     // Compare only the RPC interfaces, because the node-to-node port can change at each start.
     let address = |info: &Value| info.get("rpc_interfaces").cloned();
@@ -172,7 +172,6 @@ pub enum NodeStatus {
 }
 
 impl NodeStatus {
-    /// Returns the status as it is written in `nodes.info`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -201,7 +200,6 @@ pub fn status(tx: &mut Tx, node_id: &str) -> Result<Option<NodeStatus>> {
     found.map(Some).ok_or_else(invalid)
 }
 
-/// Builds the 403 error for a node that was removed from the service.
 #[must_use]
 pub fn retired(node_id: &str) -> ApiError {
     let text = format!(
@@ -240,8 +238,8 @@ fn check_pending_limit(tx: &mut Tx) -> Result {
     Err(ApiError::new(503, "TooManyPendingNodes", text).with_header("retry-after", "30"))
 }
 
-/// Records the responding node's encryption key if it is missing, as it can be for the first node. Once other nodes
-/// join, a rekey must be able to reach this node too.
+/// Adds the responding node's encryption key to its record if the key is missing, as it can be for the first node. Once
+/// other nodes join, they need this key to send the node a new ledger secret when the ledger is rekeyed.
 fn record_encryption_key(tx: &mut Tx, host: &JoinResponder<'_>) -> Result {
     let own: Option<Value> = stored::json(tx, tables::NODES_INFO, host.node_id.as_bytes())?;
     let Some(Value::Object(mut own)) = own.filter(|own| own.get("encryption_pub_key").is_none()) else {

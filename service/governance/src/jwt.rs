@@ -139,7 +139,8 @@ fn replace(tx: &mut Tx, issuer: &str, mut keys: BTreeMap<String, KeyRecord>) -> 
     for (kid, value) in tx.entries(KEYS) {
         let before = key_records(&value)?;
         let mut own = keys.remove(&stored::lossy(&kid));
-        // Replace keys in place, so that an unchanged key set causes no write.
+        // Keep the issuer's key at its position in the list for this key ID, so that an unchanged key set causes no
+        // write.
         let kept = before
             .iter()
             .cloned()

@@ -59,9 +59,9 @@ pub fn is_for_members_only(state: &kv::State) -> bool {
 /// Table that holds the application's identity (D2) as a single JSON object with the name, version, build digest and
 /// node measurement.
 pub const APPLICATION: &str = "public:cgs.application";
-/// Virtual table, visible only to scripts, that maps `ACTION/FIELD/ID` to the IDs of the open proposals about that
-/// subject. It saves the constitution from reading every open proposal. A record under the unit key signals that the
-/// index is available.
+/// Virtual table, visible only to scripts, that maps `ACTION/FIELD/ID` to the IDs of the open proposals that contain
+/// the action `ACTION` with the argument `FIELD` set to `ID`. It saves the constitution from reading every open
+/// proposal. A record under the unit key signals that the index is available.
 pub const OPEN_SUBJECTS: &str = "public:ccf.internal.cgs_open_subjects";
 /// Table of the proposers of the requests remembered for replay protection. It maps the keys of `cose_recent_proposals`
 /// to member IDs.

@@ -227,8 +227,8 @@ pub fn is_known(tx: &mut Tx, signed: &SignedRequest) -> Result<bool> {
     Ok(subject.change != next_change(tx, &signed.member_id)?)
 }
 
-/// Extracts the statement signed by the new key, and the certificate in it if any, so that the caller can run further
-/// checks.
+/// Extracts from a key change request the inner statement that the new key signed, and the new certificate in that
+/// statement if there is one, so that the caller can run further checks.
 #[must_use]
 pub fn statement(payload: &[u8]) -> Option<(Vec<u8>, Option<Certificate>)> {
     let message = parse_inner_message(payload).ok()?;

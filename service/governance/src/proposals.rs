@@ -40,10 +40,8 @@ pub use resolve::resolve_again;
 pub use waits::{WAITS, Wait, due, running as running_waits};
 pub(crate) use waits::{members_pending_removal, note_request};
 
-/// The outcome of handling a governance request.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DecidedRequest {
-    /// The HTTP response.
     pub output: Output,
     /// Actions that the node must perform after the commit.
     pub effects: Vec<NodeEffect>,

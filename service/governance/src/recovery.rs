@@ -84,7 +84,6 @@ pub fn encrypted_share(tx: &mut Tx, member_id: &str) -> Result<Output<EncryptedS
 /// Inputs for the first transaction of a recovered service.
 #[derive(Debug, Clone)]
 pub struct BeginInput {
-    /// The node that performs the recovery.
     pub node: GenesisNode,
     /// The new service certificate, in PEM.
     pub service_certificate: String,
@@ -199,7 +198,8 @@ fn replace_nodes(tx: &mut Tx, node: &GenesisNode) {
         node.id.clone(),
         node.endorsed_certificate.clone(),
     );
-    // Never overwrite an existing entry, so that the join policy that the members voted for is not weakened.
+    // Add the recovering node's claims to the join policy, but never overwrite an existing entry, so that the policy
+    // that the members voted for is not weakened.
     for (table, key, value) in &node.join_policy {
         if !tx.has(table, key) {
             tx.put(table, key.clone(), value.clone());
@@ -270,7 +270,6 @@ pub fn complete(tx: &mut Tx, input: &CompleteInput<'_>) -> Result {
     Ok(())
 }
 
-/// Returns the ID of the recovered service's first transaction.
 fn creation_tx_id(info: &ServiceInfo) -> Result<TxId> {
     let created = info
         .current_service_create_txid

@@ -89,7 +89,8 @@ pub(crate) fn expected_proofs(tx: &mut Tx) -> Result<Option<BTreeMap<String, Str
     issued_with_shares(tx, SHARE_PROOFS)
 }
 
-/// Returns the record in `table`, but only if it was written in the same transaction as the current recovery shares.
+/// Returns the per-member digests stored in `table`, but only if they were written in the same transaction as the
+/// current recovery shares. Otherwise they describe older shares.
 fn issued_with_shares(tx: &mut Tx, table: &'static str) -> Result<Option<BTreeMap<String, String>>> {
     let issued = tx.written(tables::RECOVERY_SHARES, &UNIT_KEY);
     let is_current = issued.is_some() && tx.written(table, &UNIT_KEY) == issued;
@@ -112,7 +113,7 @@ pub(crate) fn check(tx: &mut Tx) -> Result {
     }
     let holders = ShareHolders::load(tx)?;
     let threshold = holders.threshold(service::recovery_threshold(tx)?);
-    // Do a dry run with a dummy secret.
+    // Split a dummy secret and encrypt to each holder's key, to find out whether issuing real shares would succeed.
     ledger::shares::split(&[0; 32], threshold, holders.participants.len())?;
     holders
         .participants

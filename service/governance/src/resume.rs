@@ -42,7 +42,7 @@ pub const CARRIED_SECRET_FIELD: &str = "carriedSecret";
 /// A member's pending or completed restart confirmation, as stored in [`RESUME_WITNESSES`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Witness {
-    /// The restart's key in [`RESUMES`].
+    /// Identifies the service restart to confirm, by its key in [`RESUMES`].
     pub counter: u64,
     /// The member's signed confirmation as a base64-encoded COSE_Sign1 message, or `None` if the member has not signed
     /// yet.
@@ -58,28 +58,28 @@ pub struct Confirmations {
     signed: Vec<String>,
 }
 
-/// The result of handling a member's restart confirmation.
 #[derive(Debug, PartialEq)]
 pub struct WitnessOutcome {
     /// The HTTP response, which lists the members that have signed and the members that still must sign.
     pub output: Output,
-    /// Whether this was the last signature that the service was waiting for.
+    /// Whether this was the last restart confirmation that the service was waiting for.
     pub completed: bool,
 }
 
 /// The status of the members' confirmation of the last restart.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Confirmation {
-    /// The restart's key in [`RESUMES`].
+    /// Identifies the service restart to confirm, by its key in [`RESUMES`].
     pub counter: u64,
-    /// The JSON object that members sign.
+    /// The JSON object that members sign to confirm the restart.
     pub statement: Value,
-    /// The members that have not signed yet, ordered by ID.
+    /// The members that have not yet signed the restart confirmation and that the service is waiting for, ordered by
+    /// ID.
     pub awaited: Vec<String>,
-    /// The members that have not signed but for which the service does not wait, because all other members are removing
-    /// them.
+    /// The members that have not signed the restart confirmation, but that the service does not wait for because all
+    /// other members have decided to remove them.
     pub leaving: Vec<String>,
-    /// The members that have signed, ordered by ID.
+    /// The members that have signed the restart confirmation, ordered by ID.
     pub signed: Vec<String>,
 }
 
@@ -303,8 +303,8 @@ pub fn statement(tx: &mut Tx, counter: u64) -> Result<Value> {
     }))
 }
 
-/// Clears all restart confirmations. A recovery does not need them, because the members confirm it with their votes and
-/// shares.
+/// Clears all members' restart confirmations, both pending and signed. A disaster recovery does not need them, because
+/// the members confirm a recovery with their votes and recovery shares.
 pub(crate) fn clear(tx: &mut Tx) {
     for (id, _) in tx.entries(RESUME_WITNESSES) {
         tx.remove(RESUME_WITNESSES, id);

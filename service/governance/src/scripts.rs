@@ -86,8 +86,8 @@ impl Scripts<'_> {
         self.run(tx, request, module, "apply", arguments, Some(context.issuer))
     }
 
-    /// Calls a ballot's `vote` function, allowing it at most `share` of the time budget. `module` holds the ballot's
-    /// module name and source.
+    /// Calls a ballot's `vote` function. `share` is the maximum time that the function may take from the request's
+    /// script budget. `module` holds the ballot's module name and source.
     pub(crate) fn ballot(
         &mut self,
         tx: &mut Tx,
@@ -180,7 +180,6 @@ fn constitution_module(tx: &mut Tx) -> Result<(String, Arc<str>), ScriptFault> {
 /// decisions, and a process usually needs the same constitution for every decision.
 static LAST_CONSTITUTION: Mutex<Option<(Bytes, Arc<str>)>> = Mutex::new(None);
 
-/// The ways in which running a script can fail.
 #[derive(Debug)]
 pub(crate) enum ScriptFault {
     /// The script failed, for example with an exception.

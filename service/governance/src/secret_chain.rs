@@ -13,7 +13,8 @@ pub(crate) const HISTORICAL: &str = tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET;
 /// Returns the ledger secret that is in use after this transaction, which is the secret that recovery shares must
 /// protect.
 ///
-/// This reads the chain of secrets, so that the transaction conflicts with any concurrent rekey.
+/// This adds the table of previous ledger secrets to the transaction's read set, so that the transaction conflicts with
+/// any concurrent rekey.
 pub(crate) fn latest<'a>(tx: &mut Tx, context: &ServiceContext<'a>) -> &'a AesKey {
     last_rekey(tx);
     if is_rekeyed(tx) {

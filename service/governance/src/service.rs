@@ -92,18 +92,10 @@ pub(crate) fn record_seqno(tx: &mut Tx) -> Option<u64> {
     tx.written(tables::SERVICE_INFO, &UNIT_KEY).map(|written| written.seqno)
 }
 
-/// Returns the service status.
-///
-/// # Errors
-/// See [`record`].
 pub fn status(tx: &mut Tx) -> Result<ServiceStatus> {
     record(tx).map(|record| record.status)
 }
 
-/// Reads the service configuration.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn configuration(tx: &mut Tx) -> Result<ServiceConfiguration> {
     Ok(stored::single(tx, tables::SERVICE_CONFIG)?.unwrap_or_default())
 }

@@ -174,7 +174,7 @@ fn is_share_holder(tx: &mut Tx, member_id: &str) -> Result<bool> {
     Ok(members::recovery_role(tx, member_id, &info) != RecoveryRole::NonParticipant)
 }
 
-/// Rejects the activation of a recovery share holder during a recovery.
+/// Rejects the activation of a member that would hold a recovery share while a disaster recovery is in progress.
 fn check_recovery(tx: &mut Tx, member_id: &str, holder: bool, status: ServiceStatus) -> Result {
     let inactive = members::info(tx, member_id)?.is_some_and(|info| info.status != Status::Active);
     if status.is_recovering() && holder && inactive {
@@ -184,10 +184,10 @@ fn check_recovery(tx: &mut Tx, member_id: &str, holder: bool, status: ServiceSta
     Ok(())
 }
 
-/// Returns the Merkle root of the latest signature.
+/// Returns the Merkle root in the ledger's latest signature transaction.
 ///
-/// The signature is deliberately left out of the read set, because any signed root is valid and every batch signs a new
-/// root.
+/// The signature is deliberately left out of the transaction's read set. Any signed root is valid as a state digest,
+/// and every batch of transactions signs a new root, which would cause conflicts.
 fn last_signed_root(tx: &Tx) -> Result<String> {
     let signature = tx.base().get(tables::SIGNATURES, &UNIT_KEY);
     let parsed = signature.and_then(|signature| serde_json::from_slice::<Value>(&signature.value).ok());

@@ -44,7 +44,6 @@ pub(crate) fn signed_text(payload: &[u8], field: &str) -> Result<String, ApiErro
     })
 }
 
-/// Reads a record as text.
 pub(crate) fn text(tx: &mut Tx, table: &'static str, key: &[u8]) -> Option<String> {
     tx.get(table, key).map(|bytes| lossy(&bytes))
 }
@@ -63,7 +62,8 @@ pub(crate) fn parse<T: DeserializeOwned>(table: &'static str, bytes: &Bytes) -> 
     serde_json::from_slice(bytes).map_err(|why| GovernanceError::stored(table, why))
 }
 
-/// Compares two record values, trying pointer equality first because states share the values that they have in common.
+/// Compares two record values. Pointer equality is tried first, because versions of the key-value state share the
+/// memory of unchanged values.
 pub(crate) fn is_same(one: &Bytes, other: &Bytes) -> bool {
     (one.as_ptr() == other.as_ptr() && one.len() == other.len()) || one == other
 }

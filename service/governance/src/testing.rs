@@ -71,7 +71,6 @@ impl Consortium {
         consortium
     }
 
-    /// Returns the members ordered by ID.
     pub(crate) fn by_id(&self) -> Vec<&Member> {
         let mut members: Vec<&Member> = self.members.iter().collect();
         members.sort_by(|left, right| left.id.cmp(&right.id));

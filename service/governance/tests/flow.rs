@@ -284,7 +284,8 @@ fn d20_acknowledgement_resolves_waiting_proposals() {
     let mut world = World::opened();
     let contract = world.propose_open(0, &set_contract("c", &json!({ "data": 1 })));
     world.vote(2, &contract, ACCEPT).unwrap();
-    // Setting a member again resets it to Accepted, and contracts need the votes of Accepted members too.
+    // A `set_member` action for an existing member resets its status to Accepted (invited but not active). A contract
+    // needs the votes of Accepted members too.
     let again = json!([action(
         "set_member",
         json!({ "cert": world.certificate(2), "member_data": {} })
@@ -353,7 +354,7 @@ fn proposals_do_not_wait_for_removed_members() {
 
 fn contracts_do_not_wait_for_withdrawn_invitations() {
     let mut world = World::opened();
-    // Setting a member again resets it to Accepted, just like a newly invited member.
+    // A `set_member` action for an existing member resets its status to Accepted, the status of a newly invited member.
     let invited = json!([action(
         "set_member",
         json!({ "cert": world.certificate(2), "member_data": {} })
@@ -409,7 +410,8 @@ fn policy_replacement_takes_effect_on_scheduled_date() {
     world.pass(0, &policy(json!({ "type": "add" }), "aa"), 3);
     let later = policy(json!({ "type": "replace", "from": "2026-07-01T00:00:00Z" }), "bb");
 
-    // Before the scheduled date, any member can keep the current policy in force.
+    // Before the date on which the clean room policy is scheduled to be replaced, any member can cancel the replacement
+    // and keep the current policy.
     world.set_time(june);
     world.pass(0, &later, 3);
     assert_eq!(claim(&world), r#"["aa"]"#);
@@ -420,7 +422,8 @@ fn policy_replacement_takes_effect_on_scheduled_date() {
     assert_eq!(world.propose(2, &keep).unwrap()["proposalState"], "Accepted");
     assert_eq!((claim(&world).as_str(), next(&world)), (r#"["aa"]"#, None));
 
-    // From the scheduled date, later changes build on the new policy, and no member can keep the previous policy.
+    // Once the scheduled replacement date is reached, later changes build on the new clean room policy, and no member
+    // can keep the previous policy.
     world.set_time(june + 1);
     world.pass(0, &later, 3);
     world.set_time(july);

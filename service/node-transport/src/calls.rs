@@ -99,7 +99,8 @@ impl Peers {
         if let Some(link) = links.get(node) {
             return link.clone();
         }
-        // Drop the links to nodes that have since been replaced.
+        // Before adding a link, drop the links to nodes for which the directory no longer has an address, such as
+        // replaced nodes.
         links.retain(|node, _| !self.dialer.directory.addresses(node).is_empty());
         links
             .entry(node.to_owned())

@@ -9,7 +9,7 @@
 //!
 //! ```no_run
 //! # use std::{sync::Arc, time::Duration};
-//! # use peers::{Directory, PeerError, Peers};
+//! # use node_transport::{Directory, PeerError, Peers};
 //! # async fn f(key: &crypto::SigningKey, certificate: &crypto::Certificate, directory: Arc<dyn Directory>, node: &str) -> Result<(), Box<dyn std::error::Error>> {
 //! let peers = Peers::new(key, certificate, directory)?;
 //! match peers.call(node, "ping", "are you there?".into(), Duration::from_secs(1)).await {
@@ -63,14 +63,12 @@ pub trait Service: Send + Sync + 'static {
 /// The future returned by [`Service::answer`].
 pub type PendingResponse<'a> = Pin<Box<dyn Future<Output = Result<Bytes, Refusal>> + Send + 'a>>;
 
-/// An incoming call from another node.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Call {
     /// Authenticated ID of the calling node.
     pub from: String,
     pub kind: String,
-    /// The request body.
     pub body: Bytes,
 }
 
@@ -83,7 +81,6 @@ pub struct CallLimits {
     pub memory: Limiter,
 }
 
-/// An error from calling another node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PeerError {

@@ -116,7 +116,7 @@ impl PeerLink {
                 Status::Failed { error, .. } => return Err(error.clone()),
                 Status::Closed | Status::Connecting => {}
             }
-            // Cannot fail, because `self` owns the sender.
+            // Waiting for a status change cannot fail, because `self` owns the watch channel's sender.
             let _ = changes.changed().await;
         }
     }
@@ -212,8 +212,8 @@ async fn connect(dialer: &Dialer, node: &str, address: &str) -> io::Result<SendR
     if !speaks_protocol(stream.get_ref().1.alpn_protocol()) {
         return Err(io::Error::other("the peer does not support the node-to-node protocol"));
     }
-    // In TLS 1.3, the server verifies the client certificate after the client has finished its handshake, so a
-    // rejection only surfaces here.
+    // In TLS 1.3, the server verifies the client certificate after the client has finished its handshake. If the peer
+    // rejects this node's certificate, the error therefore surfaces only during the exchange of greetings.
     exchange_greetings(&mut stream, service, &VERSIONS)
         .await
         .map_err(|why| explain_tls_rejection(&why, node))?;
@@ -256,7 +256,8 @@ fn explain_tls_rejection(why: &io::Error, node: &str) -> io::Error {
 // Each side sends its greeting immediately and then reads the peer's. A greeting is a two-byte length followed by a
 // JSON object. Unknown fields are ignored, so that later versions can add more.
 
-/// Identifies a service for as long as its ledger continues under the same service identity.
+/// Identifies a service to its peers by its public key and the transaction that created or last recovered it. A
+/// disaster recovery therefore changes the ID.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceId {
     /// Hex-encoded SHA-256 hash of the service's public key.

@@ -165,7 +165,6 @@ struct CallingNode {
     certificate: CertificateDer<'static>,
 }
 
-/// Authenticates the peer of an incoming connection.
 async fn authenticate_peer(stream: TcpStream, server: &Server) -> io::Result<(TlsStream<TcpStream>, Arc<CallingNode>)> {
     let service = server
         .directory
@@ -206,7 +205,7 @@ async fn execute_call(
     caller: &CallingNode,
     server: &Server,
 ) -> Result<Bytes, (StatusCode, String)> {
-    // The node may have been retired since it connected.
+    // Check the directory again for each call, because the calling node may have been retired since it connected.
     if !server.directory.admits(&caller.node, &caller.certificate) {
         return Err((StatusCode::FORBIDDEN, "the calling node is no longer trusted".into()));
     }

@@ -50,7 +50,6 @@ use values::{address, file, integer, interval, optional_file, optional_integer, 
 pub use snapshots::Snapshots;
 pub use units::Size;
 
-/// An error in reading or validating a node configuration.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
@@ -84,7 +83,6 @@ impl ConfigError {
     }
 }
 
-/// A node's validated configuration.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
     /// The file from which the configuration was loaded, if any.
@@ -114,7 +112,6 @@ pub struct Config {
     /// Rate limit for key releases per contract and piece of evidence. Bursts of up to ten times this number are
     /// allowed (D33).
     pub releases_per_second: u32,
-    /// Time after which an idle client connection is closed.
     pub idle_connection_timeout: Duration,
     /// Number of threads that handle requests, or 0 for one per CPU.
     pub worker_threads: usize,
@@ -128,7 +125,6 @@ pub struct Config {
     pub warnings: Vec<String>,
 }
 
-/// The `node_certificate` section of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct NodeCertificate {
@@ -203,7 +199,6 @@ impl Default for EndorsementsServer {
     }
 }
 
-/// The `ledger` section of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Ledger {
@@ -256,7 +251,6 @@ impl Default for OutputFiles {
     }
 }
 
-/// The `logging.format` setting.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 pub enum LogFormat {
     /// Human-readable lines.

@@ -8,14 +8,12 @@ use crate::{
     server::tls::TlsError,
 };
 
-/// A result whose error type defaults to [`NodeError`].
 pub type Result<T = (), E = NodeError> = std::result::Result<T, E>;
 
 /// An error that prevents a node from starting or forces it to stop. Each message tells the operator what to do.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
-    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// A file specified in the configuration cannot be used.
@@ -246,7 +244,8 @@ pub enum NodeError {
          you do not need to restore a backup or recover the service"
     )]
     NoOther {
-        /// The underlying error, which explains what to do if this was the service's last node.
+        /// The error that prevented this node from starting from its own files. It explains what to do if this was the
+        /// service's last node.
         why: Box<NodeError>,
     },
     /// A previous node's directory cannot be renamed to make way for this node.

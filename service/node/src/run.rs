@@ -101,8 +101,9 @@ async fn run_async(mut config: Config, program: PathBuf) -> Result {
         .map(|socket| Links::from_socket(socket, stopping.clone()))
         .unwrap_or_default();
     let config = Arc::new(config);
-    // Joining may take days, so waiting clients are disconnected. Any other kind of startup leaves clients waiting to
-    // be served, and may complete before the node stops, unless it has to wait for other nodes.
+    // A joining node may wait for days, so it disconnects waiting clients and stops immediately on a signal. Any other
+    // node leaves clients waiting to be served, unless it has to wait for other nodes, and gets a grace period to
+    // complete its startup after a signal.
     let joins = matches!(config.command.kind, CommandKind::Join(_));
     let ready = tokio::select! {
         ready = assemble::prepare(config.clone(), program, links.clone()) => ready?,
@@ -171,7 +172,6 @@ async fn close_while_waiting(listeners: &[TcpListener], links: &Links, joins: bo
     listeners::close_connections(listeners).await;
 }
 
-/// A node's listening sockets.
 struct Sockets {
     clients: Vec<TcpListener>,
     /// The node-to-node listener, or `None` if other nodes cannot reach this node.
@@ -201,8 +201,8 @@ async fn open_sockets(
         Err(why) => refused = Some(why),
     }
     let clients = listeners::for_clients(config).await?;
-    // Report an admin listener error only now. If this same node is already running, the error for the client address
-    // is more informative.
+    // Report a failure to bind the admin listener only after binding the client addresses. If this same node is already
+    // running, both fail, and the error for the client address is more informative.
     refused.map_or(Ok(()), Err)?;
     Ok(Sockets {
         clients,
@@ -290,8 +290,8 @@ impl Signals {
         }
     }
 
-    /// Waits until startup must be aborted: for a signal, and then for the `grace` period in which startup may still
-    /// complete.
+    /// Waits until startup must be aborted. That happens `grace` after a stop signal arrives, which gives startup time
+    /// to complete.
     async fn startup_aborted(&mut self, grace: Duration) {
         self.received().await;
         self.came_early = true;
@@ -350,7 +350,8 @@ fn serve(
         clocks: clocks.clone(),
         progress: Progress::default(),
     };
-    // Apply the ledger now, because pods need the extra certificate that follows the node certificate in the chain.
+    // Load the certificates from the ledger before serving, because Confidential Containers pods need the extra
+    // certificate that follows the node certificate in the TLS chain.
     renewer.apply_ledger();
     let dispatcher = Dispatcher::new(ready.service.clone(), interfaces.to_vec());
     dispatcher.close_streams_on_shutdown(stopping.clone());

@@ -72,7 +72,8 @@ pub(crate) async fn start(
     now: i64,
 ) -> Result<StartedNode> {
     let plan = Plan::read(&machine, config, check_constitution, links, now)?;
-    // A joining node skips this check for now, because it must identify the service first.
+    // A node that already belongs to a multi-node service rejoins it. With `command.type` set to `Join`, that check
+    // happens later, because the node must first identify the configured service.
     let joins = matches!(config.command.kind, CommandKind::Join(_));
     if !joins && let Some(member) = rejoin::find(&plan, &machine, None) {
         return rejoin::start(plan, member, machine, build_digest).await;
@@ -153,7 +154,7 @@ fn open_keystore(plan: &Plan<'_>, command: &Start, disk: &Arc<dyn Disk>, is_new:
     };
     directories::create_private(&**disk, state)?;
     let lock = disk.lock(&state.join("lock"))?;
-    // Check again, because another process may have held the lock until now.
+    // Check again for a previous service's files, because another process may have held the directory lock until now.
     existing::refuse_leftovers(&**disk, config)?;
     let exists = Keystore::exists(&**disk, state)?;
     if let Some((identity, genesis)) = new.filter(|_| !exists) {
@@ -190,8 +191,8 @@ fn open_ledger(plan: &Plan<'_>, machine: Machine, keystore: &Keystore, identity:
     let ledger = replication::open(options, &secrets, next.as_slice())
         .map_err(|why| explain_ledger_error(why, keystore, plan.config))?;
     let node = identity.node_key.public().id();
-    // Skip this check if the ledger does not list this node, so that another service's keys get their own, more
-    // specific error.
+    // Check whether this node may resume on its own only if the ledger lists the node. Otherwise the keys belong to
+    // another service, which is reported later with a more specific error.
     if ledger.state().get(tables::NODES_INFO, node.as_bytes()).is_some() {
         ledger.check_may_resume(&node).map_err(|_| NodeError::OneOfSeveral)?;
     }
@@ -242,8 +243,8 @@ impl ReadLedger {
     }
 }
 
-/// Writes the keys and then the ledger secrets, and commits the first transaction. The output files are written first,
-/// because writing them may fail.
+/// Stores the keys and then the ledger secrets, and commits the first transaction. Callers must write the configured
+/// output files beforehand, because writing those files may fail.
 async fn write(
     plan: &Plan<'_>,
     prepared: PreparedStartup,

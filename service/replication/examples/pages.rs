@@ -23,13 +23,11 @@ use replication::{
     open,
 };
 
-/// Number of writes in the short history.
 const SHORT_HISTORY: u64 = 10_000;
 /// Default number of writes in the long history.
 const LONG_HISTORY: u64 = 1_000_000;
 /// Number of transactions submitted concurrently. Must not exceed a full batch.
 const CONCURRENT_TRANSACTIONS: u64 = 4000;
-/// Number of writes per page.
 const PAGE_SIZE: usize = 100;
 /// Number of pages read from each history.
 const PAGE_COUNT: u64 = 101;
@@ -59,7 +57,6 @@ async fn measure(root: &Path, long: u64) -> Result<String> {
     ))
 }
 
-/// The duration of each phase of a restart.
 struct RestartTimes {
     /// Time to load the snapshot and the ledger entries that follow it.
     read: Duration,

@@ -70,7 +70,8 @@ impl CatchUp {
         members: impl Iterator<Item = String>,
         snapshot: &[u8],
     ) -> Result<(), StillFetching> {
-        // Leave it to openraft to report a malformed snapshot.
+        // If the snapshot cannot be parsed, there is nothing to fetch. openraft reports the error when it installs the
+        // snapshot.
         let Ok(SnapshotContent {
             seqno: wanted, node, ..
         }) = SnapshotContent::from_bytes(snapshot)
@@ -114,7 +115,8 @@ impl CatchUp {
                     return tracing::info!(wanted, "finished fetching chunk files");
                 };
                 if let ReplicationError::Transfer(_) = why {
-                    // Every node has been tried. The transfer restarts when the leader resends its snapshot.
+                    // A `Transfer` error means that every other node has been tried. The download restarts when the
+                    // leader resends its Raft snapshot.
                     return tracing::warn!(error = %why, "cannot fetch chunk files");
                 }
                 tracing::warn!(error = %why, "cannot fetch chunk files; another node may have them");
@@ -145,7 +147,8 @@ async fn fetch(machine: &StateMachine, source: &mut FileSource, wanted: u64) -> 
         while let Some(batch) = batches.next().map_err(|why| invalid(next, why))? {
             let mut applier = machine.lock().await;
             if !applier.append_fetched(next, &batch)? {
-                // This batch has already arrived through the Raft log, which may deliver the remaining batches too.
+                // Stop fetching. This batch has already arrived through the Raft log, which may deliver the remaining
+                // batches too.
                 return Ok(());
             }
             next = applier.next_position().1;

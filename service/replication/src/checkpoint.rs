@@ -96,12 +96,11 @@ impl CheckpointFile {
         lock(&self.current).clone()
     }
 
-    /// Returns the checkpoint's position in the Raft log.
     pub(crate) fn log_id(&self) -> Option<LogId<u64>> {
         lock(&self.current).as_ref().and_then(|current| current.log_id)
     }
 
-    /// Sets the Merkle root, which is not stored in the file.
+    /// Sets the current checkpoint's Merkle root in memory. The root is not stored in the checkpoint file.
     pub(crate) fn set_root(&self, root: Option<Digest>) {
         lock(&self.current).iter_mut().for_each(|current| current.root = root);
     }

@@ -45,7 +45,7 @@ pub(crate) struct Components {
     pub(crate) last_applied: Option<LogId<u64>>,
     pub(crate) membership: StoredMembership<u64, BasicNode>,
     pub(crate) secrets: LedgerSecrets,
-    /// Candidate ledger secrets that a previous process prepared for a rekey.
+    /// Ledger secrets that a previous process prepared for a rekey, and that may or may not have come into use.
     pub(crate) candidates: Vec<AesKey>,
     pub(crate) signer: Signer,
     pub(crate) chunk_size: u64,
@@ -99,7 +99,7 @@ pub(crate) async fn start(components: Components) -> Result<Replica> {
         snapshot_status,
     ));
     shared.set_missing_private(missing_private);
-    // `set` cannot fail, because the opener has not been set yet.
+    // `set` cannot fail, because `shared` was just created and has no secret opener yet.
     let _ = secret_opener.map(|opener| shared.opener.set(opener));
     let tables = start_index(&index, &reader, &store, &shared)?;
     let checkpoint = Arc::new(checkpoint);
@@ -231,9 +231,10 @@ async fn commit(
         start_election(&raft, links.id(), is_new).await?;
     }
     let started = async {
-        // Only a bootstrapping node waits for its first term, because a joining node may never become leader.
+        // Only a node that creates the group or is its only voter waits to become leader before reporting that it is
+        // ready. A joining node may never become leader.
         if !bootstraps || first_term_started.await.is_ok() {
-            // The receiver is gone if the node is already stopping.
+            // Sending fails only if the receiver was dropped because the node is already stopping.
             let _ = ready.send(raft.clone());
         }
     };
@@ -255,11 +256,11 @@ async fn clear_committed_vote(mut log: SegmentLog) -> Result<SegmentLog, String>
     Ok(log)
 }
 
-/// Starts an election for a new term. In a single-node group the node's own vote is enough, but every startup needs a
-/// fresh term.
+/// Initialises a new Raft group, or starts an election in an existing group. In a single-node group the node's own vote
+/// is enough, but every startup needs a fresh term.
 ///
-/// The group's creator is not recorded under its node ID until another node joins. If startup is interrupted before the
-/// first transaction, the next attempt uses a different key.
+/// A new group's membership does not record the creator's node ID until another node joins. The ID is derived from the
+/// node key, and if startup is interrupted before the first transaction, the next attempt uses a different key.
 async fn start_election(raft: &Raft<TypeConfig>, id: u64, is_new: bool) -> Result<(), String> {
     if is_new {
         let members = BTreeMap::from([(id, BasicNode::default())]);

@@ -4,7 +4,6 @@ use disk::DiskError;
 use kv::{ReadConflict, State, TxId};
 use ledger::LedgerError;
 
-/// Result of a ledger operation on a replica.
 pub type Result<T = (), E = ReplicationError> = std::result::Result<T, E>;
 
 /// An error while opening or writing a ledger. Each message gives the affected file or seqno and the remedy.
@@ -26,9 +25,8 @@ pub enum ReplicationError {
     Ledger {
         /// Name of the chunk file that contains the entry, or `raft log`.
         file: String,
-        /// Seqno of the entry.
         seqno: u64,
-        /// The failed check.
+        /// The reason why the ledger entry failed verification.
         source: LedgerError,
     },
     /// The files in the ledger directory do not form a contiguous ledger.
@@ -37,7 +35,6 @@ pub enum ReplicationError {
          name, and move files that do not belong to this ledger to another directory. Then restart the node"
     )]
     Files {
-        /// The ledger directory.
         directory: PathBuf,
         /// The missing or conflicting file.
         source: LedgerError,
@@ -48,7 +45,6 @@ pub enum ReplicationError {
          state directories from the same backup"
     )]
     Diverged {
-        /// The chunk file.
         file: String,
         /// Seqno of the first transaction that differs.
         seqno: u64,
@@ -64,9 +60,8 @@ pub enum ReplicationError {
     /// The checkpoint file is invalid or does not match the Raft log.
     #[error("{file}: {why}. Restore the ledger and state directories from the same backup")]
     Checkpoint {
-        /// The checkpoint file.
         file: PathBuf,
-        /// The failed check.
+        /// The reason why the checkpoint file was rejected.
         why: String,
     },
     /// A snapshot is damaged, or belongs to another service or ledger.
@@ -75,9 +70,8 @@ pub enum ReplicationError {
          start the node from an older snapshot or from the full ledger"
     )]
     Snapshot {
-        /// The snapshot file.
         file: PathBuf,
-        /// The failed check.
+        /// The reason why the snapshot failed verification.
         source: LedgerError,
     },
     /// The ledger ends before the transaction that records a complete snapshot's evidence, which means that the ledger
@@ -88,7 +82,6 @@ pub enum ReplicationError {
          all transactions after the end of the ledger"
     )]
     LedgerBehindSnapshot {
-        /// The snapshot file.
         file: PathBuf,
         /// Seqno of the snapshot's evidence.
         evidence: u64,
@@ -112,13 +105,11 @@ pub enum ReplicationError {
         file.split('-').next().unwrap_or(file)
     )]
     Unrecoverable {
-        /// The chunk file.
         file: String,
-        /// Seqno of the entry.
         seqno: u64,
         /// The last transaction that the previous service verifiably signed.
         last: TxId,
-        /// The failed check.
+        /// The reason why the ledger entry failed verification.
         source: Box<LedgerError>,
     },
     /// The ledger belongs to a different service than expected.
@@ -176,10 +167,7 @@ pub enum ReplicationError {
     },
     /// A joining node found files left by a previous node.
     #[error("{directory} contains files from a previous node. Use empty directories to join the service")]
-    Occupied {
-        /// The state directory.
-        directory: PathBuf,
-    },
+    Occupied { directory: PathBuf },
     /// This node's ledger has diverged from the leader's.
     #[error(
         "this node's transactions up to seqno {seqno} differ from the primary's, which means that a file on another \

@@ -84,8 +84,8 @@ pub enum Failpoint {
     /// A replacement node reuses the old Raft ID with an empty vote. Only the test harness can inject this bug.
     #[cfg(feature = "failpoints")]
     VoteForgotten,
-    /// A decision is accepted although it is based on state read before the current term. Only callers of this crate
-    /// can inject this bug.
+    /// A request's result is accepted although it is based on state that was read before the current leader's term. The
+    /// bug lies outside this crate, so only its callers can inject it.
     #[cfg(feature = "failpoints")]
     EarlierViewAccepted,
     /// The restart record omits the new ledger secret for the other nodes. Only callers of this crate can inject this

@@ -85,8 +85,8 @@ pub(crate) fn raft_config(timing: RaftTiming) -> Result<Config, String> {
     let config = Config {
         cluster_name: "cgs".into(),
         heartbeat_interval: milliseconds(timing.heartbeat),
-        // This module runs the elections, so the election timeout only sets how long a node refuses to vote after a
-        // message from the leader, and how long a vote request may take.
+        // openraft's own elections are disabled, because this module runs them. The election timeout therefore only
+        // sets how long a node refuses to vote after a message from the leader, and how long a vote request may take.
         election_timeout_min: milliseconds(timing.heartbeat * 2),
         election_timeout_max: milliseconds(timing.heartbeat * 2) + 1,
         enable_elect: false,

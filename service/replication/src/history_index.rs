@@ -236,8 +236,8 @@ impl HistoryIndex {
             .and_then(SigningTime::seconds))
     }
 
-    /// Starts a search. Returns the matching seqnos in the open chunk, newest first, and the complete chunks that
-    /// remain to be searched, in ledger order.
+    /// Starts a search for the transactions that match `query`. Returns the matching seqnos in the ledger chunk that is
+    /// still being written, newest first, and the complete chunks that remain to be searched, in ledger order.
     pub(crate) fn begin_search(&self, query: &TransactionQuery<'_>) -> (Vec<u64>, Vec<Arc<ChunkWrites>>) {
         let found = self
             .open
@@ -340,8 +340,6 @@ impl HistoryIndex {
     }
 }
 
-// Queries.
-
 /// Query for transactions that write to watched maps, newest first.
 #[derive(Clone, Copy)]
 pub struct TransactionQuery<'a> {
@@ -376,12 +374,9 @@ pub enum ScanOrder {
     NewestFirst,
 }
 
-// Indexing progress.
-
 /// Progress of indexing the ledger entries that precede the node's startup snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IndexProgress {
-    /// Number of transactions read so far.
     pub done: u64,
     /// Total number of transactions to index.
     pub total: u64,
@@ -406,8 +401,6 @@ pub(crate) enum NotIndexed {
     /// A chunk file is unreadable or does not match the snapshot's Merkle root. The message identifies the file.
     Unreadable(Arc<str>),
 }
-
-// Watched maps.
 
 /// Maps whose writes are all indexed by key. These maps must be public, so that chunk files can be indexed without the
 /// ledger secrets.

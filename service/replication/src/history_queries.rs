@@ -37,7 +37,6 @@ const MAX_PAGE_BYTES: usize = 8 << 20;
 /// Maximum number of unreadable transactions to track for later rechecking.
 const MAX_UNREADABLE: usize = 16;
 
-/// Reason why a historical query failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum QueryError {
@@ -455,7 +454,7 @@ impl HistoryReader {
 
     /// Reads a ledger entry and verifies it against its Merkle leaf.
     fn read(&self, seqno: u64, chunk: &mut LastChunk) -> Result<Bytes, QueryError> {
-        // Skip the writes. Callers that need them decode the verified bytes afterwards.
+        // Do not collect the entry's writes. Callers that need them decode the verified bytes afterwards.
         let (bytes, ()) = self.read_with(seqno, chunk, |bytes| {
             Ok((entry::visit(bytes, &mut |_, _, _| Ok(()))?, ()))
         })?;

@@ -38,10 +38,8 @@ pub(crate) use indexer::{EntryTables, Indexer};
 /// Delay before retrying after a disk read error.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// Version of the index file format.
 const FILE_VERSION: u8 = 2;
 
-/// Where and how index files are written.
 pub(crate) struct IndexOptions {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) directory: PathBuf,
@@ -50,7 +48,6 @@ pub(crate) struct IndexOptions {
     pub(crate) background: Background,
 }
 
-/// Runs the [`Indexer`].
 pub(crate) enum IndexWorker {
     /// Runs the indexer on a dedicated thread, which is notified of new work through `wake`.
     Thread {
@@ -82,8 +79,8 @@ impl IndexWorker {
                     Ok(())
                 });
                 if worked.is_err() {
-                    // Stop indexing, because half-finished work must not be used. Entries that are not yet in index
-                    // files stay in memory.
+                    // The indexer panicked and may have left its state half-updated, so stop indexing until the node
+                    // restarts. Entries that are not yet in index files stay in memory.
                     tracing::error!("ledger indexing is suspended until this node restarts");
                     return;
                 }

@@ -9,21 +9,17 @@ use crate::{
     types::Batch,
 };
 
-/// Kind of a node-to-node message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MessageKind {
     /// An append request with this many log entries. Zero means a heartbeat.
     Append(usize),
-    /// A Raft snapshot.
     Snapshot,
     /// A request for a ledger file.
     File,
-    /// Any other message.
     Other,
 }
 
-/// Classifies an encoded message.
 #[must_use]
 pub fn kind_of(message: &Bytes) -> MessageKind {
     match message::decode::<NodeRequest>(message) {

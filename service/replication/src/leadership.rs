@@ -47,7 +47,8 @@ pub(crate) struct Leadership {
 #[derive(Clone)]
 pub(crate) struct Restart {
     pub(crate) links: GroupLinks,
-    /// `None` if the group never resumes from its nodes' disks.
+    /// Creates the transaction that records a restart of the group. `None` if the group never resumes from its nodes'
+    /// disks.
     pub(crate) recorder: Option<Arc<dyn RestartRecorder>>,
 }
 
@@ -90,7 +91,7 @@ impl Leadership {
             let shared = self.shared.clone();
             let restart = self.restart.clone();
             let mut sequencer = self.start_sequencer(view_of(term));
-            // The receiver is gone if the node is already stopping.
+            // Ignore a failure to signal the first term. The receiver is gone only if the node is already stopping.
             let _ = first_term.take().map(|first_term| first_term.send(()));
             let work = async {
                 restart.record(&mut sequencer, &shared).await?;
@@ -176,7 +177,7 @@ fn has_caught_up(now: &Metrics) -> bool {
 fn reject(request: Option<SequencerRequest>) -> bool {
     match request {
         Some(SequencerRequest::Submit(submission)) => {
-            // The client may have disconnected.
+            // Ignore a failure to send the rejection, because the client may have disconnected.
             let _ = submission.answer.send(Err(SubmitError::NotLeader));
             true
         }
@@ -232,7 +233,8 @@ async fn while_leading(
 /// Confirms with a quorum that this node is still the leader. All waiting callers share the next round of messages.
 #[derive(Default)]
 pub(crate) struct LeadershipCheck {
-    /// Number of rounds that have started.
+    /// Number of leadership confirmation rounds that have started. Each round asks a quorum whether this node is still
+    /// the leader.
     started: AtomicU64,
     /// The number of the last completed round, and the term if that round confirmed leadership. The lock is held while
     /// a round runs.

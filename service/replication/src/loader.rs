@@ -28,7 +28,6 @@ pub(crate) use parallel::{PreparedEntry, scan};
 /// The last applied Raft log entry, and the membership as of that entry.
 pub(crate) type LogPosition = (Option<LogId<u64>>, StoredMembership<u64, BasicNode>);
 
-/// State of a ledger that is being loaded.
 pub(crate) struct LedgerLoader {
     pub(crate) store: LedgerStore,
     pub(crate) replay: Replay,
@@ -36,7 +35,8 @@ pub(crate) struct LedgerLoader {
     pub(crate) base: Option<BaseSnapshot>,
     /// Total size of the entries read so far, in bytes.
     pub(crate) bytes: u64,
-    /// The checkpoint's last seqno, and the Merkle root at that seqno once replay has reached it.
+    /// Last seqno of the checkpoint, up to which complete chunk files replace the Raft log, and the Merkle root at that
+    /// seqno once replay has reached it.
     checkpoint: (u64, Option<Digest>),
     /// The complete chunk that was most recently compared with the Raft log.
     compared: Option<WholeChunk>,
@@ -192,7 +192,9 @@ impl LedgerLoader {
         replay.state
     }
 
-    /// Runs the checks that require the whole ledger to have been loaded.
+    /// Runs the checks that require the whole ledger to have been loaded. The last complete chunk must end properly,
+    /// the open chunk must agree with the Raft log, the ledger must contain the snapshot's evidence, and the last
+    /// signature must verify.
     pub(crate) fn check_end(&mut self) -> Result {
         self.check_unmarked_end(0)?;
         let last = self.replay.last().seqno;

@@ -34,12 +34,11 @@ pub const MAX_MESSAGE: usize = 2 << 20;
 pub(crate) struct NodeRequest {
     /// Raft ID of the sender.
     pub(crate) from: u64,
-    /// The sender's term, if the sender is the leader and is hearing from a majority.
+    /// The sender's Raft term, if the sender is the leader and a majority of the voters is responding to it.
     pub(crate) leads: Option<u64>,
     pub(crate) message: Message,
 }
 
-/// The kind of request, with its parameters.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
     Raft(RaftMessage),
@@ -75,13 +74,15 @@ pub(crate) enum ElectionMessage {
     /// A pre-vote, which asks whether the receiver would vote for the sender, whose log ends at `last`.
     Poll {
         last: Option<LogId>,
-        /// Whether the sender understands [`Response::InDoubt`].
+        /// Whether the sender understands [`Response::InDoubt`]. If not, the receiver never sends that response.
         #[serde(default)]
         knows_doubt: bool,
     },
-    /// Asks the receiver to succeed the leader of `term`.
+    /// Sent by the leader of `term` when it hands over leadership. Asks the receiver to stand for election as its
+    /// successor.
     Stand { term: u64 },
-    /// Asks whether the group has a leader that does not depend on the restarted node whose Raft ID is `node`.
+    /// Asks for the receiver's role and log position. The restarted node with Raft ID `node` uses the response to learn
+    /// whether the group has a leader that does not depend on that node.
     Return { node: u64 },
 }
 
@@ -105,16 +106,15 @@ pub(crate) enum Response {
     Received(usize),
     /// The yes-or-no response to an [`ElectionMessage`].
     Election(bool),
-    /// The polled node would vote for the candidate, but has resumed from its disk and may have forgotten a previous
-    /// vote.
+    /// Response to a pre-vote. The responding node would vote for the candidate, but has resumed from its disk, which
+    /// may have been rolled back, and may therefore have forgotten a previous vote.
     InDoubt,
-    /// The response to a restarted node's query.
+    /// The response to [`ElectionMessage::Return`], with which a restarted node asks for a peer's role and log
+    /// position.
     Standing(PeerStanding),
     /// The response to a file request. The body contains the requested part of the file.
     File(FileResponse),
 }
-
-// Message payloads.
 
 /// A node's role and log position, as reported to a peer that has restarted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,18 +143,16 @@ pub(crate) struct CommittedEnd {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum StandingRole {
-    /// The node is the leader, and either a majority follows it without the restarted node, or every majority includes
-    /// it.
+    /// The responding node is the leader and does not depend on the restarted node: either a majority follows the
+    /// leader without the restarted node, or the leader is part of every possible majority.
     Leads,
-    /// The node is a voter.
     Votes,
     /// The node receives the log but does not vote.
     Learns,
-    /// The node has also restarted and is still querying its peers.
+    /// The responding node has itself restarted, and is still asking its peers for their roles and log positions.
     Asks,
 }
 
-/// A request for ledger files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum FileRequest {
@@ -222,7 +220,6 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &Bytes) -> Result<(T, Bytes), M
     Ok((serde_json::from_slice(head).map_err(invalid)?, bytes.slice_ref(body)))
 }
 
-/// Creates the error for a malformed message.
 pub(crate) fn invalid(why: impl ToString) -> MessageError {
     MessageError::Invalid(why.to_string())
 }
@@ -267,7 +264,6 @@ pub enum MessageError {
     /// This node is not ready to handle the message yet. The sender will retry.
     #[error("{0}")]
     NotReady(String),
-    /// This node is stopping.
     #[error("the node is shutting down")]
     Stopping,
 }

@@ -135,8 +135,8 @@ fn last_membership(log: &ScannedLog) -> Option<StoredMembership<u64, BasicNode>>
 /// A node's place in its group, according to its own Raft log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MemberRole {
-    /// The log does not list this node, either because it is not a member yet or because no other node has joined its
-    /// service.
+    /// The Raft log does not list this node as a group member, either because the node has not finished joining or
+    /// because it created the service and no other node has joined yet.
     Alone,
     /// All other members have been removed.
     Last,
@@ -184,7 +184,8 @@ pub fn open_fetched(
             directory: options.state_directory,
         });
     }
-    // Any existing log is left over from a startup that stopped before this node became a member.
+    // The Raft log has no entries, as checked above, so any existing log files are left over from a startup that
+    // stopped before this node became a group member. Remove them.
     SegmentLog::remove(&*options.disk, &options.log_directory())?;
     let store = options.open_store(secrets)?;
     let found = readable_snapshot(&options, secrets, &[])?;
@@ -327,8 +328,9 @@ impl OpenedLedger {
             ..GroupNode::alone()
         };
         node.id(&self.membership)?;
-        // The log has no node ID for the creator until other nodes join, and a newly joined node's log may not extend
-        // past that point. Only the creator has signed the ledger by then, so compare with the last signer.
+        // The Raft log does not record the ID of the node that created the service until other nodes join, and a newly
+        // joined node's log may not extend past that point. Only the creating node has signed the ledger by then, so
+        // identify it by the ledger's last signature.
         let is_named = self.membership.nodes().any(|(_, node)| !node.addr.is_empty());
         let signer = service::last_signer(self.state());
         if is_named || signer.is_none_or(|signer| signer == node_id) {
@@ -362,8 +364,9 @@ impl OpenedLedger {
     /// # Errors
     /// Fails in the same cases as [`Self::start`], or with [`ReplicationError::OtherVoters`].
     pub async fn start_in_group(self, node: GroupNode, secrets: LedgerSecrets, signer: Signer) -> Result<Replica> {
-        // Only a bootstrapping leader needs a fresh secret. A joining node shares the other nodes' secrets, and cannot
-        // reuse IVs because each leader has its own view. A restarted member obtains any missed secrets from the log.
+        // Only a node that starts as the leader needs a fresh ledger secret to avoid reusing IVs. A joining node shares
+        // the other nodes' secrets, and cannot reuse IVs because each leader has its own view. A restarted member
+        // obtains any secrets that it missed from the Raft log.
         if node.participation == Participation::Leads {
             self.check_fresh(&secrets)?;
         }
@@ -378,7 +381,8 @@ impl OpenedLedger {
             candidates,
             ..
         } = self;
-        // From here on, other components rely on the existing files, so their directory entries must be durable.
+        // The running replica relies on the files in the ledger and state directories, so make their directory entries
+        // durable first.
         ensure_directories(&options)?;
         let (log, _) = log.resume()?;
         let LedgerLoader {

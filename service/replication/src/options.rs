@@ -14,7 +14,6 @@ use crate::{
     store::{LedgerStore, ensure_directory},
 };
 
-/// Configuration for opening a ledger.
 pub struct Options {
     pub disk: Arc<dyn Disk>,
     /// The ledger directory, which contains only chunk files.

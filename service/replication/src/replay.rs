@@ -199,7 +199,6 @@ pub(crate) struct EntryKeys {
     pub(crate) opener: Option<Arc<dyn SecretOpener>>,
 }
 
-/// A decoded ledger entry.
 pub(crate) struct DecodedEntry {
     pub(crate) tx_id: TxId,
     pub(crate) writes: WriteSet,
@@ -266,7 +265,7 @@ impl EntryKeys {
         Ok(entry)
     }
 
-    /// Decrypts an entry and picks up any ledger secret that it introduces.
+    /// Decrypts an entry, and adds any ledger secret that it introduces to the known secrets.
     ///
     /// The first entry after a restart is encrypted with the new secret that it introduces, and carries that secret for
     /// the other nodes. A rekey's secret applies from the next entry onwards, and is accepted only after the rekey

@@ -88,10 +88,11 @@ impl Replica {
         self.inner.shared.view()
     }
 
-    /// Confirms that this node is the leader, and returns its view.
+    /// Confirms with a quorum that this node is the leader, and returns its view.
     ///
-    /// Any state that was read after [`Self::view`] returned this same view was up to date, meaning that it included
-    /// every transaction committed in the group. If the views differ, a previous leader may have committed more.
+    /// To validate a read, call [`Self::view`], read the state, and then call this function. If both views are equal,
+    /// the state included every transaction committed in the group. If they differ, a previous leader may have
+    /// committed more.
     ///
     /// # Errors
     /// Returns [`SubmitError::NotLeader`] if this node is not the leader or no quorum confirms its leadership.
@@ -141,8 +142,8 @@ impl Replica {
         self.inner.group.watch()
     }
 
-    /// Returns the nodes that this node is waiting for after a restart. Returns `None` if the node is already voting or
-    /// has no need to wait.
+    /// Returns this node's progress in rejoining its group after a restart, including the nodes that it is waiting for.
+    /// Returns `None` if the node is already voting or has no need to wait.
     #[must_use]
     pub fn returning(&self) -> Option<RejoinStatus> {
         self.inner.group.links().returning()
@@ -270,7 +271,7 @@ impl Replica {
     async fn unless_stopped<T, E>(&self, response: impl Future<Output = Result<T, E>>) -> Result<T, SubmitError> {
         let mut stopped = self.inner.stopped.clone();
         tokio::select! {
-            // Prefer a response that was sent before the thread exited.
+            // If both branches are ready, prefer the response, which the commit thread sent before it exited.
             biased;
             done = response => done.map_err(|_| SubmitError::Stopping),
             _ = stopped.wait_for(Option::is_some) => Err(SubmitError::Stopping),
@@ -474,7 +475,7 @@ impl Replica {
     pub async fn stop(&self) -> Result<(), String> {
         let group = &self.inner.group;
         let completes = async {
-            // Sending fails if the commit thread has already exited.
+            // Ignore a failure to send the stop request, which means that the commit thread has already exited.
             let _ = self.send(SequencerRequest::Stop).await;
             self.stopped().await
         };

@@ -68,7 +68,8 @@ impl LogRetention {
             return Ok(());
         }
         self.shared.reset_log_bytes();
-        // openraft purges the entries that its snapshot covers, and the snapshot is the checkpoint.
+        // Trigger a Raft snapshot to purge the log. openraft purges the entries that its snapshot covers, and here the
+        // snapshot is the checkpoint at the end of the last complete chunk.
         self.raft
             .trigger()
             .snapshot()
@@ -77,8 +78,8 @@ impl LogRetention {
     }
 }
 
-/// Returns whether to retain the entries up to `reached` because another member may need them. The retained entries
-/// take `bytes`, and the log should not exceed `max_bytes`.
+/// Returns whether to retain the Raft log entries up to `reached`, because another group member may need them to catch
+/// up. The retained entries occupy `bytes` bytes, and the log should not exceed `max_bytes`.
 fn is_needed(now: &RaftMetrics<u64, BasicNode>, reached: Option<LogId>, bytes: u64, max_bytes: u64) -> bool {
     let mut others = now
         .membership_config

@@ -123,7 +123,8 @@ impl Sealer {
         let sealed = Domains::from_writes(&writes).seal(next, flags, &[0; 32], secret)?;
         self.push(&mut bytes, &mut entries, &sealed);
         self.last_signature = next.seqno;
-        // The next signature transaction only includes the tree from this point on, so older leaves can be dropped.
+        // The next signature transaction only includes the Merkle tree from this signature onwards, so older leaves can
+        // be dropped.
         self.tree.forget(next.seqno);
         if ends_chunk {
             self.chunk_bytes = 0;
@@ -153,8 +154,6 @@ impl Sealer {
         self.tree.append(sealed.leaf);
     }
 }
-
-// Batch layout.
 
 /// Payload of a Raft log entry, consisting of consecutive ledger entries that end with a signature transaction.
 ///
@@ -289,15 +288,14 @@ impl NodeSigner {
             root,
             is_claimed: AtomicBool::new(false),
         });
-        // Sending fails if the signing thread is not running, in which case the caller signs below.
+        // Ignore a failure to queue the job. If the signing thread is not running, this thread claims the job and signs
+        // below.
         let _ = self.jobs.send(job.clone());
         let result = work();
         let signed = if job.claim() { None } else { self.signed.recv().ok() };
         (signed.unwrap_or_else(|| job.sign(&self.signer)), result)
     }
 }
-
-// Signing keys.
 
 /// Keys and claims for ledger signatures.
 pub struct Signer {

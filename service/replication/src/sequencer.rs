@@ -24,7 +24,6 @@ use crate::{
     types::{TypeConfig, raft_error},
 };
 
-/// Maximum number of transactions in a batch.
 const MAX_BATCH: usize = 4096;
 /// Total ledger entry size, in bytes, at which a batch is closed.
 const MAX_BATCH_BYTES: usize = 4 << 20;
@@ -33,7 +32,6 @@ const MAX_BATCH_BYTES: usize = 4 << 20;
 pub(crate) enum TermEnd {
     /// Another node is the leader, or an election is in progress.
     LeadershipLost,
-    /// The node cannot continue.
     Failed(String),
 }
 
@@ -60,7 +58,8 @@ struct OpenBatch {
     chunk_after: bool,
     /// Whether any transaction in the batch requests a snapshot.
     snapshot: bool,
-    /// Whether the batch contains any transaction other than snapshot evidence.
+    /// Whether the batch contains any transaction other than snapshot evidence. A batch that contains only evidence
+    /// does not trigger another snapshot.
     is_ordinary: bool,
     /// Whether any transaction in the batch introduces a ledger secret.
     rekeys: bool,
@@ -140,7 +139,7 @@ impl<'a> Sequencer<'a> {
             let is_last = matches!(next, NextStep::Stop);
             match next {
                 NextStep::GrantSlot(request) => self.grant_slot(request).await?,
-                // The caller may have disconnected.
+                // Ignore a failure to send the result, because the caller may have disconnected.
                 NextStep::AdoptPrivate(private, answer) => drop(answer.send(self.adopt_private(&private))),
                 NextStep::Continue | NextStep::Stop => {}
             }
@@ -176,7 +175,7 @@ impl<'a> Sequencer<'a> {
         }
         if let Err(why) = transaction.reads.check(&self.head) {
             self.shared.stats.record_conflict();
-            // The client may have disconnected.
+            // Ignore a failure to report the conflict, because the client may have disconnected.
             let _ = answer.send(Err(SubmitError::Conflict {
                 why,
                 head: Box::new(self.head.clone()),
@@ -213,8 +212,9 @@ impl<'a> Sequencer<'a> {
         self.open.answers.push((tx_id, answer));
     }
 
-    /// Validates and applies a transaction's ledger secret record, using the same function as a restart so that an
-    /// unreadable entry is never ordered. A rekey takes effect at the next seqno.
+    /// If the transaction writes a record that introduces a ledger secret, validates and applies that record. Uses the
+    /// same function as replay after a restart, so that an entry that a restarted node could not read is never ordered.
+    /// A rekey takes effect at the next seqno.
     fn apply_secret_record(&self, seqno: u64, transaction: &PendingTransaction) -> Result<(), SubmitError> {
         let record = HistoricalSecret::in_writes(&transaction.writes).map_err(|_| SubmitError::InvalidRekey)?;
         let rekeys = record.as_ref().is_some_and(HistoricalSecret::is_rekey);
@@ -277,7 +277,8 @@ impl<'a> Sequencer<'a> {
             committed,
             answers,
         });
-        // Freeze the voter set until the new secret is committed.
+        // If the batch rekeys the ledger, demote the removed nodes, which do not receive the new secret, and freeze the
+        // voter set until the batch is committed.
         let _settled = if rekeys && !failpoints::active(Failpoint::VotesOfRemovedKept) {
             Some(self.take_votes_of_removed().await?)
         } else {
@@ -300,7 +301,8 @@ impl<'a> Sequencer<'a> {
         Ok(())
     }
 
-    /// Prepares the group for a new ledger secret by demoting removed nodes and freezing the voter set.
+    /// Prepares the group for a new ledger secret. Removed nodes do not receive the secret, so they are demoted from
+    /// voters to learners. The voter set stays frozen until the returned guard is dropped.
     async fn take_votes_of_removed(&mut self) -> Result<VoterSetGuard, TermEnd> {
         let taken = demote_removed_voters(&self.raft, &self.links, &self.head).await;
         taken.map_err(|why| match why {
@@ -356,7 +358,8 @@ impl<'a> Sequencer<'a> {
         let secrets = join(private.secrets(), &self.shared.secrets()).map_err(|_| SubmitError::InvalidRekey)?;
         self.head.add_maps(&private.state);
         let root = self.shared.committed().root;
-        // Set the secrets first, so that any reader of the new state also sees its secrets.
+        // Set the ledger secrets before publishing the state, so that any reader of the new state also sees its
+        // secrets.
         self.shared.set_secrets(secrets);
         drop(self.shared.publish(Arc::new(CommittedState {
             state: self.head.clone(),
@@ -385,10 +388,11 @@ impl<'a> Sequencer<'a> {
     }
 }
 
-/// Acknowledges the transactions immediately, and returns an empty list because none remain pending.
+/// Acknowledges the transactions before they are durable, and returns an empty list because none remain pending. This
+/// is a deliberate bug, used only by the `AcknowledgedBeforeDurable` failpoint.
 fn acknowledge(answers: Vec<(TxId, Responder)>) -> Vec<(TxId, Responder)> {
     for (tx_id, answer) in answers {
-        // The client may have disconnected.
+        // Ignore a failure to respond, because the client may have disconnected.
         let _ = answer.send(Ok(tx_id));
     }
     Vec::new()

@@ -63,7 +63,7 @@ pub(crate) struct ReplicaState {
     pub(crate) index: OnceLock<Box<dyn ChunkListener>>,
     pub(crate) snapshots: Arc<SnapshotQueue>,
     secrets: ArcSwap<LedgerSecrets>,
-    /// The secrets with which this node started.
+    /// The ledger secrets with which this node started.
     given_secrets: LedgerSecrets,
     /// Candidate secrets that a previous process prepared for a rekey. The rekey itself may be in the Raft log.
     candidates: Vec<AesKey>,
@@ -228,7 +228,7 @@ impl ReplicaState {
     pub(crate) fn discard_uncommitted(&self) {
         for (tx_id, answer) in lock(&self.in_flight).drain(..).flat_map(|batch| batch.answers) {
             let wrong = failpoints::active(Failpoint::AcknowledgedOnLeadershipLoss).then_some(tx_id);
-            // The client may have disconnected.
+            // Ignore a failure to respond, because the client may have disconnected.
             let _ = answer.send(wrong.ok_or(SubmitError::Unconfirmed));
         }
         if !failpoints::active(Failpoint::UncommittedWritesIndexed) {
@@ -246,7 +246,7 @@ impl ReplicaState {
         let next = self.committed().state.tx_id().seqno + 1;
         let mut kept = self.secrets().up_to(next);
         for later in self.given_secrets.iter().filter(|secret| secret.version() > next) {
-            // The push cannot fail, because the versions are ascending.
+            // Adding the secret cannot fail, because the secrets' versions are ascending.
             let _ = kept.push(later.version(), later.key().clone());
         }
         self.set_secrets(kept);
@@ -273,14 +273,12 @@ impl ReplicaState {
         self.committed.swap(committed)
     }
 
-    /// Notifies tasks that are waiting for a seqno to commit. This is a separate step, because responding to the
-    /// clients of the committed transactions is more urgent.
+    /// Notifies tasks that are waiting for a seqno to commit. This is separate from [`Self::publish`] so that the
+    /// caller can first respond to the clients of the committed transactions, which is more urgent.
     pub(crate) fn notify_watchers(&self) {
         self.published.send_replace(self.committed().state.tx_id().seqno);
     }
 }
-
-// Counters.
 
 /// Commit statistics, which only the commit thread updates.
 #[derive(Debug, Default)]
@@ -291,7 +289,6 @@ pub(crate) struct CommitCounters {
 }
 
 impl CommitCounters {
-    /// Counts a transaction that was rejected because of a conflict.
     pub(crate) fn record_conflict(&self) {
         self.conflicts.fetch_add(1, Relaxed);
     }

@@ -153,8 +153,6 @@ impl SnapshotSetup {
     }
 }
 
-// Snapshot scheduling.
-
 /// Decides on the commit thread when snapshots are due.
 pub(crate) struct SnapshotSchedule {
     queue: Arc<SnapshotQueue>,
@@ -180,7 +178,6 @@ impl SnapshotSchedule {
         }
     }
 
-    /// Runs the writer on the commit thread.
     fn with_inline_writer(self, inline_writer: SnapshotWriter) -> Self {
         Self {
             inline_writer: Some(Arc::new(inline_writer)),
@@ -204,7 +201,8 @@ impl SnapshotSchedule {
         self.bytes_since = self.bytes_since.saturating_add(bytes as u64);
     }
 
-    /// Advances the schedule to the last snapshot that this node copied from a previous leader.
+    /// Makes the schedule count from the last snapshot that this node reproduced as a follower, if that is later than
+    /// the last snapshot that it requested itself.
     pub(crate) fn continue_after_copies(&mut self) {
         let copied = self.queue.status().last.map_or(0, |name| name.seqno);
         if copied > self.last {
@@ -227,7 +225,6 @@ impl SnapshotSchedule {
         SnapshotCopies::new(self.queue.clone(), self.inline_writer())
     }
 
-    /// Returns the writer to run on the commit thread, if any.
     pub(crate) fn inline_writer(&self) -> Option<Arc<SnapshotWriter>> {
         self.inline_writer.clone()
     }
@@ -270,7 +267,8 @@ impl SnapshotCopies {
         lock(&self.kept).clear();
     }
 
-    /// If a transaction at or after seqno `first` added snapshot evidence to `state`, writes the matching snapshot.
+    /// If a transaction at or after seqno `first` added the leader's snapshot evidence to `state`, writes this node's
+    /// own copy of that snapshot.
     pub(crate) fn write_announced(&self, state: &State, first: u64) {
         let Some(stored) = state.get(tables::SNAPSHOT_EVIDENCE, &UNIT_KEY) else {
             return;

@@ -103,7 +103,6 @@ impl LedgerStore {
         (self.is_loading, self.is_recovering) = (false, true);
     }
 
-    /// Returns whether a recovery is in progress.
     pub(crate) fn is_recovering(&self) -> bool {
         self.is_recovering
     }
@@ -149,7 +148,6 @@ impl LedgerStore {
         self.complete.is_empty() && self.leftovers.is_empty()
     }
 
-    /// Reads a whole chunk.
     pub(crate) fn read_chunk(&self, name: ChunkName) -> Result<ChunkReader<Cursor<Vec<u8>>>> {
         self.reader.read_chunk(name)
     }

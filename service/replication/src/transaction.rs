@@ -38,7 +38,6 @@ pub struct PendingTransaction {
 }
 
 impl PendingTransaction {
-    /// Creates a pending transaction from the read set and write set of `tx`.
     #[must_use]
     pub fn new(tx: Tx, claims_digest: Digest) -> Self {
         let (reads, writes) = tx.into_parts();
@@ -165,8 +164,6 @@ impl PendingLimits {
     }
 }
 
-// Requests to the commit thread.
-
 /// Maximum time for which an [`ExclusiveSlot`] can be held.
 pub const MAX_SLOT_HOLD: Duration = Duration::from_secs(10);
 
@@ -179,7 +176,8 @@ pub(crate) type Responder = oneshot::Sender<Result<TxId, SubmitError>>;
 pub(crate) struct Submission {
     pub(crate) transaction: PendingTransaction,
     pub(crate) answer: Responder,
-    /// The queue capacity reserved for this submission, or `None` if a different limit applies.
+    /// The queue capacity reserved for this submission. `None` if the submission bypasses admission control, as
+    /// snapshot evidence and an exclusive slot's transaction do.
     pub(crate) permit: Option<Permit>,
 }
 
@@ -204,7 +202,6 @@ impl Submission {
         ))
     }
 
-    /// Attaches the permit for the queue capacity that this submission occupies.
     pub(crate) fn with_permit(mut self, permit: Permit) -> Self {
         self.permit = Some(permit);
         self
@@ -213,7 +210,6 @@ impl Submission {
 
 /// A request to the commit thread.
 pub(crate) enum SequencerRequest {
-    /// Order this transaction.
     Submit(Box<Submission>),
     /// Grant an exclusive slot.
     ExclusiveSlot(SlotRequest),

@@ -32,13 +32,12 @@ const MAX_PART_BYTES: u64 = 1 << 20;
 /// seals.
 const MAX_BATCH: usize = crate::log::MAX_FRAME_BYTES;
 
-// Reassembly of entries.
-
 /// Reassembles ledger entries from file parts that may split an entry.
 #[derive(Debug, Default)]
 pub(crate) struct EntryBuffer {
     bytes: BytesMut,
-    /// Total length of the complete entries at the start of the buffer that have already been examined.
+    /// Total length, in bytes, of the complete entries at the start of the buffer that [`Self::examine`] has already
+    /// returned.
     complete: usize,
 }
 
@@ -65,7 +64,8 @@ impl EntryBuffer {
         self.bytes.is_empty()
     }
 
-    /// Returns the next complete entry, if any, and marks it as examined.
+    /// Returns the next complete entry, if any, and advances past it. The entry stays in the buffer until
+    /// [`Self::take`] removes it.
     fn examine(&mut self) -> Result<Option<&[u8]>, LedgerError> {
         match entry::split_first(self.bytes.get(self.complete..).unwrap_or_default()) {
             Ok((entry, _)) => {
@@ -77,7 +77,7 @@ impl EntryBuffer {
         }
     }
 
-    /// Removes and returns the entries that have been examined.
+    /// Removes and returns the entries that [`Self::examine`] has returned so far.
     fn take(&mut self) -> Bytes {
         self.bytes.split_to(std::mem::take(&mut self.complete)).freeze()
     }
@@ -112,8 +112,6 @@ fn is_signature(bytes: &[u8]) -> Result<bool, LedgerError> {
         .flatten()
         .is_some())
 }
-
-// The sender.
 
 /// A response header and the file data for its body.
 type FileReply = (FileResponse, Bytes);

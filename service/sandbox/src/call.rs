@@ -25,7 +25,6 @@ pub struct Call {
     pub created_at_ms: i64,
     /// Seed for `Math.random` (D39).
     pub seed: [u8; 32],
-    /// Memory limits.
     pub limits: RuntimeLimits,
 }
 

@@ -112,8 +112,6 @@ impl Default for Budget {
     }
 }
 
-// Script and engine errors.
-
 /// An error from a script call. [`ScriptError::is_scripts_fault`] distinguishes script failures from service failures.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -160,10 +158,7 @@ pub enum ScriptError {
     Starved,
     /// The service could not run the script, or the script host violated the protocol.
     #[error("cannot run scripts: {reason}")]
-    Host {
-        /// Description of the step that failed.
-        reason: String,
-    },
+    Host { reason: String },
 }
 
 impl ScriptError {

@@ -12,7 +12,6 @@ const RESERVED_PREFIXES: [&str; 3] = ["ccf.", "public:ccf.", "public:cgs."];
 
 const PUBLIC_PREFIX: &str = "public:";
 
-/// The level of access that a script has to a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
     Nothing,

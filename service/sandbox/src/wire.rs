@@ -123,7 +123,6 @@ impl<'de> Deserialize<'de> for Blob {
     }
 }
 
-/// Writes one frame.
 pub(crate) fn send(pipe: &mut impl Write, message: &impl Serialize) -> io::Result<()> {
     let mut frame = vec![0; 4];
     serde_json::to_writer(&mut frame, message)?;

@@ -13,7 +13,6 @@ use crate::{Member, Result};
 /// each.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// An HTTP response from the service or the member agent.
 #[derive(Debug)]
 pub struct ApiResponse {
     pub status: u16,
@@ -92,8 +91,8 @@ impl Api {
     /// # Errors
     /// Fails if a file is missing or is not a valid certificate.
     pub fn new(base: &str, service_certificate: &Path, member: Option<&Member>) -> Result<Self> {
-        // Ignore the error, because several tests in a process install the same provider and only the first call
-        // succeeds.
+        // Ignore the error, because several tests in a process install the same rustls crypto provider and only the
+        // first call succeeds.
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let trusted = Certificate::from_pem(&std::fs::read(service_certificate)?)?;
         let mut builder = Client::builder()

@@ -10,7 +10,6 @@ const HEADER: usize = 8;
 const TAG: usize = 16;
 const IV: usize = 12;
 
-/// A ledger entry.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Entry {
     /// Sequence number, taken from the initialisation vector.
@@ -39,7 +38,8 @@ impl Entry {
         format!("{}.{}", self.view, self.seqno)
     }
 
-    /// Returns the commit evidence digest, or `None` unless the entry is of type 4.
+    /// Returns the digest of the transaction's commit evidence. Returns `None` unless the entry's type byte is 4, which
+    /// indicates that the entry contains a claims digest followed by this digest.
     #[must_use]
     pub fn commit_evidence_digest(&self) -> Option<[u8; 32]> {
         let (kind, rest) = self.public.split_first()?;

@@ -126,7 +126,8 @@ impl CleanRoom {
         )?)
     }
 
-    /// Passes proposals for a contract and for an attestation policy that this clean room satisfies.
+    /// Has the consortium propose and accept a contract, and then an attestation policy for it that this clean room
+    /// satisfies.
     ///
     /// # Errors
     /// Fails if a vote fails or the service rejects a request.

@@ -12,7 +12,6 @@ use crate::{API_VERSION, Api, ApiResponse, KeyFolder, Member, Node, Result, Sett
 const OPEN_TIMEOUT: Duration = Duration::from_secs(60);
 const ACCEPT_BALLOT: &str = "export function vote (proposal, proposerId) { return true }";
 
-/// Builds the JSON for one proposal action.
 #[must_use]
 pub fn action(name: &str, args: &Value) -> Value {
     json!({"name": name, "args": args})

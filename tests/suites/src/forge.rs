@@ -6,7 +6,6 @@ use std::path::Path;
 use crate::Result;
 use crate::chunks::{Entry, Table};
 
-/// Key-value tables, keyed by table name.
 pub type Tables = BTreeMap<String, Table>;
 
 /// Byte range of the claims digest in an entry's public domain. The digest follows the entry type and the sequence

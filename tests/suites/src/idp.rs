@@ -24,7 +24,6 @@ const SLOW_RESPONSE_DELAY: Duration = Duration::from_secs(20);
 /// How the mock issuer responds to requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IssuerBehaviour {
-    /// Responds correctly.
     Good,
     /// Responds to key requests with a redirect.
     Redirects,
@@ -104,9 +103,9 @@ impl Idp {
             BTreeMap::from([(kid.to_owned(), key.jwk(kid).expect("a key of ours"))]);
     }
 
-    /// Adds a key to the published key set. Real issuers publish a key before they sign with it
-    /// (MicrosoftDocs/entra-docs, `docs/identity-platform/signing-key-rollover.md`), and keep the previous key for the
-    /// tokens that it signed last.
+    /// Adds a key to the published key set without removing the existing keys. Real issuers publish a key before they
+    /// sign with it (MicrosoftDocs/entra-docs, `docs/identity-platform/signing-key-rollover.md`), and keep publishing
+    /// the previous key so that recently issued tokens still verify.
     pub fn announce(&self, kid: &str, key: &TokenKey) {
         self.shared
             .keys

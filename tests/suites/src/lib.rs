@@ -52,7 +52,6 @@ pub use tools::{
 };
 pub use world::World;
 
-/// The error type for test steps.
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 pub type Result<T> = std::result::Result<T, Failure>;

@@ -103,7 +103,6 @@ impl KeyFolder {
     }
 }
 
-/// A test member with its certificate and signing key.
 pub struct Member {
     /// The member ID, which is the hex-encoded SHA-256 hash of the certificate.
     pub id: String,

@@ -152,27 +152,30 @@ impl Node {
     /// other, as in a disk snapshot.
     ///
     /// # Errors
-    /// For errors of the operating system, and if `read` fails.
+    /// If a system call fails, or `read` fails.
     pub fn run_while_suspended<T>(&self, read: impl FnOnce() -> Result<T>) -> Result<T> {
         let Some(child) = &self.child else { return read() };
         let process = WaitId::Pid(Pid::from_child(child));
         let exited = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
-        // The process ID is stale if `has_exited` has reaped the node.
+        // Send no signals unless the node is still running. Its process ID is stale if `has_exited` has already reaped
+        // the process.
         if !matches!(waitid(process.clone(), exited | WaitIdOptions::NOHANG), Ok(None)) {
             return read();
         }
         self.signal(Signal::STOP)?;
-        // Signals are asynchronous. The kernel reports the stop once every thread has stopped.
+        // Signals are asynchronous, so wait until the node has actually stopped. The kernel reports the stop once every
+        // thread has stopped.
         waitid(process, exited | WaitIdOptions::STOPPED)?;
         let result = read();
         self.signal(Signal::CONT)?;
         result
     }
 
-    /// Reads the ledger while the node cannot append to a chunk or rename it.
+    /// Reads the ledger while the node is suspended, so that the node cannot append to a chunk or rename it during the
+    /// read.
     ///
     /// # Errors
-    /// For errors of the operating system, and if the ledger is malformed.
+    /// If a system call fails, or the ledger is malformed.
     pub fn read_ledger(&self) -> Result<Vec<chunks::Entry>> {
         self.run_while_suspended(|| chunks::read(&self.ledger()))
     }
@@ -247,7 +250,6 @@ impl Node {
         self.settings.port
     }
 
-    /// Returns the directory that contains all of this node's files.
     #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory

@@ -17,7 +17,8 @@ use std::{
 
 const PORTS: Range<u16> = 61_000..65_534;
 
-/// Bounds the open files of a test process. Older reservations belong to tests that have finished.
+/// Maximum number of port reservations that a test process holds, which limits its open sockets. The oldest
+/// reservations are released first, because they belong to tests that have finished.
 const MAX_RESERVATIONS: usize = 200;
 
 static RESERVATIONS: Mutex<VecDeque<UdpSocket>> = Mutex::new(VecDeque::new());

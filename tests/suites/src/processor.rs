@@ -149,8 +149,8 @@ mod tests {
         assert_eq!(proven.snp.unwrap().report.host_data(), Claims::default().host_data);
     }
 
-    /// `cargo xtask dist` fails if the release binary accepts this report. That check is only meaningful if test builds
-    /// accept the same report.
+    /// `cargo xtask dist` fails if the release binary accepts the recorded report from the simulated CPU. That check is
+    /// only meaningful if test builds do accept the same report.
     #[test]
     fn test_builds_accept_the_recorded_report() {
         let sample = repository().join("tests/data/attestation/simulated");

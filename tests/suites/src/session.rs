@@ -15,7 +15,6 @@ use tokio_rustls::client::TlsStream;
 
 use crate::{ApiResponse, Member, Node, Result};
 
-/// The HTTP version of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
     Http1,

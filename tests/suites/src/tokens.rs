@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 
 use crate::Result;
 
-/// A key for signing tokens.
 pub enum TokenKey {
     /// A 2048-bit RSA key pair in PEM format.
     Rsa { public: String, private: String },

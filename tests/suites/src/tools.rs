@@ -12,7 +12,6 @@ use crate::Result;
 pub const PROGRAM_TIMEOUT: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Returns the root of the repository.
 #[must_use]
 pub fn repository() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -122,10 +121,11 @@ pub fn read_ledger_with_ccf(ledger: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Runs a script of `tests/interop` with the packages for signed statements.
+/// Runs a script from `tests/interop` with the Python packages that handle signed statements, which are pyscitt and
+/// version 7 of `ccf`.
 ///
 /// # Errors
-/// As [`run`].
+/// See [`run`].
 pub fn run_with_statements(script: &str, arguments: &[&str]) -> Result<ProgramOutput> {
     let python = python();
     let environment = python.parent().and_then(Path::parent);

@@ -285,7 +285,8 @@ fn now() -> i64 {
 }
 
 fn actions(node_id: &str) -> [Value; 2] {
-    // Use a date in the past so that clock skew does not matter, in a format that Azure CGS accepts.
+    // Start the certificates' validity on a date in the past, so that clock skew does not matter. The date is in a
+    // format that Azure CGS accepts.
     let from = "2026-01-01 00:00:00";
     [
         action(
@@ -345,7 +346,8 @@ async fn d38_renewed_certificates_are_served_immediately_and_after_restart() -> 
     Ok(())
 }
 
-/// The stop notice lets a load balancer drain a node before the node stops.
+/// With `ignore_first_sigterm`, the first SIGTERM only sets `stop_notice` in `/node/state`. This lets a load balancer
+/// drain the node before it stops.
 #[tokio::test]
 async fn first_sigterm_can_act_as_stop_notice() -> Result<()> {
     let directory = scratch("notice")?;

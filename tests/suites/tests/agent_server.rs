@@ -14,7 +14,8 @@ use suites::{
     Agent, ApiResponse, Consortium, KeyFolder, Member, Node, Result, Settings, action, cgs_binary, open_service, run,
 };
 
-/// Host data of the allow-all container policy. Nodes need no evidence when this value is expected.
+/// Host data of the container policy that allows any workload. A client that expects this value does not require
+/// attestation evidence from a node.
 const ALLOW_ALL: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
 const WATCH_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -286,7 +287,8 @@ async fn microsoft_token_is_refreshed_like_cgs_client() -> Result<()> {
         json!({"IdToken": {"i": entry(&token(1))}, "RefreshToken": {"r": entry("first")}, "Account": {"a": {}}});
     std::fs::write(&cache, content.to_string())?;
 
-    // Point the sign-in authority at the mock server, using the setting intended for national clouds.
+    // Point Microsoft Entra sign-in at the mock server through `AZURE_AUTHORITY_HOST`, which is intended for Azure's
+    // national clouds.
     let authority = format!("http://127.0.0.1:{}", entra.port);
     let directory = stage.directory.display().to_string();
     let environment = [
@@ -424,7 +426,7 @@ async fn request_headers_select_another_service() -> Result<()> {
             std::fs::read_to_string(node.service_certificate())?
         );
     }
-    // The agent also signs with its configured identity when headers select the service.
+    // When request headers select the service, the agent still signs proposals with its configured member key.
     let proposal = json!({"actions": [action("enable_signing", &json!({"kid": "k"}))]}).to_string();
     ask(
         headers(&stage.node, &stage.node)?,

@@ -56,7 +56,8 @@ async fn members_verify_evidence_before_sending_requests() -> Result<()> {
         "{refused:?}"
     );
 
-    // Without an expected container policy, valid evidence alone is not enough to verify the service.
+    // If the member does not specify the expected host data, which identifies the container policy, valid evidence
+    // alone is not enough to verify the service.
     log_in(&node, &keys, "unknown", &[])?.expect_success("cgs login")?;
     let (code, assessment) = verify(&node, "unknown")?;
     assert_eq!(code, NOT_VERIFIABLE, "{assessment}");

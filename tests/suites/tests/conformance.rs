@@ -57,7 +57,8 @@ fn run_scenario(kit: &Path, target: &Path, out: &Path) -> Result<()> {
         .arg("--target")
         .arg(target);
     let finished = run(command.arg("--out").arg(out))?;
-    // Exit code 2 means that the scenario stopped early. The comparison then lists the missing exchanges.
+    // Accept exit code 2 from `run.py`, which means that the scenario stopped early. The later comparison with the
+    // recorded responses then lists the missing exchanges.
     if finished.code != 0 && finished.code != 2 {
         finished.expect_success("run.py")?;
     }

@@ -90,8 +90,8 @@ async fn d40_acknowledged_writes_survive_sigkill() -> Result<()> {
     Ok(())
 }
 
-/// The members send their requests one at a time. The node is killed after each acknowledged request, and sometimes
-/// during a request.
+/// Before the service is open, the members send their governance requests one at a time. The node is killed after each
+/// acknowledged request, and sometimes during a request.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kill_before_opening_loses_no_acknowledged_request() -> Result<()> {
     let mut dice = SeededRng::roll()?;

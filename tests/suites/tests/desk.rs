@@ -260,7 +260,7 @@ async fn two_users_sign_for_their_company_by_dual_approval() -> Result<()> {
     let made = consortium.propose(&node.api(None)?, 1, &actions).await?.json()?;
     let proposal = made["proposalId"].as_str().ok_or("no proposal")?.to_owned();
 
-    // The first lawyer requests approval. Nothing is signed yet.
+    // The first lawyer asks to vote, which needs a second person's approval. The portal signs nothing yet.
     let lea = desk.sign_in(&company, "lea")?;
     let address = format!("/ui/proposals/{proposal}");
     for reader in [&eve, &lea] {
@@ -327,8 +327,8 @@ async fn two_users_sign_for_their_company_by_dual_approval() -> Result<()> {
     assert_removed_user_is_signed_out(&lou)
 }
 
-/// Checks that confirming a rollback needs dual approval. The portal requires dual approval for confirmations, but not
-/// for consent.
+/// Checks that confirming a rollback needs the approval of two portal users. This portal requires dual approval for
+/// confirmations, but not for changes to consent.
 async fn confirm_rollback_with_dual_approval(
     node: &Node,
     me: &Member,

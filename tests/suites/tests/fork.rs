@@ -102,8 +102,9 @@ fn prepare_stale_node(directory: &Path, today: &Node) -> Result<Node> {
     Node::prepare(&place, &directory.join("keys"), today.settings().clone())
 }
 
-/// The stale copy has run long enough to reach the transaction IDs that the member saw, and it has the same address and
-/// certificate. Only the pinned receipt in the member's profile distinguishes it from the real service.
+/// The host runs a stale copy of the node's disk until it reaches the transaction IDs that the member saw. The copy has
+/// the same address and certificate, so only the pinned receipt in the member's profile distinguishes it from the real
+/// service.
 #[tokio::test]
 async fn d31_cli_rejects_rolled_back_service() -> Result<()> {
     let (directory, mut today, consortium) = start_with_stale_copy("rewind").await?;

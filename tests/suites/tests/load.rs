@@ -42,8 +42,8 @@ fn contract_proposal(id: &str) -> Value {
     action("set_contract", &json!({"contractId": id, "contract": {"data": "x"}}))
 }
 
-/// A proposal ID is derived from the previous Merkle root, so every concurrent write conflicts with creating a
-/// proposal.
+/// A proposal ID is derived from the Merkle root just before its transaction, so every concurrent write conflicts with
+/// creating a proposal. Creation must still finish in time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn proposal_is_created_in_time_under_load() -> Result<()> {
     let (node, consortium) = open("load").await?;

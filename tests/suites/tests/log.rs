@@ -225,7 +225,7 @@ async fn proposal_can_be_selected_without_its_id() -> Result<()> {
         offered.len() == 2 && several.stderr.contains("set_contract one"),
         "{several:?}"
     );
-    // The suggested command works exactly as printed.
+    // The command that the error message suggests works exactly as printed.
     let words: Vec<&str> = offered[0].split_whitespace().skip(1).collect();
     cgs(&stage.directory.join("profiles"), &words[2..])?.expect_success("the offered command")?;
     stage.run("birch", &["proposal", "vote", "--accept"])?;

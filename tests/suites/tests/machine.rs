@@ -41,7 +41,7 @@ async fn node_keeps_serving_after_log_reader_exits() -> Result<()> {
     node.spawn_with(Stdio::null(), Stdio::piped())?;
     node.wait_until_responding().await?;
     drop(node.take_log());
-    // Each SIGHUP makes the node write a log line.
+    // Each SIGHUP makes the node write a log line to the pipe, whose reader is now gone.
     for _ in 0..3 {
         node.signal(Signal::HUP)?;
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -99,7 +99,8 @@ fn exit_code_is_preserved_when_stderr_is_unwritable() -> Result<()> {
     Ok(())
 }
 
-/// Simulates an operator having started the node manually as root once.
+/// Simulates an operator who once started the node manually as root, which left files that the node's usual user cannot
+/// read.
 #[tokio::test]
 #[ignore = "needs root, a world-readable target directory"]
 async fn startup_reports_owner_of_unreadable_files() -> Result<()> {
@@ -155,7 +156,8 @@ async fn agent_keeps_serving_after_sighup_and_without_log_reader() -> Result<()>
     Ok(())
 }
 
-/// The node's join target does not respond, for example because the target node was replaced.
+/// A joining node must respond to health probes and notify systemd even while its join target does not respond, for
+/// example because the target node was replaced.
 #[tokio::test]
 async fn waiting_node_responds_to_probes_and_service_manager() -> Result<()> {
     let target = format!("127.0.0.1:{}", suites::reserve_port()?);
@@ -236,7 +238,8 @@ async fn backup_does_not_rely_on_removed_node() -> Result<()> {
         .expect_status(200)?;
     removed.signal(Signal::CONT)?;
 
-    // The `fresh` profile has no other node's URL to fall back on.
+    // The `fresh` profile knows only the removed node's URL, so its backup fails. The `known` profile can fall back on
+    // another node.
     let unconfirmed = backup(&fresh)?;
     assert_eq!(unconfirmed.code, 3, "{unconfirmed:?}");
     let complete = backup(&known)?.expect_success("cgs ledger backup")?;

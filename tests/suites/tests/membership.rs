@@ -297,7 +297,8 @@ async fn propose_to(node: &Node, consortium: &Consortium, approvers: [usize; 2])
     Ok("sales")
 }
 
-/// Checks that neither audit implementation finds a contradiction, and returns the audit report.
+/// Checks that neither audit implementation (`cgs audit report` and `recompute.mjs`) finds a contradiction, and returns
+/// the audit report.
 fn assert_both_audits_pass(node: &Node) -> Result<String> {
     let ledger = node.ledger();
     recompute(&ledger, &["--ids"])?.expect_success("recompute.mjs")?;

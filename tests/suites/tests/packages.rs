@@ -43,7 +43,8 @@ fn workloads_for_older_versions_run_unchanged() -> Result<()> {
     test("test_released.py")
 }
 
-/// Sends the same requests to `cgs dev` and to the in-memory clean rooms, and also tests result review.
+/// Sends the same requests to `cgs dev` and to the packages' in-memory fakes of a clean room, and also tests result
+/// review.
 #[test]
 fn in_memory_clean_rooms_behave_like_real_ones() -> Result<()> {
     test("test_fakes.py")

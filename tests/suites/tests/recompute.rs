@@ -126,8 +126,8 @@ async fn start_with_active_founders(name: &str) -> Result<(Node, World, Vec<Stri
     Ok((node, world, founders))
 }
 
-/// A member's clock was ahead, both within and beyond the tolerance. The member can propose again immediately, and both
-/// audits accept the ledger.
+/// A member submits proposals while its clock is ahead, both within and beyond the service's tolerance. Once its clock
+/// is correct, the member can propose again immediately, and both audit implementations accept the ledger.
 #[tokio::test]
 async fn member_can_propose_again_after_clock_was_ahead() -> Result<()> {
     let (mut node, mut world, founders) = start_with_active_founders("clock-ahead").await?;

@@ -1,8 +1,9 @@
-//! Two years of a consortium with three members, on the command line alone: certificates end, keys are lost and stolen, and nobody
-//! is locked out. The thirty days that protect a member end by no date, also if the primary is lost in between.
+//! Simulates two years in the life of a three-member consortium, using only the CLI. Certificates expire and keys are
+//! lost and stolen, but no member is locked out. Also checks that a clock change alone cannot end the 30-day waiting
+//! period before a member's removal, even if the primary fails during that period.
 //!
-//! The clock of all processes is that of libfaketime, which is loaded into them. They read it from a file, so it moves while they
-//! run. `cargo xtask test` provides it, and names it in `CGS_FAKETIME`.
+//! All processes load libfaketime, which reads the time from a file, so the test can move the clock while they run.
+//! `cargo xtask test` provides the library and passes its path in `CGS_FAKETIME`.
 
 use std::fs::OpenOptions;
 use std::path::{Path, PathBuf};
@@ -378,7 +379,7 @@ fn d47_removal_wait_survives_failover_and_ignores_date_changes() -> Result<()> {
     assert_eq!(years.ids()?.len(), 3);
     years.set_clock(31)?;
     // Every clock shows that the waiting period is over, and a member signs a request with that date. However, the
-    // service has only been running for a minute.
+    // service has only been running for a minute, so the removal must not take effect.
     years.run_ok("--profile birch service verify --accept virtual-platform")?;
     years.run_ok("--profile birch member activate")?;
     std::thread::sleep(Duration::from_secs(5));

@@ -7,7 +7,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Maximum length of a chain of re-exports to follow.
 const MAX_REEXPORTS: usize = 8;
 
 /// A module's path from the crate root. The root module has an empty path.

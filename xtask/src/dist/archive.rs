@@ -10,7 +10,6 @@ use std::{
 
 use crate::Result;
 
-/// The tar block size in bytes.
 const BLOCK_SIZE: u64 = 512;
 
 /// Maximum length of a file name in a tar header without extensions.

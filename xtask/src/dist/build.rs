@@ -97,7 +97,8 @@ fn build_binary(binary: Binary, source: &Path, target: &Path) -> Result<()> {
         .arg("--target-dir")
         .arg(target)
         .args(["--", "-C", "link-arg=-Wl,--wrap=hypot", "-C"])
-        // Link the object file by name, because its path differs between build directories.
+        // Link the object file compiled from `baseline.c` by name, through `LIBRARY_PATH`. Its full path differs
+        // between build directories, and must not affect the binary.
         .arg(format!("link-arg=-l:{BASELINE}"))
         .env("LIBRARY_PATH", baseline)
         .env("CARGO_ENCODED_RUSTFLAGS", rust.join("\u{1f}"))
@@ -219,8 +220,8 @@ mod tests {
         assert!(!affects_binary("CARGO_HOME") && !affects_binary("PATH"));
     }
 
-    /// `cargo install` and `cargo build --release` use the `release` profile, and `cargo xtask dist` uses the `dist`
-    /// profile.
+    /// Both profiles that produce binaries for users must be optimised. `cargo install` and `cargo build --release` use
+    /// the `release` profile, and `cargo xtask dist` uses the `dist` profile.
     #[test]
     fn release_and_dist_profiles_are_optimised() {
         let manifest = std::fs::read_to_string(repository().join("Cargo.toml")).unwrap();
@@ -250,7 +251,8 @@ mod tests {
         }
     }
 
-    /// `cargo build -p cgs`, `cargo install` and `cargo xtask dist` all select only the `cgs` package.
+    /// Checks that selecting only the `cgs` package does not enable the `simulated-processor` feature.
+    /// `cargo build -p cgs`, `cargo install` and `cargo xtask dist` all use that selection.
     #[test]
     fn release_builds_exclude_simulated_processor() {
         let mut tree = cargo();

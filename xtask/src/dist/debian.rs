@@ -44,7 +44,6 @@ pub(super) fn write(binary: &Path, node: &Path, images: Option<&Path>, to: &Path
     Ok(())
 }
 
-/// Builds the `.deb` archive from the files in `tree`.
 fn archive(tree: &Path, binary: &Path, to: &Path, release: &Release, compression: &str) -> Result<()> {
     let size = normalise_permissions(tree)?.div_ceil(1024);
     write_control_files(
@@ -77,7 +76,8 @@ fn fill(tree: &Path, binary: &Path, node: &Path) -> Result<()> {
     for (file, to) in FILES {
         fs::copy(repository().join("deploy/debian").join(file), place(to)?)?;
     }
-    // The full binary links every crate that `cgs-node` does.
+    // The licence notices of the full `cgs` binary also cover `cgs-node`, because `cgs` links every crate that
+    // `cgs-node` does.
     fs::write(place("usr/share/doc/cgs/copyright")?, notices::notices(Binary::Full)?)?;
     for (shell, to) in COMPLETIONS {
         fs::write(

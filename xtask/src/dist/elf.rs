@@ -13,7 +13,7 @@ const MAX_GLIBC_VERSION: [u32; 2] = [2, 34];
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct ElfRequirements {
     libraries: Vec<String>,
-    /// The highest required version for each symbol family, such as `MAX_GLIBC_VERSION` and `GCC`.
+    /// The highest required version for each symbol family, such as `GLIBC` and `GCC`.
     versions: BTreeMap<String, Vec<u32>>,
 }
 

@@ -109,13 +109,12 @@ impl Image {
         self.files.text("usr/share/doc/cgs/notices.txt", notices);
     }
 
-    /// Returns the file name of the image's archive. The `cgs-` prefix is dropped from image names, so only the `cgs`
-    /// image's archive starts like the binary's file name.
+    /// Returns the file name of the image's archive. The `cgs-` prefix is dropped from names such as `cgs-node`, so
+    /// that only the archive of the `cgs` image matches `cgs-*`.
     pub(super) fn archive(&self, release: &Release) -> String {
         release.file(self.name, IMAGE_SUFFIX)
     }
 
-    /// Writes the image as an OCI archive.
     pub(super) fn write(&self, to: &Path, release: &Release) -> Result<()> {
         let parts = to.with_extension("parts");
         if parts.exists() {

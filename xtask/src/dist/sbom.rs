@@ -21,7 +21,7 @@ use crate::{
 /// The binary's `bom-ref` in the SBOM.
 const BINARY: &str = "cgs";
 
-/// Crates of the alternative allocator, which this build does not use.
+/// The crates of the mimalloc allocator. Release builds use jemalloc instead, so the SBOM omits these crates.
 const UNUSED_ALLOCATOR_CRATES: [&str; 2] = ["mimalloc", "libmimalloc-sys"];
 
 /// The dependency graph, which maps each component's `bom-ref` to the references of its dependencies.

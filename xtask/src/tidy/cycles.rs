@@ -39,7 +39,8 @@ fn split_source_path(path: &str) -> Option<(&str, &str)> {
 mod tests {
     use super::*;
 
-    /// Checks two files that each import from a module with the name of the other.
+    /// Returns the cycle check's messages for a crate in which the files `first` and `second` import from the modules
+    /// `b` and `a` respectively.
     fn check_pair(first: &str, second: &str) -> Vec<String> {
         complaints(&BTreeMap::from([
             (first.to_owned(), "pub struct A(crate::b::B);".to_owned()),

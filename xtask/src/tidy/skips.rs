@@ -5,17 +5,19 @@
 use super::tokens::{Token, tokens};
 use crate::prerequisites;
 
-/// Starts a comment on the line before an early `return` that does not skip anything.
+/// Prefix of a comment that exempts an early `return` in a test from being reported as a hidden skip. The comment must
+/// be on the line before the `return`.
 const EXEMPTION: &str = "// Not a skip: ";
-/// The message of a test that skips itself.
+/// The text that a test would print when it skips itself. It is split here so that the check does not flag this file.
 const SKIP_MESSAGE: &str = concat!("skipped", ":");
-/// Tasks other than tests that can omit a step and say so.
+/// Source files that may print a skip message, because they implement xtask steps that are optional and are not tests.
 const MAY_PRINT_SKIPS: [&str; 3] = [
     "xtask/src/dist/image/answers.rs",
     "xtask/src/docs.rs",
     "xtask/src/packages.rs",
 ];
-/// Scripts run inside a Rust test, which would count their skipped cases as passed.
+/// Patterns that indicate a skipped test in a Python, JavaScript or shell test script. These scripts run inside a Rust
+/// test, which would count their skipped cases as passed.
 const SCRIPT_SKIPS: [&str; 10] = [
     "pytest.skip",
     "pytest.xfail",
@@ -84,7 +86,7 @@ fn rust_skips(file: &str, text: &str) -> Vec<(usize, &'static str)> {
     skips
 }
 
-/// Matches `test` and paths such as `tokio::test`.
+/// Returns whether an attribute is `#[test]`, or has a path that ends in `test`, such as `#[tokio::test]`.
 fn is_test_attribute(attribute: &[Token]) -> bool {
     let path = attribute
         .iter()

@@ -1,7 +1,6 @@
-//! A minimal Rust tokeniser that yields the identifiers, strings and punctuation needed by the check for searches in
-//! messages.
+//! A minimal Rust tokeniser for the tidy checks, such as the one that forbids string searches in human-readable
+//! messages. It yields identifiers, strings and punctuation.
 
-/// A token of Rust source code.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Token {
     /// An identifier, keyword or number.

@@ -35,7 +35,8 @@ pub(crate) struct MsLogin {
 }
 
 struct Renewal {
-    /// Digest of the refresh token that was used.
+    /// Digest of the refresh token with which this renewal was attempted. The outcome is reused only for the same
+    /// refresh token.
     of: Digest,
     at: Instant,
     /// The new ID token, retained in case the cache could not be written, or the reason why the renewal failed.

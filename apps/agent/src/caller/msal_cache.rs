@@ -34,7 +34,6 @@ const PAUSE: Duration = Duration::from_millis(50);
 const LOCK_ATTEMPTS: u32 = 30;
 const LOCK_PAUSE: Duration = Duration::from_millis(100);
 
-/// An MSAL token cache file.
 #[derive(Debug, Clone)]
 pub(super) struct MsalCache {
     path: PathBuf,
@@ -51,7 +50,6 @@ pub(super) struct SignIn {
     entry: String,
 }
 
-/// A refresh token from the cache.
 pub(super) struct CachedRefreshToken {
     pub(super) secret: Zeroizing<String>,
     pub(super) client: String,
@@ -177,7 +175,7 @@ fn read<T: for<'de> Deserialize<'de>>(path: &Path) -> io::Result<T> {
         match serde_json::from_slice(&bytes) {
             Ok(content) => return Ok(content),
             Err(_) if attempt < READ_ATTEMPTS => thread::sleep(PAUSE),
-            // The parser's error could quote a token.
+            // Do not include the JSON parser's error message, because it could quote a token from the cache.
             Err(_) => {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,
@@ -209,7 +207,8 @@ fn replace_secret(content: &mut Value, kind: &str, entry: &str, earlier: &str, s
     true
 }
 
-/// Replaces the file if it is still at `version`. Returns whether the file was replaced.
+/// Atomically replaces the cache file with `content`, unless another program has changed the file since `version` was
+/// read. Returns whether the file was replaced.
 fn replace(path: &Path, content: &[u8], version: FileVersion) -> io::Result<bool> {
     let new = path.with_extension("json.new");
     // An interrupted process may have left the temporary file behind.
@@ -228,7 +227,6 @@ fn replace(path: &Path, content: &[u8], version: FileVersion) -> io::Result<bool
     replaced
 }
 
-/// Copies the owner and permissions of `earlier` to `new`.
 fn copy_owner_and_permissions(new: &Path, earlier: &Path) -> io::Result<()> {
     let made = fs::metadata(new)?;
     let wanted = fs::metadata(earlier)?;

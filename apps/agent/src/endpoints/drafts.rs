@@ -17,7 +17,7 @@ use crate::{
 pub(super) struct DraftKind {
     /// Path after `/app/`, excluding the item's ID.
     path: &'static str,
-    /// HTTP method that reads the current item.
+    /// HTTP method with which the service's API reads this kind of contract or document.
     read: Method,
     /// Error code for when the item is not at the requested version.
     modified: &'static str,

@@ -22,7 +22,8 @@ pub(crate) static ROUTES: &[Route] = routes! {
 /// Maximum time to wait for the service to load historical entries.
 const LOADING_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_RETRY_AFTER_SECONDS: u64 = 3;
-/// Start of the query that the Azure CLI sends to request the events for an ID. The CLI prepends `all` to the ID.
+/// Part of the query string with which the Azure CLI requests the events for an ID. The CLI prepends `all` to the ID,
+/// so this prefix identifies such a query.
 const PREFIXED_ID: &str = "&id=all";
 
 /// Returns the latest event for an ID, or one page of a range of events. The query string is forwarded as received.

@@ -37,7 +37,6 @@ async fn read(call: Call, part: &str) -> EndpointResult {
     gov_json(call, &path).await
 }
 
-/// Returns the IDs of all open proposals.
 pub(super) async fn open_proposals(call: &Call) -> Result<Vec<String>, Failure> {
     let answer: Value = call
         .upstream

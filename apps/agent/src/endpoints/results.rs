@@ -145,7 +145,8 @@ async fn open(call: Call) -> EndpointResult {
         .upstream
         .signed(|service: Arc<Service>| async move { service.result_key(of, opened).await });
     let key = asking.await?;
-    // A reviewer who is also a recipient can read the description only after obtaining the key.
+    // Fetch the result again if its description was withheld. A reviewer who is also a recipient can read the
+    // description only after obtaining the result's key.
     let result = match result.description {
         Some(_) => result,
         None => service.result(&contract, id).await?,

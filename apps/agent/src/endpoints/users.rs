@@ -32,7 +32,8 @@ pub(crate) static ROUTES: &[Route] = routes! {
     POST "/users/proposals/{id}/ballots/vote_reject" => vote("rejected");
 };
 
-/// Request fields that must be omitted because an accepted invitation supplies them, each with its error code.
+/// Fields that a request to add a user must omit if it refers to an accepted invitation, because the invitation
+/// supplies them. Each is paired with the error code for a request that includes it.
 const INVITATION_FIELDS: [(&str, &str); 3] = [
     ("accountType", "CannotSpecifyAccountType"),
     ("tenantId", "CannotSpecifyTenantId"),

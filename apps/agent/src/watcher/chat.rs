@@ -11,7 +11,6 @@ const MAX_ON_CARD: usize = 10;
 /// Domains of Power Automate, whose flows Teams calls Workflows. Older webhook URLs use the first domain.
 const WORKFLOW_DOMAINS: [&str; 2] = [".logic.azure.com", ".api.powerplatform.com"];
 
-/// The payload format that a webhook accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WebhookFormat {
@@ -47,7 +46,8 @@ impl WebhookFormat {
             Self::Json => message.for_webhook(id, member),
             Self::GoogleChat => json!({ "text": message.for_chat() }),
             Self::Teams => {
-                // Include the plain JSON fields too, so that flows built for that format keep working.
+                // Add the Adaptive Card to the plain JSON payload rather than replacing it, so that Teams Workflows
+                // built for the plain payload keep working.
                 let mut document = message.for_webhook(id, member);
                 if let Some(members) = document.as_object_mut() {
                     members.insert("type".into(), "message".into());
@@ -58,7 +58,6 @@ impl WebhookFormat {
         }
     }
 
-    /// Describes the kind of recipient that this format is for.
     pub(super) fn description(self) -> &'static str {
         match self {
             Self::Json => "an application or chat service that accepts JSON with a text field",

@@ -9,7 +9,8 @@ use supervisor::Mutex;
 
 use super::pending::PendingItem;
 
-/// Maximum number of proposals fetched per check. The rest are fetched in later checks.
+/// Maximum number of proposals whose contract end dates are fetched during one periodic check of the service. The rest
+/// are fetched in later checks.
 const MAX_FETCHES_PER_CHECK: usize = 100;
 
 /// Contract end times in seconds since the Unix epoch, keyed by proposal ID. The value is `None` if the proposal
@@ -24,8 +25,8 @@ impl ContractEnds {
         known.get(proposal).copied().flatten()
     }
 
-    /// Fetches new proposals, and drops those that are no longer pending. A proposal that cannot be fetched is retried
-    /// in the next check.
+    /// Fetches the contract end time for each proposal in `items` that is not cached yet, and forgets proposals that
+    /// are no longer pending. A proposal that cannot be fetched is retried on the next call.
     pub(super) async fn read(&self, service: &Service, items: &[PendingItem]) {
         let mut known = std::mem::take(&mut *self.0.lock());
         let mut next = BTreeMap::new();

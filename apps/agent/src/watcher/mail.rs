@@ -28,7 +28,6 @@ pub use sign_in::{GoogleAccount, MicrosoftApplication};
 /// Timeout for sending one message, from connecting until the final reply.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Maximum number of recipients.
 const MAX_RECIPIENTS: usize = 20;
 
 /// Maximum configurable interval between two emails: one week.
@@ -40,7 +39,6 @@ const MAX_PAUSE_MINUTES: u32 = 7 * 24 * 60;
 pub struct MailSettings {
     /// Host name of the SMTP server, as it appears in the server's certificate.
     pub server: String,
-    /// How the connection is encrypted.
     #[serde(default)]
     pub security: MailSecurity,
     /// Server port, if it differs from the default for the `security` setting.
@@ -52,9 +50,7 @@ pub struct MailSettings {
     /// User name for SMTP authentication. For Microsoft and Google, this is the mailbox, which defaults to the sender's
     /// address.
     pub user: Option<String>,
-    /// File that contains the SMTP password.
     pub password_file: Option<PathBuf>,
-    /// Environment variable that contains the SMTP password.
     pub password_variable: Option<String>,
     /// Application that sends from a Microsoft 365 mailbox, used instead of a password.
     pub microsoft: Option<MicrosoftApplication>,
@@ -74,7 +70,6 @@ fn default_pause() -> u32 {
     60
 }
 
-/// Encryption of the connection to a mail server.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum MailSecurity {
@@ -171,7 +166,6 @@ fn read_text_file(file: &Path) -> Result<Zeroizing<String>, String> {
     Ok(Zeroizing::new(text.to_owned()))
 }
 
-/// The reason why an email was not accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum MailError {
     /// The server rejected this particular recipient or message.
@@ -228,7 +222,8 @@ impl Mail {
         let credential = self.sign_in.credential(&self.settings, from.as_ref()).await?;
         let connected = Connection::open(&self.settings, from.domain(), credential.as_ref()).await;
         if connected.is_err() {
-            // Discard the cached token, because newly granted permissions appear only in a new token.
+            // Discard the cached access token after a failed connection. If an administrator then grants a missing
+            // permission, it appears only in a new token.
             self.sign_in.forget();
         }
         connected

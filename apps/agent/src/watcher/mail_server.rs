@@ -22,7 +22,6 @@ const MAX_TEXT_LINE_BYTES: usize = 1000;
 /// Submission").
 const NO_PASSWORDS: &str = "550 5.7.30 Basic authentication is not supported for Client Submission.";
 
-/// An email that the mock server accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Mail {
     /// The envelope recipient.

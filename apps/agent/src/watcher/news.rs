@@ -10,11 +10,10 @@ use supervisor::Mutex;
 use super::pending::{InboxSnapshot, Report};
 use crate::home::Home;
 
-/// File that stores the news history of each recipient.
 const HISTORY_FILE: &str = "news.json";
 
-/// Quiet period after a notification about a draft, in seconds. Authors save often, so further news about the same
-/// draft is held back during this time.
+/// Seconds after a notification about a draft during which further news about the same draft is held back, because
+/// authors save often.
 const QUIET_PERIOD_SECS: i64 = 3600;
 
 /// How long sent notifications are remembered, in seconds. This exceeds the lifetime of a news item.
@@ -27,7 +26,7 @@ type Records = BTreeMap<String, RecipientHistory>;
 struct RecipientHistory {
     /// Sequence number of the last transaction before this recipient was added. Only later news is sent.
     from: u64,
-    /// The last event sent to this recipient, keyed by subject.
+    /// For each subject, such as a draft or proposal, the last event that this recipient was notified of.
     #[serde(default)]
     events: BTreeMap<String, Event>,
 }

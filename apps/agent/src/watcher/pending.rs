@@ -58,7 +58,6 @@ pub trait HeldSignatures: Debug + Send + Sync {
 /// Something that awaits a response, and that recipients are notified about.
 #[derive(Debug, Clone)]
 pub(super) enum PendingItem {
-    /// An item in the member's inbox.
     Item(InboxItem),
     /// A signature that a second user must approve.
     Signature(HeldSignature),
@@ -112,7 +111,8 @@ impl PendingItem {
 
 /// Returns the key under which an inbox item is stored in the notification history.
 pub(super) fn key(url: &str, me: Option<&str>, item: &InboxItem) -> String {
-    // Use the summary for software, so that each version in a product line counts as a separate item.
+    // Identify a software item by its summary instead of its ID, so that each version in a product line counts as a
+    // separate inbox item.
     let id = if item.kind == InboxKind::Software {
         &item.summary
     } else {
@@ -131,7 +131,8 @@ pub(super) enum Report {
 }
 
 impl Report {
-    /// Returns the report's subject. Later reports can have the same subject.
+    /// Returns a key for the thing that this report is about, such as a draft or a dual approval request. Later reports
+    /// about the same thing have the same key.
     pub(super) fn subject(&self) -> String {
         match self {
             Self::News(news) => news.subject(),
@@ -188,7 +189,7 @@ impl Report {
     }
 }
 
-/// A snapshot of a member's inbox and one-off reports, taken during one check.
+/// A member's inbox and the notifications that need no response, as read during one periodic check of the service.
 #[derive(Debug)]
 pub(super) struct InboxSnapshot {
     pub(super) url: String,

@@ -25,7 +25,6 @@ use super::{
 };
 use crate::{AgentError, error::Result, home::Home, metrics::Metrics};
 
-/// Maximum number of items in one message.
 const MAX_ITEMS: usize = 100;
 
 /// Back-off after the first delivery failure. It doubles with each further failure.
@@ -35,7 +34,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(3600);
 
 const DAY: i64 = 86_400;
 
-/// Pseudo-recipient that tracks failures affecting all email addresses.
+/// Key under which the back-off for mail server failures is stored. Such failures affect all email addresses, so the
+/// server is tracked as if it were a recipient.
 const MAIL_SERVER: &str = "mail server";
 
 impl Reminders {
@@ -69,7 +69,6 @@ impl Reminders {
 /// Readable descriptions of what each proposal requests, keyed by proposal ID.
 type Requests = BTreeMap<String, Phrase>;
 
-/// The contents of one message to one recipient.
 #[derive(Debug)]
 struct OutgoingMessage<'a> {
     id: String,
@@ -159,7 +158,8 @@ impl Notifier {
         Some(of_contract.map_or(end, |last| last.min(end)))
     }
 
-    /// Fetches the contract end dates that cap the deadlines of the current items.
+    /// Fetches the end dates of the contracts that the proposals in `items` concern, because a response deadline cannot
+    /// be later than the contract's end. Does nothing if no response period is configured.
     pub(super) async fn read_ends(&self, service: &Service, items: &[PendingItem]) {
         if self.answer_within.is_some() {
             self.ends.read(service, items).await;

@@ -9,19 +9,18 @@ use supervisor::Mutex;
 use super::pending::InboxSnapshot;
 use crate::home::Home;
 
-/// File that stores the notification history.
 const FILE: &str = "reminders.json";
 
 /// File written by previous cgs versions, which lists the items that the webhook accepted.
 const LEGACY_FILE: &str = "told.json";
 
-/// Maximum number of items tracked per service. Further items are picked up as these are resolved.
+/// Maximum number of pending items per service whose notifications are tracked. Further items are picked up as the
+/// tracked items are resolved.
 const MAX_RECORDS: usize = 1000;
 
 /// Recipient name of the webhook. All other recipients are identified by email address.
 pub(super) const WEBHOOK: &str = "webhook";
 
-/// The notification history of one pending item.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct ItemRecord {
     /// Time at which the agent first saw the item. Used for items that have no date of their own.

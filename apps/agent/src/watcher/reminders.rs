@@ -7,7 +7,6 @@ use serde::Deserialize;
 use super::{chat::WebhookFormat, mail::MailSettings};
 use crate::{AgentError, error::Result, private_files::read_file};
 
-/// Maximum response period, in days.
 const MAX_DAYS: u32 = 365;
 
 /// Settings that determine who is notified of the member's pending items, and how soon a response is due.
@@ -17,11 +16,9 @@ pub struct Reminders {
     /// Number of days allowed for a response. Messages and the web UI show the deadline, and a reminder is sent before
     /// it.
     pub answer_within_days: Option<u32>,
-    /// File that contains the webhook URL.
     pub webhook_file: Option<PathBuf>,
     /// Payload format of the webhook, if it cannot be inferred from the URL.
     pub webhook_format: Option<WebhookFormat>,
-    /// Email notification settings.
     pub mail: Option<MailSettings>,
 }
 

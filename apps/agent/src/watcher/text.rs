@@ -212,7 +212,8 @@ impl Message<'_> {
 
     fn line(&self, notice: &Notice<'_>) -> String {
         let mut line = match (notice.item, notice.request) {
-            // The request description already mentions the contract.
+            // Do not add the contract's name, because the description of what the proposal requests already mentions
+            // it.
             (PendingItem::Item(item), Some(request)) => {
                 format!("{}: {}", kind_label(item.kind), sanitise_phrase(request))
             }

@@ -22,7 +22,6 @@ const MAX_DELAY: Duration = Duration::from_secs(300);
 #[derive(Debug)]
 pub(crate) struct Webhook {
     url: String,
-    /// The payload format that the webhook accepts.
     pub(super) format: WebhookFormat,
     http: Http,
     min_backoff: Duration,

@@ -10,7 +10,6 @@ use crate::{
     testing::{AuditExtras, MockConstitution, TestConsortium},
 };
 
-/// Returns a checklist with one row for each fact.
 fn checklist_with_all_facts() -> Checklist {
     let rows = [
         json!("whole"),
@@ -146,7 +145,6 @@ fn unsigned_tail_fails_completeness_fact() {
     assert_eq!(answer_for(&answers(&world, &[]), "whole"), ChecklistAnswer::NotShown);
 }
 
-/// Returns a service with an accepted proposal.
 fn world_with_accepted_proposal() -> TestConsortium {
     let rules = MockConstitution::default();
     let mut world = TestConsortium::active();

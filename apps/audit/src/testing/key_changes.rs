@@ -22,7 +22,6 @@ impl TestConsortium {
         self.member = new;
     }
 
-    /// Registers a spare key for the member.
     pub(crate) fn register_spare_key(&mut self, forge: Forge<'_>) {
         let spare = SigningKey::generate(Curve::P256).unwrap();
         let signed = self.key_change(MessageType::SpareKey, &spare, ("spareKey", spare.public().to_pem()));
@@ -62,7 +61,6 @@ impl TestConsortium {
         Self::with_genesis(&|writes, _| writes.put(RESUME_MODE, UNIT_KEY.to_vec(), r#""witnessed""#)).activated()
     }
 
-    /// Records a service restart.
     pub(crate) fn restart(&mut self, forge: Forge<'_>) {
         let mut tx = Tx::new(self.state.clone());
         let counter = tx.entries(RESUMES).len() as u64 + 1;

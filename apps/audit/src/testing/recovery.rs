@@ -18,7 +18,6 @@ pub(crate) type Forge<'a> = &'a dyn Fn(&mut WriteSet);
 pub(crate) const GENUINE: Forge<'static> = &|_| {};
 
 impl TestConsortium {
-    /// Creates a service that has been opened.
     pub(crate) fn open() -> Self {
         let mut world = Self::active();
         world.transition_to_open(None);
@@ -73,7 +72,6 @@ impl TestConsortium {
         earlier
     }
 
-    /// Submits the member's recovery share.
     pub(crate) fn share(&mut self, forge: Forge<'_>) {
         let issued = self.state.get(tables::RECOVERY_SHARES, &UNIT_KEY).unwrap();
         let sealed = RecoveryShares::from_json(&issued.value).unwrap().encrypted_shares;
@@ -90,7 +88,6 @@ impl TestConsortium {
         self.commit_forged(tx, forge);
     }
 
-    /// Completes the recovery.
     pub(crate) fn complete(&mut self, forge: Forge<'_>) {
         let mut tx = Tx::new(self.state.clone());
         let input = CompleteInput {

@@ -23,13 +23,12 @@ const MAX_BYTES: u64 = 1 << 20;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReleaseImages {
-    /// The cgs version.
     pub version: String,
-    /// The query engine image.
     pub(super) program: MeasuredImage,
     /// The image that runs `cgs sidecar`.
     pub(super) sidecar: MeasuredImage,
-    /// The name of that image in the file and in registries.
+    /// Name of the sidecar's image in `images.json` and in registries: `cgs-sidecar`, or `cgs` if the version has no
+    /// separate sidecar image.
     pub(super) sidecar_name: &'static str,
 }
 
@@ -87,7 +86,7 @@ impl ReleaseImages {
             }
             Ok(image)
         };
-        // Releases without a separate sidecar image run the sidecar from the full image.
+        // Versions of cgs that publish no `cgs-sidecar` image run the sidecar from the full `cgs` image.
         let sidecar_name = match document.pointer("/images/cgs-sidecar") {
             Some(_) => "cgs-sidecar",
             None => "cgs",
@@ -158,7 +157,8 @@ pub(crate) fn image_from_policy_entry(entry: &Value, reference: String) -> Image
         reference,
         layers: texts("layers"),
         command: texts("command"),
-        // `TERM` is set for every container, so it is not part of the image.
+        // Omit `TERM` from the image's variables. The policy entry lists it because it is set for every container, not
+        // because the image sets it.
         variables: variables
             .filter(|variable| !variable.starts_with("TERM="))
             .map(str::to_owned)

@@ -149,8 +149,8 @@ fn mistaken_host_data(policy: &str) -> Vec<String> {
     forms.iter().map(|form| digest_of(form)).collect()
 }
 
-/// Reports other kinds of evidence that the attestation policy admits. They are alternatives to the container evidence,
-/// so no container policy constrains them.
+/// Reports any kinds of attestation evidence, other than Azure confidential containers, that the attestation policy
+/// admits. A machine can present such evidence instead, and no container policy then constrains what it runs.
 fn check_other_evidence_kinds(
     claims: &Map<String, Value>,
     before: Option<&Map<String, Value>>,

@@ -10,13 +10,12 @@ use crate::{
 /// Maximum number of characters of a JSON field name to show in a message.
 const MAX_NAME_CHARS: usize = 40;
 
-/// Maximum number of differences to report.
 const MAX_DIFFERENCES: usize = 5;
 
 /// Describes how `found` differs from the value that the contract specifies, or returns `None` if they match.
 /// Base64-encoded JSON values are compared as JSON.
 pub(super) fn explain_difference(name: &str, wanted: Option<&str>, found: Option<&str>) -> Option<String> {
-    // Reject duplicate keys, because programs may disagree on which value to use.
+    // Treat a value as JSON only if it has no duplicate keys, because programs may disagree on which duplicate to use.
     let json = |text: Option<&str>| strict_input::json::from_unique_json(from_base64(text?)?.as_bytes()).ok();
     let json = |text: Option<&str>| json(text).filter(Value::is_object);
     if let (Some(wanted), Some(found)) = (json(wanted), json(found)) {
@@ -58,7 +57,7 @@ fn collect(path: &str, wanted: Option<&Value>, found: Option<&Value>, all: &mut 
         }
         (Some(Value::Number(wanted)), Some(Value::Number(found))) if wanted.as_f64() == found.as_f64() => {}
         (wanted, found) if wanted == found => {}
-        // Documents omit null fields, so treat missing and null as equal.
+        // Treat a missing field and a null field as equal, because the compared documents may omit null fields.
         (None | Some(Value::Null), None | Some(Value::Null)) => {}
         (wanted, found) => {
             all.push(format!(

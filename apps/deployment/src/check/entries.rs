@@ -9,8 +9,8 @@ use crate::{
     template::{Container, ContainerGroup, digest, is_expression, unescape},
 };
 
-/// Environment variables that can make a program load other code or trust other parties. No image needs a policy to
-/// allow them.
+/// Environment variables that can make a program load other code or trust other parties. A container policy never needs
+/// to allow them for an image to run.
 const DANGEROUS_VARIABLES: [&str; 18] = [
     "BASH_ENV",
     "CORECLR_ENABLE_PROFILING",
@@ -219,7 +219,8 @@ impl ContainerWithEntry<'_> {
     /// and starts the container without them.
     fn check_variables(&self, findings: &mut Findings) {
         for (name, value) in self.container.variables() {
-            // A template expression's value is not known until deployment, so use a placeholder.
+            // Azure evaluates a template expression only at deployment, so test the policy's rules with a placeholder
+            // value instead.
             let value = if is_expression(value) { "x" } else { unescape(value) };
             let variable = format!("{name}={value}");
             // Try fixed rules first, because regular expressions are slower.
@@ -260,7 +261,8 @@ impl ContainerWithEntry<'_> {
                 if self.container.variable(name) == Some(value) {
                     continue;
                 }
-                // Some programs treat variable names as case-insensitive.
+                // Compare variable names case-insensitively, because some programs treat names that differ only in case
+                // as the same variable.
                 let is_other = self
                     .container
                     .variables()

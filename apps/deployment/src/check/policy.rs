@@ -51,7 +51,8 @@ pub(super) fn extract_from_group(group: &ContainerGroup<'_>, template: &Value, f
              template that contains the policy itself",
             quote(value)
         ));
-        // The policy may be a parameter's default value, so search the rest of the template.
+        // `ccePolicy` is a template expression. The container policy may be the default value of a parameter that it
+        // refers to, so search the rest of the template.
         return find(template);
     }
     findings.wrong(PLACE, format!(

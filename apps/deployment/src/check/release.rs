@@ -27,7 +27,8 @@ pub(super) fn check_release(
     let (Some(release), [policy]) = (input.release, policies) else {
         return false;
     };
-    // An invalid specification is already reported when the template is compared with the contract.
+    // Do not report an invalid clean room specification here, because comparing the template's containers with the
+    // contract already reports it.
     let Ok(specification) = Specification::read(input.data) else {
         return false;
     };
@@ -190,7 +191,7 @@ pub(super) fn check_small_clean_room(
             "the template contains the contract's workloads, the sidecar and the attestation agent",
         );
     }
-    // Show digests in full, because users compare them.
+    // Show image digests without truncation in the finding, because users need to compare them.
     let known = |image: &str| {
         format!(
             "{} sha256:{}",
@@ -235,7 +236,8 @@ pub(super) fn check_generated_from_images(
         endpoint: told("ccrgovEndpoint"),
         certificate: &certificate,
     };
-    // Reuse the policy's minimum version of Azure's infrastructure containers, which is checked elsewhere.
+    // Regenerate with the minimum version of Azure's infrastructure containers that the given policy specifies, so that
+    // this value causes no mismatch. The checks on the container policy's top-level rules assess it.
     let images = Images {
         infrastructure: min_infrastructure_version(policy).unwrap_or(images.infrastructure),
         ..*images

@@ -57,7 +57,6 @@ fn allows_all_in_json(text: &str) -> bool {
         .any(|(name, value)| name.eq_ignore_ascii_case("allow_all") && *value == Value::Bool(true))
 }
 
-/// A lexical token in a Rego module.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Token<'a> {
     /// A name, keyword or number.

@@ -57,7 +57,8 @@ pub(super) fn read(shape: &str, at: &str, value: &Value) -> Result<Value, String
             }
             (value.is_object().then(|| value.clone()), "an object")
         }
-        // A name is interpolated into other strings, so its characters are restricted.
+        // Restrict the characters of a `name` value, because names from the specification are interpolated into other
+        // strings.
         "name" => return name(at, value),
         _ if value.is_string() => return Ok(value.clone()),
         _ => return Err(expected_string(at, value)),

@@ -26,7 +26,6 @@ pub(crate) struct CleanRoomSettings<'a> {
     /// Image references for the sidecar and the attestation agent, which every clean room includes.
     pub(crate) sidecar: &'a str,
     pub(crate) evidence: &'a str,
-    /// The service URL.
     pub(crate) endpoint: &'a str,
     /// The service certificate, as base64-encoded PEM.
     pub(crate) certificate: &'a str,
@@ -59,8 +58,8 @@ pub(crate) struct Container {
     /// The command to run. Empty means the image's default command.
     pub(crate) command: Vec<String>,
     pub(crate) variables: Vec<(String, String)>,
-    /// Variables that the policy leaves unconstrained, each with the template expression from which Azure computes its
-    /// value.
+    /// Environment variables whose values are known only at deployment, so that the container policy allows any value.
+    /// Each name is paired with the template expression from which Azure computes the value.
     pub(crate) chosen: Vec<(String, String)>,
     /// Ports that are open to the public.
     pub(crate) ports: Vec<u64>,
@@ -104,7 +103,6 @@ fn minimal_resources() -> Value {
     json!({"requests": {"cpu": 0.2, "memoryInGB": 0.5}})
 }
 
-/// Builds the sidecar container, which calls the service.
 pub(crate) fn sidecar(contract: &str, references: &CleanRoomSettings<'_>) -> Result<Container, String> {
     let told = [
         ("ccrgovEndpoint", references.endpoint.to_owned()),
@@ -178,7 +176,6 @@ pub(crate) fn check(specification: &Specification) -> Result<(), String> {
     }
 }
 
-/// Returns a workload's image reference.
 pub(super) fn reference(application: &Value) -> &str {
     application
         .pointer("/image/executable/backingResource/id")

@@ -88,7 +88,8 @@ pub(super) fn entry(container: &Container, image: &Image) -> Result<Value, Strin
         .iter()
         .filter(|variable| !is_replaced(variable))
         .map(|text| rule(text, false));
-    // Anchor the pattern, because older guests match an expression anywhere in a variable.
+    // Anchor the pattern with `^` and `$`, because older guest VMs accept a variable if the regular expression matches
+    // anywhere in `NAME=value`.
     let chosen = container
         .chosen
         .iter()

@@ -371,8 +371,8 @@ fn check_reports_allowed_infrastructure_version() {
             .find(|finding| finding.text.contains("Azure-signed"))
             .unwrap();
         assert!(said.level == Level::Open && said.text.contains(says), "{said:?}");
-        // Other parties regenerate the clean room with the proposed infrastructure version, regardless of their own
-        // default.
+        // When another party checks the deployment, it regenerates the clean room with the proposal's minimum version
+        // of Azure's infrastructure containers, regardless of its own default.
         let usual = images(&sidecar, &evidence, &programs);
         let findings = check_generated_with(&template, &generated, &certificate, Some(&usual));
         assert!(

@@ -70,7 +70,6 @@ impl Reader<'_> {
         }
     }
 
-    /// Appends to the instruction of the current field.
     pub(super) fn append_instruction(&mut self, part: Node<'_, '_>) {
         let field = self.fields.last_mut().filter(|field| !field.has_result);
         if let Some(field) = field.filter(|field| field.instruction.len() < MAX_INSTRUCTION_BYTES) {

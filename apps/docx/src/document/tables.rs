@@ -12,7 +12,8 @@ const MAX_COLUMNS: usize = 63;
 /// cells, each row becomes its own clause.
 const MAX_CELL_BYTES: usize = 300;
 
-/// Minimum length of the text next to each number, in bytes, for a table to be treated as one clause per row.
+/// Minimum length in bytes of the text beside each number in a table's first column. With text this long, the table is
+/// treated as a layout for numbered clauses, one per row.
 const MIN_CLAUSE_BYTES: usize = 40;
 
 struct Cell {
@@ -26,7 +27,6 @@ impl Cell {
         self.paragraphs.join(" ").replace(['\n', '\t'], " ").trim().to_owned()
     }
 
-    /// Returns `true` if the cell contains a nested table.
     fn has_table(&self) -> bool {
         let mut lines = self.paragraphs.iter().flat_map(|paragraph| paragraph.lines());
         lines.any(|line| text_table::cells(line).is_some())

@@ -26,7 +26,6 @@ const MAX_LAYERS: usize = 127;
 /// Maximum size of a manifest or image configuration, in bytes. Registries have the same limit.
 const MAX_JSON_BYTES: u64 = 4 << 20;
 
-/// Maximum number of files in an archive.
 const MAX_FILES: usize = 100_000;
 
 /// Maximum number of links that are followed to reach a file in an archive.
@@ -47,7 +46,6 @@ pub struct Image {
     pub layers: Vec<LayerMeasurement>,
 }
 
-/// The OCI image configuration file.
 #[derive(Deserialize)]
 struct ImageConfigFile {
     #[serde(default)]
@@ -213,7 +211,6 @@ impl Config {
     }
 }
 
-/// Deserialises `null` as the type's default value.
 fn null_as_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
     source: D,
 ) -> std::result::Result<T, D::Error> {
@@ -230,7 +227,6 @@ enum Store {
     Directory(PathBuf),
 }
 
-/// Location of a file's content within an archive.
 enum FileLocation {
     At {
         offset: u64,

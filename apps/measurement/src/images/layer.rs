@@ -37,7 +37,8 @@ pub fn measure(source: impl Read) -> Result<LayerMeasurement> {
         place: "the layer".into(),
         source,
     };
-    // The source is a file or a buffer, so the first read returns the whole magic number.
+    // One `fill_buf` is enough to detect the compression format. The source is a file or a buffer, so the first read
+    // returns the whole magic number.
     let start = io::BufRead::fill_buf(&mut source).map_err(unreadable)?;
     if start.is_empty() {
         return Err(Error::Archive {

@@ -15,13 +15,11 @@ pub(crate) use header::{EntryKind, Time};
 /// Maximum size of a GNU long name or PAX extended header, in bytes. Go has the same limit.
 const MAX_EXTENSION_BYTES: u64 = 1 << 20;
 
-/// Size of the buffer used to read file contents, in bytes.
 const BUFFER_BYTES: usize = 64 << 10;
 
 /// Prefix of the PAX records that hold extended attributes.
 const XATTR_PREFIX: &[u8] = b"SCHILY.xattr.";
 
-/// The metadata of a tar entry.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct TarEntry {
     pub(crate) name: Vec<u8>,
@@ -39,11 +37,9 @@ pub(crate) struct TarEntry {
     pub(crate) changed: Option<Time>,
     /// Major and minor number of a device.
     pub(crate) device: (u32, u32),
-    /// Extended attributes.
     pub(crate) attributes: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
-/// A reader that can skip forward over bytes.
 pub(crate) trait Skip: Read {
     fn skip(&mut self, bytes: u64) -> io::Result<()>;
 }
@@ -122,8 +118,8 @@ impl<R: Skip> Archive<R> {
                     records = PaxRecords::parse(&self.read_extension(&block)?).map_err(|why| self.malformed(why))?
                 }
                 TypeFlag::GlobalRecords => {
-                    // A global PAX header does not affect other entries. The reference implementation treats it as an
-                    // empty file.
+                    // A global PAX header does not affect other entries. It is returned as an empty file, to match
+                    // `tar2ext4`.
                     let records =
                         PaxRecords::parse(&self.read_extension(&block)?).map_err(|why| self.malformed(why))?;
                     let mut entry = TarEntry {

@@ -1,6 +1,5 @@
 //! Validates the tables in a firmware image before use, because the `sev` crate trusts their offsets.
 
-/// Page size, in bytes.
 const PAGE_SIZE: usize = 4096;
 /// Maximum size of a firmware image, in bytes. Real images are 4 MiB.
 pub(crate) const MAX_BYTES: usize = 64 << 20;
@@ -63,7 +62,8 @@ fn metadata_offset(image: &[u8]) -> Option<usize> {
             break;
         }
         if guid == SEV_METADATA_GUID {
-            // If there are several metadata entries, the last one visited wins.
+            // If the firmware's GUID table has several SEV metadata entries, use the last one found while walking the
+            // table backwards.
             found = Some(usize::try_from(read_u32_le(image.get(next..end - ENTRY_TRAILER_SIZE)?, 0)?).ok()?);
         }
         end = next;

@@ -13,7 +13,6 @@ use sev::measurement::{
 
 use crate::machines::{Error, Result, firmware};
 
-/// Maximum number of vCPUs in a guest.
 const MAX_VCPUS: u32 = 1024;
 
 /// Maximum size of a kernel or initrd, in bytes. Both are loaded below 2 GiB in guest memory, and the `sev` crate reads
@@ -28,9 +27,7 @@ pub struct Guest {
     pub firmware: PathBuf,
     /// Kernel image. If `None`, only the firmware is measured.
     pub kernel: Option<PathBuf>,
-    /// Initial RAM disk.
     pub initrd: Option<PathBuf>,
-    /// Kernel command line.
     pub command_line: Option<String>,
     /// Number of vCPUs. The measurement differs for each count.
     pub processors: u32,
@@ -38,7 +35,6 @@ pub struct Guest {
     pub model: String,
     /// The guest's `SEV_FEATURES` bits. A value of 1 enables only SEV-SNP.
     pub features: u64,
-    /// Hypervisor that launches the guest.
     pub hypervisor: Hypervisor,
 }
 
@@ -49,9 +45,7 @@ pub enum Hypervisor {
     /// QEMU, including when it is run by Kata Containers.
     #[default]
     Qemu,
-    /// Amazon EC2.
     Ec2,
-    /// libkrun.
     Krun,
 }
 

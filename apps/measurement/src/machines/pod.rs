@@ -20,7 +20,6 @@ const MAX_BYTES: u64 = 16 << 20;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Pod {
-    /// The platform on which the pod runs.
     pub platform: Platform,
     /// The host data claim that the pod's evidence will contain.
     pub host_data: Digest,
@@ -30,7 +29,6 @@ pub struct Pod {
     pub kernel_parameters: Vec<String>,
 }
 
-/// A platform that runs confidential pods.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Platform {

@@ -11,7 +11,6 @@ const GO_RUNTIME_CLASS: &str = "kata-qemu-snp";
 const RUST_RUNTIME_SUFFIX: &str = "-runtime-rs";
 /// Annotation that sets the number of vCPUs a guest receives in addition to its pod's CPU limits.
 const DEFAULT_VCPUS_ANNOTATION: &str = "io.katacontainers.config.hypervisor.default_vcpus";
-/// Maximum nesting depth of a manifest.
 const MAX_DEPTH: usize = 64;
 
 const MILLICORES_PER_CPU: u64 = 1000;

@@ -12,13 +12,15 @@ use std::{
 
 use crate::{description::can_be_choice, repeats::Repeats, tally::PersonHash};
 
-/// Maximum number of people who can fall beyond one end of a range, or share one unlisted value.
+/// Maximum number of people in a column whose values can lie beyond one end of the described range, or who can share
+/// one value that is not a listed choice. With more, the file is considered not to match its description.
 const MAX_PEOPLE_PER_ADJUSTMENT: usize = 50;
 const _: () = assert!(MAX_PEOPLE_PER_ADJUSTMENT > 2 * crate::MIN_PEOPLE);
-/// A column is rejected if unlisted values account for more than this percentage of both its values and its people.
+/// A column is considered not to match its description if values that are not listed choices account for more than this
+/// percentage of both its values and its people.
 const MAX_FOLDED_PERCENT: u64 = 75;
-/// Maximum number of distinct unlisted values, across all columns, for which people are counted individually. Further
-/// values count only towards [`MAX_FOLDED_PERCENT`].
+/// Maximum number of distinct values that are not listed choices, across all columns, for which the people who share
+/// each value are counted. Further values count only towards [`MAX_FOLDED_PERCENT`].
 const MAX_TRACKED_WORDS: usize = 100_000;
 /// Maximum number of people who are counted exactly when computing the percentage with unlisted values. Above this
 /// number, the percentage is estimated from a sample.
@@ -53,7 +55,8 @@ impl Adjustment {
 pub(super) struct Adjustments {
     pub(super) values: u64,
     folded: u64,
-    /// Distinct people with an unlisted value, and distinct people with any value.
+    /// The distinct people whose value is not a listed choice. `word_people` holds the distinct people with any value,
+    /// for comparison.
     folded_people: Repeats,
     word_people: Repeats,
     /// The people affected by each adjustment, capped at [`MAX_PEOPLE_PER_ADJUSTMENT`] + 1.
@@ -96,8 +99,8 @@ impl Adjustments {
         }
     }
 
-    /// Returns whether there are more adjustments than outliers and rare values can explain. `filled` is the number of
-    /// non-empty values in the column.
+    /// Returns whether more of the column's values were clamped, emptied or replaced by the `other` choice than
+    /// outliers and rare values can explain. `filled` is the number of non-empty values in the column.
     pub(super) fn are_excessive(&self, filled: u64) -> bool {
         let is_most = |part: u64, all: u64| part * 100 > all * MAX_FOLDED_PERCENT;
         (self.values > 0 && self.values == filled)

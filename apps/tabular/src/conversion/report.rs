@@ -11,7 +11,6 @@ use crate::{
     tally::{PersonHash, RowCounts, Tally},
 };
 
-/// The result of converting a single value.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Outcome {
     /// The field is empty, or its value does not match the description.

@@ -19,25 +19,25 @@ const MAX_WORDS_PER_COLUMN: usize = 5000;
 const MAX_WORDS_TOTAL: usize = 200_000;
 /// Strings that mean a missing value in some files, but a country, region or regular choice in others.
 const MAYBE_MISSING: [&str; 2] = ["NA", "None"];
-/// Number of unparseable values that are always tolerated while reading, before enough rows have been seen to judge
-/// their proportion.
+/// Number of values that can always fail to parse in a candidate date or number format without ruling that format out.
+/// This covers the start of a file, before enough rows have been read to judge the proportion of failures.
 const INITIAL_ODD_ALLOWANCE: u64 = 10;
 /// Minimum number of digits for numbers to be considered possible IDs. Ages and most amounts are shorter.
 const MIN_ID_DIGITS: usize = 4;
 
-/// Running statistics for the values of one column.
 #[derive(Debug)]
 pub(super) struct ColumnStatistics {
     filled: u64,
-    /// Number of values in rows that identify a person.
+    /// Number of this column's values that come from rows with a person identifier.
     counted: u64,
     /// Length of the shortest value, in bytes.
     shortest: usize,
-    /// Tallies of the distinct strings that could become choices. `None` once there are more than `most_words`.
+    /// For each distinct string that could be listed as a choice in the table description, a tally of its rows and
+    /// people. `None` once there are more than `most_words` such strings.
     words: Option<HashMap<String, Tally>>,
     most_words: usize,
-    /// Distinct people with any value, and distinct people with a value that cannot be a choice. Counting stops once
-    /// `words` is `None`.
+    /// The distinct people with any value in this column. The next field holds the distinct people whose value cannot
+    /// be listed as a choice. Counting stops once `words` is `None`.
     people: Repeats,
     unlistable_people: Repeats,
     /// Interpretations of the column as dates: with no declared format, day first and month first.
@@ -96,7 +96,8 @@ impl ColumnInterpretation {
         (self.has_values && !self.is_ruled_out && self.odd <= max_odd_values(filled)).then_some(self.odd)
     }
 
-    /// Returns the viable interpretations that have the fewest unparseable values.
+    /// Returns the candidate formats for a column that have not been ruled out and that fail to parse the fewest
+    /// values.
     fn best(readings: &[Self; 3], filled: u64) -> [Option<&Self>; 3] {
         let fewest = readings.iter().filter_map(|reading| reading.odd(filled)).min();
         let readings = readings.each_ref();
@@ -267,15 +268,17 @@ impl ColumnStatistics {
         let common = words.iter().filter(|(_, tally)| tally.people() >= MIN_PEOPLE);
         let kept: u64 = common.clone().map(|(_, tally)| tally.values).sum();
         let mut choices: Vec<String> = common.map(|(word, _)| word.clone()).collect();
-        // Reject a column of mostly rare values, since otherwise a column of names would publish its few common names.
-        // People are counted as well as rows, because a few people can account for most rows.
+        // Omit a column of mostly rare values from the description, because a column of personal names would otherwise
+        // publish its few common names as choices. People are counted as well as rows, because a few people can account
+        // for most rows.
         let is_mostly_rare =
             kept * 2 < self.counted && self.people_with_rare_words() * 2 > self.people.distinct_count();
         if choices.is_empty() || is_mostly_rare {
             return Err(LeftOut::RareWords);
         }
         choices.sort_unstable();
-        // Always add the `other` choice, because adding it only when needed would reveal that a rare value exists.
+        // Always add the catch-all `other` choice to the public description, because adding it only when needed would
+        // reveal that a rare value exists.
         let other = find_other_choice(&choices).unwrap_or_else(|| OTHER.to_owned());
         if !choices.contains(&other) {
             choices.push(other.clone());
@@ -382,7 +385,6 @@ fn read_number(text: &str, form: Option<NumberForm>) -> Result<WrittenNumber, Re
     }
 }
 
-/// The number format detected in a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum DetectedNumberFormat {
     Plain,

@@ -9,7 +9,8 @@ use crate::{
     values::{WrittenDay, WrittenNumber, is_missing},
 };
 
-/// A field at least this long is treated as a hash or random ID if the values below it have the same length.
+/// Minimum length at which a field in the first row is treated as a hash or random ID rather than a column name,
+/// provided that the values below it have the same length.
 const TOKEN_LENGTH: usize = 20;
 
 /// Finds the separator under which most rows have the same number of fields, and the header row above those rows.
@@ -30,7 +31,8 @@ pub(super) fn find(readings: &[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileEr
         let Some((at, row)) = header.and_then(|at| Some((at, rows.get(at)?))) else {
             continue;
         };
-        // A single column is no evidence for a separator, so give it the lowest rank.
+        // Give the lowest rank to a separator that yields only one column, because any character that does not occur in
+        // the file does that.
         let rank = if columns == 1 { (0, 1) } else { (same, columns) };
         if best.as_ref().is_none_or(|(most, _)| rank > *most) {
             let layout = Layout {

@@ -17,7 +17,6 @@ pub(super) struct NamedColumn<'a> {
     pub(super) values: &'a ColumnStatistics,
 }
 
-/// The result of the search for the person column.
 pub(super) struct PersonProposal {
     /// Index of the proposed column, or `None` if the data owner must choose.
     pub(super) column: Option<usize>,
@@ -34,8 +33,8 @@ pub(super) fn find(columns: &[NamedColumn<'_>]) -> PersonProposal {
     let possible: Vec<&NamedColumn<'_>> = others.into_iter().filter(is_possible).collect();
     let proposed = match (ids.as_slice(), possible.as_slice()) {
         ([only], _) if only.is_unmistakable() => Some(only),
-        // A less obvious ID column might only number the rows, while a column with repeated values identifies the
-        // people. Propose it only if no such column exists.
+        // The only ID-like column is not clearly a person ID. It might just number the rows, while another column with
+        // repeated values identifies the people, so propose it only if no such other column exists.
         ([only], _) if only.values.is_varied() && !possible.iter().any(|other| other.values.repeats()) => Some(only),
         ([], [only]) if suggests_personal_names(only.name) => Some(only),
         _ => None,

@@ -1,5 +1,5 @@
-//! Proposes column ranges whose bounds come from a fixed scale of round values. Each bound is the step that covers the
-//! 21st most extreme person, so it reveals no outlier.
+//! Proposes the ranges of number and date columns. Each bound is taken from a fixed scale of round values and covers
+//! the 21st most extreme person, so that the public description reveals no outlier.
 
 use std::collections::BTreeMap;
 
@@ -26,8 +26,9 @@ impl Histogram {
     /// Returns the proposed range for a number column, or `None` if there are too few people. The range always includes
     /// 0 and 1, so that a rarely set flag is not clamped away.
     pub(super) fn numbers(&self) -> Option<(i64, i64)> {
-        // With few people, the lower bound can exceed the upper bound. If they cross at zero, the range might contain
-        // none of the values.
+        // Each bound ignores the most extreme people, so with few people the lower bound can exceed the upper bound.
+        // Propose no range if the lower bound is then positive and the upper bound negative, because the range might
+        // contain none of the values.
         let (least, most) = self.bounds().filter(|(least, most)| *least <= 0 || *most >= 0)?;
         Some((least.min(0), most.max(1)))
     }

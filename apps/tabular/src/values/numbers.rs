@@ -6,7 +6,6 @@ use crate::NumberForm;
 /// Maximum number of digits in an integer.
 const MAX_DIGITS: usize = 16;
 
-/// A number parsed from a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct WrittenNumber {
     /// The value rounded to the nearest integer.

@@ -18,7 +18,6 @@ const NOT_SIGNED: &str = "is not signed by the team portal";
 pub struct AuditLogFault {
     /// One-based line number.
     pub line: u64,
-    /// Why the line fails verification.
     pub why: String,
 }
 
@@ -34,9 +33,7 @@ pub struct VerifiedAuditLog {
     pub entries: u64,
     /// IDs of the members that endorsed the portal's log keys. There is usually only one.
     pub members: Vec<String>,
-    /// Timestamp of the first entry.
     pub from: String,
-    /// Timestamp of the last entry.
     pub until: String,
     /// Digest of the last line. If a later copy has this digest at the same position, none of these entries has been
     /// lost.
@@ -48,7 +45,6 @@ pub struct VerifiedAuditLog {
 pub struct RecordedSignature {
     /// Transaction IDs that the service returned.
     pub transactions: Vec<String>,
-    /// Name of the user who signed.
     pub name: String,
     /// The user's subject identifier at the identity provider.
     pub id: String,

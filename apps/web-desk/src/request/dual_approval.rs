@@ -145,7 +145,8 @@ impl UserContext<'_> {
         let is_readable = status == StatusCode::OK;
         let has_changed = has_changed(one.field("seen"), status, &view);
         if has_changed && !self.close_as_changed(&one).await {
-            // The page changed because this approval is being signed right now.
+            // The content changed, but the approval could not be closed because another request is signing it right
+            // now, which is what changed the content.
             return self.in_progress_page(id);
         }
         let intent = view.intent(&one.form, &one.fields);
@@ -221,7 +222,8 @@ impl UserContext<'_> {
             );
             return self.refuse(StatusCode::FORBIDDEN, "Nothing was signed.", &why);
         }
-        // The requester may have been removed since making the request.
+        // Revalidate the requester with the identity provider, because the requester may have left the organisation
+        // since asking for approval.
         let first = self.desk.revalidate_other_user(&one.by).await;
         if first == Some(Err(RevalidationFailure::Unanswered)) {
             let why = "Your organisation's sign-in service is not responding. Try again in a minute.";
@@ -232,7 +234,8 @@ impl UserContext<'_> {
             return self.show_outcome(&one.id).await;
         }
         if first.is_none() && one.by.name == self.session.who.name {
-            // A recreated account may share nothing but its name with the old account.
+            // Refuse an approver who has the same name as a requester who is not signed in. They could be the same
+            // person, because a recreated account may share nothing but its name with the old account.
             let why = "The requester has the same name as you and is not signed in, so the portal cannot verify that \
                  you are two different people. Ask your colleague to sign in first.";
             return self.refuse(StatusCode::FORBIDDEN, "Nothing was signed.", why);

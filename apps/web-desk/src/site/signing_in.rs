@@ -29,7 +29,6 @@ const MAX_MESSAGE_BYTES: usize = 128 << 10;
 /// so the rest go only to the server log.
 const MAX_AUDITED_REFUSALS: usize = 50;
 const HOUR: Duration = Duration::from_secs(3600);
-/// Timeout for revoking a session's tokens.
 const REVOCATION_TIMEOUT: Duration = Duration::from_secs(20);
 /// Limits the number of sessions whose tokens are waiting to be revoked.
 static REVOCATION_PERMITS: Semaphore = Semaphore::const_new(1000);

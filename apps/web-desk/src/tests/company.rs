@@ -21,7 +21,6 @@ use base64::{
 use crypto::{Curve, SigningKey, sha256};
 use serde_json::{Value, json};
 
-/// The portal's OAuth client ID.
 pub(crate) const CLIENT_ID: &str = "cgs-desk";
 
 /// The mock identity provider. Clones share the same state.
@@ -170,7 +169,6 @@ impl MockProvider {
         format!("code={code}&state={}&iss={issuer}", field("state"))
     }
 
-    /// Signs a token with the given claims.
     pub(crate) fn sign_token(&self, claims: &Value) -> String {
         let behaviour = self.behaviour();
         let mut header = json!({"alg": "ES256", "kid": behaviour.kid.to_string()});

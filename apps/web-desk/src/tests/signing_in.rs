@@ -268,7 +268,8 @@ async fn sign_in_errors_distinguish_user_config_and_outage() {
 #[tokio::test]
 async fn key_rotation_and_new_client_secret_need_no_restart() {
     let stage = TestPortal::start().await;
-    // Groups that appear only in the ID token could not be rechecked later.
+    // If the provider reports a user's groups only in the ID token and not through UserInfo, the portal could not
+    // recheck them later.
     stage.company.behaviour().lies = json!({"groups": ["legal"]});
     stage.company.behaviour().has_groups = false;
     let mut browser = Browser::default();

@@ -32,10 +32,11 @@ struct ConsentSwitch {
     contract: String,
     action: String,
     form_token: String,
-    /// Digest of the policy and terms that the page shows. Granting consent is bound to this digest, but withdrawing it
-    /// is not.
+    /// Digest of the attestation policy and contract terms that the page shows. A request to grant consent must match
+    /// this digest, but a request to withdraw consent need not.
     seen: String,
-    /// When the switch was shown as off. A later withdrawal of consent invalidates the form (D56).
+    /// The ledger position at which the page showed the consent switch as off. If consent is withdrawn after that
+    /// position, this form can no longer grant it (D56).
     read_at: Option<Precondition>,
     /// Whether the member consents, or `None` if the contract does not need its consent.
     mine: Option<bool>,
@@ -65,7 +66,8 @@ pub(super) async fn section(view: ContractContext<'_>) -> Result<Option<(FormSec
     Ok(Some((section, withdrawn)))
 }
 
-/// The state shown by the page that contains the polling switch.
+/// The parameters with which the consent switch polls for changes. They identify the state that the surrounding
+/// contract page was rendered from.
 #[derive(Debug, Deserialize)]
 pub(super) struct ConsentBasis {
     #[serde(default)]
@@ -88,7 +90,8 @@ pub(super) async fn poll(
         read_at: shown.read_at,
         ..now
     };
-    // Every transaction changes the precondition, so refresh it only if the switch is being replaced anyway.
+    // The form's precondition is a ledger position, which changes with every transaction. Compare using the page's old
+    // precondition, and fetch a new one only if the switch has to be replaced anyway.
     let response = polling::respond_to_poll(&consent.poll_url(view), &known, &consent)?;
     if response.status() == http::StatusCode::NO_CONTENT {
         return Ok(response);
@@ -98,7 +101,9 @@ pub(super) async fn poll(
 }
 
 impl ConsentSwitch {
-    /// Only giving consent is bound to a digest, because consent can be withdrawn whatever the terms are.
+    /// Describes what submitting the consent switch signs, or returns `None` if the member's consent is not needed.
+    /// Only giving consent is bound to the digest of the displayed policy and terms, because consent can be withdrawn
+    /// whatever the terms are.
     fn form_action(&self) -> Option<FormAction> {
         let action = |verb: &str| FormAction::new(&self.action, &format!("{verb} consent for {}", self.contract));
         Some(if self.mine? {
@@ -117,7 +122,8 @@ impl ConsentSwitch {
         }
     }
 
-    /// Fetches the current precondition if the form would grant consent.
+    /// Sets `read_at` to the current ledger position if the switch is off, so that the form cannot grant consent over a
+    /// later withdrawal.
     async fn with_current_precondition(self, view: ContractContext<'_>) -> Result<Self> {
         let read_at = match self.mine {
             Some(false) => Some(view.service().precondition(view.contract).await?),
@@ -202,7 +208,8 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
         .iter()
         .filter(|other| Some(&other.id) != me.map(|me| &me.id));
     let prefix = me.map(|me| format!("{}_", me.id)).unwrap_or_default();
-    // Consent does not depend on the secrets, so ignore a failure to list them.
+    // The switch works without the list of the member's secrets, so treat a failure to fetch that list as an empty
+    // list.
     let secrets: Vec<String> = secrets
         .unwrap_or_default()
         .iter()
@@ -282,7 +289,7 @@ mod tests {
         let given = form(false);
         assert!(given.contains(r#"name="to" value="on""#) && given.contains(r#"name="seen" value="ab""#));
         assert!(given.contains(r#"name="read_at" value="2.17""#));
-        // Withdrawing consent is not bound to what the page showed.
+        // The form that withdraws consent omits `seen`, the digest of the displayed policy and terms.
         let withdrawn = form(true);
         assert!(withdrawn.contains(r#"name="to" value="off""#) && !withdrawn.contains("seen"));
     }

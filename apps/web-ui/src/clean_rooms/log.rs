@@ -28,7 +28,7 @@ const LIVE_REGION_ID: &str = "news-of-clean-rooms";
 #[derive(Template)]
 #[template(path = "rooms/log.html")]
 struct LogSection<'a> {
-    /// The latest run, as a live fragment.
+    /// The most recent clean room run, as an HTML fragment that polls for updates.
     live: Safe<String>,
     earlier: &'a [Run],
     /// URL of the page with older runs.
@@ -50,7 +50,6 @@ struct EarlierRunsPage<'a> {
     more: Option<String>,
 }
 
-/// Renders the log section of a contract's page.
 pub(super) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
     let (runs, more) = load(view, None).await?;
     let (last, earlier) = runs.split_at(runs.len().min(1));
@@ -237,7 +236,7 @@ fn describe(entry: &LogEntry, records: &LogRecords, names: &Names) -> Option<(Lo
             return Some((phrase::result(entry, name, names)?, result.map(|result| result.state)));
         }
         "release" => match entry.text.as_deref().unwrap_or_default() {
-            // The result's announcement already covers this key release.
+            // Skip the release of a result's key, because the log already has a line for the submission of that result.
             "result-key" => return None,
             kind => phrase::release(kind, subject, records.releases.get(&entry.transaction_id)),
         },
@@ -263,7 +262,6 @@ fn describe(entry: &LogEntry, records: &LogRecords, names: &Names) -> Option<(Lo
 /// Seconds of inactivity after which the next log entry starts a new run.
 const RUN_GAP_SECONDS: i64 = 24 * 3600;
 
-/// A line in the clean room log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct LogLine {
     /// When the entry was recorded, in Unix seconds.
@@ -276,8 +274,8 @@ pub(super) struct LogLine {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Run {
     pub(super) lines: Vec<LogLine>,
-    /// Whether the clean room's evidence is known to have met the policy, because it received a key release or charged
-    /// a budget.
+    /// Whether the clean room's evidence is known to have satisfied the attestation policy, because the clean room
+    /// received a key release or charged a budget during this run.
     pub(super) is_proven: bool,
     /// Names of the parties whose consent was withdrawn when the run began.
     pub(super) withdrawn: Vec<String>,
@@ -342,12 +340,12 @@ impl RunsBuilder {
         run.is_over |= entry.kind == "consent";
         run.is_proven |= item.is_some() || entry.kind == "charge";
         run.items.extend(item);
-        // Ignore member actions here, because members can review or open a previous run's result during this run.
+        // Only clean room entries set the run's result state, because a member's entry can be about reviewing or
+        // opening the result of a previous run.
         run.result = result.filter(|_| !is_of_member).or(run.result);
         run.lines.push(line);
     }
 
-    /// Returns the runs, newest first.
     pub(super) fn finish(mut self) -> Vec<Run> {
         self.runs.reverse();
         self.runs

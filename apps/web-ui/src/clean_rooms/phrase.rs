@@ -10,7 +10,6 @@ use crate::text::{self, escape};
 /// Maximum length of an event's text on a page. The event's receipt has the full text.
 const MAX_CHARS: usize = 500;
 
-/// The content of a log line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum LogPhrase {
     /// A message quoted from a clean room.
@@ -32,7 +31,6 @@ impl LogPhrase {
     }
 }
 
-/// Describes a key release.
 pub(super) fn release(kind: &str, item: &str, details: Option<&Release>) -> LogPhrase {
     let subject = details.and_then(|details| details.subject.as_deref());
     LogPhrase::Fact(match (kind, subject) {
@@ -50,12 +48,12 @@ pub(super) fn release(kind: &str, item: &str, details: Option<&Release>) -> LogP
     })
 }
 
-/// Describes a budget charge.
 pub(super) fn charge(entry: &LogEntry) -> LogPhrase {
     LogPhrase::Fact(log::activity_summary(entry).unwrap_or_default())
 }
 
-/// Describes a step in the life of the result `name`. Returns `None` for steps that only prepare another step.
+/// Describes a log entry about the result `name`, such as its submission, approval or opening. Returns `None` for a
+/// reviewer fetching its key share, which only prepares a decision.
 pub(super) fn result(entry: &LogEntry, name: &str, names: &Names) -> Option<LogPhrase> {
     let done = match entry.text.as_deref()? {
         "announced" => return Some(LogPhrase::Fact(format!("submitted the result {name}"))),
@@ -84,7 +82,8 @@ pub(super) fn entry(entry: &LogEntry, names: &Names) -> Option<LogPhrase> {
     Some(LogPhrase::Act(actor_name(entry, names), log::activity_summary(entry)?))
 }
 
-/// Describes an event, using the text from the log or, if that is sealed, from `sealed`.
+/// Describes an event that a clean room logged. If the event's text is sealed, the log entry omits it, and the caller
+/// passes the event's data in `sealed`.
 pub(super) fn describe_event(entry: &LogEntry, sealed: Option<&Value>) -> LogPhrase {
     match &entry.text {
         // The log stores the event's data as serialised JSON.

@@ -22,12 +22,11 @@ struct ProofSection {
     acceptance: String,
     /// URL of the audit report, if this web UI can generate one.
     audit: Option<String>,
-    /// URL of the form that requests the statement.
+    /// URL of the form that requests the service's signed statement that the members accepted the contract.
     statement: String,
     form_token: String,
 }
 
-/// Renders the proofs section of a contract's page.
 pub(super) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
     let contract = view.service().contract(view.contract).await?;
     let html = render(&ProofSection {

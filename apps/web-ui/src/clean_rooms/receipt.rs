@@ -28,7 +28,6 @@ struct ReceiptPage<'a> {
     facts: Vec<Fact>,
 }
 
-/// Shows the receipt for a transaction.
 pub(super) async fn show(visit: PageContext, Path(transaction): Path<String>) -> Result {
     let transaction = parse(&transaction)?;
     let service = visit.service();

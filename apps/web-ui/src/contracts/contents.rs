@@ -19,7 +19,6 @@ pub(super) const MAX_CONTRACTS: usize = 2000;
 /// Maximum amount of text cached per contract.
 const MAX_TEXT_BYTES: usize = 64 << 10;
 
-/// The cache of searchable contract text.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ContractTextCache(Arc<Mutex<ContractTextState>>);
 
@@ -30,7 +29,6 @@ struct ContractTextState {
     contracts: HashMap<String, Arc<SearchableContract>>,
 }
 
-/// The searchable content of a contract.
 #[derive(Debug, Default)]
 pub(super) struct SearchableContract {
     /// ID of the transaction that last changed the contract.
@@ -57,7 +55,8 @@ pub(super) async fn read(
         service.changes(ChangeKind::Contracts),
         service.changes(ChangeKind::AcceptedContracts)
     );
-    // Acceptance is always a contract's last change, so it overrides any draft change.
+    // Accepted contracts come last in the chain, so that in the map a contract's acceptance replaces its last draft
+    // change. Nothing changes a contract after acceptance.
     let changes = drafts?.into_iter().chain(accepted?);
     let changed: HashMap<String, String> = changes.map(|change| (change.id, change.transaction_id)).collect();
     let mut texts = contents.0.lock().await;

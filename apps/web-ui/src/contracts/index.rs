@@ -12,7 +12,6 @@ const BACKGROUND_REFRESH_THRESHOLD: usize = 1000;
 
 pub(super) type Contracts = BTreeMap<String, ContractState>;
 
-/// The cached contract list.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ContractListCache(Arc<Mutex<ContractListState>>);
 
@@ -71,7 +70,8 @@ pub(super) async fn list_contracts(
                     tracing::warn!(%why, "failed to refresh the contract list");
                 }
             };
-            // Catch panics so that the flag is always cleared and a later request can refresh the list.
+            // Catch panics so that `is_reading` is always cleared. Otherwise no later request could refresh the
+            // contract list.
             let _ = supervisor::catch_panic(reading).await;
             index.0.lock().is_reading = false;
         });
@@ -82,7 +82,6 @@ pub(super) async fn list_contracts(
     })
 }
 
-/// Fetches the contract list and caches it.
 async fn refresh_list(index: &ContractListCache, service: &Service) -> client::Result<Arc<Contracts>> {
     let url = service.connection().url().to_owned();
     let at = service.connection().highest_seen();
@@ -92,7 +91,8 @@ async fn refresh_list(index: &ContractListCache, service: &Service) -> client::R
         of(ContractState::Proposed),
         of(ContractState::Accepted)
     );
-    // A contract that changes state between the requests appears in two lists. The later state wins.
+    // The three lists are fetched separately, so a contract whose state changes meanwhile can appear in two of them.
+    // Collecting them in this order keeps the more advanced state.
     let all = [drafts?, proposed?, accepted?];
     let contracts = all
         .into_iter()

@@ -50,7 +50,6 @@ const MAX_SECRETS: usize = 20;
 /// Maximum number of open proposals that one section of the page links to.
 const MAX_PROPOSALS: usize = 5;
 
-/// Maximum number of container images listed.
 const MAX_IMAGES: usize = 20;
 
 /// Maximum length of a purpose that is quoted at the top of the page.
@@ -67,7 +66,7 @@ struct ContractPage<'a> {
     draft: Option<&'a EarlierDraft>,
     author: Option<String>,
     purpose: Option<String>,
-    /// The other author's version with which the draft was just merged.
+    /// The version, saved concurrently by another author, with which the viewer's edit of the draft was just merged.
     merged: Option<&'a String>,
     /// The members that have signed the contract, as HTML.
     signed: Safe<String>,
@@ -79,9 +78,8 @@ struct ContractPage<'a> {
     awaiting: Vec<&'a InboxItem>,
     parts: CleanRoomSections,
     terms: Safe<String>,
-    /// A legend for the markers shown in the terms.
+    /// A legend for the change highlights in the contract's terms.
     marks: Option<String>,
-    /// The section on the contract's risks.
     risks: Safe<String>,
     /// The most recent budget charges.
     spending: Safe<String>,
@@ -136,7 +134,7 @@ struct AgreedImages {
 /// Query parameters that add a notice to the contract page, for example after saving a draft.
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct PageNote {
-    /// The other author's version with which the draft was merged.
+    /// The version, saved concurrently by another author, with which the viewer's edit of the draft was merged.
     merged: Option<String>,
     /// Name of the key that was just stored.
     stored: Option<String>,
@@ -258,7 +256,8 @@ impl ApprovalPage for ContractPage<'_> {
         drafts::headline(self.now).plain().to_owned()
     }
 
-    /// Decisions on results are listed by the page of each result.
+    /// Returns the actions that can be signed on the contract page. Approving or rejecting a result is not included,
+    /// because each result's own page lists those actions.
     fn actions(&self) -> Vec<FormAction> {
         let store_key = FormAction::new(format!("{}/secrets", self.now.address()), "store key");
         let sections = [&self.tables, &self.parts.consent, &self.next];
@@ -276,7 +275,8 @@ impl ContractPage<'_> {
 /// Renders the contract's terms. Budgets that protect a table are shown as privacy budgets.
 async fn terms_html(now: &CurrentText, status: Option<&TermsStatus>, visit: &PageContext) -> Result<Safe<String>> {
     let tables = if status.is_some_and(|status| !status.budgets.is_empty()) {
-        // A viewer who cannot list the tables still sees the general note about budget units.
+        // The tables are needed only to label budgets as privacy budgets. If they cannot be listed, the terms show a
+        // general note about budget units instead.
         catalog::tables(visit.service(), &now.id).await.unwrap_or_default()
     } else {
         Vec::new()
@@ -365,7 +365,7 @@ fn purpose(data: &Value) -> Option<String> {
     is_short.then(|| text.trim().trim_end_matches('.').to_owned())
 }
 
-/// Lists the members that signed an accepted contract as HTML, followed by "has" or "have".
+/// Returns the start of a sentence about who signed an accepted contract, such as "ada and birch have", as HTML.
 fn signers_phrase(now: &CurrentText, signers: Option<&[String]>, names: &Names) -> Safe<String> {
     let has_signed = |vote: &&Vote| vote.vote && signers.is_none_or(|signers| signers.contains(&vote.member_id));
     let votes = now.votes.iter().flatten().filter(has_signed);

@@ -11,7 +11,6 @@ use workflows::CurrentText;
 
 use crate::text::segment;
 
-/// The document details shown in the print footer.
 #[derive(Debug, Deserialize)]
 pub(super) struct PrintFooter {
     name: String,
@@ -19,7 +18,6 @@ pub(super) struct PrintFooter {
     digest: String,
 }
 
-/// Returns the URL of the print stylesheet for a contract or document.
 pub(crate) fn stylesheet_url(now: &CurrentText) -> String {
     format!("/ui/static/print.css?name={}&digest={}", segment(&now.id), now.digest())
 }

@@ -26,14 +26,16 @@ pub(super) const MAX_INLINE_UNCHANGED: usize = 4;
 pub(super) struct ClauseItem {
     /// The clause's own number, or its position if it has no number.
     pub(super) number: String,
-    /// `None` if the clause has no letters.
+    /// The clause's writing direction, or `None` if it inherits the document's direction, as a clause without letters
+    /// does.
     direction: Option<Direction>,
     pub(super) class: Vec<&'static str>,
     pub(super) id: Option<String>,
     pub(super) role: Role,
     /// The clause text as HTML, possibly with changes marked.
     pub(super) words: String,
-    /// Side-by-side HTML of two versions. If set, it replaces `words` and is not typeset.
+    /// Two versions of the clause side by side, as HTML. If set, this is shown instead of `words`, without the layout
+    /// of sub-clauses and tables.
     sides: Option<String>,
     /// HTML appended after the clause text.
     pub(super) beside: String,
@@ -114,7 +116,7 @@ pub(super) fn list(text: &str, items: impl Iterator<Item = ClauseItem>) -> Strin
     list_with_frame(text, items, SheetFrame::Own)
 }
 
-/// Like [`list`], for clauses that may share a sheet with other content.
+/// Like [`list`], but `frame` selects whether the list itself or an enclosing element is styled as a sheet of paper.
 pub(super) fn list_with_frame(text: &str, items: impl Iterator<Item = ClauseItem>, frame: SheetFrame) -> String {
     let mut typesetter = Typesetter::default();
     let is_right_to_left = text_diff::is_right_to_left(text) == Some(true);
@@ -464,7 +466,7 @@ mod tests {
             changed.contains("<del>30.</del> <ins>3.</ins> The parties agree."),
             "{changed}"
         );
-        // The changed number is also marked when clauses are inserted before it.
+        // A change to the number that starts a line is marked even if clauses are also inserted before that line.
         let longer = "1. Purpose\n2. Law\n3. Notice in days:\n28. The parties agree.\n";
         let changed = difference(&text("30"), longer).changed.0;
         assert!(changed.contains("<del>30.</del> <ins>28.</ins>"), "{changed}");

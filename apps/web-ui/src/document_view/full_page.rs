@@ -26,7 +26,8 @@ pub(crate) enum ComparisonBaseline<'a> {
     Nothing,
     /// The user has read this previous version. The string completes the sentence "3 of 299 clauses have changed …".
     Version(&'a Value, String),
-    /// Only the digests of the clauses that the user has read are known. The string describes what has changed.
+    /// The user has read a previous version, of which only the clause digests are known. The string summarises the
+    /// changes since that version.
     Clauses(&'a dyn Fn(&str) -> bool, String),
 }
 
@@ -39,7 +40,6 @@ pub(crate) struct ClauseAnnotations {
     pub(crate) below: BTreeMap<usize, String>,
 }
 
-/// A document rendered for its full-page view.
 pub(crate) struct DocumentView {
     pub(crate) html: Safe<String>,
     /// Table of contents as a list of links, or `None` if the document has fewer than two headings.

@@ -25,7 +25,8 @@ pub(super) fn sheet(data: &Value) -> String {
     sheet_with_frame(data, SheetFrame::Own)
 }
 
-/// Like [`sheet`], for a document that may share a sheet with other content.
+/// Like [`sheet`], but `frame` selects whether the document itself or an enclosing element is styled as a sheet of
+/// paper.
 pub(super) fn sheet_with_frame(data: &Value, frame: SheetFrame) -> String {
     let lines: Vec<_> = lines(Some(data)).iter().map(|line| highlight_line(line)).collect();
     wrap_in_sheet(&lines.join("\n"), frame)

@@ -95,7 +95,8 @@ struct HangingItem {
 fn parse_hanging_item(line: &str) -> Option<HangingItem> {
     let Mark { length, level } = mark(line)?;
     let (sign, words) = line.split_at_checked(length)?;
-    // The marker contains change markup, because the whitespace after it changed.
+    // Do not treat the line as a sub-clause if its marker, such as `(a)`, contains diff markup. That happens when the
+    // whitespace after the marker changed.
     if sign.contains('<') {
         return None;
     }

@@ -27,13 +27,11 @@ use crate::{
 /// Prefix of comment IDs. It is followed by hex digits derived from the contract's name.
 const PREFIX: &str = "comment-";
 
-/// Maximum number of comments shown. The most recent are kept.
+/// Maximum number of comments shown on a contract's page. If there are more, the most recent are shown.
 pub(super) const MAX_SHOWN: usize = 200;
 
-/// Maximum length of a comment.
 const MAX_CHARS: usize = 4000;
 
-/// Maximum length of the clause excerpt that a comment quotes.
 const MAX_QUOTE_CHARS: usize = 80;
 
 /// Returns the ID prefix shared by all comments on a contract.
@@ -66,7 +64,6 @@ pub(super) struct StoredComment {
     pub(super) settled: Option<bool>,
 }
 
-/// A comment prepared for display.
 #[derive(Debug, Clone, Default)]
 pub(super) struct CommentView {
     pub(super) id: String,
@@ -82,7 +79,8 @@ pub(super) struct CommentView {
 /// A comment as the service lists it.
 pub(super) struct ListedComment {
     id: String,
-    /// The comment's last change. The author is whoever last wrote the document, regardless of what its content claims.
+    /// The most recent write to the document that stores the comment. Its writer counts as the comment's author,
+    /// regardless of what the document's content claims.
     change: Option<Change>,
 }
 
@@ -179,8 +177,8 @@ pub(super) async fn read(
     Ok(comments)
 }
 
-/// Returns the transaction ID of the last comment that the viewer had seen before the new comments arrived. The value
-/// persists for a day after the viewer first sees the new comments.
+/// Records `latest` as seen, and returns the transaction ID of the newest comment that the viewer had seen before it.
+/// That ID is returned for one day, so that newer comments stay marked as new.
 fn seen_before(now: &CurrentText, latest: &str, visit: &PageContext) -> Option<TxId> {
     let thing = format!("comments/{}", now.id);
     let before = shown::track_recent_change(visit.site.agent(), visit.service(), &thing, &latest.to_owned());
@@ -214,7 +212,6 @@ pub(super) struct CommentFields {
     settled: String,
 }
 
-/// Stores a comment.
 pub(super) async fn write(visit: PageContext, Path(id): Path<String>, Form(new): Form<CommentFields>) -> Result {
     let refused = |why: String| Err(Refusal::invalid("The comment was not saved.", why));
     let settled = match new.settled.as_str() {
@@ -289,7 +286,8 @@ async fn comment_for_clause(
     } else {
         match now.earlier(service, &new.version).await {
             Ok(earlier) => earlier.data,
-            // That version is unavailable, so the clause is unknown. Attach the comment to the whole contract.
+            // The draft version that the author was viewing is unavailable, so the selected clause cannot be
+            // identified. Attach the comment to the whole contract.
             Err(ClientError::Refused { .. } | ClientError::Malformed { .. }) => Value::Null,
             Err(other) => return Err(other),
         }
@@ -324,7 +322,6 @@ async fn reply_to(contract: &str, comment: &str, service: &Service) -> client::R
     }))
 }
 
-/// The form that identifies a comment to remove.
 #[derive(Debug, Deserialize)]
 pub(super) struct RemoveCommentForm {
     comment: String,
@@ -383,7 +380,6 @@ pub(super) async fn remove_all(visit: &PageContext, contract: &str) -> Result<()
     Ok(())
 }
 
-/// The items attached to a contract draft.
 struct DraftAttachments {
     /// Ids of the comments that can be removed.
     comments: Vec<String>,

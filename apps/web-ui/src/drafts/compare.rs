@@ -59,7 +59,6 @@ impl ListedVersion {
     }
 }
 
-/// Query parameters that select the two versions to compare.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct CompareQuery {
@@ -124,7 +123,7 @@ pub(super) async fn show(kind: TextKind, visit: PageContext, id: String, wanted:
     );
     let one = one?;
     let other = other?;
-    // The service keeps only the latest version of sealed text.
+    // The service keeps only the latest version of sealed text, so show that version alone instead of a comparison.
     let is_sealed = now.seal != Seal::None;
     let sides = if is_sealed {
         document_view::document(&now.data)
@@ -144,7 +143,6 @@ pub(super) async fn show(kind: TextKind, visit: PageContext, id: String, wanted:
     }))
 }
 
-/// Returns the content of the given version.
 async fn version_text(now: &CurrentText, version: &str, visit: &PageContext) -> Result<Value> {
     if now.version == version {
         return Ok(now.data.clone());

@@ -40,7 +40,6 @@ struct DraftsConflictPage<'a> {
     sides: Safe<String>,
 }
 
-/// A single conflict for the user to resolve.
 struct ConflictView {
     /// The conflict's heading, such as `Clause 3` or `Place 1`.
     name: String,
@@ -49,7 +48,8 @@ struct ConflictView {
     before: Option<Safe<String>>,
     theirs: Safe<String>,
     yours: Safe<String>,
-    /// Label and text of the third option, offered in addition to "theirs" and "yours".
+    /// Label and text of a third way to resolve the conflict, offered in addition to keeping the other author's text or
+    /// the user's own.
     other: (&'static str, String),
     choice: String,
 }
@@ -94,7 +94,8 @@ pub(super) async fn resolve_conflicts(
         None => merge_base(service, &theirs, field("version")).await?,
     };
     if theirs.version != field("theirs") {
-        // The choices refer to the version that the page showed. Any later versions are merged afterwards.
+        // The user resolved the conflicts against the other author's version that the page showed, so merge with that
+        // version first. Any later versions are merged afterwards.
         theirs.data = match parsed("their-text") {
             Some(text) => text,
             None => merge_base(service, &theirs, field("theirs")).await?,

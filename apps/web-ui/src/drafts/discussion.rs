@@ -47,7 +47,6 @@ struct Discussion {
     place: Option<(usize, bool)>,
 }
 
-/// An option in the clause selector.
 struct ClauseChoice {
     at: usize,
     label: String,
@@ -65,7 +64,6 @@ struct DiscussionView<'a> {
     form_token: &'a str,
 }
 
-/// The form for a new comment.
 #[derive(Template)]
 #[template(path = "drafts/comment.html")]
 struct NewComment<'a> {
@@ -79,9 +77,9 @@ struct NewComment<'a> {
 #[derive(Template)]
 #[template(path = "drafts/comments.html")]
 struct CommentsSection<'a> {
-    /// Discussions shown next to their clauses rather than in this section.
+    /// Discussions that are shown next to their clauses rather than in the comments section.
     elsewhere: Vec<&'a Discussion>,
-    /// The remaining discussions, rendered as HTML.
+    /// Discussions that are shown in the comments section rather than next to a clause, as HTML.
     here: Vec<Safe<String>>,
     /// Number of older comments that are not shown.
     earlier: usize,

@@ -23,7 +23,6 @@ use crate::{
     text::segment,
 };
 
-/// The page for editing a draft's text.
 #[derive(Template)]
 #[template(path = "drafts/edit.html")]
 struct DraftsEditPage<'a> {
@@ -142,7 +141,6 @@ pub(super) fn render_editor(
     form_page(&editing, problem)
 }
 
-/// The form with which a member proposes a draft.
 #[derive(Debug, Deserialize)]
 pub(super) struct ProposeDraftForm {
     /// Digest of the text and terms that the page showed.
@@ -171,7 +169,8 @@ pub(super) async fn propose(kind: TextKind, visit: PageContext, id: String, sign
         .signed(|service| async move {
             let made = service.propose_privately(&PrivateActions::new(&[action])?).await?;
             if made.is_open() {
-                // The proposal exists even if this vote fails. Its page then prompts for the vote.
+                // Only log a failure of the proposer's own vote. The proposal exists regardless, and its page then
+                // prompts for the vote.
                 let voted = match reason.as_str() {
                     "" => service.vote(&made.id, &Ballot::Accept).await,
                     reason => service.vote_with_reason(&made.id, &Ballot::Accept, reason).await,

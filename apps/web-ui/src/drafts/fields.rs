@@ -36,7 +36,8 @@ pub(super) struct TermFields {
     parties: BTreeSet<String>,
     reviewers: BTreeSet<String>,
     recipients: BTreeSet<String>,
-    /// Reviewers who see results first even though they are also recipients.
+    /// Reviewers who can see a result before the other reviewers have approved it, even though they are also its
+    /// recipients.
     first: BTreeSet<String>,
     /// Number of reviewers who must approve a result. Empty means all of them.
     pub(super) needs: String,
@@ -48,7 +49,6 @@ pub(super) struct TermFields {
     pub(super) sealed: bool,
 }
 
-/// The form fields for one key release limit.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct LimitFields {
     /// Maximum number of releases. Empty means no limit.

@@ -24,7 +24,6 @@ use crate::{
     page,
 };
 
-/// Maximum size of an uploaded file.
 pub(super) const MAX_FILE_BYTES: usize = 16 << 20;
 
 /// Maximum number of recent versions with which an uploaded file is compared.

@@ -43,7 +43,8 @@ enum ReadBaseline {
     #[default]
     Nothing,
     Version(Box<LastRead>),
-    /// Previous versions of sealed text are not stored, so only the set of unread clauses is known.
+    /// The text is sealed. The service does not store its previous versions, so all that is known is which clauses the
+    /// member has not read.
     Sealed(SealedChanges),
 }
 

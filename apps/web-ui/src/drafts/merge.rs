@@ -19,7 +19,8 @@ pub(super) struct EditedText {
     /// Whether the text is JSON.
     #[serde(default)]
     pub(super) json: bool,
-    /// The text of the version being edited, included when the service keeps only the latest version.
+    /// The unedited text of the version being edited. The form carries it as the merge base if the service keeps only
+    /// the latest version, as it does for sealed text.
     pub(super) before: Option<String>,
     /// Whether the text came from an uploaded file.
     #[serde(default)]
@@ -60,7 +61,6 @@ pub(super) struct TextChange {
     pub(super) before: Option<Value>,
 }
 
-/// The result of trying to save an edit.
 pub(super) enum SaveOutcome {
     /// The edit was saved. `version` is set if a new version was created, and `merged` is the other author's version
     /// that was merged in, if any.

@@ -24,7 +24,6 @@ use crate::{
     page::{PageLayout, Section, redirect_to},
 };
 
-/// The form fields for a new draft.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct NewDraftForm {
@@ -41,7 +40,8 @@ pub(super) struct NewDraftForm {
     /// Set to `text` for content that looks like JSON but is meant as plain text.
     #[serde(rename = "as")]
     form: String,
-    /// A sealed contract that this draft accompanies, and whose parties it shares.
+    /// Name of an existing sealed contract that the new draft accompanies. The draft gets the same parties as that
+    /// contract.
     beside: String,
     /// Set to `yes` to confirm that all members may read an annex to a sealed contract.
     open: String,
@@ -203,7 +203,8 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
         return Ok(render_form(&visit, &new, &fields, Some(why)));
     }
     let is_json = new.form != "text" && looks_like_json(&new.text);
-    // Terms that have no form field carry over from the previous version.
+    // Load the terms of the contract being replaced or the removed draft being recreated, so that terms without a form
+    // field carry over.
     let earlier = match (new.after.as_str(), new.again.as_str()) {
         ("", "") => None,
         ("", again) => {
@@ -226,7 +227,8 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
         let why = new.replace_invalid_name(&data, is_sealed, visit.service()).await?;
         return Ok(render_form(&visit, &new, &fields, Some(&why)));
     }
-    // Check for new readers only when replacing a contract. A removed draft no longer has readers to compare with.
+    // If the new contract replaces a sealed contract, ask for confirmation before more members can read the text.
+    // Recreating a removed draft needs no confirmation, because that draft no longer has readers to compare with.
     if disclosure == Disclosure::Asked
         && !new.after.is_empty()
         && let Some(readers) = NewReaders::from_terms_change(earlier.as_ref(), terms.as_ref())

@@ -19,7 +19,7 @@ use crate::{
 pub(super) enum Disclosure {
     /// A user with signing rights has confirmed the disclosure.
     Allowed,
-    /// The user must be asked for confirmation first.
+    /// The user has not yet confirmed that more readers may see the sealed text, and must be asked first.
     Asked,
 }
 
@@ -67,22 +67,22 @@ pub(super) async fn has_sealed_text(contract: &str, service: &Service) -> client
     }
 }
 
-/// The page that asks for confirmation before sealed text is disclosed to more readers.
 #[derive(Template)]
 #[template(path = "drafts/readers.html")]
 struct DisclosurePage<'a> {
     frame: PageLayout,
-    /// URL of the contract page. `id` is the contract's name.
+    /// URL of the page of the contract `id`.
     address: &'a str,
     id: &'a str,
     /// Whether the text would no longer be sealed.
     is_for_all: bool,
-    /// Names of the current readers. `new_readers` lists the readers who would be added.
+    /// Names of the members that can currently read the sealed text, as HTML.
     readers: Safe<String>,
     new_readers: Safe<String>,
     /// The original form's fields, which are resubmitted with the user's decision.
     fields: Vec<&'a (String, String)>,
-    /// The form's target URL for disclosing the text. `keep` is the target for keeping it sealed.
+    /// URL to which the form is submitted if the user agrees to disclose the sealed text. If the user declines, the
+    /// form goes to `keep`.
     disclose: &'a str,
     keep: &'a str,
 }
@@ -90,11 +90,12 @@ struct DisclosurePage<'a> {
 /// A submitted form whose terms would widen the readership of sealed text.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct DisclosureRequest<'a> {
-    /// The sealed contract's name. `terms` holds its current terms.
+    /// Name of the contract whose sealed text would be disclosed.
     pub(super) contract: &'a str,
     pub(super) terms: Option<&'a Value>,
     pub(super) form: &'a [(String, String)],
-    /// The form's target URL if the user confirms the disclosure. `keep` is the target otherwise.
+    /// URL to which the form is submitted if the user agrees to disclose the sealed text. If the user declines, the
+    /// form goes to `keep`.
     pub(super) disclose: &'a str,
     pub(super) keep: &'a str,
 }

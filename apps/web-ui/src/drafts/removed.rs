@@ -25,7 +25,7 @@ struct DraftsRemovedPage<'a> {
     frame: PageLayout,
     kind: TextKind,
     last: &'a EarlierDraft,
-    /// Who removed the draft, or `None` if the service does not know yet. `time` is when it was removed.
+    /// Name of whoever removed the draft, or `None` if the service does not know yet.
     by: Option<String>,
     time: Option<i64>,
     /// Author of the last version.
@@ -112,7 +112,7 @@ async fn find_removal_entry(kind: TextKind, id: &str, service: &Service) -> clie
     };
     let filter = match kind {
         TextKind::Contract => LogFilter::of_contract(id),
-        // A contract's log omits removed documents, so search the unfiltered log.
+        // The log filtered by contract omits removed documents, so search the unfiltered log for a document's removal.
         _ => LogFilter::default(),
     };
     let mut pages = service.log(&filter)?;

@@ -30,7 +30,7 @@ struct DraftsTermsPage<'a> {
     id: &'a str,
     fields: &'a TermFields,
     members: Voters<'a>,
-    /// Whether the draft has parties. A draft without parties cannot add them later.
+    /// Whether the draft's terms list parties. Parties cannot be added to a draft that was created without them.
     has_parties: bool,
     /// Changes that others have made to the terms since the page was loaded.
     theirs: Option<Safe<String>>,
@@ -48,7 +48,8 @@ pub(super) async fn read_with_current_terms(service: &Service, id: &str) -> clie
     let mut contract = TextKind::Contract.read(service, id).await?;
     let terms = match service.contract_terms(id).await {
         Ok(status) => status.terms,
-        // The contract is a draft, or the service does not support extensions.
+        // No extended terms are available, because the contract is still a draft or the service does not support
+        // extending contracts. Keep the terms that were read with the contract.
         Err(ClientError::Refused { status: 404 | 405, .. }) => None,
         Err(other) => return Err(other),
     };

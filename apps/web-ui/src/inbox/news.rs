@@ -11,7 +11,6 @@ use crate::{
     text::{escape, last_day_plain, name, phrase},
 };
 
-/// Maximum number of news items shown.
 const MAX_ROWS: usize = 10;
 
 /// How long a decision remains in the news list.

@@ -19,10 +19,8 @@ use crate::{
     text::phrase,
 };
 
-/// Number of items per page.
 const PER_PAGE: usize = 100;
 
-/// The query parameter that selects the list's sort order.
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct SortQuery {
     /// `end` sorts by earliest contract expiry, and `answer` by earliest response deadline. Any other value puts the
@@ -89,7 +87,8 @@ pub(super) async fn page(
 }
 
 impl SearchableItem {
-    /// Describes an item. `sentence` is that of its analysis.
+    /// Builds the row and search data for an inbox item. If the item concerns an analysis, `sentence` is that analysis
+    /// in plain language.
     async fn load(item: &InboxItem, sentence: Option<RichText>, visit: &PageContext) -> Self {
         let service = visit.service();
         let names = &visit.names;

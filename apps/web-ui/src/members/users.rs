@@ -8,10 +8,8 @@ use serde_json::Value;
 use super::last_change_times;
 use crate::text::segment;
 
-/// Number of users per page.
 const PAGE_SIZE: usize = 50;
 
-/// Query parameters for the user list.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct UserQuery {

@@ -18,16 +18,13 @@ const ICON_SVG: &str = include_str!("../../static/icon.svg");
 
 const CACHE_FOREVER: &str = "public, max-age=31536000, immutable";
 
-/// URL of the stylesheet.
 pub(crate) static STYLE: LazyLock<String> = LazyLock::new(|| hashed_url("/ui/static/style.css", CSS));
 
-/// URL of the htmx script.
 pub(crate) static SCRIPT: LazyLock<String> = LazyLock::new(|| hashed_url("/ui/static/htmx.js", HTMX));
 
 /// URL of the script that handles drag-and-drop file uploads.
 pub(crate) static DROP_SCRIPT: LazyLock<String> = LazyLock::new(|| hashed_url("/ui/static/drop.js", DROP_JS));
 
-/// URL of the icon.
 pub(crate) static ICON: LazyLock<String> = LazyLock::new(|| hashed_url("/ui/static/icon.svg", ICON_SVG));
 
 pub(crate) fn routes() -> Routes {

@@ -191,7 +191,8 @@ async fn deployments(details: &ProposalDetails, service: &Service) -> Result<Vec
         return Ok(Vec::new());
     }
     let plans = match deployment::plans_for_proposal(service, &details.proposal.id, &details.actions).await {
-        // The service refuses the request if the contract is not accepted yet.
+        // The service refuses to supply deployment plans for a contract that is not accepted yet, so there is nothing
+        // to check.
         Err(ClientError::Refused { .. }) => Vec::new(),
         plans => plans?,
     };
@@ -226,7 +227,6 @@ fn visible_chars(html: &str) -> usize {
         .sum()
 }
 
-/// Returns the URL of a proposal's page.
 pub(crate) fn proposal_url(proposal: &str) -> String {
     format!("/ui/proposals/{}", segment(proposal))
 }

@@ -61,7 +61,6 @@ pub(crate) fn routes() -> Routes {
         .page("/ui/propose/kept/{digest}", show_stored_actions)
 }
 
-/// Maximum total size of a form's uploaded files.
 const MAX_FILES_BYTES: usize = 8 << 20;
 
 /// The reason why a form's fields could not be turned into a proposal.
@@ -203,7 +202,7 @@ struct ConfirmProposalPage<'a> {
     frame: PageLayout,
     request: Phrase,
     words: &'a ProposalDescription,
-    /// The actions as the form submits them back, or their digest if they are long.
+    /// The value of the form's `actions` field: the proposal's actions as JSON, or their digest if they are too long.
     actions: String,
     /// The actions verbatim, if they are short.
     document: Option<serde_json::Value>,
@@ -271,7 +270,8 @@ async fn show(visit: &PageContext, actions: &[Action], reason: &str, problem: Op
         StatusCode::OK
     };
     let document = json!(actions);
-    // Escape invisible characters here, because the page would otherwise replace them.
+    // Replace invisible characters with JSON escapes. Otherwise the page's HTML escaper would spell them out, and the
+    // form would submit altered actions.
     let text = text_diff::visible_in_json(&document.to_string()).into_owned();
     let is_long = text.len() > MAX_ACTIONS_BYTES;
     let ask = ConfirmProposalPage {
@@ -441,7 +441,8 @@ async fn submit(visit: &PageContext, actions: &[Action], reason: &str) -> Result
             .session
             .signed(|service| async move { proposals::vote(&service, &id, &Ballot::Accept, &reason).await });
         if let Err(why) = vote.await {
-            // The proposal exists even though the vote failed. Its page will prompt for the vote.
+            // Only log the failure of the proposer's own vote. The proposal exists regardless, and its page will prompt
+            // for the vote.
             tracing::warn!(
                 proposal = made.id,
                 why = why.message(),
@@ -454,10 +455,9 @@ async fn submit(visit: &PageContext, actions: &[Action], reason: &str) -> Result
 
 // Detection of open proposals that request the same thing. If two are accepted, the later replaces the earlier.
 
-/// Maximum number of open proposals to compare.
+/// Maximum number of open proposals that are compared with a new proposal to detect duplicates.
 const MAX_COMPARED: usize = 50;
 
-/// An open proposal on the same subject.
 #[derive(Debug)]
 struct SimilarProposal {
     id: String,

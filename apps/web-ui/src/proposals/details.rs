@@ -20,7 +20,8 @@ pub(crate) struct ProposalDetails {
     pub(crate) personal: Vec<PersonalValue>,
 }
 
-/// The data fetched in addition to a proposal and its effect.
+/// The parts of a proposal's details that need further requests to the service, such as its actions, log and personal
+/// data.
 struct ProposalExtras {
     actions: Vec<Action>,
     log: Vec<LogEntry>,
@@ -136,7 +137,6 @@ impl ProposalDetails {
         self.known_effect().map_or(&[], |effect| &effect.writes)
     }
 
-    /// Returns when the proposal was submitted.
     pub(crate) fn created_at(&self) -> Option<i64> {
         self.log.iter().find(|entry| entry.kind == "proposal")?.time
     }
@@ -226,7 +226,7 @@ impl ProposalDetails {
         let logged = self
             .ballot(member)
             .map(|ballot| ballot.text.as_deref() != Some("reject"));
-        // The log can lag behind, so fall back to the proposal's final votes.
+        // The service's log may not contain the ballot yet, so fall back to the final votes stored with the proposal.
         logged.or_else(|| self.proposal.final_votes.as_ref()?.get(member).copied())
     }
 
@@ -242,8 +242,9 @@ impl ProposalDetails {
         (&self.proposal.id, &self.actions, &self.personal)
     }
 
-    /// Returns the current state against which the effect was computed. The records' new values are excluded, because
-    /// some contain the time or the ledger's latest signature.
+    /// Returns the service state on which the proposal's previewed effect depends, so that a vote can detect that this
+    /// state has changed. The values that the proposal would write are excluded, because some contain the time or the
+    /// ledger's latest signature.
     pub(crate) fn basis(&self) -> impl serde::Serialize {
         let effect = self.known_effect();
         let records = effect.into_iter().flat_map(|effect| &effect.writes);
@@ -354,8 +355,8 @@ pub(crate) mod tests {
         );
         // A custom constitution does not report whose votes are missing.
         assert!(of(json!({"waitingFor": null})).awaits(&member("c")));
-        // The service also omits the list if many votes are missing, but it can be derived for the default
-        // constitution.
+        // The service also omits `waitingFor` if many votes are missing. Under the default constitution, the missing
+        // voters can then be derived from `deciders`.
         let mut between_two = of(json!({"waitingFor": null}));
         between_two.deciders = Some(vec!["a".into(), "b".into()]);
         assert_eq!(

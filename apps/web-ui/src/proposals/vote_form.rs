@@ -7,7 +7,6 @@ use serde_json::Value;
 use super::details::ProposalDetails;
 use crate::{context::PageContext, form};
 
-/// The voting form shown below a proposal.
 #[derive(Debug)]
 pub(crate) struct VoteForm {
     /// Digest of the proposal's signed actions.
@@ -30,7 +29,6 @@ pub(crate) struct VoteDraft {
     pub(crate) error: Option<String>,
 }
 
-/// A submitted voting form.
 #[derive(Debug, Deserialize)]
 pub(super) struct VoteSubmission {
     pub(super) vote: Vote,
@@ -163,7 +161,7 @@ mod tests {
                 .unwrap()
                 .contains("Review it again")
         );
-        // A rejection is allowed even if the effect has changed.
+        // A vote against the proposal is accepted even if the proposal's effect has changed since the page was shown.
         assert_eq!(validation_error(&details, &given(Vote::No, "other"), ""), None);
         let long = "ü".repeat(MAX_REASON_CHARS + 1);
         assert!(

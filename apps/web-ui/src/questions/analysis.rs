@@ -23,7 +23,6 @@ const MAX_SHOWN_CHARS: usize = 60;
 /// Maximum amount of analysis text shown in a list row. A list can contain thousands of rows for the same analysis.
 const MAX_SUMMARY_BYTES: usize = 1000;
 
-/// A plain-language analysis.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Analysis {
@@ -103,7 +102,7 @@ impl Analysis {
         self.rich_sentence(values).html()
     }
 
-    /// Like [`Self::sentence`], with the plain text as well.
+    /// Like [`Self::sentence`], but returns the sentence as both HTML and plain text.
     pub(super) fn rich_sentence(&self, values: &Map<String, Value>) -> RichText {
         self.render(&self.text, |name| self.render_parameter(name, values))
     }
@@ -113,7 +112,7 @@ impl Analysis {
         self.rich_summary(values).html()
     }
 
-    /// Like [`Self::summary`], with the plain text as well.
+    /// Like [`Self::summary`], but returns the sentence as both HTML and plain text.
     pub(super) fn rich_summary(&self, values: &Map<String, Value>) -> RichText {
         let mut shown = self.text.as_str();
         let is_cut = shown.len() > MAX_SUMMARY_BYTES;
@@ -147,7 +146,7 @@ impl Analysis {
         sentence.html()
     }
 
-    /// Returns the sentence as plain text, for use in a title.
+    /// Returns the analysis as one plain-text sentence, for use in a title.
     pub(super) fn plain_sentence(&self, values: &Map<String, Value>) -> String {
         let lines: Vec<&str> = self.source().lines().collect();
         let text = lines.join(", ");

@@ -51,7 +51,6 @@ struct AnalysisView<'a> {
     form_token: &'a str,
 }
 
-/// Renders an analysis for its approvers.
 pub(super) async fn html(visit: &PageContext, contract: &str, analysis: &Analysis) -> Result<Safe<String>> {
     let budgets = budgets(visit, contract).await?;
     let tables = catalog::all_tables(visit.service(), contract).await?;
@@ -123,7 +122,8 @@ pub(crate) struct AnalysisSections {
 /// # Errors
 /// Fails if a request to the service fails.
 pub(crate) async fn document(visit: &PageContext, now: &CurrentText) -> Result<Option<AnalysisSections>> {
-    // Only user documents can be run as analyses, and the service checks parameters for no other kind.
+    // Treat only user documents as analyses. The service runs no other kind of document, and checks parameters only for
+    // user documents.
     let analysis = Analysis::from_document(&now.data).filter(|_| now.kind == TextKind::UserDocument);
     let Some((analysis, contract)) = analysis.zip(now.contract.as_deref()) else {
         return Ok(None);
@@ -142,7 +142,6 @@ pub(crate) fn size_problem(now: &CurrentText) -> Option<String> {
 
 // Dry runs on synthetic data.
 
-/// The form that requests a dry run of an analysis.
 #[derive(Debug, Deserialize)]
 pub(super) struct DryRunForm {
     /// The analysis document's data, as JSON.

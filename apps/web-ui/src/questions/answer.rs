@@ -35,7 +35,8 @@ struct AnswerRow<'a> {
 
 struct ShownRow {
     people: String,
-    /// The position at which the bar turns pale to show uncertainty. The bar stops at `end`.
+    /// The position at which this row's bar in the chart turns pale to show the uncertainty of the count. The bar stops
+    /// at `end`.
     sure: i64,
     end: i64,
     sum: Option<String>,

@@ -69,8 +69,8 @@ struct AskPage<'a> {
     fits: bool,
     /// The URL and asker of a previous question with the same parameter values.
     before: Option<(String, String)>,
-    /// ID of the previous identical question. A question is repeated only after the user has been shown that previous
-    /// question.
+    /// ID of a previous question with the same analysis and values. The form submits it to confirm that the user has
+    /// seen that question and wants to ask again.
     again: String,
     problem: Option<String>,
     /// Why the analysis currently cannot be run, as HTML.
@@ -79,7 +79,8 @@ struct AskPage<'a> {
     taken_back: Safe<String>,
     /// Whether the viewer currently consents to the analysis, or `None` if the viewer's consent is not needed.
     mine: Option<bool>,
-    /// When the page was loaded. A later withdrawal of consent invalidates the form that grants it (D56).
+    /// The ledger position at which the page was loaded. If consent to the analysis is withdrawn after that position,
+    /// the page's form can no longer grant it (D56).
     read_at: client::Precondition,
 }
 
@@ -270,8 +271,8 @@ pub(super) async fn ask(
                 };
                 return Ok(page(&asked));
             }
-            // The service rejects an ID already used with a different asker, analysis or values, so on success the ID
-            // refers to this question.
+            // Resubmitting the form is safe. The service rejects a question ID that was already used with a different
+            // asker, analysis or values, so on success the ID refers to this question.
             let of = contract.clone();
             let asked = id.clone();
             let named = document.clone();
@@ -280,7 +281,8 @@ pub(super) async fn ask(
                 .signed(|service| async move { service.ask(&of, &asked, &named, &parameters).await });
             match asking.await {
                 Ok(_) => return Ok(redirect_to(&question_url(&contract, &id))),
-                // Show an error page if the outcome is unknown, or if some other action is needed first.
+                // Show an error page, rather than the form again, if it is unknown whether the question was stored or
+                // the user must do something else first.
                 Err(why) if why.status() >= 500 || why.code().is_none() => return Err(why.into()),
                 Err(why) => crate::error_page::user_message(&why),
             }
@@ -294,10 +296,9 @@ pub(super) async fn ask(
     Ok(page_with(StatusCode::CONFLICT, &refused))
 }
 
-/// The form that sets the viewer's consent to an analysis.
 #[derive(Debug, Deserialize)]
 pub(super) struct ConsentFields {
-    /// `on` or `off`.
+    /// `on` to re-enable the analysis, or `off` to pause it.
     to: String,
     read_at: Option<client::Precondition>,
 }

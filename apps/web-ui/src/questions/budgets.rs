@@ -13,7 +13,6 @@ use crate::{error_page::Result, page::render};
 /// Width of a budget bar in its own coordinate units.
 const BAR_WIDTH: u64 = 1000;
 
-/// A contract's budgets and their usage.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Budgets(Vec<Budget>);
 
@@ -44,7 +43,6 @@ struct BudgetBar {
     cuts: Vec<BarSegment>,
 }
 
-/// A segment of a budget bar.
 struct BarSegment {
     words: String,
     amount: Amount,

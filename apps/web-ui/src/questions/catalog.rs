@@ -35,7 +35,6 @@ pub(crate) struct DescribedTable {
     pub(crate) table: Table,
 }
 
-/// An analysis that its approvers have accepted.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct ApprovedAnalysis {
     /// ID of the analysis document.
@@ -60,7 +59,8 @@ struct DocumentCache {
     documents: HashMap<String, Arc<UserDocument>>,
 }
 
-/// A single global cache is enough, because a process's web UI talks to only one service at a time.
+/// The process-wide cache of accepted documents. One cache is enough, because a process's web UI talks to only one
+/// service at a time.
 static DOCUMENT_CACHE: LazyLock<Mutex<DocumentCache>> = LazyLock::new(Mutex::default);
 
 /// Returns whether a contract has any tables.
@@ -127,7 +127,6 @@ pub(super) async fn analyses(service: &Service, contract: &str) -> client::Resul
     Ok(found)
 }
 
-/// An analysis that has not been accepted yet.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct PendingAnalysis {
     /// ID of the analysis document.

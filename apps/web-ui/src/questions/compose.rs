@@ -15,7 +15,6 @@ use super::{
 /// The default epsilon charged per answer.
 pub(super) const DEFAULT_AMOUNT: &str = "0.500";
 
-/// The default minimum group size.
 pub(super) const DEFAULT_SMALLEST_GROUP: u64 = 10;
 
 /// An analysis text under construction, with its parameters.
@@ -166,7 +165,7 @@ fn write_sentence(draft: &mut AnalysisBuilder, choices: &Choices, chosen: &[&Des
     Ok(())
 }
 
-/// Returns the selected follow-up steps as `(table, days)` pairs.
+/// Returns the steps of a funnel query that follow the first table, as `(table, days)` pairs selected in the form.
 fn steps(choices: &Choices) -> Vec<(&str, String)> {
     let step = |number: usize| {
         let table = choices.value(&format!("then{number}"));
@@ -175,8 +174,8 @@ fn steps(choices: &Choices) -> Vec<(&str, String)> {
     (1..=MAX_STEPS).filter_map(step).collect()
 }
 
-/// Returns the value part of a condition line. If the condition is left open, the values become a parameter for the
-/// asker to choose within.
+/// Returns the part of an analysis's condition line that gives the column's permitted values. If the author leaves the
+/// choice to the asker, the values become the range of a new parameter.
 fn condition(
     draft: &mut AnalysisBuilder,
     choices: &Choices,
@@ -242,7 +241,8 @@ fn grouping(
         let source = sources.iter().copied().find(|source| source.full_name() == name);
         match source {
             Some(source) => source.grouping(width),
-            // A table name groups people by whether they appear in that table.
+            // The name is a table rather than a column. Grouping by a table splits people by whether they appear in
+            // that table.
             None => name.to_owned(),
         }
     };

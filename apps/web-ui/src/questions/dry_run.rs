@@ -43,7 +43,7 @@ impl OutcomeCache {
     }
 
     fn insert(&mut self, digest: String, now: Instant, outcome: &Outcome) {
-        // Do not cache a missing dependency, because the user can install it at any time.
+        // Do not cache the error that the query engine is not installed, because the user can install it at any time.
         if matches!(outcome, Err(AnalysisDryRunError::Unavailable(_))) {
             return;
         }
@@ -72,7 +72,6 @@ pub(super) enum DryRun {
     Missing(String),
 }
 
-/// An error in an analysis's text.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct AnalysisMistake {
@@ -89,7 +88,6 @@ struct Request<'a> {
     parameters: &'a Map<String, Value>,
 }
 
-/// Runs an analysis on synthetic data.
 pub(super) async fn dry_run(
     site: &Site,
     tables: &[DescribedTable],

@@ -329,7 +329,8 @@ fn conditions(choices: &Choices, sources: &[ColumnRef<'_>]) -> Vec<Condition> {
         .collect()
 }
 
-/// Returns the fields for steps after the first. Only tables with ordered rows can be steps.
+/// Returns the form fields for the follow-up steps of a funnel query. The result is empty unless exactly one table is
+/// selected. Only tables whose rows are ordered can be steps.
 fn steps(choices: &Choices, chosen: &[&DescribedTable], tables: &[DescribedTable]) -> Vec<Step> {
     let has_order = |table: &DescribedTable| matches!(table.table.rows, Rows::Several(Some(_)));
     let [first] = chosen else {
@@ -419,7 +420,6 @@ fn groupings(
 
 // Saving and proposing analyses.
 
-/// The form that saves or proposes an analysis.
 #[derive(Debug, Deserialize)]
 pub(super) struct NewAnalysis {
     /// The name for the analysis document.

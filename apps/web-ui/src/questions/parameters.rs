@@ -120,7 +120,8 @@ impl<'a> ColumnRef<'a> {
         let width = width.unwrap_or_else(|| round_width(*least, *most));
         match self.table.table.rows {
             Rows::One => format!("{name} each {width}"),
-            // A person's total can exceed the column's largest single value.
+            // With several rows per person, a person's total can exceed the column's maximum, so the line states
+            // explicitly where the bands end.
             Rows::Several(_) => format!("{name} each {width} to {most}"),
         }
     }
@@ -147,15 +148,17 @@ impl<'a> ColumnRef<'a> {
         cuts
     }
 
-    /// Returns the bounds for a sum as the author entered them, or else bounds that clamp no one. A bound is empty if
-    /// none is known, because a column's description says nothing about a person's total.
+    /// Returns the bounds to which each person's value is clamped in a sum: those entered in the form, or else defaults
+    /// that clamp no one. A bound is empty if there is no such default, because a column's description does not limit a
+    /// person's total over several rows.
     pub(super) fn sum_bounds(self, choices: &Choices) -> (String, String) {
         let (least, most) = match self.bounds() {
             Some((least, most)) if !self.is_total() => (least.to_string(), most.to_string()),
             Some((0, _)) => ("0".to_owned(), String::new()),
             _ => (String::new(), String::new()),
         };
-        // After the author has changed the column, the form still sends the bounds of the previous one.
+        // Ignore bounds that were entered for another column. After the author selects a different column to sum, the
+        // form still submits the previous column's bounds.
         let entered_for = choices.value("sum_of");
         if !entered_for.is_empty() && entered_for != self.full_name() {
             return (least, most);
@@ -167,7 +170,7 @@ impl<'a> ColumnRef<'a> {
     pub(super) fn bounds(self) -> Option<(i64, i64)> {
         match (self.column, &self.table.table.rows) {
             (Column::Integer { least, most, .. }, Rows::One) => Some((*least, *most)),
-            // A person with no rows has a total of 0.
+            // Extend the range down to 0, which is the total of a person who has no rows.
             (Column::Integer { least, most, .. }, Rows::Several(_)) => Some(((*least).min(0), *most)),
             _ => None,
         }
@@ -184,7 +187,6 @@ pub(super) fn round_width(least: i64, most: i64) -> i64 {
     width
 }
 
-/// An option in a drop-down list.
 #[derive(Debug, Clone)]
 pub(super) struct SelectOption {
     pub(super) value: String,

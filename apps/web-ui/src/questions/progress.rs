@@ -129,7 +129,6 @@ struct QuestionProgress {
     is_blocked: bool,
     begun: Option<i64>,
     failure: Option<String>,
-    /// URL for asking the same question again.
     again: String,
 }
 
@@ -147,7 +146,6 @@ impl QuestionProgress {
     }
 }
 
-/// Returns the URL for asking the same question again.
 fn ask_again_url(contract: &str, question: &Question) -> String {
     let values = question.parameters.iter();
     let values: Vec<String> = values
@@ -250,7 +248,6 @@ pub(crate) struct AnsweredQuestion {
     pub(crate) asked: String,
     pub(crate) asker: String,
     pub(crate) time: Option<i64>,
-    /// URL for asking the same question again.
     pub(crate) again: String,
 }
 
@@ -281,7 +278,6 @@ pub(crate) async fn question_for_result(
     }))
 }
 
-/// Sorts questions newest first.
 pub(super) fn latest_first(questions: &mut [Question]) {
     questions.sort_by(|first, other| (&other.time, &first.id).cmp(&(&first.time, &other.id)));
 }

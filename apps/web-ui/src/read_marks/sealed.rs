@@ -87,7 +87,7 @@ impl SealedChanges {
             return "The text has changed since you last read it. Previous versions of a sealed text are not kept"
                 .to_owned();
         }
-        // A changed clause appears as one new clause and one removed clause.
+        // A changed clause counts as both a new clause and a removed clause, because only clause digests are compared.
         let changed = match (self.text.changes, self.removed) {
             (0, 0) => return "Unchanged since you last read it".to_owned(),
             (0, 1) => return "1 clause has been removed since you last read the text".to_owned(),

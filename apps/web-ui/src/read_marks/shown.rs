@@ -25,7 +25,8 @@ fn note_name(service: &Service, thing: &str) -> String {
     format!("shown-{}", digest.get(..32).unwrap_or_default())
 }
 
-/// Returns the state that the viewer saw before `now`, and how many seconds ago `now` was first shown.
+/// Returns the state that was shown to the viewer before the state `now`, and how many seconds ago `now` was first
+/// shown.
 pub(crate) fn previous_state<T>(agent: &Agent, service: &Service, thing: &str, now: &T) -> Option<(T, i64)>
 where
     T: PartialEq + DeserializeOwned,

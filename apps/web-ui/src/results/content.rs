@@ -49,8 +49,8 @@ pub(super) async fn csv(context: PartContext, Path((contract, id)): Path<(String
     let result = context.service().result(&contract, &id).await?;
     let question = questions::question_for_result(&context, &contract, &id).await?;
     match context.site.opened_answers().get(&result).zip(question) {
-        // The asker chooses the ID, so the file name is no evidence of what was asked. Put the question in the file
-        // itself.
+        // The CSV file is named after the question ID, which the asker chooses freely, so the name is no evidence of
+        // what was asked. Put the question in the file itself.
         Some((answer, question)) => Ok(download(
             "text/csv; charset=utf-8",
             attachment(&format!("{id}.csv")),

@@ -49,7 +49,8 @@ pub(super) struct ReviewPanel<'a> {
 #[template(path = "results/decided.html")]
 struct DecidedResult<'a> {
     shown: &'a ResultView,
-    /// The result's URL for reloading, set if the member's available actions have changed since the page was rendered.
+    /// URL of the result's page, offered as a reload link if the actions available to the member have changed since the
+    /// page was rendered.
     changed: Option<String>,
 }
 
@@ -244,7 +245,7 @@ impl ApprovalPage for OneResultPage<'_> {
     }
 }
 
-/// Query parameter with the actions that the polling page currently offers.
+/// Query parameter with which a result's page reports, when it polls, which actions it currently offers to the member.
 #[derive(Debug, Deserialize)]
 pub(super) struct AvailableActionsQuery {
     #[serde(default)]
@@ -263,7 +264,8 @@ pub(super) async fn poll_decisions(
     let address = result_url(&contract, &id);
     let changed = (shown.choices() != choices).then(|| address.clone());
     if changed.is_some() && shown.result.has_content && !shown.may_reject {
-        // Reload the whole page, which is safe because it has no form input to lose.
+        // The actions available to the member have changed. Reload the whole page, which is safe because it has no form
+        // input to lose.
         return Ok((StatusCode::OK, [("hx-refresh", "true")]).into_response());
     }
     polling::respond_to_poll(
@@ -281,12 +283,10 @@ pub(super) struct DecisionFields {
     reason: String,
 }
 
-/// Signs a reviewer's approval of a result.
 pub(super) async fn approve(visit: PageContext, path: Path<(String, String)>, form: Form<DecisionFields>) -> Result {
     decide(visit, path, form, ResultVerdict::Approve).await
 }
 
-/// Signs a reviewer's rejection of a result.
 pub(super) async fn reject(visit: PageContext, path: Path<(String, String)>, form: Form<DecisionFields>) -> Result {
     decide(visit, path, form, ResultVerdict::Reject).await
 }

@@ -89,7 +89,8 @@ pub(super) async fn fetch_key_and_description(
     let key = session
         .signed(|service| async move { service.result_key(&of, &opened).await })
         .await?;
-    // A reviewer that is also a recipient can read the description only after fetching the key.
+    // Fetch the result again if its description was withheld. A reviewer that is also a recipient can read the
+    // description only after fetching the result's key.
     let result = if result.description.is_some() {
         result
     } else {

@@ -15,7 +15,6 @@ use crate::{
     page::redirect_to,
 };
 
-/// Data for the acknowledgement section of the service page.
 #[derive(Debug)]
 pub(super) struct Confirmation {
     /// Digest of the service state shown on the page.

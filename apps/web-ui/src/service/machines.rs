@@ -81,7 +81,6 @@ struct Quotes {
 }
 
 impl Machine {
-    /// Fetches all nodes of the service.
     pub(super) async fn fetch_all(service: &Service) -> client::Result<Vec<Self>> {
         let (nodes, quotes) = tokio::join!(service.nodes(), fetch_quotes(service));
         let quotes = if_allowed(quotes)?.unwrap_or_default().quotes;
@@ -153,7 +152,6 @@ pub(super) struct Issuers {
     pub(super) own: Option<ServiceIssuer>,
 }
 
-/// An external issuer of user tokens.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct TrustedIssuer {
     pub(super) name: String,

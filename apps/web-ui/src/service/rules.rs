@@ -22,7 +22,6 @@ pub(super) struct Rules {
     pub(super) difference: Option<Difference>,
 }
 
-/// Difference between two constitutions.
 pub(crate) struct Difference {
     /// Actions that only the second (new) constitution defines.
     pub(crate) further: Vec<String>,
@@ -97,7 +96,7 @@ fn render_line(line: &str) -> String {
         "+" => format!("<ins>{}</ins>\n", escape(text)),
         "-" => format!("<del>{}</del>\n", escape(text)),
         "@" => "…\n".into(),
-        // A line that starts with a backslash only repeats the changed words of the preceding long line.
+        // Omit diff lines that start with a backslash, which only repeat the changed words of the preceding long line.
         "\\" => String::new(),
         _ => format!("{}\n", escape(text)),
     }

@@ -11,14 +11,14 @@ use supervisor::Mutex;
 
 use crate::text;
 
-/// Caches the most recent lookup of trusted verifiers.
 #[derive(Debug, Clone, Default)]
 pub(super) struct VerifierCache(Arc<Mutex<Option<CachedVerifiers>>>);
 
 #[derive(Debug, Clone)]
 struct CachedVerifiers {
     url: String,
-    /// Transaction ID of the members' latest decision before the policies were read, or `None` if unknown.
+    /// Transaction ID of the members' latest decision at the time the attestation policies were fetched, or `None` if
+    /// unknown. A later decision invalidates the cache entry.
     decision: Option<String>,
     /// Earliest time at which an accepted policy takes effect without a further decision, in seconds since the Unix
     /// epoch. The cache entry expires then.

@@ -155,8 +155,8 @@ pub(super) async fn accept(
     Extension(cases): Extension<AssessmentSlot>,
     Form(answer): Form<JoiningForm>,
 ) -> Result {
-    // The form was submitted twice, or the web UI restarted. The home page shows whether the first submission
-    // succeeded.
+    // No assessment is stored, because the form was submitted twice or the web UI restarted. Redirect to the home page,
+    // which shows whether the member has joined.
     let Some(case) = cases.get() else {
         return Ok(redirect_to("/ui"));
     };
@@ -209,7 +209,6 @@ impl AssessmentSlot {
     }
 }
 
-/// An invitation and the assessment of its service.
 #[derive(Debug)]
 struct InvitationAssessment {
     /// File name of the invitation. Empty if there is no invitation.

@@ -10,7 +10,8 @@ use crate::{context::PageContext, error_page::Result, form::Form, page::redirect
 
 #[derive(Debug, Deserialize)]
 pub(super) struct ConsentFields {
-    /// The state at which the page was rendered. A later withdrawal of consent invalidates the form.
+    /// The ledger position at which the page was rendered. If consent is withdrawn after that position, this form can
+    /// no longer restore it.
     read_at: Option<Precondition>,
 }
 

@@ -77,7 +77,6 @@ impl ApprovalPage for DescribePage<'_> {
     }
 }
 
-/// Preview of the table description that will be signed.
 struct DescriptionPreview {
     people: String,
     /// Each column's name and a description of its allowed values.
@@ -116,7 +115,8 @@ pub(super) async fn upload(
         why.with_next_step(tables, "Choose another file")
     };
     let file = files.receive(&site, &contract, form).await.map_err(again)?;
-    // Reject a file that is not a table now, rather than on the next page.
+    // Check now that the file can be parsed as a table, so that the error appears on upload rather than on the
+    // description form.
     if let Err(why) = infer_structure(&file, None).await {
         files.remove(&file.id);
         return Err(again(why));

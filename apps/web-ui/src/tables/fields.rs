@@ -15,13 +15,13 @@ use crate::text::file_name;
 /// Maximum length of a suggested table name, in characters.
 const MAX_NAME_CHARS: usize = 64;
 
-/// Date and number formats, each identified by an example value.
+/// The day-first date format. The form identifies each date or number format by an example value, as in this constant
+/// and the next three.
 const DAY_FIRST: &str = "31/12/2025";
 const MONTH_FIRST: &str = "12/31/2025";
 const DECIMAL_COMMA: &str = "1.234,5";
 const DECIMAL_POINT: &str = "1,234.5";
 
-/// Field values of the table description form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct TableFields {
     /// Name by which analyses refer to the table.
@@ -31,15 +31,14 @@ pub(super) struct TableFields {
     pub(super) rows: String,
     /// Maximum number of rows per person that clean rooms use.
     pub(super) most_rows: String,
-    /// Index of the column that identifies people. The suggested values were derived by counting people with this
-    /// column.
+    /// Index of the column that identifies people. The allowed values and ranges that the form suggests depend on it,
+    /// because they are derived by counting distinct people.
     pub(super) person: Option<usize>,
     /// Warning that the person column was only guessed.
     pub(super) person_warning: Option<TableWarning>,
     pub(super) columns: Vec<ColumnFields>,
 }
 
-/// Field values for one column in the table description form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ColumnFields {
     /// The column's header in the uploaded file.
@@ -62,7 +61,6 @@ pub(super) struct ColumnFields {
     found: InferredColumn,
 }
 
-/// Data type chosen for a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ColumnFieldKind {
     LeftOut,
@@ -135,8 +133,8 @@ impl TableFields {
         take(&mut self.name, "name");
         take(&mut self.budget, "budget");
         take(&mut self.most_rows, "most-rows");
-        // Discard values and ranges that were derived with a different person column, such as a visit ID, because they
-        // could describe a single person.
+        // If the user has changed which column identifies people, ignore the remaining submitted fields. Their values
+        // and ranges were derived from the previous column, such as a visit ID, and could describe a single person.
         if text("counted-by").is_some_and(|counted_by| counted_by != self.counted_by()) {
             return;
         }
@@ -618,7 +616,8 @@ mod tests {
     #[test]
     fn warnings_are_reported_before_signing() {
         assert_eq!(fields().doubts(&[]), [""; 0]);
-        // Using the ward as the person column gives many rows per "person".
+        // Choosing the ward column (`Station`) to identify people gives many rows per "person", which contradicts
+        // `rows=one`.
         let mut fields = fields_by(Some("Station"));
         fields.fill(&form(&[("rows", "one")]));
         let doubts = fields.doubts(&[]);

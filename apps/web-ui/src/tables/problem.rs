@@ -10,7 +10,6 @@ use crate::{
     text::{count, list},
 };
 
-/// The reason why a table description was not signed.
 #[derive(Debug)]
 pub(super) struct Problem {
     pub(super) text: String,
@@ -112,7 +111,8 @@ impl Problem {
     }
 }
 
-/// Describes a mismatch for the form. The remaining reasons use their `Display` text, which mentions no JSON fields.
+/// Explains why a value does not match the table description, in terms of the form's fields. Reasons without special
+/// wording use their `Display` text, which mentions no JSON fields.
 fn describe_reason(reason: &Reason) -> String {
     match reason {
         Reason::NoChoice => "not one of the allowed values".into(),

@@ -68,7 +68,8 @@ pub(super) async fn sign(
 /// Fails if a request to the service fails.
 pub(super) async fn replace(of: &TableName, key: &VersionKey, service: &Service) -> client::Result<()> {
     key.store(&of.contract, &of.name, service).await?;
-    // In the team portal, consent requires a different role and possibly dual approval, so it has a separate form.
+    // Do not restore consent here for a team portal user. Giving consent requires a different role and possibly a
+    // second approver, so the portal has a separate form for it.
     if crate::user::current_user().is_some() {
         return Ok(());
     }

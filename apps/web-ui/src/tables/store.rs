@@ -22,14 +22,14 @@ use tabular::{FileError, Table, TableWarning, convert, convert_leaving_out};
 
 use super::uploads::PendingUpload;
 
-/// File name extension of encrypted tables.
 const FILE_SUFFIX: &str = ".age";
 
 /// The encrypted files of one table.
 #[derive(Debug, Clone)]
 pub(super) struct Store {
     folder: PathBuf,
-    /// Whether clean rooms read this folder directly. If not, the owner must copy the file to their storage.
+    /// Whether clean rooms read `folder` directly. If not, the owner must copy each encrypted file to the storage that
+    /// the clean rooms read.
     pub(super) is_read: bool,
     name: String,
     /// Common prefix of the table's file names.

@@ -9,7 +9,6 @@ use crate::text::{count, escape, list};
 /// Maximum number of allowed values listed for a column. The signed description contains all of them.
 const MAX_LISTED_CHOICES: usize = 6;
 
-/// Number of synthetic example rows shown.
 const EXAMPLE_ROWS: usize = 5;
 
 /// Positions of the synthetic values within their column's range, in percent.

@@ -30,7 +30,6 @@ use crate::{
     user::current_user,
 };
 
-/// Maximum size of an uploaded file, in bytes.
 pub(super) const MAX_FILE_BYTES: u64 = 256 << 20;
 /// Maximum size of a request body that is read to the end, in bytes. Browsers do not display a response until they have
 /// sent the whole file.
@@ -38,12 +37,12 @@ pub(super) const MAX_UPLOAD_BYTES: usize = 16 << 30;
 
 /// Form field that requests omitting values that do not match the description.
 pub(super) const LEAVE_OUT: &str = "leave-out";
-/// Form field that carries the precondition of a form that gives consent.
+/// Name of the form field that carries the ledger position at which a consent form was rendered. A withdrawal of
+/// consent after that position invalidates the form.
 const READ_AT: &str = "read_at";
 
 /// Maximum number of pending uploads per user. A further upload evicts the oldest.
 const MAX_UPLOADS_PER_USER: usize = 4;
-/// Maximum number of pending uploads across all users.
 const MAX_PENDING_UPLOADS: usize = 24;
 /// Time after which an unused upload is discarded.
 const MAX_IDLE: Duration = Duration::from_secs(2 * 3600);
@@ -59,7 +58,8 @@ pub(super) struct PendingUploads {
     pub(super) changing: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// The file schema and the row limit of a description, which determine the warnings for a file.
+/// Cache key for the warnings from a trial conversion of an uploaded file: the table description's file schema and its
+/// row limit, which together determine those warnings.
 type DryRunKey = (String, u32);
 
 /// An uploaded file that is waiting to be signed, encrypted on disk.
@@ -68,14 +68,14 @@ pub(super) struct PendingUpload {
     pub(super) id: String,
     /// Original file name on the user's machine.
     pub(super) name: String,
-    /// The contract for which the file was uploaded.
     pub(super) contract: String,
     /// ID of the user who uploaded the file. Empty in single-user mode.
     person: String,
     content: SealedFile,
     /// Whether to omit values that do not match the description.
     pub(super) leaves_out: bool,
-    /// The transaction at which the form was rendered, if the form states it.
+    /// The ledger position at which the upload form was rendered, if the form submitted one. It is the precondition for
+    /// giving consent to the table.
     pub(super) read_at: Option<Precondition>,
     /// The file's inferred structure, computed with the most recently selected person column.
     pub(super) guess: Mutex<Option<Arc<Guess>>>,
@@ -259,7 +259,6 @@ fn directory(agent: &Agent) -> Result<std::path::PathBuf> {
     Ok(directory)
 }
 
-/// File name prefix of pending uploads.
 const PREFIX: &str = "waiting-";
 
 /// Encrypts the chunks of an upload as they arrive.
@@ -304,7 +303,6 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// Creates a pending upload in `directory`.
     pub(in crate::tables) fn pending_upload(directory: &Path, content: &'static str) -> PendingUpload {
         let (sender, receiver) = mpsc::channel(2);
         sender.try_send(Bytes::from_static(content.as_bytes())).unwrap();
@@ -331,7 +329,7 @@ pub(super) mod tests {
         for text in texts {
             files.add(pending_upload(directory.path(), text)).unwrap();
         }
-        // The last upload evicted the first.
+        // The last upload exceeded the per-user limit and evicted the first.
         let count = || fs::read_dir(directory.path()).unwrap().count();
         assert_eq!(count(), MAX_UPLOADS_PER_USER);
         assert!(files.get("trial", "1").is_err() && files.get("other", "5").is_err());

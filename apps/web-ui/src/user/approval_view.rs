@@ -1,6 +1,6 @@
-//! The data that a page supplies for dual approval.
+//! The data that a page supplies for dual approval, in which a second person must confirm a form before it is signed.
 //!
-//! A team portal requests a page in [approval mode](super::Person::is_approval) to show it to the second approver.
+//! A team portal requests a page in [approval mode](super::PortalUser::is_approval) to show it to the second approver.
 //! The page then responds with an [`ApprovalView`] extension, built from the values that its template renders. A form
 //! that the view does not list cannot be confirmed.
 
@@ -51,7 +51,8 @@ impl ApprovalView {
 /// A description of a signature in plain text, with invisible characters spelled out.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SigningIntent {
-    /// Completes "wants to", such as `approve trial`. The audit log and notifications record it.
+    /// The action as a phrase that follows "NAME wants to", such as `approve trial`. The team portal's audit log and
+    /// notifications record it.
     pub wants: String,
     /// The consequence of signing; empty if the page states none.
     pub follows: String,
@@ -64,13 +65,14 @@ pub struct FormAction {
     form: String,
     /// Name and value of the button, if its form has several.
     button: Option<(&'static str, &'static str)>,
-    /// Value of the form's `seen` field.
+    /// Digest of the content that the page showed, which the form submits in its `seen` field.
     digest: Option<String>,
     intent: SigningIntent,
 }
 
 impl FormAction {
-    /// Creates the action of the form with the URL `form`. `wants` completes "wants to".
+    /// Creates the action for the form that is submitted to the URL `form`. `wants` describes the action as a phrase
+    /// that follows "NAME wants to".
     #[must_use]
     pub fn new(form: impl Into<String>, wants: &str) -> Self {
         Self {
@@ -96,7 +98,7 @@ impl FormAction {
         self
     }
 
-    /// Restricts the action to submissions that contain this field.
+    /// Restricts the action to submissions made with the button that has this `name` and `value`.
     pub(crate) fn with_button(mut self, name: &'static str, value: &'static str) -> Self {
         self.button = Some((name, value));
         self
@@ -109,7 +111,8 @@ impl FormAction {
 
     fn matches(&self, form: &str, fields: &[(String, String)]) -> bool {
         let is_pressed = |(name, value)| fields.iter().any(|field| field.0 == name && field.1 == value);
-        // Browsers and proxies may decode characters that need no escaping, such as `%2E`.
+        // Compare the URLs after percent-decoding, because browsers and proxies may decode characters that need no
+        // escaping, such as `%2E`.
         decode_segments(&self.form).eq(decode_segments(form)) && self.button.is_none_or(is_pressed)
     }
 }
@@ -145,7 +148,8 @@ pub(crate) trait ApprovalPage: Template {
     /// Returns the actions that the page offers to a user with every role.
     fn actions(&self) -> Vec<FormAction>;
 
-    /// Returns the value of [`ApprovalView::open_form`].
+    /// Returns the URL of the form that opens a result for review, if the page has one. It becomes
+    /// [`ApprovalView::open_form`].
     fn open_form(&self) -> Option<String> {
         None
     }
@@ -204,7 +208,8 @@ pub(crate) mod tests {
         user::{DenyAllGuard, with_current_user},
     };
 
-    /// Runs `respond` in approval mode and returns the view of its response.
+    /// Calls `respond` as if a second approver had requested the page, and returns the `ApprovalView` attached to the
+    /// response.
     pub(crate) fn request_view(respond: impl FnOnce() -> Response) -> Option<ApprovalView> {
         let person = PortalUser {
             id: "lou".into(),

@@ -35,7 +35,7 @@ impl PortalUser {
     #[must_use]
     pub fn permissions_summary(&self) -> &'static str {
         let may = |act| self.acts.contains(&act);
-        // Users who can sign can also ask questions, so that is not listed separately.
+        // Users who can sign can also ask questions, so the summary does not mention questions for them.
         match (
             may(FormPermission::Draft),
             may(FormPermission::Votes),

@@ -115,7 +115,8 @@ impl<'a> AnalysisText<'a> {
                 cuts.add_bounds(word, column);
             }
         }
-        // A funnel query reads the day column of each of its tables without mentioning that column.
+        // A funnel query, which has `then` lines, reads the date column of each step's table without mentioning that
+        // column.
         let mut step_lines: Vec<&str> = self.lines_starting_with("then").collect();
         if !step_lines.is_empty() {
             step_lines.extend(self.lines().next());

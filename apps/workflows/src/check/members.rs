@@ -7,10 +7,8 @@ use serde_json::Value;
 
 use super::{ProposalFinding, ServiceState, arguments_of};
 
-/// Actions that can set the recovery threshold.
 pub(super) const SET_THRESHOLD: [&str; 2] = ["set_recovery_threshold", "set_service_configuration"];
 
-/// Returns the recovery threshold that an action sets, if it sets one.
 pub(crate) fn proposed_threshold(action: &Action) -> Option<u64> {
     let args = action
         .args
@@ -65,7 +63,8 @@ fn check_admission(args: &Value, members: &[Member]) -> Vec<ProposalFinding> {
             Names::default().of(&same.id)
         )));
     }
-    // Skip members with the same name, since a party that replaces its certificate can keep its encryption key.
+    // When looking for a shared encryption key, skip members with the new member's name, since a party that replaces
+    // its certificate can keep its encryption key.
     let mut others = members
         .iter()
         .filter(|member| member.id != admitted.id && !has_name(member));

@@ -15,7 +15,6 @@ use crate::{
     policy_lint::{self, HOST_DATA},
 };
 
-/// Name of the action that changes a clean room policy.
 pub(super) const ACTION: &str = "set_clean_room_policy";
 
 /// The parsed arguments of one policy-changing action.
@@ -95,7 +94,8 @@ fn check_result(mut policy: Map<String, Value>, changes: &[&PolicyAction<'_>]) -
     }
     let mut findings = Vec::new();
     if policy.contains_key(SOFTWARE_PUBLISHER) && policy.contains_key(HOST_DATA) {
-        // Removing host data also adds a placeholder claim, and a removal must never be blocked.
+        // Only warn if the proposal removes claims, because a removal must never be blocked. Removing host data adds a
+        // placeholder value, which would otherwise count as an addition here.
         let removes = changes.iter().any(|change| change.operation == "remove");
         findings.push(ProposalFinding::new(
             if is_addition && !removes {
@@ -113,8 +113,8 @@ fn check_result(mut policy: Map<String, Value>, changes: &[&PolicyAction<'_>]) -
         .into_iter()
         .chain(policy_lint::describe_trusted_parties(&policy));
     findings.extend(notes.map(|note| ProposalFinding::new(Severity::Note, note)));
-    // An existing policy may already have unproven TPM registers. Treat them as an error only if the proposal adds
-    // confidential VM claims.
+    // Relying on TPM registers without identifying the paravisor is an error only if this proposal adds confidential VM
+    // claims, because the existing policy may already have that flaw.
     let adds_machines = changes
         .iter()
         .any(|change| change.operation != "remove" && change.kind == Kind::Cvm.name());

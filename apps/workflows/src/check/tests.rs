@@ -26,7 +26,6 @@ fn with_policy(claims: Value) -> ServiceState {
     }
 }
 
-/// Returns the messages of all findings with the given severity, one per line.
 fn messages(state: &ServiceState, actions: &[Action], severity: Severity) -> String {
     let findings = state.check(actions).into_iter();
     let texts: Vec<String> = findings

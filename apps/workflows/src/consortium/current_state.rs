@@ -16,7 +16,6 @@ use crate::{
     check::{ServiceState, proposed_threshold},
 };
 
-/// Maximum number of concurrent requests to the service.
 const MAX_CONCURRENT: usize = 8;
 /// The contract options that members can enable by vote.
 pub(super) const OPTIONS: [&str; 2] = ["logging", "telemetry"];

@@ -29,7 +29,6 @@ pub struct Plan {
     pub unnamed: Vec<(EntryKind, String)>,
 }
 
-/// The kind of item that a plan entry describes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum EntryKind {
@@ -51,7 +50,6 @@ pub enum EntryKind {
 pub struct PlannedEntry {
     pub kind: EntryKind,
     pub name: String,
-    /// The next step for this entry.
     pub step: Step,
     /// The actions that would make the service match this entry, to be decided in one proposal. An action for a draft
     /// does not include the draft's version.
@@ -68,16 +66,16 @@ pub struct PlannedEntry {
     pub findings: Vec<ProposalFinding>,
     /// If an open proposal blocks this entry, how that proposal differs from it.
     pub mismatch: Option<Mismatch>,
-    /// The service's current values that the actions would replace, in a canonical form that is identical for every
-    /// member.
+    /// The service's current values that this entry's actions would replace, in a canonical form so that every member
+    /// computes the same plan digest.
     replaced: Vec<Value>,
     /// The action that would undo this entry.
     undone_by: Option<Action>,
-    /// Additional actions that are consistent with the consortium file but would currently have no effect.
+    /// Actions that agree with the consortium file but would currently change nothing, and so are not part of
+    /// `actions`.
     also: Vec<Action>,
 }
 
-/// The next step for a plan entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "name", content = "detail", rename_all = "camelCase")]
 pub enum Step {
@@ -95,7 +93,6 @@ pub enum Step {
     Blocked(Obstacle),
 }
 
-/// A prerequisite that a plan entry is waiting for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Prerequisite {
@@ -221,8 +218,8 @@ impl Plan {
                 .iter()
                 .map(|document| contracts::plan_document(document, present)),
         );
-        // Entries can share an action, as when two issuers use one CA bundle. A proposal for one of those entries must
-        // not block the other.
+        // Find the open proposals that exactly match a plan entry, so that they do not block other entries. Entries can
+        // share an action, as when two issuers use one CA bundle.
         let is_planned = |known: &&KnownProposal| {
             let mut changing = entries.iter().filter(|entry| !entry.actions.is_empty());
             changing.any(|entry| entry.is_about(&known.actions) && entry.compare(&known.actions).is_none())
@@ -458,7 +455,8 @@ fn plan_issuer(wanted: &WantedIssuer, present: &CurrentState) -> PlannedEntry {
     if is_same && has_keys {
         entry.also.push(action);
     } else {
-        // Leave out automatically refreshed keys, since they change without a vote.
+        // Include the issuer's current keys in the replaced values only if members vote on them. Automatically
+        // refreshed keys change without a vote.
         let voted_keys = known
             .filter(|known| !known.auto_refresh)
             .map(|_| known_keys(url, present));

@@ -15,7 +15,6 @@ const DRAFT_METADATA_FIELDS: [&str; 5] = ["id", "state", "version", "proposalId"
 const SUBJECTS: [&str; 6] = ["contractId", "documentId", "issuer", "name", "cert", "member_id"];
 /// The JSON Web Key fields that the service stores in addition to the key material.
 const STORED_JWK_FIELDS: [&str; 2] = ["kid", "issuer"];
-/// Name of the action that changes a clean room policy.
 const SET_POLICY: &str = "set_clean_room_policy";
 /// The arguments of a policy change that takes effect immediately.
 const IMMEDIATE_POLICY_ARGS: [&str; 4] = ["contractId", "type", "policyType", "claims"];

@@ -9,27 +9,26 @@ use serde_json::json;
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ContractExtension<'a> {
-    /// The accepted contract to extend.
     pub contract_id: &'a str,
     /// A later expiry time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub valid_until: Option<Moment>,
-    /// Limits with more releases.
+    /// Key release limits whose maximum is raised.
     #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "serialize_limits")]
     pub limits: Vec<Limit>,
-    /// Budgets with a larger total.
+    /// Budgets whose total is raised.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub budgets: Vec<LargerBudget>,
     /// Parties that continue under a new member ID.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub parties: Vec<NewPartyId>,
-    /// Additional reviewers who can see results first.
+    /// Additional reviewers who can see a result before the other reviewers have approved it, even though they are also
+    /// its recipients.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub first_reviewers: Vec<String>,
 }
 
 impl ContractExtension<'_> {
-    /// Returns the action that proposes this extension.
     #[must_use]
     pub fn to_action(&self) -> Action {
         Action::new("extend_contract", json!(self))
@@ -40,11 +39,10 @@ impl ContractExtension<'_> {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LargerBudget {
-    /// The name of an existing budget.
     pub name: String,
     /// The new total, in thousandths.
     pub most: u64,
-    /// The exact new total, if thousandths are too coarse.
+    /// The budget's exact new total, set if `most`, which counts thousandths, cannot express it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exact_most: Option<String>,
 }
@@ -63,7 +61,6 @@ impl From<&Budget> for LargerBudget {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NewPartyId {
-    /// The party's current member ID.
     pub id: String,
     /// The member ID that replaces it.
     pub new_id: String,

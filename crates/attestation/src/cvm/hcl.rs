@@ -17,7 +17,7 @@ const HEADER_LEN: usize = 32;
 const MAGIC: &[u8; 4] = b"HCLA";
 /// Supported HCL report versions, which share the same layout.
 const VERSIONS: std::ops::RangeInclusive<u32> = 1..=2;
-/// The request type of reports that are issued for guests.
+/// The value of the HCL header's request type field in reports that are issued for guests.
 const GUEST_REQUEST_TYPE: u32 = 2;
 /// Length of the header that follows the CPU's report. The header has five four-byte fields: size including the claims,
 /// version, report type, hash type and claims size.

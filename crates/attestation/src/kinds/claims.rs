@@ -25,7 +25,8 @@ impl EvidenceKind {
         let of_gpu = gpu
             .into_iter()
             .flat_map(|gpu| GPU_IDENTITY.map(|name| format!("{}gpu-{name}", gpu.prefix)));
-        // Without an endorsement, only the launch measurement identifies the firmware that enforces the host data (D54).
+        // If the evidence has no utility VM endorsement, the policy must pin the launch measurement. Nothing else
+        // identifies the firmware that enforces the host data (D54).
         let firmware = (self.has(LAUNCH_MEASUREMENT) && !claims.contains_key(UVM_ISSUER)).then_some(LAUNCH_MEASUREMENT);
         let names = self.identifying.iter().copied().chain(firmware);
         let names = names.map(str::to_owned).chain(of_gpu);

@@ -139,7 +139,7 @@ struct CaciFields {
 fn parse(json: Value) -> Result<Caci> {
     let members: CaciFields = deserialize_fields(json)?;
     let chain = decode("endorsements", &members.endorsements)?;
-    // Attestation agents send empty strings for missing values.
+    // Treat empty optional fields as absent, because attestation agents send empty strings for missing values.
     let there = |text: &String| !text.is_empty();
     let uvm = members.uvm_endorsements.filter(there);
     Ok(Caci {
@@ -215,7 +215,8 @@ impl ParsedEvidence for Caci {
 
     fn replace_chain(&mut self, chain: String) {
         if chain != self.chain {
-            // The endorsed TCB version described the certificates that are being replaced.
+            // Drop the endorsed firmware (TCB) version, which applied only to the certificate chain that is being
+            // replaced.
             self.endorsed_tcb = None;
         }
         self.chain = chain;
@@ -274,7 +275,8 @@ pub fn with_defaults(mut policy: Map<String, Value>) -> Map<String, Value> {
     if !policy.keys().any(|claim| KIND.has(claim)) {
         return policy;
     }
-    // A required feed or minimum version is meaningless without an endorser, even if the launch measurement is pinned.
+    // A policy that requires an endorsement's feed or minimum version also needs an endorser, since anyone can sign an
+    // endorsement. Add the default endorser in that case, even if the launch measurement is pinned.
     let lacks_endorser =
         !policy.contains_key(UVM_ISSUER) && policy.keys().any(|claim| claim.starts_with("uvm_endorsements-"));
     if policy.contains_key(LAUNCH_MEASUREMENT) && !lacks_endorser {

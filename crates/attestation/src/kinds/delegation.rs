@@ -9,7 +9,8 @@ use serde_json::{Map, Value};
 use super::{ClaimForm, EvidenceKind, software::LEDGERS_SUFFIX, workload_claims::WorkloadClaims};
 use crate::policy::{is_identical, with_defaults};
 
-/// The reason why a delegate cannot admit an evidence kind.
+/// The reason why no evidence of a given kind can be admitted as a delegate, that is, as another workload that a clean
+/// room authorises.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DelegationError {
@@ -46,8 +47,8 @@ impl EvidenceKind {
         if policy.is_empty() {
             return Ok(policy);
         }
-        // Apply the defaults first, so that a delegate cannot disable them by specifying an endorser or a launch
-        // measurement.
+        // Add the default claims to the voted policy before merging it with the delegate's claims, so that a delegate
+        // cannot disable the defaults by specifying an endorser or a launch measurement.
         let voted = with_defaults(self.part(voted));
         if voted.is_empty() {
             return Err(DelegationError::KindNotVoted(self.name));
@@ -93,8 +94,9 @@ impl EvidenceKind {
         let settings = settings.iter().copied().chain(image.filter(|_| !voted_software));
         let mut replaced: Vec<String> = stages.chain(settings.filter(is_named)).map(str::to_owned).collect();
 
-        // A signed software version can also vouch for the firmware, such as MRTD. In that case the delegate inherits
-        // the voted publisher, unless the voted policy pins the firmware directly.
+        // A publisher's signed software version can also vouch for the guest firmware, such as the TDX measurement
+        // MRTD. The delegate must then keep the publisher that the members voted for, unless the voted policy pins the
+        // firmware directly.
         let pins_firmware = |claims: &[&str]| {
             let mut firmware = claims.iter().filter(|claim| !self.workload.stages.contains(claim));
             firmware.all(|claim| voted.contains_key(*claim))
@@ -105,8 +107,9 @@ impl EvidenceKind {
             if digests.all(|claims| pins_firmware(claims)) {
                 replaced.push(release("issuer"));
             }
-            // A minimum version applies only to its own product line, whereas the voted transparency ledgers apply to
-            // every product line.
+            // A delegate that specifies a different product line (feed) does not inherit the voted minimum version,
+            // which applies only to the voted product line. It still inherits the voted transparency ledgers, which
+            // apply to every product line.
             let feed = release("feed");
             let feeds = voted.get(&feed).zip(delegate.get(&feed));
             if feeds.is_some_and(|(voted, named)| self.intersect_values(&feed, voted, named).is_empty()) {
@@ -125,12 +128,14 @@ impl EvidenceKind {
             return Vec::new();
         }
         if matches!(self.form(claim), Some(ClaimForm::Version | ClaimForm::Age(_))) {
-            // Keep both sets of limits, since evidence must satisfy every limit in the list.
+            // For a minimum version or maximum age, evidence must satisfy every listed value, so keep the values from
+            // both the voted policy and the delegate.
             let further = named.iter().filter(|limit| !voted.contains(limit));
             return voted.iter().chain(further).cloned().collect();
         }
         if claim.ends_with(LEDGERS_SUFFIX) {
-            // Each value lists ledgers that must all have registered the statement.
+            // Each value lists transparency ledgers that must all have registered the statement, so join each voted
+            // value with each of the delegate's values.
             let both = |voted: &Value, named: &Value| match (voted.as_str()?, named.as_str()?) {
                 (voted, named) if voted == named => Some(Value::from(voted)),
                 (voted, named) => Some(format!("{voted} {named}").into()),

@@ -63,7 +63,8 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     identifying: &[],
     workload: WorkloadClaims::NONE,
     required: &[],
-    // This nonce claim has no effect, since no policy for standalone GPUs can require it.
+    // Every evidence kind must specify a nonce claim. This one has no effect, since no policy for standalone GPUs can
+    // require it.
     nonce_claim: NONCE_BOUND,
     format: Some(EvidenceFormat {
         origin: "GPUs",
@@ -100,13 +101,13 @@ const MAX_DEVICES: usize = 16;
 /// Maximum number of reference manifests, which cover the driver and each board's firmware.
 const MAX_REFERENCES: usize = 8;
 
-/// The prefix of a hex-encoded report.
+/// The characters with which every hex-encoded GPU report starts: the first two bytes of its SPDM request.
 const HEX_REPORT_PREFIX: &[u8] = b"11e0";
 
 /// The closing tag of a reference manifest. A file can contain several manifests in a row.
 const MANIFEST_END_TAG: &str = "</SoftwareIdentity>";
 
-/// The GPU checks, each of which covers all devices.
+/// The verification checks for GPU evidence. Each check covers all the devices in the evidence.
 const CHECKS: [Check; 4] = [
     Check::GpuFormat,
     Check::GpuChain,
@@ -201,7 +202,8 @@ impl Gpus {
         self.devices.iter().map(entry).collect()
     }
 
-    /// Returns the reference value check, if there are any reference manifests.
+    /// Returns `Check::GpuReferences` if the evidence includes any of NVIDIA's reference manifests, since that check
+    /// runs only then.
     fn references_check(&self) -> Option<Check> {
         (!self.references.is_empty()).then_some(Check::GpuReferences)
     }
@@ -310,7 +312,7 @@ impl VerifiedGpus<'_> {
             };
             put_all(&format!("measurement{number}"), gpus.iter().map(of).collect());
         }
-        // Make no claims about measurements unless every GPU has reference values.
+        // Omit the claims about the GPUs' measurements unless NVIDIA's reference values are available for every GPU.
         let differences: Option<Vec<Vec<u16>>> = gpus.iter().map(|gpu| gpu.differences(references)).collect();
         if let Some(differences) = differences.filter(|all| !all.is_empty()) {
             let differences: BTreeSet<u16> = differences.into_iter().flatten().collect();
@@ -318,7 +320,8 @@ impl VerifiedGpus<'_> {
             put("differences", indexes.join(" ").into());
             if differences.is_empty() {
                 put("measres", "success".into());
-                // NVIDIA's verifier also infers secure boot and debug status from matching measurements.
+                // Infer the secure boot and debug status from whether the measurements match the reference values, as
+                // NVIDIA's verifier does.
                 put("secboot", true.into());
                 put("dbgstat", "disabled".into());
             } else {
@@ -365,7 +368,7 @@ impl Gpus {
     /// Returns whether the reference manifests cover every GPU's driver and firmware.
     fn references_cover_all_gpus(&self) -> bool {
         let references = self.references.iter().map(|text| ReferenceManifest::verify(text));
-        // Invalid manifests fail their own check, so there is no need to report them here.
+        // An invalid manifest already fails `Check::GpuReferences`, so do not also report it as missing coverage.
         let Ok(references) = references.collect::<Result<Vec<_>>>() else {
             return true;
         };
@@ -399,7 +402,8 @@ const REVOCATION: &str = "whether NVIDIA has revoked a GPU's certificate";
 pub(super) struct MachineWithGpus {
     machine: Box<dyn ParsedEvidence>,
     gpus: Gpus,
-    /// The nonce expected in the GPU reports, if it is not derived from the data that the machine binds.
+    /// The nonce that the GPU reports must contain, or `None` to derive it from the data that the machine's own
+    /// evidence binds.
     nonce: Option<[u8; 32]>,
 }
 
@@ -502,7 +506,8 @@ impl ParsedEvidence for MachineWithGpus {
         if let Some(gpu) = &kind.gpu {
             proven.claims.extend(verified.claims(gpu.prefix, &references));
         }
-        // Sort the reports, because the list is not signed and could be reordered in transit.
+        // Sort the digests of the GPU reports, so that the evidence's identity does not depend on their order. The list
+        // is not signed and could be reordered in transit.
         let mut statements: Vec<_> = verified.0.iter().map(Report::statement).collect();
         statements.sort_unstable();
         statements.insert(0, proven.identity);

@@ -59,7 +59,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     }),
 };
 
-/// The claim that indicates that the evidence binds a nonce from this service (D28).
+/// Name of the claim that is set if a confidential VM's evidence binds a nonce issued by the cgs service (D28).
 const NONCE_BOUND: &str = "machine-nonce-bound";
 
 /// The claim that indicates whether this verifier understands every field in a confidential VM's report version. See

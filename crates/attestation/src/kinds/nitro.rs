@@ -134,9 +134,9 @@ impl ParsedEvidence for Nitro {
     }
 }
 
-/// Returns the data that a Nitro document binds. This is a 64-byte nonce, as the Confidential Containers guest
-/// components use, or 64 bytes of user data. Otherwise it is derived from the document's `public_key` and `nonce`
-/// fields.
+/// Returns the guest-chosen data that a Nitro document binds. This is the document's nonce if that is 64 bytes long, as
+/// with the Confidential Containers guest components, or else its user data if that is 64 bytes long. Otherwise the
+/// data is derived from the `public_key` and `nonce` fields or, without a usable key, is the user data as it stands.
 ///
 /// If the document has a public key, a 64-byte nonce is ignored. The nonce then comes from the enclave's caller, who
 /// must not be able to bind its own key.

@@ -32,7 +32,7 @@ const REQUEST_FORMAT_FIELDS: [&str; 7] = [
     "tpmQuote",
 ];
 
-/// Prefix of the line on which Intel's client prints a quote.
+/// Prefix of the output line on which Intel's attestation client prints a TDX quote.
 const QUOTE_LINE: &str = "Quote:";
 
 /// Maximum number of certificates to sort into a chain. A GPU's chain has five.
@@ -253,7 +253,8 @@ fn collect_candidates(value: &Value, found: &mut Vec<Vec<u8>>) {
             if let Some(list) = NVIDIA_LIST_FIELDS.iter().find_map(|name| object.get(*name)) {
                 found.push(list.to_string().into_bytes());
             } else if ["evidence", "certificate"].iter().all(has) {
-                // This is a request to NVIDIA's verifier for a single GPU, so wrap it in a list.
+                // An object with `evidence` and `certificate` fields is a request to NVIDIA's verifier for a single
+                // GPU. Wrap it in a list, as for several GPUs.
                 found.push(json!([object]).to_string().into_bytes());
             } else if !is_request_format(object) {
                 object.values().for_each(|value| collect_candidates(value, found));

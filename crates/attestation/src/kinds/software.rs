@@ -19,8 +19,8 @@ pub(super) struct SoftwareClaims {
     /// The claim name prefix, which is followed by `software-`.
     pub(super) prefix: &'static str,
     pub(super) claims: &'static [(ClaimForm, &'static [&'static str])],
-    /// Alternative lists of the evidence claims that identify the software, and for which a signed version substitutes.
-    /// The first list whose claims are all present in the evidence is used.
+    /// The evidence claims that identify the software, which a publisher's signed version can replace in a policy. Each
+    /// inner list is one alternative, and the first whose claims are all present in the evidence is used.
     pub(super) of: &'static [&'static [&'static str]],
 }
 
@@ -91,7 +91,8 @@ impl EvidenceKind {
         software.is_some_and(|software| software.of.iter().any(|of| of.contains(&claim)))
     }
 
-    /// Returns the full name of a signed software version claim. `part` is `issuer`, `feed`, `svn` or `ledgers_claim_value`.
+    /// Returns the full name of a claim about a signed software version, or `None` if this evidence kind has no such
+    /// claim. `part` is `issuer`, `feed`, `svn` or `ledgers`.
     #[must_use]
     pub fn release_claim(&self, part: &str) -> Option<String> {
         let software = self.software.as_ref()?;

@@ -27,7 +27,8 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     holders: "machines attested by an external verifier",
     claims: &CLAIMS,
     gpu: None,
-    // Intel's verifier reports the guest's measurement registers rather than an image digest.
+    // Software is identified by the container image digest or, in tokens from Intel's verifier, which report no image
+    // digest, by the TDX guest's measurement registers.
     software: software!(
         "verifier-",
         &["submods.container.image_digest"],
@@ -253,7 +254,7 @@ fn token_claims(token: &VerifiedToken) -> Claims {
     }
     claims.insert("verifier".to_owned(), token.verifier.as_str().into());
     claims.insert("verifier-date".to_owned(), date_number(token.issued).into());
-    // Only the service can set these claims, so ignore any values from the token.
+    // Only the cgs service can set the nonce and age claims, so discard any values that the token supplies for them.
     claims.remove("verifier-nonce-bound");
     claims.remove("verifier-age");
     claims

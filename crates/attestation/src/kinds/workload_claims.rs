@@ -14,7 +14,8 @@ pub(super) struct WorkloadClaims {
 }
 
 impl WorkloadClaims {
-    /// An empty set, for evidence kinds that delegates cannot use.
+    /// No workload claims, for evidence kinds that cannot be used by delegates (other workloads that a clean room
+    /// authorises).
     pub(super) const NONE: Self = Self {
         stages: &[],
         settings: &[],

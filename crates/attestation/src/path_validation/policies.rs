@@ -38,8 +38,8 @@ pub(super) fn check(path: &[X509Certificate<'_>]) -> Result<(), Reason> {
 /// State variables of the policy algorithm, named as in RFC 5280 section 6.1.2. Each counter holds the number of
 /// certificates left before its rule takes effect.
 struct PolicyVariables {
-    /// The deepest level of the `valid_policy_tree`. The other levels are only needed to work out which policies the
-    /// caller accepts.
+    /// The deepest level of the `valid_policy_tree` of RFC 5280. The other levels are not kept, because they only
+    /// determine which policies the caller accepts, and this verifier accepts any policy.
     valid: ValidPolicies,
     explicit_policy: usize,
     inhibit_any_policy: usize,

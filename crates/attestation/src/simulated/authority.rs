@@ -89,7 +89,7 @@ fn params(name: &str, from: OffsetDateTime, is_authority: bool) -> CertificatePa
     params.distinguished_name.push(DnType::CommonName, name);
     params.not_before = from;
     params.not_after = from + CERTIFICATE_VALIDITY;
-    // Revocation lists identify certificates by serial number.
+    // Give each certificate a serial number, because revocation lists identify certificates by it.
     params.serial_number = crypto::random_bytes::<16>().ok().map(|mut bytes| {
         bytes[0] = 1;
         SerialNumber::from_slice(&bytes)

@@ -19,8 +19,8 @@ const MEASUREMENT_COUNT: u8 = 64;
 const DRIVER_VERSION: &str = "590.12";
 const VBIOS_VERSION: &str = "96.00.A5.00.01";
 
-/// Type of the opaque data entry that holds the security version, followed by the minimum version that the reference
-/// values accept.
+/// Type code of the entry in a GPU report's opaque data that holds the security version. `MIN_SECURITY_VERSION` is the
+/// lowest version that the simulated reference values accept.
 const SECURITY_VERSION_ENTRY_TYPE: u8 = 37;
 const MIN_SECURITY_VERSION: u16 = 2;
 
@@ -29,7 +29,7 @@ pub struct Gpu {
     root: Authority,
     chain: String,
     device: Authority,
-    /// Signs the reference values.
+    /// The certificate and key that sign the simulated GPU's reference values.
     publisher: Authority,
     /// Digest of the GPU firmware.
     pub(crate) firmware: [u8; 48],
@@ -77,7 +77,8 @@ impl Gpu {
     /// # Errors
     /// Returns [`super::SimulationError`] if signing fails.
     pub fn references(&self) -> Result<[String; 2]> {
-        // The driver and VBIOS documents cover disjoint ranges of measurements.
+        // The driver and firmware (VBIOS) reference values must cover disjoint measurement indices, because an index in
+        // both counts as a mismatch.
         Ok([
             self.sign_reference_values(DRIVER_VERSION, 0..16)?,
             self.sign_reference_values(VBIOS_VERSION, 16..MEASUREMENT_COUNT)?,

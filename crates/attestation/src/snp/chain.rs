@@ -16,7 +16,7 @@ use crate::{Check, Rejection, Result, Trail, path_validation};
 /// Maximum size of a PEM chain, in bytes. Real chains are smaller than 7 KiB.
 const MAX_BYTES: usize = 32 * 1024;
 
-/// The checks that run, in order, once a chain has passed its format checks.
+/// The verification checks that run, in order, on an AMD certificate chain after its format has been checked.
 pub(super) const CHECKS: [Check; 7] = [
     Check::ChainRoot,
     Check::ChainRootSignature,

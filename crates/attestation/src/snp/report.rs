@@ -147,7 +147,7 @@ impl Report {
     #[must_use]
     pub fn cpuid_eax(&self) -> Option<u32> {
         let [family, model, stepping] = array(&*self.bytes, 0x188).map(u32::from);
-        // The base family has four bits; the extended family adds the excess.
+        // CPUID stores the family as a four-bit base family plus an extended family, which holds any amount above 15.
         let base = family.min(0xf);
         let extended = family.saturating_sub(0xf);
         let eax = extended << 20 | (model >> 4) << 16 | base << 8 | (model & 0xf) << 4 | stepping & 0xf;
@@ -443,7 +443,8 @@ impl Tcb {
     }
 }
 
-/// Formats `boot_loader 4, tee 0, snp 24, microcode 219`, on Turin preceded by `fmc`.
+/// Formats the versions as, for example, `boot_loader 4, tee 0, snp 24, microcode 219`. On Turin, the `fmc` version
+/// comes first.
 impl fmt::Display for Tcb {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(fmc) = self.fmc() {

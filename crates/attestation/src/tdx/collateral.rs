@@ -121,7 +121,7 @@ fn normalize(members: &mut Map<String, Value>) {
             _ => continue,
         };
         let response: BTreeMap<String, &RawValue> = serde_json::from_str(&text).unwrap_or_default();
-        // The signature is over the exact text of the object.
+        // Intel's signature covers the exact JSON text of the object, so extract that text without re-serialising it.
         let signed = match (response.get(object), response.get("signature")) {
             (Some(signed), Some(by)) => {
                 members.insert(signature.to_owned(), by.get().trim_matches('"').into());

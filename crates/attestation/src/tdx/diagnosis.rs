@@ -8,7 +8,7 @@ use x509_parser::{prelude::FromDer, revocation_list::CertificateRevocationList};
 use super::{Collateral, collateral::Dates};
 use crate::{Check, Rejection, Trail, path_validation};
 
-/// The checks that run after the format checks, in order.
+/// The TDX checks that run, in this order, once the quote and its collateral have been parsed.
 pub(super) const CHECKS: [Check; 8] = [
     Check::TdxChain,
     Check::TdxTcbInfo,
@@ -40,8 +40,8 @@ struct QuoteDiagnosis<'a> {
     time: i64,
 }
 
-/// Returns a rejection for the first check that fails. `why` is the error message from `dcap-qvl`, which is used for
-/// the last check.
+/// Repeats the TDX checks on a quote that `dcap-qvl` rejected, and returns a rejection for the first check that fails.
+/// `why` is the error message from `dcap-qvl`, which is reported for the last check (the TCB check).
 pub(super) fn explain(
     quote: &Quote,
     bytes: &[u8],
@@ -76,7 +76,7 @@ pub(super) fn explain(
     Rejection::new(Check::TdxTcb, expected, why)
 }
 
-/// The expected and the actual value.
+/// The reason why a TDX check failed: a description of what was expected, and of what was found instead.
 type Mismatch = (&'static str, String);
 
 impl QuoteDiagnosis<'_> {

@@ -39,7 +39,7 @@ static GENUINE: LazyLock<Vec<GenuineDocument>> = LazyLock::new(|| {
 });
 
 thread_local! {
-    /// Shared between test cases so that each certificate chain is verified only once.
+    /// A verifier that the test cases share, so that its cache verifies each certificate chain only once.
     static VERIFIER: RefCell<Verifier> = RefCell::new(Verifier::new(4));
 }
 

@@ -51,7 +51,8 @@ fn genuine_cwt_endorsement_is_accepted() {
     for at in (0..message.len()).step_by(97) {
         let mut changed = message.clone();
         changed[at] ^= 1;
-        // The unprotected headers contain a receipt, which is ignored.
+        // A bit flip can go unnoticed in the unprotected headers, which hold a receipt that verification ignores. It
+        // must not change the verified endorsement.
         if let Ok(found) = verify(&changed) {
             assert_eq!(found, endorsement, "byte {at}");
         }

@@ -233,7 +233,8 @@ fn passed_checks_match_declared_checks() {
     documents.extend([Document::Caci(with_tcb), Document::Cvm(without_aik)]);
     let mut verifier = Verifier::new(1);
     for document in &documents {
-        // On the second pass, the chain and the endorsement come from the cache.
+        // Verify each document twice. The second time, the certificate chain and the UVM endorsement come from the
+        // verifier's cache, and the same checks must be recorded.
         for _ in 0..2 {
             let mut trail = Trail::new();
             verifier.verify(document, &mut trail).unwrap();
@@ -248,7 +249,8 @@ fn d30_certificate_validity_dates_are_ignored() {
     let message = container("encryption").uvm_endorsements.unwrap();
     let message = crypto::cose::Sign1::from_bytes(&message).unwrap();
     let signer = crypto::Certificate::from_der(message.x5chain().unwrap()[0]).unwrap();
-    // The endorsement signer's certificate has already expired, and the VLEK certificate will expire later.
+    // Both documents must verify regardless of the date. The certificate of the UVM endorsement's signer has already
+    // expired, and the VLEK certificate expires after it.
     assert!(signer.not_after() < certificate.not_after());
     verify(&Document::Caci(bare("vlek"))).unwrap();
     verify(&Document::Caci(container("encryption"))).unwrap();

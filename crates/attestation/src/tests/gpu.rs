@@ -98,7 +98,8 @@ fn gpu_report_is_bound_to_machine_key_or_nonce() {
         assert!(Policy::from_json(policy.as_object().unwrap()).unwrap().is_met(&claims));
     }
     assert_eq!(of(&[8; 32]).unwrap_err().check, Check::GpuNonce);
-    // Other evidence kinds expose the same GPU claims under different names.
+    // Other kinds of evidence expose the same GPU claims under their own prefix, such as `container-gpu-driver` for
+    // `tdx-gpu-driver`.
     let genuine = super::samples::json("caci/encryption/attestation.json");
     let mut container = genuine["report"]["snpCACI"].clone();
     let key = genuine["publicKey"].as_str().unwrap().as_bytes();
@@ -124,7 +125,7 @@ fn bit_flip_in_gpu_report_fails_corresponding_check() {
         .decode(entry["evidence"].as_str().unwrap())
         .unwrap()
         .len();
-    // Test only a sample of positions, because each needs several signature operations.
+    // Flip bits in only a sample of the GPU report's bytes, because each attempt needs several signature operations.
     for at in (0..length).step_by(one_in(31)) {
         let changed = changed(&entry, |bytes| bytes[at] ^= 1 << (at % 8));
         let evidence = EvidenceKind::parse_raw(json!([changed]).to_string().as_bytes(), None)

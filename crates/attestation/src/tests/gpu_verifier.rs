@@ -75,13 +75,16 @@ fn results_match_nvidia_verifier() {
 #[test]
 #[ignore = "needs nv-local-gpu-verifier, ../shared/testdata/attestation/nvidia"]
 fn nvidia_verifier_agrees_on_matching_reference_values() {
-    // NVIDIA's package does not include the reference values for its sample report.
+    // NVIDIA's verifier package does not include the reference values for its own sample report, so load them from the
+    // external samples.
     let names = ["DRIVER_GH100_550.90.07", "VBIOS_1010_0200_882_96009F0001"];
     let documents = names.map(|name| external_sample(&format!("nvidia/rim/NV_GPU_{name}.xml")));
     compare_verifiers(Some(documents.map(|text| json!(String::from_utf8(text).unwrap()))));
 }
 
-/// `matching` holds the driver and VBIOS reference values that belong to the package's sample report.
+/// Asserts that this crate and NVIDIA's verifier agree on the sample report in NVIDIA's package, and on modified copies
+/// of the report and its reference values. `matching`, if given, holds the driver and VBIOS reference values that
+/// belong to that report.
 fn compare_verifiers(matching: Option<[Value; 2]>) {
     let python = PathBuf::from(std::env::var_os("CGS_GPU_VERIFIER").expect("CGS_GPU_VERIFIER is not set"));
     let samples = run_nvidia_verifier(&python, &[]);
@@ -106,7 +109,8 @@ fn compare_verifiers(matching: Option<[Value; 2]>) {
         let other = BASE64_STANDARD.encode(flip_random_bit(&bytes, bytes.len(), &mut random));
         cases.push(case(&json!(other), &documents[0]));
         let text = documents[random.usize(..documents.len())].as_str().unwrap();
-        // Only modify the signed part, because the signature element has several valid encodings.
+        // Flip a bit only in the signed part of the XML reference document, because its signature element has several
+        // valid encodings.
         let signed = text.find("<ds:Signature").unwrap();
         let other = String::from_utf8(flip_random_bit(text.as_bytes(), signed, &mut random)).unwrap();
         cases.push(case(report, &json!(other)));

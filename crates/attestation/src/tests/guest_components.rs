@@ -72,7 +72,8 @@ fn modified_field_or_missing_vcek_is_rejected() {
             let field = pointer.split('/').nth(1).unwrap();
             let changes_signed_bytes = modified[..SIGNED_BYTES] != report[..SIGNED_BYTES];
             assert_eq!(changes_signed_bytes, field != "signature", "{family} {pointer}");
-            // The fields that must match the certificate are compared with it before the signature is verified.
+            // Report fields that must match the chip's certificate are compared with the certificate before the
+            // signature is verified, so changing them can fail an earlier check.
             let earlier_check = match field {
                 "reported_tcb" => Some(Check::ChainTcb),
                 "cpuid_fam_id" | "cpuid_mod_id" => Some(Check::ChainFamily),

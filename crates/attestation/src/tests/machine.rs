@@ -112,8 +112,8 @@ fn every_modified_hcl_report_is_rejected() {
     };
     for at in (0..32).chain(1216..1236) {
         for bit in 0..8 {
-            // Two paravisor report versions are valid, so make sure that this bit flip does not produce the other
-            // version.
+            // The paravisor report has two valid versions. Make sure that this bit flip does not turn one into the
+            // other, which would not be an error.
             let is_version = at == 4 && [0, 1].contains(&bit) && genuine.hcl_report[4] ^ 1 << bit == 2;
             assert!(!is_version);
             assert_eq!(
@@ -206,8 +206,8 @@ fn aik_certificate_must_match_attestation_key() {
         .der()
         .to_vec();
     assert_eq!(change(&|der| der.clone_from(&other)), Some(Check::AikCertificate));
-    // The AIK certificate's issuers are not part of the evidence, so only its key can be checked. Nothing depends on
-    // its other fields.
+    // The issuers of the certificate for the TPM's attestation key (AIK) are not part of the evidence, so only the
+    // certificate's key can be checked. Nothing depends on its other fields, and changing them goes unnoticed.
     assert_eq!(change(&|der| der[1008] ^= 1), None);
 }
 

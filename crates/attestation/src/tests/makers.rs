@@ -14,7 +14,8 @@ pub(super) const USAGE: &str = "1.3.6.1.4.1.311.76.59.1.2";
 /// A test UVM vendor with a certificate chain of signer, intermediate and root.
 pub(super) struct TestUvmVendor {
     pub(super) chain: Vec<Authority>,
-    /// This field and the following ones set the headers of the next endorsement.
+    /// The `iss` header of the next endorsement that this vendor signs. The fields below set the rest of that
+    /// endorsement.
     pub(super) iss: Option<Value>,
     pub(super) feed: Option<Value>,
     pub(super) content_type: Option<&'static str>,

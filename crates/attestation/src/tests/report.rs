@@ -85,7 +85,8 @@ fn expected_check(at: usize, bit: u32, report: &[u8]) -> Check {
         (0x48, 5..) => Check::ReportReserved,
         (0x188..=0x18a, _) if version < 3 => Check::ReportReserved,
         (0x189, bit) => check_for_changed_model(report, report[0x189] ^ 1 << bit),
-        // A VLEK is not bound to a chip ID.
+        // A VLEK is not bound to a chip ID, so in a VLEK-signed report only the signature check detects a changed chip
+        // ID.
         (0x1a0..0x1e0, _) if report[0x48] >> 2 & 1 == 1 => Check::ReportSignature,
         (0x1f8..0x208, _) if version == 5 => Check::ReportSignature,
         _ => FIELDS[..47]
@@ -349,7 +350,7 @@ proptest! {
     fn random_report_is_rejected(mut bytes in prop::collection::vec(any::<u8>(), SIZE), version in 2..6_u8) {
         let genuine = bare("genoa");
         prop_assert!(failed_caci_check(&genuine, |changed| changed.report.clone_from(&bytes)).is_some());
-        // Even with a valid version and algorithm, a later check must reject the report.
+        // A random report must still be rejected when its version and signature algorithm fields are valid.
         bytes[..4].copy_from_slice(&[version, 0, 0, 0]);
         bytes[0x34..0x38].copy_from_slice(&[1, 0, 0, 0]);
         prop_assert!(failed_caci_check(&genuine, |changed| changed.report.clone_from(&bytes)).is_some());

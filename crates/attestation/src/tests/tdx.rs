@@ -271,7 +271,7 @@ fn genuine_quotes_have_expected_tcb_status() {
     let expected: Value = serde_json::from_slice(&expected).unwrap();
     let mut verified = 0;
     for (name, sample) in expected.as_object().unwrap() {
-        // The YAML sample holds a virtual machine's full evidence rather than a bare quote.
+        // Skip the YAML sample, which holds a virtual machine's full evidence rather than a bare TDX quote.
         if name.ends_with(".yaml") {
             continue;
         }
@@ -306,7 +306,8 @@ fn genuine_quotes_have_expected_tcb_status() {
                 (Err(rejection), None) => {
                     let why = result["error"].as_str().unwrap();
                     let checks: &[Check] = match why {
-                        // One sample guest fails the attribute check before the TCB check is reached.
+                        // Also allow `TdxAttributes` where the independent verifier reports a TCB error, because one
+                        // sample guest fails the attribute check before the TCB check is reached.
                         _ if why.contains("TCB level") => &[Check::TdxTcb, Check::TdxCollateral, Check::TdxAttributes],
                         _ if why.contains("CertNotValidYet") => &[Check::TdxCollateral],
                         _ => &[Check::TdxAttributes],

@@ -66,7 +66,7 @@ fn version_6_has_extended_firmware_versions() {
 fn known_fields_of_future_version_are_checked() {
     for family in Family::ALL {
         let chip = ChipChainBuilder::for_vcek(family).make();
-        // Simulate new fields by setting bytes that are currently reserved.
+        // Simulate the fields that a future report version might add, by setting bytes that are currently reserved.
         let add = |bytes: &mut [u8; SIZE]| {
             for at in [0x0c, 0x4d, 0x18b, 0x208, 0x280, 0x29f] {
                 bytes[at] = 1;
@@ -124,7 +124,8 @@ fn rejection_identifies_chip_secret_vcek() {
         .unwrap_err();
     assert_eq!(rejection.check, Check::ReportSigningKey);
     assert!(rejection.found.starts_with("2 (a chip-secret VCEK"), "{rejection}");
-    // Venice, the first CPU family with chip-secret VCEKs, has no built-in root certificate.
+    // Reports from Venice (model 0x50), the first CPU family with chip-secret VCEKs, are rejected because no root
+    // certificate is built in for that family.
     let mut venice = report_with_version(Family::Turin, 6, |bytes| bytes[0x189] = 0x50);
     let rejection = ChipChainBuilder::for_vcek(Family::Turin)
         .make()
@@ -137,7 +138,6 @@ fn rejection_identifies_chip_secret_vcek() {
     );
 }
 
-/// Uses a VLEK-signed report from another cloud provider.
 #[test]
 #[ignore = "needs ../shared/testdata/attestation/reports"]
 fn genuine_vlek_report_from_other_provider_is_accepted() {

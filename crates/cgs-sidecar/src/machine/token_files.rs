@@ -5,8 +5,8 @@ use std::{path::PathBuf, time::Duration};
 use cli_support::{error::CommandError, files::is_in_memory};
 use sidecar::{CleanRoom, TokenFile, TokenRequest};
 
-/// Time limit for fetching a token file's first token, during which the sidecar's port stays closed. The service may
-/// not have a token signing key yet.
+/// Time limit for fetching the first ID token for a token file. The sidecar's port stays closed in the meantime. The
+/// wait is limited because the service may not have a token signing key yet.
 const FIRST_TOKEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Options for files with ID tokens.
@@ -40,7 +40,7 @@ pub(crate) struct TokenFiles {
 /// Writes each file's first token before the clean room reports that it is ready.
 pub(crate) async fn write_first_tokens(files: &mut [TokenFile], room: &CleanRoom) {
     for file in files {
-        // Ignore failures, because the request is retried later.
+        // Ignore a failure or timeout, because the token request is retried later.
         let _ = tokio::time::timeout(FIRST_TOKEN_TIMEOUT, file.refresh(room)).await;
     }
 }

@@ -210,7 +210,6 @@ struct EntriesFile<'a> {
 }
 
 impl<'a> EntriesFile<'a> {
-    /// Returns the `.jsonl` file requested in the arguments, if any.
     fn from_args(args: &'a ReportArgs) -> Result<Option<Self>> {
         let mut files = args.files.iter().filter(|file| has_extension(file, "jsonl"));
         let Some(file) = files.next() else { return Ok(None) };
@@ -234,7 +233,7 @@ impl<'a> EntriesFile<'a> {
 
 impl Drop for EntriesFile<'_> {
     fn drop(&mut self) {
-        // The partial file still exists only if the audit failed.
+        // Remove the temporary file. It still exists only if the audit failed, since a complete file has been renamed.
         let _ = fs::remove_file(&self.unfinished);
     }
 }
@@ -243,8 +242,8 @@ impl Drop for EntriesFile<'_> {
 fn script_pool() -> Result<Pool, String> {
     let options = script_hosts();
     let size = std::thread::available_parallelism().map_or(options.size, usize::from);
-    // Use a generous timeout. An audit is not latency-sensitive, and a decision that cannot be replayed spoils the
-    // report.
+    // Give the scripts a generous timeout. An audit is not latency-sensitive, and a decision that cannot be replayed
+    // spoils the report.
     let patience = Duration::from_secs(60);
     Pool::new(PoolOptions {
         size,

@@ -87,7 +87,6 @@ pub(crate) async fn complete(args: &CompleteArgs, mut command: clap::Command, co
 
 // Completion of names that come from the profile and its service.
 
-/// The kinds of names that can be completed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum NameKind {
     Contracts,
@@ -186,7 +185,7 @@ async fn refresh(names: &mut NameCache, profile: &Profile) {
     let is_answered = tokio::time::timeout(TIMEOUT, fresh.refresh(&service)).await.is_ok();
     if is_answered && service.connection().highest_seen().is_some() {
         *names = fresh;
-        // Descriptions that arrive before the timeout are retained.
+        // Ignore a timeout: the proposal descriptions that arrived in time are still used.
         let _ = tokio::time::timeout(DESCRIPTIONS_TIMEOUT, names.describe_proposals(&service)).await;
     }
 }
@@ -206,7 +205,6 @@ fn member_candidate(known: &CachedName) -> Candidate {
 
 // Locating the word being completed within a command line.
 
-/// A possible completion of the current word.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Candidate {
     word: String,
@@ -232,7 +230,6 @@ impl Candidate {
     }
 }
 
-/// What can complete the current word.
 #[derive(Debug, PartialEq, Eq)]
 enum CompletionKind {
     /// One of a fixed list of candidates.

@@ -97,12 +97,14 @@ async fn show(one: &ContractArgs, has_withdrawn: bool, session: &Session, contex
         ),
     };
     let value = json!({ "consent": status.status == Switch::Enabled, "reason": status.reason });
-    // The reason lists non-consenting members by ID, so fetch the members to display their names.
+    // The service's reason for blocking execution lists non-consenting members by ID, so fetch the members to display
+    // their names.
     let people = match &status.reason {
         Some(_) if !context.output.is_json() => MemberDirectory::new(session.members().await?),
         _ => MemberDirectory::new(Vec::new()),
     };
-    // A hold after a recovery replaces the reason, which then no longer mentions a withdrawal of consent.
+    // While a recovery is unconfirmed, the service gives that as its reason for blocking clean rooms, and the reason no
+    // longer mentions a withdrawal of consent.
     let is_held = status
         .reason
         .as_ref()
@@ -118,7 +120,7 @@ async fn show_withdrawn_documents(contract: &str, session: &Session, context: &C
     match withdrawn_documents(contract, session).await {
         Ok(lines) if lines.is_empty() => {}
         Ok(lines) => context.output.show(&lines, || lines.join("\n"))?,
-        // Any member can make the document list too long to read, so only warn instead of failing the command.
+        // Any member can create so many documents that listing them fails, so only warn instead of failing the command.
         Err(why) => context.note(format!(
             "warning: could not check consent for tables and analyses: {why}"
         )),

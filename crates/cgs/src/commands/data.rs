@@ -35,7 +35,6 @@ use crate::{
 };
 use copy::{IoLocation, Progress};
 
-/// Default name of the key file.
 const DEFAULT_KEY_FILE: &str = "data.key";
 
 /// Magic bytes at the start of an age-encrypted file.
@@ -191,7 +190,6 @@ struct KeyOption {
 }
 
 impl KeyOption {
-    /// Reads the keys from the key file.
     fn read(&self, context: &Context) -> Result<Vec<Identity>> {
         self.read_with_text(context).map(|(keys, _)| keys)
     }
@@ -229,7 +227,7 @@ impl KeyOption {
     fn not_a_key(&self, why: impl fmt::Display) -> CliError {
         let file = self.key.display();
         let mut start = [0; AGE_START.len()];
-        // Opening a pipe again would block.
+        // Reopen the key file only if it is a regular file, because opening a pipe a second time would block.
         let is_encrypted = self.key.is_file()
             && std::fs::File::open(&self.key)
                 .and_then(|mut file| file.read_exact(&mut start))

@@ -26,7 +26,6 @@ use crate::{
 use release_files::AzureReleaseArgs;
 use standalone_images::MeasuredImages;
 
-/// Maximum number of proposals to list in one message.
 const MAX_LISTED_PROPOSALS: usize = 5;
 
 /// Warns if a contract describes a clean room that cannot be deployed, because the contract's text cannot change once
@@ -305,7 +304,6 @@ fn report(judged: &[CheckedDeployment], verbose: bool) -> String {
 
 // Deployment check results, formatted as text and as JSON.
 
-/// A deployment plan with the findings from checking it.
 pub(crate) struct CheckedDeployment {
     pub(crate) plan: Plan,
     pub(crate) findings: Vec<DeploymentFinding>,

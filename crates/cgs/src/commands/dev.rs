@@ -135,13 +135,11 @@ struct DevEnvironment {
     program: Option<Program>,
 }
 
-/// A party and its connection to the local service.
 struct Party {
     name: String,
     service: Service,
 }
 
-/// A party's member agent with its bound listener.
 struct BoundAgent {
     party: String,
     address: SocketAddr,
@@ -158,7 +156,7 @@ impl DevEnvironment {
             None if is_for_program => local_service::free_port()?,
             None => local_api::PORT,
         };
-        // Detect a port conflict before starting the service.
+        // Bind the sidecar's port briefly, to detect a port conflict before starting the service.
         drop(listen(port).await.map_err(|why| {
             usage!(
                 "cannot listen on port {port}: {why}. Check whether another clean room is running, or choose a \
@@ -211,8 +209,8 @@ impl DevEnvironment {
         let keys = self.place.path.join("keys");
         let mut files = Vec::new();
         for (number, party) in parties.iter().enumerate() {
-            // Only the first party gets an encryption key: one recovery share is enough, and this key is the slowest to
-            // generate.
+            // Only the first party gets an encryption key for a recovery share. One share is enough, and this key is
+            // the slowest to generate.
             files.push(generate_files(party, &keys, number == 0, CERTIFICATE_VALIDITY_DAYS)?);
         }
         let founders: Vec<Founder<'_>> = parties
@@ -261,8 +259,8 @@ impl DevEnvironment {
             let end = if data.value.is_dir() { "tar.age" } else { "age" };
             let is_shared = args.data.iter().filter(|other| other.name == data.name).count() > 1;
             let name = if is_shared {
-                // Several owners use this name, so add the owner to the file name. The clean room distinguishes the
-                // files by their keys.
+                // Several owners use this data name, so add the owner to the file name. The clean room distinguishes
+                // the files by their encryption keys.
                 format!("{}.{}", data.name, data.owner)
             } else {
                 data.name.clone()
@@ -344,7 +342,7 @@ impl DevEnvironment {
             "warning": WARNING,
         });
         if context.output.is_json() {
-            // Print a single line, because other programs read it while this process keeps running.
+            // Print the JSON on a single line, because other programs read it while this process keeps running.
             return Ok(context.output.line(value)?);
         }
         let room = if port == local_api::PORT {

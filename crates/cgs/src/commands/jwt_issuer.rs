@@ -159,8 +159,8 @@ async fn add(args: &AddArgs, context: &Context) -> Result {
             if !is_known && entry.audiences.is_empty() && !entry.any_audience {
                 require_audience_choice(issuer, context)?;
             }
-            // Set audiences only when needed: a new issuer has none to clear, and other services' constitutions do not
-            // define this action.
+            // Add the `set_jwt_issuer_audiences` action only when needed: a new issuer has no audiences to clear, and
+            // other services' constitutions do not define this action.
             if !entry.audiences.is_empty() || (is_known && entry.any_audience) {
                 actions.push(audiences_action(issuer, &entry.audiences));
             }

@@ -220,7 +220,7 @@ fn verify(args: &VerifyArgs, context: &Context) -> Result {
 }
 
 /// Describes how many recoveries have happened since the service used the certificate `earlier`, for example "2
-/// recoveries". Returns `None` unless the current service certificate is `successor`.
+/// recoveries". Returns `None` if there were none, or unless `successor` is the ID of the current service certificate.
 fn describe_recoveries(report: &Report, earlier: &Certificate, successor: Option<&str>) -> Option<String> {
     let present = report.services.last().map(|seen| seen.certificate.id());
     if present.as_deref() != Some(successor?) {
@@ -308,7 +308,7 @@ pub(crate) fn resolve_ledger_directory(given: &Path) -> Result<PathBuf> {
 
 /// Prints a note about files in a ledger directory that were ignored because they are not part of the ledger.
 pub(crate) fn note_strays(directory: &Path, context: &Context) {
-    // Ignore errors here, because the command itself reports an unreadable directory.
+    // Ignore a failure to list the directory, because the command itself reports an unreadable directory.
     let others = files::others(directory).unwrap_or_default();
     if others.is_empty() {
         return;
@@ -437,7 +437,8 @@ fn identities(services: &[ServiceSeen]) -> Vec<String> {
     let describe = |seen: &[ServiceSeen]| {
         let first = seen.first()?;
         let last = seen.last()?;
-        // A certificate renewal does not change the status, so look back for the transaction that set it.
+        // Find the transaction that set the identity's last status. The last entry may only be a certificate renewal,
+        // which does not change the status.
         let since = seen
             .iter()
             .rev()
@@ -464,7 +465,7 @@ fn show(args: &ShowArgs, context: &Context) -> Result {
     let directory = resolve_ledger_directory(&args.dir)?;
     files::check_ledger(&directory)?;
     note_strays(&directory, context);
-    // After a failed write, for example to `head`, the remaining records are read but not printed.
+    // Once printing fails, for example because `head` closed the pipe, the remaining records are read but not printed.
     let mut printed = Ok(());
     let mut is_empty = true;
     show_directory(&directory, &filter, |record| {

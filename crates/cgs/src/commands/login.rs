@@ -136,8 +136,8 @@ pub(crate) async fn run(args: &LoginArgs, context: &Context) -> Result {
     }
     let mut profile = profile(args, context)?;
     if let Some(before) = existing_profile(args, context, &profile)? {
-        // Keep the existing node policy. Otherwise, a man-in-the-middle could make the client require less than was
-        // promised.
+        // Keep the profile's existing attestation policy for nodes unless a new one was given. Otherwise, a
+        // man-in-the-middle could make the client require less than the member was promised.
         profile.nodes = profile.nodes.or(before.nodes);
         if profile.member_key_file.is_none() && profile.token_file.is_none() {
             profile.member_certificate_file = before.member_certificate_file;
@@ -259,7 +259,7 @@ async fn update_profile(args: &LoginArgs, url: &str, context: &Context) -> Resul
             (service.network().await?.service_status, "service info")
         }
         Err(error @ ClientError::Recovering { .. }) => (error.to_string(), "member recover"),
-        // An unreachable node is acceptable here, because it may be started later.
+        // Keep the new URL even if its node is unreachable, because the node may be started later.
         Err(error @ ClientError::Unreachable { .. }) => (error.to_string(), "service info"),
         Err(error) => {
             profiles.save(name, &before)?;
@@ -317,8 +317,8 @@ fn is_unusable(error: &ClientError) -> bool {
     )
 }
 
-/// Trust on first use: if no node policy was promised, fetches the voted node policy from the service, whose nodes must
-/// then satisfy it.
+/// Trust on first use: if the member was given no attestation policy for nodes, fetches the policy that the members
+/// voted for from the service, whose nodes must then satisfy it.
 async fn fetch_initial_node_policy(profile: &Profile, context: &Context) -> Result<Option<NodePolicy>, ClientError> {
     match client::trust_on_first_use(&profile.url, &profile.service()?).await {
         Err(error) if is_unusable(&error) => Err(error),
@@ -346,7 +346,7 @@ fn profile(args: &LoginArgs, context: &Context) -> Result<Profile> {
     let (url, service_certificate, nodes) = match (&args.invitation, &args.url, &args.service_cert) {
         (Some(file), _, _) => {
             let invitation = Invitation::read(file)?;
-            // Normalised PEM, so that profiles of the same service compare equal.
+            // Normalise the certificate's PEM encoding, so that profiles of the same service compare equal.
             (
                 invitation.url,
                 crypto::Certificate::from_pem(&invitation.service_certificate)?.to_pem(),
@@ -377,7 +377,8 @@ fn profile(args: &LoginArgs, context: &Context) -> Result<Profile> {
 /// Reads the `--service-cert` file, and rejects it if it is the member's own certificate.
 fn service_certificate(file: &Path, args: &LoginArgs) -> Result<crypto::Certificate> {
     let certificate = key_files::read_service_certificate(file)?;
-    // The member's file may need a passphrase or be a key reference, so only PEM is compared.
+    // Compare with the member's certificate only if it is in a plain PEM file. Other formats may need a passphrase, and
+    // the path may be a reference to a hardware token or vault.
     let own = args.member_cert.as_deref().filter(|own| own.is_file());
     let own = own.and_then(|own| std::fs::read_to_string(own).ok());
     if own.is_some_and(|own| crypto::Certificate::from_pem(&own).is_ok_and(|own| own == certificate)) {

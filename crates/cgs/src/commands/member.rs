@@ -122,7 +122,8 @@ async fn invite(args: &InviteArgs, context: &Context) -> Result {
             let member = people.find(&args.who)?;
             let mut invitation = Invitation::of(session, &member.id).await?;
             if let Some(url) = &args.url {
-                // Validate the URL without connecting, because the invited party cannot correct it later.
+                // Validate the URL, because the invited party cannot correct it later. Creating the connection sends
+                // nothing.
                 let connection = Connection::new(url, session.connection().service().clone(), None)?;
                 connection.url().clone_into(&mut invitation.url);
             }

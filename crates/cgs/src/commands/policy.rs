@@ -252,7 +252,6 @@ impl PolicyCommand {
     }
 }
 
-/// Runs the subcommands that work offline.
 pub(crate) fn run(verb: &PolicyCommand, context: &Context) -> Result {
     match verb {
         PolicyCommand::Test(args) => {
@@ -367,8 +366,9 @@ impl InitialPolicyArgs {
         Ok(parts.into_iter().map(|part| part.action(contract)).collect())
     }
 
-    /// Returns the attestation policy as one part per kind of evidence, or an empty list if no policy was given. Gaps
-    /// in the policy are not errors here, because the service may have been using this policy for a long time.
+    /// Returns the attestation policy given in the arguments, as one part per kind of evidence, or an empty list if no
+    /// policy was given. Missing claims are not errors here, because the service may have been using this policy for a
+    /// long time.
     pub(crate) fn parts(&self, output: Printer) -> Result<Vec<PolicyChange>> {
         let Self {
             policy,

@@ -219,7 +219,6 @@ fn check(proposal: &Value) -> Result<(), String> {
     Ok(())
 }
 
-/// A row in the list of proposals.
 struct Row {
     proposal: Proposal,
     actions: Vec<Action>,

@@ -22,7 +22,6 @@ use crate::{
     support::members::MemberDirectory,
 };
 
-/// Interval between checks of a question's state.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of characters of the analysis name to use as a question ID's prefix.
 const MAX_NAME_CHARS: usize = 40;
@@ -154,7 +153,8 @@ async fn fetch_analysis(contract: &str, named: &str, session: &Session) -> Resul
     let found = match session.user_document(named).await {
         Err(why) if is_unknown(&why) => {
             let found = session.user_document(&format!("{contract}.{named}")).await;
-            // If neither ID exists, report the error for the ID that the user typed.
+            // If the ID exists neither with nor without the contract prefix, report the error for the ID that the user
+            // typed.
             found.map_err(|other| if is_unknown(&other) { why } else { other })
         }
         found => found,

@@ -196,7 +196,6 @@ async fn resolve_proposal(named: &str, session: &Session) -> Result<String> {
     })
 }
 
-/// Writes a receipt as JSON.
 pub(crate) fn save(file: &Path, proof: &Proof) -> Result {
     files::save(
         file,
@@ -217,7 +216,6 @@ fn verify_file(args: &VerifyArgs, context: &Context) -> Result {
     print(&proven, &service, context)
 }
 
-/// Returns the service certificate stored in the current profile.
 fn profile_service_certificate(context: &Context) -> Result<Certificate> {
     let missing = |why: CliError| usage!("pass the service certificate with --service-cert ({why})");
     let profile = context.profile().map_err(missing)?;

@@ -344,7 +344,8 @@ mod tests {
             } else if let Some(inner) = command.find_subcommand(name) {
                 command = inner;
             } else if command.get_positionals().next().is_none() && command.has_subcommands() {
-                // Skip placeholders, which are upper case, and words that may be an option's value.
+                // Do not report a word as an unknown subcommand if it is a placeholder (upper case) or may be an
+                // option's value.
                 let is_name = name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
                 return (is_name && !line.contains(" --")).then(|| format!("{line}: no command {name}"));
             }

@@ -143,7 +143,7 @@ const MIN_PREFIX_CHARS: usize = 4;
 /// Fetches the result that `named` identifies by ID, ID prefix or file name.
 async fn find(contract: &str, named: &str, session: &Session) -> Result<CleanRoomResult> {
     let results = session.results(contract).await?;
-    // If nothing matches, pass the argument through so that the service reports the unknown ID.
+    // If no result matches, use the argument as the ID, so that the service reports it as unknown.
     let id = resolve_result_id(contract, named, &results)?.unwrap_or(named);
     let found = session.result(contract, id).await;
     found.map_err(|error| explain_hidden_names(error.into(), contract, &results))

@@ -208,7 +208,7 @@ fn explain_conflict(contract: &str, name: &str, why: ClientError) -> CliError {
 }
 
 async fn delete(contract: &str, name: &str, session: &Session, context: &Context) -> Result {
-    // Accept a full secret ID too, which is prefixed with the owner's member ID.
+    // Accept a full secret ID as well as a name, by stripping the prefix that holds the owner's member ID.
     let own = session.me().and_then(|me| name.strip_prefix(me)?.strip_prefix('_'));
     let id = session.delete_secret(contract, own.unwrap_or(name)).await?;
     context.show(&json!({ "secretId": id, "deleted": true }), || {
@@ -270,7 +270,7 @@ fn value(args: &PutArgs, context: &Context) -> Result<Zeroizing<String>> {
              store the secret again",
         );
     }
-    // A trailing newline is harmless in an age key file, so do not mention it.
+    // Point out a trailing newline in the secret, except in an age key file, where it is harmless.
     if text.ends_with('\n') && !crypto::age::is_key_file(text) {
         context.note(TRAILING_NEWLINE_NOTE);
     }
@@ -319,8 +319,8 @@ fn detect_and_decode(value: &[u8]) -> Option<(&'static str, Zeroizing<Vec<u8>>)>
         ("base64", STANDARD_NO_PAD)
     };
     let bytes = Zeroizing::new(engine.decode(plain).ok()?);
-    // Some passwords also happen to decode. Filter them out: they are short, rarely mix upper and lower case, and
-    // rarely decode to a key's length.
+    // Some passwords also happen to be valid base64. Filter them out: they are short, rarely mix upper and lower case,
+    // and rarely decode to a key's length.
     let has_both_cases =
         plain.contains(|c: char| c.is_ascii_uppercase()) && plain.contains(|c: char| c.is_ascii_lowercase());
     let is_padded = plain.len() < text.len() && text.len().is_multiple_of(4);
@@ -369,7 +369,7 @@ mod tests {
         ] {
             let said = double_encoding_warning(text.as_bytes(), true).unwrap_or_default();
             assert!(said.contains(form) && !said.contains(&text), "{text}: {said}");
-            // A single layer of encoding is fine, since the application may expect it.
+            // A key that is encoded only once gets no warning, since the application may expect that encoding.
             assert_eq!(double_encoding_warning(text.as_bytes(), false), None, "{text}");
             let twice = double_encoding_warning(STANDARD.encode(&text).as_bytes(), false).unwrap_or_default();
             assert!(twice.contains("appears to be encoded twice"), "{text}: {twice}");

@@ -180,7 +180,6 @@ pub(crate) fn parse_ledger_argument(text: &str) -> Result<(String, PathBuf), Str
     }
 }
 
-/// Reads a transparency ledger's public keys from a file.
 pub(crate) fn read_keys(file: &Path) -> Result<Vec<LedgerKey>> {
     LedgerKey::read_all(&files::bytes(file)?).map_err(|why| usage!("{}: {why}", file.display()))
 }
@@ -452,7 +451,6 @@ async fn check_name(name: &str, keys: &[Value], session: &Session) -> Result {
     }
 }
 
-/// Returns the action arguments for trusting a transparency ledger: its name and its keys.
 async fn trust_arguments(args: &TrustArgs, session: &Session) -> Result<Value> {
     let mut keys: Vec<Value> = read_keys(&args.keys)?.iter().map(LedgerKey::to_jwk).collect();
     if args.keep {

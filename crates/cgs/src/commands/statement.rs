@@ -315,7 +315,8 @@ pub(crate) async fn register(args: &RegisterArgs, session: &Session, context: &C
     let statement = cli_support::statement::read(&args.statement)?;
     let transaction = session.register_statement(statement.clone()).await?;
     let registered = match session.registered_statement(transaction).await {
-        // Under members-only governance, a publisher that has not signed in can fetch only the receipt.
+        // If only members can read the service's governance data, a publisher that has not signed in cannot fetch the
+        // registered statement. Fetch just the receipt, and attach it locally.
         Err(ClientError::Refused { status: 401, .. }) => {
             let receipt = session.cose_receipt(transaction).await?;
             Sign1::from_bytes(&statement)?.with_receipts(&[receipt])?

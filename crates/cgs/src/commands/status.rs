@@ -15,7 +15,6 @@ use crate::{
     },
 };
 
-/// Maximum number of inbox items to show.
 const MAX_ITEMS: usize = 5;
 
 /// Show the service's status, your identity and your pending items
@@ -37,7 +36,8 @@ pub(crate) async fn run(_: &StatusArgs, context: &Context) -> Result {
                 service.resume_status()
             );
             let inbox = match inbox {
-                // An anonymous caller has no inbox.
+                // Show an empty inbox instead of failing if the caller has no member key, because an anonymous caller
+                // has no inbox.
                 Err(_) if session.me().is_none() => Inbox::default(),
                 inbox => inbox?,
             };

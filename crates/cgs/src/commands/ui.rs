@@ -89,7 +89,8 @@ pub(crate) async fn run(args: &UiArgs, context: &Context) -> Result {
     let warnings = logging::from_environment_or("warn,agent::agent=error");
     logging::start(logging::LogFormat::Text, warnings);
     let agent = match Agent::open(settings).await {
-        // Another `cgs ui` started first, or a member agent is still starting.
+        // The agent directory is in use, because another `cgs ui` started first or a member agent is still starting.
+        // Wait for that process to provide its URL.
         Err(why @ AgentError::InUse { .. }) => {
             return match wait_for_ui_url(&directory).await {
                 Some(address) => args.announce_url(&address, profile.as_deref(), false, context),
@@ -181,7 +182,8 @@ impl UiArgs {
             };
             return TcpListener::bind(at(port)).await.map_err(taken);
         }
-        // Prefer the directory's stable port, so that links and bookmarks keep working.
+        // Prefer the port that is derived from the agent directory's path. It is the same on every run, so links and
+        // bookmarks keep working.
         match TcpListener::bind(at(stable_port(directory))).await {
             Err(_) => Ok(TcpListener::bind(at(0)).await?),
             listener => Ok(listener?),

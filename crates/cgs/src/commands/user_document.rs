@@ -181,7 +181,8 @@ pub(crate) async fn run(verb: &UserDocumentCommand, context: &Context) -> Result
             match verb {
                 UserDocumentCommand::List { label } => list(label, session, context).await,
                 UserDocumentCommand::Show { id, version, output } => {
-                    // A removed draft can still be shown, and `show_document` reports other errors.
+                    // Ignore a failure to fetch the current document. Previous versions of a removed draft can still be
+                    // shown, and `show_document` reports any other error.
                     let tables = match session.user_document(id).await {
                         Ok(found) => tables_of_analysis(session, &found.contract_id, &found.data).await?,
                         Err(_) => BTreeMap::new(),

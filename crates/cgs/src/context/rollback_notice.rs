@@ -14,8 +14,8 @@ const DATA_WITHHELD_NOTICE: &str = "you have accepted a rollback, so none of you
 pub(crate) fn print_report(report: RollbackReport, context: &Context) {
     match report {
         RollbackReport::Held => {
-            // Discard any review of a previous rollback. Errors can be ignored, because a confirmation is still limited
-            // to the file's entries.
+            // Discard the permissions that `cgs member review` saved for a previous rollback. A failure can be ignored,
+            // because `cgs member confirm` is still limited to the permissions in that file.
             if let (Ok(profiles), Ok(name)) = (context.profiles(), context.profile()) {
                 let _ = profiles.forget(&name, REVIEWED_FILE);
             }

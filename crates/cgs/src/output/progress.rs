@@ -52,7 +52,6 @@ impl ProgressLine {
         }
     }
 
-    /// Clears the line.
     pub(crate) fn end(self) {
         if self.percent.is_some() {
             let _ = write!(stderr(), "\r{}\r", fit_to_width("", self.width));

@@ -60,7 +60,6 @@ pub(crate) struct TextTarget<'a> {
     pub(crate) context: &'a Context,
 }
 
-/// A draft that this command has written.
 struct WrittenDraft {
     version: TxId,
     data: Value,
@@ -78,12 +77,10 @@ impl<'a> TextTarget<'a> {
         }
     }
 
-    /// Sets the details to write along with the text, such as terms and labels.
     pub(crate) fn with_details(self, given: DraftDetails) -> Self {
         Self { given, ..self }
     }
 
-    /// Fetches the current state of the contract or document.
     async fn fetch_current(&self) -> Result<CurrentText> {
         Ok(self.kind.read(self.session, self.id).await?)
     }
@@ -118,7 +115,8 @@ impl<'a> TextTarget<'a> {
             data,
             terms: details.terms.as_ref(),
         };
-        // For a sealed text, members sign the commitment instead of the text, so `finish_write` records it.
+        // Record an unsealed text as reviewed now. For a sealed text, members sign the commitment instead of the text,
+        // so `finish_write` records the review.
         if !is_sealed(text.terms) {
             text.record_version(&version.to_string(), session, context)?;
         }
@@ -153,7 +151,8 @@ impl<'a> TextTarget<'a> {
         };
         DraftDetails {
             contract: kept.contract.or_else(|| given.contract.clone()),
-            // The service treats an empty object as no terms, so the local review record must do the same.
+            // Convert empty terms (`{}`) to `None`, as the service does, so that the profile's record of the reviewed
+            // text matches the stored draft.
             terms: terms.filter(|terms| terms.as_object().is_none_or(|terms| !terms.is_empty())),
             labels: if given.labels.is_empty() {
                 kept.labels
@@ -264,7 +263,8 @@ impl<'a> TextTarget<'a> {
             id, session, context, ..
         } = self;
         let now = self.votable(wanted).await?;
-        // The proposal contains the text itself unless the text is sealed, so check a sealed text here.
+        // Check here that a sealed contract can be deployed. Unsealed text is part of the proposal, and is checked
+        // along with the proposal's actions.
         if choice.is_yes() && now.seal != Seal::None {
             deployment::warn_if_undeployable(id, &now.data, context);
         }
@@ -315,7 +315,8 @@ impl<'a> TextTarget<'a> {
             // Round-trip through `MemberDocument` to drop fields added by newer service versions.
             None => json!(serde_json::from_value::<MemberDocument>(now.whole.clone()).ok()),
         };
-        // Users who authenticate with a token may not be allowed to list the members.
+        // Continue without member names on failure, because users who authenticate with a token may not be allowed to
+        // list the members.
         let people = MemberDirectory::new(session.members().await.unwrap_or_default());
         context.show(&value, || {
             let mut table = describe(&now, &people);
@@ -414,7 +415,7 @@ fn none_if_not_found(found: Result<CurrentText>) -> Result<Option<CurrentText>> 
 
 /// If the contract's text is sealed, notes that all members can still read a document attached to it.
 async fn note_document_not_sealed(contract: &str, session: &Session, context: &Context) {
-    // Errors can be ignored here, because the service rejects a document for an unknown contract.
+    // Ignore a failure to fetch the contract, because the service itself rejects a document for an unknown contract.
     let whole = session.contract_json(contract).await.unwrap_or_default();
     if is_sealed(terms::from_contract(&whole)) {
         context.note(format!(

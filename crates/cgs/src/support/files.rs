@@ -134,7 +134,6 @@ pub(crate) fn save(file: &Path, text: &str) -> Result {
     save_bytes(file, text.as_bytes())
 }
 
-/// Like [`save`], for binary content.
 pub(crate) fn save_bytes(file: &Path, content: &[u8]) -> Result {
     refuse_key(file)?;
     strict_input::text::replace(file, content, Access::Kept).map_err(CliError::file(file))
@@ -155,7 +154,8 @@ pub(crate) fn refuse_key(file: &Path) -> Result {
     let mut beginning = Zeroizing::new(Vec::new());
     let read = File::open(file).and_then(|file| file.take(KEY_SCAN_BYTES).read_to_end(&mut beginning));
     let text = String::from_utf8_lossy(&beginning);
-    // Check how the file starts, because a document may mention keys but does not begin with one.
+    // Treat the file as PEM only if it starts like PEM, because a document may mention keys but does not begin with
+    // one.
     let is_pem = ["-----BEGIN ", "Bag Attributes"]
         .iter()
         .any(|begin| text.starts_with(begin));
@@ -230,7 +230,6 @@ fn explain(text: &str, why: &serde_json::Error) -> String {
     format!("{why} ({hint})")
 }
 
-/// Returns `true` if the path has a YAML extension.
 fn is_yaml(path: &Path) -> bool {
     has_extension(path, &["yaml", "yml"])
 }
@@ -288,7 +287,6 @@ impl Form {
         }
     }
 
-    /// Returns the conventional file extension for this format.
     pub(crate) fn extension(self) -> &'static str {
         match self {
             Self::Json => "json",

@@ -46,9 +46,7 @@ impl RangeArgs {
 
 /// An entry that is printed as a table row or as JSON.
 pub(crate) trait Entry: Serialize {
-    /// The table's column headings.
     const HEAD: [&'static str; 4];
-    /// Formats the entry as a table row.
     fn row(&self) -> [String; 4];
 }
 
@@ -87,7 +85,6 @@ impl ListPrinter {
         }
     }
 
-    /// Whether no entries have been printed yet.
     pub(crate) fn is_empty(&self) -> bool {
         self.is_empty
     }
@@ -147,7 +144,7 @@ pub(crate) async fn follow<T: Entry + DeserializeOwned>(
     how: FollowOptions,
     context: &Context,
 ) -> Result {
-    // Keep printing entries even if standard error is not being read.
+    // Detach logging, so that entries keep being printed even if standard error is not being read.
     logging::detach();
     let mut columns = Columns::default();
     if !context.output.is_json() {

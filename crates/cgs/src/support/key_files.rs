@@ -119,7 +119,6 @@ pub(crate) fn read_share_encryption_key(file: &Path, output: Printer) -> Result<
     extract_public(file, "an encryption key", output, KeyFile::encryption_key)
 }
 
-/// Reads a member's private signing key.
 pub(crate) fn read_signing_key(file: &Path) -> Result<SigningKey> {
     take(file, "a member's private key", |keys| {
         keys.signing_key(&|| client::passphrase_for(file))
@@ -148,7 +147,7 @@ pub(crate) fn write_new(path: &Path, content: &[u8], mode: u32) -> Result {
         .map_err(CliError::file(path))
         .and_then(|()| sync_directory(directory(path)));
     if written.is_err() {
-        // Ignore a cleanup failure, because the write error is more informative.
+        // Remove the incomplete file. Ignore a failure to do so, because the write error is more informative.
         let _ = std::fs::remove_file(path);
     }
     written
@@ -184,7 +183,6 @@ pub(crate) struct PlacedKey {
     pub(crate) key: Arc<dyn ExternalKey>,
     /// The key's reference, as stored in profiles.
     pub(crate) place: PathBuf,
-    /// Whether the key was newly generated rather than opened.
     pub(crate) is_new: bool,
 }
 

@@ -66,7 +66,7 @@ pub(crate) fn from_service(known: &TokenIssuers, issuer: &str) -> Result<Value> 
                 KeyParts::Ec { curve, x, y } => {
                     json!({ "kty": "EC", "crv": curve.name(), "x": number(&x), "y": number(&y) })
                 }
-                // Skip OKP keys, which no service accepts.
+                // Skip OKP keys (RFC 8037, such as Ed25519), which no service accepts for token issuers.
                 KeyParts::Okp { .. } => continue,
             };
             let mut key = files::without_nulls(json!({ "kid": id, "issuer": key.constraint }));

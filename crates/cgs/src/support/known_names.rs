@@ -8,16 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::output::short;
 
-/// Name of the cache file in the profile's directory.
 const FILE: &str = "names.json";
 
-/// Maximum number of cached names of each kind.
 const MAX_NAMES: usize = 2000;
 
 /// How long cached member names are used before they are fetched again.
 const MEMBERS_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
-/// A cached ID and its description.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CachedName {
     pub(crate) id: String,
@@ -40,7 +37,6 @@ pub(crate) struct NameCache {
     pub(crate) me: Option<CachedName>,
     pub(crate) members: Vec<CachedName>,
     pub(crate) contracts: Vec<CachedName>,
-    /// Open proposals.
     pub(crate) proposals: Vec<CachedName>,
 }
 
@@ -68,7 +64,6 @@ impl NameCache {
         self.asked_at = client::now();
     }
 
-    /// Whether a refresh was attempted within the given duration.
     pub(crate) fn is_recent(&self, within: Duration) -> bool {
         is_recent(self.asked_at, within)
     }

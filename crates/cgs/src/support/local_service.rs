@@ -45,13 +45,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Name of the log file in a node's directory.
 const LOG: &str = "node.log";
 
-/// Name of the service certificate file in a node's directory.
 const CERTIFICATE: &str = "service_cert.pem";
 
-/// Number of trailing log lines to include in an error.
 const LOG_TAIL_LINES: usize = 12;
 
 /// Lowest port to choose, which is above the ports of well-known services.
@@ -238,7 +235,6 @@ impl LocalNode {
         format!("https://{}", self.address)
     }
 
-    /// Returns the path of the service certificate file.
     pub(crate) fn certificate(&self) -> PathBuf {
         self.directory.join(CERTIFICATE)
     }
@@ -355,12 +351,10 @@ pub(crate) struct Sidecar {
     port: u16,
 }
 
-/// Settings for starting a local clean room's sidecar.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SidecarSetup<'a> {
     /// Directory for the evidence, the log and the pinned receipt written on exit.
     pub(crate) directory: &'a Path,
-    /// The node that the sidecar connects to.
     pub(crate) node: &'a LocalNode,
     pub(crate) contract: &'a str,
     pub(crate) port: u16,
@@ -414,7 +408,6 @@ impl Sidecar {
         )))
     }
 
-    /// Sends a request to the sidecar's local API.
     pub(crate) async fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Result<SidecarResponse> {
         let failed = |why: String| CliError::Demo(format!("the sidecar request to {path} failed: {why}"));
         local_api::send_request(&format!("127.0.0.1:{}", self.port), method, path, body)

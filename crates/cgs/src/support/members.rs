@@ -9,10 +9,8 @@ use crate::{
     output::{cut, one_line, short},
 };
 
-/// Minimum length of an ID prefix, in characters.
 const MIN_ID_PREFIX: usize = 4;
 
-/// Maximum width of a member's name in a table column.
 const MAX_NAME_WIDTH: usize = 40;
 
 /// A service's members, searchable by ID and by name.
@@ -38,7 +36,6 @@ impl MemberDirectory {
         &self.names
     }
 
-    /// Returns the display name for a member ID.
     pub(crate) fn name<'a>(&'a self, id: &'a str) -> &'a str {
         self.names.of(id)
     }
@@ -70,8 +67,8 @@ impl MemberDirectory {
     pub(crate) fn replace_ids_in_refusal(&self, text: &str) -> String {
         self.members.iter().fold(text.to_owned(), |text, member| {
             let (name, id) = (one_line(self.name(&member.id)), short(&member.id));
-            // The display name already includes the ID if the member has no name or shares its name with another
-            // member.
+            // Append the short ID only if the display name does not already include it, as it does if the member has no
+            // name or shares its name with another member.
             let shown = if name.contains(id.get(..8).unwrap_or(id)) {
                 name.into_owned()
             } else {
@@ -81,12 +78,10 @@ impl MemberDirectory {
         })
     }
 
-    /// Like [`Self::find`], but returns only the member's ID.
     pub(crate) fn id(&self, who: &str) -> Result<String> {
         self.find(who).map(|member| member.id.clone())
     }
 
-    /// Like [`Self::id`], but for several members.
     pub(crate) fn ids(&self, who: &[String]) -> Result<Vec<String>> {
         who.iter().map(|who| self.id(who)).collect()
     }

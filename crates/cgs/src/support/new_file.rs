@@ -28,11 +28,9 @@ use crate::{
 
 /// Time allowed for work to stop after a signal. The work may be blocked on a pipe.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// File name suffix of incomplete files.
 const PARTIAL_SUFFIX: &str = ".partial";
 const WRITE_BUFFER_BYTES: usize = 256 << 10;
 
-/// Returns an error if anything already exists at `file`.
 pub(crate) fn refuse_existing(file: &Path) -> Result {
     if file.symlink_metadata().is_ok() {
         bail!("{} already exists. Choose a different file name", file.display());
@@ -78,7 +76,6 @@ pub(crate) fn directory(file: &Path) -> &Path {
         .unwrap_or(Path::new("."))
 }
 
-/// Creates a directory and any missing parents.
 pub(crate) fn make_directory(directory: &Path) -> Result {
     fs::create_dir_all(directory).map_err(CliError::file(directory))
 }
@@ -121,7 +118,8 @@ impl InterruptibleWork {
         if tokio::time::timeout(STOP_TIMEOUT, outcome).await.is_err()
             && let Some(partial) = state.partial().take()
         {
-            // The path is either a file or a directory, so try both.
+            // The work did not stop in time, so remove its incomplete output here. That is either a file or a
+            // directory, so try both.
             let _ = fs::remove_file(&partial).or_else(|_| fs::remove_dir_all(&partial));
         }
         Err(CliError::Interrupted)
@@ -187,7 +185,7 @@ impl InterruptibleWork {
         self.check()?;
         renameat_with(CWD, whole.path(), CWD, folder, RenameFlags::NOREPLACE)
             .map_err(|why| CliError::file(folder)(why.into()))?;
-        // The directory has been renamed, so cancel the temporary directory's cleanup.
+        // The temporary directory now has its final name, so cancel its removal on drop.
         let _ = whole.keep();
         sync_directory(parent)?;
         Ok(filled)

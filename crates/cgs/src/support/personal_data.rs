@@ -85,7 +85,8 @@ impl CheckedPersonalData {
 
 /// Returns a warning if the actions contain personal data in plaintext.
 pub(crate) fn warning(actions: &[Action]) -> Result<Option<&'static str>> {
-    // Claims being removed from an invitation are signed in plaintext, so check them too.
+    // Remove each action's `type` argument, so that claims being removed from an invitation are checked too.
+    // `PrivateActions` would skip those claims, which are signed in plaintext.
     let without_type = |mut action: Action| {
         if let Some(arguments) = action.args.as_mut().and_then(Value::as_object_mut) {
             arguments.remove("type");

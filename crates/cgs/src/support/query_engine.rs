@@ -73,7 +73,8 @@ impl QueryEngine {
     fn write(python: PathBuf, folder: &Path) -> Result<Self> {
         for (path, text) in SOURCES {
             let file = folder.join(path);
-            // Leave an up-to-date file untouched, because another web UI may be reading it.
+            // Do not rewrite a source file that is up to date, because an engine started by another web UI may be
+            // reading it.
             if fs::read(&file).is_ok_and(|found| found == text.as_bytes()) {
                 continue;
             }
@@ -148,7 +149,6 @@ fn data_folder(name: &str, content: &str) -> Result<PathBuf> {
     Ok(base.join("cgs").join(format!("{name}-{digest}")))
 }
 
-/// Returns the folder of the Python virtual environment.
 fn environment_folder() -> Result<PathBuf> {
     data_folder("python", REQUIREMENTS)
 }
@@ -230,7 +230,6 @@ fn run(mut command: Command, folder: &Path, work: &InterruptibleWork, way_out: &
     bail!("{program} failed ({status}): {way_out}\n{said}")
 }
 
-/// A child process that is killed on drop.
 struct KillOnDrop(std::process::Child);
 
 impl Drop for KillOnDrop {

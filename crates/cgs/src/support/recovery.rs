@@ -17,18 +17,15 @@ use crate::{
 };
 
 const OPEN_ACTION: &str = "transition_service_to_open";
-/// Interval between checks of the recovery's state.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to tolerate an unreachable service while following a recovery.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A connection to a recovering service, as the profile's member.
 pub(crate) struct Recovery<'a> {
     pub(crate) recovering: Recovering,
     context: &'a Context,
 }
 
-/// The progress of a recovery.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct RecoveryState {
     /// `Recovering`, `WaitingForRecoveryShares` or `Open`.
@@ -69,7 +66,6 @@ impl<'a> Recovery<'a> {
         self.recovering.service()
     }
 
-    /// Returns the caller's member ID.
     pub(crate) fn me(&self) -> Result<&str> {
         Ok(self.service().connection().identity()?.id())
     }
@@ -112,7 +108,8 @@ impl<'a> Recovery<'a> {
             return Ok(());
         }
         if state.is_open() {
-            // The service is open, so the members' signatures prove its new identity.
+            // The recovered service is already open, so the members' signatures prove its new identity and the profile
+            // can switch to it now.
             let service = Service::open(self.context.profiles()?, &self.context.profile()?, PinPolicy::Forget).await?;
             rollback_notice::print_report(service.report_rollback().await?, self.context);
             service.keep_pin().await?;
@@ -209,7 +206,7 @@ impl<'a> Recovery<'a> {
     }
 
     /// Withdraws the caller's redundant proposals to open the service after another proposal was accepted. Members that
-    /// start at the same time each create their own proposal.
+    /// start the recovery at the same time each create their own proposal.
     pub(crate) async fn withdraw_surplus(&self, state: &RecoveryState) -> Result {
         let service = self.service();
         let me = self.me()?;
@@ -231,7 +228,8 @@ impl<'a> Recovery<'a> {
         loop {
             match self.state().await {
                 Ok(state) if is_done(&state) => return Ok(state),
-                // Members that start at the same time each create a proposal. All of them vote for the first proposal.
+                // Members that start the recovery at the same time each create a proposal to open the service. All of
+                // them vote for the first proposal, so vote whenever it awaits the caller.
                 Ok(state) if state.awaits_me => self.vote_to_open(&state).await?,
                 Ok(state) => {
                     seen = Instant::now();

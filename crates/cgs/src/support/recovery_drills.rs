@@ -7,7 +7,6 @@ use crate::output::{date, one_line};
 
 const SECONDS_PER_DAY: i64 = 86_400;
 
-/// A member that holds a recovery share.
 pub(crate) struct ShareHolder {
     pub(crate) name: String,
     /// Whether this member's share alone is enough to recover the service.
@@ -16,7 +15,6 @@ pub(crate) struct ShareHolder {
     pub(crate) rehearsed: Option<i64>,
 }
 
-/// The recovery drill status of every member that holds a recovery share.
 pub(crate) struct RecoveryDrills {
     needed: u64,
     holders: Vec<ShareHolder>,
@@ -60,7 +58,6 @@ impl RecoveryDrills {
         }
     }
 
-    /// Returns each share holder's recovery drill status as JSON.
     pub(crate) fn value(&self) -> Value {
         let holder = |share_holder: &ShareHolder| json!({ "name": share_holder.name, "isOwner": share_holder.is_owner, "rehearsedAt": share_holder.rehearsed });
         self.holders.iter().map(holder).collect()

@@ -13,7 +13,7 @@ use crate::{
     support::terms,
 };
 
-/// The `noun` used for reviews of whole proposals.
+/// The value of `ReviewText::noun` when the reviewed content is a whole proposal rather than a contract or document.
 const PROPOSAL: &str = "proposal";
 
 /// Option to vote without a review.
@@ -43,8 +43,9 @@ pub(crate) struct ReviewText<'a> {
     pub(crate) terms: Option<&'a Value>,
 }
 
-/// JSON key that holds the terms in a contract's review record. A contract whose data contains this key is wrapped in
-/// the same way, so that a contract without terms can never be mistaken for a contract with terms.
+/// JSON key under which a contract's terms are stored next to its data, in the profile's record of the reviewed text. A
+/// contract without terms whose data contains this key is wrapped in the same way, so that it can never be mistaken for
+/// a contract with terms.
 const TERMS_KEY: &str = "terms of the contract";
 
 impl<'a> ReviewText<'a> {
@@ -159,7 +160,6 @@ impl<'a> ReviewText<'a> {
         )
     }
 
-    /// Returns the name by which messages refer to this text.
     fn name(&self) -> String {
         if self.noun == PROPOSAL {
             format!("proposal {}", short(self.id))
@@ -168,7 +168,6 @@ impl<'a> ReviewText<'a> {
         }
     }
 
-    /// Returns the command that shows this text.
     fn show_command(&self, context: &Context) -> String {
         let id = if self.noun == PROPOSAL { short(self.id) } else { self.id };
         context.command(&format!("{} show {id}", self.noun))
@@ -211,7 +210,6 @@ pub(crate) fn saved_version(
     Ok(kept.and_then(|mut kept| kept.get_mut("data").map(Value::take)))
 }
 
-/// Returns the name of the profile file that stores a review record.
 fn record_file_name(how: &str, noun: &str, id: &str) -> String {
     let digest = hex::encode(crypto::sha256(format!("{noun} {id}").as_bytes()));
     format!("{how}-{}.json", digest.get(..32).unwrap_or_default())
@@ -245,7 +243,7 @@ fn has_text(action: &Action) -> bool {
         "set_deployment_spec" | "set_deployment_info" | "set_clean_room_policy" | "extend_contract" => true,
         // The join policy is a program that decides which nodes can receive the service keys.
         "set_node_join_policy" => true,
-        // This action can include the container policy of the nodes to be trusted.
+        // This action needs a review if it includes the container policy of the nodes to be trusted.
         "add_snp_host_data" => {
             let policy = action
                 .args

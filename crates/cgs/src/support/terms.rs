@@ -28,7 +28,7 @@ pub(crate) fn from_contract(contract: &Value) -> Option<&Value> {
 pub(crate) fn describe(table: &mut Table, terms: &Value, status: Option<&TermsStatus>, people: &MemberDirectory) {
     let in_force = status.and_then(|status| status.terms.as_ref().map(TermsDocument::from));
     let Some(document) = in_force.or_else(|| TermsDocument::read(terms)) else {
-        // Show terms from a newer version as raw JSON rather than omitting them.
+        // Terms that cannot be parsed come from a newer cgs version. Show them as raw JSON rather than omitting them.
         table.pair("terms", terms);
         return;
     };
@@ -133,7 +133,6 @@ pub(crate) async fn status(contract: &str, session: &Session) -> Result<Option<T
     }
 }
 
-/// Returns the parties listed in the terms, if any.
 pub(crate) fn parties(terms: &Value) -> Option<Vec<String>> {
     TermsDocument::read(terms)?.known.parties
 }

@@ -39,7 +39,6 @@ pub(crate) struct YesOrNo {
 }
 
 impl YesOrNo {
-    /// Returns the ballot for `--accept` or `--reject`.
     pub(crate) fn ballot(&self) -> Ballot {
         if self.is_yes() { Ballot::Accept } else { Ballot::Reject }
     }

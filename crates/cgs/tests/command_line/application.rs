@@ -319,7 +319,7 @@ fn consent_show_lists_withdrawn_tables_and_analyses() {
     );
     let show = || person.run_line("consent show trial").expect_exit(0);
     assert!(!show().contains("NOT"));
-    // Withdrawing from the contract is not reported as a withdrawal from each document.
+    // Withdrawing consent for the whole contract must not be shown as a withdrawal for each of its documents.
     person.run_json("consent withdraw trial");
     assert!(!show().contains("trial.claims"));
     person.run_json("consent give trial");

@@ -40,7 +40,8 @@ fn backup_is_incremental_and_verifies() {
     let shown = me.run_line("ledger show copy/ledger --table contracts").expect_exit(0);
     assert!(shown.contains(&version), "{version}: {shown}");
 
-    // Complete that chunk, so that the next backup gets the same transactions in a committed chunk, plus later ones.
+    // Complete the chunk that the node was writing, so that the next backup gets the same transactions in a committed
+    // chunk, plus later ones.
     new_chunk(&me);
     let last = me.run_json("node backup copy");
     assert!(
@@ -124,8 +125,8 @@ fn damaged_backup_files_are_reported_and_refetched() {
             }
             let restored = me.run_line("node backup copy").expect_exit(0);
             let is_named = restored.contains("backup was damaged") && restored.contains(name.as_str());
-            // Without a manifest, a backup that is missing its last file is indistinguishable from an intact, older
-            // backup.
+            // The damage must be reported, with one exception: without a manifest, a backup that is missing its last
+            // file is indistinguishable from an intact, older backup.
             assert!(
                 is_named || (!has_manifest && damage.is_none() && name == last),
                 "{name}, {damage:?}: {restored}"
@@ -161,7 +162,8 @@ fn node_is_reported_damaged_only_if_backup_is_intact() {
         blamed.contains("the node's") && blamed.contains("All files in the backup are intact"),
         "{blamed}"
     );
-    // With both files damaged, the error must not suggest restoring the node from the backup.
+    // If both the node's copy and the backup's copy of the file are damaged, the error must not suggest restoring the
+    // node from the backup.
     fs::write(&ours, "").unwrap();
     let damaged = me.run_line("node backup copy").expect_exit(14);
     assert!(
@@ -192,7 +194,8 @@ fn rolled_back_ledger_does_not_overwrite_backup() {
         }
     }
     node.start();
-    // Use a fresh profile, which has not pinned the later transactions.
+    // Use a fresh profile, which has not pinned the transactions that the rollback removed, so that only the backup can
+    // detect the rollback.
     let other = TestUser::new(scratch.path(), "fresh");
     other.run_line(&crate::support::login("me", &node)).expect_exit(0);
     let refused = other.run_line("node backup copy").expect_exit(11);

@@ -35,7 +35,8 @@ fn checklist(said: &str) -> String {
     lines.join("\n") + "\n"
 }
 
-/// Asserts that the audit guide contains this checklist, or updates the guide if `WRITE_DOCS_VARIABLE` is set.
+/// Asserts that the audit guide contains this checklist. If the environment variable for regenerating the docs is set,
+/// updates the guide instead.
 fn check_guide(checklist: &str) {
     let guide = fs::read_to_string(GUIDE).unwrap();
     let (before, rest) = guide.split_once(CHECKLIST_MARKERS[0]).unwrap();

@@ -95,7 +95,8 @@ fn members_apply_shared_consortium_file() {
     a_scheduled_replacement_outdates_the_plan(&text, &digests[1]);
     only_a_voted_threshold_is_exported(&text);
 
-    // Accepted texts are unchanged, the terms are extended, and a policy is replaced.
+    // Change `consortium.yaml` so that the plan extends the contract's terms and replaces its attestation policy, while
+    // the accepted texts stay the same.
     text.founder.write("policy.json", &digests[1]);
     text.write(&all.replace("2099-06-30", "2099-12-31"));
     let said = text.founder.run_line("plan .").expect_exit(0);

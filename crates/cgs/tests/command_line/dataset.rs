@@ -36,7 +36,6 @@ fn write_folder(folder: &Path) {
     fs::set_permissions(folder.join("run.sh"), Permissions::from_mode(0o755)).unwrap();
 }
 
-/// Asserts that two directories have identical contents.
 fn assert_same(one: &Path, other: &Path) {
     let output = Command::new("diff")
         .arg("--recursive")
@@ -264,7 +263,8 @@ fn describe_requires_person_column_and_omits_rare_values() {
         }
     }
 
-    // A later file in which a new drug replaces the common value requires confirmation.
+    // Encrypting a later file requires `--leave-out` if a drug that the table description does not list has replaced
+    // the most common value.
     let rows = rows.replace("aspirin", "insulin");
     fs::write(file("later.csv"), format!("visit_id,mrn,drug,amount\n{rows}")).unwrap();
     let encrypt = "data encrypt later.csv --table visits.json --to later.age";

@@ -46,7 +46,6 @@ fn run_demo(scratch: &Path, arguments: &[&str]) -> String {
     said
 }
 
-/// Asserts that `parts` appear in `said` in the given order.
 #[track_caller]
 fn assert_in_order(said: &str, parts: &[&str]) {
     parts.iter().fold(0, |at, part| {

@@ -249,7 +249,7 @@ fn versions_are_compared_and_listed_with_authors() {
             .contains("2.31")
     );
 
-    // An accepted contract has its own version, and its drafts stay readable.
+    // Accepting a contract gives it a new version, and its previous drafts stay readable.
     founder.decide_with(&ada, "trial");
     let accepted = version(&founder, "trial");
     assert!(diff(&format!("--from {first} --to {accepted}")).contains("+  \"rows\": 30"));
@@ -354,7 +354,8 @@ fn a_sealed_text_is_edited_in_private_files() {
         assert_eq!(person.run_json("contract show trial")["text"], both);
     }
 
-    // Changing the terms does not unseal the text, and attaching a document notes who can read it.
+    // Changing the terms must leave the contract's text sealed. Attaching a document must print a note about who can
+    // read that document.
     let now = version(&founder, "trial");
     let said = founder
         .run_line(&format!(
@@ -500,7 +501,8 @@ fn show_overwrites_a_file_only_if_it_has_no_local_edits() {
         show("--to mine.json").expect_exit(0);
         let second = write("update", 2, &first);
         write("update", 3, &second);
-        // The file holds a previous version, then the current version, and then a version with different formatting.
+        // The file can be overwritten whenever the service has its content. Here it holds a previous version, then the
+        // current version, and then a version with different formatting.
         show("--file mine.json").expect_exit(0);
         assert_eq!(content(), json!({"rows": 3}), "{noun}");
         show(&format!("-f mine.json{first}")).expect_exit(0);

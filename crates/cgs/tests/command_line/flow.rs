@@ -403,7 +403,8 @@ fn tampered_receipt_content_is_reported() {
             .for_each(|member| *member = pem.clone().into());
     });
 
-    // Older versions wrote only the receipt. It verifies, and the output says that it proves no text.
+    // Older cgs versions wrote receipt files without the transaction's writes. Such a file still verifies, and the
+    // output says that it proves no text.
     let mut old = proof.clone();
     old.as_object_mut()
         .unwrap()

@@ -227,7 +227,8 @@ fn d43_member_activates_with_spare_key_and_replaces_it_when_lost() {
             .contains("reported lost, and due to be replaced on ")
     );
 
-    // The first spare key was not really lost: an attacker with the stolen signing key claimed that it was.
+    // Simulate an attacker having used a stolen signing key to report the spare key as lost. Using the original spare
+    // key cancels its replacement.
     founder
         .run_line(&login("me", &node).replace("login me", "login me --replace"))
         .expect_exit(0);
@@ -265,7 +266,7 @@ fn unusable_and_foreign_certificates_are_refused() {
     );
     let said = founder.run_line("user add rsa.pem").expect_exit(0);
     assert!(said.contains("but not with `cgs login`"), "{said}");
-    // The service refuses the same key from other clients.
+    // The service itself also refuses a member certificate with this RSA key, in case another client proposes it.
     let action = |cert: &str| serde_json::json!({"actions": [{"name": "set_member", "args": {"cert": cert}}]});
     founder.write("rsa.json", &action(&rsa));
     let said = founder.run_line("proposal create rsa.json").expect_exit(4);

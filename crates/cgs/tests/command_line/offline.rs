@@ -221,7 +221,8 @@ fn d03_invalid_constitution_prevents_service_start() {
     assert!(!scratch.path().join("ledger").exists() && !scratch.path().join("ledger.state").exists());
 }
 
-/// Without the reservation, clients with many connections could prevent a node from opening its next ledger file.
+/// A node reserves file descriptors for its ledger. Otherwise, clients with many connections could prevent it from
+/// opening its next ledger file.
 #[test]
 fn node_reserves_file_descriptors_for_ledger() {
     let (scratch, person) = person();

@@ -72,7 +72,8 @@ fn d31_rolled_back_service_is_refused_even_past_pinned_seqno() {
         "{refused}"
     );
 
-    // A client without a pin advances the service past the pinned seqno.
+    // A new profile, which has no pinned receipt, writes transactions until the rolled-back service has passed the
+    // sequence number that the first profile pinned.
     let other = TestUser::new(scratch.path(), "profiles-other");
     other.run_line(&login("me", &node)).expect_exit(0);
     for number in 0..8 {
@@ -98,7 +99,8 @@ fn d31_different_service_at_same_address_is_refused() {
     for name in ["ledger", "ledger.state"] {
         fs::remove_dir_all(node.directory.join(name)).unwrap();
     }
-    // The snapshot that follows the service's opening may not have started yet, so the directory may not exist.
+    // The snapshot directory may not exist, because the node may not have started writing the snapshot that follows the
+    // opening of the service.
     let snapshots = node.directory.join("snapshots");
     if snapshots.exists() {
         fs::remove_dir_all(snapshots).unwrap();

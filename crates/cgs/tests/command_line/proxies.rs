@@ -41,7 +41,7 @@ fn serve(mut client: TcpStream, node: &str, requests: &Sender<String>) {
     }
     let head = String::from_utf8(head).unwrap();
     let is_allowed = head.contains("Proxy-Authorization: Basic YWRhOmh1bnRlcjI=\r\n");
-    // The receiver may already have been dropped.
+    // Ignore a send error, because the test may already have dropped the channel's receiver.
     let _ = requests.send(head);
     if !is_allowed {
         let refusal = "HTTP/1.1 407 Proxy Authentication Required\r\nProxy-Authenticate: Basic realm=\"proxy\"\r\n\

@@ -90,7 +90,7 @@ fn every_text_kind_requires_review_before_signing() {
             signed.out.starts_with(&format!("proposal {id} is Open")),
             "the result stays clean: {signed:?}"
         );
-        // The proposer needs no review.
+        // The member that wrote the proposal can vote for it without reviewing it first.
         assert!(accept(&founder, &id).expect_exit(0).contains("is Accepted"), "{line}");
     }
 }

@@ -70,7 +70,6 @@ impl Drop for RecoveryNode {
     }
 }
 
-/// Starts a second node and waits until the members have admitted it.
 fn add_second_node(scratch: &Path, first: &Node, me: &TestUser) -> Node {
     let mut second = Node::join(scratch, "second", first);
     admit(&mut second, me);
@@ -87,9 +86,9 @@ fn admit(node: &mut Node, me: &TestUser) {
     node.wait_until_open();
 }
 
-/// A backup that has restarted must not treat its first term as leader as a restart of the service. A service restart
-/// creates a new ledger secret that the departing node would not receive, and that node is needed until it has handed
-/// over.
+/// A backup that has restarted must not treat its first term as primary as a restart of the whole service. A service
+/// restart creates a new ledger secret that the removed primary would not receive, and that node is needed until it has
+/// handed over.
 #[test]
 fn restarted_backup_takes_over_from_removed_primary() {
     let (scratch, mut first, me) = open_service();
@@ -104,7 +103,8 @@ fn restarted_backup_takes_over_from_removed_primary() {
     assert!(!second.log().contains("resuming the service"), "{}", second.log());
 }
 
-/// The backup restarts first and runs alone, so only the primary can confirm to it that no transactions were lost.
+/// After both nodes are killed, the backup restarts first and runs alone for a while, so it depends on the primary to
+/// confirm that no transactions were lost. Removing the primary must still work.
 #[test]
 fn primary_is_removable_right_after_both_nodes_restart() {
     let (scratch, mut first, me) = open_service();
@@ -126,7 +126,8 @@ fn primary_is_removable_right_after_both_nodes_restart() {
     assert!(!second.log().contains("resuming the service"), "{}", second.log());
 }
 
-/// The primary cannot hand over without the backup, and only the primary can tell the backup whether it has missed any
+/// The primary is removed while the only backup is offline. The primary must keep running until the backup returns,
+/// because it cannot hand over without the backup, and only it can tell the backup whether it has missed any
 /// transactions.
 #[test]
 fn backup_offline_during_primary_removal_takes_over_on_return() {
@@ -154,7 +155,8 @@ fn damage(directory: &Path, offset: impl Fn(usize) -> usize) -> String {
     file.file_name().unwrap().to_str().unwrap().to_owned()
 }
 
-/// The last node's configuration still says to join the removed node, which can no longer admit it.
+/// The only remaining node must report its damaged files instead of trying to rejoin. Its configuration still says to
+/// join the removed node, which can no longer admit it.
 #[test]
 fn last_node_reports_its_damaged_files() {
     let (scratch, mut first, me) = open_service();
@@ -173,7 +175,8 @@ fn last_node_reports_its_damaged_files() {
     let why = expect_startup_failure(&second.directory);
     assert!(why.contains(&chunk) && why.contains("cgs ledger verify"), "{why}");
 
-    // Without its Raft log, the node cannot tell that it was the last node.
+    // Damage the Raft log this time. Without it, the node cannot tell that it was the service's last node, so the error
+    // must also say that no other node is reachable.
     let segment = damage(&intact.join("ledger.state/log"), |_| 0);
     let why = expect_startup_failure(&intact);
     assert!(
@@ -183,7 +186,8 @@ fn last_node_reports_its_damaged_files() {
     assert!(why.contains("No other node of the service is reachable"), "{why}");
 }
 
-/// Simulates a power loss on all machines, after which the other nodes start later.
+/// Simulates a power loss on all machines, after which a node with a damaged Raft log starts before the other node
+/// does.
 #[test]
 fn node_with_damaged_log_waits_for_peer_and_rejoins() {
     let (scratch, mut first, me) = open_service();
@@ -304,7 +308,8 @@ fn expect_startup_failure(directory: &Path) -> String {
     log
 }
 
-/// Members accept the rollback one after another, and only the last of them sees the service open.
+/// Members accept a rollback one after another during a recovery, and only the last of them sees the service open. The
+/// profiles of the earlier members must still switch to the recovered service.
 #[test]
 fn profile_that_accepted_rollback_early_follows_service() {
     let (scratch, mut node, me) = open_service();
@@ -358,8 +363,8 @@ fn recovery_refuses_to_start_while_service_is_running() {
     lose_machine(&mut node);
 }
 
-/// The recovery node could start only because the original service was down. If the members opened it, there would be
-/// two services.
+/// A recovery node is started while the original service is down, and the original then comes back. Members must refuse
+/// to open the recovered copy, because there would then be two services.
 #[test]
 fn member_refuses_to_open_duplicate_service() {
     let (scratch, mut node, me) = open_service();
@@ -382,8 +387,8 @@ fn member_refuses_to_open_duplicate_service() {
         assert!(refused.contains(&format!("still running at {}", node.url)), "{refused}");
         assert_eq!(profile(), before, "{command}");
     }
-    // Even after logging in to the copy with its certificate, the user's other profile still identifies the original
-    // service.
+    // Even a new profile that trusts the recovered copy's certificate must refuse to open the copy, because the user's
+    // other profile still identifies the original service.
     let by_hand = format!(
         "login copy --url {} --service-cert new/service_cert.pem --member-cert node/member0_cert.pem --member-key \
          node/member0_privk.pem",
@@ -408,7 +413,8 @@ fn member_refuses_to_open_duplicate_service() {
     me.run_line("contract list").expect_exit(0);
 }
 
-/// A join request leaves a sealed key on the disk of the node that received it.
+/// A join request leaves a sealed key on the disk of the node that received it. That file must not prevent a recovery
+/// in the same directory after the sealing key is lost.
 #[test]
 fn node_with_pending_join_request_is_recovered_in_place() {
     let (scratch, mut node, me) = open_service();
@@ -431,7 +437,8 @@ fn node_with_pending_join_request_is_recovered_in_place() {
     me.run_line("contract list").expect_exit(0);
 }
 
-/// The node's configuration still requests a recovery when the machine loses its keys a second time.
+/// After a recovery, the node's configuration still requests one. The node must not recover again automatically, even
+/// when its machine loses its keys a second time.
 #[test]
 fn reboot_does_not_repeat_recovery() {
     let (scratch, mut node, me) = open_service();
@@ -472,7 +479,8 @@ fn node_without_keys_is_advised_to_join_running_service() {
     );
 }
 
-/// The only voter is lost. The remaining node has the whole ledger but cannot continue alone.
+/// The service loses its only voting node. The remaining node has the whole ledger but cannot continue alone, so its
+/// files are the source for a recovery.
 #[test]
 fn service_is_recovered_from_surviving_node() {
     let (scratch, mut node, me) = open_service();
@@ -538,8 +546,9 @@ fn member_refuses_recovery_from_outdated_backup() {
     me.run_line("node backup copy").expect_exit(0);
 }
 
-/// One member proposes opening the service, one votes and one is absent. All three have seen the consent withdrawal
-/// that the rollback loses.
+/// Three members have seen a consent withdrawal that a recovery from an older backup loses. One member proposes opening
+/// the recovered service, one votes and one is absent. Each must confirm its consents in a step of its own, after
+/// accepting the rollback.
 #[test]
 fn d57_members_confirm_consents_separately_after_rollback() {
     let (scratch, mut node, me) = open_service();
@@ -565,7 +574,8 @@ fn d57_members_confirm_consents_separately_after_rollback() {
     let (_, hint) = proposed.split_once("pass the flag again: ").unwrap();
     ada.paste(hint.lines().next().unwrap()).expect_exit(0);
     me.run_line("contract list").expect_exit(0);
-    // Accept the rollback in one command, then run a command that would normally confirm the recovery.
+    // Accept the rollback in one command, then run a command that would normally confirm the recovery. The member's
+    // data must stay withheld.
     bob.run_line(&format!("login bob {accept}")).expect_exit(0);
     bob.run_line("member recover").expect_exit(0);
     ada.run_line("service verify --accept virtual-platform").expect_exit(0);
@@ -638,8 +648,9 @@ fn d57_host_cannot_erase_accepted_rollback() {
     bob.run_line(&format!("{follow} --accept-rollback")).expect_exit(0);
     assert_eq!(bob.run_json("member review")["awaitsConfirmation"], true);
 
-    // A second profile of the same member withdraws everything and confirms. The first profile must not mistake that
-    // for the host erasing the hold on its data.
+    // A second profile of the same member withdraws all its consents and confirms the rollback, so that the service
+    // stops withholding the member's data. The first profile must not mistake that for the host erasing the member's
+    // rollback report.
     let other = TestUser::new(scratch.path(), "profiles-other");
     copy(
         &scratch.path().join("profiles-bob"),

@@ -82,7 +82,6 @@ impl Agent {
         fs::read_to_string(&self.log).unwrap()
     }
 
-    /// Waits until the agent's log contains `text`.
     fn wait_for_log(&self, text: &str) {
         let started = Instant::now();
         while !self.log().contains(text) {
@@ -221,7 +220,8 @@ fn d43_lost_key_does_not_block_other_members_contracts_after_restart() {
         "{status}"
     );
 
-    // The member turns out to still have its key. Its signature also cancels the pending removal.
+    // The member whose key was thought to be lost still has it, and confirms the restart. That signature also cancels
+    // the member's pending removal.
     lost.run_line("member witness").expect_exit(0);
     assert_eq!(released(&node), [200, 200]);
     let members = me.run_json("member list");
@@ -242,7 +242,8 @@ fn d31_member_refuses_to_confirm_restart_from_older_disk() {
     let yesterday = scratch.path().join("yesterday");
     copy(&node.directory, &yesterday);
     node.start();
-    // Advance the pinned receipt of only one member.
+    // Advance only `me`'s pinned receipt past the saved copy of the disk, so that only this member can detect the
+    // rollback.
     me.run_line("contract list").expect_exit(0);
     node.kill();
     for name in ["ledger", "ledger.state"] {

@@ -78,7 +78,8 @@ fn starting_in_another_directory_creates_no_second_service() {
         log.contains("resuming the service") && log.contains("serving interface"),
         "{log}"
     );
-    // The configuration also refers to the founder's files by relative paths.
+    // Founding a service from the wrong directory must fail with a hint, because the configuration also refers to the
+    // founder's files by relative paths.
     let log = type_into_shell(found, &other);
     assert!(
         log.contains("member0_cert.pem") && log.contains("working directory"),
@@ -99,7 +100,8 @@ fn emptied_volume_is_not_treated_as_first_start() {
     let (_scratch, mut node, _person) = open_service();
     node.kill();
     for name in ["ledger", "ledger.state", "snapshots"] {
-        // The snapshot that follows the service's opening may not have started yet, so the directory may not exist.
+        // Ignore errors. The snapshot directory may not exist, because the node may not have started writing the
+        // snapshot that follows the opening of the service.
         let _ = fs::remove_dir_all(node.directory.join(name));
     }
     let operator = TestUser::new(&node.directory, "nobody");

@@ -161,7 +161,8 @@ fn members_are_warned_when_pods_would_serve_non_parties() {
     }
     assert!(ada.run_line("policy show pair").err.contains(OPENED));
 
-    // The CA that pods trust is stable, and the note about certificate renewal mentions it.
+    // Every member gets the same certificate for the CA that pods trust, and the note printed when renewing the service
+    // certificate mentions that CA.
     let authority = founder.run_line("service pod-authority");
     assert!(
         authority.out.starts_with("-----BEGIN CERTIFICATE-----"),

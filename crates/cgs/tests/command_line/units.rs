@@ -34,7 +34,6 @@ const STOP_TIMEOUT: &str = "90";
 /// systemd's default `StartLimitIntervalSec`. systemd gives up on a unit after five starts within this many seconds.
 const START_LIMIT_INTERVAL: &str = "10";
 
-/// The contents of a systemd unit file.
 struct Unit(String);
 
 impl Unit {
@@ -89,7 +88,6 @@ impl UnitProcess {
         Self { child, log }
     }
 
-    /// Waits until the process's log contains `text`.
     fn wait_for_log(&mut self, text: &str) {
         let begun = Instant::now();
         loop {
@@ -201,7 +199,8 @@ fn portal_unit_starts_and_stops() {
     desk.assert_stops(&unit);
 }
 
-/// Minimal systems have no CA certificates, and do not need any to serve the portal behind a TLS-terminating proxy.
+/// Minimal systems have no CA certificates, and do not need any to serve the team portal behind a TLS-terminating
+/// proxy. If the portal then fails to start for lack of them, its error must say which package to install.
 #[test]
 fn portal_without_ca_certificates_suggests_package() {
     let unit = Unit::read("systemd/cgs-desk.service");
@@ -241,8 +240,8 @@ fn node_unit_starts_and_stops() {
     started.assert_stops(&unit);
 }
 
-/// A failed start may succeed later, for example once an address or hardware token is available or another process has
-/// exited.
+/// systemd must keep restarting a failed unit, because a failed start may succeed later, for example once an address or
+/// hardware token is available or another process has exited.
 #[test]
 fn units_restart_without_hitting_start_limit() {
     for name in UNITS {

@@ -17,7 +17,6 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use crypto::{Curve, SigningKey};
 use serde_json::{Value, json};
 
-/// Asserts that `said` contains every string in `parts`.
 #[track_caller]
 fn assert_contains_all(said: &str, parts: &[&str]) {
     for part in parts {

@@ -16,7 +16,8 @@ impl Service {
     /// Any error from [`Self::members`].
     pub async fn usual_approvers(&self, contract: &str, data: &Value) -> Result<Vec<Approver>> {
         let terms = match self.contract_terms(contract).await {
-            // The contract has not been accepted yet, or the service runs an older version of cgs.
+            // Continue without terms if the service refuses to return them: the contract has not been accepted yet, or
+            // the service runs an older version of cgs.
             Err(ClientError::Refused { .. } | ClientError::Name { .. }) => None,
             status => status?.terms,
         };

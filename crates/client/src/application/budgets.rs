@@ -62,8 +62,8 @@ pub struct BudgetStatus {
 pub struct Charge {
     /// ID of the transaction that recorded the charge, for which a receipt is available.
     pub transaction_id: String,
-    /// The contract under which the charge was made, if it is not the requested contract but one that it replaced.
-    /// Spending carries over to the replacement.
+    /// ID of the contract under which the charge was made. Set only if that is not the contract whose charges were
+    /// requested but an earlier contract that it replaced, whose spending carries over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contract_id: Option<String>,
     /// The time at which the contract's terms were evaluated, such as `2027-06-30T00:00:00Z`.

@@ -84,7 +84,8 @@ impl Service {
         self.put_draft(&path, draft_fields(contract, data, version)).await
     }
 
-    /// Writes a draft and returns its version.
+    /// Sends a contract or document draft to `path`, and returns the draft's new version, which is the ID of the
+    /// transaction that wrote it.
     pub(super) async fn put_draft(&self, path: &str, draft: Map<String, Value>) -> Result<TxId> {
         let draft = Value::from(draft);
         ClientError::check_public(draft.to_string().as_bytes())?;

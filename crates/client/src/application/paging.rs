@@ -52,7 +52,8 @@ impl<'a, T: DeserializeOwned> Pages<'a, T> {
     pub async fn next(&mut self) -> Result<Option<Vec<T>>> {
         let Some(path) = self.next.take() else { return Ok(None) };
         let answer = match self.service.get_when_available(&path, self.what).await {
-            // An open-ended range that starts after the last transaction is simply empty.
+            // The service refuses an open-ended range that starts after its last transaction. Treat that as the end of
+            // the list.
             Err(refusal) if self.has_no_end && refusal.cause() == Some(RefusalCause::EmptyRange) => return Ok(None),
             answer => answer?,
         };

@@ -22,8 +22,8 @@ pub(crate) fn contract(id: &str) -> Result<String> {
     Ok(format!("/app/contracts/{id}"))
 }
 
-/// Validates an ID for use as a path segment, without encoding it. These IDs may be chosen by other systems, so more
-/// characters are allowed than in contract IDs.
+/// Validates an ID for use as a URL path segment, without encoding it. More characters are allowed than in contract
+/// IDs, because other systems may have chosen the ID.
 pub(crate) fn segment<'a>(what: &'static str, id: &'a str) -> Result<&'a str> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || "._-~:@+,".contains(c);
     let is_relative = matches!(id, "." | "..");

@@ -12,8 +12,8 @@ use crate::{API_VERSION, Action, Body, ClientError, Proposal, Result, Service, g
 /// Prefix of a personal data digest, which is followed by 64 hexadecimal digits.
 const DIGEST_PREFIX: &str = "hmac-sha256:";
 
-/// The identity field that stays in plaintext, because tokens are checked against it. The field identifies an
-/// organisation, not a person.
+/// The only field of a user's identity that a proposal keeps in plaintext instead of replacing it with a digest,
+/// because tokens are checked against it. The field identifies an organisation, not a person.
 const TENANT_FIELD: &str = "tenantId";
 
 /// Proposal actions whose personal values have been replaced by digests, together with the original values.
@@ -323,7 +323,7 @@ mod tests {
         forged[0].value = "mallory@example.com".into();
         let shown = &verify(private.actions(), forged).unwrap()[0];
         assert_eq!((shown.state, &shown.value), (PersonalValueState::Forged, &None));
-        // Reuse the digest in a different invitation.
+        // A digest that is reused in a different invitation must be reported as forged.
         let mut moved = private.actions().to_vec();
         moved[0].args.as_mut().unwrap()["invitationId"] = "j".into();
         assert_eq!(

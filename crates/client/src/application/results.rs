@@ -15,7 +15,7 @@ use crate::{Body, ClientError, Result, Service};
 
 /// Message type of a signed review decision.
 const MESSAGE_TYPE: &str = "result_decision";
-/// Length of a reviewer's key share, in bytes.
+/// Length, in bytes, of the share of a result's key that each reviewer holds.
 const KEY_SHARE_LEN: usize = 44;
 
 /// State of a result.
@@ -119,7 +119,8 @@ struct ResultReviewRecord {
     commitment: String,
 }
 
-/// The response to a request for a single result, including the description and salt that open the commitment.
+/// The service's response to a request for a single result. It includes the description and the salt from which the
+/// result's commitment (an HMAC) can be recomputed and verified.
 #[derive(Deserialize)]
 struct CommittedResult {
     #[serde(flatten)]
@@ -269,7 +270,8 @@ impl Service {
             match self.fetch_reviewer_share(contract, &result.id).await {
                 Ok((_, Some(key))) => return Ok(key),
                 Ok((share, None)) => Some(STANDARD.encode(&*share)),
-                // The caller is not a reviewer. The `/open` request below gives a recipient a more useful response.
+                // The caller is not a reviewer, so continue without a key share. The `/open` request below gives a
+                // recipient a more useful response.
                 Err(why) if why.code() == Some("NotResultReviewer") => None,
                 Err(why) => return Err(why),
             }
@@ -315,7 +317,8 @@ impl Service {
             .map_err(|why| ClientError::malformed(what, why))
     }
 
-    /// Fetches the reviewer's key share and, unless the reviewer is also a recipient, the result key.
+    /// Fetches the caller's share of a pending result's key, as one of its reviewers. Also returns the result key
+    /// itself, unless the reviewer is also a recipient.
     async fn fetch_reviewer_share(
         &self,
         contract: &str,

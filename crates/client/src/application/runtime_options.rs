@@ -134,8 +134,9 @@ impl Service {
         self.set_switch(contract, path, to).await
     }
 
-    /// Sets a runtime option. Enabling carries a precondition, whereas disabling is unconditional (D56). A retry after
-    /// a lost response reuses the same precondition.
+    /// Sets a runtime option. A request to enable the option carries a precondition, so that the service rejects it if
+    /// the caller has disabled the option in the meantime. Disabling is unconditional (D56). A retry after a lost
+    /// response reuses the same precondition.
     async fn set_switch(&self, contract: &str, path: String, to: Switch) -> Result<()> {
         let path = match to {
             Switch::Enabled => self.precondition(contract).await?.add_to(&path),

@@ -112,10 +112,11 @@ impl Service {
 
     async fn put_new(&self, contract: &str, name: &str, value: &str, body: Value) -> Result<String> {
         match self.store(contract, name, body).await {
-            // Older nodes do not support the `valueIfAbsent` field. They reject the request without storing anything.
+            // Older nodes do not support the `valueIfAbsent` field, and reject the request without storing anything.
+            // Fall back to checking on the client whether the secret exists.
             Err(ClientError::Refused { code, .. }) if code == "ValueMissing" && !value.is_empty() => {
-                // The client does not know the ID of a token-authenticated user, so another owner's secret ID may match
-                // by suffix.
+                // A secret's ID is its owner's ID, an underscore and its name. The client does not know the ID of a
+                // token-authenticated user, so for such a user another owner's secret with the same name may match.
                 let owner = self
                     .connection()
                     .identity()

@@ -222,8 +222,8 @@ impl Service {
                 status => status?,
             };
             for budget in status.budgets {
-                // Take the maximum, because a later contract with a smaller budget reports only part of the total
-                // spent.
+                // Use the highest amount that any contract in the chain of replacements reports, because a later
+                // contract with a smaller budget reports only part of the total spent.
                 let sum: &mut Amount = spent.entry(budget.name.clone()).or_default();
                 *sum = budget.spent().max(*sum);
             }

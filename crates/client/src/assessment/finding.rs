@@ -20,7 +20,8 @@ pub const SERVICE_CERTIFICATE: &str = "service certificate";
 /// Name of the finding about the audiences that user tokens must have.
 pub const TOKEN_AUDIENCE: &str = "token audience";
 
-// Message fragments that mark where a finding's subject ends. Used by `Finding::subject`.
+// Fixed parts of the findings' messages, which `Finding::subject` uses to separate the facts at the start of a message
+// from the rest.
 pub(super) const RENEWABLE: &str = "; the members can vote to renew it";
 
 pub(super) const FOR_ANY_AUDIENCE: &str = " are accepted for any audience";

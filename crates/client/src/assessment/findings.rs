@@ -85,7 +85,8 @@ fn check_identity(pinned: &Certificate, facts: &ServiceFacts) -> Result<Finding>
     })
 }
 
-/// Verifies the node's attestation evidence against the promised policy or the accepted join policy.
+/// Verifies the node's attestation evidence against the policy that the member was promised, for example in its
+/// invitation, or otherwise against the join policy that the members accepted.
 fn check_evidence(connection: &Connection, facts: &ServiceFacts, invitation: Option<&Invitation>) -> Result<Finding> {
     let what = EVIDENCE;
     let failure = |why: String| Ok(Finding::new(Level::Failure, what, why));

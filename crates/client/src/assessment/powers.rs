@@ -53,7 +53,7 @@ const CGS_OPERATOR: &str = "replace the constitution, and therefore change anyth
                             autoapprove-constitution-proposal option is enabled";
 const CONTRACT_OPERATOR: &str = "set the deployment and attestation policy of accepted contracts while the \
                                  corresponding autoapprove option is enabled";
-/// Powers of non-voting members. Their approval is not required, but their rejection still counts.
+/// Describes what a non-voting member can do alone. Proposals do not need its approval, but its rejection still counts.
 const NON_VOTING_MEMBER: &str =
     "reject a contract, policy or document; disable a contract's logging and telemetry; edit drafts";
 const MEMBER: &str = "reject a contract, policy or document; block any other proposal by not voting; disable a \
@@ -65,7 +65,8 @@ const OWN_KEYS: &str = "replace its own certificate and encryption key, using it
 /// The power that all voting members but one hold jointly.
 const ALL_OTHERS: &str = "remove a member whose key is lost, which deletes its secrets and stops its contracts (after \
                           30 days, unless that member signs any request first)";
-/// The power to remove the other voting member when there are only two. Replaces `ALL_OTHERS` in that case.
+/// Describes the power of each of exactly two voting members to remove the other. It is reported instead of
+/// `ALL_OTHERS` in that case.
 const OTHER_OF_TWO: &str = "remove the other voting member, which deletes its secrets and stops its contracts (after \
                             30 days, unless that member signs any request first)";
 

@@ -39,7 +39,7 @@ pub(super) struct BackupDirectory {
 /// The part of a backup that passed verification.
 #[derive(Debug)]
 pub(super) struct VerifiedPart {
-    /// Verification state after the last intact complete chunk.
+    /// The ledger verifier's state after the last intact complete chunk, from which it continues with the next chunk.
     pub(super) complete: Continuation,
     /// The last verified transaction, if no chunk is damaged.
     pub(super) last: Option<TxId>,
@@ -287,7 +287,8 @@ impl BackupDirectory {
         }
     }
 
-    /// Marks a downloaded chunk as having no position table. The node may have completed the chunk during the download.
+    /// Marks a downloaded chunk as incomplete by zeroing its header, which then refers to no position table. The node
+    /// may have completed the chunk, and so changed its header, during the download.
     pub(super) fn mark_open(&self, file: &str) -> Result<(), BackupError> {
         let path = self.incoming(file);
         let header = [0; CHUNK_HEADER_LEN as usize];

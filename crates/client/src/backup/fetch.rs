@@ -109,7 +109,7 @@ pub(super) async fn fetch(
 /// The state of a node that is a candidate for the backup's source.
 struct CandidateNode {
     url: String,
-    /// Whether a primary with a quorum confirmed that the node is still part of the service.
+    /// Whether a primary with a quorum confirmed that this node is still part of the service.
     is_confirmed: bool,
     /// The node's last committed transaction.
     last: TxId,
@@ -131,8 +131,8 @@ pub(super) async fn select_node(service: &Service) -> Result<bool> {
     let Some(newest) = newest else { return Ok(false) };
     connection.prefer(&newest.url);
     connection.require_at_least(newest.last);
-    // This response includes a transaction ID, which lets the profile save a pinned receipt and all node URLs for the
-    // next run.
+    // Send a request only for the transaction ID in its response, which lets the profile save a pinned receipt and all
+    // node URLs for the next run.
     service.network().await?;
     Ok(newest.is_confirmed)
 }
@@ -140,7 +140,8 @@ pub(super) async fn select_node(service: &Service) -> Result<bool> {
 async fn probe_node(connection: Connection) -> Result<CandidateNode> {
     let service = Service::without_pin(connection);
     let is_confirmed = service.reaches_primary().await?;
-    // Once the primary has responded, this node has every transaction that was committed before that point.
+    // Read the node's last commit only after it has reached the primary. By then, the node has every transaction that
+    // was committed before the primary responded.
     let last = service.commit().await?;
     Ok(CandidateNode {
         url: service.connection().url().to_owned(),
@@ -170,7 +171,8 @@ impl Backup {
             self.damaged.remove(0);
         }
         if self.broken.is_some() {
-            // The replaced files may have repaired the broken chunk sequence.
+            // Verify the chunks again, because the files that were just replaced may have repaired the gap in their
+            // sequence.
             self.verify_from(self.complete.clone()).await?;
         }
         while let Some(damage) = self.broken.clone() {
@@ -196,7 +198,8 @@ impl Backup {
             connection.use_next_node();
         }
         if SnapshotName::is_snapshot(file) {
-            // A lost snapshot is not fatal: snapshots only save time, and the nodes have a newer one.
+            // No node has the snapshot, so drop it from the backup instead of failing. Snapshots only save time, and
+            // the nodes have a newer one.
             self.manifest.forget(file);
             return self.directory.set_aside(file);
         }
@@ -234,8 +237,8 @@ impl Backup {
         }
     }
 
-    /// Replaces the first chunk after the verified chunks, whose digest is unknown. Returns the state from which to
-    /// continue verification, and the damage report updated with the chunk's name.
+    /// Replaces the missing or damaged chunk that follows the verified chunks, when the manifest has no digest for it.
+    /// Returns the state from which to continue verification, and the damage report updated with the chunk's name.
     async fn replace_next_chunk(
         &mut self,
         connection: &Connection,
@@ -245,7 +248,8 @@ impl Backup {
         let next = self.complete.next_seqno();
         let is_last = self.directory.chunks()?.last().is_none_or(|last| last.start <= next);
         if is_last {
-            // The last chunk needs no special handling, because the update downloads it as a new chunk.
+            // If the damaged chunk is the backup's last, just set it aside. The rest of the update downloads it again
+            // as a new chunk.
             self.directory.set_aside(&damage.file)?;
             return Ok((self.complete.clone(), damage));
         }

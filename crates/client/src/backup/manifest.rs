@@ -20,9 +20,11 @@ use super::{BackupError, Damage, directory::BackupDirectory};
 use crate::files;
 
 const MANIFEST_FILE: &str = "manifest.json";
-/// Minimum number of bytes of apparently unchanged files to re-read in each check. Smaller backups are re-read in full.
+/// Minimum number of bytes of apparently unchanged files that each check of the backup re-reads to detect silent
+/// corruption. Smaller backups are re-read in full.
 const MIN_REREAD_BYTES: u64 = 256 << 20;
-/// Each check re-reads a large backup's total size divided by this value, that is, one hundredth.
+/// Each check of a large backup re-reads the backup's total size divided by this value, that is, one hundredth, to
+/// detect silent corruption.
 const REREAD_DIVISOR: u64 = 100;
 /// Maximum manifest size in bytes, which is enough for a backup with a million files.
 const MAX_BYTES: u64 = 256 << 20;
@@ -40,7 +42,7 @@ pub(super) enum RereadScope {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Manifest {
-    /// Number of checks performed so far.
+    /// Number of times that the backup's files have been checked against this manifest.
     checks: u64,
     /// ID of the last verified transaction in the backup.
     verified: Option<String>,
@@ -58,7 +60,8 @@ struct FileRecord {
     sha256: String,
     /// Modification time, in nanoseconds since the Unix epoch.
     modified: u64,
-    /// Number of the check that last read the file.
+    /// The value of the manifest's `checks` counter when this file's content was last read, which identifies the least
+    /// recently read files.
     read_by: u64,
 }
 
@@ -189,7 +192,8 @@ impl Manifest {
                         .parse::<SnapshotName>()
                         .is_ok_and(|snapshot| Some(snapshot) < newest)
                     {
-                        // An old snapshot is not needed when there is a newer one, so it may be deleted.
+                        // A missing snapshot is not damage if the backup has a newer one, because the user may delete
+                        // old snapshots.
                         deleted.push(name.clone());
                         continue;
                     }

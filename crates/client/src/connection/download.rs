@@ -37,7 +37,8 @@ impl Connection {
                 .ok_or_else(|| ClientError::malformed("the file redirect", "the redirect has no target"));
         }
         let refusal = endpoint.read_response(response, path).await?.refusal();
-        // Any other 404 response comes from a node that does not serve files.
+        // Only `FileMissing` means that the file does not exist. Any other 404 response comes from a node that does not
+        // serve files, and is an error.
         if refusal.cause() == Some(RefusalCause::FileMissing) {
             Ok(None)
         } else {

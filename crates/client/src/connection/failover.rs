@@ -95,7 +95,8 @@ impl Connection {
                         if !may_repeat || !is_unanswered || Instant::now() >= deadline {
                             return Err(failure.error);
                         }
-                        // A new primary may have been elected in the meantime.
+                        // The redirect target did not respond. Pause and try again, because the nodes may have elected
+                        // a new primary in the meantime.
                         sleep(REDIRECT_PAUSE).await;
                         continue;
                     }
@@ -209,8 +210,8 @@ impl Connection {
             return AttemptOutcome::Done(endpoint.send(request).await);
         }
         if endpoint.handshake_may_block() {
-            // A handshake that is waiting for user interaction looks like an unresponsive node, and must not be started
-            // twice.
+            // A TLS handshake that is waiting for the user, for example to touch a hardware token, looks like an
+            // unresponsive node and must not be started twice. Choose the node with a plain TCP probe instead.
             return tokio::select! {
                 biased;
                 _ = endpoint.probe_tcp() => AttemptOutcome::Done(endpoint.send(request).await),
@@ -286,8 +287,8 @@ impl Connection {
 
 // Waiting for a lagging node.
 
-/// Backoff state for waiting on a node that does not have a transaction yet. The node is retried before the next node
-/// is tried.
+/// Backoff state for a request that needs a transaction which the current node has not replicated yet. The node is
+/// retried before the next node is tried.
 #[derive(Debug)]
 pub(crate) struct LagBackoff {
     since: Instant,
@@ -307,8 +308,9 @@ impl LagBackoff {
         }
     }
 
-    /// Switches to the next node after a node rejected a request because it is lagging. That node has already waited to
-    /// catch up. Returns false once all nodes have been tried and the time limit has passed.
+    /// Switches to the next node after the current node rejected a request because it is lagging. There is no need to
+    /// retry that node first, because it has already waited to catch up. Returns false once all nodes have been tried
+    /// and the time limit has passed.
     pub(crate) async fn use_next_node(&mut self, connection: &Connection) -> bool {
         self.attempts += 1;
         let nodes = connection.urls().count();

@@ -72,7 +72,8 @@ impl LearnedEndpoints {
                     let created = create()
                         .inspect_err(|why| tracing::debug!(url, %why, "ignoring an unusable address"))
                         .ok()?;
-                    // A concurrent request may have filled this slot with a different URL.
+                    // A concurrent request may have filled this slot with a different URL, so the endpoint's URL is
+                    // compared below.
                     place.get_or_init(|| created)
                 }
             };

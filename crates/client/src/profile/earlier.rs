@@ -34,8 +34,8 @@ impl Profiles {
         earlier.insert(0, before);
         earlier.truncate(MAX_PREVIOUS_SERVICES);
         self.remember(name, PREVIOUS_SERVICES_FILE, &earlier)?;
-        // Write the profile first, because cached information about the new service is useless to a profile that still
-        // trusts the old one.
+        // Write the profile before the cached node URLs and members of the new service, which are useless to a profile
+        // that still trusts the old service.
         self.remember(name, PROFILE_FILE, profile)?;
         self.save_known_service(name, known)
     }

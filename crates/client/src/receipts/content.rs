@@ -61,7 +61,8 @@ impl Content {
     /// refer to.
     pub(crate) fn new(entry: &Entry<'_>, members: &[Certificate]) -> Self {
         let text = |bytes: &[u8]| Shown::from(bytes).to_string();
-        // Values that parse as JSON are shown as JSON. `null` is a removed record.
+        // Show a written value as JSON if it parses as JSON, and otherwise as text. A removed record is shown as
+        // `null`.
         let value = |bytes: &[u8]| strict_input::json::from_unique_json(bytes).unwrap_or_else(|_| text(bytes).into());
         let record = |(key, written): (&_, &Option<_>)| {
             let key: &[u8] = bytes(key);

@@ -143,8 +143,8 @@ pub fn verify(file: Vec<u8>, service: &Certificate) -> Result<Proven, VerifyErro
     })
 }
 
-/// Returns whether `certificate` belongs to a node or a member mentioned in the receipt, as a description for the error
-/// message.
+/// Returns `a node` or `a member`, for use in an error message, if `certificate` belongs to the node that signed the
+/// receipt or to a member that the receipt file lists. Returns `None` otherwise.
 fn certificate_owner(receipt: &Receipt, file: &Value, certificate: &Certificate) -> Option<&'static str> {
     let is_node = Certificate::from_pem(&receipt.cert).is_ok_and(|node| node.spki_der() == certificate.spki_der());
     let is_member = file

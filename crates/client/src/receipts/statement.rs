@@ -112,8 +112,8 @@ pub(super) fn verify(file: &[u8], service: &Certificate) -> Result<(CoseReceipt,
     let is_decision = issuer_root_key(&message).is_some_and(|key| key.id() == signed_by);
     let rejected = |why: attestation::Rejection| ReceiptError::Content(format!("invalid statement: {why}"));
     let statement = Statement::from_bytes(file).map_err(rejected)?;
-    // Skip the validity period for the service's own statements. A service keeps running after its certificate expires,
-    // and the receipt already proves its key.
+    // Do not check the certificates' validity period for statements that the service itself issued. A service keeps
+    // running after its certificate expires, and the receipt already proves its key.
     let time = (!is_decision).then_some(registered_at);
     statement.check_issued(time).map_err(rejected)?;
     let statement = ProvenStatement {

@@ -28,7 +28,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 /// Delay before probing a node again while it has no primary.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// How long a check's result is cached. A member's command repeats the check before each step.
+/// How long to reuse a finding that the original service has stopped. A member's recovery command repeats that check
+/// before each step.
 const CHECK_CACHE_TTL: Duration = Duration::from_secs(10);
 /// A transaction ID that no service can have. Requiring it makes a node ask the primary whether the transaction exists,
 /// and makes the primary confirm with a quorum that it is still the primary.
@@ -39,7 +40,7 @@ const MAX_TX_ID: TxId = TxId::new(u64::MAX, u64::MAX);
 pub(crate) struct Predecessor {
     service: Certificate,
     urls: Vec<String>,
-    /// When the service was last confirmed to have stopped.
+    /// When a check last found that the original, pre-recovery service had stopped.
     ended: Arc<Mutex<Option<Instant>>>,
 }
 
@@ -53,7 +54,8 @@ impl Predecessor {
         })
     }
 
-    /// Returns the service that `current` says it replaces, or `None` if it lists no recovery.
+    /// Returns the original service that the recovering service at `current` claims to replace, or `None` if it lists
+    /// no recovery.
     pub(crate) async fn for_recovering_service(current: &Connection, profiles: &Profiles) -> Result<Option<Self>> {
         let recoveries = fetch_recoveries(current).await?.recoveries;
         let Some(last) = recoveries.last() else {

@@ -8,8 +8,9 @@ use super::Recoveries;
 use super::successor::fetch_recoveries;
 use crate::{API_VERSION, Body, ClientError, Result, Service};
 
-/// Maximum number of attempts to prove possession of a share. Retries are needed because every other member's drill
-/// reissues all shares.
+/// Maximum number of attempts in a recovery drill to prove that the member can decrypt its recovery share. Retries are
+/// needed because every drill makes the service reissue all shares, so another member's drill can invalidate the share
+/// that was just fetched.
 const MAX_ATTEMPTS: usize = 10;
 
 impl Service {
@@ -72,8 +73,9 @@ impl Service {
         }
     }
 
-    /// Submits the proof of possession for a share. Returns false if the service only reissued the shares, because an
-    /// older version had issued them.
+    /// Sends the service a signed proof that the member has decrypted its recovery share. Returns false if the proof
+    /// did not count as a recovery drill, because an older cgs version had issued the shares and the service only
+    /// reissued them.
     async fn submit_share_proof(&self, share: &Share) -> Result<bool> {
         #[derive(Deserialize)]
         struct RecoveryDrillResponse {

@@ -83,8 +83,9 @@ impl Service {
         if !current.is_subset(reviewed) {
             return Ok(Err(current.difference(reviewed).cloned().collect()));
         }
-        // Once the rollback note is removed, only the pinned receipt stops the host from reverting to a ledger without
-        // the hold on the member's data.
+        // Pin a receipt that shows the service withholding the member's data. The profile's record of the rollback is
+        // removed below, and after that only the pinned receipt stops the host from reverting to a ledger in which the
+        // data is not withheld.
         self.pin_hold().await?;
         self.sign_state(AckStatement::ConsentsConfirmed).await?;
         if let Some(file) = self.rollback_file() {
@@ -93,7 +94,8 @@ impl Service {
         Ok(Ok(current))
     }
 
-    /// Fetches the caller's permissions. Returns `None` from an older node, which never withholds data.
+    /// Fetches the caller's consents and stored secrets. Returns `None` if the node runs an older version without this
+    /// endpoint. Such a node never withholds a member's data after a rollback.
     async fn permission_list(&self) -> Result<Option<PermissionList>> {
         match self.connection().get("/app/permissions").await {
             Err(ClientError::Refused { status: 404, .. }) => Ok(None),

@@ -17,7 +17,8 @@ use crate::{
     witnesses::key_id,
 };
 
-/// Maximum number of attempts to sign a state digest, which the member agent may be replacing concurrently.
+/// Maximum number of attempts to sign a state digest. A retry is needed if the member agent requests a new digest for
+/// the same member before the signature arrives.
 const MAX_ATTEMPTS: usize = 3;
 
 /// The result of [`Service::report_rollback`].
@@ -28,7 +29,8 @@ pub enum RollbackReport {
     Nothing,
     /// The service is withholding the member's data until the member confirms its consents.
     Held,
-    /// No data is withheld, because the service was not waiting for this member or it is not a voting member.
+    /// The service is not withholding the member's data, either because it was not waiting for this member to confirm a
+    /// restart or recovery, or because the member has no vote.
     NotHeld,
     /// No data is withheld, because the node runs an older version that treats the member's vote or signature as a
     /// confirmation.
@@ -49,7 +51,8 @@ impl Service {
         let Some(note) = file.read()? else {
             return Ok(RollbackReport::Nothing);
         };
-        // Box the rest of the work, since every signed request embeds this future and few of them get this far.
+        // Box the future that sends the report. Every signed request embeds the future of `report_rollback`, and few
+        // requests have a rollback to report.
         let report: std::pin::Pin<Box<dyn Future<Output = Result<RollbackReport>> + Send + '_>> =
             Box::pin(self.report_note(file, note, identity.id()));
         report.await
@@ -65,7 +68,8 @@ impl Service {
         }
         let members = self.members().await?;
         let Some(member) = members.iter().find(|member| member.id == me) else {
-            // Keep the note, because the profile may be given the member's key later.
+            // The profile's current key is not a member's, so it cannot report the rollback. Keep the rollback note,
+            // because the profile may be given the member's key later.
             return Ok(RollbackReport::Nothing);
         };
         let is_held = !is_recovering && self.awaits_consent_review().await?;
@@ -95,14 +99,16 @@ impl Service {
             hold: None,
         })?;
         if !is_recovering && let Err(why) = self.pin_hold().await {
-            // The rollback note protects the member in the meantime, and the next report will retry the pinning.
+            // Failing to pin a receipt for the hold on the member's data is not fatal. The stored rollback note
+            // protects the member in the meantime, and the next rollback report retries the pinning.
             tracing::debug!(%why, "the hold has not been pinned yet");
         }
         Ok(report)
     }
 
-    /// Pins a receipt that covers the hold on the member's data, in both the profile and the rollback note. Call this
-    /// only after the open service has reported the hold.
+    /// Pins a receipt for a transaction at which the service is withholding the member's data after a rollback. The
+    /// receipt is stored in both the profile and its rollback note. Call this only after the service is open and has
+    /// reported that it is withholding the data.
     pub(super) async fn pin_hold(&self) -> Result<()> {
         let Some(file) = self.rollback_file().filter(|_| self.profile().is_some()) else {
             return Ok(());
@@ -116,8 +122,8 @@ impl Service {
         let pin = pin.ok_or_else(|| ClientError::NotYet {
             what: "the receipt for the accepted rollback".into(),
         })?;
-        // Re-read the note, because another process may have confirmed the consents or discarded the pinned receipt in
-        // the meantime.
+        // Re-read the rollback note before updating it, because another process that shares the profile may have
+        // confirmed the member's consents or discarded the pinned receipt in the meantime.
         match file.read()? {
             Some(note) if !note.is_new => file.write(&RollbackNote {
                 hold: Some(pin),

@@ -29,7 +29,7 @@ pub struct Successor {
     pub certificate: Certificate,
     /// The recoveries that lead from the known identity to the new identity, oldest first.
     pub recoveries: Vec<Recovered>,
-    /// The known members, now associated with the new service identity.
+    /// The members of the previous service, as stored by the client, now associated with the recovered service's key.
     pub witnesses: Witnesses,
 }
 
@@ -233,7 +233,8 @@ fn supporters<'a>(
         .filter(|witness| ids.contains(witness.id.as_str()))
         .collect();
     let needed = witnesses.recovery_threshold.max(1);
-    // Some recovery share holders cannot vote, so there may be fewer voters than the threshold.
+    // Signatures from all voting members are enough even below the recovery threshold. Some recovery share holders
+    // cannot vote, so there may be fewer voting members than the threshold.
     let mut voters = witnesses.members.iter().filter(|witness| witness.is_counted).peekable();
     let is_unanimous = voters.peek().is_some() && voters.all(|voter| ids.contains(voter.id.as_str()));
     if supporters.len() as u64 >= needed || is_unanimous {

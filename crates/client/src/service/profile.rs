@@ -33,7 +33,8 @@ impl Service {
         if current.service_certificate == profile.service_certificate {
             return follow_recovery(profiles, name, &profile, known, policy).await;
         }
-        // Another process has switched the profile to a new certificate in the meantime.
+        // Another process has stored a new service certificate in the profile since it was loaded, so try again with
+        // that certificate.
         let known = profiles.known_service(name, &current)?;
         let service = Self::from_profile(profiles, name, &current, &known)?;
         service.apply_pin_policy(policy).await.map(|()| service)
@@ -48,7 +49,8 @@ impl Service {
         };
         let shown = match self.service_info().await {
             Ok(info) => Certificate::from_pem(&info.certificate)?,
-            // The known certificate still authenticates the service, so the renewal can wait.
+            // If the renewed certificate cannot be fetched, continue with the stored certificate, which still
+            // authenticates the service.
             Err(_) => return Ok(self),
         };
         if shown.spki_der() != known.spki_der() || shown.not_after() <= known.not_after() {
@@ -123,7 +125,8 @@ impl Service {
     pub async fn keep_pin(&self) -> Result<()> {
         let Some(stored) = &self.stored else { return Ok(()) };
         match self.advance_pin(stored).await {
-            // The new receipt is not available yet, and the old pinned receipt remains valid.
+            // The receipt for the latest transaction is not available yet. This is not an error, because the existing
+            // pinned receipt remains valid.
             Err(ClientError::NotYet { .. }) => Ok(()),
             done => done,
         }
@@ -165,7 +168,8 @@ impl Service {
         stored.profiles.save_known_service(&stored.name, &known)
     }
 
-    /// Refreshes the cached node URLs and members. The pinned receipt must already have been checked.
+    /// Refreshes the profile's cached node URLs and member list from the service. The caller must already have checked
+    /// the service against the pinned receipt.
     async fn refresh_known_service(&self, known: KnownService) -> KnownService {
         let (addresses, witnesses) = tokio::join!(self.addresses(), Witnesses::of(self));
         known.with_refreshed(addresses, witnesses, self.connection.preferred())
@@ -193,7 +197,8 @@ async fn follow_recovery(
         predecessor.check_ended(),
         successor(&urls, profile.nodes.as_ref(), known.witnesses.as_ref())
     );
-    // If the new service is not a successor, report that, whether or not the original is still running.
+    // Report that the original service is still running only if the new service is its successor or is still
+    // recovering. Otherwise, the error to report is that the new service is not a successor.
     if matches!(found, Ok(_) | Err(ClientError::Recovering { .. })) {
         ended?;
     }

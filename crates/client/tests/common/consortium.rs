@@ -90,7 +90,6 @@ impl Consortium {
     }
 }
 
-/// A signed proposal to open a service, with its ballots.
 pub(crate) struct OpenServiceProposal {
     pub(crate) id: String,
     pub(crate) requests: Vec<Value>,

@@ -119,8 +119,8 @@ async fn write_error_indicates_whether_node_may_have_received_it() {
     }
 }
 
-/// Another node would reject a retried key change, which would wrongly suggest that the member still has its previous
-/// key.
+/// A key change that gets no response may still have taken effect. Another node would then reject the retry, which
+/// would wrongly suggest that the member still has its previous key.
 #[tokio::test]
 async fn key_change_without_response_is_not_retried() {
     let keys = Keys::generate();

@@ -6,7 +6,6 @@ use crate::common::{CannedResponses, Keys, MockServer};
 
 const AT_7: &str = "/app/contracts/c/events?from_seqno=7&to_seqno=7";
 
-/// Returns the JSON for an audit event at `seqno`.
 fn event(seqno: u64, data: &str) -> String {
     format!(r#"{{"scope":"","id":"c","seqno":{seqno},"timestampIso":"2026-01-01T00:00:00.000Z","data":"{data}"}}"#)
 }

@@ -33,7 +33,8 @@ async fn pinned_profile(keys: &Keys) -> (tempfile::TempDir, Receipt) {
     (directory, receipt)
 }
 
-/// Reopens the pinned service, which gives this response to the receipt request.
+/// Opens the profile in `directory` against a mock server that responds to the request for the pinned receipt with
+/// `answer`.
 async fn reopen(
     keys: &Keys,
     directory: &Path,

@@ -322,8 +322,8 @@ async fn member_certificates_are_stored_on_next_trusted_contact() {
     pinned.open().await.unwrap();
 }
 
-/// Otherwise a host could create a second service by starting a copy of a running service and directing the members to
-/// it.
+/// If the profile switched while the original service still had a quorum, a host could create a second service by
+/// recovering a copy of the running service and directing the members to the copy.
 #[tokio::test]
 async fn profile_does_not_switch_while_original_has_quorum_at_old_url() {
     let pinned = PinnedServiceFixture::new().await;

@@ -8,7 +8,6 @@ use crate::common::{CannedResponses, Keys, MockServer};
 
 const DRAFT: &str = "/app/contracts/c?a=%C3%A9&b";
 
-/// Starts a mock node that redirects the request to `location`.
 async fn start_redirecting_node(keys: &Keys, location: String) -> MockServer {
     let header: &'static str = Box::leak(format!("location: {location}\r\n").into_boxed_str());
     MockServer::start(

@@ -65,7 +65,6 @@ impl MemberFixture {
         self.directory.path()
     }
 
-    /// Opens the service with the member's key.
     async fn open(&self, keys: &Keys, url: &str) -> Result<Service, ClientError> {
         let profiles = profiles(self.path(), url, &keys.service);
         let file = self.path().join("ada.pem");
@@ -121,7 +120,8 @@ async fn d31_host_with_two_copies_gets_no_signature() {
     let before = receipt(&keys, 1);
     let after = receipt(&keys, 2);
     let member = MemberFixture::with_pins(&[("2.5", &before), ("4.9", &after)]);
-    // The copy that serves the older receipt is not the copy whose restart would be signed.
+    // Simulate a host with two copies of the service. The older receipt comes from a different copy than the copy whose
+    // restart the member would sign.
     let server = MockServer::start(
         &keys,
         restarted_responses(&member.me, &[("2.5", &before, "bb"), ("4.9", &after, "aa")]),

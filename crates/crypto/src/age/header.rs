@@ -132,7 +132,7 @@ fn seal_label(key: &FileKey, label: &[u8]) -> Result<Vec<u8>, AgeError> {
         return Err(AgeError::Header("the label is too long"));
     }
     let mut sealed = label.to_vec();
-    // The label key encrypts only this one message, so a fixed nonce is safe.
+    // The key derived for the label encrypts only this one message, so a fixed nonce is safe.
     let nonce = Nonce::assume_unique_for_key([0; 12]);
     let tag = label_key(key)?.seal_in_place_separate_tag(nonce, Aad::empty(), &mut sealed);
     sealed.extend_from_slice(tag.map_err(|_| CryptoError::Encryption)?.as_ref());

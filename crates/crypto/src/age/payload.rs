@@ -20,7 +20,8 @@ const FILE_ID_LEN: usize = 16;
 pub struct Encryptor<W> {
     output: W,
     chunks: ChunkCipher,
-    /// Plaintext of the current chunk, which may turn out to be the final chunk.
+    /// Buffered plaintext of the current chunk. It is not encrypted until it is known whether this is the file's final
+    /// chunk.
     buffer: Zeroizing<Vec<u8>>,
 }
 
@@ -92,7 +93,8 @@ impl<W: Write> Write for Encryptor<W> {
         Ok(part.len())
     }
 
-    /// Does nothing, because every chunk except the last must be full.
+    /// Does nothing. A partial chunk cannot be written early, because the age format requires every chunk except the
+    /// last to be full.
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }

@@ -228,8 +228,8 @@ fn matches_published_test_vectors() {
             "no match" => assert!(matches!(outcome, Err(AgeError::OtherKey)), "{name}: {outcome:?}"),
             _ => {}
         }
-        // Compare the payload only for valid files, because readers differ by a chunk in how much they return before an
-        // error.
+        // Compare the payload only for valid files. For an invalid file, age implementations differ by a chunk in how
+        // much plaintext they return before the error.
         if let ([digest], true) = (values("payload").as_slice(), outcome.is_ok()) {
             assert_eq!(hex::encode(crate::sha256(&released)), *digest, "{name}");
         }

@@ -13,8 +13,8 @@ use crate::{CryptoError, Hash, PeerPublicKey, Result, Scheme};
 pub(super) const X5CHAIN: i64 = 33;
 /// Header label for the leaf certificate's thumbprint (RFC 9360, `x5t`).
 pub(super) const X5T: i64 = 34;
-/// Protected header labels for the hash algorithm and content type in a COSE Hash Envelope, a message whose payload is
-/// the digest of other content.
+/// Protected header label for the hash algorithm in a COSE Hash Envelope, a message whose payload is the digest of
+/// other content. The next constant is the label for that content's type.
 pub(super) const PREIMAGE_HASH: i64 = 258;
 pub(super) const PREIMAGE_CONTENT_TYPE: i64 = 259;
 

@@ -44,7 +44,7 @@ pub struct StatementHeader<'a> {
     pub subject: &'a str,
     /// The signing time, in seconds since the Unix epoch.
     pub issued_at: i64,
-    /// The security version number, which only increases.
+    /// The security version number (SVN) of the signed software, which only increases from one version to the next.
     pub svn: Option<u64>,
     /// The payload's content type. If the payload is a digest, this is the type of the hashed content.
     pub content_type: &'a str,

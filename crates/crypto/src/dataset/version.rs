@@ -12,7 +12,8 @@ use crate::{Digest, Hasher, sha256};
 /// Minimum chunk size, in bytes.
 const MIN_CHUNK_SIZE: u64 = 1 << 20;
 
-/// Maximum number of chunks, chosen so that their digests fit in a secret. Larger files use larger chunks.
+/// Maximum number of chunks into which a file is split for hashing. The limit lets all chunk digests fit in the secret
+/// that grants the file's key. Larger files use larger chunks.
 const MAX_CHUNKS: u64 = 4096;
 
 /// Domain separation prefix for the root digest.
@@ -79,7 +80,8 @@ impl DataVersion {
         Ok(Self { length, piece, digests })
     }
 
-    /// Returns the digest that identifies this version.
+    /// Returns a single digest that identifies this version of the file. It covers the file length, the chunk size and
+    /// every chunk digest.
     #[must_use]
     pub fn root(&self) -> Digest {
         let mut hasher = Hasher::default();

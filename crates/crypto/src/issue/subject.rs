@@ -7,7 +7,8 @@ use time::{OffsetDateTime, PrimitiveDateTime, format_description::BorrowedFormat
 use super::certificate_error;
 use crate::{CryptoError, Result};
 
-/// Two-digit years represent 1950 to 2049 (RFC 5280 section 4.1.2.5.1).
+/// The lowest two-digit year that belongs to the 20th century. In X.509, two-digit years represent 1950 to 2049 (RFC
+/// 5280 section 4.1.2.5.1).
 const TWO_DIGIT_YEAR_PIVOT: u32 = 50;
 
 const SPACED: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day] [hour]:[minute]:[second]");

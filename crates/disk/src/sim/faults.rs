@@ -21,7 +21,7 @@ pub enum DiskFault {
 pub(super) enum SyncOutcome {
     Work,
     Ignore,
-    /// The sync takes effect once the disk has performed this many operations.
+    /// The sync reports success immediately, but takes effect only once the disk has performed this many operations.
     Late(u64),
     Fail,
 }

@@ -294,12 +294,10 @@ pub(super) enum Node {
 pub(super) enum NameChange {
     Put(String, Node),
     Remove(String),
-    /// A rename records the file itself as well as its names. Otherwise, a rename that survives a crash could move a
-    /// different file that previously had the old name.
+    /// A pending rename, which records the file itself as well as its old and new names. With only the names, a rename
+    /// that survives a crash could move a different file that previously had the old name.
     Rename(String, String, Node),
 }
-
-// Directory entries.
 
 type Names = BTreeMap<String, Node>;
 

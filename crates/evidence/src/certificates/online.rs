@@ -94,7 +94,8 @@ pub(super) struct ChainRequest<'a> {
     pub(super) wanted: &'a ChainQuery,
     /// The certificate for the report's signing key, if known.
     pub(super) chip: Option<&'a Certificate>,
-    /// Builds a chain from a chip's certificate without another request, if its CA certificates are already known.
+    /// A callback that builds the full chain from a chip's certificate and already known CA certificates, which saves a
+    /// request. It returns `None` if the CA certificates are not known.
     pub(super) complete: &'a (dyn Fn(&Certificate) -> Option<String> + Sync),
     /// Whether this is the last server to try.
     pub(super) is_last: bool,

@@ -119,7 +119,7 @@ async fn chain_is_fetched_from_thim() {
     assert_eq!(request.line, format!("GET /metadata/THIM/amd/certification?{asked}"));
 }
 
-/// Azure's cache is CCF's default server type. It responds with the chain itself.
+/// Azure's certificate cache is the server type that CCF uses by default. It responds with the whole chain as PEM.
 #[tokio::test]
 async fn chain_is_fetched_from_azure_cache() {
     let (_, _, whole) = parts("genoa");

@@ -127,8 +127,8 @@ async fn disabled_evidence_api_error_includes_fix() {
     }
 }
 
-/// The responses match `api-server-rest/src/aa.rs` and `attestation-agent/attester/src` in older versions of
-/// guest-components.
+/// The mock's error responses are those of older guest-components versions, which accept only text as runtime data
+/// (`api-server-rest/src/aa.rs` and `attestation-agent/attester/src`).
 #[tokio::test]
 async fn text_only_guest_error_includes_fix() {
     for (status, said) in [

@@ -11,7 +11,6 @@ use std::{
     time::Duration,
 };
 
-/// A request received by the mock server.
 #[derive(Debug, Clone)]
 pub(crate) struct Request {
     /// The method and the path, including the query string.
@@ -29,7 +28,6 @@ impl Request {
     }
 }
 
-/// A response for the mock server to send.
 #[derive(Debug, Clone)]
 pub(crate) enum Reply {
     Ok(Vec<u8>),
@@ -91,7 +89,7 @@ fn serve(mut stream: TcpStream, seen: &Mutex<Vec<Request>>, answer: &dyn Fn(&Req
     let reply = answer(&request);
     seen.lock().unwrap().push(request);
     let head = |status: u16, more: &str| format!("HTTP/1.1 {status} x\r\nconnection: close\r\n{more}\r\n").into_bytes();
-    // The client may have closed the connection.
+    // Ignore write errors, because the client may have closed the connection.
     let _ = match reply {
         Reply::Ok(body) => {
             stream.write_all(&[head(200, &format!("content-length: {}\r\n", body.len())), body].concat())

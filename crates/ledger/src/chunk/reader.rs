@@ -11,7 +11,8 @@ use crate::{
     entry::{HEADER_LEN, Header},
 };
 
-/// Maximum declared entry size for which the whole buffer is allocated before reading.
+/// The largest entry size, as declared in an entry's header, for which the whole buffer is allocated before reading.
+/// For larger entries the buffer grows as bytes arrive, because the declared size is untrusted.
 const MAX_TRUSTED_SIZE: usize = 1 << 20;
 
 /// An entry and its position in a chunk file.
@@ -289,7 +290,8 @@ mod tests {
             "ledger_",
             "ledger_0.bak",
             "ledger_99999999999999999999",
-            // Uncommitted chunks restored from an older copy of the directory.
+            // These are strays: uncommitted chunks, restored from an older copy of the directory, whose transactions a
+            // committed chunk already contains.
             "ledger_1",
             "ledger_10",
             "ledger_10-12",

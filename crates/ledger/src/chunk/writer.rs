@@ -123,8 +123,8 @@ impl ChunkWriter {
         self.name.start + self.positions.len() as u64
     }
 
-    /// Returns the number of bytes written, including the header. The chunk ends at the first signature after this
-    /// reaches the configured chunk size.
+    /// Returns the number of bytes written, including the header. Once this reaches the configured chunk size, the
+    /// chunk ends at the next signature transaction.
     #[must_use]
     pub fn len(&self) -> u64 {
         self.len
@@ -297,8 +297,9 @@ mod tests {
         assert!(ChunkWriter::create(&disk, root(), 1).is_err(), "it exists");
     }
 
-    /// Writes a chunk on a disk that fails after a few operations and then crashes. Returns whether the surviving
-    /// contents are valid.
+    /// Writes a chunk on a simulated disk that fails after a few operations and then crashes. Syncs with the purpose
+    /// `ignored` are skipped. Returns whether the outcome is valid: a committed chunk file must be complete, and must
+    /// exist if the write succeeded.
     fn survives(seed: u64, ignored: Option<&'static str>) -> bool {
         let disk = SimDisk::new();
         if let Some(what) = ignored {

@@ -91,9 +91,9 @@ impl<'a> Entry<'a> {
         sha256(self.bytes)
     }
 
-    /// Returns the transaction's Merkle leaf, which is computed from the entry's digest followed by whichever digests
-    /// its entry type has. Type 2 is handled as CCF's nodes handle it, because CCF's Python package cannot read ledgers
-    /// of that type.
+    /// Returns the transaction's Merkle leaf, which is computed from the entry's digest followed by its commit evidence
+    /// and claims digests, where present. For entry type 2 (claims but no commit evidence), this follows CCF's nodes,
+    /// because CCF's Python package cannot read ledgers of that type.
     #[must_use]
     pub fn leaf(&self) -> Digest {
         self.leaf_from(&self.write_set_digest())
@@ -264,7 +264,7 @@ fn read_map<'a>(cursor: &mut Cursor<'a>, name: &'a str, visitor: Visitor<'_, 'a>
 fn read_keys<'a>(cursor: &mut Cursor<'a>, mut each: impl FnMut(&mut Cursor<'a>, &'a [u8]) -> Result) -> Result<u64> {
     let count = cursor.u64("number of keys")?;
     let mut previous: Option<&[u8]> = None;
-    // Each iteration consumes at least eight bytes or fails, so the count needs no limit.
+    // The untrusted key count needs no limit, because each iteration consumes at least eight bytes of input or fails.
     for _ in 0..count {
         let key = cursor.framed("key")?;
         if let Some(previous) = previous.filter(|previous| *previous >= key) {

@@ -21,7 +21,7 @@ const VDS: (i64, i64) = (395, 2);
 /// Header label for the verifiable data structure's proofs, and the label for inclusion proofs within that header.
 const VDP: (i64, i64) = (396, -1);
 
-/// Field name reported in errors about the header that holds the signing key's ID.
+/// The field name that errors report for a COSE receipt's `kid` header, which holds the signing key's ID.
 pub(super) const SIGNER: &str = "kid of the COSE receipt";
 
 /// Name of the unprotected header that holds endorsements of previous service identities (see [`attach_to_cose`]). Each

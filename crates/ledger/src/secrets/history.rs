@@ -142,7 +142,8 @@ pub fn decrypt_chain(latest: AesKey, records: &[(u64, HistoricalSecret)]) -> Res
         .rev()
         .map_while(|(_, record)| record.previous_ledger_secret.as_ref())
     {
-        // Skip repeated records, whose secret has already been decrypted.
+        // A reopened CCF service repeats its previous secret chain record. Skip such records, whose secret has already
+        // been decrypted.
         if previous.version < known {
             next = previous.open(&next)?;
             known = previous.version;

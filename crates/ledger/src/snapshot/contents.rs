@@ -44,8 +44,9 @@ impl fmt::Debug for Contents<'_> {
 }
 
 impl<'a> Contents<'a> {
-    /// Runs the first of two serialisation passes, which computes the lengths and GCM tag for the header. The pass
-    /// writes nothing and holds only one block in memory at a time.
+    /// Runs the first of the snapshot's two serialisation passes, which computes the lengths and GCM tag for the
+    /// header. [`Sealed::write`] runs the second. This pass writes nothing and holds only one block in memory at a
+    /// time.
     ///
     /// # Errors
     /// Fails if the state does not end with a signature transaction, does not match the view history, has no ledger

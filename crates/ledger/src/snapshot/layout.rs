@@ -129,14 +129,12 @@ impl<'o> BlockWriter<'o> {
     }
 }
 
-// Background hashing.
-
 /// Computes a SHA-256 digest on a background thread. On CPUs without SHA instructions, hashing takes longer than all
 /// other work on a snapshot.
 #[derive(Default)]
 pub(super) struct BackgroundHasher {
     piece: Vec<u8>,
-    /// Hashes short input on the current thread.
+    /// The hasher that runs on the current thread while there is no background thread, as for short input.
     local: Hasher,
     thread: Option<HashThread>,
 }
@@ -189,8 +187,6 @@ impl HashThread {
     }
 }
 
-// Reading.
-
 /// Reads the maps of a snapshot, either to rebuild the state or only to validate them.
 pub(super) struct MapsReader {
     seqno: u64,
@@ -198,7 +194,8 @@ pub(super) struct MapsReader {
     builder: StateBuilder,
     /// Whether to retain all maps in memory. If not, only the map being read is held, to detect duplicate keys.
     keep: bool,
-    /// The tables needed to verify a ledger that starts after the snapshot. Collected only when `keep` is false.
+    /// Collects the tables that are needed to verify a ledger that starts after the snapshot. Used only when the reader
+    /// does not retain all maps (`keep` is false).
     verified: StateBuilder,
 }
 
@@ -302,7 +299,7 @@ impl MapsReader {
         self.builder.entry(key, value, written).map_err(malformed_state)
     }
 
-    /// Returns the maps read so far. They are complete only when `keep` is set.
+    /// Returns the maps read so far. They include every map only if the reader was created with `keep` set.
     pub(super) fn so_far(&mut self) -> &State {
         self.builder.so_far()
     }
@@ -349,7 +346,8 @@ mod tests {
         }
     }
 
-    /// A panic must not produce a default digest: 32 zero bytes is the claims digest of most transactions.
+    /// A panic in the hashing thread must produce an error rather than an all-zero digest. A snapshot's digest is
+    /// compared with a claims digest, and 32 zero bytes is the claims digest of most transactions.
     #[test]
     fn hashing_thread_panic_returns_error() {
         let (pieces, _incoming) = sync_channel(1);

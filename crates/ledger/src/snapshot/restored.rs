@@ -159,7 +159,8 @@ fn decrypt(
     tag: &[u8; 16],
     private: Vec<Vec<u8>>,
 ) -> Result<PrivateReader> {
-    // The receipt has already authenticated the file, so a failure here means that the secret is wrong.
+    // The snapshot's receipt has already authenticated the file, so a GCM tag mismatch here means that the ledger
+    // secret is wrong.
     let unknown = || LedgerError::UnknownSecret {
         version: secret.version(),
     };
@@ -173,7 +174,7 @@ fn decrypt(
 struct PrivateReader {
     opened: GcmOpened,
     pieces: VecDeque<Zeroizing<Vec<u8>>>,
-    /// Number of bytes consumed from the first block. That block is still encrypted while this is 0.
+    /// Number of bytes consumed from the first remaining block. While this is 0, that block has not been decrypted yet.
     read: usize,
 }
 

@@ -24,12 +24,14 @@ pub(super) struct ScannedSnapshot {
     pub(super) digest: Digest,
     /// Merkle leaf of the snapshot's last transaction.
     pub(super) leaf: Digest,
-    /// The public maps. They are retained only if the snapshot was read with keys.
+    /// The snapshot's public maps. They are retained only if candidate ledger secrets were supplied when the snapshot
+    /// was read.
     pub(super) maps: MapsReader,
-    /// For each candidate key, the GCM state after processing the public domain.
+    /// For each candidate ledger secret, the AES-GCM state after authenticating the snapshot's public domain.
     pub(super) streams: Vec<GcmStream>,
     pub(super) tag: [u8; 16],
-    /// The private domain, still encrypted and unauthenticated. It is retained only if the snapshot was read with keys.
+    /// The snapshot's private domain, still encrypted and unauthenticated. It is retained only if candidate ledger
+    /// secrets were supplied when the snapshot was read.
     pub(super) private: Vec<Vec<u8>>,
     pub(super) receipt: Option<SnapshotReceipt>,
 }
@@ -123,8 +125,8 @@ fn read_public(
         return Err(LedgerError::differs("entry type", EntryType::Snapshot as u8, kind));
     }
     fields.expect("snapshot seqno", name.seqno)?;
-    // CCF 1 stored the previous seqno as the max conflict version. Accept that for inspection only: a snapshot to be
-    // restored must use the current format.
+    // CCF 1 stored the previous seqno in the max conflict version field, which is now always 0. Accept the old value
+    // only when inspecting a snapshot. A snapshot that is being restored must use the current format.
     let conflicts = fields.u64("max conflict version")?;
     if conflicts != 0 && (keep || conflicts != name.seqno.saturating_sub(1)) {
         return Err(LedgerError::differs("max conflict version", 0, conflicts));

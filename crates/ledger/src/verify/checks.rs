@@ -22,7 +22,8 @@ use crate::{
 const MAX_THREADS: usize = 16;
 /// Queue length at which it is worth spawning another worker thread.
 const SPAWN_THRESHOLD: usize = 4;
-/// Queue length above which the thread that reads the ledger also runs checks. Each queued check takes about 2 KiB.
+/// Number of queued signature checks above which the thread that reads the ledger also runs checks itself. This bounds
+/// memory use, as each queued check takes about 2 KiB.
 const MAX_WAITING: usize = 4096;
 
 /// A deferred signature check, with all the inputs that it needs.
@@ -158,7 +159,8 @@ impl SignatureCheckPool {
         let gives_way = self.gives_way;
         let work = move || {
             if gives_way {
-                // Lower the thread's priority, or signature checks would starve the script host processes.
+                // Lower this worker thread's priority. Otherwise, signature checks would starve the processes that run
+                // JavaScript (script hosts).
                 disk::give_way();
             }
             queue.work();

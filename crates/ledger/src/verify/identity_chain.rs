@@ -81,7 +81,8 @@ impl IdentityChain {
         {
             self.previous_root = Some(last_signed_root(json, signed)?);
         }
-        // Endorsements of ML-DSA keys are stored under a different table key, and are checked by `post_quantum`.
+        // Read only the endorsement of the elliptic curve identity. Endorsements of ML-DSA keys are stored under a
+        // different table key, and are checked by `PostQuantumKeys`.
         let Some(json) = writes.get(TABLE, &UNIT_KEY).flatten() else {
             return Ok(None);
         };
@@ -113,7 +114,8 @@ impl IdentityChain {
         let endorsed = PublicKey::from_spki_der(message.payload().unwrap_or_default())?;
         let begin = network.begin_of(key.spki_der()).unwrap_or_default();
         let (epoch, whom) = match &self.last {
-            // A self-endorsement: either the first link, or a service that does not extend a previous chain.
+            // The service endorses its own key. This is either the first link in the identity chain, or a service that
+            // does not extend the previous chain.
             _ if endorsed == key && link.previous_version.is_none() => {
                 (IdentityEpoch::for_self_endorsement(begin), &key)
             }
@@ -166,10 +168,11 @@ impl EndorsementRecord {
 }
 
 impl LastEndorsement {
-    /// Returns the epoch that the next endorsement must cover, if the endorsing service starts at `begin`.
+    /// Returns the range of transactions (epoch) that the next identity endorsement must cover, if the endorsing
+    /// service's first transaction is `begin`.
     fn epoch_before(&self, begin: TxId, root: Option<Digest>) -> IdentityEpoch {
-        // Ignore the view of the previous epoch's end. It is only an estimate of the last view that the previous
-        // service could have reached.
+        // Use view 0, which matches any view, because the view recorded for the end of the previous epoch is only an
+        // estimate of the last view that the previous service could have reached.
         let own = self
             .end
             .map_or(self.begin, |end| TxId::new(0, end.seqno.saturating_add(1)));
@@ -184,7 +187,7 @@ impl LastEndorsement {
 /// The range of transactions that belong to one service identity.
 #[derive(Debug)]
 pub(super) struct IdentityEpoch {
-    /// The first transaction of the epoch. View 0 matches any view.
+    /// The first transaction of the epoch. If its view is 0, the view is unknown and only the seqno is compared.
     begin: TxId,
     end: Option<TxId>,
     root: Option<Digest>,
@@ -289,7 +292,8 @@ pub(super) const POST_QUANTUM: [u8; 8] = 1_u64.to_le_bytes();
 pub(super) struct PostQuantumKeys {
     /// The key in the current service's ML-DSA certificate.
     certified: Option<MlDsaKey>,
-    /// The key in the signing identities table. The entry remains even if a later service has no ML-DSA key.
+    /// The ML-DSA key in the service's signing identities table. That table entry remains even if a later service has
+    /// no ML-DSA key.
     published: Option<MlDsaKey>,
     /// The key that signed the most recent ML-DSA endorsement.
     endorser: Option<MlDsaKey>,

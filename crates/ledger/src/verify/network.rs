@@ -84,7 +84,8 @@ struct NodeCertificates {
     certificates: Vec<Certificate>,
     /// The newest certificate's public key, parsed on first use.
     key: Option<Arc<PublicKey>>,
-    /// The PEM certificate embedded in the node's last signature, already checked to be for the same key.
+    /// The PEM certificate embedded in the node's last signature. It has already been checked to have the same key as
+    /// the node's certificates in the ledger.
     own: Option<String>,
     /// Caches the last issuer check: the service certificate, and whether it issued the node's newest certificate.
     issuer: Option<(Certificate, bool)>,
@@ -93,7 +94,7 @@ struct NodeCertificates {
 #[derive(Deserialize)]
 struct NodeInfo {
     status: String,
-    /// The node certificate. Only CCF 1 ledgers store it here.
+    /// The node's certificate. Only CCF 1 ledgers store it in the node info record.
     cert: Option<String>,
 }
 

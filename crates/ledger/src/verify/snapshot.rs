@@ -101,7 +101,8 @@ impl SnapshotCheck {
             json.ok_or_else(|| malformed("the transaction in the file name does not contain the snapshot evidence"))?;
         let evidence: Evidence = parse_record(tables::SNAPSHOT_EVIDENCE, json)?;
         let digest = hex::encode(self.snapshot.digest);
-        // CCF 1 transactions have no claims digest, so only the evidence record identifies the snapshot.
+        // CCF 1 transactions have no claims digest, so only the record in the snapshot evidence table identifies the
+        // snapshot.
         let claims = entry.claims_digest.map_or_else(|| digest.clone(), hex::encode);
         if (evidence.version, &evidence.hash, &claims) != (self.snapshot.name.seqno, &digest, &digest) {
             let got = format!("{} with digest {} (claims {claims})", evidence.version, evidence.hash);
@@ -144,8 +145,8 @@ impl SnapshotCheck {
             Some(SnapshotReceipt::Node(receipt)) => {
                 value(tables::SIGNATURES).map_or(Ok(false), |json| matches_node_signature(receipt, json))
             }
-            // Only compare the signature bytes here. `finish` uses the service key to verify that they cover the
-            // computed root.
+            // Only compare the COSE signature bytes here. `finish` later uses the service key to verify that the
+            // signature covers the Merkle root computed from the snapshot's receipt.
             Some(SnapshotReceipt::Service(receipt)) => {
                 let Some(json) = value(tables::COSE_SIGNATURES) else {
                     return Ok(false);

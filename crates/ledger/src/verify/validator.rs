@@ -22,8 +22,9 @@ use crate::{
 };
 use signed::SignatureTx;
 
-/// Number of signatures after which some transaction must have been committed. From then on, a CCF 1 or 2 signature
-/// would report a committed transaction.
+/// Number of consecutive signatures after which some transaction must have been committed. CCF 1 and 2 report the last
+/// committed transaction in each signature, so a ledger with this many signatures that report none was written by a
+/// later version.
 const MAX_SIGNATURES_WITHOUT_COMMIT: u64 = 4;
 
 /// Verifies a ledger's transactions one at a time, in order.
@@ -38,10 +39,11 @@ pub struct Validator<'a> {
     signed: Option<Digest>,
     /// The last signature transaction, which no other signature covers.
     last: Option<SignatureTx>,
-    /// Previous signatures since the service's last COSE signature. A CCF 1 or 2 signature reports one of them as
-    /// committed.
+    /// IDs of the signature transactions since the service's last COSE signature, excluding the latest. CCF 1 and 2
+    /// report one of these in each signature as the last committed transaction.
     earlier: Vec<TxId>,
-    /// Number of consecutive signatures, ending with the second to last, that reported no committed transaction.
+    /// Number of consecutive signature transactions, counting back from the second to last, that did not report a
+    /// committed transaction. Only CCF 1 and 2 signatures report one.
     without_commit: u64,
     /// Index of the first leaf in the serialised tree of each of the last two signatures.
     tree_starts: (u64, u64),
@@ -326,8 +328,8 @@ impl<'a> Validator<'a> {
         if root != signed {
             return Err(self.root_mismatch_error(&theirs, signed));
         }
-        // The serialised tree may start at a leaf that has been pruned here. Comparing size and root is enough, since
-        // they determine the leaves.
+        // The tree stored in the signature transaction may start at a leaf that the validator has already pruned from
+        // its own tree. Comparing the size and root is then enough, since they determine the leaves.
         if first < self.tree.first() && theirs.size() == size && theirs.root() == root {
             return Ok(root);
         }

@@ -148,8 +148,8 @@ impl<'a, 'b> LedgerWalk<'a, 'b> {
                 BatchEnd::Fault(source) => return Err(self.entry_fault(name, (next, reader.offset()), source)),
             }
         }
-        // CCF ends every chunk with a signature. Its ledger splitting tool can cut elsewhere, but then another chunk
-        // must follow.
+        // CCF ends every committed chunk with a signature transaction. Its ledger splitting tool can end a chunk
+        // elsewhere, but then another chunk must follow, so only the last chunk is checked.
         if name.committed && !ends_signed && is_last {
             let field = "last entry in a committed chunk";
             let source = LedgerError::differs(field, "a signature", "a regular transaction");
@@ -173,8 +173,8 @@ impl<'a, 'b> LedgerWalk<'a, 'b> {
             });
             match taken {
                 Ok(prepared) => seen.push(prepared),
-                // Drop this entry's signature checks: after a root mismatch, the signature over that root adds no
-                // information.
+                // Discard the deferred signature checks of the entry that failed. After a Merkle root mismatch,
+                // verifying the signature over that root adds no information.
                 Err(source) => return Err(self.entry_fault(name, (positioned.seqno, positioned.offset), source)),
             }
             for check in found.drain(..) {

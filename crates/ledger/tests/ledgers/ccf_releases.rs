@@ -62,7 +62,7 @@ fn samples_verify_at_each_signature() {
     }
 }
 
-/// The complete sample whose first part is in `tests/data`.
+/// Uses the complete sample ledger from `shared/testdata`. `tests/data` contains only its first part.
 #[test]
 #[ignore = "needs ../shared/testdata/ccf-ledgers/eol_service"]
 fn ccf_1_ledger_with_four_recoveries_verifies() {
@@ -381,7 +381,7 @@ fn consecutive_uncommitted_chunks_verify() {
     }
     let last = |copy: &LedgerCopy| copy.verify(Options::default()).map(|report| report.verified);
     assert_eq!(last(&copy).unwrap(), Some(TxId::new(4, 74)));
-    // The next chunk has no entries yet.
+    // Also accept a final chunk that has just been created and has no entries yet.
     for begun in [&[0; 8][..], &[]] {
         let mut copy = copy.clone();
         copy.files.insert("ledger_75".into(), begun.to_vec());

@@ -44,7 +44,8 @@ fn detect_change(
         Ok(report) => report,
         Err(error) => return Some((seqno + behind.len() as u64, error)),
     };
-    // If the last signature is no longer recognisable, it is reported as an unsigned transaction.
+    // If the modification makes the last signature transaction unrecognisable as a signature, the report shows it as an
+    // unverified transaction at the end of the ledger. That counts as detected.
     let tail = report.unverified_tail();
     (tail > 0).then_some((
         seqno,
@@ -260,7 +261,8 @@ fn truncate(original: &LedgerCopy, step: usize) {
         let name: ChunkName = file.parse().unwrap();
         for length in 0..bytes.len() {
             let what = format!("{file} with {length} of {} bytes", bytes.len());
-            // If opening the file already detects the truncation, the other files need not be read.
+            // If opening the truncated chunk already fails, most lengths can skip the slower verification of the whole
+            // ledger.
             let by_itself = ChunkReader::open(name, Cursor::new(&bytes[..length])).is_err();
             assert!(by_itself || name.end.is_none(), "{what}: not found");
             if (by_itself && length % (50 * step) != 0) || length % step != 0 {
@@ -317,7 +319,8 @@ fn duplicated_or_renamed_files_are_rejected() {
         if name.end.is_some() {
             fails(format!("ledger_{}", name.start), true);
             fails(format!("ledger_{}-{end}.committed.bak", name.start), true);
-            // The renamed file is ignored, but its transactions are missing.
+            // With these suffixes the chunk file is skipped, so verification fails because its transactions are
+            // missing.
             fails(format!("ledger_{}-{end}.committed.ignored", name.start), false);
             fails(format!("ledger_{}-{end}.committed.recovery", name.start), false);
         }

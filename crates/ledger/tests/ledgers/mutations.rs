@@ -55,7 +55,7 @@ fn last_seqno(name: &str) -> u64 {
 
 /// Modifies one byte of a ledger and asserts that the change is reported at the right position.
 ///
-/// No signature covers the last entry, so changes there are all detected only with the ledger secret.
+/// No signature covers the last entry, so some changes to it can only be detected with the ledger secret.
 fn flip(name: &str, at: usize, with: u8, options: Options<'_>) {
     let original = LedgerCopy::from_fixture(name);
     let mut copy = original.clone();

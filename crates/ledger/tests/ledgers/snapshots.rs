@@ -370,7 +370,8 @@ fn restore_rejects_wrong_name_secret_or_service() {
     assert!(error.unwrap_err().to_string().contains("was not issued by the service"));
 }
 
-/// The caller has the new key but not its version, which only the snapshot records.
+/// The caller has the new ledger secret but does not know the seqno at which it takes effect, which only the snapshot
+/// records.
 #[test]
 fn restore_applies_rekey_from_snapshot() {
     let mut world = small();

@@ -48,7 +48,8 @@ fn sign_as_node(service: &mut TestService) {
     sign_as(service, &id);
 }
 
-/// Switches to a new node with a self-signed certificate, recorded in the ledger by `names`.
+/// Switches the service to a new node with a self-signed certificate, and commits the writes that `names` builds from
+/// the node's ID and certificate.
 fn take_over(service: &mut TestService, names: &dyn Fn(&str, &str) -> WriteSet) {
     service.node = SigningKey::generate(Curve::P384).unwrap();
     service.node_pem = self_signed(&service.node, "CCF Node", &[], VALIDITY).unwrap().to_pem();

@@ -145,7 +145,7 @@ fn parse(variable: &'static str, value: &str) -> Result<Proxy, ProxyError> {
         }
         _ => return Err(refuse(INVALID_URL_MESSAGE)),
     };
-    // Split at the last `@`, since the password may contain any character.
+    // Split the credentials from the host at the last `@`, since the password may contain any character.
     let (credentials, rest) = rest
         .rsplit_once('@')
         .map_or((None, rest), |(before, rest)| (Some(before), rest));

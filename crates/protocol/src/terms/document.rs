@@ -5,8 +5,8 @@ use serde_json::{Map, Value};
 use super::{Terms, key, optional};
 use crate::ResultTerms;
 
-/// The terms without which a contract cannot be described. If one of them is malformed, the whole document is
-/// unreadable. Any other malformed term is only unknown.
+/// The terms without which a contract cannot be described. If one of them is malformed, [`TermsDocument::read`] fails.
+/// Any other malformed term is treated as an unknown term, and displayed as JSON.
 const BASIC_TERMS: [&str; 5] = [key::PARTIES, key::VALID_UNTIL, key::LIMITS, key::BUDGETS, key::REPLACES];
 
 /// The terms that this version understands, together with the JSON that they were read from. A member must see every
@@ -41,7 +41,8 @@ impl TermsDocument {
     #[must_use]
     pub fn from_json_lossy(source: Value) -> Self {
         let known = Terms {
-            // An unknown field could change who sees a result, so a partial description would mislead.
+            // Parse the results term strictly, and treat it as unknown if that fails. An unknown field in it could
+            // change who sees a result, so describing only the known fields would mislead.
             results: optional::<ResultTerms>(&source, key::RESULTS).ok().flatten(),
             ..Terms::from_json_lossy(&source)
         };

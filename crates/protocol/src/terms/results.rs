@@ -30,7 +30,8 @@ pub struct ResultTerms {
 }
 
 impl ResultTerms {
-    /// Reads the term and skips anything that is unknown or malformed. Returns `None` if `json` is not an object.
+    /// Reads the contract's `results` term and skips anything that is unknown or malformed. Returns `None` if `json` is
+    /// not an object.
     pub(crate) fn from_json_lossy(json: &Value) -> Option<Self> {
         let json = json.as_object()?;
         let ids = |name: &str| -> Option<Vec<String>> {
@@ -76,8 +77,8 @@ impl ResultTerms {
     }
 
     /// Returns whether a reviewer can view a result before others have approved it. This applies to reviewers that are
-    /// not recipients, and to those listed in `first_reviewers`. Any other reviewer could keep the file without
-    /// approving it.
+    /// not recipients, and to those listed in `first_reviewers`. Other reviewers must wait, because as recipients they
+    /// could otherwise keep the result without ever approving it.
     #[must_use]
     pub fn looks_early(&self, principal: &Principal) -> bool {
         let is_first = self.first_reviewers.iter().flatten().any(|id| *id == principal.id);

@@ -1,6 +1,7 @@
-//! Strict parsing and validation of terms.
+//! Strict parsing and validation of contract terms.
 //!
-//! The service also parses stored terms with these rules, and audits replay them, so they must not become stricter.
+//! These rules must never become stricter, because the service also applies them to terms that are already stored, and
+//! ledger audits replay them.
 
 use std::collections::BTreeSet;
 

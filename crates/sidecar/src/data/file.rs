@@ -92,7 +92,7 @@ impl fmt::Display for EncryptedFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Local(path) => write!(f, "{}", path.display()),
-            // Show only the name, because the URL may contain a token.
+            // Show only a remote file's name, because its URL may contain an access token.
             Self::Remote(file) => f.write_str(file.name()),
         }
     }

@@ -41,7 +41,8 @@ fn check_table(grant: &TableGrant, label: Option<DataLabel>, file: &EncryptedFil
 }
 
 fn check_since(first: &DataLabel, is_asked: bool, label: Option<DataLabel>, file: &EncryptedFile) -> Result<()> {
-    // This grant is not bound to a contract, so it cannot vouch for a file that was encrypted for one.
+    // This kind of grant is not bound to a contract, so reject a file whose label says that it was encrypted for a
+    // specific contract.
     if label.as_ref().is_some_and(|label| label.contract.is_some()) {
         let message = format!(
             "{file} was encrypted for a specific contract, but the grant is not bound to a contract. The owner must \
@@ -56,8 +57,8 @@ fn check_since(first: &DataLabel, is_asked: bool, label: Option<DataLabel>, file
     {
         return Ok(());
     }
-    // One key can cover many files. Unless the owner restricted the grant to one name, accept a file that the workload
-    // requested under another name, provided that any label matches that name.
+    // One key can encrypt several datasets. Unless the owner explicitly restricted the grant to one dataset, accept a
+    // file of another dataset, provided that its label, if it has one, matches its file name.
     let is_other = stem.is_some_and(|stem| !is_file_of(stem, &first.name));
     let is_as_named = label.as_ref().is_none_or(|label| Some(label.name.as_str()) == stem);
     if !is_asked && is_other && is_as_named {

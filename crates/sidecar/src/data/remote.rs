@@ -154,7 +154,7 @@ struct Target {
 }
 
 impl fmt::Debug for Target {
-    /// Omits the URL, which may contain a token.
+    /// Writes only the file's name, because its URL may contain an access token.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)
     }

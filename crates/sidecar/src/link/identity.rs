@@ -16,11 +16,11 @@ pub(super) struct KnownIdentity {
     /// The certificate used for the last successful connection. After a recovery, it differs from the configured
     /// certificate.
     certificate: Option<Certificate>,
-    /// The members of the service that has this certificate.
+    /// The members of the service that `certificate` identifies. They can vouch for its successor after a recovery.
     witnesses: Option<Witnesses>,
     /// The member list signed by the service with the configured certificate, to pass on to the next clean room.
     signed: Option<SignedWitnesses>,
-    /// Whether the service has since presented a different certificate.
+    /// Whether the service has presented a different certificate since the last successful connection.
     is_outdated: bool,
 }
 

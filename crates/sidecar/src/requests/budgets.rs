@@ -28,10 +28,11 @@ pub struct Charged {
     /// ID of the transaction that recorded the charge.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transaction_id: Option<String>,
-    /// Whether a previous request with the same workload-supplied ID was charged, so that this request was not.
+    /// Whether this request repeats a previous request with the same workload-supplied ID. If so, the budgets were
+    /// charged only for the previous request.
     ///
-    /// The previous response may already have been used, so the workload may release only the result that it stored for
-    /// that request.
+    /// The workload may already have released a result for that charge, so it must release only the result that it
+    /// stored for the previous request.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub repeated: bool,
 }
@@ -143,11 +144,11 @@ impl CleanRoom {
 }
 
 impl Charged {
-    /// Stores and returns the transaction that recorded the charge. For a repeated request, this is the transaction of
-    /// the original request.
+    /// Stores and returns the ID of the transaction that recorded the charge. For a repeated request, this is the
+    /// transaction of the original request.
     ///
-    /// `repeated` is set only if the workload supplied a request ID. Without an ID, a request is repeated only if the
-    /// workload never received its response.
+    /// `repeated` is set only if the workload supplied its own request ID (`has_id`). Otherwise, the sidecar repeats a
+    /// request only if the workload never received the response, so the workload cannot have used the charge yet.
     fn settle(&mut self, answered: Option<client::TxId>, has_id: bool) -> Option<client::TxId> {
         let earlier = self.transaction_id.as_ref().and_then(|id| id.parse().ok());
         self.repeated = has_id && earlier.is_some();

@@ -96,8 +96,8 @@ impl CleanRoom {
         ]);
         asked.extend(wanted.issuer.as_deref().map(|issuer| ("iss", issuer)));
         asked.extend(options.algorithm.map(|algorithm| ("alg", algorithm.name())));
-        // A retried request reuses the original timestamps, so allow reuse only during the first quarter of the token's
-        // lifetime.
+        // Retrying a token request that got no response resends its original timestamps, so the token has less time
+        // left. Reuse such a request only during the first quarter of the token's lifetime.
         let path = self.path(&format!("oauth/token{}", query(&asked)?))?;
         let body = self.credentials.body_with_key().await?;
         let item = format!("{} {wanted:?} {options:?}", self.path("oauth/token")?);

@@ -18,8 +18,8 @@ const ANSWER_BYTES: [usize; 4] = [1 << 10, 4 << 10, 16 << 10, 64 << 10];
 impl CleanRoom {
     /// Fetches the contract's unanswered questions.
     ///
-    /// If the service requires fresh evidence, the list is cached for ten seconds, or until this clean room changes a
-    /// question.
+    /// If the service requires fresh evidence, the list is cached for ten seconds, or until this clean room starts,
+    /// fails or answers a question.
     ///
     /// # Errors
     /// See [`Self::secret`].
@@ -38,7 +38,8 @@ impl CleanRoom {
             .send_with(Method::POST, &path, &mut sent, Retry::Idempotent)
             .await?;
         let questions = parse::<QuestionsResponse>(&answer)?.map(|questions| questions.value);
-        // The cached evidence was not sufficient, so cache the list to avoid attesting on every poll.
+        // The service required fresh evidence for this request. Cache the question list, so that the clean room does
+        // not have to attest again on every poll.
         if sent != proof {
             self.kept_questions.insert(path, questions.clone());
         }
@@ -88,7 +89,8 @@ impl CleanRoom {
     async fn change_question(&self, id: &str, change: &str, data: &Value) -> Result<Answer> {
         let path = format!("questions/{}/{change}", segment("question ID", id)?);
         let answer = self.send_signed(Method::POST, &path, data, Retry::Idempotent).await;
-        // Invalidate the cache even after an error, since the service may still have changed the question.
+        // Invalidate the cached question list even if the request failed, since the service may still have changed the
+        // question's state.
         self.kept_questions.forget(&self.path("questions")?);
         answer
     }

@@ -1,5 +1,5 @@
-//! Results that are released only after approval. They may count against a limit, so a request that got no response is
-//! retried as the same request.
+//! Announces a workload's results, which are released only after their reviewers approve them. An announcement may
+//! count against a limit in the contract's terms, so one that got no response is retried as the same request.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{CleanRoomResult, TxId};
@@ -32,10 +32,10 @@ pub struct Announced {
     pub id: String,
     /// The key to pass to [`crypto::streaming_aead::encrypt`].
     pub key: Zeroizing<[u8; KEY_BYTES]>,
-    /// The hex commitment to the result.
+    /// The hex-encoded cryptographic commitment to the result's description.
     ///
-    /// If [`CleanRoom::result`] reports a different commitment after the file has been encrypted, the result has been
-    /// announced again and this key is no longer valid.
+    /// If [`CleanRoom::result`] reports a different commitment after the result's file has been encrypted, the result
+    /// has been announced again and the key from this announcement is no longer valid.
     pub commitment: String,
     /// The transaction that recorded the announcement.
     pub transaction: Option<TxId>,

@@ -50,7 +50,7 @@ struct DataRoutesState {
 
 #[derive(Deserialize)]
 struct DataQuery {
-    /// Path of the encrypted file, if it differs from the data name.
+    /// Path of the encrypted file. If absent, the file is located by the name of the secret that holds its key.
     file: Option<String>,
     /// A handle that the workload chooses for the open file. All requests with the same handle share one key release.
     open: Option<String>,
@@ -102,7 +102,8 @@ async fn close_secret(
 }
 
 impl DataKeyRef {
-    /// Returns the data name, which is used to find the encrypted file.
+    /// Returns the name of the secret that holds the data key, without its owner's ID. By default, the encrypted file
+    /// is located by this name.
     fn name(&self) -> &str {
         match self {
             Self::Member { name, .. } => name,
@@ -179,8 +180,8 @@ impl DataRoutesState {
         }
     }
 
-    /// Opens encrypted data. The file is located before its key is requested, because the contract's terms may limit
-    /// the number of key releases.
+    /// Opens an encrypted file for decryption. The file is located before its key is requested, so that a missing file
+    /// does not use up one of the key releases that the contract's terms allow.
     async fn open(
         self: &Arc<Self>,
         room: &CleanRoom,
@@ -291,7 +292,8 @@ async fn stream_response(mut data: OpenData, part: Option<(u64, u64)>, permit: P
             }
             let count = piece.as_ref().map_or(0, Vec::len) as u64;
             left = left.saturating_sub(count);
-            // Stop if the workload has disconnected, since it may not need the rest.
+            // Stop decrypting at the end of the data or if the workload has disconnected, which it may do because it
+            // does not need the rest of the file.
             if sender.blocking_send(piece.map(Into::into)).is_err() || count == 0 {
                 return;
             }

@@ -64,8 +64,9 @@ async fn access_token(
     let client = wanted.client_id.clone().filter(|id| !id.is_empty());
     let application = FederatedApplication::from_environment(client).map_err(entra_error_response)?;
     let id_token = id_token(room).await?;
-    // Keep any trailing slash in the resource, even though the scope then contains `//`. The resource compares the
-    // token's audience with its own URL (Microsoft identity platform, "Trailing slash and .default").
+    // Keep any trailing slash in the `resource` parameter, even though the scope then contains `//`. The Azure service
+    // that receives the access token compares the token's audience with its own URL (Microsoft identity platform,
+    // "Trailing slash and .default").
     let scope = format!("{}/.default", wanted.resource);
     let client = application.client().to_owned();
     let token = application

@@ -336,7 +336,8 @@ async fn run_analysis(
     reply(room.run_analysis(&id, &parameters, request.as_deref()).await?)
 }
 
-/// Removes the workload's idempotency key, `requestId`, from a request body and returns both.
+/// Removes the workload's idempotency key, `requestId`, from a request body. Returns the remaining body and the key, if
+/// there was one.
 fn without_request_id(mut body: Value) -> Result<(Value, Option<String>), SidecarError> {
     let id = body.as_object_mut().and_then(|fields| fields.shift_remove("requestId"));
     match id {

@@ -51,8 +51,8 @@ impl TokenReference {
         }
     }
 
-    /// Returns one reference that matches by label only and one that matches by ID only, each paired with the name of
-    /// that attribute.
+    /// Splits this reference into one that matches by label and ignores the ID, and one that matches by ID and ignores
+    /// the label. Each is paired with the name of the attribute that it matches.
     pub(crate) fn split_by_attribute(&self) -> impl Iterator<Item = (Self, &'static str)> {
         let by_label = self.object.is_some().then(|| {
             (

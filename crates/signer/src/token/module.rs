@@ -166,7 +166,7 @@ pub(super) fn log_in(
     let state = session.get_session_info().map_err(refused)?.session_state();
     let is_open = matches!(state, SessionState::RoUser | SessionState::RwUser);
     if info.protected_authentication_path() {
-        // The user enters the PIN on the device itself.
+        // The token has a protected authentication path, so the user enters the PIN on the device itself.
         let done = if is_open {
             Ok(())
         } else {
@@ -183,8 +183,8 @@ pub(super) fn log_in(
         _ => {}
     }
     if is_open {
-        // Log out first, since otherwise the token would not check the PIN. Other sessions log in again when they next
-        // sign.
+        // Another session is already logged in. Log out first, since otherwise the token would not check this PIN. The
+        // other sessions log in again when they next sign.
         let _ = session.logout();
     }
     let done = session.login(UserType::User, Some(&pin.secret()));
@@ -199,8 +199,8 @@ pub(super) fn log_in(
     Ok((session, Some(pin)))
 }
 
-/// Checks that the PIN is still safe to use with a key that requires it for every signature. The PIN may have been
-/// changed since the key was opened.
+/// Checks that sending the stored PIN again will not risk locking the token, for a key that requires the PIN for every
+/// signature. The token's PIN may have been changed since the key was opened.
 pub(super) fn check_pin(module: &Pkcs11, reference: &TokenReference, pin: Option<&Pin>) -> Result<()> {
     // If there is no stored PIN, the user enters it on the device.
     let Some(pin) = pin else { return Ok(()) };

@@ -129,7 +129,8 @@ fn is_given(attribute: &Attribute) -> bool {
 #[derive(Debug)]
 struct RelatedObjects {
     objects: Vec<ObjectHandle>,
-    /// Whether the objects cannot belong to any other private key.
+    /// Whether these public key or certificate objects are known to belong to the private key that was looked up, and
+    /// not to another key in the token.
     is_certain: bool,
 }
 

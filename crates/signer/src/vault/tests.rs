@@ -71,7 +71,8 @@ fn authenticated_reference(vault: &Vault, path: &str) -> VaultReference {
 
 #[test]
 fn access_token_uses_tenant_from_vault_challenge() {
-    // The user is signed in to one tenant and also has an account in the vault's tenant.
+    // This mock Azure CLI simulates a user who is signed in to one tenant and also has an account in the vault's
+    // tenant.
     let az = r#"case "$*" in
 *"--tenant theirs.example") cat theirs.example ;;
 *--tenant*) echo "ERROR: AADSTS50020: the user does not exist in this tenant" >&2; exit 1 ;;

@@ -34,7 +34,6 @@ impl Request {
     }
 }
 
-/// A response with a JSON body.
 #[derive(Debug, Clone)]
 pub(crate) struct Reply {
     pub(crate) status: u16,

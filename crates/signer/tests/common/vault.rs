@@ -37,7 +37,6 @@ const FIRST_VERSION_TIME: i64 = 1_700_000_000;
 /// Versions).
 const PAGE: usize = 25;
 
-/// A mock vault that listens on a loopback port.
 pub(crate) struct Vault {
     server: Server,
     content: Arc<Mutex<VaultState>>,
@@ -74,7 +73,6 @@ impl Vault {
         }
     }
 
-    /// Returns the URL for a key or certificate path such as `keys/ada`.
     pub(crate) fn url(&self, path: &str) -> String {
         format!("{}/{path}", self.server.url)
     }
@@ -182,7 +180,8 @@ impl VaultState {
     fn add(&mut self, name: &str, key: SigningKey, certificate: Option<Certificate>) -> String {
         let versions = self.keys.entry(name.to_owned()).or_default();
         let number = versions.len();
-        // Hash the version number, so that sorting versions by ID does not order them by time.
+        // Derive the version ID by hashing the version number, so that sorting versions by ID does not order them by
+        // time.
         let id = hex::encode(&crypto::sha256(&number.to_be_bytes())[..16]);
         let created = FIRST_VERSION_TIME + i64::try_from(number).unwrap() * 86_400;
         versions.push(Version {

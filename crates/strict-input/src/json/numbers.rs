@@ -101,7 +101,6 @@ pub fn changed_number(json: &[u8]) -> Option<ChangedNumber> {
     None
 }
 
-/// One segment of a path into a JSON value.
 enum PathSegment<'a> {
     /// An object key, with its escape sequences not yet decoded.
     Member(&'a [u8]),
@@ -166,7 +165,6 @@ fn normalise_decimal(written: &str) -> (bool, String, i64) {
     )
 }
 
-/// Formats a number for an error message.
 fn format_number(value: f64) -> String {
     if value == 0.0 || (1e-6..1e21).contains(&value.abs()) {
         value.to_string()

@@ -1,5 +1,6 @@
-//! Matches the clauses of a previous text with the clauses of a changed text. The result depends only on the texts and
-//! never on a timeout, because conflict decisions refer to conflicts by number and are applied in a second merge.
+//! Matches the clauses of a previous text with the clauses of a changed text. The matching depends only on the texts
+//! and never on a timeout. It must be reproducible, because a user's decisions refer to merge conflicts by number and
+//! are applied by running the merge a second time.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -11,8 +12,8 @@ use similar::{Algorithm, DiffOp, DiffTag, capture_diff_slices};
 use super::Clause;
 use crate::diff::common_ends;
 
-/// Maximum number of clauses between two anchors for which a minimal diff is computed. The cost is quadratic in this
-/// number.
+/// Maximum number of clauses between two anchors (clauses that occur exactly once in both documents) for which a
+/// minimal diff is computed. The cost is quadratic in this number.
 const MAX_DIFFED_CLAUSES: usize = 200;
 
 /// Maximum number of clause pairs in one changed region that are compared word by word.
@@ -53,8 +54,8 @@ impl<'a> ClauseAlignment<'a> {
         for DiffRun { old, new, are_equal } in diff_clauses(&old, &new) {
             let base = base.get(old.clone()).unwrap_or_default();
             let changed = changed.get(new).unwrap_or_default();
-            // A clause that was moved into or out of this region must not be paired with a neighbour as its
-            // replacement.
+            // Check whether a clause was moved into or out of this run of the diff. A moved clause must not be mistaken
+            // for an edited version of the clause at its position.
             let has_moved = base
                 .iter()
                 .any(|clause| is_elsewhere(clause.text, &old_counts, &new_counts))
@@ -185,7 +186,6 @@ impl<'a> ClauseAlignment<'a> {
     }
 }
 
-/// Counts the occurrences of each distinct clause.
 fn count_occurrences<'a>(clauses: &[&'a str]) -> HashMap<&'a str, usize> {
     let mut counts = HashMap::with_capacity(clauses.len());
     for text in clauses {
@@ -270,8 +270,9 @@ fn anchors(old: &[&str], new: &[&str]) -> Vec<(usize, usize)> {
         let old_place = old_places.get(text).copied().flatten()?;
         Some((old_place, new_places.get(text).copied().flatten()?))
     });
-    // Find the longest increasing subsequence. Each entry represents the longest sequence that ends with its clause,
-    // and `ends` holds the best final entry for each length.
+    // Find the anchors as the longest increasing subsequence of the unique clauses' new positions. Each item of
+    // `entries` represents the longest sequence that ends with its clause, and `ends` holds the best final entry for
+    // each length.
     let mut entries: Vec<((usize, usize), Option<usize>)> = Vec::new();
     let mut ends: Vec<(usize, usize)> = Vec::new();
     for (old_place, new_place) in common {
@@ -357,7 +358,7 @@ mod tests {
         assert_eq!(equal_clauses(&old, &moved), 99_996);
         let reversed: Vec<&str> = old.iter().rev().copied().collect();
         assert_eq!(equal_clauses(&old, &reversed), 1);
-        // No clause is unique.
+        // Every clause occurs twice, so the diff has no unique clause to use as an anchor.
         let twice = [&old[..300], &old[..300]].concat();
         assert_eq!(equal_clauses(&twice, &twice[..599]), 599);
         assert_eq!(equal_clauses(&["a", "b", "a"], &["a", "a"]), 2);

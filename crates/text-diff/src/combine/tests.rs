@@ -144,8 +144,8 @@ fn random_edit(base: &[String], author: &str, random: &mut impl FnMut(usize) -> 
             _ => changed.push(clause.clone()),
         }
     }
-    // Do not move clauses after a rewrite, because a clause that was both rewritten and moved cannot be traced to its
-    // origin.
+    // Do not move a clause if the copy contains a rewritten clause, because a clause that was both rewritten and moved
+    // cannot be traced to its origin.
     let is_rewritten = changed.iter().any(|clause| clause.contains("-a "));
     if changed.len() > 2 && !is_rewritten && random(2) == 0 {
         let moved = changed.remove(random(changed.len()));
@@ -276,7 +276,7 @@ fn long_clauses_rewritten_by_both_sides_merge_quickly() {
 
 #[test]
 fn strings_in_document_share_one_work_budget() {
-    // 20 removed and 20 added lines.
+    // Each side removes 20 lines and adds 20, so one merge costs 40 × 40 units of work.
     let [base, mine, theirs] = ["", "mine", "theirs"].map(|author| format!("{author}\n").repeat(20));
     let mut effort = 3 * 40 * 40 - 1;
     let mut merge = |texts| merge_lines(texts, &mut effort).is_some();

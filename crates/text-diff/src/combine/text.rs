@@ -46,7 +46,8 @@ impl Merge<'_> {
             }
             merged += &self.merge_insertions(number, &versions, at);
             let Some(before) = clauses.first() else { break };
-            // An unnumbered paragraph belongs to the preceding clause.
+            // An unnumbered paragraph belongs to the preceding clause, so its conflicts are reported under that
+            // clause's number.
             number = own_number.unwrap_or(number);
             let has_moved = versions.mine.moved(at).is_some() || versions.theirs.moved(at).is_some();
             if !has_moved {
@@ -104,8 +105,8 @@ impl Merge<'_> {
         let [mine, theirs] = [&versions.mine, &versions.theirs].map(|change| {
             let clauses = places.clone().flat_map(|at| {
                 let new = change.added(at).iter().filter(|added| added.source.is_none());
-                // Include clauses that were moved out of the range, because a conflict cannot be resolved in two
-                // places.
+                // Include clauses that were moved out of the rewritten range, so that the conflict is resolved here as
+                // a whole and not in two places.
                 let present = change.kept(at).or_else(|| change.moved(at));
                 new.map(|added| &added.clause).chain(present)
             });

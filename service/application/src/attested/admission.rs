@@ -16,7 +16,6 @@ use super::{
 };
 use crate::software::{self, ProvenSoftware};
 
-/// The policy that a clean room's evidence matched.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct MatchedPolicy {
     /// Either `contract`, or a delegate's kind and ID.
@@ -123,7 +122,7 @@ pub(crate) fn versions(
         };
         policies.push((voted, required));
     } else {
-        // Delegate types and IDs can contain slashes, so several delegates can share a name.
+        // A delegate's name is `kind/id`, and both parts can contain slashes, so several delegates can share a name.
         for delegation in delegation::list(tx, contract, clock)? {
             if delegation.name() == name {
                 let required = delegation.policy.required(&voted, rules);
@@ -147,13 +146,12 @@ impl PolicyVersion {
         (self.kind, &self.claims)
     }
 
-    /// Returns whether the policy limits the age of evidence.
     pub(crate) fn limits_age(&self) -> bool {
         self.kind.age().is_some_and(|(age, _)| self.claims.contains_key(age))
     }
 
-    /// Returns whether evidence was within the policy's age limit at the recorded time. Only the age is checked,
-    /// because the other claims are not available.
+    /// Returns whether the evidence date in `dated` was within this policy's age limit at the recorded time of the age
+    /// check. The policy's other claims are not checked, because `dated` does not contain them.
     ///
     /// # Errors
     /// 500 if the policy is invalid.

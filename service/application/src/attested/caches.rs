@@ -72,8 +72,8 @@ pub(crate) struct Cache<K, V> {
 struct Generations<K, V> {
     young: HashMap<K, Entry<V>>,
     young_size: usize,
-    /// The previous generation, which is dropped and replaced when `young` fills up. A lookup moves an entry back to
-    /// `young`.
+    /// The older of the cache's two generations of entries. When `young` fills up, it replaces this map, whose entries
+    /// are evicted. A lookup moves an entry back to `young`.
     old: HashMap<K, Entry<V>>,
 }
 
@@ -139,7 +139,6 @@ impl<K, V> fmt::Debug for Cache<K, V> {
     }
 }
 
-/// The cache key for a request's evidence.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct EvidenceKey {
     pub(super) digest: Digest,
@@ -148,7 +147,8 @@ pub(super) struct EvidenceKey {
 }
 
 impl EvidenceKey {
-    /// Computes the cache key for a request's `attestation` field. The key depends on the order of the JSON fields.
+    /// Computes the cache key from the kind of evidence and a request's `attestation` field. The key depends on the
+    /// order of the JSON fields.
     pub(super) fn new(kind: &EvidenceKind, attestation: &Value) -> Self {
         let mut hasher = Hasher::default();
         let mut bytes = 0;

@@ -34,9 +34,10 @@ pub(crate) enum DelegatorStatus {
     /// Every delegator meets the contract's policy.
     #[default]
     Admitted,
-    /// The delegators meet the voted claims, but the record lacks the endorsement that the policy implies (D54). Any
-    /// SEV-SNP machine could have created such a delegation, so it admits no clean room. The delegation remains
-    /// readable, and its token subject stays reserved (D36).
+    /// The clean rooms that set the delegate's policy meet the voted claims, but their recorded claims lack the UVM
+    /// endorsement that the contract's policy implicitly requires (D54). Any SEV-SNP machine could have created such a
+    /// delegation, so it admits no clean room. The delegation remains readable, and its token subject stays reserved
+    /// (D36).
     EndorsementUnknown,
     /// A delegator no longer meets the voted claims, or a party has withdrawn a delegator's software.
     Lapsed,
@@ -136,8 +137,9 @@ impl DelegatedPolicy {
         })
     }
 
-    /// Returns the claims that evidence must meet, covering every kind of evidence that the delegate admits under the
-    /// voted policy.
+    /// Returns the claims that evidence must meet to be admitted as this delegate, for every kind of evidence. Under
+    /// the current rules, they include the claims inherited from the contract's `voted` policy. The result is empty if
+    /// the delegation admits no clean room.
     pub(crate) fn required(&self, voted: &Map<String, Value>, rules: MatchingRules) -> Map<String, Value> {
         match (self.standing, rules) {
             (DelegatorStatus::Lapsed, _) | (DelegatorStatus::EndorsementUnknown, MatchingRules::Current) => Map::new(),

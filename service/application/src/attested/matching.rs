@@ -82,7 +82,8 @@ pub(crate) fn claims_with_current_age<'a>(
 }
 
 impl EvidenceAgeCheck {
-    /// Returns `None` if the policy does not limit the age of evidence, or if the evidence has no date.
+    /// Pairs the evidence's date with the time at which the contract is evaluated. Returns `None` if the policy does
+    /// not limit the age of evidence, or if the evidence has no date.
     pub(super) fn new(
         tx: &mut Tx,
         (contract, policy): (&str, &Map<String, Value>),
@@ -264,7 +265,8 @@ pub(crate) enum MatchingRules {
     /// Only the claims explicitly listed in a contract's or delegate's policy are compared, as in older versions of
     /// cgs.
     AsWritten,
-    /// Policies imply an endorser (D54), and delegates inherit voted claims (D55).
+    /// A policy also implicitly requires a UVM endorsement from the expected issuer (D54), and a delegate's policy
+    /// inherits claims from the contract's voted policy (D55).
     Current,
 }
 

@@ -30,8 +30,9 @@ pub(crate) use audit::policy_difference;
 pub use audit::{earlier_rules_gap, inconsistency, is_under_earlier_rules, policy_of, unmet_claim};
 pub use history::{HISTORY, ListedRelease};
 
-/// Number of consent report slots for each item of a contract. A collision between two evidence digests only causes
-/// extra records.
+/// Number of table slots, per item of a contract, that remember the last consent status reported to a clean room, so
+/// that an unchanged report is not recorded again. The evidence digest selects the slot, and a collision only causes
+/// extra ledger records.
 const REPORT_SLOTS: u8 = 64;
 
 /// The output of an attested handler.
@@ -45,7 +46,6 @@ pub struct AttestedOutput<T = UntypedBody> {
     release: Option<PendingRelease>,
 }
 
-/// The result of a handler for clean room requests.
 pub type AttestedResult<T = UntypedBody> = Result<AttestedOutput<T>, HandlerError>;
 
 /// The ledger record of a key release or a budget charge. It holds only metadata, never the released data.
@@ -66,8 +66,8 @@ pub(crate) struct ReleasedItem<'a> {
     pub(crate) kind: &'a str,
     /// The item's ID within its kind.
     pub(crate) id: &'a str,
-    /// Named assertions that a token or certificate makes to relying parties. The clean room chooses them, so they are
-    /// recorded to hold it accountable.
+    /// The assertions that a released token or certificate makes to relying parties, as name and value pairs. The clean
+    /// room chooses them, so they are recorded in the ledger to hold it accountable.
     pub(crate) statements: &'a [(&'static str, &'a str)],
     /// A value that distinguishes the item from others of its kind and stays the same on a retry, such as a secret's
     /// version or all of a token's claims. The record contains a digest of this value, so it must not reveal the item
@@ -86,7 +86,8 @@ pub struct PendingRelease {
 }
 
 impl<T> AttestedOutput<T> {
-    /// Returns the response. If there is a key release, [`PendingRelease::finish`] provides the actual body.
+    /// Returns the handler's HTTP response. If the handler releases a key, [`PendingRelease::finish`] provides the
+    /// actual body.
     #[must_use]
     pub fn output(&self) -> &Output<T> {
         &self.output
@@ -126,7 +127,6 @@ impl<T> From<Output<T>> for AttestedOutput<T> {
 }
 
 impl ReleaseRecord {
-    /// Returns the contract ID.
     #[must_use]
     pub fn contract(&self) -> &str {
         &self.contract
@@ -138,8 +138,8 @@ impl ReleaseRecord {
         &self.evidence
     }
 
-    /// Adds the time at which the contract's terms were evaluated, and how the key release counted towards their
-    /// limits.
+    /// Adds fields to this key release record: the time at which the contract's terms were evaluated, and how the
+    /// release counted towards the limits in those terms.
     fn with_charge(mut self, charge: CountedRelease, request: Option<&str>, context: &AttestedContext) -> Self {
         let judged_at = charge.judged_at.or(self.judged_at);
         add_some(&mut self.fields, "time", judged_at.map(|time| time.to_string()));
@@ -293,8 +293,8 @@ fn digest_of(parts: [&str; 4]) -> String {
     hex::encode(sha256(&parts.concat()))
 }
 
-/// Releases a result's key to a member or user. Checks consent, records the step, and defers `make` until after the
-/// commit.
+/// Releases a result's encryption key to a member or user. Checks consent to execute the contract, writes `step` to the
+/// ledger, and defers `make`, which produces the key, until after the commit.
 ///
 /// # Errors
 /// 403 `ContractNotAccepted` or `ContractDisabled`; 400 `InvalidInput` if the caller's key cannot be used for wrapping.

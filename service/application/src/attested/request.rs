@@ -23,7 +23,8 @@ use crate::{
     software::{self, ProvenSoftware},
 };
 
-/// Returns whether a caller must present evidence, because it has no valid credentials.
+/// Returns whether a caller is treated as a clean room, and must therefore present evidence. This applies to any caller
+/// without valid credentials.
 pub(crate) fn is_clean_room(caller: &Caller) -> bool {
     caller.policy == CallerPolicy::NoAuth
 }
@@ -44,7 +45,6 @@ pub(crate) struct AdmittedRequest {
 /// A public key in the exact encoding that the evidence binds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum BoundKey {
-    /// A PEM-encoded public key.
     Pem(String),
     /// A pod's session key, as a JSON Web Key.
     Jwk(String),
@@ -79,7 +79,8 @@ pub(crate) enum KeyBinding {
     Encryption,
     /// `sign.publicKey`, used for events.
     Signing,
-    /// No key. Consent status may be reported to anyone who holds the evidence (S6).
+    /// The evidence does not have to bind a key. Used for consent checks, whose status may be reported to anyone who
+    /// holds the evidence (S6).
     None,
 }
 
@@ -175,7 +176,8 @@ impl AttestedRequest {
         let nonce = self.nonce()?;
         let attestation = self.field("attestation").unwrap_or(&Value::Null);
         if attestation.get("evidence").is_none() {
-            // Azure CGS clients match on the start of this message.
+            // The JavaScript-style wording is deliberate, because Azure CGS clients match on the start of this error
+            // message.
             let text = "cannot read property 'replace' of undefined: attestation must be an object with evidence and \
                  endorsements.";
             return Err(verification_failed(text.into()).into());

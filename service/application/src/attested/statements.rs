@@ -29,7 +29,6 @@ use crate::{
 /// The request field that holds the signed software statements.
 const STATEMENTS_FIELD: &str = "softwareStatements";
 
-/// A signed statement awaiting verification against the keys of the trusted ledgers.
 #[derive(Debug)]
 pub struct UnverifiedStatement {
     /// A digest of the statement and the ledger keys, used as the cache key.
@@ -38,7 +37,6 @@ pub struct UnverifiedStatement {
     ledgers: Ledgers,
 }
 
-/// The outcome of verifying a signed statement, whether it passed or failed.
 #[derive(Debug, Clone)]
 pub struct CheckedStatement {
     pub(super) id: Digest,
@@ -131,8 +129,9 @@ fn decode_statements(request: &AttestedRequest) -> Result<Vec<Vec<u8>>> {
 struct VotedLedgers {
     /// The name and keys of each trusted ledger.
     records: Vec<(Bytes, Bytes)>,
-    /// This service's key before and after each disaster recovery. The members opened the recovered service under the
-    /// new key, so the new key is trusted wherever the previous key is.
+    /// This service's own public keys, as a (previous, new) pair for each disaster recovery. The members opened the
+    /// recovered service under the new key, so receipts signed with the new key are trusted wherever the previous key
+    /// is.
     own: Vec<(PublicKey, PublicKey)>,
 }
 

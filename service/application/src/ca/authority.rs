@@ -16,11 +16,10 @@ use crate::{
 /// Maps a contract ID to `{requestId, publicKey, privateKey, caCert, issuedUntil, earlier}`.
 const KEYS: &str = "ca.signing_keys";
 
-/// Margin added to the recorded expiry of the last issued certificate, in days, so that most new certificates do not
-/// need to update the record.
+/// Margin, in days, added when a CA's record of its latest certificate expiry (`issuedUntil`) is raised, so that most
+/// new certificates do not need to update that record.
 const MARGIN_DAYS: i64 = 30;
 
-/// A contract CA's key and certificate.
 pub(super) struct Authority {
     /// ID of the voted key request for which the key and certificate were generated.
     pub(super) request: String,
@@ -161,7 +160,8 @@ impl Authority {
     }
 }
 
-/// Returns the number of the voted key request whose CA replaces compromised CAs, or 0 if there is none.
+/// Returns the contract's `compromisedBefore` setting, or 0 if it has none. The members have declared the CAs generated
+/// for key requests with a lower number compromised.
 fn compromised_before(tx: &mut Tx, contract: &str) -> Result<u64> {
     let settings = records::get(tx, SETTINGS, contract.as_bytes())?;
     let request = settings.as_ref().and_then(|record| record.text("compromisedBefore"));

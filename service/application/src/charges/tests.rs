@@ -229,7 +229,7 @@ fn owners_are_warned_about_recently_charged_low_budget() {
     let warned = |tx: &Tx, member: &str| warned_at(tx, member, NOW);
     charge(&mut tx, 799).unwrap();
     assert_eq!(warned(&tx, OTHER), 0);
-    // A workload can spend the entire remaining budget in one charge.
+    // The owner is warned even if a single charge takes the budget from below the warning threshold to exhausted.
     charge(&mut tx, 201).unwrap();
     assert_eq!((warned(&tx, OTHER), warned(&tx, "active")), (1, 0));
     assert_eq!(warned_at(&tx, OTHER, NOW + 30 * 86_400_000), 0);
@@ -255,7 +255,7 @@ fn invalid_charges_leave_budget_unchanged() {
     ] {
         assert_eq!(refused(send(&mut tx, NOW, None, &data, None)), (status, code), "{data}");
     }
-    // Others may have seen the evidence, so a charge also requires a signature.
+    // Others may have seen a clean room's evidence, so a charge request with evidence but no signature is rejected.
     let unsigned = container().request().to_string();
     let asked = input("contractId", "c", "", unsigned.as_bytes());
     let outcome = run_attested_at(NOW, &mut tx, |tx, context| {

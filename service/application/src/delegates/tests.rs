@@ -92,8 +92,8 @@ fn delegation_lapses_when_delegator_loses_access() {
         })
     };
     assert!(ask(&mut tx).is_ok());
-    // Widening the policy keeps the delegation, but requiring a claim that was not recorded for the delegator makes it
-    // lapse.
+    // Allowing more values in the contract's policy keeps the delegation in force. Requiring a claim that was not
+    // recorded for the delegating clean room makes the delegation lapse.
     let allowed = tx.get(POLICY, HOST_DATA.as_bytes()).unwrap();
     let more = String::from_utf8(allowed.to_vec()).unwrap().replace('[', r#"["aa","#);
     tx.put(POLICY, HOST_DATA, more.clone());
@@ -109,7 +109,7 @@ fn delegation_lapses_when_delegator_loses_access() {
         (get(&mut tx, "secrets", "x_s"), list(&mut tx)),
         (json!({}), r#"{"value":[]}"#.to_owned())
     );
-    // A new delegator does not restore the claims of the lapsed delegation.
+    // When another clean room sets the same delegate's policy, the claims of the lapsed delegation do not come back.
     tx.put(POLICY, "pcr4", registers);
     put_by(&other, &mut tx, "secrets", "x_s", &add_host_data("bb")).unwrap();
     assert_eq!(get(&mut tx, "secrets", "x_s"), json!({HOST_DATA: ["bb"]}));
@@ -138,7 +138,8 @@ fn delegated_policy_requires_every_delegator_to_stay_admitted() {
     );
 }
 
-/// The policy lists only one TPM register, whereas the software digest is computed from three.
+/// Withdrawing software must end its delegations even though the contract's policy lists only one of the three TPM
+/// registers from which the software digest is computed.
 #[test]
 fn delegation_lapses_when_delegator_software_is_withdrawn() {
     let mut tx = with_policy();

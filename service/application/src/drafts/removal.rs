@@ -15,7 +15,6 @@ use crate::{
     user_proposals::open_proposal_for,
 };
 
-/// Maximum number of items to list in an error message.
 const MAX_LISTED_ITEMS: usize = 5;
 
 /// `POST /app/contracts/{contractId}/delete?version=&documents=`: deletes a contract draft. As with editing, any party

@@ -132,7 +132,8 @@ fn refusal_identifies_missing_policy_or_mismatched_claim() {
     assert!(text.ends_with(&expected), "{text}");
 }
 
-/// Otherwise a member could use a contract of its own to give any program the keys of other members' applications.
+/// A contract that not all members voted on is used only if the webhook URL specifies it. Otherwise a member could use
+/// a contract of its own to give any program the keys of other members' applications.
 #[test]
 fn non_unanimous_contract_applies_only_when_specified_in_url() {
     let mut tx = with_dstack_policy();

@@ -23,7 +23,6 @@ const KEYS: &str = "event-keys";
 /// The number of bytes by which an event in a response exceeds its stored size, not counting its ID and scope.
 const EVENT_OVERHEAD_BYTES: usize = 128;
 
-/// The key that encrypts a contract's events.
 pub(super) type SealingKey = Zeroizing<Vec<u8>>;
 
 /// Returns the key that encrypts a contract's events, generating it for the first event. Returns `None` if the terms do
@@ -48,7 +47,7 @@ pub(super) fn sealing_key(tx: &mut Tx, context: &AttestedContext, contract: &str
 /// # Errors
 /// 500 if the key is invalid.
 pub(super) fn seal(context: &AttestedContext, contract: &str, key: &SealingKey, data: &Value) -> Result<Value> {
-    // Each request has its own random seed, so no IV is reused.
+    // The IV is derived from the request's random seed. Each request has its own seed, so no IV is reused.
     let iv = context
         .random("IV of an event")
         .first_chunk()

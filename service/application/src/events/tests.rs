@@ -88,7 +88,7 @@ fn retried_event_is_recorded_once() {
         tx = commit(tx);
         assert_eq!(post(&mut tx, NOW, "", "{\"n\":1}", &one), Value::Null);
         let first = tx.base().tx_id();
-        // Before the retry, another event overwrites the same table key.
+        // A second event overwrites the first event's table key. A retry of the first event must still be recognised.
         assert_eq!(post(&mut tx, NOW, "", "{\"n\":2}", &two), Value::Null);
         let last = list(&mut tx, "");
         assert_eq!(post(&mut tx, NOW + 599_000, "", "{\"n\":1}", &one), first.to_string());
@@ -261,7 +261,7 @@ fn event_data_is_copied_from_ledger_verbatim() {
     }
 }
 
-/// A clean room could otherwise bypass its reviewers by reporting a result as an event.
+/// If event data were public, a clean room could bypass its reviewers by reporting a result as an event.
 #[test]
 fn only_parties_see_event_data_when_results_need_review() {
     let mut tx = with_policy();

@@ -1,5 +1,5 @@
-//! Determines the author of a transaction: the signer of its request, the author of its draft, or the approver of its
-//! step.
+//! Determines which member or user caused a transaction, from the signed request, acknowledgement, draft, result step
+//! or user document proposal that the transaction records.
 
 use kv::{UNIT_KEY, WriteSet};
 use ledger::tables::{COSE_HISTORY, MEMBERS_ACKS};
@@ -13,8 +13,9 @@ use crate::{
 };
 
 impl Transaction {
-    /// Returns the member or user who caused the transaction: the signer of its request, the author of its draft, or
-    /// the approver of its step. Returns `None` if the transaction records no author, as with clean room requests.
+    /// Returns the member or user who caused the transaction: the signer of its request or acknowledgement, the author
+    /// of the draft that it wrote, or the caller who acted on a result or a user document proposal. Returns `None` if
+    /// the transaction records no author, as with clean room requests.
     #[must_use]
     pub fn author(&self) -> Option<Principal> {
         let member = || self.acknowledged_by().map(Principal::member);

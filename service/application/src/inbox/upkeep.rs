@@ -39,8 +39,8 @@ pub(super) fn member_items(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Valu
     Ok(items)
 }
 
-/// Returns an inbox item if the member's data is withheld pending its confirmation, either because it accepted a
-/// rollback or because a recovered service was opened without it.
+/// Returns an inbox item if the member's data is withheld from clean rooms until the member confirms the service's
+/// state. This happens if the member accepted a rollback, or if a recovered service was opened without the member.
 fn confirmation_item(tx: &mut Tx, me: &str) -> Option<Value> {
     if unconfirmed_members::accepted_rollback(tx)
         .iter()
@@ -54,8 +54,8 @@ fn confirmation_item(tx: &mut Tx, me: &str) -> Option<Value> {
     is_absent.then(|| json!({ "kind": "recovery", "id": me }))
 }
 
-/// Returns an inbox item if the member's last request is dated in the future. This matters because the member's
-/// contracts are evaluated at that date.
+/// Returns an inbox item if the member's last signed request is dated in the future. The terms of the member's
+/// contracts are then evaluated at that future date, so a contract can expire early.
 fn future_date_item(tx: &mut Tx, me: &str, clock: u64) -> Option<Value> {
     let date = terms::last_signed_date(tx, me)?;
     let is_ahead = clock > 0 && date.0 > terms::moment_from_clock(clock).0.saturating_add(MAX_CLOCK_SKEW_SECONDS);

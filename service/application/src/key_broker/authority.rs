@@ -32,7 +32,6 @@ const DAY: i64 = 86_400;
 /// data.
 const VALIDITY_DAYS: i64 = 20 * 365;
 
-/// The key and certificate of the certificate authority that pods trust.
 pub struct PodAuthority {
     key: SigningKey,
     certificate: Certificate,

@@ -79,8 +79,8 @@ impl AttestationPayload<'_> {
         canonical_digest(json!({ "additional-evidence": self.further, "nonce": self.nonce, "tee-pubkey": self.key }))
     }
 
-    /// Returns the nonce that additional devices must bind: the first 32 bytes of the digest of only the session nonce
-    /// and key.
+    /// Returns the nonce that evidence from additional devices, such as GPUs, must bind: the first 32 bytes of the
+    /// digest of the session nonce and the session key.
     fn device_nonce(&self) -> [u8; 32] {
         let digest = canonical_digest(json!({ "nonce": self.nonce, "tee-pubkey": self.key }));
         digest.first_chunk().copied().unwrap_or_default()
@@ -193,7 +193,8 @@ impl Tee {
         if !is_bound(&proven.bound, digest) {
             return Err(unbound().into());
         }
-        // At a VMPL above 0, more privileged software in the VM can read the pod's memory.
+        // Require virtual machine privilege level (VMPL) 0. At any other level, more privileged software in the VM can
+        // read the pod's memory.
         let level = proven.claims.number("x-ms-sevsnpvm-vmpl").unwrap_or_default();
         if level != 0 {
             return Err(attestation_error(format!(
@@ -209,8 +210,8 @@ impl Tee {
     }
 }
 
-/// Returns whether the evidence binds `digest`, either in the CPU's report data or in the virtual TPM's quote. A quote
-/// has already been verified against this digest.
+/// Returns whether the evidence binds `digest`, either in the CPU's report data or in the virtual TPM's quote. For a
+/// quote this is always true, because verifying the quote already compared it with this digest.
 fn is_bound(bound: &Bound, mut digest: Vec<u8>) -> bool {
     match bound {
         Bound::ReportData(found) => {

@@ -26,11 +26,8 @@ use crate::{
     terms::{self, Owners},
 };
 
-/// The result of resolving a resource URI.
 pub(super) enum ResourceLocation {
-    /// The ID of an accepted document.
     Document(String),
-    /// The ID of a secret.
     Secret(String),
     /// Several parties have a matching secret. Holds the resource name and the secret IDs.
     Ambiguous(String, Vec<String>),
@@ -50,7 +47,6 @@ struct SecretCandidate {
     written: Option<TxId>,
 }
 
-/// A resource that has been read and is ready for release.
 pub(super) struct LoadedResource {
     /// The item kind for the key release record.
     pub(super) kind: &'static str,
@@ -107,8 +103,8 @@ impl ResourceLocation {
         if voted.is_some_and(|record| record.text("contractId") == Some(contract)) {
             return Ok(Self::Document(document));
         }
-        // Treat `kind` as an owner only if it is a certificate fingerprint. Token issuers choose their users' IDs, and
-        // could pick one that equals a common resource type.
+        // Treat the URI's second component (`kind`) as a secret's owner only if it is a certificate fingerprint. Token
+        // issuers choose their users' IDs, and could pick one that equals a common resource type.
         let of_owner = crypto::is_sha256(kind).then(|| format!("{kind}_{tag}"));
         let owners = Owners::read(tx, contract)?;
         let mut of_parties: BTreeMap<String, SecretCandidate> = BTreeMap::new();
@@ -121,8 +117,8 @@ impl ResourceLocation {
                     return Ok(Self::Secret(id));
                 }
                 let owner = id.strip_suffix(&name).and_then(|owner| owner.strip_suffix('_'));
-                // Skip secrets stored by clean rooms. Any clean room can store one, so a pod must not take its
-                // signature policy from them.
+                // Skip secrets stored by clean rooms. Any of the contract's clean rooms can store one, and must not be
+                // able to supply a pod's resources, such as its signature policy.
                 let Some(owner) = owner.filter(|owner| !owner.contains('_') && *owner != secrets::CLEAN_ROOM) else {
                     continue;
                 };
@@ -144,7 +140,8 @@ impl ResourceLocation {
         }
         let mut found: Vec<String> = of_parties.into_values().map(|found| found.id).collect();
         if found.len() > 1 {
-            // A secret that the terms withhold from clean rooms must not make the others ambiguous.
+            // If several secrets match, drop those that the contract's terms withhold from clean rooms, so that they do
+            // not make the URI ambiguous.
             found.retain(|id| !matches!(secrets::find(tx, contract, id), Err(why) if why.code == "NotParty"));
         }
         Ok(match found.len() {
@@ -198,7 +195,7 @@ impl ResourceLocation {
 
 impl SecretCandidate {
     /// Returns whether this secret takes precedence over `known`, which the same party stored under another ID or under
-    /// a previous contract.
+    /// a previous contract. A secret under the party's current ID wins, and otherwise the more recently written secret.
     fn replaces(&self, known: &Self) -> bool {
         let rank = |candidate: &Self| (candidate.is_present, candidate.written.map(|written| written.seqno));
         rank(self) > rank(known)

@@ -60,7 +60,6 @@ impl SessionKeys {
         })
     }
 
-    /// Creates the nonce for a new session.
     pub(super) fn challenge(&self, tee: &'static Tee, context: &AttestedContext) -> Challenge {
         let ends = context.now() + LIFETIME_MS;
         let [_, end @ ..] = ends.to_be_bytes();
@@ -112,8 +111,8 @@ impl SessionKeys {
         id
     }
 
-    /// Issues a JSON Web Token (RFC 7519) that certifies a session key. The key is under the claim name that the
-    /// reference key broker uses.
+    /// Issues a JSON Web Token (RFC 7519) that certifies a pod's session key. The token carries the key under the same
+    /// claim name as the Confidential Containers reference key broker.
     pub(super) fn token(
         &self,
         challenge: &Challenge,

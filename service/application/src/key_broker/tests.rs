@@ -33,7 +33,7 @@ struct Pod {
     collateral: Option<Collateral>,
 }
 
-/// Reads a recording beside the repository.
+/// Reads a recorded JSON test input from `shared/testdata/key-broker`, which is outside the repository.
 fn recording(name: &str) -> Value {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../shared/testdata/key-broker");
     let file = format!("{folder}/{name}.json");
@@ -117,7 +117,6 @@ impl Pod {
         }
     }
 
-    /// Starts a session and returns its nonce.
     fn begin(&mut self, tx: &mut Tx, tee: &str) -> Result<String> {
         let request = json!({ "version": "0.4.0", "tee": tee, "extra-params": {} });
         let outcome = self.ask(tx, begin_session, &[], &request)?;
@@ -492,7 +491,8 @@ fn secret_cannot_shadow_voted_document_or_other_owners_secret() {
     assert_eq!((why.status, why.code), (409, "ResourceAmbiguous"));
     assert!(why.message.contains(&format!("kbs:///c/{owner}/policy.test")), "{why}");
     assert_eq!(item(&mut tx, &owner, "policy.test").unwrap().1, "two");
-    // A secret from a user whose token issuer assigned it the ID "policy".
+    // Store a secret for a user whose token issuer assigned it the ID "policy", which is also a resource type. The URI
+    // `policy/test` must not resolve to that secret.
     tx.put("secrets-c", "policy_test", r#"{"value":"three"}"#);
     assert_eq!(refused(item(&mut tx, "policy", "test")), (409, "ResourceAmbiguous"));
     let voted = json!({ "contractId": "c", "data": { "default": [{ "type": "reject" }] } });

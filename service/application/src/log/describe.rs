@@ -148,8 +148,8 @@ fn classify_ballot(payload: &Value) -> &'static str {
     }
 }
 
-/// Truncates a reason. This service already limits the length of reasons, but a ledger from another implementation may
-/// not.
+/// Truncates the reason that a member gave for a vote, for display in the log. This service already limits the length
+/// of reasons, but a ledger from another implementation may not.
 fn truncate_reason(reason: &str) -> String {
     reason.chars().take(2 * MAX_TEXT_CHARS).collect()
 }
@@ -360,7 +360,8 @@ fn describe_user_proposal(tx: &Tx, id: String, info: &Value) -> LogEntry {
     }
 }
 
-/// Determines whose consent changed by comparing with the previous record, and adds that to the log entry.
+/// Determines whose consent a transaction changed, by comparing the consent record with its previous version in the
+/// ledger, and adds that to the log entry.
 fn add_consent(
     entry: &mut LogEntry,
     table: &str,

@@ -174,7 +174,8 @@ fn first_acknowledgement_is_logged_as_activation() {
     );
     tx.put("public:ccf.gov.members.info", "accepted", r#"{"status":"Active"}"#);
     let mut tx = ledger.commit(tx);
-    // Neither a new digest to acknowledge nor a voted change of member data is an activation.
+    // An Active member that gets a new state digest to acknowledge, or whose member data is changed by vote, must not
+    // be logged as activated again.
     tx.put("public:ccf.gov.members.acks", "accepted", r#"{"state_digest":"cd"}"#);
     tx.put(
         "public:ccf.gov.members.info",

@@ -60,7 +60,8 @@ pub fn generate_key(
     let waiting = waiting_time(tx)?;
     if waiting == 0 || current.is_none() {
         replace(tx, context, current.as_ref(), &pair)?;
-        // Discard any waiting key. It is either compromised (if there was no current key) or superseded by the new key.
+        // The new key takes effect immediately, so discard any key that was waiting to take over. That key is either
+        // compromised (if there was no current key) or superseded by the new key.
         if tx.has(KEY.table, NEXT) {
             tx.remove(KEY.table, NEXT);
         }
@@ -71,7 +72,8 @@ pub fn generate_key(
     if let Some(record) = record.as_object_mut() {
         record.insert("publishedAt".into(), now.into());
     }
-    // This may overwrite another waiting key, which is safe because that key has not signed anything.
+    // Storing the new key as the next key may overwrite another key that was waiting to take over. That is safe,
+    // because a waiting key has not signed anything.
     tx.put(KEY.table, NEXT, to_js_text(&record));
     let signs_from = now.saturating_add(waiting);
     let next = NextKey { pair, signs_from };
@@ -99,7 +101,8 @@ pub(super) fn next_key(tx: &mut Tx) -> Result<Option<NextKey>> {
     };
     let published = record.number("publishedAt");
     let published = published.ok_or_else(|| records::invalid_record(KEY.table, "publishedAt is missing"))?;
-    // The waiting period is not stored with the key, so that members can shorten it to switch keys early.
+    // Compute the key's start time from the currently voted waiting period instead of storing it, so that members can
+    // shorten the period to switch keys early.
     let signs_from = published.saturating_add(waiting_time(tx)?);
     let pair = KEY.parse(record)?;
     let is_compromised = KEY.is_compromised(tx, &pair.request);
@@ -145,7 +148,6 @@ fn waiting_time(tx: &mut Tx) -> Result<u64> {
 
 // Retired keys, which stay published while any token that they signed may still be valid.
 
-/// The public half of a signing key that has been replaced.
 pub(super) struct RetiredKey {
     pub(super) kid: String,
     pub(super) public_pem: String,

@@ -31,7 +31,6 @@ const SUBJECTS: &str = "public:cgs.federation_subjects";
 /// The delegate kind for token subjects.
 pub(crate) const FEDERATION: &str = "oauth-federation-subjects";
 
-/// The query parameters of a token request.
 struct TokenRequest {
     exp: u64,
     iat: u64,

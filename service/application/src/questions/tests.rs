@@ -285,7 +285,7 @@ fn answer_is_stored_as_result_that_only_reviewers_can_open() {
     });
     assert!(!in_clear, "no table has the answer in the clear");
 
-    // The reviewer's share contains the result key.
+    // The response with the reviewer's share also contains the result key, so the reviewer can decrypt the answer.
     let shared = world.call(results::review, &member(&ada), "q", &json!({})).unwrap();
     let sealed = STANDARD
         .decode(body(shared.output())["sealed"].as_str().unwrap())

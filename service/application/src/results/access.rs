@@ -10,7 +10,6 @@ use crate::{
     terms,
 };
 
-/// Builds a 403 `ReviewerMissing` error.
 pub(super) fn reviewer_missing(contract: &str, member: &str) -> ApiError {
     let message = format!("Reviewer {member} of contract {contract} is no longer a member.");
     ApiError::forbidden("ReviewerMissing", message)

@@ -74,7 +74,6 @@ pub fn announce(
     release(tx, context, &verified, item, move || Ok(released))
 }
 
-/// The key and commitment of a newly announced result.
 pub(super) struct NewResult {
     /// The key for encrypting the result's file.
     pub(super) key: Zeroizing<[u8; 32]>,
@@ -188,7 +187,7 @@ pub(super) struct PrivateRecord {
 /// A result key that can be recovered only from the reviewers' shares.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SplitKey {
-    /// The result key, encrypted with the shared secret, in base64.
+    /// The result key in base64, encrypted with the secret that was split into the reviewers' shares.
     wrapped: String,
     /// Each reviewer's encrypted share, keyed by member ID.
     reviewers: BTreeMap<String, EncryptedShare>,
@@ -230,8 +229,8 @@ fn shares_table(contract: &str) -> String {
     format!("results-{contract}")
 }
 
-/// Returns the encryption context that binds a share to its contract and result. The share cannot be decrypted without
-/// it.
+/// Returns the encryption context that binds a reviewer's key share to its contract and result. The share cannot be
+/// decrypted without it.
 fn share_context(contract: &str, id: &str) -> Vec<u8> {
     [b"cgs result share", &*records::composite_key(contract, id)].concat()
 }

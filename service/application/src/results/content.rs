@@ -53,7 +53,6 @@ pub(crate) fn check_answerable(tx: &mut Tx, contract: &str) -> Result {
     Ok(())
 }
 
-/// Returns whether the contract has a result with the given ID.
 pub(crate) fn is_announced(tx: &mut Tx, contract: &str, id: &str) -> bool {
     tx.has(&super::table(contract), id.as_bytes())
 }

@@ -205,7 +205,8 @@ fn decide(
     let body = records::read_body(input)?;
     let request = verify_signed_decision(tx, &review, &body, verdict)?;
     if verdict == Verdict::Approve && review.record.approvals().any(|id| id == caller.id) {
-        // The reviewer is retrying after a lost response.
+        // This reviewer has already approved and is retrying after a lost response, so return the current status
+        // without recording anything.
         return Ok(Output::from_body(&review.status(tx))?.into());
     }
     // A rejection releases nothing, so it is allowed even after consent to the data has been withdrawn.
@@ -276,13 +277,12 @@ fn reason(body: &Value) -> Result<Option<&str>> {
 
 // Signed reviewer decisions.
 
-/// Identifies the result that a signed decision applies to.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct DecisionSubject<'a> {
     pub(super) contract: &'a str,
     pub(super) id: &'a str,
-    /// The result's commitment. It changes with every announcement, which invalidates decisions about a previous
-    /// announcement.
+    /// The commitment to the result's description. It changes each time the result is announced, which invalidates
+    /// decisions that were signed for a previous announcement.
     pub(super) commitment: &'a str,
 }
 

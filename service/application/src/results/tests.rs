@@ -22,12 +22,10 @@ use crate::{
 
 type Handler<B, T> = fn(&mut Tx, &Caller, Request<'_, B>, &mut AttestedContext) -> AttestedResult<T>;
 
-/// Selects one of the test members.
 type MemberSelector = fn(&World) -> &TestMember;
 
 type HandlerResult = Result<AttestedOutput, handler::ApiError>;
 
-/// A test member with its signing key.
 struct TestMember {
     id: String,
     key: SigningKey,

@@ -303,7 +303,7 @@ fn d15_approvers_with_equal_ids_have_separate_statuses() {
     let mut tx = with_document();
     assert_eq!(status_user_document(&mut tx), r#"{"status":"enabled"}"#);
     for caller in [user("active"), member("active")] {
-        // The contract ID in the path is ignored.
+        // The path specifies the wrong contract (`other`), which is ignored when consent to a document is withdrawn.
         disable_document(&mut tx, &caller, &document_option_input("other", "u", "execution")).unwrap();
     }
     assert_eq!(status_user_document(&mut tx), disabled_status("active,active"));

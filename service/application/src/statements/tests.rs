@@ -105,7 +105,8 @@ fn member_can_register_any_statement_once() {
         assert_eq!(check_record(&statement, &record).is_ok(), is_accepted, "{name}");
     }
     let known = tx.base().tx_id();
-    // Receipts from other ledgers are not part of the registered statement.
+    // Attaching a receipt from another ledger does not make the statement a new one, because receipts are not part of
+    // the registered statement.
     let with_receipt = Sign1::from_bytes(&statement)
         .unwrap()
         .with_receipts(&[vec![1]])
@@ -208,7 +209,8 @@ fn only_service_can_issue_statements_about_accepted_proposals() {
     let payload: Value = serde_json::from_slice(&decision.payload).unwrap();
     assert_eq!(payload["votes"]["active"]["accepts"], true);
     assert_eq!(payload["actions"][0]["args"]["contract"]["data"], "pay 10");
-    // An attacker with a stolen node key could sign a different decision.
+    // Submitted statements in the service's name are refused even if their signature is valid, because an attacker with
+    // a stolen node key could sign a false decision.
     let forged = service.sign(&Decision {
         payload: b"{}".to_vec(),
         ..decision

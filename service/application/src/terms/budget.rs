@@ -22,7 +22,6 @@ const WARNING_PERCENT: u64 = 80;
 /// per hour, are expected to be used up.
 const MIN_RATE_LIMIT_FOR_WARNING: u64 = 5;
 
-/// The outcome of counting a key release against a contract's limits.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct CountedRelease {
     /// The time at which the terms were evaluated, as returned by [`evaluation_time`].
@@ -38,8 +37,8 @@ pub(crate) struct CountedRelease {
 struct LimitUsage {
     /// Number of key releases across all windows.
     total: u64,
-    /// The start of the current window. In records from older versions of cgs, this is the start of the first window,
-    /// from which all windows are numbered.
+    /// The start of the rate limit's current time window. In records from older versions of cgs, this is the start of
+    /// the first window, from which all windows are numbered.
     since: Option<Instant>,
     /// The index of the current window, counted from [`Self::since`].
     window: u64,
@@ -134,7 +133,6 @@ pub(crate) fn remaining_releases(
     Ok(left)
 }
 
-/// A key release limit that is nearly used up.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LowLimit {
     pub(crate) contract: String,
@@ -260,7 +258,6 @@ impl LimitUsage {
         }
     }
 
-    /// Returns the start of the current window.
     fn window_start(&self, seconds: i64) -> Option<Instant> {
         let since = self.since.clone()?;
         let earlier = i64::try_from(self.window).unwrap_or(i64::MAX).saturating_mul(seconds);
@@ -285,9 +282,9 @@ impl LimitUsage {
         }
     }
 
-    /// Returns how many key releases remain. If windows are based on dates alone, the host could switch the clock back
-    /// and forth between windows, so the total is also capped at the allowance for all windows from the first release
-    /// to the contract's expiry.
+    /// Returns how many more key releases `limit` allows. If a rate limit's windows are based on dates alone, without
+    /// the machine's uptime, the host could switch the clock back and forth between windows. In that case the total is
+    /// also capped at the allowance for all windows from the first release to the contract's expiry, `end`.
     fn left(&self, limit: &Limit, end: Option<Moment>) -> u64 {
         let Some(seconds) = limit.per_seconds else {
             return limit.most.saturating_sub(self.total);

@@ -59,7 +59,6 @@ pub(crate) fn check_author(tx: &mut Tx, caller: &Caller, id: &str, terms: Option
     Ok(())
 }
 
-/// Builds the 403 `NotParty` error for a caller that is not a party to the contract.
 pub(crate) fn not_party(caller: &str, contract: &str, action: &str) -> ApiError {
     let message =
         format!("m[{caller}] cannot {action} because it is not a party to contract '{contract}' (terms.parties).");
@@ -77,7 +76,8 @@ fn terms_of(draft: &[u8]) -> Result<Terms> {
 /// the constitution is not run before that.
 fn check_enforced(tx: &mut Tx, terms: &Value) -> Result {
     let names = terms.as_object().into_iter().flatten().map(|(name, _)| name.as_str());
-    // Leave unknown names to the parser, which gives a better error.
+    // Check only the term names that this version of cgs knows. The terms parser reports unknown names with a better
+    // error.
     let known = |name: &&str| Terms::is_known(name);
     if let Some(name) = names.filter(known).find(|name| !ENFORCED.contains(name)) {
         return Err(not_supported(name, "this cgs version does not enforce this term"));
@@ -153,12 +153,10 @@ pub fn check_features(names: &BTreeSet<String>, features: Option<&Value>) -> Res
     }
 }
 
-/// Builds a 400 `InvalidTerms` error.
 fn invalid(message: String) -> ApiError {
     InvalidTerms(message).into()
 }
 
-/// Builds a 400 `TermsNotSupported` error.
 fn not_supported(name: &str, why: &str) -> ApiError {
     ApiError::bad_request("TermsNotSupported", format!("terms.{name}: {why}."))
 }

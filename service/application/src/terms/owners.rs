@@ -21,7 +21,8 @@ pub(crate) struct Owners {
 /// The party ID changes under one contract, mapping each former ID to its successor.
 struct Succession {
     former: BTreeMap<String, String>,
-    /// The transaction that last changed the terms, which is either the ID change or a later change.
+    /// The transaction that last changed the contract's terms. A party's ID changed either in this transaction or
+    /// before it.
     written: Option<TxId>,
 }
 

@@ -40,13 +40,15 @@ impl EffectiveTerms {
         let Terms {
             parties,
             valid_until,
-            // Enforced for each release or charge, in `budget` and `spending`.
+            // Limits and budgets are not checked here. The `budget` and `spending` modules enforce them for each key
+            // release or charge.
             limits: _,
             budgets: _,
-            // Enforced in `sealed_text` and `results`.
+            // These two terms are not checked here. The `sealed_text` and `results` modules enforce them.
             sealed: _,
             results: _,
-            // The constitution sets `replaced_by` on the replaced contract.
+            // `replaces` needs no check here. It takes effect through `replaced_by`, which the constitution sets on the
+            // replaced contract.
             replaces: _,
         } = &self.terms;
         if let Some(successor) = &self.replaced_by {

@@ -229,7 +229,8 @@ pub(crate) fn spent(tx: &mut Tx, lineage: &Lineage, name: &str) -> Result<Amount
     Ok(Amount::default())
 }
 
-/// Returns the table key for a budget's total. Limits use JSON arrays of three items, so the keys cannot collide.
+/// Returns the table key for a budget's total spending. It contains a JSON array of two items, whereas the keys of key
+/// release limits in the same table contain three, so they cannot collide.
 fn key(contract: &str, name: &str) -> Vec<u8> {
     records::composite_key(contract, &json!(["budget", name]).to_string())
 }

@@ -103,7 +103,8 @@ fn nothing_is_released_after_contract_expiry() {
     assert_eq!(consent(&mut tx, NOW + 6 * HOUR)["reason"]["code"], "ContractEnded");
 }
 
-/// A clean room's request can wait a long time to commit, and may then be rerun.
+/// A clean room's request can wait a long time to commit and may then be rerun, so the rerun must check the contract's
+/// expiry against the new time.
 #[test]
 fn request_made_before_expiry_is_refused_when_rerun_after_it() {
     let mut tx = with_terms(&json!({ "validUntil": END }), true);
@@ -236,7 +237,7 @@ fn releases_are_counted_by_kind_and_by_item() {
     for expected in ["released", "released", "LimitReached"] {
         assert_eq!(code(release(&mut tx, NOW, "active_s")), expected);
     }
-    // Storing the secret again does not reset its count.
+    // Storing the secret again does not reset the number of releases counted against its limit.
     tx.put("secrets-c", "active_s", r#"{"value":"w"}"#);
     let why = release(&mut tx, NOW, "active_s").unwrap_err();
     assert!(
@@ -287,7 +288,8 @@ fn retried_release_counts_once() {
     assert_eq!(code(release_to(&mut tx, NOW, &asked)), "LimitReached", "another value");
 }
 
-/// Docker and Kubernetes repeatedly restart a failing workload while its sidecar keeps running.
+/// Docker and Kubernetes repeatedly restart a failing workload while its sidecar keeps running. The workload's repeated
+/// requests for a secret must not use up the key release limit.
 #[test]
 fn repeated_requests_for_same_secret_count_once_within_window() {
     let mut tx = with_terms(&json!({ "limits": [{"kind": "secret", "most": 2}] }), true);

@@ -372,7 +372,8 @@ fn proposal_is_accepted_by_all_remaining_approvers() {
     );
 }
 
-/// The proposer was also an approver, so no principal remains that could withdraw the proposal.
+/// Once the proposer and all approvers have been removed, nobody could decide or withdraw the proposal, so the service
+/// withdraws it. In this test the proposer is also an approver.
 #[test]
 fn proposal_is_withdrawn_when_approvers_and_proposer_are_removed() {
     let mut tx = with_proposal_to_registered_user();

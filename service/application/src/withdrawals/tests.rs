@@ -181,7 +181,8 @@ fn d56_delayed_put_does_not_restore_a_replaced_value() {
     assert_eq!(stored, r#"{"value":"one file"}"#);
 }
 
-/// A contract's clean rooms also receive the secrets of the contracts that it replaced.
+/// A contract's clean rooms also receive the secrets of the contracts that it replaced, so a delayed request must not
+/// be able to store a deleted secret again under a replaced contract.
 #[test]
 fn d56_deleted_secret_does_not_return_through_a_replaced_contract() {
     let mut service = Service::new();

@@ -31,7 +31,6 @@ const BREAK: u8 = 0xff;
 /// The CBOR "additional information" value that marks an item of indefinite length.
 const INDEFINITE: u8 = 31;
 
-/// Failure to parse a CBOR item (RFC 8949).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ItemError {
     Malformed,
@@ -46,7 +45,6 @@ pub(super) struct Parts<'a> {
     pub(super) unprotected: &'a [u8],
 }
 
-/// Builds the 400 response for a malformed message (D4).
 pub(super) fn malformed(why: &str) -> ApiError {
     let message = format!("The request body is not a signed governance request (COSE_Sign1 with tag 18): {why}");
     ApiError::bad_request("InvalidInput", message)
@@ -94,7 +92,8 @@ fn check_size(name: &str, header: &[u8]) -> Result {
     )))
 }
 
-/// Returns at most the first five elements of a definite-length CBOR array.
+/// Returns at most the first five elements of a definite-length CBOR array. A COSE_Sign1 message has four, so five are
+/// enough to detect extra elements.
 fn elements(list: &[u8]) -> Result<Vec<&[u8]>> {
     let Some((LIST, Some(count), mut rest)) = head(list) else {
         return Err(malformed("Failed to parse COSE_Sign1 outer array"));

@@ -16,15 +16,15 @@ pub enum MessageType {
     Proposal,
     /// The payload is `{"ballot":"<script>"}`.
     Ballot,
-    /// The payload is ignored.
+    /// Withdraws a proposal. The payload is ignored.
     Withdrawal,
-    /// The payload is ignored.
+    /// Requests the state digest that the member is to acknowledge. The payload is ignored.
     StateDigest,
     /// The payload is `{"stateDigest":"<hex>"}`.
     Ack,
     /// The payload is `{"share":"<base64>"}`.
     RecoveryShare,
-    /// The payload is `{"proof":"<hex>"}`.
+    /// Proves, in a recovery drill, that the member can decrypt its recovery share. The payload is `{"proof":"<hex>"}`.
     Rehearsal,
     /// The payload is a statement about a service restart.
     Resume,
@@ -76,10 +76,8 @@ impl MessageType {
     }
 }
 
-/// A signed governance request that has been authenticated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignedRequest {
-    /// ID of the member that signed the request.
     pub member_id: String,
     /// The member key that signed the request. A spare key can only sign changes to the member's keys.
     pub signed_by: SigningRole,

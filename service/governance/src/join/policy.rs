@@ -20,7 +20,6 @@ pub const JOIN_PROGRAM: &str = "public:ccf.gov.nodes.node_join_policy";
 /// Maximum number of allowed values listed in a rejection message.
 const MAX_LISTED_VALUES: usize = 8;
 
-/// The platform that a node runs on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Platform {
@@ -42,7 +41,6 @@ pub struct Claims {
     /// statement or the join policy lists the host data directly.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host_data_statement: Option<HostDataStatement>,
-    /// Launch measurement.
     pub measurement: String,
     pub platform: Platform,
     /// The CPU's firmware (TCB) versions, as 16 hexadecimal digits.
@@ -69,7 +67,6 @@ pub struct HostDataStatement {
     pub transaction: String,
 }
 
-/// Claims from the endorsement of a node's utility VM (UVM).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UvmClaims {
     /// The DID of the endorsement's issuer.

@@ -104,7 +104,8 @@ fn attested_nodes_join_as_trusted_before_opening() {
     );
     let claims: Claims = stored::json(&mut tx, CLAIMS, id.as_bytes()).unwrap().unwrap();
     assert_eq!(claims, snp_claims());
-    // A repeated request finds the existing record, even though the service has since opened.
+    // A repeated join request finds the node's existing Trusted record, even though the service has since opened and
+    // new nodes must wait for admission.
     set_status(&mut tx, ServiceStatus::Open);
     assert_eq!(join(&mut tx, &request, &host()), Ok(NodeStatus::Trusted));
 

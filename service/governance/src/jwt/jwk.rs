@@ -6,7 +6,6 @@ use serde_json::{Map, Value};
 
 use super::{KeyRecord, constraint::may_constrain};
 
-/// Maximum number of keys in a JWK set.
 pub const MAX_KEYS: usize = 64;
 /// Maximum length of a key ID, in bytes.
 pub const MAX_KEY_ID_BYTES: usize = 256;
@@ -55,7 +54,6 @@ pub(super) fn read_set(
     }
 }
 
-/// A key in a JWK set that was skipped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SkippedKey {
     /// The key's position in the set and the reason why it was skipped.
@@ -195,7 +193,6 @@ fn key_from_parameters(key: &JwkFields) -> Result<Option<PeerPublicKey>, String>
     PeerPublicKey::from_ec(curve, &x, &y).map(Some).map_err(unusable)
 }
 
-/// Returns `true` for an RSA key and `false` for an elliptic curve key.
 fn is_rsa(key: &JwkFields) -> Result<bool, String> {
     required(key, "kty", MAX_KIND_BYTES).map(|kind| kind == "RSA")
 }

@@ -77,7 +77,8 @@ pub fn member_for_fingerprint(
     let Some(owner) = get(MEMBER_CERTIFICATES, fingerprint.as_bytes()) else {
         return get(tables::MEMBERS_CERTS, fingerprint.as_bytes()).map(|_| fingerprint.to_owned());
     };
-    // A later vote may have assigned the certificate to a different member, so check both candidates.
+    // The fingerprint is either a member's ID or the fingerprint of a renewed certificate. A later vote may have
+    // assigned the certificate to a different member, so check which of the two members currently has it.
     let owner: Option<String> = serde_json::from_slice(&owner).ok();
     let candidates = [Some(fingerprint.to_owned()), owner].into_iter().flatten();
     candidates.into_iter().find(|member| {
@@ -123,8 +124,8 @@ pub(crate) fn spare_key(tx: &mut Tx, member_id: &str) -> Result<Option<String>> 
     spare_keys(tx, member_id).map(|keys| keys.present)
 }
 
-/// Returns whether any member has a pending replacement for a lost spare key. The service must track the latest signed
-/// time while a replacement is pending.
+/// Returns whether any member has a pending replacement for a lost spare key. While a replacement is pending, the
+/// service must track the latest signing time in members' requests.
 pub(crate) fn has_pending_spare_key(tx: &mut Tx) -> Result<bool> {
     for (_, record) in tx.entries(MEMBER_KEYS) {
         if stored::parse::<KeyChange>(MEMBER_KEYS, &record)?
@@ -137,7 +138,6 @@ pub(crate) fn has_pending_spare_key(tx: &mut Tx) -> Result<bool> {
     Ok(false)
 }
 
-/// A member's current spare key and its pending successor.
 #[derive(Default)]
 pub(super) struct SpareKeys {
     /// The spare key that can currently sign, in PEM.
@@ -146,7 +146,8 @@ pub(super) struct SpareKeys {
     pub(super) next: Option<NextSpareKey>,
 }
 
-/// Reads a member's spare keys. A vote that sets the member again invalidates them.
+/// Reads a member's current spare key and its pending successor. Both are void if a vote has set the member's
+/// certificate since the member's last key change.
 pub(super) fn spare_keys(tx: &mut Tx, member_id: &str) -> Result<SpareKeys> {
     let Some(last) = last_change(tx, member_id)? else {
         return Ok(SpareKeys::default());

@@ -149,7 +149,8 @@ fn d43_stolen_signing_key_cannot_replace_spare_key() {
     let spare = register_spare_key(&mut consortium, &id, (&everyday, &id)).unwrap();
     let (status, refusal) = register_spare_key(&mut consortium, &id, (&everyday, &id)).unwrap_err();
     assert!(status == 403 && refusal.contains("SpareKeyRequired"), "{refusal}");
-    // The attacker renews the certificate, which leaves the spare key in place.
+    // An attacker with the stolen signing key renews the member's certificate. That leaves the spare key in place, so
+    // the owner can regain control.
     let thief = renew_certificate(&mut consortium, &id, (&everyday, &id), json!({}));
     assert!(register_spare_key(&mut consortium, &id, (&thief.key, &id)).is_err());
     let owner = renew_certificate(
@@ -184,7 +185,8 @@ fn d43_signing_key_replaces_lost_spare_key_after_30_days() {
         send(consortium, kind, &message).unwrap();
         new
     };
-    // Advance the service's running time while another member signs a request dated far in the future.
+    // Advances the service's running time, while another member signs a request dated far in the future. That date must
+    // not shorten the waiting period.
     let pass = |consortium: &mut Consortium, seconds: i64| {
         let mut tx = consortium.tx();
         crate::running_time::add(&mut tx, seconds).unwrap();
@@ -276,8 +278,8 @@ fn key_change_applies_once_to_one_service_and_member() {
     // The new certificate's key must sign the statement too.
     let unproven = message(kind, &right, &key, (&key, &id));
     assert_eq!(send(&mut consortium, kind, &unproven).unwrap_err().0, 400);
-    // Renew with the same key, so that the request's signature still verifies afterwards. A replay must be rejected
-    // anyway.
+    // Renew the certificate with the same key, so that the renewal request's signature still verifies afterwards. A
+    // replay of the request must be rejected anyway.
     let same = certified(SigningKey::from_pem(&key.to_pem().unwrap()).unwrap());
     let right = statement(&consortium, &id, json!({ "certificate": same.certificate.to_pem() }));
     let change = message(kind, &right, &same.key, (&key, &id));

@@ -46,8 +46,8 @@ pub fn submit(
     if !is_new && is_ended_by_repeat(tx, signed, proposal_id)? {
         proposals::rewrite(tx, proposal_id);
     }
-    // Anyone who can read the ledger can replay a ballot, so a duplicate must not grow the ledger. If the duplicate
-    // does lead to a decision, record the ballot together with that decision (D39).
+    // Anyone who can read the ledger can replay a ballot, so a duplicate ballot must not grow the ledger. Record its
+    // signed request only if it led to a decision, in the same transaction as that decision (D39).
     if !is_new && !tx.is_read_only() {
         record_history(tx, signed);
     }
@@ -57,9 +57,9 @@ pub fn submit(
     Ok(decided)
 }
 
-/// Checks that a new ballot fits within the member's quota. [`submit`] skips this check, because it would make ballots
-/// on different proposals conflict. Call this function before submitting, once the member's previous ballot has been
-/// committed.
+/// Checks that a new ballot fits within the member's size quota for ballots on open proposals. [`submit`] skips this
+/// check, because it reads other open proposals and would make concurrent ballots on different proposals conflict. Call
+/// this function before submitting, once the member's previous ballot has been committed.
 ///
 /// # Errors
 /// Returns 400 `TooManyOpenProposals` if the quota is exceeded. An unknown proposal causes the same errors as in

@@ -26,13 +26,13 @@ const MAX_EVALUATED_VOTERS: usize = 16;
 /// The member requesting a preview, and the time of the request.
 #[derive(Debug, Clone, Copy)]
 pub struct Viewer<'a> {
-    /// The requesting member, which the script queue treats as the caller.
+    /// ID of the member that requests the preview. The queue of scripts waiting to run attributes the preview's scripts
+    /// to this member.
     pub member_id: &'a str,
     /// The time that `Date` returns in scripts, in Unix seconds.
     pub now: i64,
 }
 
-/// The predicted outcome of the vote on a proposal.
 struct Prediction {
     /// The proposal's state if every member that has not yet voted votes yes.
     would_be: ProposalState,
@@ -246,7 +246,8 @@ fn name_of(key: &Bytes) -> Value {
 impl Format {
     fn detect(value: &[u8]) -> Self {
         let json = serde_json::from_slice::<Value>(value).ok();
-        // Require an exact round trip, because parsing would hide duplicate fields and differences in notation.
+        // Show a value as JSON only if reserialising it yields exactly the stored bytes, because parsing would hide
+        // duplicate fields and differences in notation.
         if json.is_some_and(|json| *json.to_string().as_bytes() == *value) {
             Self::Json
         } else if std::str::from_utf8(value).is_ok() {

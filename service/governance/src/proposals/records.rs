@@ -157,7 +157,6 @@ fn update_index(tx: &mut Tx, proposal_id: &[u8], state: Option<ProposalState>) {
     }
 }
 
-/// Returns the IDs of all open proposals.
 pub(super) fn ids(tx: &mut Tx) -> Result<Vec<String>, GovernanceError> {
     let mut ids = Vec::new();
     for (id, _) in tx.entries(OPEN_PROPOSALS) {
@@ -198,7 +197,8 @@ pub(crate) fn open_ids_for_subject(tx: &mut Tx, subject: &str) -> Result<Vec<Str
         let Some(text) = tx.get(tables::PROPOSALS, &proposal) else {
             continue;
         };
-        // Subject hashes can collide, so confirm a cache hit by parsing the proposal.
+        // The cache compares only hashes of proposal subjects, which can collide, so confirm a match by parsing the
+        // proposal.
         if known.may_be_about(&proposal, &text, (name, field, id))
             && subjects(&stored::parse(tables::PROPOSALS, &text)?).any(|own| own == (name, field, id))
             && ProposalHead::read_if_open(tx, &proposal)?.is_some()
@@ -235,7 +235,8 @@ impl SubjectCache {
         if let Some((parsed, hashes)) = self.0.get_mut(proposal)
             && stored::is_same(parsed, text)
         {
-            // Share the caller's buffer, so that the next comparison can succeed by pointer equality.
+            // Replace the cached proposal text with the caller's identical buffer, so that the next comparison can
+            // succeed by pointer equality.
             parsed.clone_from(text);
             return hashes.binary_search(&hash).is_ok();
         }
@@ -249,7 +250,7 @@ impl SubjectCache {
         is_found
     }
 
-    /// Clears the cache once it holds many more proposals than are open.
+    /// Clears the subject cache once it holds many more proposals than the number that are currently `open`.
     fn make_room(&mut self, open: usize) {
         if self.0.len() > 2 * open + MAX_OPEN {
             self.0.clear();

@@ -49,8 +49,8 @@ pub(super) fn remember(tx: &mut Tx, signed: &SignedRequest, digest: &[u8; 32], p
         Value::from(proposal_id).to_string(),
     );
     if is_late {
-        // Keep a late request permanently. If it left the window, it would be indistinguishable from a forgotten
-        // request.
+        // A request that is older than the replay window's median is remembered permanently and kept out of the window.
+        // If it later dropped out of the window, it would be indistinguishable from a forgotten request.
         return Ok(());
     }
     tx.put(RECENT_PROPOSERS, key.into_bytes(), signed.member_id.clone());

@@ -31,7 +31,6 @@ pub(super) struct UndecidedProposal<'a, 's> {
     context: &'a ServiceContext<'a>,
 }
 
-/// The votes and failures that result from running a proposal's ballots.
 #[derive(Clone, Default)]
 pub(super) struct BallotResults {
     pub(super) votes: BTreeMap<String, bool>,
@@ -155,7 +154,8 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
             self.info.final_votes = Some(votes.votes);
             self.info.vote_failures = Some(votes.failures);
         }
-        // Write the record first, so that `apply` sees the accepted state and the final votes.
+        // Write the proposal's record before applying the proposal, so that the constitution's `apply` sees the
+        // accepted state and the final votes.
         self.info.put(tx, &self.id);
         if self.info.state == ProposalState::Accepted {
             effects = self.apply(tx)?;
@@ -263,7 +263,6 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
         Ok(Vec::new())
     }
 
-    /// Runs the constitution's `apply`.
     pub(super) fn run_apply(&mut self, tx: &mut Tx) -> Result<ScriptOutcome, ScriptFault> {
         let arguments = vec![self.text.as_str().into(), self.id.as_str().into()];
         self.scripts.apply(tx, self.request, arguments, self.context)
@@ -298,7 +297,6 @@ fn unusable_ballot(why: &str) -> ApiError {
     )
 }
 
-/// The result of the constitution's `resolve`.
 pub(super) struct ResolveOutcome {
     pub(super) state: ProposalState,
     /// The waiting period that the constitution requests, if any. See [`super::waits`].
@@ -335,7 +333,6 @@ pub(super) fn carry_out(
     Ok(node_effects)
 }
 
-/// Converts a governance error into a script exception.
 #[expect(clippy::needless_pass_by_value, reason = "the signature for map_err")]
 fn as_exception(error: GovernanceError) -> ScriptFault {
     ScriptFault::Script(ScriptFailure {

@@ -45,13 +45,10 @@ pub struct Wait {
     /// The node's time when the proposal was accepted after the wait.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub over: Option<i64>,
-    /// Start of the waiting period.
     pub since: i64,
-    /// End of the waiting period.
     pub until: i64,
 }
 
-/// The waiting period that the constitution's `resolve` requests.
 #[derive(Deserialize)]
 #[serde(rename = "Asked")]
 struct RequestedWait {
@@ -94,8 +91,8 @@ impl Wait {
     }
 }
 
-/// Returns the progress of a proposal's waiting period as passed to the constitution: `before`, `running`, `ended` or
-/// `over`.
+/// Returns the progress of a proposal's waiting period as passed to the constitution: `before` (not started),
+/// `running`, `ended` (cancelled by a member) or `over` (elapsed).
 pub(super) fn progress(tx: &mut Tx, proposal_id: &str, now: i64) -> Result<&'static str> {
     let Some(wait) = Wait::read(tx, proposal_id)? else {
         return Ok("before");
@@ -185,9 +182,9 @@ fn cancel_waits(tx: &mut Tx, signed: &SignedRequest) -> Result {
     Ok(())
 }
 
-/// Returns whether a duplicate ballot cancels the waiting decision on its proposal. The ledger does not record other
-/// duplicates. Anyone who can read the ledger can replay an old ballot, so the ballot must have been signed after the
-/// wait started.
+/// Returns whether a duplicate ballot cancels its proposal's waiting period, which is possible if the signer is
+/// entitled to cancel it. Anyone who can read the ledger can replay an old ballot, so the ballot must have been signed
+/// after the wait started. Duplicates that have no effect are not recorded in the ledger.
 pub(super) fn is_ended_by_repeat(tx: &mut Tx, signed: &SignedRequest, proposal_id: &str) -> Result<bool> {
     let wait = Wait::read(tx, proposal_id)?.filter(Wait::is_running);
     Ok(wait.is_some_and(|wait| wait.members.contains(&signed.member_id) && signed.created_at > wait.since))

@@ -12,8 +12,9 @@ use serde_json::json;
 use super::rollback;
 use crate::{Result, service, stored::sorted_text};
 
-/// Records that a member is participating in the recovered service. This confirms the recovery for that member, unless
-/// it has accepted a rollback.
+/// Records that a member is participating in a service that went through disaster recovery, by removing the member from
+/// the table of members that have yet to confirm the recovery. A member that has accepted a rollback may stay in that
+/// table, as `stays_unconfirmed` determines.
 pub(super) fn record_participation(tx: &mut Tx, member_id: &str) {
     if tx.has(UNCONFIRMED, member_id.as_bytes()) && !rollback::stays_unconfirmed(tx, member_id) {
         tx.remove(UNCONFIRMED, member_id.to_owned());

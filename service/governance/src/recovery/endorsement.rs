@@ -26,8 +26,9 @@ struct Endorsement {
     previous_version: Option<u64>,
 }
 
-/// Endorses the most recent service identity that made an endorsement, covering its transactions up to the recovery at
-/// `created`. If there is no such identity, the service endorses itself, as it does when it first opens.
+/// Builds the record in which the service key endorses the previous service identity, meaning the most recent identity
+/// that itself recorded an endorsement. The endorsement covers that identity's transactions up to the disaster recovery
+/// that began at `created`. If there is no such identity, the service endorses itself, as it does when it first opens.
 pub(super) fn endorse_previous_identity(tx: &mut Tx, created: TxId, input: &CompleteInput<'_>) -> Result<Vec<u8>> {
     let own = input.service_key.public();
     let record = match stored::single::<Endorsement>(tx, TABLE)? {

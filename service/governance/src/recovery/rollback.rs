@@ -53,8 +53,9 @@ pub(crate) fn record_statement(tx: &mut Tx, member_id: &str, statement: AckState
     Ok(())
 }
 
-/// Marks the members that have accepted a rollback as unconfirmed again. This runs when the vote to open a recovered
-/// service passes, because the constitution has just counted their votes as confirmations.
+/// Puts the members that have accepted a rollback back into the table of members that have yet to confirm the disaster
+/// recovery. This runs when the vote to open a recovered service passes, because the constitution has just counted
+/// their votes as confirmations of the recovery.
 pub(super) fn keep_unconfirmed(tx: &mut Tx, recovery: u64) {
     for (member_id, _) in tx.entries(ACCEPTED_ROLLBACKS) {
         if tx.has(tables::MEMBERS_INFO, &member_id) {
@@ -67,8 +68,9 @@ pub(super) fn keep_unconfirmed(tx: &mut Tx, recovery: u64) {
     }
 }
 
-/// Returns whether a member must remain unconfirmed even though it is participating. Until the vote to open the service
-/// passes, the member's ballot must count, so this returns `false`. [`keep_unconfirmed`] then marks the member again.
+/// Returns whether a member's activity must not count as confirming the disaster recovery, because the member has
+/// accepted a rollback. Until the vote to open the recovered service passes, the member's ballot must count, so this
+/// returns `false`. Once the vote passes, [`keep_unconfirmed`] marks the member as unconfirmed again.
 pub(super) fn stays_unconfirmed(tx: &mut Tx, member_id: &str) -> bool {
     tx.has(ACCEPTED_ROLLBACKS, member_id.as_bytes())
         && !service::status(tx).is_ok_and(|status| status == ServiceStatus::Recovering)

@@ -24,14 +24,13 @@ use crate::{
     stored::{self, json_response},
 };
 
-/// The result of submitting a recovery share.
 #[derive(Debug)]
 pub struct ShareSubmission {
     /// The HTTP response. The transaction must be committed even if the status is 500: in that case at least one share
     /// was wrong, and the transaction removes all submitted shares.
     pub output: Output,
-    /// The previous service's latest ledger secret, once enough shares have been submitted. Use it only after the
-    /// commit.
+    /// The previous service's latest ledger secret, reconstructed once enough shares have been submitted. Use the
+    /// secret only after the transaction that records this submission is committed.
     pub ledger_secret: Option<AesKey>,
 }
 
@@ -77,7 +76,8 @@ pub fn submit_share(
                     ledger_secret: Some(secret),
                 }
             }
-            // The secret was derived from this share alone, so this share must be the wrong one.
+            // The ledger secret could not be unwrapped, and no other share was involved, so the share just submitted
+            // must be wrong.
             Err(_) if submitted.len() == 1 || share.is_full() => return Err(not_current(member_id)),
             Err(_) => start_over(tx),
         });
@@ -224,7 +224,8 @@ pub(super) fn read(tx: &mut Tx, secret: &AesKey) -> Result<BTreeMap<String, Shar
 
 /// Encrypts and stores a submitted share.
 pub(super) fn put(tx: &mut Tx, member_id: &str, share: &Share, context: &ServiceContext<'_>) -> Result {
-    // Each execution attempt has a fresh seed, so the ledger secret is never used twice with the same IV.
+    // `share_seed` is fresh for each attempt to execute the transaction, so the ledger secret is never used twice with
+    // the same IV.
     let iv = hmac_sha256(context.share_seed, IV_LABEL)
         .first_chunk()
         .copied()
@@ -239,12 +240,10 @@ pub(super) fn put(tx: &mut Tx, member_id: &str, share: &Share, context: &Service
     Ok(())
 }
 
-/// Returns the IDs of the members that have submitted a share.
 pub(super) fn members(tx: &mut Tx) -> Vec<String> {
     tx.entries(TABLE).iter().map(|(id, _)| stored::lossy(id)).collect()
 }
 
-/// Removes all submitted shares.
 pub(super) fn clear(tx: &mut Tx) {
     for (id, _) in tx.entries(TABLE) {
         tx.remove(TABLE, id);
@@ -254,8 +253,8 @@ pub(super) fn clear(tx: &mut Tx) {
 // The signed requests with which members open a recovered service. They are stored for clients that trust the previous
 // service identity.
 
-/// Maximum size of a stored request, in bytes. A proposal to open the service contains two certificates, and a ballot
-/// contains little more than a yes vote.
+/// Maximum size, in bytes, of a signed proposal or ballot that is stored as proof that the members opened a recovered
+/// service. Such a proposal contains two certificates, and a ballot contains little more than a yes vote.
 const MAX_BYTES: usize = 64 << 10;
 
 /// A stored proposal or ballot for opening a recovered service.
@@ -346,8 +345,9 @@ pub(super) fn requests_for_recovery(tx: &mut Tx, recovery: u64) -> Result<Vec<Va
     Ok(shown)
 }
 
-/// Returns whether a proposal is open or accepted. This filter bounds the list of requests, because members can create
-/// any number of proposals but can have only a few open at a time.
+/// Returns whether a proposal is open or accepted. Only the signed requests for such proposals are listed for a
+/// recovery. That bounds the list, because members can create any number of proposals but can have only a few open at a
+/// time.
 fn is_undecided_or_accepted(tx: &mut Tx, proposal: &str) -> Result<bool> {
     let info = ProposalInfo::read(tx, proposal)?;
     Ok(info.is_some_and(|info| matches!(info.state, ProposalState::Open | ProposalState::Accepted)))

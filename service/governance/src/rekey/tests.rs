@@ -112,7 +112,8 @@ fn shares_refreshed_after_rekey_reference_rekey_record() {
     assert_eq!(recover_secret(&mut tx), *next_secret());
 }
 
-/// A proposal can combine a rekey with other effects in any order.
+/// A proposal can combine a ledger rekey with other effects, such as another rekey or a refresh of the recovery shares,
+/// in any order.
 #[test]
 fn repeated_rekeys_in_one_transaction_count_once() {
     let consortium = open();
@@ -158,7 +159,8 @@ fn rekey_requires_open_service() {
     );
 }
 
-/// Shares issued concurrently with a rekey would protect the wrong secret.
+/// Recovery shares issued concurrently with a ledger rekey would protect the old ledger secret instead of the new
+/// secret.
 #[test]
 fn rekey_conflicts_with_concurrent_share_issuance() {
     let rekey: fn(&mut Tx) = |tx| drop(do_rekey(tx, &context()));
@@ -173,7 +175,8 @@ fn rekey_conflicts_with_concurrent_share_issuance() {
         consortium.commit(first);
         assert!(second.into_parts().0.check(&consortium.state).is_err());
     }
-    // The reverse order must conflict too, because the rekey would miss a newly activated share holder.
+    // The transactions must also conflict if a member's activation commits before the rekey, because the rekey would
+    // issue no recovery share to that member.
     let mut consortium = open();
     let mut first = consortium.tx();
     let mut second = consortium.tx();

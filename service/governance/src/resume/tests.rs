@@ -213,7 +213,8 @@ fn d43_restart_does_not_wait_for_member_pending_removal() {
     sign(&mut consortium, 0);
     let mut tx = consortium.tx();
     let wait = json!({ "members": [lost], "since": 1, "until": 2 }).to_string();
-    // Only a waiting `remove_member` proposal for this member exempts it. Other waiting proposals do not.
+    // The service stops waiting for a member's restart confirmation only if a `remove_member` proposal for that member
+    // is in its waiting period. Other proposals in a waiting period have no such effect.
     for (proposal, action) in [("of another", "set_member_data"), ("removal", "remove_member")] {
         let info = json!({ "ballots": {}, "proposer_id": me, "state": "Open" });
         let text = json!({ "actions": [{ "name": action, "args": { "member_id": lost } }] });

@@ -67,7 +67,8 @@ fn duplicate_acknowledgement_writes_nothing() {
         (again.output.status, again.activated, tx.is_read_only()),
         (204, false, true)
     );
-    // Setting the member again resets it to Accepted, so acknowledging the same digest must take effect again.
+    // Reset the member's status to Accepted, as a repeated `set_member` action does. Acknowledging the same digest must
+    // then activate the member again.
     let mut tx = consortium.tx();
     tx.put(tables::MEMBERS_INFO, id.clone(), r#"{"status":"Accepted"}"#);
     assert!(

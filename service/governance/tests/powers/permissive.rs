@@ -85,8 +85,9 @@ fn compare_table(name: &str, old: &Entries, new: &Entries, start: &State) -> Vec
         "nodes.endorsed_certificates" => Vec::new(),
         "service.info" => service(old, new),
         "service.config" => configuration(old, new),
-        // These records must never be lost: the record that the consortium has formed is permanent, and the record that
-        // a member has not confirmed a recovery restricts rights.
+        // Removing or changing an entry in these tables extends rights. `cgs_consortium` permanently records that the
+        // consortium has formed, and `members.unconfirmed_recovery` restricts rights until a member confirms a
+        // recovery.
         "cgs_consortium" | "members.unconfirmed_recovery" => old
             .iter()
             .filter(|(key, value)| new.get(*key) != Some(value))

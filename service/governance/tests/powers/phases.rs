@@ -18,8 +18,8 @@ use crate::{
     table::{fill, row_actions},
 };
 
-/// Actions that create the common records. They are accepted by vote once, and the resulting records are copied to
-/// every phase.
+/// The proposal actions that create the records with which the test service starts in every phase. The actions are
+/// accepted by vote once, and the resulting records are copied to every phase.
 const COMMON_ACTIONS: [&str; 14] = [
     "set_contract {\"contractId\": \"c\", \"contract\": {\"data\": 1}}",
     "set_contract {\"contractId\": \"certified\", \"contract\": {\"data\": 1}}",
@@ -36,7 +36,7 @@ const COMMON_ACTIONS: [&str; 14] = [
     "set_jwt_issuer {\"issuer\": \"https://auto.example\", \"auto_refresh\": true, \"ca_cert_bundle_name\": \"roots\", \"jwks\": \"<jwks.k1>\"}",
     "set_jwt_issuer {\"issuer\": \"https://still.example\", \"jwks\": \"<jwks.k2>\"}",
 ];
-/// The tables that hold the common records, which are copied to every phase.
+/// The tables that `COMMON_ACTIONS` populates, which are copied into the test service of every phase.
 const COPIED_TABLES: [&str; 20] = [
     "accepted_contracts",
     "policies.cleanroom-c",
@@ -120,7 +120,7 @@ fn open_service(service: &mut Service) {
     assert_eq!(service.json(tables::SERVICE_INFO, &UNIT_KEY)["status"], "Open");
 }
 
-/// Creates a service with one open proposal and with the common records, which are copied from `from` without a vote.
+/// Creates a service with one open proposal, and with the records in `COPIED_TABLES` copied from `from` without a vote.
 fn service_with_common_records(counted: &[&str], from: &Service) -> Service {
     let mut service = create_service(counted);
     let mut writes = WriteSet::default();

@@ -40,7 +40,6 @@ static MODULE: LazyLock<Arc<str>> = LazyLock::new(|| format!("{DEFAULT_CONSTITUT
 /// A set of votes, as pairs of member name and vote.
 pub(crate) type Votes = Vec<(&'static str, bool)>;
 
-/// A proposal and the sets of votes with which to evaluate it.
 pub(crate) struct ProposalQuery<'a> {
     pub(crate) actions: &'a Value,
     pub(crate) proposer: &'a str,

@@ -64,8 +64,8 @@ fn with_voting_members() -> Vec<InitialState> {
     ]
 }
 
-/// Returns initial states in which the last active voting member was removed, or was set again and so became inactive.
-/// The consortium still counts as formed in these states (D32).
+/// Returns initial states in which the last active voting member was removed, or was made inactive by a repeated
+/// `set_member` action. The consortium still counts as formed in these states (D32).
 fn without_voting_members() -> Vec<InitialState> {
     let again = |name: &str| format!("set_member {{\"cert\": \"<{name}.pem>\", \"member_data\": {{}}}}");
     let remove = |name: &str| format!("remove_member {{\"member_id\": \"<{name}>\"}}");
@@ -211,8 +211,8 @@ fn acceptable(from: &Service, actor: &str, proposals: &[&'static Value]) -> Vec<
     accepted.map(|(actions, _)| *actions).collect()
 }
 
-/// Returns the proposals that an operator can pass before the consortium is formed, for use as candidates in later
-/// states.
+/// Returns the proposals that an operator can pass before the consortium is formed. The privilege escalation search
+/// tries them again in later states.
 fn preparations() -> Vec<&'static Value> {
     acceptable(&phases()[0], "oper", &candidates())
 }

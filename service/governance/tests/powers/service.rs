@@ -279,7 +279,6 @@ impl Service {
         names.iter().copied().filter(|name| status(name) == "Active").collect()
     }
 
-    /// Returns the active non-voting members.
     pub(crate) fn non_voting(&self) -> Vec<&'static str> {
         self.active(&NON_VOTING)
     }

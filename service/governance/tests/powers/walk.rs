@@ -59,8 +59,9 @@ pub(crate) fn d32_voting_rights_match_powers_table() {
 }
 
 impl RowInPhase<'_> {
-    /// Checks this row and returns any deviations from the table. `turn` selects the proposers that go through the
-    /// complete procedure. In the shorter run, the operator does so on every other turn.
+    /// Checks this row of `powers.tsv` and returns any deviations from it. `turn` selects the proposers for which the
+    /// complete procedure of proposal, ballots and `apply` runs. The operator is selected on every turn in a complete
+    /// run (`is_complete`), and otherwise on every other turn.
     fn check(&self, turn: usize) -> Vec<String> {
         let mut findings = self.deviations(None);
         let is_removal = self.actions.to_string().contains("remove_member");
@@ -144,7 +145,8 @@ impl RowInPhase<'_> {
         } else {
             "Open"
         };
-        // A member that has cancelled its removal must agree, even while it is not active.
+        // A member that has cancelled its own removal during the waiting period must agree to the proposal, even while
+        // the member is not active.
         let bob = people().values["bob"].as_str().unwrap_or_default();
         let stays = waiting == Some("ended") && !counted.contains(&"bob") && self.actions.to_string().contains(bob);
         let enough = match who {

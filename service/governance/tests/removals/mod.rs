@@ -243,7 +243,7 @@ pub(crate) fn minority_cannot_start_removal_wait() {
     );
 }
 
-/// Only the first member holds a recovery share.
+/// Initially, only the first member holds a recovery share, and the other members propose to remove that member.
 pub(crate) fn all_other_members_jointly_replace_last_share_holder() {
     let mut world = World::opened();
     let (key, _) = crypto::wrap::generate_rsa_pair().unwrap();

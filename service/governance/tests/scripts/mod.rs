@@ -134,7 +134,8 @@ pub(super) fn d39_scripts_see_request_signing_time() {
     let ballot = "export function vote () { return Date.now() === 1760000123000 }";
     let mut world = World::opened();
     let id = world.propose_open(0, &set_option_action());
-    // `Date` returns the signing time of the current request, so all votes must be signed at the same time.
+    // In scripts, `Date` returns the signing time of the request being handled, so all ballots must carry the signing
+    // time that the first ballot's script expects.
     world.set_time(1_760_000_123);
     world.vote(0, &id, ballot).unwrap();
     world.vote(1, &id, ACCEPT).unwrap();

@@ -191,7 +191,6 @@ impl World {
         serde_json::from_slice(&self.state.get(table, &UNIT_KEY).unwrap().value).unwrap()
     }
 
-    /// Returns a record as text.
     pub(crate) fn raw(&self, table: &str, key: &str) -> Option<String> {
         let stored = self.state.get(table, key.as_bytes())?;
         Some(String::from_utf8(stored.value.to_vec()).unwrap())

@@ -5,7 +5,6 @@
 pub enum Actor {
     /// The application API, which also serves paths that have no actor prefix.
     App,
-    /// The governance API.
     Gov,
     /// The node API, which describes and operates this node.
     Node,

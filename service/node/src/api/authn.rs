@@ -30,12 +30,10 @@ pub enum AuthnPolicy {
     NoAuth,
 }
 
-/// The credentials presented with a request.
 #[derive(Debug, Clone, Copy)]
 pub struct RequestCredentials<'a> {
     /// The TLS client certificate, for which the client has proved possession of the private key.
     pub certificate: Option<&'a ClientCertificate>,
-    /// The request headers, which may contain a bearer token.
     pub headers: &'a HeaderMap,
 }
 

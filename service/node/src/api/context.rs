@@ -19,14 +19,13 @@ pub struct NodeContext {
     pub(crate) service: NodeService,
     /// The node's HTTP interfaces, with their counters.
     pub(crate) interfaces: Vec<Arc<HttpInterface>>,
-    /// The cached list of all proposals.
     pub(crate) proposals: ProposalListCache,
-    /// The open event streams.
     pub(crate) streams: EventStreams,
     /// Ledger file downloads in progress.
     pub(crate) downloads: DownloadLimiter,
     documents: LazyLock<[String; 3]>,
-    /// Sequence number of the service record last seen with status `Open`, or 0 if the service has not been seen open.
+    /// Caches the result of `is_open`: the seqno that wrote the `service.info` record last seen with status `Open`, or
+    /// 0 if the service has not been seen open.
     open_since: AtomicU64,
 }
 
@@ -48,7 +47,6 @@ impl NodeContext {
         }
     }
 
-    /// Returns the OpenAPI document for an actor's API.
     pub(crate) fn document(&self, actor: Actor) -> &str {
         let [app, gov, node] = &*self.documents;
         match actor {
@@ -86,8 +84,6 @@ impl NodeContext {
         open
     }
 }
-
-// Responses.
 
 /// A response, together with the transaction ID for its `x-ms-ccf-transaction-id` header.
 #[derive(Debug)]
@@ -137,7 +133,6 @@ pub(crate) fn json<T: Serialize>(value: &T) -> Output<T> {
     Output::with_json(serde_json::to_string(value).unwrap_or_default())
 }
 
-/// Returns a 404 `ResourceNotFound` error.
 pub(crate) fn not_found(text: impl Into<String>) -> ApiError {
     ApiError::not_found("ResourceNotFound", text)
 }

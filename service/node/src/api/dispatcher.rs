@@ -97,7 +97,8 @@ impl Dispatcher {
         self.context.streams.close_on_shutdown(stopping);
     }
 
-    /// Converts a dispatch outcome into an HTTP response. Errors are rendered in the format given by `form`.
+    /// Converts the result of dispatching a request into an HTTP response. `form` is the format in which an error is
+    /// rendered.
     fn finish(&self, interface: &HttpInterface, form: ErrorForm, outcome: Result<DispatchOutcome>) -> HttpResponse {
         let outcome = outcome.and_then(|dispatched| match dispatched {
             DispatchOutcome::Reply(reply, writes) => self.respond(interface, reply, writes),
@@ -262,8 +263,9 @@ impl Dispatcher {
                 };
                 handler(request).await
             }
-            // The asynchronous handlers are boxed so that they do not inflate the future of a plain read. They also
-            // drop the state snapshot first, so that it does not have to be freed just before the response is sent.
+            // The futures of the asynchronous handlers are boxed, so that they do not enlarge this function's future
+            // for plain reads. `committed` is dropped before they run, so that the state snapshot does not have to be
+            // freed just before the response is sent.
             routes::RouteHandler::Write(handler) => {
                 drop(committed);
                 Box::pin(self.write(route, handler, &credentials, &input)).await
@@ -443,9 +445,7 @@ fn sign_in_needed() -> ApiError {
 enum DispatchOutcome {
     /// A handler's reply, and whether the request may have modified state.
     Reply(ApiReply, bool),
-    /// A complete HTTP response, such as a file or a redirect to a file.
     Response(HttpResponse),
-    /// A stream of server-sent events.
     Stream(mpsc::Receiver<Bytes>),
 }
 
@@ -482,7 +482,8 @@ impl HttpHandler for Dispatcher {
 
 fn read(handler: TxHandler, caller: &Caller, input: &Input, committed: &CommittedState) -> HandlerResult {
     let mut tx = Tx::new(committed.state.clone());
-    // The transaction is never submitted, so its read set is not needed.
+    // This transaction only reads and is never submitted, so it does not need to track its reads for conflict
+    // detection.
     tx.require_exact_base();
     Ok(ApiReply {
         output: handler(&mut tx, caller, input)?,

@@ -31,7 +31,6 @@ use crate::{
     },
 };
 
-/// The history of committed writes to one key.
 pub(crate) struct KeyWriteHistory {
     replica: Replica,
     map: String,
@@ -141,8 +140,8 @@ fn to_history_error(why: QueryError) -> HistoryError {
 /// Interval between heartbeats, which keep proxies from closing an idle connection.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Minimum delay between a stream's checks for new writes, so that many open streams do not all check after every
-/// commit.
+/// Minimum delay between an event stream's checks for new writes, so that many open streams do not all check after
+/// every commit.
 const CHECK_PAUSE: Duration = Duration::from_millis(20);
 
 /// Delay before a retry when the ledger is not yet indexed or the response memory is exhausted.
@@ -279,7 +278,8 @@ impl Stream {
     async fn run(mut self) {
         let mut publications = self.service.replica().watch_committed();
         let mut beat = Instant::now() + HEARTBEAT_INTERVAL;
-        // Send a comment immediately, because the response headers only go out with the first body data.
+        // Send a server-sent events comment line immediately, because the response headers only go out with the first
+        // body data.
         let _ = self.send(Bytes::from_static(b": following\n\n")).await;
         loop {
             publications.mark_unchanged();
@@ -330,7 +330,8 @@ impl Stream {
         Ok(next.is_some())
     }
 
-    /// Returns the last committed seqno if the streamed key has a write that has not been sent yet.
+    /// Returns the last committed seqno if the key that this event stream follows has a write that has not been sent to
+    /// the client yet.
     fn unsent_range_end(&self) -> Option<u64> {
         let (map, key) = (self.history.location)(&self.input);
         let committed = self.service.committed();
@@ -363,7 +364,6 @@ impl Stream {
     }
 }
 
-/// The reason why an event stream was closed.
 enum StreamCloseReason {
     /// The client disconnected or stopped reading.
     Gone,

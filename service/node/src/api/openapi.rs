@@ -114,7 +114,7 @@ fn paths(table: &RouteTable, schemas: &mut SchemaGenerator, actor: Actor) -> Map
 }
 
 fn components(definitions: Map<String, Value>) -> Value {
-    // A test checks that `COMPONENTS` is valid JSON.
+    // Parsing cannot fail, because a test checks that `COMPONENTS` is valid JSON.
     let mut components: Map<String, Value> = serde_json::from_str(COMPONENTS).unwrap_or_default();
     if let Some(Value::Object(schemas)) = components.get_mut("schemas") {
         schemas.extend(definitions);

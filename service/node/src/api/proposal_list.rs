@@ -17,7 +17,8 @@ pub(crate) struct ProposalListCache {
 }
 
 impl ProposalListCache {
-    /// Returns the proposal list for the state that `state` yields, along with a transaction on that state.
+    /// Returns the serialised list of all proposals, rebuilding it if a proposal has changed. The `state` callback
+    /// supplies the key-value state to read. Also returns a transaction on that state.
     pub(crate) async fn list(&self, state: impl FnOnce() -> State) -> Result<(Bytes, Tx)> {
         let mut known = self.known.lock().await;
         let state = state();

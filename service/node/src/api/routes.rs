@@ -34,7 +34,6 @@ use crate::{config::OperatorFeature, execute::signed, server::http::HttpInterfac
 pub(super) use app::AUTHENTICATED;
 pub use matching::{Resource, RouteMatch, RouteTable};
 
-/// The HTTP methods that routes can use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RouteMethod {
     Delete,
@@ -102,12 +101,10 @@ pub type HandlerFuture<'a> = Pin<Box<dyn Future<Output = HandlerResult> + Send +
 /// The arguments passed to a [`WaitingHandler`].
 pub struct WaitingRequest<'a> {
     pub context: &'a NodeContext,
-    /// The authenticated caller.
     pub caller: Caller,
     /// The path and query parameters.
     pub input: &'a Input,
     pub method: &'a Method,
-    /// The interface on which the request arrived.
     pub interface: &'a HttpInterface,
 }
 
@@ -180,7 +177,7 @@ pub enum Guarantee {
     SnapshotRequested,
     /// The response contains committed transactions from the ledger, which may need to be indexed first.
     Ledger,
-    /// The response contains only complete files.
+    /// The response contains only complete ledger or snapshot files.
     CompleteFiles,
     /// The response streams writes as they are committed.
     Stream,
@@ -253,7 +250,6 @@ pub enum OperatorAccess {
     Requires(OperatorFeature),
 }
 
-/// One row of the route table.
 #[derive(Clone)]
 pub struct ApiRoute {
     /// The actors (path prefixes such as `/app`) under which the route is served.
@@ -417,7 +413,8 @@ impl ApiRoute {
         self
     }
 
-    /// Declares a request body that carries a clean room's evidence. Authenticated callers omit the body.
+    /// Declares an optional request body that carries a clean room's attestation evidence. Authenticated members and
+    /// users omit the body.
     const fn optional_evidence(mut self) -> Self {
         self.operation.request = Some(BodySchema::Named("Evidence"));
         self.operation.request_is_optional = true;
@@ -569,7 +566,7 @@ pub struct Operation {
     pub request_is_optional: bool,
     /// The status code of a successful response.
     pub status: u16,
-    /// The status code of the redirect that is sent if the result may not be ready yet.
+    /// The status code of the redirect that the route sends if its result is not ready yet.
     pub redirect: Option<u16>,
     /// The schema of a JSON response.
     pub response: Option<BodySchema>,

@@ -13,7 +13,6 @@ use super::{
 };
 use crate::{clock, execute::executor::Executor, server::http::stopped};
 
-/// Interval between clock comparisons.
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Timeout for reading another node's clock.

@@ -19,8 +19,8 @@ use serde_json::Value;
 
 use crate::{config::Address, keys::keystore::Identity};
 
-/// The nodes recorded in this node's committed state. While this node is joining, the directory holds the list that the
-/// service supplied instead.
+/// The service's nodes, with their addresses and status, as recorded in this node's committed state. While this node is
+/// joining, the directory instead holds the node list that the service sent on admission.
 #[derive(Default)]
 pub(crate) struct NodeDirectory {
     replica: OnceLock<Replica>,
@@ -29,14 +29,13 @@ pub(crate) struct NodeDirectory {
     hints: ArcSwap<Vec<String>>,
 }
 
-/// A snapshot of the known nodes.
 #[derive(Debug, Default)]
 struct DirectorySnapshot {
     /// IDs of the transactions that last changed the node table and the service record. `None` until the snapshot has
     /// been read from this node's own state.
     changed: Option<(TxId, TxId)>,
-    /// The last transaction of the state from which this node list was taken, if that state is ahead of this node's
-    /// own.
+    /// The transaction as of which the initial node list is valid, if that list came from a state ahead of this node's
+    /// own. The directory keeps that list until this node's own state reaches the transaction.
     since: TxId,
     own: String,
     service: Option<Certificate>,
@@ -179,7 +178,8 @@ impl NodeDirectory {
         let committed = replica.committed();
         let state = &committed.state;
         let changed = (state.changed(tables::NODES_INFO), state.changed(tables::SERVICE_INFO));
-        // A joining node may start from an old state that does not list it yet.
+        // Keep the known node list if nothing has changed, or if the committed state is too old to replace it. A
+        // joining node may start from an old state that does not list the node yet.
         if known.changed == Some(changed)
             || state.tx_id().seqno < known.since.seqno
             || state.get(tables::NODES_INFO, known.own.as_bytes()).is_none()
@@ -233,7 +233,8 @@ impl Node {
 }
 
 impl Directory for NodeDirectory {
-    /// Returns `None` if there are no other nodes, so that a lone node accepts no connections.
+    /// Returns the service's ID for the handshake between nodes. Returns `None` if there are no other nodes, so that a
+    /// lone node accepts no connections.
     fn service(&self) -> Option<ServiceId> {
         let known = self.current_snapshot();
         let key = known
@@ -249,7 +250,8 @@ impl Directory for NodeDirectory {
         })
     }
 
-    /// Retired nodes remain reachable, so that they can learn that they have left the cluster.
+    /// Returns a node's candidate addresses. Retired nodes remain reachable, so that they can learn that they have left
+    /// the cluster.
     fn addresses(&self, node_id: &str) -> Vec<String> {
         let known = self.current_snapshot();
         let node = known.others.get(node_id);
@@ -261,8 +263,9 @@ impl Directory for NodeDirectory {
         std::iter::once(&node.address).chain(others).cloned().collect()
     }
 
-    /// Also admits an unknown node whose certificate the service has endorsed, which proves that the node is trusted.
-    /// This node may be lagging, and the quorum may depend on a node that it does not know yet.
+    /// Admits trusted nodes, and retired nodes that have not left yet. Also admits a pending or unknown node whose
+    /// certificate the service has endorsed, which proves that the node is trusted. This node's state may be lagging,
+    /// and the quorum may depend on a node that it does not know yet.
     fn admits(&self, node_id: &str, certificate: &[u8]) -> bool {
         let known = self.current_snapshot();
         match known.others.get(node_id).map(|node| node.standing) {

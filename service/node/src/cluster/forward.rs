@@ -48,8 +48,8 @@ const KEYS_TIMEOUT: Duration = Duration::from_secs(8);
 /// Request header that carries the newest transaction ID that the client has seen.
 const SEEN_HEADER: &str = "x-cgs-seen";
 
-/// Maximum time that a read waits for the transaction that its client has seen, and for the primary to report its last
-/// commit.
+/// Maximum time that a read waits for this node to apply the newest transaction that the client has seen. Also the
+/// timeout for asking the primary for its last committed transaction.
 const SEEN_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Forwarder {
@@ -202,8 +202,8 @@ impl Forwarder {
             .get(&TRANSACTION_ID)
             .and_then(|id| id.to_str().ok()?.parse::<TxId>().ok());
         if let Some(tx_id) = tx_id {
-            // A timeout is harmless. The client sends this transaction ID with its next read, so it cannot be given
-            // stale data.
+            // It is harmless if this node does not apply the transaction in time. The client sends the transaction ID
+            // with its next read, so it cannot be given stale data.
             let _ = timeout(APPLY_TIMEOUT, self.replica.wait_for_commit(tx_id.seqno)).await;
         }
         Ok(relay(status, headers, body))
@@ -249,7 +249,7 @@ impl PrimarySearch {
 pub(crate) enum ForwardOutcome {
     /// The primary's response, or a redirect to the primary.
     Answered(HttpResponse),
-    /// This node is the primary and must handle the request itself.
+    /// This node is the primary, so the request was not forwarded and must be handled locally.
     Own,
 }
 

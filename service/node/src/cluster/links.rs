@@ -61,7 +61,7 @@ pub(crate) struct Links {
 }
 
 impl Default for Links {
-    /// Creates links without a listener, for a node that other nodes cannot reach.
+    /// Creates node-to-node links without a listening socket, for a node that other nodes cannot reach.
     fn default() -> Self {
         Self::with(None)
     }
@@ -112,7 +112,8 @@ impl Links {
         }
     }
 
-    /// Sets the nodes (ID and address) to use until this node's own state reaches transaction `since`.
+    /// Sets the list of nodes (ID and address) that this node connects to and admits until its own ledger state reaches
+    /// transaction `since`.
     pub(crate) fn set_initial_nodes(
         &self,
         identity: &Identity,
@@ -205,7 +206,6 @@ impl Links {
     }
 }
 
-/// The transport for Raft messages.
 struct PeerRaftTransport(Peers);
 
 impl Transport for PeerRaftTransport {
@@ -241,8 +241,8 @@ impl Service for LinksState {
                     .receive(call.body)
                     .await
                     .map_err(|why| Refusal::new(why.to_string())),
-                // A forwarding node vouches for the client's identity, so it must be recorded as trusted. An endorsed
-                // certificate alone is not enough.
+                // A node that forwards a request vouches for the client's identity, so this node's state must list it
+                // as trusted. A node certificate endorsed by the service is not enough on its own.
                 (REQUEST | KEYS, _, Some(_)) if !self.directory.trusts(&call.from) => Err(Refusal::new(
                     "this node has no record of the calling node being trusted",
                 )),

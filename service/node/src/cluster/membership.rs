@@ -78,7 +78,7 @@ impl Membership {
             }
             match self.change(&group, &state).await {
                 Ok(true) => {
-                    // Pause so that the next iteration sees the change.
+                    // Pause so that the next iteration sees the membership change that was just made.
                     sleep(CHECK_PAUSE).await;
                     continue;
                 }
@@ -111,7 +111,7 @@ impl Membership {
         let mut committed = self.replica().watch_committed();
         while self.state().changed(tables::NODES_INFO) == seen.changed(tables::NODES_INFO) {
             if committed.changed().await.is_err() {
-                // The node is about to stop.
+                // The replica has stopped publishing commits because the node is about to stop, so wait forever.
                 std::future::pending::<()>().await;
             }
             sleep(CHECK_PAUSE).await;
@@ -137,7 +137,8 @@ impl Membership {
         if plan(group, state, since.elapsed()).change.is_none() {
             return self.raise_format(state).await;
         }
-        // A new leader's state may be missing transactions that a previous leader committed.
+        // Plan again on a linearisable read, because a new leader's state may be missing transactions that a previous
+        // leader committed.
         let current = self
             .replica()
             .read_linearizable()
@@ -241,7 +242,8 @@ pub(crate) fn pending_change_reasons(group: &GroupStatus, state: &State) -> Vec<
 /// Plans the next membership change. `leads` is the time for which this node has been the leader.
 fn plan(group: &GroupStatus, state: &State, leads: Duration) -> MembershipPlan {
     if group.node_id.is_empty() {
-        // The node was started without connections to others.
+        // An empty node ID means that this node was started without node-to-node connections, so there is no membership
+        // to change.
         return MembershipPlan::default();
     }
     plan::plan(&group.node_id, &node_statuses(state), &members(group, leads))

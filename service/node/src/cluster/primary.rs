@@ -10,7 +10,7 @@ use tokio::{sync::watch, time::timeout};
 use super::directory;
 use crate::NodeService;
 
-/// A node is a handover candidate only if it has responded within this time.
+/// The primary hands over leadership only to a node that has responded within this time.
 const MAX_SUCCESSOR_SILENCE: Duration = Duration::from_secs(1);
 
 /// Maximum time that a stopping primary waits for its successor to take over.
@@ -104,7 +104,7 @@ async fn wait(views: &mut watch::Receiver<GroupView>, is_awaited: impl FnMut(&Gr
     let found = views.wait_for(is_awaited).await.map(|view| view.term);
     match found {
         Ok(term) => term,
-        // The node is about to stop.
+        // The channel is closed because the node is about to stop, so wait forever.
         Err(_) => pending().await,
     }
 }

@@ -49,8 +49,8 @@ pub struct Start {
     pub cose_signatures: CoseSignatures,
     /// How the service resumes after a restart (D31), or `None` for the platform's default.
     pub resume: Option<ResumeMode>,
-    /// Whether unauthenticated callers can read only what they need to assess and verify the service. Members can
-    /// change this by vote.
+    /// Whether to enable members-only governance, under which unauthenticated callers can read only what they need to
+    /// assess and verify the service. Members can change this by vote.
     pub members_only_governance: bool,
 }
 
@@ -69,7 +69,6 @@ impl Default for Start {
     }
 }
 
-/// The `command.start.service_configuration` section of the configuration.
 #[derive(Deserialize)]
 #[serde(remote = "ServiceConfiguration")]
 struct ServiceConfigurationSection {
@@ -100,7 +99,6 @@ pub struct Member {
     pub recovery_role: Option<RecoveryRole>,
 }
 
-/// The `command.start.cose_signatures` section of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct CoseSignatures {
@@ -119,7 +117,6 @@ impl Default for CoseSignatures {
     }
 }
 
-/// The `command.join` section of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Join {
     /// The `host:port` of an existing node in the service.
@@ -168,7 +165,6 @@ fn default_max_snapshot_size() -> Size {
     }
 }
 
-/// The `command.recover` section of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Recover {
@@ -189,8 +185,9 @@ impl Default for Recover {
 }
 
 impl Recover {
-    /// Rejects a configuration that reads the previous service certificate from the file to which the new certificate
-    /// is written. After an interrupted start, that file would identify a service that never existed.
+    /// Rejects a configuration that reads the previous service certificate from `written`, the file to which the
+    /// recovery writes the new certificate. After an interrupted start, that file would hold the certificate of a
+    /// service that never existed.
     fn check(self, written: &Path) -> Result<Self, ConfigError> {
         if self.previous_service_identity_file.as_deref() != Some(written) {
             return Ok(self);
@@ -246,8 +243,6 @@ impl CommandSection {
         })
     }
 }
-
-// Example configuration.
 
 /// Returns the configuration that `cgs node init` writes to create a service on this machine. It has one interface,
 /// certificates that are valid long enough to be renewed in time (D38), and otherwise CCF's defaults.

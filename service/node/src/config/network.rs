@@ -10,7 +10,6 @@ use super::{
     values::{address, integer, named, optional_address, optional_integer, size},
 };
 
-/// The validated `network` section of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Network {
     /// The address to which other nodes connect. A node with no peers closes every such connection immediately.
@@ -25,7 +24,6 @@ pub struct Network {
     pub rpc_interfaces: Vec<RpcInterface>,
 }
 
-/// An interface's bind address and published address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
     /// The `host:port` to listen on. Port 0 lets the operating system choose.
@@ -34,7 +32,6 @@ pub struct Address {
     pub published: String,
 }
 
-/// One element of `network.rpc_interfaces`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RpcInterface {
     pub name: String,
@@ -91,7 +88,6 @@ pub enum OperatorFeature {
     SnapshotCreate,
 }
 
-/// An interface's `http_configuration` section.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct HttpLimits {
@@ -284,9 +280,6 @@ impl Default for HttpLimits {
     }
 }
 
-// Redirects.
-
-/// The address to which clients are redirected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RedirectTarget {
     /// The published address of a node.
@@ -299,7 +292,6 @@ pub enum RedirectTarget {
     Address(String),
 }
 
-/// The `role` setting of a redirect target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum RedirectRole {

@@ -33,7 +33,7 @@ pub(super) fn read<T: DeserializeOwned>(value: &Value) -> Result<(T, Vec<String>
     }
 }
 
-/// The fields found during deserialisation that match no setting.
+/// The warnings and unknown fields collected during deserialisation, for configuration fields that match no setting.
 #[derive(Default)]
 struct Findings {
     warnings: Vec<String>,
@@ -89,7 +89,8 @@ impl<'de> SettingDeserializer<'de> {
         Ok(members.iter().map(|(name, value)| (name.as_str(), value)))
     }
 
-    /// Handles a field that no setting reads, by rejecting it, warning about it or recording it as unknown.
+    /// Handles a configuration field that matches no cgs setting. An unsupported CCF setting is rejected or produces a
+    /// warning, and any other field is recorded as unknown.
     fn skip(&self) -> Result<(), SettingError> {
         let is_absent = self.value.is_null();
         if let Some(why) = unsupported::why_refused(&self.pattern) {

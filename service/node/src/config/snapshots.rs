@@ -9,7 +9,6 @@ use super::{
     values::{file, integer, optional_file},
 };
 
-/// The `snapshots` section of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Snapshots {
@@ -39,8 +38,8 @@ impl Default for Snapshots {
 }
 
 impl Snapshots {
-    /// Checks that neither snapshot directory is inside a reserved directory. `reserved` pairs each setting name with
-    /// its directory.
+    /// Checks that neither snapshot directory is inside a directory that must contain nothing else. `reserved` lists
+    /// those directories, each with the name of its setting.
     pub(super) fn check(&self, reserved: &[(&str, &Path)]) -> Result<(), ConfigError> {
         let read_only = self.read_only_directory.as_ref();
         let both = [

@@ -41,7 +41,8 @@ pub(crate) fn check_public(body: &[u8]) -> Result {
 /// # Errors
 /// Returns the errors of [`check_public`], or 400 `InvalidInput`.
 pub(crate) fn check_key_change(payload: &[u8]) -> Result {
-    // A payload that cannot be parsed is rejected later, by the decision logic.
+    // A payload that cannot be parsed passes this check, and is rejected later when the governance request is
+    // evaluated.
     let Some((statement, certificate)) = member_keys::statement(payload) else {
         return Ok(());
     };

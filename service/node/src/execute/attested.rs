@@ -32,11 +32,13 @@ use nonces::Nonces;
 /// Limit on the slow steps of attested requests that are running or waiting for a thread.
 pub(crate) const ATTESTED_STEPS: Limit = Limit::slots("steps of attested requests", 512);
 
-/// Maximum number of dependencies that one request may resolve: evidence, two signed statements and keys.
+/// Maximum number of slow inputs that an attested handler may request while handling one request: verified evidence,
+/// two verified signed statements and generated keys.
 const MAX_DEPENDENCIES: usize = 5;
 
-/// Retry policy for attested requests. Concurrent key releases against the same budget conflict with each other, so a
-/// request that has used up the usual number of attempts gets an exclusive slot.
+/// Retry policy for attested requests. Concurrent key releases against the same budget conflict with each other. A
+/// request that has used up the usual number of attempts is therefore retried in an exclusive slot, where no other
+/// transaction can conflict with it.
 const RETRIES: Retries = Retries::then_exclusive(30, Duration::from_secs(2));
 
 pub(crate) struct AttestedExecutor {
@@ -58,7 +60,7 @@ pub(crate) struct AttestedExecutor {
     lookups: Semaphore,
 }
 
-/// Burst allowance for key releases, expressed in seconds at the configured rate.
+/// Burst allowance of the key release rate limit, as the number of seconds' worth of releases at the configured rate.
 const BURST_SECONDS: u32 = 10;
 
 /// Maximum number of concurrent certificate and collateral look-ups.
@@ -139,7 +141,8 @@ impl AttestedExecutor {
         self.nonces.issue().map_err(ApiError::internal)
     }
 
-    /// Runs an attested handler, repeating it until its dependencies are resolved and its transaction is committed. On
+    /// Runs the handler of an attested request until its transaction is committed. Whenever the handler needs a slow
+    /// input, such as verified evidence or a generated key, the input is produced and the handler runs again. On
     /// return, any key release record is durable, committed and signed.
     pub(crate) async fn run<F>(&self, handler: F) -> Result<TransactionOutput>
     where
@@ -240,12 +243,13 @@ impl AttestedExecutor {
     }
 }
 
-/// The state of one attested request. Its dependencies are resolved only once, even if the handler is retried.
+/// The state of one attested request. Slow inputs, such as verified evidence and generated keys, are produced only
+/// once, even if the handler is retried.
 struct AttestedDecision<'a, F> {
     shared: &'a AttestedExecutor,
     handler: F,
     context: AttestedContext,
-    /// Number of dependencies resolved so far.
+    /// Number of slow inputs, such as verified evidence and generated keys, produced for the handler so far.
     dependencies: usize,
     /// Whether this request has already been counted against the key release rate limit.
     is_rated: bool,
@@ -381,7 +385,7 @@ pub(crate) mod tests {
         }
     }
 
-    /// Returns a request from the clean room of `request` to charge 500 thousandths to the `privacy` budget.
+    /// Returns a request to charge 500 thousandths to the `privacy` budget, from the same clean room as in `request()`.
     fn charge() -> Input {
         let recorded: Value = serde_json::from_str(EVIDENCE).unwrap();
         let mut asked = request();

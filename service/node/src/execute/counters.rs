@@ -22,7 +22,6 @@ const STATUS_CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 /// The label names and values of one metric series.
 pub(crate) type Labels = Vec<(&'static str, &'static str)>;
 
-/// The outcome of a script run, as a metric label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ScriptRunStatus {
     /// The script returned a result.
@@ -70,7 +69,7 @@ pub(crate) enum RefusalReason {
     Late,
     /// The member has too many governance requests in progress.
     Governance,
-    /// Too many queries are reading ledger files.
+    /// Too many historical queries are reading ledger files.
     Past,
     /// Unread responses have exhausted the interface's response memory.
     Answer,
@@ -238,7 +237,6 @@ impl JwtCounters {
         counter.fetch_add(1, Relaxed);
     }
 
-    /// Returns the current counter values.
     #[must_use]
     pub fn read(&self) -> JwtRefreshCounts {
         let successes = self.successes.load(Relaxed);

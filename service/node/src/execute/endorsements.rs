@@ -198,7 +198,7 @@ impl LedgerQueries {
         let (sender, answer) = oneshot::channel();
         self.start(Box::new(move || {
             if sender.is_closed() {
-                // The client disconnected while the query was waiting for a thread.
+                // Skip the query, because the client disconnected while it was waiting for a thread.
                 return;
             }
             let found = query();
@@ -266,7 +266,7 @@ mod tests {
             asked.spawn(async move {
                 let read = move || {
                     running.fetch_add(1, SeqCst);
-                    // Block until the channel is closed, which releases all queries together.
+                    // Block until the test closes the `gate` channel, which unblocks all queries together.
                     gate.lock().unwrap().recv().unwrap_err();
                 };
                 queries.run(&counters, read).await

@@ -29,7 +29,7 @@ pub struct TransactionOutput {
     pub tx_id: TxId,
 }
 
-/// The state against which a decision is evaluated.
+/// The state against which a decision (an operation that implements `StateDecision`) is evaluated.
 pub(crate) struct DecisionBase {
     /// The latest state, which may include transactions that are not yet committed.
     pub(crate) state: State,
@@ -46,7 +46,7 @@ impl From<Arc<CommittedState>> for DecisionBase {
     }
 }
 
-/// The result of evaluating a decision against one state.
+/// The result of evaluating a `StateDecision` against one state: a write, a read or a rejection.
 pub(crate) enum DecisionResult<T> {
     /// A transaction to commit, and the value to return once it is committed.
     Write(PendingTransaction, T),
@@ -162,7 +162,8 @@ impl Executor {
         retries: Retries,
         mut decision: D,
     ) -> Result<(D::Value, TxId)> {
-        // The view must be read before the state. See `Replica::confirm_leadership`.
+        // Read the current view (the leader's ledger epoch) before the state, because a read-only result is valid only
+        // if leadership is later confirmed in that same view. See `Replica::confirm_leadership`.
         let mut view = self.replica.view();
         let mut base = DecisionBase::from(self.committed());
         for attempt in 0..retries.attempts {
@@ -178,8 +179,8 @@ impl Executor {
                 DecisionResult::Read(value, seen) => (Ok(value), seen),
                 DecisionResult::Refused(error, seen) => (Err(error), seen),
                 DecisionResult::Write(transaction, value) => {
-                    // Drop the state now, so that the request does not have to free an outdated state just before it
-                    // responds.
+                    // Drop the state snapshot before waiting for the commit, so that the request does not have to free
+                    // an outdated snapshot just before it responds.
                     drop(base);
                     match self.submit(slot, transaction).await {
                         Ok(tx_id) => return Ok((value, tx_id)),
@@ -203,13 +204,13 @@ impl Executor {
         Err(too_many_conflicts(retries.attempts))
     }
 
-    /// Confirms a read-only result that is based on the state at transaction `seen`, and returns the view in which this
-    /// node's leadership was confirmed.
+    /// Checks that a result that wrote nothing can be returned: waits until transaction `seen`, whose state was read,
+    /// is committed, and confirms that this node is still the leader. Returns the view in which leadership was
+    /// confirmed.
     ///
-    /// `seen` must be committed, and no other node may have taken over before the decision. Otherwise a deposed leader
-    /// could release something that a later transaction has withdrawn. A new leader that does not yet know its
-    /// predecessor's last commits could do the same, so the result is valid only if the state was read in the returned
-    /// view.
+    /// Without this check, a deposed leader could release something that a later transaction has withdrawn. A new
+    /// leader that does not yet know its predecessor's last commits could do the same, so the result is valid only if
+    /// the state was read in the returned view.
     async fn confirm(&self, seen: TxId) -> Result<u64> {
         if seen.seqno > self.committed().state.tx_id().seqno {
             self.with_commit_timeout(self.replica.wait_for_commit(seen.seqno))

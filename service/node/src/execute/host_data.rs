@@ -58,7 +58,8 @@ fn verify(tx: &mut Tx, host_data: &str, message: &[u8]) -> Result<(VerifiedState
         own.trust(receipt.ledger(), keys.iter().cloned().map(LedgerKey::of));
     }
     let verified = statement::verify(message, &own, &mut Trail::new()).map_err(|why| text(&why))?;
-    // A receipt alone is not enough, because a service key from before a recovery may since have been stolen.
+    // Also require the statement to be registered in this ledger. A valid receipt is not enough, because it may be
+    // signed with a service key from before a disaster recovery that has since been stolen.
     if !is_registered(tx, message).map_err(|why| why.message)? {
         return Err(
             "the statement is not registered with this service. Register it with `cgs software register`".into(),

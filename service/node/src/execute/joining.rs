@@ -123,7 +123,8 @@ impl NodeService {
             certificate.ok_or_else(|| ApiError::internal(format!("node {id} is trusted but has no certificate")))?;
         let service = certificates::read_service_certificate(state, self.identity()).map_err(ApiError::internal)?;
         let key = self.identity().service_key.to_pem().map_err(ApiError::internal)?;
-        // The node receives any rekey that is not yet committed through ledger replication.
+        // Send only the ledger secrets that are in use as of this state. If a rekey is not committed yet, the joining
+        // node receives its secret later through ledger replication.
         let secrets = self.replica().secrets().up_to(state.tx_id().seqno + 1);
         let secret = |secret: &Secret| LedgerSecret {
             version: secret.version(),

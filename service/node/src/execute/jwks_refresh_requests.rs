@@ -42,11 +42,11 @@ impl IssuerKeyFetches {
         let waits: Vec<_> = issuers.iter().filter_map(|issuer| self.add(issuer, now)).collect();
         let all = async {
             for mut wait in waits {
-                // The wait cannot fail, because the sender outlives the timeout.
+                // Waiting for the fetch cannot fail, because the watch channel's sender outlives the timeout.
                 let _ = wait.wait_for(|is_fetched| *is_fetched).await;
             }
         };
-        // On timeout, the caller proceeds with whichever keys are available.
+        // If the fetch times out, the request is authenticated with whichever issuer keys are available.
         let _ = timeout(FETCH_WAIT_TIMEOUT, all).await;
     }
 

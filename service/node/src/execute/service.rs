@@ -29,15 +29,15 @@ use crate::{
 /// Maximum time that the response to a signed request waits for other open proposals to be re-evaluated.
 const REEVALUATION_WAIT_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// Sustained rate at which each admitted publisher can register signed statements without a member.
-/// `STATEMENT_BURST` is the burst allowance.
+/// Sustained rate at which each admitted publisher can register signed statements itself, without going through a
+/// member. `STATEMENT_BURST` is the burst allowance.
 const STATEMENTS_PER_SECOND: u32 = 1;
 const STATEMENT_BURST: u32 = 100;
 
 /// Tracks the re-evaluation of open proposals after a change to the voting members or the rules.
 #[derive(Default)]
 pub(crate) struct ReevaluationProgress {
-    /// The seqno up to which all changes have been taken into account.
+    /// The seqno up to which open proposals have been re-evaluated for all changes to the voting members or the rules.
     pub(crate) up_to: AtomicU64,
     /// Held while proposals are being re-evaluated.
     pub(crate) turn: Mutex<()>,
@@ -87,7 +87,6 @@ impl NodeService {
         self.inner.executor.replica().committed()
     }
 
-    /// Returns the committed key-value state.
     #[must_use]
     pub fn state(&self) -> State {
         self.inner.executor.state()
@@ -262,12 +261,12 @@ impl NodeService {
         run_to_completion(async move { inner.governance.preview(&member, &proposal).await }).await
     }
 
-    /// Returns the endorsements of previous service identities.
     pub(crate) fn endorsements(&self) -> &Endorsements {
         &self.inner.endorsements
     }
 
-    /// Counts a statement against the rate limit for a publisher that registers without a member.
+    /// Counts a signed statement against its publisher's rate limit. The limit applies when the publisher registers the
+    /// statement itself, without going through a member.
     ///
     /// # Errors
     /// Returns 503 `TooManyRequests` if the publisher has exceeded the limit.

@@ -52,8 +52,9 @@ use decisions::{RequestDecision, ResolveDecision, blocking};
 pub(crate) use private_tables::{PrivateTablesReader, ReadProgress};
 use reevaluate::PreviewCache;
 
-/// Number of attempts before a request takes an exclusive slot. It is low because scripts run long enough for every
-/// optimistic attempt to conflict on a busy service.
+/// Number of attempts that a governance request makes concurrently with other transactions before it takes an exclusive
+/// slot, in which no conflict is possible. The number is low because scripts run long enough for every concurrent
+/// attempt to conflict on a busy service.
 const OPTIMISTIC_ATTEMPTS: usize = 2;
 
 /// Maximum number of attempts to commit the re-evaluation of a proposal.
@@ -66,7 +67,7 @@ pub(crate) struct Governance {
     queues: Queues,
     previews: PreviewCache,
     private_tables: PrivateTablesReader,
-    /// Seqno of the last decision for which unused personal data has been deleted.
+    /// Seqno of the last governance decision after which personal data that is no longer needed was deleted.
     people_up_to: AtomicU64,
 }
 
@@ -271,7 +272,6 @@ pub struct GovernanceRequest {
     pub kind: Kind,
     /// The path parameters (`proposalId`, `memberId`), and the COSE_Sign1 message as the body.
     pub input: Input,
-    /// The `content-type` header.
     pub content_type: Option<String>,
     /// The personal data that was sent along with a proposal.
     pub personal_data: PersonalData,
@@ -355,7 +355,8 @@ const MAX_SECONDS_AHEAD: i64 = 5 * 60;
 /// current time, and the member's later proposals are compared with it. `now` is Unix time in seconds.
 fn check_not_future_dated(signed: &SignedRequest, now: i64) -> Result {
     let ahead = signed.created_at.saturating_sub(now);
-    // A value too large to be a date is rejected elsewhere, with a different error, wherever the date is used.
+    // A `created_at` above `MAX_CREATED_AT` is too large to be a date. It passes this check, and is rejected with a
+    // different error wherever the date is used.
     if ahead <= MAX_SECONDS_AHEAD || signed.created_at > MAX_CREATED_AT {
         return Ok(());
     }
@@ -393,7 +394,7 @@ pub(crate) const GOVERNANCE_REQUESTS: Limit = Limit::slots("governance requests"
 /// script budget.
 const MAX_CONCURRENT_DECISIONS: usize = 64;
 
-/// Number of queues at which empty queues are discarded.
+/// Number of per-member request queues at which the empty queues are discarded.
 const MAX_QUEUES: usize = 4096;
 
 /// Classifies a signed request by whether it could be a replay. Anyone who reads the ledger can resend old requests,
@@ -420,7 +421,8 @@ struct Queues {
     decided: Arc<Semaphore>,
 }
 
-/// A guard that entitles its holder to evaluate one request.
+/// A guard for a governance request that has reached the front of its member's queue. The request can be evaluated
+/// while the guard is held.
 struct Turn {
     _queue: OwnedMutexGuard<()>,
     _decided: Option<OwnedSemaphorePermit>,
@@ -445,7 +447,7 @@ impl Queues {
     async fn enter(&self, id: QueueId) -> Result<Turn, LimitExceeded> {
         let _permit = self.limiter.admit_caller(format!("{} {:?}", id.0, id.1))?;
         let _queue = self.queue(id).lock_owned().await;
-        // The semaphore is never closed.
+        // Acquiring the `decided` semaphore cannot fail, because it is never closed.
         Ok(Turn {
             _queue,
             _decided: self.decided.clone().acquire_owned().await.ok(),
@@ -509,7 +511,8 @@ mod tests {
         for created_at in [NOW + MAX_SECONDS_AHEAD, NOW, NOW - 365 * 86_400, 0] {
             assert_eq!(refusal(created_at), None, "{created_at}");
         }
-        // A value above `MAX_CREATED_AT` is rejected by a different check.
+        // The check for future dates passes a value above `MAX_CREATED_AT`, which is rejected wherever the date is
+        // used.
         assert_eq!(refusal(MAX_CREATED_AT + 1), None);
     }
 }

@@ -27,7 +27,6 @@ pub(crate) fn valid_from(now: i64) -> i64 {
     now.saturating_sub(MAX_SECONDS_BEHIND)
 }
 
-/// A snapshot of the service and node certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateSet {
     /// The service certificate in `service.info`.
@@ -97,7 +96,8 @@ pub(crate) fn needs_renewal(certificate: &Certificate, now: i64) -> bool {
     now < certificate.not_before() || now >= certificate.expiry_warning_from()
 }
 
-/// Returns two message fragments that describe why clients reject a certificate, and when.
+/// Returns two fragments of a warning about a certificate that clients reject or will reject: the cause, such as
+/// "expired on …", and the period, such as "from then on".
 fn rejection(certificate: &Certificate, now: i64) -> (String, &'static str) {
     let begin = certificate.not_before();
     let end = certificate.not_after();
@@ -118,7 +118,6 @@ fn rejection(certificate: &Certificate, now: i64) -> (String, &'static str) {
     (period, "from then on")
 }
 
-/// The reason why a certificate recorded in the ledger cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CertificateError {
     #[error("invalid certificate in {table}: {why}")]

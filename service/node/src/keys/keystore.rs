@@ -23,7 +23,7 @@ const SEALING_KEY: &str = "sealing.key";
 const IDENTITY: &str = "identity.sealed";
 const SECRETS: &str = "ledger_secrets.sealed";
 const ENCRYPTION_KEY: &str = "encryption_key.sealed";
-/// The files and directories in a state directory that are created only after the identity file.
+/// The entries of a state directory that a node creates only after it has stored its keys in the identity file.
 const AFTER_IDENTITY: [&str; 5] = [SECRETS, ENCRYPTION_KEY, "covered", "index", "log"];
 
 type Result<T = (), E = KeystoreError> = std::result::Result<T, E>;
@@ -167,7 +167,6 @@ pub(crate) struct Keystore {
 }
 
 impl Keystore {
-    /// Returns whether `directory` contains a node's keys.
     pub(crate) fn exists(disk: &dyn Disk, directory: &Path) -> Result<bool> {
         Ok(disk.exists(&directory.join(IDENTITY))?)
     }
@@ -179,7 +178,8 @@ impl Keystore {
             || AFTER_IDENTITY.contains(&name)
     }
 
-    /// Returns whether a file in a state directory is created only after the identity, or is a copy of sealed keys.
+    /// Returns whether a file in a state directory shows that the node's identity file must once have existed. Such a
+    /// file is either created only after the identity file, or is a copy of a sealed key file.
     pub(crate) fn comes_after_identity(name: &str) -> bool {
         let is_copy = [IDENTITY, SECRETS].iter().any(|sealed| name.contains(sealed)) && name != IDENTITY;
         !name.ends_with(".tmp") && (AFTER_IDENTITY.contains(&name) || is_copy)
@@ -223,7 +223,8 @@ impl Keystore {
     /// process's memory, so the sealed files are useless both to the owner of the disk and to the node itself after a
     /// restart.
     pub(crate) fn in_memory(disk: Arc<dyn Disk>, directory: PathBuf) -> Result<Self> {
-        // Remove the sealed key left by a previous start, which would be mistaken for the key to the new files.
+        // Remove the encrypted sealing key that a previous start left on disk, because it would be mistaken for the key
+        // to the new files.
         let earlier = directory.join(SEALED_KEY);
         if disk.exists(&earlier)? {
             disk.remove(&earlier)?;
@@ -349,8 +350,8 @@ impl Keystore {
         })?)?)
     }
 
-    /// Returns an error that identifies the ledger secrets file if `why` means that the ledger uses a secret that is
-    /// not stored. Otherwise returns `None`.
+    /// If the ledger error `why` means that the ledger uses a secret that the keystore does not contain, returns an
+    /// error that identifies the ledger secrets file. Otherwise returns `None`.
     pub(crate) fn mismatch(&self, why: &ReplicationError) -> Option<KeystoreError> {
         let ReplicationError::Ledger {
             file,

@@ -35,7 +35,8 @@ pub(crate) struct LedgerSecretStore {
 
 /// The ledger secrets that a governance decision may need.
 pub(crate) struct DecisionSecrets {
-    /// The secret in use for the transaction that follows the decision's base state.
+    /// The ledger secret that encrypts the next transaction after the state against which the governance request is
+    /// evaluated.
     pub(crate) current: Secret,
     /// The secret that takes over if the decision triggers a rekey.
     pub(crate) next: AesKey,
@@ -51,8 +52,8 @@ pub(crate) struct StoredSecrets {
 struct Content {
     known: LedgerSecrets,
     prepared: AesKey,
-    /// Whether this process generated the prepared secret. A secret prepared by a previous process may already appear
-    /// in the Raft log.
+    /// Whether this process generated the secret prepared for the next rekey. A secret that a previous process prepared
+    /// may already appear in the Raft log.
     is_fresh: bool,
 }
 
@@ -74,13 +75,14 @@ impl StoredSecrets {
         Ok(Self::new(keystore, known.clone(), prepared))
     }
 
-    /// Wraps secrets that this process has already written to the keystore. The keystore must contain both `known` and
-    /// `prepared`.
+    /// Wraps ledger secrets that this process has already written to the keystore. The keystore must contain both
+    /// `known`, the secrets in use, and `prepared`, the secret for the next rekey.
     pub(crate) fn new(keystore: Arc<Keystore>, known: LedgerSecrets, prepared: AesKey) -> Arc<Self> {
         Self::with(keystore, known, prepared, true)
     }
 
-    /// Wraps secrets that a previous process stored. `prepared` is replaced before the next decision.
+    /// Wraps ledger secrets that a previous process wrote to the keystore. `prepared`, the secret for the next rekey,
+    /// is replaced before the next governance request is evaluated.
     pub(crate) fn from_previous_process(keystore: Arc<Keystore>, known: LedgerSecrets, prepared: AesKey) -> Arc<Self> {
         Self::with(keystore, known, prepared, false)
     }
@@ -187,13 +189,16 @@ impl SecretOpener for ReceivedSecrets {
         let mut content = self.stored.content.lock();
         let secret = match encrypted.map(|encrypted| self.decrypt(&encrypted)) {
             Some(Ok(secret)) => secret,
-            // The secret was encrypted to a key of a previous process, which did not store that key.
+            // This node may be unable to decrypt its copy of the secret, for example if a previous process did not
+            // store its encryption key. Fall back to the copy in the restart record, which is encrypted with the
+            // previous ledger secret.
             other => match resume::decrypt_carried_secret(writes, &content.known)? {
                 Some(secret) => secret,
                 None => return other.transpose(),
             },
         };
-        // This node may have introduced the previous secret itself, before another node became the leader.
+        // Also take the previous ledger secret from the transaction's writes. This node may have introduced that secret
+        // itself, before another node became the leader.
         let previous = HistoricalSecret::in_writes(writes)?.and_then(|record| record.previous_ledger_secret);
         let mut known = content.known.up_to(version.saturating_sub(1));
         if let Some(previous) = previous {

@@ -56,7 +56,6 @@ impl Overview {
         }))
     }
 
-    /// Creates the overview for a node that is serving requests.
     pub(crate) fn for_service(service: NodeService, metrics: Metrics) -> Arc<Self> {
         Arc::new(Self {
             metrics,

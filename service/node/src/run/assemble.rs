@@ -59,7 +59,8 @@ pub(crate) async fn prepare(config: Arc<Config>, program: PathBuf, links: Links)
     let digest = tokio::task::spawn_blocking(build_digest);
     let now = now();
     if matches!(config.command.kind, CommandKind::Join(_)) {
-        // For the other start types, the directories are checked later, after the working directory.
+        // Only a joining node checks access to its directories here. Other nodes do so later, after checking the
+        // working directory.
         directories::check(&RealDisk, &config)?;
     }
     let engine = Arc::new(

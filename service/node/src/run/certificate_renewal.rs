@@ -71,15 +71,17 @@ pub(crate) struct CertificateRenewer {
 /// The state that the certificate renewer carries between checks.
 #[derive(Clone, Default)]
 pub(crate) struct Progress {
-    /// For each certificate table, the last write that has been applied.
+    /// For each table that holds certificates, the ID of the last transaction whose write this node has applied to the
+    /// certificates that it presents.
     applied: [TxId; 3],
-    /// The service certificate issued for pods, which follows the node certificate in the TLS chain.
+    /// The service certificate issued for Confidential Containers pods, which follows the node certificate in the TLS
+    /// chain.
     for_pods: Option<PodServiceCertificate>,
     /// The certificates last written to the output files, or `None` if the files still hold the startup certificates.
     written: Option<CertificateSet>,
     /// Unix time in seconds of the last expiry warning.
     warned: Option<i64>,
-    /// The time of the last check, and whether a certificate was still due afterwards.
+    /// The time of the last certificate check, and whether any certificate was still due for renewal afterwards.
     checked: Option<(Instant, bool)>,
 }
 
@@ -87,7 +89,7 @@ pub(crate) struct Progress {
 #[derive(Clone)]
 struct PodServiceCertificate {
     certificate: Certificate,
-    /// The pod authority, service and node certificates at the time of issuance.
+    /// The certificates of the pods' certificate authority, the service and this node when this certificate was issued.
     issued_for: [Certificate; 3],
 }
 
@@ -130,7 +132,8 @@ impl CertificateRenewer {
     /// Applies certificate changes from the ledger, renews the node certificate if it is due, and warns about
     /// certificates that are about to expire.
     pub(crate) async fn check(&mut self, now: i64) {
-        // Forget what was applied, so that any failure from the previous check is retried.
+        // Forget which ledger writes have been applied, so that `apply_ledger` retries any certificate that it failed
+        // to apply in the previous check.
         self.progress.applied = Default::default();
         self.apply_ledger();
         if let Err(why) = self.renew(now).await {
@@ -275,7 +278,8 @@ impl CertificateRenewer {
     fn renewal(&self, tx: &mut Tx, now: i64) -> Result<Output> {
         let state = tx.base().clone();
         let service = read_service_certificate(&state, &self.identity).map_err(ApiError::internal)?;
-        // Add this decision's inputs to the read set, so that the transaction conflicts with any change to them.
+        // Add the service record and configuration to the transaction's read set, so that the renewal conflicts with
+        // any concurrent change to them.
         for table in [tables::SERVICE_INFO, tables::SERVICE_CONFIG] {
             tx.get(table, &kv::UNIT_KEY);
         }
@@ -287,7 +291,7 @@ impl CertificateRenewer {
                 }
             }
         }
-        // The members may have renewed this node's certificate concurrently.
+        // Check again whether this node's certificate is due, because the members may have renewed it concurrently.
         if !read_node_certificate(&state, &self.identity, &service)
             .is_ok_and(|current| !is_due_for_renewal(&current, now))
         {

@@ -34,7 +34,6 @@ use fetch::{Failure, Fetcher};
 /// Maximum number of issuers that are refreshed. Issuers beyond this number, in name order, are ignored.
 const MAX_ISSUERS: usize = 64;
 
-/// Maximum number of concurrent refreshes.
 const MAX_CONCURRENT: usize = 4;
 
 /// Minimum delay between checks of the issuer records. A busy service commits thousands of times a second.
@@ -73,7 +72,6 @@ struct Refresher {
     service: NodeService,
     plan: KeyRefreshSchedule,
     seen: Option<Versions>,
-    /// Refreshes in progress.
     running: JoinSet<(IssuerRefreshTarget, Result<KeyRefreshOutcome, Failure>)>,
 }
 
@@ -147,7 +145,8 @@ impl Refresher {
         }
     }
 
-    /// Records for the members whether an issuer's keys can be fetched, unless the ledger already says so.
+    /// Records in the ledger, where members can see it, whether a token issuer's keys could be fetched. Writes nothing
+    /// if the recorded status is unchanged.
     async fn record_fetch_status(&self, issuer: &str, is_fetched: bool) {
         let is_noted = self
             .service
@@ -227,7 +226,8 @@ async fn refresh_one(service: &NodeService, due: &IssuerRefreshTarget) -> Result
     let bundle = due.bundle.as_ref().map_err(Clone::clone)?;
     let (name, jwks) = discovery::fetch_issuer_keys(&due.issuer, &Fetcher::from_bundle(bundle)?).await?;
     let (keys, odd) = jwt::usable_keys(&due.issuer, &jwks, Some(&name))?;
-    // If no key is usable, pass on the whole set, so that the resulting error lists the reason for each key.
+    // If none of the issuer's keys is usable, pass the unfiltered key set to `commit`, so that the resulting error
+    // lists the reason for each key.
     let jwks = if keys.is_empty() { jwks } else { json!({ "keys": keys }) };
     for key in odd.iter().filter(|key| !key.is_for_others) {
         tracing::warn!(issuer = due.issuer, why = key.why, "ignoring a token issuer's key");
@@ -275,9 +275,6 @@ fn report(issuer: &str, outcome: Result<KeyRefreshOutcome, Failure>) {
     }
 }
 
-// The refresh schedule.
-
-/// An issuer to refresh.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct IssuerRefreshTarget {
     /// The issuer's name, which is also its URL.
@@ -286,7 +283,6 @@ struct IssuerRefreshTarget {
     bundle: Result<IssuerCaBundle, String>,
 }
 
-/// The schedule of token issuer key refreshes.
 struct KeyRefreshSchedule {
     interval: Duration,
     issuers: BTreeMap<String, ScheduledKeyRefresh>,
@@ -369,14 +365,13 @@ impl KeyRefreshSchedule {
         self.issuers.get(issuer).map_or(0, |planned| planned.failures)
     }
 
-    /// Returns the time of the next refresh.
     fn next(&self, now: Instant) -> Instant {
         let waiting = self.issuers.values().filter(|planned| !planned.is_running);
         waiting.map(|planned| planned.at).min().unwrap_or(now + IDLE)
     }
 
-    /// Schedules an issuer's next refresh after an attempt, honouring any `Retry-After` from its server. Returns `true`
-    /// unless a request is waiting for a further refresh.
+    /// Schedules a token issuer's next key refresh after an attempt, honouring any `Retry-After` from its server.
+    /// Returns `false` if another refresh is due immediately because a request is waiting for the issuer's keys.
     fn done(&mut self, due: &IssuerRefreshTarget, outcome: Result<(), &Failure>, now: Instant) -> bool {
         let planned = self.issuers.get_mut(&due.issuer);
         let Some(planned) = planned.filter(|planned| planned.due == *due) else {

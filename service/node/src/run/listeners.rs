@@ -231,7 +231,8 @@ mod tests {
         );
     }
 
-    /// The node must bind late, or the cluster would continue without it until its next restart.
+    /// If the node-to-node address is in use at startup, the node must bind it once it is free. Otherwise the cluster
+    /// would continue without the node until its next restart.
     #[tokio::test]
     async fn node_to_node_address_is_bound_once_free() {
         let held = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

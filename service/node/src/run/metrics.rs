@@ -26,7 +26,6 @@ use process::Process;
 /// The exemplar argument for all metrics, none of which has an exemplar.
 const NO_EXEMPLAR: Option<&Exemplar<[(&str, &str); 0], f64>> = None;
 
-/// The registry of all of a node's metrics.
 pub(crate) struct Metrics {
     registry: Registry,
 }
@@ -94,8 +93,6 @@ impl Engine for CountedEngine {
         outcome
     }
 }
-
-// Encoding.
 
 /// Label names and values. Empty for a metric with a single series.
 type Labels<'a, const N: usize> = [(&'a str, &'a str); N];
@@ -179,7 +176,8 @@ fn as_float(number: u64) -> f64 {
     number as f64
 }
 
-/// Name and help string of the metric that total-outage alerts watch. A node that is still starting up exports it too.
+/// Name and help string of the metric that reports whether this node has a primary. Alerts for a total outage watch
+/// this metric, so a node that is still starting up exports it too.
 const HAS_PRIMARY: (&str, &str) = (
     "cgs_node_has_primary",
     "1 if this node is the primary and has a quorum, or is in contact with the primary",

@@ -84,7 +84,6 @@ pub struct HttpRequest {
     pub peer: Arc<Peer>,
 }
 
-/// Handles the requests that the HTTP server receives.
 pub trait HttpHandler: Send + Sync + 'static {
     fn answer(&self, request: HttpRequest) -> impl Future<Output = HttpResponse> + Send;
 
@@ -94,8 +93,6 @@ pub trait HttpHandler: Send + Sync + 'static {
         ErrorForm::JSON
     }
 }
-
-// Listening.
 
 /// A listening socket with its settings.
 pub struct Endpoint {
@@ -204,7 +201,6 @@ struct RejectionCounters {
 /// A snapshot of an interface's counters, for `GET /node/metrics` and the Prometheus metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Counts {
-    /// Number of sessions that are currently open.
     pub active: usize,
     /// Highest number of sessions that have been open at the same time.
     pub peak: usize,

@@ -35,10 +35,10 @@ const MAX_BYTES: usize = 8 << 20;
 /// Length of a resumption period. All stored sessions are dropped at the end of each period.
 const PERIOD: Duration = Duration::from_secs(3600);
 
-/// Time at the start of each period during which no session is stored. It is several times the duration of a handshake.
+/// Time at the start of each resumption period during which no TLS session is stored. It is several times the duration
+/// of a handshake, so a session resumed at the end of one period cannot obtain a ticket for the next.
 const PAUSE: Duration = Duration::from_secs(60);
 
-/// An error in setting up TLS.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
@@ -58,7 +58,6 @@ pub struct CertificateResolver {
 }
 
 impl CertificateResolver {
-    /// Creates a resolver without a certificate.
     #[must_use]
     pub fn empty() -> Arc<Self> {
         Arc::default()
@@ -154,8 +153,6 @@ pub(crate) fn check_client_certificate(certificate: &Certificate) -> Result<(), 
     ))
 }
 
-// Client certificates.
-
 /// A client certificate whose private key the client proved to hold in the TLS handshake. The owner is not stored here,
 /// because it may change between requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -185,14 +182,13 @@ impl ClientCertificate {
     }
 }
 
-// Session resumption.
-
 /// Stores the TLS 1.3 sessions that clients may resume.
 ///
-/// A resuming client signs nothing. It only shows that it knows a secret from the handshake in which it proved its key.
-/// That proof must not be extended indefinitely from one session to the next, so it expires at the end of the period. A
-/// session that resumes just before the end receives its new ticket within the duration of a handshake, which falls
-/// into the pause when no sessions are stored.
+/// A resuming client signs nothing. It only shows that it knows a secret from the handshake in which it proved
+/// possession of its key. That proof must not be extended indefinitely from one session to the next, so time is divided
+/// into periods (`PERIOD`), and all sessions expire at the end of each period. A session that resumes just before the
+/// end receives its new ticket within the duration of a handshake. That ticket is unusable, because no sessions are
+/// stored at the start of a period (`PAUSE`).
 ///
 /// Sessions exist only in memory. Each ticket is valid once, and only on the interface and in the process that issued
 /// it. There is no ticket key that could be stolen. TLS 1.2 sessions are never resumed.

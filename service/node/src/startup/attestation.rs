@@ -48,7 +48,8 @@ pub(crate) struct AttestedNodeKey {
     pub(crate) nonce: Option<[u8; 32]>,
     /// A join policy that accepts exactly this node's claims.
     pub(crate) join_policy: JoinPolicy,
-    /// The key that encrypts the keystore's sealing key. Without it, only this process can use the keystore.
+    /// The CPU-derived key that encrypts the keystore's sealing key on disk. If `None`, the sealing key exists only in
+    /// memory, so only this process can use the keystore.
     pub(crate) wrapping_key: Option<WrappingKey>,
 }
 
@@ -115,7 +116,8 @@ impl Guest {
         }
         let (node_key, bound) = self.key(stored, config.node_certificate.curve)?;
         let (document, nonce) = match self.source.evidence(&bound, nonce).await {
-            // Do not retry without a nonce for recorded evidence, because its published key must never join a service.
+            // If the evidence source cannot bind a nonce, retry without the nonce. Recorded test evidence is excluded,
+            // because its private key is published and must never join a service.
             Err(EvidenceError::NoNonce { .. }) if !self.is_canned() => (self.source.evidence(&bound, None).await, None),
             found => (found, nonce),
         };
@@ -148,7 +150,8 @@ impl Guest {
         })
     }
 
-    /// Derives the key that encrypts the sealing key, for the committed firmware version.
+    /// Asks the CPU to derive the key that encrypts the keystore's sealing key, for the committed firmware version in
+    /// the attestation report. Returns `None` if no suitable key can be derived.
     fn wrapping_key(&self, proven: &snp::Verified) -> Option<WrappingKey> {
         const CONSEQUENCE: &str =
             "this node's keys exist only in memory. If all nodes stop, the members must recover the service";
@@ -156,7 +159,8 @@ impl Guest {
             tracing::info!("{CONSEQUENCE}");
             return None;
         };
-        // With a VLEK, the firmware would derive from that shared key instead of the chip's own key.
+        // A VLEK is an endorsement key that the cloud provider shares between machines. If one is loaded, the firmware
+        // would derive the wrapping key from it instead of from the chip's own key.
         if proven.chain.key() == ChipKey::Vlek {
             tracing::warn!(
                 "the cloud provider has loaded an endorsement key that is shared with other machines (VLEK), so \
@@ -203,8 +207,6 @@ fn log_evidence(proven: &Proven, key: &PublicKey) {
         "obtained hardware evidence for this node's key"
     );
 }
-
-// Claims and join policy.
 
 /// Extracts the claims that the join policy evaluates. Returns `None` if the evidence contains no SEV-SNP report.
 pub(crate) fn claims(proven: &Proven) -> Option<Claims> {
@@ -294,7 +296,8 @@ pub(crate) struct Guest {
     pub(super) source: Arc<dyn Source>,
     /// Derives the keys that seal the node's files. `None` if the evidence comes from an agent or a file.
     pub(super) processor: Option<Arc<dyn DerivedKeys>>,
-    /// For recorded evidence, the published key and the PEM encoding whose digest the evidence binds.
+    /// When recorded test evidence is used, its published private key, and the PEM encoding whose digest the evidence
+    /// binds.
     pub(super) given: Option<Arc<(SigningKey, Vec<u8>)>>,
 }
 

@@ -207,7 +207,6 @@ impl Genesis {
     }
 }
 
-/// Reads the service data from `service_data_json_file`, if configured.
 pub(crate) fn service_data(config: &Config) -> Result<Option<Value>> {
     let file = config.service_data_json_file.as_deref();
     file.map(|file| public_json("service_data_json_file", file)).transpose()

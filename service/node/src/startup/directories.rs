@@ -260,8 +260,8 @@ pub(crate) fn create_parents(disk: &dyn Disk, path: &Path) -> Result {
         })?;
     }
     match disk.sync_dir(parent(path), "name of a directory above the ledger") {
-        // Ignore the failure, because a previous start cannot have created anything in a directory that this process
-        // cannot read.
+        // Ignore a permission error from syncing the parent directory, because a previous start cannot have created
+        // anything in a directory that this process cannot read.
         Err(DiskError::SyncFailed { source, .. }) if source.kind() == ErrorKind::PermissionDenied => Ok(()),
         synced => Ok(synced?),
     }

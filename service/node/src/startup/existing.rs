@@ -62,8 +62,9 @@ fn path_from(folder: &Path, file: &Path) -> PathBuf {
     }
 }
 
-/// Refuses to create a service on top of a previous service's files, such as a ledger without its keys, or ledger
-/// secrets without the service keys. Weaker traces can be overridden with `--new-service`.
+/// Refuses to create a service on top of a previous service's files, such as a ledger without its keys, ledger secrets
+/// without the service keys, or a snapshot. If only a service certificate is left, `--new-service` overrides the
+/// refusal.
 pub(crate) fn refuse_leftovers(disk: &dyn Disk, config: &Config) -> Result {
     let state = &config.state_directory;
     if Keystore::exists(disk, state)? {

@@ -145,13 +145,13 @@ pub(crate) fn write_outputs(config: &Config, identity: &Identity) -> Result {
 }
 
 /// Writes the service certificate to the configured file, from which members and other programs read it. A joining node
-/// has already read that file, so its operator has pinned the same key.
+/// has already read the certificate that its operator pinned from that file, so the new content has the same key.
 pub(crate) fn write_service_certificate(config: &Config, service: &Certificate) -> Result {
     let file = &config.command.service_certificate_file;
     let written = replace("command.service_certificate_file", file, service.to_pem());
     match (&config.command.kind, written) {
-        // A joining node's file may be mounted read-only. That is harmless, because the node needs only the service's
-        // public key, which does not change.
+        // On a joining node, the service certificate file may be mounted read-only. Failing to update it is harmless,
+        // because the node needs only the service's public key, which does not change.
         (CommandKind::Join(_), Err(why)) => {
             tracing::warn!(
                 %why,

@@ -62,7 +62,7 @@ pub(crate) struct Keys {
     pub(crate) settings: ServiceSettings,
     /// The other nodes, from which the ledger can be fetched.
     pub(crate) peers: Vec<Peer>,
-    /// A committed transaction at which the state lists this node.
+    /// A committed transaction whose resulting state contains this node's record.
     pub(crate) since: TxId,
 }
 
@@ -80,11 +80,11 @@ pub(crate) struct Applicant<'a> {
     command: &'a Join,
     /// The service certificate that the operator has pinned.
     service: Certificate,
-    /// Whether the directories belong to a previous node of the same service.
+    /// Whether the configured ledger and state directories belong to a previous node of the same service, which this
+    /// node replaces.
     is_replacement: bool,
     names: Vec<String>,
     guest: Option<Guest>,
-    /// The current Unix time in seconds.
     now: i64,
 }
 

@@ -14,8 +14,8 @@ use crate::{
     startup::{attestation::JoinPolicy, files, join::protocol::Addresses},
 };
 
-/// Builds a trusted node's `nodes.info` record, with the same fields as CCF. The record includes an encryption key for
-/// ledger secrets only if there have been other nodes to send secrets.
+/// Builds a trusted node's `nodes.info` record, with the same fields as CCF. The record includes the node's encryption
+/// key only if the service has had other nodes, which use that key to send the node ledger secrets.
 pub(crate) fn node(config: &Config, identity: &Identity, node: &NodeInfo, names: &[String]) -> Result<Value> {
     let subject = &config.node_certificate.subject_name;
     let addresses = Addresses::from_network(&config.network);
@@ -99,8 +99,6 @@ fn name(address: &str) -> Option<String> {
     };
     Some(format!("{kind}:{host}"))
 }
-
-// Ledger signatures.
 
 /// Returns the claims in the ledger's last COSE signature. As in CCF, a recovered service and joining nodes keep using
 /// the same claims.

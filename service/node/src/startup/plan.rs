@@ -61,7 +61,6 @@ pub(crate) struct Plan<'a> {
     pub(crate) guest: Option<Guest>,
     /// The SEV-SNP node's key and evidence, set by [`Self::attest`].
     pub(crate) attested: Option<AttestedNodeKey>,
-    /// The connections to other nodes.
     pub(crate) links: Links,
     /// The node's subject alternative names.
     pub(crate) names: Vec<String>,
@@ -119,7 +118,6 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    /// Opens the keystore left by a previous start.
     pub(crate) fn open_keystore(&self, disk: &Arc<dyn Disk>) -> Result<Keystore, KeystoreError> {
         attestation::open_keystore(self.guest.as_ref(), disk, &self.config.state_directory)
     }
@@ -225,7 +223,6 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// Creates the signer that signs the ledger with the keys in `identity`.
 pub(crate) fn signer(identity: &Identity, claims: CoseSignatures) -> Result<Signer> {
     let copy = |key: &SigningKey| SigningKey::from_pkcs8_der(&key.to_pkcs8_der()?);
     Ok(Signer {

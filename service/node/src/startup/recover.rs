@@ -88,7 +88,8 @@ pub(crate) async fn start(
     let mac_key = crypto::random_bytes()?;
     let service_key = SigningKey::generate(Curve::P384)?;
     let validity = validity(&plan, command);
-    // Use a provisional certificate, because the real subject name is known only once the ledger has been read.
+    // Read the ledger with a provisional service certificate, because the subject name for the real certificate is
+    // known only once the ledger has been read.
     let provisional = issue::service_certificate(&service_key, "CN=CCF Service", validity)?;
     let ledger = replication::recover(plan.options(machine, mac_key, provisional), None)?;
     let before = ledger.committed();
@@ -192,8 +193,6 @@ fn prepare(
     })
 }
 
-// Log messages for the operator.
-
 /// Logs the last transaction that was recovered, and anything that was discarded. `state` holds the public tables.
 fn report_found(ledger: &RecoveredLedger, state: &State, identity: &Identity) -> Result {
     let signed = node_record::last_signature(state).and_then(|signature| signature.issued_at());
@@ -283,8 +282,8 @@ fn check_not_already_recovered(
             let found = present.id();
             Err(ReplicationError::OtherService { expected, found }.into())
         }
-        // A single-node service may keep `Recover` in its configuration. Each start without usable keys then recovers
-        // it again, which harms no other node.
+        // A single-node service may keep `command.type` set to `Recover`, because recovering it again on each start
+        // without usable keys harms no other node. For a service with several nodes, a repeated recovery is refused.
         None if has_keys && !recovered.is_empty() && has_several_nodes(state) => Err(repeated()),
         None => Ok(()),
     }
@@ -303,7 +302,6 @@ fn recovered_keys(state: &State) -> Vec<PublicKey> {
         .collect()
 }
 
-/// Returns whether the ledger lists more than one trusted node.
 pub(super) fn has_several_nodes(state: &State) -> bool {
     directory::trusted(state).nth(1).is_some()
 }
@@ -325,7 +323,6 @@ async fn check_no_node_is_running(config: &Config, state: &State) -> Result {
     }
 }
 
-/// Another node of the service that is still running.
 struct RunningServiceNode {
     address: String,
     /// The command that configures this machine to join as a new node.

@@ -182,7 +182,7 @@ struct ClusterRejoin<'a> {
     started: &'a StartedNode,
     config: &'a Config,
     links: &'a Links,
-    /// The state recovered from the node's own disk.
+    /// The key-value state that this node read from its own disk at startup.
     expected: &'a State,
 }
 

@@ -177,7 +177,8 @@ pub(crate) fn transaction(
     }
     if service::status(&mut tx)? == ServiceStatus::Open {
         let share_seed = crypto::random_bytes()?;
-        // `next_secret` is a placeholder, because this transaction does not rekey.
+        // The context requires a `next_secret`, but the value is a placeholder because this transaction does not rekey
+        // the ledger.
         let context = ServiceContext {
             ledger_secret: latest,
             next_secret: latest.key(),
@@ -203,8 +204,9 @@ fn keep_node_data(state: &State, node_id: &str, info: &mut Value) -> bool {
     true
 }
 
-/// Writes the restart record, which the members must confirm in some resume modes. `version` is the version of the new
-/// ledger secret. `carried` holds that secret for nodes that have no encryption key to receive it with.
+/// Writes the record of this service restart, which the members must confirm in some resume modes. `version` is the
+/// first seqno that the new ledger secret encrypts. `carried` is that secret encrypted with the previous secret, for
+/// nodes that have no encryption key with which to receive it.
 fn put_record(tx: &mut Tx, before: &CommittedState, node: &NodeInfo, version: u64, carried: Option<String>) -> Result {
     let counter = tx.entries(RESUMES).len() as u64 + 1;
     let nonce = crypto::random_bytes::<32>()?;
@@ -281,7 +283,8 @@ impl RestartRecorder for GroupRestart {
     }
 }
 
-/// Links the new ledger secret to the previous secret. As in a CCF recovery, both fields of the record are set.
+/// Records the previous ledger secret, encrypted with the new secret. As in a CCF recovery, the record sets both
+/// `previous_ledger_secret` and `next_version`.
 fn put_chain(tx: &mut Tx, before: &CommittedState, secrets: &LedgerSecrets) -> Result {
     let table = tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET;
     let new = secrets.latest().ok_or(NodeError::NoSecret)?;

@@ -250,8 +250,8 @@ async fn rejected_configuration_creates_no_files() {
     fixture.run().await;
 }
 
-/// The constitution file may be modified between the check and its use. This also applies to a start that continues
-/// after an interrupted start, because that creates a service too.
+/// The constitution file may be modified after it is validated and before the service is created. The service must use
+/// the validated text, even if it is created after an interrupted start.
 #[tokio::test]
 async fn service_is_created_with_validated_constitution() {
     let mut fixture = Fixture::new();
@@ -317,7 +317,7 @@ async fn service_key_creates_only_one_service() {
     // Simulate a start that was interrupted immediately after generating the keys.
     fixture.remove(&fixture.state("ledger_secrets.sealed"));
     assert_ne!(fixture.run().await, founded);
-    // The old keys are not accepted for the new ledger.
+    // The first service's keys are rejected when they are restored next to the new service's ledger.
     fs::write(fixture.state("identity.sealed"), keys).unwrap();
     assert!(
         fixture

@@ -119,8 +119,8 @@ impl Elections {
         }
         self.links.track_members(&members);
         let silence = |id: u64| self.links.silence(id).unwrap_or(Duration::MAX);
-        // Allow this node twice the timeout for its own response, because it may be busy. If it is the only voter, no
-        // other node could take over.
+        // This node also pings itself, and is allowed twice the usual timeout to respond because it may be busy. If it
+        // is the only voter, it never counts as isolated, because no other node could take over.
         let own = self.links.id();
         let answered = |id: u64| silence(id) < timing.patience * if id == own { 2 } else { 1 };
         let has_others = now.membership_config.voter_ids().any(|id| id != own);
@@ -223,11 +223,13 @@ impl Elections {
             if !self.links.leader_is_gone(now).await {
                 return Some(remaining.min(heartbeat));
             }
-            // The other nodes notice the leader's absence at the same time, so add jitter.
+            // The other nodes notice the leader's absence at the same time, so wait a random time to avoid competing
+            // elections.
             sleep(self.random_duration(Duration::ZERO, heartbeat)).await;
         }
         let wins = failpoints::active(Failpoint::ElectionWithoutPoll) || self.would_win(now).await;
-        // Another node may have started an election during the poll.
+        // Check that the Raft vote is unchanged, because another node may have started an election during the pre-vote
+        // poll.
         if wins && self.raft.server_metrics().borrow().vote == now.vote {
             tracing::info!(term, "the cluster has no primary; starting an election");
             // The trigger fails only if openraft has stopped, in which case this task exits too.
@@ -240,7 +242,8 @@ impl Elections {
 
     /// Polls the other voters on whether they would vote for this node (pre-vote).
     async fn would_win(&self, now: &Metrics) -> bool {
-        // This call blocks while the disk hangs, which keeps such a node from starting an election.
+        // `with_raft_state` blocks while this node's disk hangs, which keeps a node with a hung disk from starting an
+        // election.
         if self.raft.with_raft_state(|_| ()).await.is_err() {
             return false;
         }
@@ -287,8 +290,9 @@ impl Group {
         let mut pause = self.links.timing().heartbeat / 4;
         let links = self.links.clone();
         self.links.runtime().spawn(async move {
-            // The outgoing leader can still confirm that no entries were lost, which saves this node from recording a
-            // service restart. The outgoing leader hears from the other voters within one heartbeat.
+            // If this node has restarted and may have lost log entries, first try to have the outgoing leader confirm
+            // that none were lost. That saves this node from recording a service restart as the new leader. The
+            // outgoing leader hears from the other voters within one heartbeat, so wait at most that long.
             while links.is_in_doubt() && begin.elapsed() < links.timing().heartbeat {
                 end_doubt(&raft, &links).await;
                 if links.is_in_doubt() {
@@ -307,7 +311,7 @@ impl Group {
                 let _ = timeout(pause, metrics.wait_for(has_leader)).await;
                 pause = pause * 3 / 2;
             }
-            // Reset the term so that the same leader can request another handover.
+            // Clear the recorded handover term, so that the same leader can request another handover.
             let _ = latest.compare_exchange(term, 0, Relaxed, Relaxed);
         });
     }

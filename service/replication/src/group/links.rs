@@ -114,7 +114,7 @@ struct Inner {
     large: AtomicU64,
     /// How far this node may participate in the group after a restart.
     seat: Mutex<Seat>,
-    /// Whether the group may resume from its nodes' disks.
+    /// Whether restarted nodes may resume the group from their own disks when there is no leader to catch up from.
     may_resume: bool,
     /// The nodes that this node is waiting for before it participates fully again.
     returning: watch::Sender<Option<RejoinStatus>>,
@@ -123,8 +123,8 @@ struct Inner {
     /// The last entry of a longer log on another node, and the deadline until which this node refuses to vote for
     /// shorter logs.
     longest: Mutex<Option<(LogId, Instant)>>,
-    /// Whether views used by a previous process might be reused, because voters have resumed from disks that the host
-    /// may have rolled back.
+    /// Whether this node might reuse a ledger view (the first part of a transaction ID) that a previous process already
+    /// used. This can happen when voters resume from disks that the host may have rolled back.
     is_in_doubt: watch::Sender<bool>,
 }
 
@@ -158,7 +158,8 @@ impl GroupLinks {
         }))
     }
 
-    /// Returns whether the group may resume from its nodes' disks.
+    /// Returns whether restarted nodes may resume the group from their own disks when there is no leader to catch up
+    /// from.
     pub(super) fn may_resume(&self) -> bool {
         self.0.may_resume
     }
@@ -184,20 +185,22 @@ impl GroupLinks {
         self.0.returning.borrow().clone()
     }
 
-    /// Sets whether views used by a previous process might be reused.
+    /// Sets whether this node might reuse a ledger view that a previous process already used, because the voters' disks
+    /// may have been rolled back.
     pub(crate) fn set_in_doubt(&self, is_in_doubt: bool) {
         self.0.is_in_doubt.send_replace(is_in_doubt);
     }
 
-    /// Waits until there is a risk of reusing a previous process's views.
+    /// Waits until this node is at risk of reusing a ledger view that a previous process already used, as it is when
+    /// the voters' disks may have been rolled back.
     pub(super) async fn wait_for_doubt(&self) {
         let mut is_in_doubt = self.0.is_in_doubt.subscribe();
-        // The wait cannot fail, because the sender lives as long as this node.
+        // Waiting cannot fail, because `self` owns the watch channel's sender.
         let _ = is_in_doubt.wait_for(|is_in_doubt| *is_in_doubt).await;
     }
 
-    /// Returns whether views used by a previous process might be reused. If so, a leader starts its term with a new
-    /// ledger secret.
+    /// Returns whether this node might reuse a ledger view that a previous process already used, because the voters'
+    /// disks may have been rolled back. If so, the node starts its term as leader with a new ledger secret.
     pub(crate) fn is_in_doubt(&self) -> bool {
         *self.0.is_in_doubt.borrow()
     }
@@ -207,8 +210,8 @@ impl GroupLinks {
         *lock(&self.0.stands_from)
     }
 
-    /// For the duration `limit`, stops this node from voting for any log that ends before `longest`, including its own.
-    /// This lets a node that has the entry become leader.
+    /// For the duration `limit`, stops this node from voting for any candidate, including itself, whose log ends before
+    /// the entry `longest`. This lets a node that has that entry become leader.
     pub(super) fn prefer_log(&self, longest: Option<LogId>, limit: Duration) {
         let until = Instant::now() + limit;
         *lock(&self.0.longest) = longest.map(|longest| (longest, until));
@@ -230,7 +233,6 @@ impl GroupLinks {
         *lock(&self.0.heard) = now.checked_sub(self.0.timing.patience * 2).unwrap_or(now);
     }
 
-    /// Returns this node's Raft ID.
     pub(crate) fn id(&self) -> u64 {
         self.0.id
     }
@@ -292,7 +294,6 @@ impl GroupLinks {
         *lock(&self.0.heard)
     }
 
-    /// Records that this node has just heard from the leader.
     pub(super) fn record_leader_contact(&self) {
         *lock(&self.0.heard) = Instant::now();
     }
@@ -313,7 +314,7 @@ impl GroupLinks {
     pub(crate) async fn wait_for_quorum_loss(&self) {
         let mut is_isolated = self.0.is_isolated.subscribe();
         loop {
-            // The wait cannot fail, because the sender lives as long as this node.
+            // Waiting cannot fail, because `self` owns the watch channel's sender.
             let _ = is_isolated.wait_for(|is_isolated| *is_isolated).await;
             let returns = async { drop(is_isolated.wait_for(|is_isolated| !is_isolated).await) };
             if timeout(self.0.timing.patience, returns).await.is_err() {
@@ -350,8 +351,8 @@ impl GroupLinks {
         *self.0.is_isolated.borrow() || self.0.is_mute.load(Relaxed)
     }
 
-    /// Like [`Self::is_silent`], but for a query from `node` about past log entries. During a handover, the leader
-    /// still responds to its successor although it is silent towards the other nodes.
+    /// Like [`Self::is_silent`], but for a query from `node` about past log entries. A leader that is handing over has
+    /// suspended its duties towards the other nodes, but still responds to its successor.
     pub(super) fn is_silent_for(&self, node: u64) -> bool {
         let is_successor = self.0.successor.load(Relaxed) == node && !failpoints::active(Failpoint::SuccessorNotTold);
         let is_silent = if is_successor {

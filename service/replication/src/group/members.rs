@@ -59,7 +59,6 @@ pub enum GroupError {
     /// A majority did not confirm the change in time. The change may still take effect.
     #[error("the change has not been confirmed by a majority of the nodes yet")]
     Unconfirmed,
-    /// The node is stopping.
     #[error("the node is shutting down")]
     Stopping,
 }
@@ -87,8 +86,8 @@ impl Group {
     pub(crate) async fn add_learner(&self, name: &str) -> Result<(), GroupError> {
         self.require_leader()?;
         self.write_own_name().await?;
-        // Set this before the change, because the new node may apply a transaction and serve reads from it before this
-        // node has applied it.
+        // Stop treating this node as the only member before adding the learner, because the new node may apply a
+        // transaction and serve reads from it before this node has applied it.
         self.links.mark_not_alone();
         let node = BTreeMap::from([(raft_id(name), BasicNode { addr: name.to_owned() })]);
         self.change(ChangeMembers::AddNodes(node)).await
@@ -115,7 +114,8 @@ impl Group {
         let leaves = !ids.contains(&own);
         write_members(&self.raft, &self.links, ChangeMembers::ReplaceAllVoters(ids), changing).await?;
         match names.first() {
-            // This node remains leader until a successor is elected or it notices that it is no longer a voter.
+            // If this node is no longer a voter, ask a new voter to take over. This node remains leader until a
+            // successor is elected or it notices that it is no longer a voter.
             Some(next) if leaves => self.request_takeover(next, term).await,
             _ => Ok(()),
         }
@@ -215,7 +215,8 @@ impl Group {
         found.ok_or_else(|| GroupError::NotMember(name.to_owned()))
     }
 
-    /// Records this node's node ID in the membership if the entry is missing or was written by a previous process.
+    /// Records this node's node ID next to its Raft ID in the Raft membership, if the recorded node ID is missing or
+    /// was left by a previous process with a different key.
     async fn write_own_name(&self) -> Result<(), GroupError> {
         let id = self.links.id();
         let own = BasicNode {
@@ -257,7 +258,8 @@ async fn write_members(
             done = &mut changing => return done.map(|_| ()).map_err(Into::into),
             _ = metrics.wait_for(|now| now.current_term != term) => {}
         }
-        // A leader that has removed itself from the voters learns of its successor before openraft responds.
+        // The term has changed, but wait a little longer for the result. A leader that has removed itself from the
+        // voters learns of its successor before openraft reports that the change was committed.
         let done = timeout(CHANGE_RESPONSE_TIMEOUT, changing).await;
         if matches!(done, Ok(Ok(_))) {
             Ok(())
@@ -353,8 +355,6 @@ impl Drop for HandOverGuard<'_> {
         self.0.set_mute(false);
     }
 }
-
-// Quorum checks.
 
 type Members = Membership<u64, BasicNode>;
 
@@ -466,7 +466,8 @@ impl Group {
     /// anything at the time of the request.
     pub(crate) async fn confirm_leadership(&self) -> Option<u64> {
         if self.links.is_in_doubt() {
-            // Responses must wait until the service restart is recorded, which may require the members' confirmation.
+            // The voters' disks may have been rolled back, so leadership cannot be confirmed yet. Responses to clients
+            // must wait until the service restart is recorded, which may require the members' confirmation.
             return None;
         }
         let leadership = |now: &RaftState<u64, BasicNode, TokioInstant>| {
@@ -482,7 +483,8 @@ impl Group {
         {
             return None;
         }
-        // Wait for an entry from the current term, because it follows everything that previous leaders committed.
+        // Wait until a log entry from the current term has been applied, because such an entry follows everything that
+        // previous leaders committed.
         let mut metrics = self.raft.data_metrics();
         let has_applied = metrics.wait_for(|now| {
             now.last_applied >= committed && now.last_applied.is_some_and(|applied| applied.leader_id.term >= term)

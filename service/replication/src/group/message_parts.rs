@@ -62,7 +62,6 @@ impl PartialMessage {
     }
 }
 
-/// Reassembly progress of a multi-part message.
 pub(super) enum Progress {
     /// The number of bytes received so far.
     Received(usize),
@@ -93,7 +92,8 @@ impl PartsBuffer {
             content: Content::Incomplete(Vec::new()),
             changed: Instant::now(),
         };
-        // A buffered message with a lower number has been abandoned by its sender.
+        // Discard a buffered message whose number is lower than this part's message number, because its sender has
+        // abandoned it.
         let mut message = known.filter(|buffered| buffered.number >= number).unwrap_or_else(fresh);
         let is_current = message.number == number && message.total == total;
         if is_current {

@@ -27,7 +27,6 @@ pub enum Participation {
 /// Heartbeat interval and election timeout for a Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaftTiming {
-    /// Interval between the leader's heartbeats.
     pub heartbeat: Duration,
     /// Minimum election timeout. A node starts an election after hearing nothing from a leader for a random time
     /// between this value and twice this value, chosen afresh for each attempt. A leader stops sending after this long
@@ -44,7 +43,6 @@ impl Default for RaftTiming {
     }
 }
 
-/// Configuration of this node in its raft group.
 pub struct GroupNode {
     /// The node ID, which is the hex-encoded SHA-256 hash of the node's public key.
     pub node_id: String,

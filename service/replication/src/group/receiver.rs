@@ -164,7 +164,8 @@ impl Group {
         if now.state == ServerState::Leader {
             return self.links.is_silent();
         }
-        // Allow a margin, because the leader's last heartbeat may have reached the candidate slightly earlier.
+        // Shorten the election timeout by half a heartbeat, because the leader's last heartbeat may have reached the
+        // candidate slightly earlier than it reached this node.
         let RaftTiming { heartbeat, patience } = self.links.timing();
         let hears_leader = self.links.last_leader_contact().elapsed() < patience.saturating_sub(heartbeat / 2);
         !hears_leader || self.links.leader_is_gone(&now).await
@@ -203,7 +204,6 @@ pub(crate) struct RaftLink {
     append: Option<InFlightAppend>,
 }
 
-/// An in-flight append request.
 struct InFlightAppend {
     vote: Vote<u64>,
     prev: Option<LogId>,
@@ -228,7 +228,6 @@ impl RaftLink {
         }
     }
 
-    /// Spawns a task that delivers `message`.
     fn start(&self, message: RaftMessage, body: Vec<u8>) -> Task<Result<Response, Unreachable>> {
         let links = self.links.clone();
         let to = self.to.clone();
@@ -264,7 +263,8 @@ impl RaftLink {
             Some(append) => append,
             None => self.start_append(&request, last)?,
         };
-        // The entries are already encoded and may be large, so free them early.
+        // Free the request before waiting for the response. Its log entries may be large, and the sending task already
+        // has an encoded copy.
         drop(request);
         let append = self.append.insert(append);
         let result = append.task.result().await;

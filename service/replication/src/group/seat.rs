@@ -37,8 +37,8 @@ const ABANDON_AFTER: Duration = Duration::from_secs(30);
 /// Number of election timeouts for which the other nodes may try to elect a leader without this node.
 const ELECTION_ATTEMPTS: u32 = 8;
 
-/// The task that restores a restarted node's right to vote, and clears the in-doubt flag once views can no longer be
-/// reused.
+/// The task that restores a restarted node's right to vote. It also clears the node's in-doubt flag once the node can
+/// no longer reuse a ledger view that was already used before a disk rollback.
 pub(super) struct SeatKeeper {
     raft: Raft<TypeConfig>,
     links: GroupLinks,
@@ -74,11 +74,12 @@ impl SeatKeeper {
         }
     }
 
-    /// Waits until this node is, or follows, a leader that is not at risk of reusing a view.
+    /// Waits until this node is, or follows, a leader that is not at risk of reusing a ledger view from before a disk
+    /// rollback.
     async fn end_doubt(&self) {
         while self.links.is_in_doubt() {
             sleep(self.links.timing().patience).await;
-            // Learners need this too, because a learner may later become leader.
+            // Learners must clear the in-doubt flag too, because a learner may later become leader.
             let state = self.raft.server_metrics().borrow().state;
             if matches!(state, ServerState::Follower | ServerState::Learner) {
                 end_doubt(&self.raft, &self.links).await;
@@ -98,7 +99,7 @@ impl SeatKeeper {
                 .membership()
                 .clone();
             if members.nodes().next().is_none() {
-                // openraft has not read its log yet.
+                // The membership is empty because openraft has not read its log yet.
                 sleep(self.links.timing().heartbeat / 8).await;
                 continue;
             }
@@ -110,7 +111,8 @@ impl SeatKeeper {
             }
             let answers = query_standings(&self.links, &members).await;
             self.publish_rejoin_status(&members, &answers);
-            // The entries that this node previously acknowledged to a leader show what its disk has lost.
+            // Peers report the last log entry that this node acknowledged to them as leader. This node's disk may have
+            // lost entries up to that point.
             self.owed = self
                 .owed
                 .max(answers.values().map(|answer| answer.confirmed).max().flatten());
@@ -212,7 +214,8 @@ impl SeatKeeper {
                 .is_some_and(|answer| answer.role == StandingRole::Votes)
         };
         let is_voter = |id: u64| members.voter_ids().any(|voter| voter == id);
-        // If a node votes but the local log does not list it as a voter, it was promoted after the log ends.
+        // If a peer reports that it is a voter but the local log does not list it as such, the peer was promoted after
+        // this node's last log entry.
         let has_later_voters = answers.keys().any(|id| votes(*id) && !is_voter(*id));
         if has_later_voters || is_majority(members, votes) {
             return waited > patience * ELECTION_ATTEMPTS;
@@ -246,8 +249,9 @@ impl SeatKeeper {
     }
 }
 
-/// Clears this node's in-doubt flag if there is a leader that is not in doubt and this node has that leader's entire
-/// log. Such a leader is the latest leader, so no later view can have been used before.
+/// Clears this node's in-doubt flag, which marks the risk of reusing a ledger view after a disk rollback. The flag is
+/// cleared if there is a leader that is not itself in doubt and this node has that leader's entire log. Such a leader
+/// is the latest leader, so no later view can have been used before.
 pub(super) async fn end_doubt(raft: &Raft<TypeConfig>, links: &GroupLinks) {
     let members = raft.server_metrics().borrow().membership_config.clone();
     let answers = query_standings(links, members.membership()).await;

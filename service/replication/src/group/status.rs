@@ -39,7 +39,6 @@ impl From<ServerState> for GroupRole {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupView {
-    /// The current Raft term.
     pub term: u64,
     /// The current term's leader, if known.
     pub leader: Option<String>,
@@ -56,7 +55,6 @@ pub struct GroupStatus {
     pub node_id: String,
     pub raft_id: u64,
     pub role: GroupRole,
-    /// The current Raft term.
     pub term: u64,
     /// The ledger view in which the current term's leader orders transactions.
     pub view: u64,
@@ -73,7 +71,6 @@ pub struct GroupStatus {
     pub is_changing: bool,
 }
 
-/// Replication status of one group member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupMember {
@@ -151,7 +148,8 @@ impl Group {
         };
         let is_leader = now.state == ServerState::Leader;
         let has_quorum = is_leader && !self.links.is_silent();
-        // The other nodes elect a new leader within this time.
+        // Treat the leader as lost after three election timeouts without contact, because the other nodes elect a new
+        // leader within that time.
         let patience = self.links.timing().patience * 3;
         let hears_leader = if is_leader {
             has_quorum

@@ -7,7 +7,6 @@ use ledger::{merkle::Tree, signature::cose_bytes};
 
 use super::{EntryLocation, Keys, TransactionQuery, key_writes::KeyWrites};
 
-/// Writes by map and key.
 pub(super) type Writes = BTreeMap<Box<str>, KeyWrites>;
 
 /// The timestamp in one of the service's COSE signatures, in Unix seconds by the node's clock (representable until
@@ -61,7 +60,6 @@ impl ChunkWrites {
         }
     }
 
-    /// Returns the chunk's first seqno.
     pub(super) fn start(&self) -> u64 {
         self.start
     }
@@ -172,7 +170,6 @@ impl ChunkEntries {
         }
     }
 
-    /// Returns the chunk's first seqno.
     pub(crate) fn start(&self) -> u64 {
         self.start
     }
@@ -216,7 +213,6 @@ impl ChunkEntries {
     }
 }
 
-/// Index of one chunk file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ChunkIndex {
     pub(crate) entries: ChunkEntries,
@@ -264,7 +260,6 @@ impl ChunkIndex {
 /// that file is written.
 #[derive(Debug, Clone)]
 pub(crate) struct CompleteChunk {
-    /// The chunk's last seqno.
     pub(crate) last: u64,
     pub(crate) writes: Arc<ChunkWrites>,
     pub(crate) entries: EntryTable,
@@ -281,7 +276,6 @@ pub(crate) enum EntryTable {
 }
 
 impl CompleteChunk {
-    /// Returns the chunk's first seqno.
     pub(crate) fn start(&self) -> u64 {
         self.writes.start()
     }

@@ -37,7 +37,8 @@ pub(crate) fn encode(entries: &ChunkEntries, writes: &ChunkWrites) -> Vec<u8> {
 }
 
 impl ChunkEntries {
-    /// Encodes the first part of the index format, up to and including the signature positions.
+    /// Encodes the entry table, which is the first part of a chunk index: the Merkle leaves, the entry offsets and the
+    /// signature positions.
     fn to_bytes(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(64 + 36 * self.leaves.len() + 8 * self.signatures.len());
         write_count(&mut out, self.leaves.len());

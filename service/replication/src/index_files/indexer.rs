@@ -30,11 +30,11 @@ pub(crate) struct Indexer {
     reader: EntryReader,
     /// Chunks before the snapshot that are not indexed yet.
     prefix: Vec<ChunkName>,
-    /// Number of retries left after I/O errors.
+    /// Number of retries left for reading the chunks before the startup snapshot after an I/O error.
     attempts_left: u32,
     /// Last seqno for which writing an index file has been attempted.
     written: u64,
-    /// Merkle block roots for the leaves up to `written`.
+    /// Computes the Merkle root of each fixed-size block of leaves. It has received all leaves up to seqno `written`.
     blocks: BlockRoots,
 }
 
@@ -50,7 +50,8 @@ struct IndexedPrefix {
 }
 
 impl IndexedPrefix {
-    /// Adds a chunk whose index file exists, or for which a write has at least been attempted.
+    /// Appends a chunk to this index, keeping only the digest of its entries in memory. The caller must already have
+    /// written the chunk's index file, or at least tried to.
     fn push(&mut self, ChunkIndex { entries, writes }: ChunkIndex) {
         let (chunk, roots) = to_stored_chunk(&entries, &writes, &mut self.blocks);
         self.chunks.push(chunk);
@@ -102,7 +103,8 @@ impl Indexer {
         if !self.prefix.is_empty() {
             self.load_prefix(shared, keep_running);
         }
-        // Merkle leaves must be appended in order, so later chunks wait until the prefix is indexed.
+        // Merkle leaves must be appended in order, so later chunks wait until all chunks before the startup snapshot
+        // (`prefix`) are indexed.
         while self.prefix.is_empty() && keep_running() {
             // Each iteration handles one complete chunk.
             let Some(chunk) = shared.history().complete_chunk_after(self.written) else {
@@ -163,15 +165,16 @@ impl Indexer {
         keep_running: KeepRunning<'_>,
     ) -> Result<Option<IndexedPrefix>> {
         match self.read_with_index_files(prefix, shared, root, keep_running)? {
-            // At least one index file is wrong, so rebuild from the authoritative chunk files.
+            // The index files do not reproduce the snapshot's Merkle root, so at least one of them is wrong. Rebuild
+            // them from the chunk files, which are authoritative.
             Some(Err(RootMismatch)) => self.rebuild_from_chunks(prefix, shared, (seqno, root), keep_running),
             Some(Ok(indexed)) => Ok(Some(indexed)),
             None => Ok(None),
         }
     }
 
-    /// Reads the prefix from its index files, falling back to the chunk file for any chunk without an index file.
-    /// Returns `None` if the node is stopping.
+    /// Reads the index of the chunks before the startup snapshot from their index files, falling back to the chunk file
+    /// for any chunk without an index file. Returns `None` if the node is stopping.
     fn read_with_index_files(
         &mut self,
         prefix: &[ChunkName],
@@ -205,8 +208,9 @@ impl Indexer {
         }))
     }
 
-    /// Rebuilds the prefix's index from the chunk files, replacing any index files that differ. A corrupt chunk yields
-    /// a corrupt index file, but that file will fail the Merkle root check too.
+    /// Rebuilds the index of the chunks before the startup snapshot from the chunk files, replacing any index files
+    /// that differ. A corrupt chunk yields a corrupt index file, but that file will also fail the comparison with the
+    /// snapshot's Merkle root.
     fn rebuild_from_chunks(
         &mut self,
         prefix: &[ChunkName],
@@ -245,8 +249,6 @@ impl Indexer {
     }
 }
 
-// Entry tables.
-
 /// Reads the entry tables of complete chunks from their index files, falling back to the chunk file if an index file is
 /// damaged.
 pub(crate) struct EntryTables {
@@ -282,8 +284,8 @@ impl EntryTables {
         Ok(entries)
     }
 
-    /// Returns a chunk's entry table if it is cached, and marks it as most recently used. The table stays visible to
-    /// concurrent queries throughout.
+    /// Returns a chunk's entry table if it is cached, and marks it as most recently used. Both steps happen under one
+    /// lock, so concurrent queries never find the table missing.
     fn get_cached(&self, start: u64) -> Option<Arc<ChunkEntries>> {
         let mut recent = lock(&self.recent);
         let entries = take_cached(&mut recent, start)?;

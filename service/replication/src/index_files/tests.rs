@@ -27,7 +27,6 @@ struct TestLedger {
 }
 
 impl TestLedger {
-    /// Creates a ledger with the given number of chunks.
     fn new(chunks: usize) -> Self {
         let disk = SimDisk::new();
         disk.create_dir(Path::new(LEDGER)).unwrap();
@@ -206,8 +205,8 @@ impl TestLedger {
         }
     }
 
-    /// Asserts that, after startup from a snapshot, the prefix cannot be indexed and all queries fail. Returns the
-    /// error message.
+    /// Asserts that, after startup from a snapshot, the chunks before the snapshot cannot be indexed and all historical
+    /// queries fail. Returns the error message.
     fn indexing_error(&self) -> String {
         let history = self.reader(self.start());
         let Err(QueryError::Unreadable(why)) = history.locate(1) else {
@@ -300,8 +299,8 @@ fn modified_truncated_or_swapped_index_files_are_rebuilt() {
     }
 }
 
-/// The ledger's and the fork's index files are both authentic, with the same key and seqnos. Only the Merkle root
-/// distinguishes them.
+/// Replaces index files with those of a forked copy of the ledger. Both sets are authentic, with the same key and
+/// seqnos, so only the Merkle root distinguishes them.
 #[test]
 fn index_files_from_fork_are_rebuilt() {
     let mut ledger = TestLedger::new(2);

@@ -2,10 +2,8 @@ use std::path::PathBuf;
 
 use disk::DiskError;
 
-/// Result of a Raft log operation.
 pub(crate) type Result<T = (), E = LogError> = std::result::Result<T, E>;
 
-/// An error while opening or writing the Raft log.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LogError {
@@ -25,7 +23,7 @@ pub enum LogError {
         offset: u64,
         /// Index of the last log entry before the damage.
         index: Option<u64>,
-        /// The failed check.
+        /// Description of the damage, such as "frames were removed, repeated or reordered".
         fault: &'static str,
     },
     /// The first frame is complete, but was authenticated with a different key.
@@ -111,7 +109,6 @@ pub enum LogError {
     Membership {
         /// Index of the entry.
         index: u64,
-        /// The encoding error.
         reason: String,
     },
     /// The log is unusable because a previous write or sync failed.

@@ -8,7 +8,6 @@ const TAGGED_LEN: usize = 16;
 const HEADER_LEN: usize = 56;
 const CRC_LEN: usize = 4;
 const OVERHEAD: usize = HEADER_LEN + 32 + CRC_LEN;
-/// Alignment of frames, in bytes.
 const ALIGN: usize = 8;
 
 /// The keys that authenticate Raft log frames.
@@ -151,7 +150,8 @@ pub(crate) fn is_blank(bytes: &[u8]) -> bool {
     bytes.chunks(ZEROS.len()).all(|chunk| ZEROS.starts_with(chunk))
 }
 
-/// Returns the offset of the first authentic frame that is newer than `after`.
+/// Returns the offset of the first authentic frame in `bytes` whose frame number is higher than that of the chain
+/// position `after`.
 pub(super) fn find(keys: &FrameKeys, bytes: &[u8], after: ChainPosition) -> Option<usize> {
     let is_frame = |bytes: &[u8]| {
         bytes.starts_with(&MAGIC)

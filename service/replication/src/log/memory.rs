@@ -13,8 +13,8 @@ pub(super) struct LogMemory {
     vote: Option<Vote>,
     committed: Option<LogId>,
     purged: Option<LogId>,
-    /// While the log is being opened, the last entry index in segments that have been deleted. Later purge records must
-    /// cover this index.
+    /// Index of the last entry in the segment files that have already been deleted. Used while the log is being opened,
+    /// when a later purge record must cover this index.
     absent: Option<u64>,
     entries: VecDeque<LogEntry>,
 }

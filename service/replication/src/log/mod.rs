@@ -78,7 +78,6 @@ use crate::{
     types::TypeConfig,
 };
 
-/// A Raft log entry.
 pub type LogEntry = openraft::Entry<TypeConfig>;
 /// A log entry's term and index.
 pub type LogId = openraft::LogId<u64>;
@@ -91,7 +90,8 @@ pub const DEFAULT_SEGMENT_BYTES: u64 = 16 * 1024 * 1024;
 /// Maximum total size of the records in one frame (64 MiB), which also limits the size of a batch.
 pub const MAX_FRAME_BYTES: usize = 64 * 1024 * 1024;
 
-/// Entries that are appended together share frames of up to this size. A larger entry is written in its own frame.
+/// Target size of a frame, in bytes. Entries that are appended together share frames of up to this size, and a larger
+/// entry is written in its own frame.
 const TARGET_FRAME_BYTES: usize = 8 * 1024 * 1024;
 
 /// Options for opening a Raft log.

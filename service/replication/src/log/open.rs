@@ -61,7 +61,6 @@ pub(super) fn read_unauthenticated(disk: &dyn Disk, dir: &Path) -> Result<Unauth
     })
 }
 
-/// Creates a log with its first segment.
 pub(super) fn create(disk: Arc<dyn Disk>, dir: PathBuf, options: &LogOptions) -> Result<(LogMemory, Writer)> {
     make_directory(&*disk, &dir)?;
     let memory = LogMemory::default();
@@ -146,7 +145,8 @@ struct Replay<'a> {
     /// Offset at which the last segment's valid frames end. A torn frame, if any, starts here.
     end: u64,
     torn_frame: Option<TornFrame>,
-    /// Offset and contents of the last segment's final frame, unless that frame is the segment header.
+    /// Offset and contents of the last segment's final frame, which is rewritten when the log is opened for writing in
+    /// case its sync failed. `None` if that frame is the segment header.
     last_frame: Option<(u64, Vec<u8>)>,
 }
 
@@ -329,7 +329,7 @@ impl<'a> Replay<'a> {
         Ok(true)
     }
 
-    /// Advances past a frame after checking that it continues the chain.
+    /// Advances past a frame after checking that it refers to the previous frame's number and MAC.
     fn link(&mut self, here: &mut ReadPosition<'_>, frame: &frame::Frame<'_>) -> Result {
         if frame.after != self.chain {
             return Err(self.damaged(here, "frames were removed, repeated or reordered"));

@@ -29,7 +29,6 @@ pub(super) struct Summary {
     pub(super) last: Option<u64>,
 }
 
-/// A record in a frame.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Record {
     Segment { number: u64, summary: Summary },

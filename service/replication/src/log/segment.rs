@@ -16,7 +16,6 @@ use super::{
 };
 use crate::failpoints::{self, Failpoint};
 
-/// The supported segment format version.
 pub(super) const VERSION: u32 = 1;
 
 /// Size of the file header before the first frame, in bytes.
@@ -80,7 +79,7 @@ impl ActiveSegment {
                 disk.create_new(&unfinished)?
             }
         };
-        // A file that was created in advance may be too small.
+        // Preallocate the file even if it was created in advance, because it may be too small for the first frame.
         file.preallocate(size)?;
         let start = [preamble().as_slice(), first_frame].concat();
         file.write_at(0, &start)?;
@@ -156,8 +155,6 @@ pub(super) fn version(bytes: &[u8]) -> Option<u32> {
     (reader.array()? == MAGIC).then(|| reader.u32()).flatten()
 }
 
-// The writer.
-
 /// Writes frames and tracks which entries each segment contains.
 pub(super) struct Writer {
     pub(super) disk: Arc<dyn Disk>,
@@ -170,14 +167,12 @@ pub(super) struct Writer {
     /// The next segment's file, which is created once the active segment is half full. Otherwise clients would have to
     /// wait while the new file is zero-filled.
     pub(super) next: Option<FileAhead>,
-    /// Buffer for the next frame.
     pub(super) buffer: Vec<u8>,
     /// Error message from the first failed write or sync, if any.
     pub(super) poisoned: Option<String>,
 }
 
 impl Writer {
-    /// Creates the first segment of a new log.
     pub(super) fn create(
         disk: Arc<dyn Disk>,
         dir: PathBuf,

@@ -32,7 +32,8 @@ pub(super) fn complete_ledger(disk: &dyn Disk, directory: &Path, last: u64, chun
     names.sort();
     let (kept, later): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| name.start <= last);
     mark_ignored(disk, directory, &later)?;
-    // These files are left over from a previous recovery that did finish.
+    // The remaining files with the suffix `.recovery` are left over from a previous recovery that did finish, so remove
+    // the suffix.
     let in_recovery: Vec<_> = kept.iter().filter(|name| name.recovery).collect();
     for name in &in_recovery {
         rename(

@@ -39,7 +39,8 @@ pub(super) struct PublicReader {
     chunks: RebuiltChunks,
     /// Total size of the entries read so far, in bytes.
     bytes: u64,
-    /// The state to fall back to while reading the transactions of a recovered service that has not been opened yet.
+    /// The replay state from before an unfinished recovery, which is one whose service has not been opened. If the
+    /// ledger ends before that service opens, reading falls back to this state.
     unopened: Option<Box<BeforeUnopened>>,
     /// The last transaction covered by a verified signature.
     verified: TxId,

@@ -33,7 +33,8 @@ pub(crate) struct BaseSnapshot {
     file: PathBuf,
     digest: Digest,
     evidence: TxId,
-    /// Whether a later signature in the ledger has confirmed the snapshot.
+    /// Whether a ledger signature after the snapshot has been replayed successfully, which shows that the snapshot's
+    /// Merkle tree belongs to this ledger.
     is_verified: bool,
 }
 
@@ -81,8 +82,8 @@ pub(crate) fn check_not_after(disk: &dyn Disk, options: &SnapshotOptions, last: 
     let later = list(disk, &options.directory)?
         .into_iter()
         .filter(|(name, _)| name.seqno > last);
-    // A snapshot in the read-only directory cannot be renamed, so startup could not ignore it if its evidence is
-    // missing.
+    // Also reject a snapshot in the read-only directory whose evidence transaction lies beyond the end of the ledger.
+    // Such a file cannot be renamed to mark it as ignored, so the next startup would still try to use it.
     let unproven = list_read_only(disk, options)?
         .into_iter()
         .filter(|(name, _)| name.evidence > last);

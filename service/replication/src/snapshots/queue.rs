@@ -15,7 +15,6 @@ use tokio::sync::watch;
 
 use crate::CommittedState;
 
-/// Status of the snapshot writer and the latest snapshot.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SnapshotStatus {
     /// The latest complete snapshot, whether found at startup or written since.
@@ -64,14 +63,14 @@ pub(crate) struct SnapshotQueue {
 
 #[derive(Default)]
 struct SnapshotQueueState {
-    /// Whether a request will be queued once its batch is committed.
+    /// Whether a snapshot is due after a batch that is not committed yet. The snapshot request is queued once that
+    /// batch is committed.
     is_announced: bool,
     job: Option<SnapshotJob>,
     is_working: bool,
 }
 
 impl SnapshotQueue {
-    /// Creates a queue with the given initial snapshot status.
     pub(crate) fn new(status: SnapshotStatus) -> Self {
         Self {
             waiting: Mutex::default(),

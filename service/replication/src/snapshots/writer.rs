@@ -35,10 +35,10 @@ const UNFINISHED_PREFIX: &str = "unfinished_";
 /// Bytes written between syncs. This limits the burst of writes that concurrent commits have to wait for.
 const SYNC_EVERY: u64 = 16 << 20;
 
-/// Label for syncs of a snapshot file's contents.
+/// The label passed to the disk when syncing a snapshot file's contents, which identifies this sync among the other
+/// disk operations.
 const CONTENT_SYNC_LABEL: &str = "content of a snapshot";
 
-/// Reason why a snapshot was abandoned.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SnapshotError {
     #[error(transparent)]
@@ -123,7 +123,7 @@ impl SnapshotWriter {
     ) -> Result<CompletedSnapshot, SnapshotError> {
         let written = self.write(&job)?;
         let evidence = job.evidence;
-        // Drop the job now to release its state early.
+        // Drop the job now, so that its reference to the state is not held while the snapshot's evidence is committed.
         drop(job);
         let evidence = match evidence {
             Some(evidence) => written.check(&evidence)?,
@@ -136,7 +136,8 @@ impl SnapshotWriter {
     pub(super) fn write_copies(&self) {
         while let Some(job) = self.queue.try_next() {
             let copy = |evidence| self.write(&job).and_then(|written| self.finish_copy(written, evidence));
-            // Jobs without evidence are only requested by a leader, which writes them itself.
+            // A job without the leader's evidence is a snapshot that this node requested as the leader, and only a
+            // leader can complete it.
             let outcome = job.evidence.as_ref().map_or(Err(SubmitError::NotLeader.into()), copy);
             self.record_outcome(outcome);
         }
@@ -151,7 +152,6 @@ impl SnapshotWriter {
         self.finish(written, evidence)
     }
 
-    /// Takes the queued snapshot request, if any.
     pub(crate) fn next_job(&self) -> Option<SnapshotJob> {
         self.queue.try_next()
     }
@@ -227,7 +227,7 @@ impl SnapshotWriter {
                     tracing::warn!(directory = %self.directory.display(), error = %why,
                         "failed to write a snapshot; no transactions are affected, and the node will try again later");
                 }
-                // If this fails, the next startup deletes the file.
+                // Ignore a failure to delete the unfinished file, because the next startup deletes it.
                 let _ = remove_unfinished(&*self.disk, &self.directory);
                 self.queue.record_failure(!is_expected);
             }
@@ -246,8 +246,6 @@ fn submit(requests: &WeakSender<SequencerRequest>, transaction: PendingTransacti
     drop(requests);
     answer.blocking_recv().unwrap_or(Err(SubmitError::Stopping))
 }
-
-// Files.
 
 /// A snapshot file under its temporary name.
 pub(super) struct UnfinishedFile<'a> {

@@ -78,8 +78,8 @@ impl Applier {
     fn apply_batch(&mut self, log_id: LogId<u64>, content: &BatchContent) -> Result {
         let last = self.shared.committed().state.tx_id();
         if !content.follows(last, log_id.leader_id.term) {
-            // No warning is needed for duplicates. A node that has fetched chunk files also receives log entries with
-            // the same transactions.
+            // Skip the batch, but do not warn if it merely repeats transactions that are already in the ledger. A node
+            // that has fetched chunk files also receives Raft log entries with the same transactions.
             if content.first.seqno > last.seqno || content.first.view > last.view {
                 tracing::warn!(first = %content.first, "skipping a stale batch");
             }
@@ -87,7 +87,8 @@ impl Applier {
         }
         match self.shared.pop_in_flight(content.first) {
             Some(batch) => {
-                // This node sealed the batch, so it is the leader and takes its own snapshots.
+                // This node sealed the batch, so it is the leader and takes its own snapshots. Discard the states that
+                // it retained for reproducing another leader's snapshots.
                 self.copies.iter().for_each(SnapshotCopies::clear);
                 self.append_and_publish(Some(log_id), &content.entries, batch)
             }
@@ -97,7 +98,7 @@ impl Applier {
 
     /// Applies a batch that another node has sealed.
     fn apply_replicated(&mut self, log_id: LogId<u64>, entries: &[u8]) -> Result {
-        // This node may still hold uncommitted transactions from its own time as leader.
+        // Another node sealed this batch, so discard any uncommitted transactions from this node's own time as leader.
         self.shared.discard_uncommitted();
         let batch = self.decode_batch(entries)?;
         let first = batch.first.seqno;
@@ -233,7 +234,8 @@ impl Applier {
         }
         let ends_chunk =
             last_flags & entry::FLAG_CHUNK_AFTER != 0 && !failpoints::active(Failpoint::ReplicatedChunkEndIgnored);
-        // The state now holds the signature written by the batch's last transaction.
+        // The batch's last transaction has just written its COSE signature to the state, so read the signing time from
+        // there.
         let cose = state.get(tables::COSE_SIGNATURES, &UNIT_KEY);
         let time = SigningTime::read(cose.map(|stored| stored.value.as_ref()));
         let committed = Arc::new(CommittedState {
@@ -278,13 +280,14 @@ impl Applier {
             self.store.end_recovery()?;
         }
         self.shared.set_chunk_bytes(self.store.chunk_bytes());
-        // Hold on to the previous state so that it is freed only after the clients have their responses.
+        // Hold on to the previous state, so that the clients receive their responses before any time is spent freeing
+        // it.
         let _previous = self.shared.publish(batch.committed);
         if batch.ends_chunk {
             self.shared.chunk_completed();
         }
         for (tx_id, answer) in batch.answers {
-            // The client may have disconnected.
+            // Ignore a failure to respond, because the client may have disconnected.
             let _ = answer.send(Ok(tx_id));
         }
         self.shared.notify_watchers();

@@ -17,7 +17,6 @@ use ledger::{
 
 use crate::ReplicationError;
 
-/// Reads individual entries from the ledger directory.
 #[derive(Clone)]
 pub(crate) struct EntryReader {
     disk: Arc<dyn Disk>,
@@ -36,7 +35,6 @@ impl EntryReader {
         }
     }
 
-    /// Reads a whole chunk.
     pub(crate) fn read_chunk(&self, name: ChunkName) -> Result<ChunkReader<Cursor<Vec<u8>>>, ReplicationError> {
         let bytes = self.disk.read(&self.directory.join(name.to_string()))?;
         ChunkReader::open(name, Cursor::new(bytes)).map_err(|why| ReplicationError::ledger(name, name.start, why))
@@ -115,7 +113,6 @@ pub(crate) struct ChunkFile {
 }
 
 impl ChunkFile {
-    /// Returns the chunk's first seqno.
     pub(crate) fn start(&self) -> u64 {
         self.name.start
     }
@@ -148,7 +145,8 @@ impl ChunkFile {
         if let Some(entry) = self.window.entry(offset) {
             return Ok(entry);
         }
-        // Ignore a failure here, because the unreadable part of the window may lie outside the entry.
+        // Try to load a larger window of the file around the entry. Ignore a failure, because the unreadable part of
+        // the window may lie outside the entry.
         if let Ok(window) = self.window_at(offset) {
             self.loaded += window.bytes.len();
             self.window = window;

@@ -128,7 +128,7 @@ impl FileSource {
             file: file.to_owned(),
             why,
         };
-        // Use Raft ID 0, because this node may not be a member yet.
+        // Send the placeholder Raft ID 0, because a node that is fetching files may not be a group member yet.
         let head = NodeRequest {
             from: 0,
             leads: None,
@@ -150,8 +150,8 @@ impl FileSource {
         }
     }
 
-    /// Tries every node, and then retries the nodes that timed out. A response may have been lost, and the other nodes
-    /// may be down.
+    /// Sends a file request to each node until `read` accepts a response, and then retries the nodes that timed out. A
+    /// timeout may only mean that a response was lost, and all other nodes may be down.
     async fn ask_all<T>(
         &mut self,
         message: &Bytes,
@@ -206,7 +206,6 @@ impl FileSource {
 
 // Downloading the whole ledger for a joining node.
 
-/// Progress of [`fetch_ledger`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchProgress {
     /// Last seqno in the chunk files fetched so far.

@@ -43,7 +43,6 @@ pub(crate) struct Observations {
     pub(crate) rekeys: u64,
 }
 
-/// Handle to the running client tasks.
 pub(crate) struct Clients {
     observed: Arc<Mutex<Observations>>,
     end: Arc<AtomicU64>,

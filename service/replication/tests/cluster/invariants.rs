@@ -184,8 +184,8 @@ fn check_same_snapshots(nodes: &[(u64, Node)]) -> Result<u64, String> {
     let mut copies = 0;
     for (id, node) in nodes {
         let failures = node.replica.snapshot_status().failures;
-        // A snapshot can legitimately fail, because a leader that is deposed while writing it cannot commit the
-        // evidence.
+        // Do not assert that there were no snapshot failures. A leader that is deposed while writing a snapshot cannot
+        // commit its evidence, which is a legitimate failure.
         let directory = Path::new(SNAPSHOTS);
         for name in node.disk.list(directory).map_err(|why| why.to_string())? {
             let bytes = node.disk.read(&directory.join(&name)).map_err(|why| why.to_string())?;

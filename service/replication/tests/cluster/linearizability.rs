@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, HashSet};
 /// A register value. All written values are distinct.
 pub(crate) type Value = u64;
 
-/// Operation on a register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
     Read(Option<Value>),

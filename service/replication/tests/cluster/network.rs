@@ -31,7 +31,6 @@ pub(crate) struct LinkConditions {
     pub(crate) delay: u64,
 }
 
-/// The simulated network that all nodes share.
 #[derive(Clone)]
 pub(crate) struct Network(Arc<Mutex<State>>);
 
@@ -126,7 +125,8 @@ impl Network {
         self.state().cuts.clear();
     }
 
-    /// Removes and returns a captured batch that starts at seqno `next` and was sealed before `view`, if there is one.
+    /// Removes and returns a batch observed on the network that starts at seqno `next` and was sealed before `view`, if
+    /// there is one. The simulation then submits it to Raft as a stale batch.
     pub(crate) fn take_late(&self, next: u64, view: u64) -> Option<Batch> {
         let mut state = self.state();
         let found = state.wire.take_late(next, view);

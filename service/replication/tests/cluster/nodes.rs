@@ -38,8 +38,8 @@ use crate::{
 const DIRECTORY: &str = "/node";
 pub(crate) const LEDGER: &str = "/node/ledger";
 pub(crate) const SNAPSHOTS: &str = "/node/snapshots";
-/// Effectively unlimited, so that chunks and snapshots occur only when clients request them. Signature lengths vary, so
-/// a size threshold would make simulations irreproducible.
+/// The chunk size threshold, which is effectively unlimited so that chunks and snapshots occur only when clients
+/// request them. Signature lengths vary, so a real threshold would make simulations irreproducible.
 const CHUNK: u64 = u64::MAX;
 const SNAPSHOT_TX_COUNT: u64 = u64::MAX;
 /// Timeout for anything that must eventually happen.
@@ -51,7 +51,6 @@ static NODE_KEY: LazyLock<(String, String)> = LazyLock::new(|| {
     (public, private.to_string())
 });
 
-/// A simulated node and its disk.
 #[derive(Clone)]
 pub(crate) struct Node {
     pub(crate) replica: Replica,
@@ -66,7 +65,8 @@ struct Inner {
     keys: Keys,
     network: Network,
     nodes: Mutex<BTreeMap<u64, Node>>,
-    /// Either zero or unlimited, because varying signature lengths would make any other limit irreproducible.
+    /// Maximum size of the Raft log that a node retains for lagging members. It is either zero or unlimited, because
+    /// varying signature lengths would make any other limit irreproducible.
     max_log_bytes: u64,
 }
 
@@ -118,7 +118,7 @@ pub(crate) struct DiskCopy {
     secrets: LedgerSecrets,
 }
 
-/// Node records, as stored in the ledger.
+/// The ledger record of a trusted node.
 const TRUSTED: &str = r#"{"status":"Trusted"}"#;
 const RETIRED: &str = r#"{"status":"Retired"}"#;
 
@@ -370,8 +370,8 @@ impl Cluster {
         self.settle().await
     }
 
-    /// Waits until every node has rejoined and has all committed transactions. While a rolled-back disk is missing
-    /// transactions, no other disk may be lost.
+    /// Waits until every node has rejoined the group and has all committed transactions. The group cannot tolerate
+    /// losing another disk while a rolled-back node is still missing transactions.
     pub(crate) async fn wait_until_all_caught_up(&self) -> Result<(), String> {
         let committed = |node: &Node| node.replica.committed().state.tx_id().seqno;
         let last = self.nodes().values().map(committed).max();
@@ -438,7 +438,7 @@ impl Cluster {
         let wanted: BTreeSet<String> = self.ids().into_iter().map(name_of).collect();
         let settled = async {
             while !self.has_members(&wanted) {
-                // Failed attempts are retried.
+                // Ignore a failed or timed-out membership change, because the loop tries again.
                 let _ = timeout(Duration::from_secs(1), self.make_members(&wanted)).await;
                 sleep(Duration::from_millis(20)).await;
             }

@@ -71,7 +71,6 @@ impl std::ops::AddAssign for Summary {
     }
 }
 
-/// Runs the simulation for `seed`.
 pub(crate) fn simulate(seed: u64) -> Result<Summary, String> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
@@ -180,8 +179,8 @@ async fn restart(cluster: &Cluster, random: &mut Rng) -> Result<u64, String> {
     Ok(ids.len() as u64)
 }
 
-/// Rolls back one node's disk while the other nodes keep running. The leader is then lost as soon as the rolled-back
-/// node has found it.
+/// Rolls back one follower's disk while the other nodes keep running. As soon as the restarted follower has found the
+/// leader, cuts the leader off from the network.
 async fn roll_back_disk(cluster: &Cluster, random: &mut Rng) -> Result<u64, String> {
     let network = cluster.network();
     network.heal();
@@ -196,7 +195,8 @@ async fn roll_back_disk(cluster: &Cluster, random: &mut Rng) -> Result<u64, Stri
     random.shuffle(&mut others);
     let node = others.remove(0);
     let earlier = cluster.copy_disk(node);
-    // Isolate other nodes so that new writes reach as few nodes as possible.
+    // Isolate some of the other followers, so that the writes that the rollback will remove reach as few nodes as
+    // possible.
     for late in others.iter().take(others.len().div_ceil(2)) {
         isolate(cluster, *late, true, true);
     }
@@ -294,8 +294,8 @@ async fn group_restarts_while_most_voters_are_being_removed() {
         }
     }
     failpoints::enable(Failpoint::VotesOfRemovedKept);
-    // Without the bug, the restart takes a few seconds. Use a short timeout, because the stuck nodes would keep trying
-    // for two minutes.
+    // The failpoint should make the restart hang, whereas a correct restart takes a few seconds. Use a short timeout,
+    // because the stuck nodes would keep trying for two minutes.
     let stuck = timeout(Duration::from_secs(20), restart_while_removing_most(leading.unwrap())).await;
     assert!(!matches!(stuck, Ok(Ok(_))), "the bug is not detected");
     failpoints::enable(None);
@@ -339,8 +339,8 @@ async fn voter_with_learner() -> (Cluster, u64, u64) {
     (cluster, first, copy)
 }
 
-/// If the voter resumed from its older disk, acknowledged transactions would be lost and the learner would have to
-/// stop.
+/// The only voter restarts from a rolled-back disk while a learner has later transactions. If the voter resumed,
+/// acknowledged transactions would be lost and the learner would have to stop.
 #[tokio::test(start_paused = true)]
 async fn rolled_back_voter_does_not_resume_while_learner_is_ahead() {
     let (cluster, first, copy) = voter_with_learner().await;
@@ -363,7 +363,8 @@ async fn rolled_back_voter_does_not_resume_while_learner_is_ahead() {
     cluster.network().end();
 }
 
-/// The learner restarted together with the voter, and learns from the voter that it has lost no entries.
+/// A voter and a learner both restart, and the voter records the restart. The learner finds out from the voter that it
+/// has lost no entries, so it must not record a second restart when it later becomes the leader.
 #[tokio::test(start_paused = true)]
 async fn learner_that_takes_over_records_no_extra_restart() {
     let (cluster, first, copy) = voter_with_learner().await;

@@ -55,8 +55,8 @@ async fn start(seed: u64) -> (Cluster, u64, Vec<u64>) {
     (cluster, leader, others)
 }
 
-/// The caller that chooses the voters may do so while the removal is in flight, or based on the state from before the
-/// removal.
+/// A call to `set_voters` can race with the rekey that removes nodes, or be based on the state from before the removal.
+/// The removed nodes lack the new ledger secret, so they must not become voters.
 #[tokio::test(start_paused = true)]
 async fn nodes_excluded_from_rekey_do_not_become_voters() {
     let steps = [0, 1, 2, 3, 4, 6, 8, 12];
@@ -84,7 +84,8 @@ async fn set_voters_during_removal(steps: u64) -> Result<(), String> {
         .map_err(|why| format!("{named:?}, {why}"))
 }
 
-/// The reachable nodes form a majority only if the removed node is counted.
+/// One node is removed by a rekey while others are unreachable, so that the reachable nodes form a majority only if the
+/// removed node is counted. The group must still accept transactions afterwards.
 #[tokio::test(start_paused = true)]
 async fn rekey_after_removal_does_not_wait_for_down_nodes() {
     let seeds = [0, 1, 2, 3];
@@ -103,8 +104,8 @@ async fn remove_while_others_are_down(seed: u64) -> Result<(), String> {
     left_out.and(accepted).map(drop)
 }
 
-/// The successor asks the outgoing leader whether any entries were lost, while that leader is already silent towards
-/// the other nodes.
+/// Shortly after all nodes have restarted, the leader hands over. Its successor asks it whether any entries were lost,
+/// at a time when it has already stopped sending to the other nodes. The successor must not record the restart again.
 #[tokio::test(start_paused = true)]
 async fn handover_right_after_restart_records_no_second_restart() {
     let delays = [0, 20, 60, 120];

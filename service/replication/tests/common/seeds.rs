@@ -20,7 +20,6 @@ use replication::failpoints::{self, Failpoint};
 /// signature lengths vary by a byte or two and openraft purges its log asynchronously.
 const REPETITIONS: u64 = 20;
 
-/// Returns `true` with a probability of 1 in `n`.
 pub(crate) fn one_in(random: &mut Rng, n: u64) -> bool {
     random.u64(..n) == 0
 }
@@ -42,8 +41,8 @@ pub(crate) fn are_selected() -> bool {
     ["SEED", "SEEDS", "FROM"].into_iter().any(|name| number(name).is_some())
 }
 
-/// Returns the step size for sampling test cases such as failpoints. This is `many` by default, or 1 if seeds were
-/// selected explicitly.
+/// Returns `n` such that a test runs only every `n`th of its cases, such as failpoints. This is `many` by default, or 1
+/// if seeds were selected explicitly.
 pub(crate) fn sample_step(many: usize) -> usize {
     if are_selected() { 1 } else { many }
 }
@@ -98,8 +97,8 @@ pub(crate) fn find_failing<T: Default + Send + std::ops::AddAssign>(
     seeds: u64,
     run: impl Fn(u64) -> Result<T, String> + Sync,
 ) -> Option<(u64, String)> {
-    // Try seed 0 alone first. It often detects the failpoint, and seeds running in parallel would have to run to
-    // completion.
+    // Try seed 0 on its own first. It often detects the failpoint, and any seeds started in parallel with it would have
+    // to run to completion.
     let first = search(0..1, failpoint, &run).1;
     first.or_else(|| search(1..seeds, failpoint, &run).1)
 }
@@ -152,7 +151,6 @@ fn report_progress(last_report: &Mutex<Instant>, seed: u64, seeds: &Range<u64>) 
     }
 }
 
-/// Converts an error to a string.
 pub(crate) fn text(why: impl Display) -> String {
     why.to_string()
 }

@@ -70,7 +70,8 @@ async fn status_reports_unreachable_leader_and_members() {
     service.board.isolate("a");
     let next = service.next_leader("a").await;
     sleep(Duration::from_secs(40)).await;
-    // The isolated former leader has never responded to its successor.
+    // The isolated former leader has never responded to the new leader, which must therefore report it as silent ever
+    // since the election.
     let members = service.node(&next).group().members;
     let silence = |name: &str| members[name].silence.map(|silence| silence.as_secs());
     let other = if next == "b" { "c" } else { "b" };
@@ -184,8 +185,8 @@ async fn next_leader_completes_interrupted_voter_change() {
         let wanted = wanted.clone();
         async move { first.set_voters(&wanted).await }
     });
-    // Isolate the leader once the other nodes have the first entry of the voter change, so that they never receive the
-    // second.
+    // A voter change consists of two Raft log entries. Isolate the leader once the other nodes have the first entry, so
+    // that they never receive the second.
     while !service.node("b").group().is_changing {
         sleep(Duration::from_micros(100)).await;
     }

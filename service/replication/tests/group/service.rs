@@ -215,7 +215,6 @@ pub(crate) fn names(names: &[&str]) -> BTreeSet<String> {
     names.iter().map(|name| (*name).to_owned()).collect()
 }
 
-/// Commits a test value under `key`.
 pub(crate) async fn put(replica: &Replica, key: &str) -> Result<TxId, SubmitError> {
     replica
         .submit(write(replica.committed().state.clone(), key, b"value"))

@@ -167,7 +167,8 @@ impl Simulation {
             }
         }
         let begin = Instant::now();
-        // Retry, because two nodes may start elections at the same time and the second may depose the first.
+        // Retry the write until it commits, because two nodes may start elections at the same time and the second
+        // winner may depose the first.
         let written = async {
             while put(&self.service.node(&self.service.next_leader(leader).await), "next")
                 .await

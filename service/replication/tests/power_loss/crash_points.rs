@@ -12,7 +12,8 @@ use crate::{
     simulation::{Simulation, Summary, SyncFault},
 };
 
-/// Large enough that chunks end only where the script says, which keeps the disk operations reproducible.
+/// A chunk size in bytes that is large enough that chunks end only at the `EndChunk` steps in `SCRIPT`, which keeps the
+/// disk operations reproducible.
 const CHUNK: u64 = 1 << 20;
 /// Number of random crash outcomes to test for each operation.
 const OUTCOMES_PER_CRASH: u64 = 3;
@@ -76,8 +77,8 @@ impl Scenario {
 /// The two scenarios, which create and restart a service.
 pub(crate) static SCENARIOS: LazyLock<[Scenario; 2]> = LazyLock::new(|| [Scenario::new(0), Scenario::new(1)]);
 
-/// Distance between the crash points of consecutive seeds, so that even a few seeds are spread across the whole
-/// process.
+/// Number of disk operations between the crash points of consecutive seeds, so that even a few seeds are spread across
+/// the simulated process's whole run.
 const STRIDE: u64 = 101;
 
 /// Returns the total number of disk operations, which is the number of seeds needed to cover each operation once.
@@ -95,7 +96,8 @@ pub(crate) fn crash_point_of(seed: u64) -> (&'static Scenario, u64) {
     }
 }
 
-/// Crashes just before the operation that `seed` selects, and then a few more times.
+/// Crashes the simulated process just before the disk operation that `seed` selects. Then restarts from the surviving
+/// data, with a few more crashes, and checks that no acknowledged transaction is lost.
 pub(crate) fn crash_point(seed: u64, sync_fault: SyncFault) -> Result<Summary, String> {
     let (scenario, operation) = crash_point_of(seed);
     let simulation = scenario.begin();
@@ -111,8 +113,8 @@ pub(crate) fn crash_point(seed: u64, sync_fault: SyncFault) -> Result<Summary, S
         disk.fail_after(operation);
         let end = service.run_process(&disk, &SCRIPT, &mut nonces).await?;
         if end.finished {
-            // The crash point was never reached. Signature lengths vary, so a segment can fill up slightly later than
-            // in the recorded trace.
+            // The process finished without reaching the selected disk operation. Signature lengths vary, so a Raft log
+            // segment can fill up slightly later than in the run in which the operations were counted.
             return Ok(sum);
         }
         for survival in 0..OUTCOMES_PER_CRASH {
@@ -144,7 +146,8 @@ pub(crate) fn crash_point(seed: u64, sync_fault: SyncFault) -> Result<Summary, S
     })
 }
 
-/// Checks the acknowledged transactions, and then restarts with further crashes. The last restart must succeed.
+/// Checks that the disk still contains all acknowledged transactions after a crash, and then restarts the service with
+/// further crashes. The last restart must succeed.
 async fn survive(mut simulation: Simulation, random: &mut Rng, nonces: &mut Nonces) -> Result<Summary, String> {
     simulation.service.check(&simulation.disk)?;
     for _ in 0..random.u64(..3) {

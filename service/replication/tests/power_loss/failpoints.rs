@@ -86,7 +86,8 @@ fn every_sync_is_necessary_and_in_order() {
         .into_iter()
         .map(|what| ("delayed", what, SyncFault::Delayed(what)));
     let mut missed = Vec::new();
-    // By default, only test this sync, because the others need thousands of seeds to detect.
+    // Unless seeds are selected explicitly, only omit or delay the sync of Raft log frames. Faults in the other syncs
+    // need thousands of seeds to detect.
     let is_quick = |what: &str| what == "frame of the raft log";
     for (how, what, sync_fault) in omitted
         .chain(delayed)

@@ -17,7 +17,8 @@ const FAULTS: [DiskFault; 3] = [DiskFault::InputOutput, DiskFault::ShortWrite, D
 
 /// Runs a process in which a single disk operation fails.
 pub(crate) fn failed_operation(seed: u64) -> Result<Summary, String> {
-    // Successive passes over the operations rotate the fault, so that every operation is tried with every fault.
+    // Once the seeds have covered every disk operation, the next pass shifts to the next kind of fault, so that every
+    // operation is tried with every fault.
     let fault = FAULTS[((seed % operations() + seed / operations()) % 3) as usize];
     let (scenario, operation) = crash_point_of(seed);
     let named = |why: String| {
@@ -98,8 +99,8 @@ fn start_without_space(service: &crate::service::Service, disk: &SimDisk) -> Res
     Ok(())
 }
 
-/// Exceeds the number of reads during startup. The value is prime so that even a few seeds are spread across the whole
-/// startup.
+/// An upper bound on the number of disk reads during startup, from which a seed selects the read that fails. The value
+/// is prime so that even a few seeds are spread across the whole startup.
 const READS: u64 = 41;
 
 /// Fails a single disk read. Startup must report the error and succeed on the next attempt.

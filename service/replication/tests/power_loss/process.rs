@@ -25,7 +25,6 @@ use crate::{
 /// Maximum time to wait for any response.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// One step in a process's script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Submits this many writes in one batch.
@@ -52,7 +51,6 @@ impl Step {
     }
 }
 
-/// How a process ended.
 #[derive(Debug)]
 pub(crate) struct ProcessOutcome {
     /// Whether the process completed its script.

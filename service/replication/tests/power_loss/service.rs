@@ -37,11 +37,9 @@ pub(crate) struct Service {
     pub(crate) seen: TxId,
     /// The view of the last process that became leader.
     pub(crate) view: u64,
-    /// Number of processes started so far.
     pub(crate) processes: u64,
 }
 
-/// Derives the test value for `key`.
 pub(crate) fn value(key: &str) -> Vec<u8> {
     let digest = crypto::sha256(key.as_bytes());
     let length = 30 + usize::from(digest[0]);

@@ -62,7 +62,7 @@ pub(crate) fn new_disk(sync_fault: SyncFault) -> SimDisk {
     disk.create_dir(Path::new("/node")).unwrap();
     disk.sync_dir(Path::new("/"), "test").unwrap();
     sync_fault.apply(&disk);
-    // Resets the operation count.
+    // Restart the disk to reset its operation count, so that the setup above is not counted.
     disk.restart()
 }
 

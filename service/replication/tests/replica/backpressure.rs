@@ -25,7 +25,7 @@ struct StallingDisk {
 
 #[derive(Default)]
 struct Gate {
-    /// Whether the gate is closed, and the number of blocked syncs.
+    /// Whether file syncs are currently blocked, and the number of syncs that are waiting.
     state: Mutex<(bool, usize)>,
     changed: Condvar,
 }
@@ -191,7 +191,8 @@ async fn requests_over_queue_limit_fail_immediately_and_others_commit() {
         WRITERS - MAX_WAITING,
         asked.elapsed()
     );
-    // Governance still has reserved capacity, and reads are not affected.
+    // Although the queue is full, a transaction with precedence and an exclusive slot request still fit into the
+    // capacity reserved for governance. Reads are not affected either.
     let urgent = submit(&replica, small_write(&replica, "urgent").with_precedence());
     let holding = {
         let replica = replica.clone();

@@ -36,7 +36,8 @@ fn is_stopping<T>(result: Result<T, SubmitError>) -> bool {
 async fn pending_requests_fail_when_the_disk_fails() {
     let (disk, replica) = service().await;
     let last = replica.committed().state.tx_id().seqno;
-    // A response based on uncommitted state waits for a transaction that will never be committed.
+    // Wait for the next seqno, as a request does whose response is based on uncommitted state. The disk failure below
+    // means that this seqno is never committed.
     let waiting = tokio::spawn({
         let replica = replica.clone();
         async move { replica.wait_for_commit(last + 1).await }
@@ -67,7 +68,7 @@ async fn pending_requests_fail_when_the_disk_fails() {
     );
 }
 
-/// The reported reason must not depend on thread scheduling.
+/// When a disk write fails during startup, the reported error must not depend on thread scheduling.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failed_startup_reports_write_error() {
     for operations in (0..40).cycle().take(160) {
@@ -146,7 +147,7 @@ async fn panics_in_background_threads_are_handled_like_errors() {
     }
     replica.stop().await.unwrap();
 
-    // This pattern matches the first chunk file and its index file.
+    // Panic on any path that contains `1-`, which matches the first chunk file and its index file.
     disk.panic_at(Some("1-"));
     let replica = keys.start(Arc::new(disk), "/node", 1 << 20).await.unwrap();
     let failed = async {

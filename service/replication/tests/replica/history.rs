@@ -72,7 +72,7 @@ fn check(replica: &Replica, keys: &Keys, written: &[TxId]) {
         .zip(0..)
         .map(|(tx_id, number)| (tx_id.seqno, number))
         .collect();
-    // Transactions submitted concurrently are ordered arbitrarily.
+    // Sort the writes by seqno, because transactions that were submitted concurrently are ordered arbitrarily.
     expected.sort_unstable();
     assert!(read_all_pages(replica, "p", 100, ScanOrder::OldestFirst) == expected);
     let newest_first: Vec<_> = expected.iter().rev().copied().collect();
@@ -99,7 +99,8 @@ async fn d22_long_history_supports_paging_and_receipts() {
     check(&replica, &keys, &written);
     replica.stop().await.unwrap();
     let names = disk.list(Path::new("/node/ledger")).unwrap();
-    // The last batch may have completed its chunk.
+    // Count the complete chunks by their suffix. The last batch may have completed its chunk, in which case there is no
+    // open chunk file.
     let complete = names.iter().filter(|name| name.ends_with(".committed")).count();
     let indexed = disk.list(Path::new("/node/ledger.state/index")).unwrap();
     assert!(complete >= 10 && indexed.len() == complete, "{names:?}, {indexed:?}");

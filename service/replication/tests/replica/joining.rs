@@ -290,7 +290,8 @@ async fn interrupted_transfer_resumes() {
         .store(service.connections.sent.load(Relaxed) + 3, Relaxed);
     let progress = service.fetch(&disk, &[1]).await.unwrap();
     assert_eq!(progress.len(), total);
-    // A second attempt reuses the files that are already complete.
+    // Delete the last chunk file and fetch the ledger again. Only that file is downloaded, because the complete files
+    // are reused.
     let start = |name: &String| name.parse::<ChunkName>().unwrap().start;
     let last = files(&disk, LEDGER).into_keys().max_by_key(start).unwrap();
     disk.remove(&Path::new(LEDGER).join(&last)).unwrap();
@@ -338,7 +339,7 @@ async fn lagging_node_never_applies_modified_chunk_file() {
     service.first.add_learner(&name(2)).await.unwrap();
     sleep(Duration::from_secs(2)).await;
     assert!(files(&disk, LEDGER).is_empty());
-    // Once the file is restored, the node catches up.
+    // Undo the damage to the first node's chunk file, after which the joining node can fetch it and catch up.
     service
         .disk
         .open(&path)
@@ -467,7 +468,8 @@ async fn raise(service: &Service) -> bool {
 
 async fn record(service: &Service, number: u64, json: &str) {
     let mut tx = Tx::new(service.first.committed().state.clone());
-    // The test has keys for only one node, whose record was written at genesis.
+    // The test has signing keys only for the first node, so find that node's record, which was written at genesis, and
+    // give it format level 2.
     let genesis = tx
         .entries(tables::NODES_INFO)
         .into_iter()
@@ -539,7 +541,8 @@ async fn trusted_node_follows_rekeys() {
         node: name(2),
         key: private.to_string(),
     });
-    // One rekey is in the chunk files, one is in the Raft log, and one happens later.
+    // The joining node encounters three rekeys: one in the chunk files that it fetches, one in the leader's Raft log,
+    // and one after it has joined.
     rekey(&service, &name(2), &public).await;
     service.write(60).await;
     let disk = new_disk();

@@ -329,7 +329,7 @@ async fn prepared_secret_is_used_only_if_its_rekey_is_durable() {
             did_not += 1
         }
         drop(opened);
-        // In either case the ledger continues under a new secret.
+        // Whether or not the rekey survived the crash, the restarted node continues under a new ledger secret.
         let replica = start(&mut keys, &disk).await;
         let last = replica.secrets().latest().unwrap().clone();
         assert!(*last.key() != waiting && last.version() + 1 >= replica.committed().state.tx_id().seqno);
@@ -432,7 +432,8 @@ async fn ledger_secrets_from_another_backup_are_rejected() {
     assert!(is_unknown_secret(&why), "the secret of the resume is missing: {why}");
 }
 
-/// Reusing a ledger secret would be fatal, because IVs would repeat.
+/// Starting with a previously used ledger secret must fail. Reuse would repeat AES-GCM IVs under the same key, which
+/// breaks the encryption.
 #[tokio::test]
 async fn each_start_requires_a_new_ledger_secret() {
     let disk = new_disk();

@@ -194,14 +194,12 @@ async fn newer_snapshot_reveals_ledger_rollback() {
     assert!(open_error(&older, &yesterday).contains("no chunk file begins at seqno 1"));
 }
 
-/// Returns the path of the only snapshot.
 fn only_snapshot(disk: &SimDisk) -> PathBuf {
     let mut all = files(disk);
     assert_eq!(all.len(), 1, "{all:?}");
     all.remove(0)
 }
 
-/// Creates or replaces a file.
 fn put(disk: &SimDisk, file: &Path, bytes: &[u8]) {
     if disk.exists(file).unwrap() {
         disk.remove(file).unwrap();
@@ -308,7 +306,8 @@ async fn state_does_not_depend_on_snapshot_used() {
     );
 }
 
-/// The rekey precedes the snapshot, so only the rekey record in the snapshot's state identifies the right secret.
+/// The new ledger secret is stored only as a rekey candidate. The rekey precedes the snapshot and is not replayed, so
+/// only the rekey record in the snapshot's state identifies the candidate as the right secret.
 #[tokio::test]
 async fn snapshot_after_rekey_opens_only_with_prepared_secret() {
     let (disk, mut keys) = new();
@@ -536,7 +535,7 @@ async fn incomplete_snapshot_with_final_name_is_rejected() {
                 assert!(why.starts_with(&name), "{step}: {why}");
                 refused += 1;
             }
-            // The file was complete, including the receipt.
+            // Startup succeeds only if the whole snapshot file, including its receipt, survived.
             Ok(found) => {
                 assert_eq!(found, Some(seqno), "{step}");
                 whole += 1;

@@ -138,7 +138,7 @@ async fn missing_raft_log_is_rejected() {
     let why = ledger.open_error_without_changes();
     assert!(why.contains("ledger.state/log") && why.contains("Raft log"), "{why}");
 
-    // The ledger is still rejected after removing the checkpoint and the open chunk.
+    // A ledger without its Raft log is still rejected if the checkpoint and the open chunk file are removed too.
     fs::remove_file(ledger.path("ledger.state/covered")).unwrap();
     assert!(ledger.open_error_without_changes().contains("Raft log"));
     fs::remove_file(ledger.open_chunk()).unwrap();
@@ -210,8 +210,8 @@ async fn rollback_of_raft_log_alone_is_rejected() {
     ledger.run(41).await;
     fs::remove_dir_all(ledger.path("ledger.state/log")).unwrap();
     restore(&yesterday);
-    // The open chunk is newer than the restored log. After removing the open chunk, the complete chunks are still
-    // newer.
+    // Opening fails because the open chunk is newer than the restored Raft log. It still fails once the open chunk is
+    // removed, because the complete chunks are newer too.
     ledger.open_error();
     fs::remove_file(ledger.open_chunk()).unwrap();
     let why = ledger.open_error();
@@ -318,7 +318,8 @@ async fn open_chunk_is_rebuilt_only_on_start() {
     );
 }
 
-/// Both entries are authentic and have the same length, so only the Merkle tree can tell that they were swapped.
+/// The host swaps two ledger entries on disk while the node is running. Both entries are authentic and have the same
+/// length, so only the Merkle tree can tell that they were swapped.
 #[tokio::test]
 async fn swapped_entry_is_detected_at_runtime() {
     let mut ledger = TestLedger::new();

@@ -22,11 +22,12 @@ pub(super) fn confine() -> Result<()> {
     set_limit(Resource::As, limits::MAX_ADDRESS_SPACE_BYTES)?;
     set_limit(Resource::Data, limits::MAX_DATA_SEGMENT_BYTES)?;
     set_limit(Resource::Core, 0)?;
-    // The core size limit does not apply to core dumps that are piped to a program (see core(5)).
+    // Also mark the process as not dumpable, because the core size limit does not apply to core dumps that are piped to
+    // a program (see core(5)).
     set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
     set_limit(Resource::Fsize, 0)?;
-    // The open descriptors (two pipes and the null device) remain usable, but no new file or socket can be opened, even
-    // after an existing descriptor is closed.
+    // With a limit of zero open files, the existing descriptors (two pipes and the null device) remain usable, but no
+    // new file or socket can be opened, even after an existing descriptor is closed.
     set_limit(Resource::Nofile, 0)
 }
 

@@ -71,8 +71,6 @@ fn serve() -> bool {
     }
 }
 
-// Per-call state.
-
 /// A shared handle to the per-call state that the host functions use.
 #[derive(Clone)]
 struct Session(Rc<RefCell<CallState>>);
@@ -200,8 +198,9 @@ impl CompiledModule {
         let is_compiled = |bytecode: &Bytecode| bytecode.iter().any(|(compiled, _)| *compiled == name);
         let mut bytecode = match self.bytecode {
             Some(bytecode) if is_compiled(&bytecode) => bytecode,
-            // Several members' ballots can share the same source. Recompile under the new name, so that stack traces
-            // identify the right ballot.
+            // The cached bytecode was compiled under a different module name, which happens when several members'
+            // ballots share the same source. Recompile under the new name, so that stack traces identify the right
+            // ballot.
             Some(_) => return declare_text(ctx, name, &self.text),
             None => *self.bytecode.insert(compile(&compiler()?, name, &self.text)?),
         };

@@ -62,7 +62,8 @@ fn finish(session: &Session, value: serde_json::Value) -> CallOutput {
 
 /// Runs a call of a stateless module, reusing the cached interpreter for the same table access context if there is one.
 fn run_stateless(module: &mut CompiledModule, state: CallState, call: &Call) -> Result<CallOutput, Failure> {
-    // The module name must match too, because it appears in stack traces.
+    // Reuse a cached interpreter only if its limits and its module name match the call. The name matters because it
+    // appears in stack traces.
     let fits = |kept: &EvaluatedModule| kept.limits == call.limits && kept.name == call.module_name;
     let at = module.evaluated.iter().position(|kept| kept.access == call.context);
     let kept = at.map(|at| module.evaluated.swap_remove(at)).filter(fits);
@@ -250,7 +251,8 @@ fn arguments<'js>(ctx: &Ctx<'js>, values: &[serde_json::Value]) -> rquickjs::Res
 }
 
 fn to_json<'js>(ctx: &Ctx<'js>, value: Value<'js>, function: &str) -> Result<serde_json::Value, Failure> {
-    // Reject promises, because they are always truthy: an async function that returns `false` would count as a yes.
+    // Reject a promise as the script's return value. Promises are always truthy, so an async ballot that returns
+    // `false` would count as a vote in favour.
     if value.is_promise() {
         return Err(Failure::threw(format!(
             "TypeError: {function} returned a promise, and nobody waits for it here"

@@ -29,7 +29,8 @@ pub(super) struct Tables {
     context: Context,
     pipe: Option<Pipe>,
     tables: BTreeMap<String, Table>,
-    /// Responses that the service prefetched and sent along with the call.
+    /// Table requests that the script is likely to make, with the responses that the service prefetched and sent along
+    /// with the call.
     known: Vec<(HostRequest, ToHost)>,
     reads: usize,
     read_bytes: usize,

@@ -37,7 +37,7 @@ pub(super) struct ScriptHost {
     /// Source of the only module that this process runs, or `None` before the first call.
     module: Option<Arc<str>>,
     last_questions: PrefetchHints,
-    /// See [`PoolOptions::patience`].
+    /// Wall-clock time that a call is allowed in addition to ten times its CPU budget. See [`PoolOptions::patience`].
     patience: Duration,
     clock: CpuClock,
     /// Total CPU time of the process at the end of the last call, which is the baseline for the next call. `None`
@@ -133,7 +133,6 @@ impl ScriptHost {
         self.cpu_time.unwrap_or(limits::CPU_BEFORE_REPLACEMENT)
     }
 
-    /// Returns whether the process can accept another call.
     pub(super) fn is_usable(&self) -> bool {
         self.usable
     }
@@ -215,7 +214,8 @@ fn spawn(options: &PoolOptions, watchdog: Arc<WatchdogHandle>) -> Result<ScriptH
         .args(&options.args)
         .env_clear()
         .env("TZ", "UTC0")
-        // The allocator's default reservation would exceed a script host's address space limit.
+        // Reduce the address space that the mimalloc allocator reserves, because its default would exceed a script
+        // host's address space limit.
         .env("MIMALLOC_ARENA_RESERVE", "64MiB")
         .current_dir("/")
         // Use a separate process group so that Ctrl-C reaches only the node, which still needs its script hosts during

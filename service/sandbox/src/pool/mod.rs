@@ -72,8 +72,8 @@ impl Pool {
             // Idle hosts may have been killed, for example by a SIGHUP from log rotation or by the out-of-memory
             // killer.
             idle.retain(ScriptHost::is_running);
-            // Compare pointers first. Callers share the constitution's source, and comparing its contents would take
-            // longer than some calls.
+            // Compare the module sources by pointer first. Calls to the constitution share one copy of its source, and
+            // comparing the contents would take longer than some calls do.
             let is_same = |own: &Arc<str>| Arc::ptr_eq(own, module) || own == module;
             let same = idle.iter().rposition(|host| host.module().is_some_and(is_same));
             same.or_else(|| idle.iter().rposition(|host| host.module().is_none()))

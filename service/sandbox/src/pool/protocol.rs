@@ -25,11 +25,11 @@ pub(super) fn send_module(to: &mut impl Write, text: &str) -> Result<(), Protoco
     Ok(wire::send(to, &ToHost::Module(text.to_owned()))?)
 }
 
-/// The table requests made by the previous call, remembered for prefetching.
+/// The table requests that the previous script call made, remembered for prefetching.
 ///
-/// The next call on the same proposal will make the same requests, so it is sent the current responses up front. A
-/// round trip costs both processes more than most responses do. If a prefetched response goes unused, its only effect
-/// is an extra read in the transaction.
+/// The next call on the same proposal will make the same requests, so the service sends the current responses along
+/// with that call. A round trip over the pipes costs the service and the script host more than most responses do. If a
+/// prefetched response goes unused, its only effect is an extra read in the transaction.
 #[derive(Default)]
 pub(super) struct PrefetchHints {
     /// The function, table access context and seed that the remembered requests belong to. The seed identifies the
@@ -47,8 +47,8 @@ impl PrefetchHints {
         }
     }
 
-    /// Remembers a request whose response was `bytes` long, unless the two are too large together. Scripts control the
-    /// size of both.
+    /// Remembers a table request for prefetching, unless the request and its response of `bytes` bytes are too large
+    /// together. Scripts control the size of both.
     fn remember(&mut self, question: HostRequest, bytes: usize) {
         let length = match &question {
             HostRequest::Get { table, key } => table.len() + key.0.len(),
@@ -177,7 +177,8 @@ impl HostRequestHandler {
         }
     }
 
-    /// Checks the context, number and size of certificate requests. The issuer validates their content.
+    /// Checks that a certificate request comes from `apply` and is within the limits on number and size. The code that
+    /// issues the certificate validates the request's content.
     fn check_certificate(&mut self, wanted: &CertificateRequest) -> Result<(), ProtocolError> {
         self.certificates += 1;
         if self.context != Context::Apply {

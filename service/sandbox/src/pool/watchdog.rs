@@ -56,9 +56,9 @@ struct GuardedProcess {
     killed: Option<KillReason>,
 }
 
-/// The time limit for a guarded process.
 enum Limit {
-    /// A wall-clock limit. The first check is scheduled at the deadline, so it always kills the process.
+    /// A wall-clock limit. The watchdog first checks the process at the deadline, so any check of this limit kills the
+    /// process.
     WallClock,
     /// The process can use `time` of CPU time on top of the baseline `before`, and must finish by the wall-clock
     /// deadline `latest`.
@@ -70,7 +70,6 @@ enum Limit {
     },
 }
 
-/// The reason why the watchdog killed a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum KillReason {
     /// The process exceeded its time limit.
@@ -205,7 +204,7 @@ impl WatchdogHandle {
             };
         }
         for process in std::mem::take(&mut state.killed) {
-            // `wait` fails only if the process has already been reaped.
+            // Ignore the result, because `wait` fails only if the process has already been reaped.
             let _ = lock(&process).wait();
         }
     }
@@ -259,7 +258,8 @@ impl Limit {
         else {
             return Err(KillReason::TimeLimit);
         };
-        // If CPU time cannot be measured, apply the limit to wall-clock time, in which case it has already expired.
+        // If the process's CPU time cannot be measured, apply the limit to wall-clock time instead. That much time has
+        // already passed by the first check, so kill the process.
         let (Some(before), Some(so_far)) = (before, CpuClock::for_pid(*pid).used()) else {
             return Err(KillReason::TimeLimit);
         };
@@ -280,7 +280,7 @@ pub(super) fn lock(process: &Process) -> MutexGuard<'_, Child> {
 }
 
 fn kill(process: &Process) {
-    // `kill` fails only if the process has already exited.
+    // Ignore the result, because `kill` fails only if the process has already exited.
     let _ = lock(process).kill();
 }
 

@@ -158,7 +158,8 @@ fn abusive_calls_of_one_member_do_not_delay_another() {
     });
 }
 
-/// Empty tables that hold a script in its first read, between two rendezvous with the test.
+/// Empty tables that block a script in its first read. They signal the test when the read starts, and wait for the test
+/// before returning.
 struct BlockingTables(mpsc::SyncSender<()>);
 
 impl Tables for BlockingTables {
@@ -312,7 +313,6 @@ fn own_children() -> String {
     std::fs::read_to_string(format!("/proc/self/task/{}/children", thread_id())).unwrap()
 }
 
-/// Returns this thread's kernel thread ID.
 fn thread_id() -> String {
     let link = std::fs::read_link("/proc/thread-self").unwrap();
     link.file_name().unwrap().to_str().unwrap().to_owned()
@@ -320,7 +320,8 @@ fn thread_id() -> String {
 
 #[test]
 fn external_signals_are_not_script_failures() {
-    // Omit the signals that a shell running in the background ignores.
+    // The list omits signals that background processes ignore, because the mock script host is a shell that may have
+    // inherited that setting.
     for (signal, is_scripts_fault) in [("KILL", false), ("TERM", false), ("USR1", false), ("SEGV", true)] {
         let mut options = options();
         // A mock script host that sends the greeting, reads the start of the call and kills itself.

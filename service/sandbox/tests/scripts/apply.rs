@@ -209,7 +209,8 @@ fn default_recovery_threshold_follows_share_holders() {
         .apply(&single_action("remove_member", json!({"member_id": "s"})))
         .unwrap();
     assert_eq!(threshold(&consortium), 1);
-    // A vote fixes the threshold even if it sets the current value.
+    // Once members vote on the recovery threshold, it no longer adjusts automatically to the number of share holders,
+    // even if the vote sets the current value.
     consortium
         .apply(&single_action(
             "set_recovery_threshold",

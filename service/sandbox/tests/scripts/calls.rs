@@ -320,8 +320,9 @@ fn scripts_cannot_access_the_system() {
     );
 }
 
-/// The built-in constitution's interpreter is reused by the next call with the same table access. Appending a comment
-/// makes the source unrecognised, so that each call gets a new interpreter for comparison.
+/// The built-in constitution's interpreter is reused by the next call with the same table access. For comparison, the
+/// test also runs a copy with a comment appended. That copy is not recognised as the built-in constitution, so each of
+/// its calls gets a new interpreter.
 #[test]
 fn reused_interpreters_give_same_results_as_new_ones() {
     let mut tables = MemoryTables::default();

@@ -131,7 +131,7 @@ fn policy_actions_reject_invalid_arguments() {
 fn d15_only_listed_claim_names_are_allowed() {
     let (mut consortium, _) = consortium();
     for name in OBJECT_PROTOTYPE_NAMES {
-        // Parse the claims from a string, because `json!` does not accept every name.
+        // Parse the claims from a string, because the `json!` macro does not accept every claim name in this list.
         let claims: Value = serde_json::from_str(&format!(r#"{{"{name}": "x"}}"#)).unwrap();
         for kind in ["snp-caci", "jwt", "snp-cvm"] {
             let args = policy("1234", "add", Some(json!(kind)), claims.clone());

@@ -162,7 +162,8 @@ fn latest_ledger_secret_seqno_comes_from_last_rekey() {
     };
     assert_eq!(latest(None), json!(1));
     assert_eq!(latest(Some(r#"{"next_version":4}"#)), json!(4));
-    // After a rekey, the new secret is used from the following transaction onwards.
+    // The mock tables report every entry as written at seqno 7. After a rekey, the new secret applies from the
+    // following transaction onwards, which is seqno 8.
     assert_eq!(
         latest(Some(r#"{"previous_ledger_secret":{"encrypted_data":"x","version":1}}"#)),
         json!(8)

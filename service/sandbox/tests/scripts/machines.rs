@@ -539,8 +539,8 @@ fn minimum_tcb_versions_are_stored_by_cpuid() {
     assert_eq!(consortium.get("nodes.snp.tcb_versions", CPU), Value::Null);
 }
 
-/// Applies each action twice and checks whether another member's open proposal is dropped. Only the first application
-/// can widen the policy.
+/// Applies each join policy action twice, and checks whether another member's open proposal is dropped. The second
+/// application changes nothing, so only the first can widen the policy.
 #[test]
 fn widening_join_policy_drops_other_proposals() {
     let (mut consortium, _) = consortium();

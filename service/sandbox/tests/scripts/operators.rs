@@ -81,8 +81,8 @@ fn d32_removing_and_re_adding_does_not_bypass_vote() {
     let mut consortium = consortium_with_operator();
     consortium.member("c", "Active", json!({}));
     consortium.service("Open", "x");
-    // Within one proposal, actions are compared with the state before the proposal. A removed value can be added back
-    // unchanged or stricter.
+    // A proposal's actions are compared with the state before the proposal. An operator can therefore remove a UVM
+    // endorsement and add it back in one proposal without a vote, if it is unchanged or stricter.
     let steps = |second: Value| json!([remove_uvm("did:known", "feed"), second]);
     assert_eq!(
         consortium.resolve("o", &steps(uvm("did:known", "feed", "99")), ""),
@@ -94,7 +94,7 @@ fn d32_removing_and_re_adding_does_not_bypass_vote() {
     );
     let raise_first = json!([uvm("did:known", "feed", "200"), uvm("did:known", "feed", "100")]);
     assert_eq!(consortium.resolve("o", &raise_first, ""), "Accepted");
-    // Once a previous proposal has removed the value, adding it back requires a vote.
+    // Once a previous proposal has removed the UVM endorsement, adding it back requires a vote.
     consortium.apply(&json!([remove_uvm("did:known", "feed")])).unwrap();
     assert_eq!(
         consortium.resolve("o", &json!([uvm("did:known", "feed", "100")]), ""),
@@ -139,8 +139,8 @@ fn d32_only_widening_policy_drops_other_proposals() {
     consortium.member("c", "Active", json!({}));
     let state = |consortium: &Consortium| consortium.get("proposals_info", "theirs")["state"].clone();
     consortium.record("theirs", &single_action("set_user_data", json!({})), "Open");
-    // Widening is judged against the state before the proposal. Otherwise an operator could drop other members'
-    // proposals at will.
+    // Removing an endorsement and adding it back does not widen the join policy, which is compared with the state
+    // before the proposal. Otherwise an operator could drop other members' proposals at will.
     consortium
         .apply(&json!([
             remove_uvm("did:known", "feed"),

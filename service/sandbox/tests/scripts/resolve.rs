@@ -206,7 +206,8 @@ fn d05_resolved_proposals_do_not_block_new_ones() {
     }
     assert_eq!(consortium.resolve("a", &json!([contract("x")]), "a+"), "Accepted");
     assert_eq!(consortium.resolve("a", &json!([document("x")]), "a+"), "Accepted");
-    // Stale index entries for resolved or unknown proposals do not block a new proposal either.
+    // Stale entries in the index of open proposals, which refer to resolved or unknown proposals, do not block a new
+    // proposal for the same contract.
     for id in ["old0", "old1", "old2", "old3", "old4", "never"] {
         consortium.index(id);
     }

@@ -55,7 +55,8 @@ fn software_withdrawal_limit_is_per_proposer() {
         let withdrawal = |svn: u64| json!({"issuer": "did:x", "feed": "room", "svn": svn, "proposer": proposer});
         let withdrawn: Vec<Value> = (0..100).map(withdrawal).collect();
         consortium.put(RULES, "1234", &json!({ "withdrawn": withdrawn }));
-        // The test consortium records `p` as the proposer of every proposal.
+        // The limit on withdrawals applies per proposer. The test consortium records `p` as the proposer of every
+        // proposal, so only 100 previous withdrawals by `p` make this one fail.
         let result = consortium.apply(&single_action("withdraw_software", release("1234", 200)));
         assert_eq!(result.is_err(), is_full, "{proposer}");
     }

@@ -312,7 +312,7 @@ fn issuer_keys_are_replaced_and_removed_with_issuer() {
         effects(&mut consortium, "set_jwt_public_signing_keys", with_keys),
         set_keys("https://i", &jwks)
     );
-    // Setting the issuer without keys keeps the existing ones.
+    // A `set_jwt_issuer` action without keys leaves the issuer's existing keys in place.
     assert_eq!(effects(&mut consortium, "set_jwt_issuer", without.clone()), []);
     let removal = [Effect::RemoveJwtPublicSigningKeys {
         issuer: "https://i".to_owned(),

@@ -33,7 +33,7 @@ pub(super) struct Claims {
     /// The guest's launch measurement.
     pub(super) measurement: [u8; 48],
     pub(super) host_data: [u8; 32],
-    /// Committed firmware versions, in the order of [`TCB`].
+    /// The firmware versions in the report's committed TCB field, in the same order as [`TCB`].
     pub(super) committed: [u8; 8],
 }
 

@@ -68,8 +68,8 @@ pub fn callers(world: &World) -> Result<[Caller<'_>; CALLERS]> {
 }
 
 impl Caller<'_> {
-    /// Sends an application request. Every caller sends the same signed body, and clean rooms also attach their
-    /// evidence.
+    /// Sends a request to an application route as this caller. For POST and PUT, every caller sends the same signed
+    /// body, and clean rooms also attach their evidence.
     pub async fn send_app_request(
         &self,
         world: &World,

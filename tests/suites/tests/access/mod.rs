@@ -256,7 +256,8 @@ fn fill(text: &str, words: &BTreeMap<String, String>) -> String {
 
 fn outcome(answer: &ApiResponse) -> Outcome {
     let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-    // In error responses to pods, `type` is a URL whose last segment is the error code.
+    // Error responses on the KBS routes, which Confidential Containers pods use, have a `type` URL whose last segment
+    // is the error code.
     let of_pods = body["type"].as_str().and_then(|kind| kind.rsplit('/').next());
     let code = body["error"]["code"].as_str().or(of_pods).unwrap_or_default();
     (answer.status, code.to_owned())

@@ -82,7 +82,8 @@ async fn pending_items_are_notified_once() -> Result<()> {
     let page = body_text(&agent.ask("GET", "/ui", None)?.expect_status(200)?);
     assert!(page.contains("respond by <time"), "{page}");
 
-    // Another member's draft is reported as news, because there is nothing to sign yet.
+    // When another member writes a contract draft, the agent's notification lists it as news rather than as a pending
+    // action, because there is nothing to sign yet.
     let [first, second] = [&stage.consortium.members[0], &stage.consortium.members[1]];
     let draft = json!({"data": "1. Purpose", "terms": {"parties": [first.id, second.id]}});
     let author = stage.node.api(Some(second))?;
@@ -98,13 +99,14 @@ async fn pending_items_are_notified_once() -> Result<()> {
     drop(agent);
     let agent = stage.agent(&arguments, &[])?;
     let metrics = || Ok::<_, suites::Failure>(body_text(&agent.ask("GET", "/metrics", None)?));
-    // The restarted agent retries the nonexistent email address. Once that has failed, any duplicate notification to
-    // the other recipients would already have been sent.
+    // Wait until the restarted agent has retried the nonexistent email address and failed. By then, it would also have
+    // sent any duplicate notification to the other recipients.
     wait_until("a check", || {
         Ok(metrics()?.contains("cgs_agent_mails_total{outcome=\"failed\"} 1"))
     })
     .await?;
-    // The email with the news was held back by the minimum interval between emails, which the restart resets.
+    // The agent held back the email about the other member's draft because of its minimum interval between emails. The
+    // restart resets that interval, so the email is sent now.
     wait_until("a second mail", || Ok(post.state().mails.len() == 2)).await?;
     assert_eq!((webhook.received_bodies().len(), post.state().mails.len()), (2, 2));
     assert!(metrics()?.contains("cgs_agent_service_up 1"), "{}", metrics()?);

@@ -50,7 +50,8 @@ pub fn assert_audit_locates_all(node: &Node, copies: &Path) -> Result<()> {
             );
         }
     }
-    // If an event is forged without the keys, the next ledger signature exposes it.
+    // If a clean room's event is forged without the service's signing keys, the next ledger signature exposes the
+    // forgery.
     let (seqno, first) = first_contradiction(node, &copies.join("event"), None, &forge_event)?;
     assert!(
         first["what"]

@@ -54,7 +54,8 @@ async fn d46_recovery_by_two_members_preserves_absent_members_say() -> Result<()
         assert_eq!(voted["proposalState"], "Open");
     }
 
-    // By voting on a proposal created after the recovery, the third member shows that it is back.
+    // The third member votes on a proposal created after the recovery. This shows that it is no longer absent, so key
+    // releases under its contract resume.
     let voted = consortium.accept(&api, 2, proposal).await?.json()?;
     assert_eq!(voted["proposalState"], "Accepted");
     assert_eq!(reason().await?, Value::Null);

@@ -11,7 +11,6 @@ const KILLS: u64 = 6;
 /// Maximum delay between the start of a recovery step and the kill, in milliseconds.
 const MAX_KILL_DELAY_MS: u64 = 400;
 
-/// A recovery step during which the node can be killed.
 #[derive(Debug, Clone, Copy)]
 enum Step {
     Start,

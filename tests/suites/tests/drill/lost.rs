@@ -27,7 +27,6 @@ pub(crate) struct LostService {
     pub(crate) keys: KeyFolder,
     /// The members and the clean room. The node is stopped and its directory has been deleted.
     pub(crate) world: World,
-    /// The lost service's certificate.
     pub(crate) identity: String,
     /// The responses to all member reads, recorded before the service was lost.
     state: ReadableState,
@@ -142,7 +141,6 @@ impl LostService {
         self.directory.join("backup")
     }
 
-    /// Returns the directory with the complete copy of the ledger.
     pub(crate) fn ledger(&self) -> PathBuf {
         self.backup().join("ledger")
     }
@@ -196,8 +194,8 @@ impl LostService {
 
     /// Like [`Self::check_all`], but skips the requests in `changed`, whose responses are expected to differ.
     pub(crate) async fn check_all_except(&self, node: &Node, changed: &[&str]) -> Result<()> {
-        // The limited contract's status changes, because its key releases wait for the members' confirmation after each
-        // recovery.
+        // Also skip the status of the contract that limits key releases. It changes because that contract releases
+        // nothing after a recovery until the members have confirmed the recovery.
         let limited = format!("POST /app/contracts/{LIMITED}/runtimeoptions/execution/status");
         let changed = [changed, &[&limited]].concat();
         let differences = self.state.differences(&self.member(node)?, &changed).await?;
@@ -211,7 +209,6 @@ impl LostService {
         self.check_token(node).await
     }
 
-    /// Requests the secret as the clean room.
     pub(crate) async fn secret(&self, node: &Node) -> Result<String> {
         let room = &self.world.room;
         let path = format!("/app/contracts/{CONTRACT}/secrets/{}", self.secret_id);

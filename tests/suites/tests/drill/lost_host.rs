@@ -7,7 +7,8 @@ use suites::{Node, ProgramOutput, Result, Settings, audit_report, cgs, recompute
 
 use crate::drill::lost::{LostService, SECRET, lost_service};
 
-/// Each member enters the new service URL once, and then continues to work as before.
+/// Recovers a service using only the CLI. Each member enters the new service URL once, and then continues to work as
+/// before.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_recover_service_with_cli() -> Result<()> {
     let lost = lost_service().await?;
@@ -62,8 +63,8 @@ async fn members_recover_service_with_cli() -> Result<()> {
     node.verify_ledger()?.expect_success("cgs ledger verify").map(drop)
 }
 
-/// Confirms the recovery as each member. Key releases after the last backup are not counted, so a contract with limits
-/// releases nothing until every party has signed.
+/// Confirms the recovery as each member. The recovered ledger lacks any key releases made after the last backup, so a
+/// contract that limits key releases allows none until every party has confirmed.
 async fn confirm_recovery(lost: &LostService, node: &Node, profiles: &[PathBuf]) -> Result<()> {
     assert_eq!(lost.limited_secret(node).await?, "RecoveryNotConfirmed");
     for profiles in profiles {

@@ -74,8 +74,8 @@ fn changes_members(entry: &Entry) -> bool {
             .is_ok_and(|tables| tables.contains_key(MEMBERS) && tables.len() > 1)
 }
 
-/// The node's configuration identifies the previous service. Without that check, the members' clients still detect the
-/// wrong ledger.
+/// A recovering node rejects a ledger that does not match the previous service certificate in its configuration. If the
+/// node is configured without that check, the members' clients still detect the wrong ledger.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ledger_of_another_service_is_rejected() -> Result<()> {
     let lost = lost_service().await?;
@@ -151,7 +151,8 @@ async fn recovery_needs_enough_shares_and_reports_sender_of_wrong_share() -> Res
     assert_eq!(node.status().await?, "WaitingForRecoveryShares");
     assert_eq!(lost.member(&node)?.get("/app/contracts").await?.status, 404);
 
-    // The previously accepted share still counts towards the threshold.
+    // The invalid submissions do not discard the share that was accepted before, so one more share reaches the recovery
+    // threshold.
     let last = consortium
         .submit_share(&api, 1, &shares[1])
         .await?

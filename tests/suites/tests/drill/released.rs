@@ -5,8 +5,8 @@ use std::process::Command;
 
 use suites::{Consortium, KeyFolder, Node, ReadableState, Result, Settings, repository, run, scratch};
 
-/// Requests whose responses a recovery changes. The recovery proposal replaces the decided proposals, and the service
-/// runs on a different node.
+/// Requests whose responses differ after a recovery. The proposal list changes because the recovery proposal replaces
+/// the decided proposals, and the join policy changes because the service runs on a different node.
 const CHANGED: [&str; 2] = ["GET /gov/members/proposals", "GET /gov/service/join-policy"];
 
 /// Returns the path of the archived node directory from the first software version. The path comes from `CGS_RELEASED`,
@@ -27,7 +27,8 @@ fn unpack(archive: &Path, name: &str) -> Result<PathBuf> {
     Ok(directory.join("net"))
 }
 
-/// All of the node's directories are intact, as they are after a software upgrade.
+/// Starts the current binary on node directories that older versions wrote. All of the directories are intact, as they
+/// are after a software upgrade, so no recovery is needed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs ../shared/testdata/compat, unexpired sample certificates"]
 async fn services_from_older_versions_start_from_disk() -> Result<()> {

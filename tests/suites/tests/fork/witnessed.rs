@@ -108,14 +108,16 @@ async fn d31_rolled_back_service_releases_nothing_to_clean_rooms() -> Result<()>
     assert_eq!(request_secret(&anybody, &room, &secret).await?, "ServiceResuming");
     let status = "/app/contracts/c/runtimeoptions/execution/status";
     anybody.post_json(status, &room.request()).await?.expect_status(503)?;
-    // Restarting again does not bypass the check, and all members must sign again.
+    // Restarting the stale copy again does not bypass the confirmation. It still releases nothing, and all members must
+    // confirm the new restart.
     yesterday.kill()?;
     yesterday.start().await?;
     assert_eq!(request_secret(&anybody, &room, &secret).await?, "ServiceResuming");
     let state = anybody.get("/node/service/resume").await?.expect_status(200)?.json()?;
     assert_eq!(state["resume"]["awaited"].as_array().map(Vec::len), Some(3), "{state}");
 
-    // Only the missing signature protects the secret. Once every member has signed, the secret is released.
+    // The secret is protected only by one member's refusal to confirm the restart. If every member signs the
+    // confirmation, the stale copy releases the secret.
     for member in &consortium.members {
         sign(&anybody, member, &state["resume"]["statement"]).await?;
     }
@@ -123,7 +125,8 @@ async fn d31_rolled_back_service_releases_nothing_to_clean_rooms() -> Result<()>
     Ok(())
 }
 
-/// Checks that both audit implementations accept the ledger of a service whose restart was confirmed.
+/// Checks that both audit implementations, `cgs audit report` and `recompute.mjs`, accept the ledger of a service whose
+/// restart the members confirmed.
 fn assert_both_audits_pass(node: &Node) -> Result<()> {
     recompute(&node.ledger(), &["--ids"])?.expect_success("recompute.mjs")?;
     let file = node.directory().join("report.json");

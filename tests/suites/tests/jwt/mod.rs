@@ -260,7 +260,8 @@ async fn rotation_replaces_keys_and_issuer_removal_stops_refresh() -> Result<()>
     assert_eq!(world.key_ids().await?, [""; 0]);
     let gone = world.rejection_reason(&two.token("two", &issuer, &claims())?).await?;
     assert_eq!(gone, "JWT signing key not found for kid two");
-    // Allow any refresh in progress to finish. No further refresh may start after that.
+    // Allow any key refresh that is already in progress to finish. The issuer has been removed, so no further refresh
+    // may start after that.
     tokio::time::sleep(Duration::from_millis(500)).await;
     let asked = world.idp.requests();
     let counts = world.refresh_counts().await?;
@@ -344,7 +345,8 @@ async fn failed_refresh_keeps_existing_issuer_keys() -> Result<()> {
         (IssuerBehaviour::Throttles, "status 429 Too Many Requests"),
         (IssuerBehaviour::Slow, "no complete response within 5s"),
     ] {
-        // A refresh attempt has just finished, so the next attempt is about a second away.
+        // Switch to the next fault now. A key refresh has just finished, so the next attempt is about a second away and
+        // will see both changes.
         world.idp.publish("two", &two);
         world.idp.set_behaviour(manner);
         let (_, before) = world.refresh_counts().await?;

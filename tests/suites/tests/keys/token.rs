@@ -73,8 +73,8 @@ async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
     stage.admit(&key).await?;
     stage.propose_and_vote().await?;
 
-    // A normal renewal keeps the signing key. A renewal with a spare key in the token replaces it with another key in
-    // the token.
+    // Renewing the member's certificate normally keeps the signing key. Renewing it with a spare key replaces the
+    // signing key, and here the spare key and the new key are both in the PKCS #11 token.
     let at = |object: &str| key.replace("object=ada", &format!("object={object}"));
     std::fs::write(stage.directory.join("contract.json"), "{}")?;
     stage.run(&["member", "renew"])?;
@@ -83,7 +83,8 @@ async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
     stage.run(&["member", "renew", "--spare-key", &at("spare"), "--key", &at("later")])?;
     stage.run(&["contract", "create", "of-ada-too", "--file", "contract.json"])?;
 
-    // If no location is given for the new key, it is written to a file, which the member may not expect.
+    // Without `--key`, the renewal writes the new key to a file instead of the token. The member may not expect that,
+    // so the command must say so.
     stage.set_passphrase("correct horse")?;
     let renewed = stage.try_run(&["member", "renew", "--spare-key", &at("spare"), "--passphrase"])?;
     assert!(

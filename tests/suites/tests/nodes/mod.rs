@@ -23,7 +23,7 @@ fn each_cluster_check_detects_its_fault() -> Result<()> {
     script(&["-m", "pytest", "-q", "--tb=short", "-p", "no:cacheprovider"]).map(drop)
 }
 
-/// Writers, readers, clean rooms, a sidecar and CLI clients keep running during the failures.
+/// Injects node failures while writers, readers, clean rooms, a sidecar and CLI clients keep running.
 #[test]
 #[ignore = "needs user namespaces, /dev/net/tun, libfaketime, strace"]
 fn node_failures_cause_no_data_loss_or_false_alerts() -> Result<()> {
@@ -37,7 +37,8 @@ fn node_restarts_cause_no_data_loss_or_false_alerts() -> Result<()> {
     script(&["run.py", "--once", "restarts"]).map(drop)
 }
 
-/// Also checks that CCF's Python package can read every node's ledger.
+/// Runs `tests/cluster/recoveries.py`, which recovers a service twice after losing all of its nodes. The script also
+/// checks that CCF's Python package can read every node's ledger.
 #[test]
 #[ignore = "needs user namespaces, /dev/net/tun"]
 fn service_survives_losing_all_nodes_twice() -> Result<()> {

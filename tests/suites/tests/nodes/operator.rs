@@ -200,7 +200,8 @@ async fn d32_operator_alone_cannot_admit_node_outside_join_policy() -> Result<()
     );
     assert_operator_cannot_weaken_policy(&service, &api).await?;
 
-    // The members allow the chosen guest in the join policy, then revoke that while such a node is pending.
+    // The members add the measurement and host data of the operator's chosen guest to the join policy, and then remove
+    // them again while a node that runs this guest is waiting to join.
     consortium
         .pass(&api, &policy_weakening_actions(&service.operator)?[..2])
         .await?;
@@ -326,7 +327,8 @@ async fn node_joins_with_registered_host_data_statement() -> Result<()> {
     wait_until_ready(&mut node).await?;
     assert!(has_keys(&node));
 
-    // Clients that rely only on the join policy accept the node, and show members who controls the node's software.
+    // A client that specifies no expected claims, and so relies only on the join policy, can log in to the new node.
+    // `cgs service verify` shows the member which publisher controls the node's software.
     node.log_in(&profiles, "joined", member, &[])?
         .expect_success("cgs login")?;
     let verified = cgs(&profiles, &["--profile", "joined", "service", "verify"])?;

@@ -14,7 +14,6 @@ use suites::{Node, Result};
 /// The same request timeout as the Confidential Containers client uses.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A node's response to a KBS request.
 #[derive(Debug)]
 pub struct Reply {
     pub status: u16,

@@ -51,11 +51,11 @@ struct LossyProxy {
     answers: Arc<ResponseChunks>,
 }
 
-/// Counts the response chunks that the proxy forwards.
+/// Counts the pieces of response data that the proxy forwards from the node to the sidecar.
 #[derive(Default)]
 struct ResponseChunks {
     carried: AtomicUsize,
-    /// Number of the chunk at which the proxy drops the connection, or 0 to never drop it.
+    /// The proxy drops the connection when its count of forwarded response chunks reaches this number. 0 means never.
     lost: AtomicUsize,
 }
 
@@ -94,7 +94,6 @@ async fn relay(near: TcpStream, far: TcpStream, answers: Arc<ResponseChunks>) ->
     Ok(())
 }
 
-/// The running workload process.
 struct Program {
     process: ChildGuard,
     answers: BufReader<std::process::ChildStdout>,
@@ -245,7 +244,8 @@ async fn data_access_survives_lost_responses_and_node_failures() -> Result<()> {
     round()?;
     let before = line.answers.carried.load(Relaxed);
     round()?;
-    // The last response in a round is the response to the budget charge.
+    // Measure how many response chunks one round produces, and drop the last chunk of the next round. That chunk is the
+    // response to the budget charge.
     let count = line.answers.carried.load(Relaxed) - before;
     assert!(count > 3, "the sidecar takes another line");
     line.answers.lost.store(before + 2 * count, Relaxed);

@@ -143,7 +143,7 @@ impl Player<'_> {
     }
 }
 
-/// Returns all recordings beside the repository by name.
+/// Loads all recorded KBS exchanges from `../shared/testdata/key-broker`, keyed by file name without the extension.
 fn recordings() -> Result<BTreeMap<String, Value>> {
     let mut found = BTreeMap::new();
     let folder = repository().join("../shared/testdata/key-broker");
@@ -207,7 +207,8 @@ async fn responses_match_recordings_except_intended_differences() -> Result<()> 
     decrypt_responses(&directory, &opened)
 }
 
-/// Opens answers as the client does, and with the npm package `jose`.
+/// Decrypts the node's JWE responses twice: in the same way as the Confidential Containers client, and with the npm
+/// package `jose`.
 pub fn decrypt_responses(directory: &Path, answers: &[Value]) -> Result<()> {
     let file = directory.join("answers.json");
     std::fs::write(&file, json!(answers).to_string())?;

@@ -1,6 +1,5 @@
 //! A variety of ballot scripts for testing.
 
-/// A ballot in favour.
 pub const YES: &str = "export function vote() { return true }";
 
 /// Returns every test ballot as a complete JavaScript module.

@@ -82,8 +82,8 @@ pub fn assert_forgeries_are_located(ledger: &Path, copies: &Path) -> Result<()> 
         println!("forged {name} at {seqno}: named at {}: {what}", first["transaction"]);
         assert_eq!(found.code, 1, "{name}: {report}");
         assert_eq!(first["seqno"], seqno, "{name}: {first}");
-        // A decision that no request triggered records an earlier request again, so the audit may instead report that
-        // the proposal was already decided.
+        // When the service resolves a proposal without a new request, the transaction records an earlier request again.
+        // For such a transaction, the audit may instead report that the proposal was already decided.
         assert!(
             what.contains(&expected) || what == "state before the decision",
             "{name}: {first}"
@@ -142,8 +142,6 @@ pub fn write_forged_ledger(
     }
     Ok(None)
 }
-
-// ---- Forgeries ----
 
 /// Applies `change` to the first proposal record for which it returns `Some`.
 fn change_proposal_record(tables: &mut Tables, change: impl Fn(&mut Value) -> Option<()>) -> Option<()> {

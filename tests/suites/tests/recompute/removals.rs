@@ -32,7 +32,8 @@ async fn audit_detects_removal_by_wrong_member() -> Result<()> {
             .await?
             .expect_status(200)?;
     }
-    // Have the members sign the state digest, so that the last signature covers the removals.
+    // Have the members sign the state digest, so that the last member signature covers the removed drafts and deleted
+    // secrets.
     consortium.activate(&node.api(None)?).await?;
     node.kill()?;
     recompute(&node.ledger(), &["--ids"])?.expect_success("recompute.mjs")?;

@@ -74,7 +74,6 @@ export function validate(input) {
     },
 ];
 
-/// Number of constitution variants.
 pub const COUNT: usize = CHANGES.len();
 
 /// Returns the variant of the default constitution `shipped` that `number` selects.

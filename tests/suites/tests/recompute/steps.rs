@@ -69,8 +69,6 @@ impl World {
         self.refresh().await
     }
 
-    // ---- Member actions ----
-
     async fn propose_something(&mut self) -> Result<()> {
         let Some(proposer) = self.active_member() else {
             return self.activate_random_member().await;
@@ -160,8 +158,8 @@ impl World {
         Ok(())
     }
 
-    /// Creates a unanimously approved contract that waits for the member `late` to acknowledge the state digest again,
-    /// and is accepted once it does (D20).
+    /// Creates a contract proposal that all members have voted for, but that stays open because the member `late` has
+    /// been reset to Accepted. The proposal is accepted once `late` acknowledges the state digest again (D20).
     pub async fn wait_for_a_member(&mut self, late: &str) -> Result<()> {
         let contract = arguments(self, "set_contract")?;
         let others: Vec<String> = self

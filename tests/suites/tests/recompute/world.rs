@@ -200,8 +200,6 @@ impl World {
         Ok(())
     }
 
-    // ---- Members and contracts ----
-
     /// Returns the ID of an accepted contract. Returns a random contract ID occasionally, or if no contract is accepted
     /// yet.
     pub fn accepted_contract(&mut self) -> String {
@@ -217,7 +215,6 @@ impl World {
         format!("c{}", self.dice.below(60))
     }
 
-    /// Returns the IDs of the founding members.
     pub fn founders(&self) -> Vec<String> {
         self.sort_by_name(self.founders.clone())
     }

@@ -311,7 +311,8 @@ async fn forked_copies_share_no_secret_after_rekey() -> Result<()> {
     circle.node.start().await?;
     circle.write("only-here").await?;
     circle.pass("trigger_ledger_rekey", Value::Null).await?;
-    // Write until the copy reaches the sequence numbers that the original has used since its restart.
+    // Write until the disk copy reaches the sequence numbers that the original node has used since its restart, so that
+    // both use the same transaction IDs.
     for number in 0..16 {
         circle.write(&format!("and-here-{number}")).await?;
     }

@@ -169,7 +169,8 @@ async fn both_audits_detect_forged_budget_total() -> Result<()> {
     Ok(())
 }
 
-/// Checks that an auditor's older copy of the ledger exposes the forgery, because the ledger must extend that copy.
+/// Checks that `cgs ledger verify --earlier` detects the forgery. The forged ledger does not extend the genuine copy
+/// that an auditor obtained earlier.
 fn assert_older_copy_exposes_forgery(node: &Node, ledger: &Path, forged: &Path) -> Result<()> {
     for (of, code) in [(ledger, 0), (forged, 11)] {
         let mut verification = Command::new(cgs_binary());

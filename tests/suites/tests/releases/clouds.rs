@@ -34,7 +34,8 @@ impl Room {
         })
     }
 
-    /// Returns the key that signed the token for each cloud, where all clouds use this copy of the issuer's keys.
+    /// Signs in to the three mock clouds, each of which trusts the issuer's key set in the file `keys`. Returns, for
+    /// each cloud, the ID of the key that signed the token.
     fn sign_in(&self, keys: &Path) -> Result<Value> {
         let source = format!("http://localhost:{}/oauth/token?aud={POOL}", self.sidecar.port());
         let mut command = Command::new(python());
@@ -96,7 +97,7 @@ async fn d23_clean_rooms_sign_in_to_three_clouds_across_key_rotation() -> Result
     let after = stage.publish("after")?;
     assert_eq!(room.sign_in(&after)?, all("key-1"));
 
-    // Shorten the waiting time to simulate the passage of time.
+    // Set the delay before a new issuer key is used to zero, which simulates that delay having passed.
     stage.vote("set_oidc_key_waiting_time", &json!({"seconds": 0})).await?;
     let both = json!({"azure": "key-1", "aws": "key-1", "google": "key-2"});
     assert_eq!(

@@ -6,7 +6,6 @@ use std::process::Command;
 use serde_json::Value;
 use suites::{Result, python, repository, run};
 
-/// The outcome of verifying a token.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Accepted {

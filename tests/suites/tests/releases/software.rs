@@ -162,8 +162,8 @@ impl SoftwareFixture {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn publisher_signed_software_is_admitted_until_party_blocks_it() -> Result<()> {
     let mut scene = SoftwareFixture::start().await?;
-    // The policy still admits software by digest, so a clean room need not disclose that it runs version 9. Withdrawing
-    // by version number alone therefore fails.
+    // Withdrawing software by version number alone must fail. The policy still admits software by digest, so a clean
+    // room need not disclose that it runs version 9.
     let withdraw = [
         "software",
         "withdraw",

@@ -150,7 +150,8 @@ async fn releases_can_be_retried_and_workloads_replaced_on_schedule() -> Result<
         .expect_status(200)?;
     let secret = format!("{}_key", ada.id);
     let mut request = room.request();
-    // The last request ID comes from a workload that has restarted.
+    // The second request repeats the first request's ID, as a retry does. The third has a new ID, as if it came from a
+    // workload that has restarted.
     for id in ["5e", "5e", "6f"] {
         request["requestId"] = id.repeat(16).into();
         let answer = anybody

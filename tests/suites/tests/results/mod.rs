@@ -215,8 +215,8 @@ async fn results_need_approval_and_sealed_text_never_leaks() -> Result<()> {
     assert_audits_verify_steps(&mut stage).await
 }
 
-/// Checks that terms can specify who reviews a result first, even if the contract was accepted without that term.
-/// Drafts under which no reviewer could go first are rejected.
+/// Checks that the parties can add a term that specifies who reviews a result first, even after the contract was
+/// accepted without it. Drafts under which no reviewer could go first are rejected.
 fn d44_check_first_reviewer(stage: &ResultsFixture, room: &Sidecar) -> Result<()> {
     let [hospital, owner] = [0, 1].map(|at| stage.consortium.members[at].id.as_str());
     let extend = ["contract", "extend", CONTRACT, "--first-reviewer", owner, "--vote"];

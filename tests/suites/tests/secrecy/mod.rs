@@ -92,7 +92,8 @@ pub(crate) async fn take_snapshot(world: &World, directory: &Path) -> Result<()>
     world.pass(&[action("trigger_snapshot", &Value::Null)]).await?;
     let asked = Instant::now();
     while asked.elapsed() < WAIT_TIMEOUT {
-        // A snapshot is only complete once its evidence is committed, which needs further transactions.
+        // Keep writing contracts, because a snapshot file is only complete once its evidence is committed, which needs
+        // further transactions.
         let contract = format!("/app/contracts/s{}", asked.elapsed().as_millis());
         world
             .member()?

@@ -256,7 +256,7 @@ async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
         .expect_success("cgs login")?;
     let (key, copy, table) = (path("data.key"), path("copy.key"), path("patients.json"));
     run_json(&profiles, &["data", "keygen", &key])?;
-    // Simulate another machine, which has the key but not the record stored next to the key file.
+    // Simulate another machine by copying only the data key file, without the record that `cgs data` keeps next to it.
     fs::copy(&key, &copy)?;
     for (file, rows) in [(&table, "one"), (&path("changed.json"), "several")] {
         let description = json!({"table": {
@@ -291,8 +291,8 @@ async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
         Ok(read)
     };
 
-    // Signing the table description before encrypting grants no file yet. Only the next file encrypted on this machine
-    // is granted.
+    // If the owner signs the table description before encrypting any file on this machine, the contract cannot read the
+    // table yet. It is granted only the next file that is encrypted on this machine.
     encrypt("elsewhere", &table, &copy, &[])?;
     let signed = cgs(&profiles, &["data", "sign", "study", &table, "--key", &key])?;
     let is_told =
@@ -306,7 +306,8 @@ async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
     let files = ["elsewhere", "first", "unsigned", "foreign", "changed", "nightly"];
     assert_eq!(readable(&files)?, ["first", "nightly"]);
 
-    // If the newest file belongs to another contract, it is granted only when the owner specifies it explicitly.
+    // If the newest encrypted file is granted to another contract, `cgs data grant` grants it to this contract only
+    // when the owner specifies the file explicitly.
     run_json(&profiles, &["data", "sign", "other", &table, "--key", &key])?;
     let grant = ["data", "grant", "study", "patients", "--key", &key];
     let refused = cgs(&profiles, &grant)?;

@@ -32,7 +32,8 @@ async fn sidecar_fails_over_when_configured_node_dies() -> Result<()> {
     assert_eq!(checked.status, 200, "{checked:?}");
     assert!(died.elapsed() < FAILOVER_TIMEOUT, "{:?}", died.elapsed());
 
-    // The next clean room has the same settings, and learns the other nodes' addresses from the pin.
+    // The next clean room's settings also list only the dead node. Its sidecar learns the other nodes' addresses from
+    // the pinned receipt that the previous sidecar exported.
     let (code, pin) = sidecar.stop()?;
     assert_eq!(code, 0);
     let next = Sidecar::start(&first, "next", &[&CONTRACT[..], &["--pin-json", pin.trim()]].concat())?;

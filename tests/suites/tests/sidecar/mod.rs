@@ -250,7 +250,8 @@ async fn members_can_see_policies_delegated_by_clean_room() -> Result<()> {
         json!([{"delegateType": "secrets", "delegateId": "s1", "claims": claims}])
     );
 
-    // The clean room satisfies the contract's policy, but not the policy that it delegated.
+    // The clean room satisfies the contract's policy, but not the policy that it set for delegates of the secret `s1`.
+    // The `cgs policy` commands must mention that delegate policy.
     let [file, evidence] = [file, evidence().join("attestation.json")].map(|file| file.display().to_string());
     for command in [["policy", "explain", "c"], ["policy", "test", &file]] {
         let said =

@@ -52,8 +52,9 @@ async fn d31_sidecar_with_pin_rejects_rolled_back_service() -> Result<()> {
     Ok(())
 }
 
-/// The restored disk is newer than the pinned receipt, so the pin cannot reveal the rollback. The last response that
-/// the clean room received does reveal it, whether the restored service continues in a known view or a new one.
+/// The host restores a disk that is newer than the sidecar's pinned receipt, so the receipt cannot reveal the rollback.
+/// The sidecar detects it from the last response that it received, whether the restored service continues in a view
+/// that the sidecar has seen or in a new one.
 #[tokio::test]
 async fn d31_running_sidecar_detects_rollback_newer_than_its_pin() -> Result<()> {
     for starts in [1, 2] {

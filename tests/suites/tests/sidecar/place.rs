@@ -13,7 +13,6 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// An HTTP response received by curl.
 #[derive(Debug)]
 pub struct CurlResponse {
     pub status: u16,
@@ -95,12 +94,10 @@ impl Sidecar {
         })
     }
 
-    /// Waits until the sidecar's log contains `text`.
     pub fn wait_for_log(&self, text: &str) -> Result<()> {
         wait_for_text(|| self.log(), text)
     }
 
-    /// Waits until the sidecar is ready.
     pub fn ready(self) -> Result<Self> {
         self.wait_for_response(|got| got.status == 200)
     }
@@ -154,7 +151,6 @@ impl Sidecar {
         self.curl(&[path, "--request", "POST"])
     }
 
-    /// Sends a request with a JSON body.
     pub fn send(&self, method: &str, path: &str, body: &Value) -> Result<CurlResponse> {
         let body = body.to_string();
         self.curl(&[

@@ -201,7 +201,6 @@ fn unpack(wheel: &Path, folder: &Path) -> Result<()> {
     }
 }
 
-/// Returns a directory's entries, sorted by name.
 fn entries(folder: &Path) -> Result<Vec<PathBuf>> {
     let entries = fs::read_dir(folder).map_err(|why| format!("{}: {why}", folder.display()))?;
     let mut paths = entries

@@ -30,7 +30,6 @@ struct Blob {
 }
 
 impl Blob {
-    /// Returns the blob's path in the OCI layout.
     pub(super) fn path(&self) -> String {
         format!("blobs/sha256/{}", self.digest)
     }

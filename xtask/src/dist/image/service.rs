@@ -1,14 +1,15 @@
-//! The image of a binary: the binary itself, the libraries that it loads, and the certificates of public authorities.
+//! Builds the container image for a released binary. The image contains the binary, the shared libraries that it loads,
+//! and the public CA certificates.
 
 use std::path::Path;
 
 use super::Image;
 use crate::{Result, binaries::Binary, dist::libraries};
 
-/// Every image installs its binary as `cgs`, so that a manifest's command is the same for all of them.
+/// Path of the binary inside an image. Every image installs its binary as `cgs`, so that deployment manifests can use
+/// the same command for all images.
 pub(super) const PROGRAM: &str = "usr/bin/cgs";
 
-/// Builds the image for `binary`.
 pub(in crate::dist) fn image(kind: Binary, binary: &Path) -> Result<Image> {
     let mut image = Image::new(kind.name(), kind.description(), &[&format!("/{PROGRAM}")])?;
     image.files.copy(PROGRAM, binary, 0o755);

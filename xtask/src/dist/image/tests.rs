@@ -43,7 +43,6 @@ impl Drop for Temporary {
     }
 }
 
-/// A process that is killed on drop.
 struct KillOnDrop(Child);
 
 impl Drop for KillOnDrop {

@@ -14,8 +14,8 @@ use crate::{call::Call, endpoints::relay::parse, reply::Failure};
 /// Actions that change a JavaScript application installed by the members.
 const JS_APP_ACTIONS: [&str; 3] = ["set_js_app", "remove_js_app", "refresh_js_app_bytecode_cache"];
 
-/// Maximum time between the first proposal of `service deploy` and its refused application proposal, for both to count
-/// as one deployment.
+/// Maximum time between the first proposal that `az cleanroom governance service deploy` submits and its attempt to
+/// install the JavaScript application. Within this time, both count as part of the same run of the command.
 const MAX_DEPLOYMENT_DURATION: Duration = Duration::from_secs(600);
 
 const ADVICE: &str = "This service has no JavaScript application to install or upgrade. The application is built into \
@@ -115,7 +115,8 @@ fn limits() -> Value {
     })
 }
 
-/// Takes the recorded deployment. Returns it only if it is complete, recent and for this service.
+/// Removes the record of the proposals that `az cleanroom governance service deploy` has submitted. Returns the record
+/// only if it holds both the constitution and the runtime limits proposal, is recent, and belongs to `service`.
 fn take(service: &str) -> Option<Deployment> {
     let begun = DEPLOYMENT.lock().take()?;
     let is_complete =

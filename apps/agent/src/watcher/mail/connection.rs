@@ -25,7 +25,8 @@ const CLIENT_ERROR_CODES: [&str; 8] = ["421", "432", "454", "500", "530", "534",
 /// Maximum length of a quoted server reply, in characters.
 const MAX_REPLY_CHARS: usize = 300;
 
-/// Minimum length of a substring match between a word in a server reply and a secret for the word to be redacted.
+/// Minimum number of characters that a word in the mail server's reply must have in common with a secret, as a
+/// substring, for the word to be redacted.
 const MIN_SECRET_CHARS: usize = 4;
 
 /// Suggested alternatives for when the mail server does not accept passwords.

@@ -28,9 +28,7 @@ pub struct MicrosoftApplication {
     /// Tenant ID or domain.
     pub tenant: String,
     pub client_id: String,
-    /// File that contains the client secret.
     pub client_secret_file: Option<PathBuf>,
-    /// Environment variable that contains the client secret.
     pub client_secret_variable: Option<String>,
     /// PEM file with the application's certificate.
     pub certificate_file: Option<PathBuf>,
@@ -46,7 +44,6 @@ pub struct GoogleAccount {
     pub key_file: PathBuf,
 }
 
-/// A credential for authenticating to a mail server.
 pub(super) enum Credential {
     Password { user: String, password: Zeroizing<String> },
     Token { user: String, token: Zeroizing<String> },

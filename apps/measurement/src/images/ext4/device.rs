@@ -13,7 +13,6 @@ pub(crate) use inode::{Inode, InodeMetadata, store_time};
 
 const SALT: [u8; 32] = [0; 32];
 
-/// Number of digests per hash tree block.
 const DIGESTS_PER_BLOCK: usize = BLOCK / 32;
 
 /// Size of an inode, in bytes.
@@ -37,9 +36,10 @@ pub(super) struct HashingDevice {
     partial: Vec<u8>,
     /// Block digests for the current group. A group is the set of blocks whose digests share one hash tree block.
     group: Vec<Digest>,
-    /// Whether any block in the current group may still be replaced.
+    /// Whether the current group of blocks, whose digests share one hash tree block, contains a block from `write_open`
+    /// that may still be replaced.
     is_open: bool,
-    /// The digest of each completed group.
+    /// The digest of each completed hash tree block at the lowest level. Each covers one group of data blocks.
     groups: Vec<Digest>,
     /// Block digests for the completed groups that contain replaceable blocks, keyed by group index.
     open: BTreeMap<usize, Vec<Digest>>,
@@ -153,7 +153,6 @@ impl HashingDevice {
         }
     }
 
-    /// Returns the hash tree's root digest.
     pub(super) fn root(mut self) -> Digest {
         if !self.group.is_empty() {
             self.complete();

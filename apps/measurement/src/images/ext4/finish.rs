@@ -10,7 +10,6 @@ use super::{
 };
 use crate::images::{Error, Result};
 
-/// Number of group descriptors per block.
 const DESCRIPTORS: u32 = 128;
 /// Bytes reserved at the end of each directory block for an empty record.
 const END_BYTES: usize = 12;
@@ -19,14 +18,12 @@ const END_BYTES: usize = 12;
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Groups {
     number: u32,
-    /// Number of inodes in each group.
     inodes: u32,
 }
 
 /// The positions and sizes of the file system's regions, in blocks.
 struct Layout {
     groups: Groups,
-    /// Total number of inodes.
     inodes: u32,
     table: u32,
     bitmaps: u32,
@@ -35,7 +32,6 @@ struct Layout {
     size: u32,
 }
 
-/// Usage counters for one block group.
 struct Usage {
     free_blocks: u32,
     free_inodes: u32,
@@ -262,7 +258,7 @@ fn superblock(layout: &Layout, usages: &[Usage]) -> [u8; BLOCK] {
         (4, layout.size),
         (12, free_blocks),
         (16, free_inodes),
-        // The block and cluster sizes, encoded as 2^(10 + 2).
+        // The block and cluster sizes. ext4 stores a size of 2^(10 + n) bytes as n, so 2 means 4 KiB.
         (24, 2),
         (28, 2),
         (32, GROUP_BLOCKS),
@@ -270,7 +266,7 @@ fn superblock(layout: &Layout, usages: &[Usage]) -> [u8; BLOCK] {
         (40, layout.groups.inodes),
         (76, 1),
         (84, FIRST),
-        // Feature flags.
+        // The superblock's compatible, incompatible and read-only compatible feature flags.
         (92, 0x208),
         (96, 0x242),
         (100, 0x104A),

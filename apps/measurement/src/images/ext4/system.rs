@@ -12,7 +12,6 @@ use crate::images::{
     tar::{Archive, EntryKind, Skip, TarEntry, path_components},
 };
 
-/// The root directory's inode number.
 pub(super) const ROOT: u32 = 2;
 /// The first non-reserved inode number.
 pub(super) const FIRST: u32 = 11;
@@ -22,13 +21,11 @@ const MAX_INODES: u32 = 1_000_000;
 const MAX_TEXT_BYTES: usize = 128 << 20;
 /// Maximum path length, as in Linux.
 const MAX_PATH_BYTES: usize = 4096;
-/// Maximum length of a file name.
 const MAX_NAME_BYTES: usize = 255;
 /// Maximum number of hard links to a file, or subdirectories in a directory.
 const MAX_LINKS: u32 = 65000;
 /// Maximum length of a symbolic link target that is stored inline in the inode.
 const SHORT_TARGET_BYTES: usize = 59;
-/// Maximum number of blocks per extent.
 const EXTENT_BLOCKS: u32 = 0x8000;
 /// Maximum number of extents that fit in one block.
 const MAX_EXTENTS: u32 = 339;
@@ -186,7 +183,8 @@ impl FileSystem {
                 self.set_metadata(number, description, values)?;
                 return Ok(number);
             }
-            // The file has other hard links, which continue to refer to the old inode.
+            // Unlink the name from the existing inode and allocate a new inode, because the file has other hard links
+            // that must continue to refer to the old one.
             inode.links -= 1;
         } else if is_directory && self.inode(parent)?.links >= MAX_LINKS {
             return Err(format!("a directory contains more than {MAX_LINKS} subdirectories").into());

@@ -21,8 +21,8 @@ const MAGIC: u32 = 0xEA02_0000;
 /// Maximum length of an extended attribute's name, as in Linux.
 const MAX_NAME_BYTES: usize = 255;
 
-/// Maximum number of extended attributes in a block. Their order depends on the sorting algorithm in `tar2ext4`, which
-/// switches to a different algorithm for longer lists.
+/// Maximum number of extended attributes in a block. Their on-disk order must match `tar2ext4`, whose sort switches
+/// from insertion sort to a different algorithm for longer lists.
 const MAX_IN_BLOCK: usize = 12;
 
 /// Attribute name prefixes and the indices that represent them on disk.
@@ -128,8 +128,8 @@ impl Attributes {
         !self.block.is_empty()
     }
 
-    /// Returns the attributes that survive when an archive entry is repeated, which are the attributes stored in the
-    /// inode.
+    /// Returns the extended attributes that `tar2ext4` preserves when a tar archive lists the same path again. Only
+    /// attributes stored in the inode are preserved, not those in the attribute block.
     pub(super) fn kept(&self) -> Values {
         readable(&self.inode).collect()
     }

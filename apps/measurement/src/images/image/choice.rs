@@ -9,9 +9,7 @@ use crate::images::{Error, Result, quote_name};
 
 /// Maximum nesting depth of image indexes (manifest lists).
 const MAX_DEPTH: usize = 4;
-/// Maximum number of manifests in a file.
 const MAX_MANIFESTS: usize = 1000;
-/// Maximum number of image names listed in an error message.
 const MAX_NAMES_IN_ERROR: usize = 10;
 
 /// An image found in a file: the paths of its configuration and layers, plus its digests and names.
@@ -90,8 +88,8 @@ impl ImageCandidate {
         for saved in saved.into_iter().map(Self::from) {
             match images.iter_mut().find(|image| image.config == saved.config) {
                 Some(known) => known.merge_saved(saved),
-                // Skip an image for another platform only if there is an `index.json`. Otherwise keep it, so that the
-                // caller gets the more helpful wrong-platform error.
+                // Skip an image that is not for `linux/amd64` only if the archive has an `index.json`. Otherwise keep
+                // the image, so that the caller gets the more helpful error that it is for the wrong platform.
                 None if store.has("index.json") && !is_for_this_platform(store, &saved.config)? => {}
                 None => images.push(saved),
             }
@@ -164,7 +162,6 @@ impl From<DockerSaveEntry> for ImageCandidate {
     }
 }
 
-/// Returns whether the image configuration at `config` is for `linux/amd64`.
 fn is_for_this_platform(store: &Store, config: &str) -> Result<bool> {
     let platform: Platform = parse(&store.read_small_file(config)?, config)?;
     Ok(platform.is_linux_amd64())
@@ -209,7 +206,7 @@ fn images_in_index(store: &Store) -> Result<Vec<ImageCandidate>> {
                 .map(|layer| blob_path(&layer.digest))
                 .collect::<Result<_>>()?;
             match images.iter_mut().find(|image| image.digests.first() == digests.first()) {
-                // The image was already found under another name.
+                // This manifest was already found under another name, so only add the new names to the known image.
                 Some(known) => known.names.append(&mut names),
                 None => images.push(ImageCandidate {
                     config: blob_path(&config.digest)?,
@@ -261,13 +258,12 @@ impl Descriptor {
             .filter(|(key, _)| is_name(key))
             .map(|(_, name)| name.clone())
             .collect();
-        // Put the longer name first, since it is the full image reference.
+        // Sort the image's names longest first, because the longer name is the full image reference.
         names.sort_by_key(|name| std::cmp::Reverse(name.len()));
         names
     }
 }
 
-/// Returns the path of the blob with the given digest.
 fn blob_path(digest: &str) -> Result<String> {
     let hex = digest.strip_prefix("sha256:").filter(|hex| crypto::is_sha256(hex));
     let hex = hex.ok_or_else(|| Error::image(quote_name(digest.as_bytes()), "not a SHA-256 digest"))?;

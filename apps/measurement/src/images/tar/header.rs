@@ -2,7 +2,6 @@
 
 use super::TarEntry;
 
-/// Size of a tar block, in bytes.
 pub(super) const BLOCK: usize = 512;
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +24,6 @@ pub(crate) struct Time {
     pub(crate) nanoseconds: u32,
 }
 
-/// The type flag of a tar header.
 pub(super) enum TypeFlag {
     Entry(EntryKind),
     /// PAX records for the next entry.
@@ -80,7 +78,7 @@ impl Block {
 
     pub(super) fn flag(&self) -> TypeFlag {
         match self.0.get(156).copied().unwrap_or_default() {
-            // The reference implementation treats contiguous files (type `7`) as regular files.
+            // Treat contiguous files (type `7`) as regular files, to match `tar2ext4`.
             0 | b'0' | b'7' => TypeFlag::Entry(EntryKind::File),
             b'1' => TypeFlag::Entry(EntryKind::HardLink),
             b'2' => TypeFlag::Entry(EntryKind::SymbolicLink),
@@ -178,7 +176,6 @@ impl Block {
     }
 }
 
-/// Returns the bytes before the first NUL.
 fn until_nul(field: &[u8]) -> &[u8] {
     field.split(|byte| *byte == 0).next().unwrap_or_default()
 }
@@ -215,7 +212,6 @@ fn time_from_seconds(seconds: i64) -> Time {
     }
 }
 
-/// Returns the permission bits (the low 12 bits) of a file mode.
 fn permissions(mode: i64) -> u16 {
     u16::try_from(mode & 0xfff).unwrap_or_default()
 }

@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 use super::archives::{Entry, archive};
 use crate::images::{Image, measure};
 
-/// The files of an OCI layout.
 #[derive(Default)]
 struct Layout(Vec<(String, Vec<u8>)>);
 

@@ -118,7 +118,8 @@ fn xattrs_in_separate_block_can_be_overwritten() {
     };
     let filler = Entry::file("f", &vec![1; 4096 * 200]).bytes();
     let layer = |parts: &[&[u8]]| measure(&*parts.concat()).unwrap().root_hash;
-    // The second attribute value overwrites the first in the same block.
+    // When an extended attribute is set twice, the second value overwrites the first in the same attribute block, so
+    // the first value does not affect the root hash.
     assert_eq!(
         layer(&[&set(&other), &filler, &set(&big)]),
         layer(&[&set(&big), &filler, &set(&big)])

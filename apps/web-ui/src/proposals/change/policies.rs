@@ -17,7 +17,6 @@ use crate::{
     text::escape,
 };
 
-/// Name of the action that changes an attestation policy.
 pub(super) const ACTION: &str = "set_clean_room_policy";
 
 /// A contract's attestation policy before and after a proposal.
@@ -74,12 +73,13 @@ pub(super) async fn load(details: &ProposalDetails, service: &Service) -> Result
     Ok(policies)
 }
 
-/// Returns sections for the signed policy actions that `changed` does not cover: those in decided proposals, and those
-/// that currently change nothing. The latter still matter, because they would restore claims that another proposal
-/// removes first.
+/// Returns sections for the proposal's attestation policy actions that are not in `changed`, either because the
+/// proposal is already decided or because they would currently change nothing. An action that changes nothing now still
+/// matters: if another proposal removes its claims first, the action restores them.
 pub(super) fn without_effect(details: &ProposalDetails, changed: &[ChangedPolicy]) -> Result<Vec<ChangeSection>> {
     let is_open = details.proposal.is_open();
-    // If the effect is unknown, the page shows the actions verbatim instead.
+    // If the service could not preview the open proposal's effect, the page shows its actions verbatim instead of these
+    // sections.
     if is_open && details.known_effect().is_none() {
         return Ok(Vec::new());
     }
@@ -200,7 +200,8 @@ impl ChangedPolicy {
         ))
     }
 
-    /// Returns whether a written record belongs to this policy.
+    /// Returns whether a ledger write in the proposal's preview changes this contract's attestation policy or schedules
+    /// its replacement.
     pub(super) fn covers(&self, write: &Write) -> bool {
         write.table.strip_prefix(POLICIES) == Some(&self.contract)
             || (write.table == NEXT_POLICIES && write.after.is_some() && key(write) == Some(&self.contract))
@@ -248,7 +249,7 @@ impl RequirementLine {
 /// A requirement's plain-language sentence and its underlying claims, both as HTML.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Sentence {
-    /// Pairs the sentence with its counterpart in the other policy.
+    /// Name of the policy claim that the sentence describes, used to match sentences between the old and new policies.
     claim: String,
     words: String,
     proof: String,

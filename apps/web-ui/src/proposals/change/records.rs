@@ -23,7 +23,6 @@ const MAX_BYTES: usize = 6000;
 /// Maximum size of a record that is shown in full next to its diff. Larger records can be read in the signed request.
 const MAX_WHOLE_BYTES: usize = 30_000;
 
-/// A changed record and its diff.
 struct RecordDiff {
     title: Safe<String>,
     sheet: Safe<String>,
@@ -82,7 +81,8 @@ pub(super) fn part(
                 effects,
             }
         }
-        // The description already says what was signed, and a decided proposal has no effect left to preview.
+        // Omit this section for a decided proposal that is already described in plain language. The description says
+        // what was signed, and there is no effect left to preview.
         None if is_explained && !details.proposal.is_open() => return Ok(None),
         None => {
             let is_past_policy = |action: &Action| !details.proposal.is_open() && action.name == policies::ACTION;
@@ -104,7 +104,8 @@ pub(super) fn part(
     };
     let html = Safe(items.render()?);
     if is_explained {
-        // The description above explains these records, so collapse them. They remain available for technical review.
+        // The page already explains these ledger changes in plain language, so collapse them. They remain available for
+        // technical review.
         let summary = ("Show each changed record".to_owned(), html);
         return Ok(Some(ChangeSection {
             rest: Some(summary),
@@ -121,7 +122,8 @@ fn drops_other_proposal(write: &Write) -> bool {
     write.table == "public:ccf.gov.proposals_info" && state.is_some_and(|state| state == "Dropped")
 }
 
-/// Returns whether a write adds an invitation claim whose values are all shown on the page as personal data.
+/// Returns whether a ledger write adds a claim to a user invitation, and all its values are digests of personal data
+/// that the page already shows.
 fn is_personal(write: &Write, details: &ProposalDetails) -> bool {
     let values = write.after.as_ref().and_then(Value::as_array);
     let is_known = |value: &Value| {

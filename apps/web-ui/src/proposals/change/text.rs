@@ -184,7 +184,8 @@ async fn read(action: &Action, is_open: bool, service: &Service) -> Result<Optio
             None,
             Some(data("document")),
         ),
-        // For a decided proposal, the constitution that it replaced is no longer available.
+        // Skip a decided proposal that sets the constitution, because the constitution that it replaced is no longer
+        // available for comparison.
         _ if !is_open => return Ok(None),
         _ => {
             let before = Some(Value::String(service.constitution().await?));
@@ -361,7 +362,8 @@ impl ProposedText {
         ))
     }
 
-    /// Returns a short overview to accompany the terms: the text's headings, linked to its page, and the risks.
+    /// Returns a short HTML overview of a proposed contract, shown next to its terms: a table of contents that links to
+    /// the full text, followed by `risks`.
     pub(super) fn brief(&self, risks: &Safe<String>) -> Option<String> {
         let (address, _) = self.version.as_ref().filter(|_| self.terms.is_some())?;
         let text = self.after.as_ref().and_then(Value::as_str).unwrap_or_default();
@@ -404,7 +406,8 @@ impl ProposedText {
         Ok(parts)
     }
 
-    /// Returns whether a write contains only this text or its terms, or ends the contract being replaced.
+    /// Returns whether a ledger write in the proposal's preview is already explained by this text's sections, because
+    /// it stores the text or its terms, or ends the contract being replaced.
     pub(super) fn covers(&self, write: &Write) -> bool {
         let Some(table) = write.table.strip_prefix("public:ccf.gov.") else {
             return false;

@@ -28,7 +28,7 @@ const COSE_SIGN1_TAG: u8 = 0xd2;
 #[derive(Debug, Default)]
 struct UploadedDeployment {
     template: Option<Value>,
-    /// The policy change that admits the template's containers.
+    /// The attestation policy change that admits the containers in the uploaded deployment template.
     of_template: Option<PolicyChange>,
     /// Explicit policy changes, one for each combination of evidence kind and operation.
     changes: Vec<PolicyChange>,
@@ -139,7 +139,8 @@ impl UploadedDeployment {
                 let policy = ContainerPolicy::find(content).ok();
                 self.of_template = policy.map(|policy| PolicyChange::for_host_data(&policy.host_data));
             }
-            // Ignore the input file from which Azure's tool generated the container policy.
+            // Ignore a JSON file with a `containers` field. It is only the input from which Azure's tool generated the
+            // container policy.
             Ok(Value::Object(input)) if input.contains_key("containers") => {}
             Ok(Value::Object(claims)) => {
                 let change = PolicyChange::read(claims, EvidenceKind::of_unnamed().name);

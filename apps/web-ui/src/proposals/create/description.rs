@@ -10,7 +10,6 @@ use workflows::check::{ProposalFinding, check_actions};
 
 use crate::{context::PageContext, error_page::Result, findings::finding_sentence};
 
-/// A plain-language description of a proposal.
 #[derive(Debug, Default, PartialEq, Serialize)]
 pub(super) struct ProposalDescription {
     /// The consequences of acceptance, one sentence each.

@@ -12,7 +12,6 @@ struct DescriptionView<'a> {
     limit: TimeLimit,
 }
 
-/// A proposal's rendered plain-language description.
 pub(crate) struct RenderedDescription {
     pub(crate) title: &'static str,
     pub(crate) html: Safe<String>,

@@ -212,7 +212,8 @@ fn extension(contract: &str, in_force: &TermsDocument, wanted: &TermsDocument) -
         valid_until,
         limits: wanted_limits,
         budgets: wanted_budgets,
-        // A plan never extends these terms. If they differ, the comparison at the end fails.
+        // A plan never extends the following terms. If they differ from the terms in force, the comparison at the end
+        // of this function fails and it returns `None`.
         parties: _,
         sealed: _,
         results: _,
@@ -246,7 +247,8 @@ fn extension(contract: &str, in_force: &TermsDocument, wanted: &TermsDocument) -
             extension.budgets.push(larger.into());
         }
     }
-    // Start from the whole document, so that terms unknown to this version are compared too.
+    // Check that the extension yields exactly the wanted terms. Start from the complete JSON of the terms in force, so
+    // that terms unknown to this version of cgs are compared too.
     let mut outcome = in_force.normalize();
     let before = in_force.known.to_json();
     let after = extended.to_json().into_iter();

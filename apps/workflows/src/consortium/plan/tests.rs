@@ -306,7 +306,7 @@ fn rejected_or_undone_entries_are_not_proposed_again() {
     let again = Plan::new(&wanted, &["pilot".into()], &present);
     assert_eq!(*step(&again, "pilot"), Step::Propose);
     assert_ne!(plan.number(), again.number());
-    // Changing the contract text makes it a new proposal, which is allowed.
+    // With a different contract text, the entry no longer counts as rejected and can be proposed.
     wanted.contracts[1].data = "pilot of two weeks".into();
     assert_eq!(*step(&Plan::new(&wanted, &[], &present), "pilot"), Step::Propose);
 }
@@ -380,7 +380,7 @@ fn proposal_without_audiences_blocks_issuer() {
     let mismatch = partial.mismatch.unwrap();
     assert_eq!((mismatch.missing.as_slice(), mismatch.extra.len()), (&own[2..], 0));
 
-    // An action that belongs to another entry counts as extra.
+    // If the open proposal also contains an action from another plan entry, that action is reported as extra.
     let more = [own, vec![member("ada").admission.unwrap()]].concat();
     assert_eq!(
         with_open(&wanted, &present, name, &more).mismatch.unwrap().extra,
@@ -427,7 +427,8 @@ fn multi_action_policy_is_compared_by_effect() {
             true,
         ),
         (vec![replace.clone()], false),
-        // An addition without the replacement would keep the current policy, so it does not match.
+        // A proposal that only adds claims, without first replacing the policy, would keep the current policy's claims,
+        // so it does not match the plan entry.
         (vec![add.clone()], false),
         (vec![add.clone(), replace.clone()], false),
         (vec![replace.clone(), add.clone(), replace.clone()], false),

@@ -1,5 +1,5 @@
-//! The subset of Canonical XML 1.1 that these documents need. Input that is canonicalised incorrectly fails
-//! verification, because its digest differs from the signed digest.
+//! The subset of Canonical XML 1.1 that is needed to verify the signatures on NVIDIA's reference manifests. Input that
+//! is canonicalised incorrectly fails verification, because its digest differs from the signed digest.
 
 use roxmltree::Node;
 

@@ -136,11 +136,13 @@ pub(super) async fn serve(file: &Path, context: &Context, settings: impl FnOnce(
         .with_page(format!("{}/ui", config.public_url.trim_end_matches('/')));
     let mut own = settings(own.for_profile(profiles.clone(), config.profile.clone()));
     if config.two_people.contains(&FormPermission::Confirmations) {
-        // Without this setting, the agent would confirm restarts automatically.
+        // Confirmations need two people's approval, so restrict the agent to serving the web UI. It would otherwise
+        // confirm service restarts automatically.
         own = own.for_pages_only();
     }
     let profile = config.profile.clone();
-    // A member who joined through the web UI may still be running that agent, which uses a different directory.
+    // The `cgs ui` process through which the member joined may still be using this profile. Its agent has a different
+    // directory from the portal's, so check that directory too.
     if busy_profile(&agent_directory(profiles, None)).is_some_and(|busy| busy == profile) {
         return Err(in_file(
             file,

@@ -25,13 +25,11 @@ pub(crate) struct SupportingFiles {
 }
 
 impl SupportingFiles {
-    /// Returns `true` if a certificate chain or collateral was specified.
     pub(crate) fn is_given(&self) -> bool {
         self.chain.is_some() || self.collateral.is_some()
     }
 }
 
-/// Parsed evidence, or the reason why it is malformed.
 pub(crate) type EvidenceParseResult = Result<Box<dyn ParsedEvidence>, Rejection>;
 
 /// Reads evidence in any supported format. Malformed evidence is reported in the verdict rather than as an error.
@@ -107,7 +105,6 @@ fn load_collateral(source: &Path, evidence: &[u8]) -> Result<Vec<u8>> {
     Ok(collateral.to_json().to_string().into_bytes())
 }
 
-/// An attestation policy and its name.
 pub(super) type NamedPolicy = (String, Map<String, Value>);
 
 /// Reads the policy in a file, along with each delegate's policy including its inherited claims.
@@ -125,7 +122,8 @@ pub(super) fn policies(file: &Path) -> Result<Vec<NamedPolicy>> {
         let part = |name: &str| delegate.get(name).and_then(Value::as_str).unwrap_or_default();
         format!("{}/{}", part("delegateType"), part("delegateId"))
     };
-    // Delegates that are inactive for only one kind of evidence are already excluded by inheritance.
+    // Collect only the delegates that are inactive for every kind of evidence. If a delegate is inactive for just one
+    // kind, the claims that it inherits already exclude that kind.
     let inactive = inactive.as_array().into_iter().flatten();
     let inactive: Vec<String> = inactive
         .filter(|delegate| delegate.get("policyType").is_none())

@@ -15,7 +15,6 @@ use crate::{error::Exit, support::files::extend};
 /// The document format check, which runs before all other checks.
 const FORMAT_CHECK: Check = Check::DocumentFormat;
 
-/// The result of verifying evidence.
 pub(super) struct Verdict {
     /// The platform, if the document could be parsed.
     pub(super) platform: Option<Platform>,

@@ -51,7 +51,6 @@ pub(crate) struct ApplyArgs {
     proposing: ProposeOptions,
 }
 
-/// The outcome of applying one entry of the plan.
 struct AppliedEntry<'a> {
     entry: &'a PlannedEntry,
     result: Result<ProposalOutcome>,
@@ -161,7 +160,7 @@ async fn write(entry: &PlannedEntry, planned: &ConsortiumPlan, session: &Session
         let wanted = planned.wanted.contracts.iter().find(|contract| contract.id == id);
         let terms = wanted.and_then(|contract| contract.terms.clone());
         let details = DraftDetails {
-            // An empty object clears any terms in the existing draft.
+            // If `consortium.yaml` gives no terms, send an empty object, which clears any terms in the existing draft.
             terms: Some(terms.unwrap_or_else(|| json!({}))),
             ..DraftDetails::default()
         };
@@ -188,8 +187,8 @@ async fn vote(proposal: &str, me: &str, session: &Session) -> Result<Option<Prop
 }
 
 impl AppliedEntry<'_> {
-    /// Returns `true` if no further proposals can be made, because the service is unreachable or accepts no more of
-    /// them.
+    /// Returns `true` if `cgs apply` must stop after this entry, because its error shows that the service is
+    /// unreachable or accepts no more proposals.
     fn ends_run(&self) -> bool {
         let Err(why) = &self.result else { return false };
         why.is_refused_with(TOO_MANY_PROPOSALS_CODE) || !matches!(why.exit(), Exit::Refused | Exit::Conflict)

@@ -33,7 +33,6 @@ use crate::{
     },
 };
 
-/// First line of the generated `consortium.yaml`.
 const HEAD: &str = "# What the members have agreed on. `cgs plan .` compares this text with the service.\n";
 /// Maximum size of JSON that is pretty-printed, in bytes. Larger pretty-printed output could not be read back.
 const MAX_PRETTY_BYTES: usize = 1 << 20;
@@ -311,7 +310,7 @@ fn wanted(people: &MemberDirectory) -> Vec<WantedMember> {
 fn round_trip_terms(terms: &Value, people: &MemberDirectory) -> Option<Value> {
     let parse = |terms: Value| {
         let mut terms = TermsDocument::read(&terms)?;
-        // The YAML form orders owners by name, so ignore their order when comparing.
+        // The YAML form lists a budget's owners by name, so sort the owners before comparing terms.
         let owners = terms
             .known
             .budgets

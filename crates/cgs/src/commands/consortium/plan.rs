@@ -280,7 +280,6 @@ impl ConsortiumPlan {
         ))
     }
 
-    /// Returns the line diff of an entry.
     pub(super) fn differences(&self, entry: &PlannedEntry) -> String {
         let differences = entry.differences.iter().map(|Difference { of, before, after }| {
             let [old, new] = ["on the service", "in consortium.yaml"].map(|place| format!("{of} {place}"));

@@ -32,13 +32,11 @@ use crate::{
 use entry::{EntryContext, members, unknown};
 use folder::Folder;
 
-/// Name of the consortium file within its directory.
 pub(crate) const NAME: &str = "consortium.yaml";
 /// Version of the file format, as given by the top-level `cgs` key.
 pub(crate) const FORMAT_VERSION: &str = "1";
-/// Prefix of the member IDs that later CCF versions assign.
+/// Prefix of the member IDs that later CCF versions assign, which are `did:key` identifiers.
 const DID_PREFIX: &str = "did:key:z";
-/// Top-level keys of `consortium.yaml`.
 const KEYS: [&str; 6] = ["cgs", "members", "jwt-issuers", "contracts", "documents", "service"];
 /// Top-level keys that users may expect but that are unsupported, each with an explanation.
 const UNSUPPORTED_KEYS: [(&str, &str); 4] = [
@@ -89,8 +87,8 @@ struct ServiceEntry {
     recovery_threshold: Option<u64>,
 }
 
-/// Reads `DIR/consortium.yaml`. `people` holds the service's members. The result depends on nothing else, so everyone
-/// who reads the same file gets the same result.
+/// Reads `DIR/consortium.yaml`, resolving member names against `people`, the service's members. The result depends only
+/// on the files and those members, so everyone who reads the same file gets the same result.
 pub(crate) fn read(dir: &Path, people: &MemberDirectory, context: &Context) -> Result<Consortium> {
     read_in(dir, people, context.output)
 }

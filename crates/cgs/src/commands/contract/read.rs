@@ -60,7 +60,7 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     let is_open_seal = now.seal == Seal::Open;
     let target = TextTarget::new(TextKind::Contract, id, session, context);
     target.save(output, &now.data, is_open_seal).await?;
-    // Round-trip through `Contract` to drop any fields that a newer service version added.
+    // Round-trip the JSON through `Contract`, so that the output omits any fields that a newer service version added.
     let mut value = json!(serde_json::from_value::<Contract>(now.whole.clone()).ok());
     if is_open_seal {
         write::warn_of_sole_holder(session, context).await?;
@@ -122,7 +122,6 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     }
 }
 
-/// Maximum number of recent charges shown with a contract.
 const MAX_RECENT_CHARGES: usize = 3;
 
 impl Entry for Charge {
@@ -150,7 +149,8 @@ async fn describe_charges(table: &mut Table, status: &TermsStatus, id: &str, ses
         return Ok(());
     }
     let charges = match session.last_charges(id, MAX_RECENT_CHARGES).await {
-        // Show the contract without charges while the service is still indexing its ledger.
+        // While the service is still indexing its ledger, it cannot list budget charges. Show the contract without
+        // them.
         Err(ClientError::NotYet { .. }) => Vec::new(),
         charges => charges?,
     };
@@ -245,8 +245,8 @@ async fn load_diff_side(id: &str, version: Option<&str>, session: &Session) -> R
         other => {
             let contract = TextKind::Contract.read(session, id).await?;
             match other {
-                // An accepted contract has a different version from its last draft, so the requested version may be the
-                // current contract.
+                // The draft history does not contain an accepted contract's version, which differs from that of its
+                // last draft. Fail only if the requested version is not the contract's current version either.
                 Some(Err(why)) if version != Some(&contract.version) => Err(why),
                 _ => {
                     let name = format!("{id} ({}, version {})", contract.state, contract.version);

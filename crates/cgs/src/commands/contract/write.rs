@@ -32,7 +32,8 @@ pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Con
     let id = &args.id;
     let target = TextTarget::new(TextKind::Contract, id, session, context);
     let contract = target.proposable(&args.at).await?;
-    // Unsealed text is part of the proposal itself, so only sealed text needs a separate check here.
+    // Check here that a sealed contract can be deployed. Unsealed text is part of the proposal, and is checked along
+    // with the proposal's actions.
     if contract.seal != workflows::Seal::None {
         deployment::warn_if_undeployable(id, &contract.data, context);
     }

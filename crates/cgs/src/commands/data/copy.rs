@@ -14,7 +14,6 @@ use crate::{
     support::new_file::InterruptibleWork,
 };
 
-/// Size of the copy buffer, in bytes.
 const CHUNK_BYTES: usize = 256 << 10;
 
 /// The source or destination of a copy: a file or a standard stream.
@@ -37,7 +36,8 @@ impl IoLocation {
     /// Returns a function that converts an I/O error at this location into a CLI error.
     pub(super) fn error_mapper(&self) -> impl Fn(io::Error) -> CliError {
         move |why| match self {
-            // A broken pipe only means that the reader has stopped reading, and is not reported as a failure.
+            // A broken pipe only means that the process reading the output has stopped. Keep it as a plain I/O error,
+            // which the command does not report as a failure.
             Self::Stream(_) if why.kind() == io::ErrorKind::BrokenPipe => CliError::Io(why),
             _ => match why.get_ref().and_then(|inner| inner.downcast_ref::<AgeError>()) {
                 Some(fault) => CliError::NotAsExpected(format!("{self} cannot be decrypted: {fault}")),

@@ -199,7 +199,8 @@ fn write_plaintext(
         .map_err(from.error_mapper())?;
     let is_folder = folder::is_packed(&start);
     let mut content = Cursor::new(&*start).chain(content);
-    // The folder `patients` was encrypted as `patients.tar.age`, so drop the `.tar` extension too.
+    // A folder such as `patients` is encrypted as `patients.tar.age`, so also drop the `.tar` extension when unpacking
+    // a folder.
     let is_archive = path.extension().is_some_and(|end| end == "tar");
     let path = if is_folder && is_archive {
         path.with_extension("")

@@ -112,7 +112,7 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
         };
         match &target {
             IoLocation::Stream(_) => encrypt(recipients, content, (io::stdout().lock(), &target), work),
-            // The file is encrypted, so it can be world-readable.
+            // The output file holds only ciphertext, so it can be world-readable.
             IoLocation::File(file) => work.write_new(file, 0o666, |output| {
                 encrypt(recipients, content, (output, &target), work)
             }),
@@ -144,10 +144,11 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
     })
 }
 
-/// Binds the label of a table's file to the table description and a contract.
+/// Adds the table description's digest and the intended contract to the label that is embedded in a table's encrypted
+/// file.
 ///
-/// The contract is inferred only for the first file of a table that was already signed for exactly one contract. Any
-/// other file could equally be meant for a different contract.
+/// If no `contract` is given, it is inferred only for the first file of a table that was already signed for exactly one
+/// contract. Any other file could equally be meant for a different contract.
 fn bind(label: &mut DataLabel, table: &Table, contract: Option<&str>, record: &KeyRecord, context: &Context) -> Result {
     let name = signed_table::data_name(table);
     let description = signed_table::digest(table);
@@ -213,7 +214,8 @@ fn next_step(args: &EncryptArgs, file: &Path, label: &DataLabel, record: &KeyRec
 fn build_label(to: &IoLocation, source_path: &Path, source: Option<&Source>, table: Option<&Table>) -> DataLabel {
     let name_of = |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned());
     let name = match (table, to, source) {
-        // Use the table name, because grants identify a table's versions by that name wherever the file is stored.
+        // Label a table's file with the table name rather than the file name, because grants identify a table's
+        // versions by that name wherever the file is stored.
         (Some(table), ..) => Some(signed_table::data_name(table).to_owned()),
         (_, IoLocation::File(file), _) => name_of(file),
         (_, _, Some(Source::Folder(folder))) => Some(format!("{}.tar", folder.name())),
@@ -226,7 +228,8 @@ fn build_label(to: &IoLocation, source_path: &Path, source: Option<&Source>, tab
     DataLabel::new(name.strip_suffix(".age").unwrap_or(&name), number)
 }
 
-/// Records the new version next to the key file, for use by the next grant.
+/// Notes the newly encrypted file version in the [`KeyRecord`] next to the key file, so that the next `cgs data grant`
+/// can select it.
 fn record_version(label: &DataLabel, key: &KeyOption, context: &Context) {
     if let Err(why) = KeyRecord::update(&key.key, |record| record.add(label)) {
         context.remark(&format!(
@@ -283,7 +286,6 @@ struct Content<'a> {
     table: Option<Conversion<'a>>,
 }
 
-/// Summary of the encrypted data: a byte count, or the outcome of a table conversion.
 enum EncryptionSummary {
     Bytes(u64),
     Table(ConversionSummary),
@@ -328,7 +330,8 @@ fn whole_file(
         return Progress::new(None, work).copy((&mut file, from), output);
     }
     let mut progress = Progress::new(Some(before.len()), work);
-    // Read only the initial length, because a file that grows faster than it is read would never end.
+    // Read only as many bytes as the file had at the start, because copying a file that grows faster than it is read
+    // would never end.
     let size = progress.copy((&mut Read::take(&mut file, before.len()), from), output)?;
     progress.end();
     folder::check_unchanged(&file, &before, size, from)?;

@@ -22,14 +22,12 @@ use crate::{
     support::new_file::InterruptibleWork,
 };
 
-/// Size of a tar block, in bytes.
 const BLOCK: usize = 512;
 /// PAX record before the first entry, which distinguishes a packed folder from a tar file that was encrypted as an
 /// ordinary file. Other tools ignore the record.
 const FOLDER_MARKER: &[u8] = b"28 comment=cgs data encrypt\n";
 /// Maximum length of a path in an archive, in bytes, matching Linux.
 const MAX_PATH: u64 = 4096;
-/// Maximum number of entries listed in an error message.
 const MAX_LISTED_ENTRIES: usize = 5;
 
 /// A folder whose entries have all been checked to be readable.

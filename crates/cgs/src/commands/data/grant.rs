@@ -60,7 +60,6 @@ struct FilesOption {
     any: bool,
 }
 
-/// A grant that is ready to be stored.
 pub(super) struct PreparedGrant {
     key_file: Zeroizing<String>,
     files: GrantedFiles,
@@ -83,7 +82,8 @@ impl PreparedGrant {
 }
 
 impl GrantArgs {
-    /// Returns the arguments for granting the file `since` or, by default, the most recently encrypted file.
+    /// Returns the grant arguments for signing a table. The grant applies to the file `since` or, by default, to the
+    /// most recently encrypted file.
     pub(super) fn for_signing(contract: &str, name: &str, key: KeyOption, since: Option<PathBuf>) -> Self {
         Self {
             contract: contract.to_owned(),
@@ -127,7 +127,8 @@ impl GrantArgs {
         } = grant;
         session.contract(contract).await?;
         let id = store(self, key_file, files, record, session).await?;
-        // If the key record cannot be updated, the next grant needs `--since` or `--replace`.
+        // Noting the grant in the record next to the key file is best-effort. If it fails, the next grant needs
+        // `--since` or `--replace`.
         let _ = KeyRecord::update(&self.key.key, |record| record.set_granted(contract, name, files));
         Ok(id)
     }
@@ -286,7 +287,8 @@ impl FilesOption {
         let Some(newest) = record.newest(&name) else {
             return Ok(GrantedFiles::Any);
         };
-        // Granting again must not weaken a restriction that the data owner explicitly requested.
+        // If the data owner explicitly requested a version restriction in the previous grant, keep it marked as
+        // requested, so that granting again does not weaken it.
         let is_asked = matches!(
             record.granted(&args.contract, &name),
             Some(GrantedFiles::Since { is_asked: true, .. })
@@ -299,7 +301,8 @@ impl FilesOption {
     }
 }
 
-/// Completes a table grant with the file most recently encrypted for that table, if there is one.
+/// Sets the file version of a table grant to the file most recently encrypted for that table, if `record` lists one.
+/// Fails if that file may be meant for another contract.
 fn default_table_file(table: TableGrant, record: &KeyRecord, is_signing: bool) -> Result<TableGrant> {
     let TableGrant { name, contract, .. } = &table;
     match record.default_file(contract, name, &table.description, is_signing) {

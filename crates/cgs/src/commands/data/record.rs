@@ -36,7 +36,6 @@ pub(super) struct KeyRecord {
     tables: Vec<TableFile>,
 }
 
-/// The label of an encrypted table file.
 #[derive(Debug, Serialize, Deserialize)]
 struct TableFile {
     name: String,
@@ -50,9 +49,11 @@ struct TableFile {
 pub(super) enum DefaultFile {
     /// The file with this version number.
     Number(u64),
-    /// The newest file was granted to this other contract, so it may not be intended for the current contract.
+    /// There is no default, because the table's newest file was granted to the contract with this ID and may not be
+    /// intended for the current contract.
     GrantedTo(String),
-    /// The newest file specifies no contract, and could equally be meant for this other contract, which also has the table.
+    /// There is no default, because the table's newest file specifies no contract. It could equally be meant for the
+    /// contract with this ID, which also has the table.
     SharedWith(String),
     /// The key record has no file that matches the table.
     Unknown,

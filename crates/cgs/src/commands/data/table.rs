@@ -232,13 +232,11 @@ async fn check_budget(table: &Table, contract: &str, session: &Session) -> Resul
     ))
 }
 
-/// Reads a table description from a file.
 pub(super) fn read(file: &Path) -> Result<Table> {
     let document: Value = files::json(file)?;
     Table::from_document(&document).map_err(|why| usage!("{}: {why}", file.display()))
 }
 
-/// Options for converting a data file to a table.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Conversion<'a> {
     pub(super) table: &'a Table,

@@ -41,7 +41,6 @@ const RESULT: &str = "adapter.csv";
 #[derive(Debug)]
 pub(super) struct ProtectedInput {
     data: DataSet,
-    /// ID of the secret that holds the input's data key.
     pub(super) secret: String,
 }
 
@@ -201,7 +200,8 @@ async fn release_result(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]
         )?;
         Ok::<_, CliError>(announced)
     };
-    // The hospital is also a recipient, so it can open the file only after all other reviewers have approved.
+    // Let the hospital review last. It is also a recipient of the result, so it can open the file only after all other
+    // reviewers have approved.
     for party in [&scenario.birch, &scenario.ada] {
         let opened = open(party).await?;
         let after = party.approve_result(CONTRACT, &opened, None).await?;
@@ -222,7 +222,6 @@ async fn release_result(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]
 
 // The sidecar process and requests to its local API.
 
-/// A running `cgs sidecar`.
 #[derive(Debug)]
 pub(super) struct CleanRoom {
     sidecar: Sidecar,
@@ -304,7 +303,6 @@ impl CleanRoom {
 
 // The report of key releases and audit events, each with a verified receipt.
 
-/// A key release or audit event in the report.
 struct Activity {
     transaction: TxId,
     what: String,
@@ -328,6 +326,7 @@ pub(super) async fn report(scenario: &Scenario<'_>) -> Result {
         let malformed = || CliError::Demo(format!("malformed record: {record}"));
         activities.push(release_activity(&record).ok_or_else(malformed)?);
     }
+    // Audit events carry only a sequence number, so take the Raft view of their transaction IDs from the last commit.
     // All transactions have the same view, since the node did not restart.
     let view = birch.commit().await?.view;
     for event in birch

@@ -23,7 +23,6 @@ use crate::{
     },
 };
 
-/// ID of the demo's contract.
 pub(super) const CONTRACT: &str = "sepsis-early-warning";
 
 /// Name and version of the workload that the parties agree on.
@@ -37,8 +36,8 @@ const PROGRAM_IMAGE: &str = "/resources/0/properties/containers/0/properties/ima
 /// Returns the first draft of the contract: the parties' text, followed by the clean room specification from which the
 /// deployment is generated.
 ///
-/// The workload fetches the data itself and decrypts it with secrets from the sidecar. Templates write whole numbers as
-/// `1.0`, which scripts record as `1`.
+/// The workload fetches the data itself and decrypts it with secrets from the sidecar. Deployment templates write whole
+/// numbers as `1.0`, which the constitution's scripts record as `1`.
 pub(super) fn draft() -> Result<Value> {
     let text = include_str!("contract.json").replace("IMAGE", &image(PROGRAM));
     serde_json::from_str(&text).map_err(|why| CliError::Demo(format!("invalid contract: {why}")))

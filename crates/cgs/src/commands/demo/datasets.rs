@@ -10,7 +10,6 @@ use crate::{
     support::local_service::write,
 };
 
-/// A data file encrypted by its owner.
 #[derive(Debug)]
 pub(super) struct DataSet {
     /// The data set's name in the contract.

@@ -18,7 +18,7 @@ pub(super) struct Environment {
     place: WorkingDirectory,
     /// Whether the nodes keep running after the demo.
     pub(super) stays: bool,
-    /// The node in use, followed by the nodes that can replace it.
+    /// The node that the demo currently uses, followed by the nodes that can replace it.
     nodes: Vec<LocalNode>,
     pub(super) profiles: Profiles,
     pub(super) machine: Machine,
@@ -96,7 +96,7 @@ impl Environment {
         }
     }
 
-    /// Leaves the nodes running, keeps the files, and returns the process ID of the node in use.
+    /// Leaves the nodes running, keeps the files, and returns the process ID of the node that the demo uses.
     pub(super) fn leave_running(&mut self) -> u32 {
         if let Some(temporary) = self.place.temporary.take() {
             self.place.path = temporary.keep();

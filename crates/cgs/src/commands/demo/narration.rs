@@ -36,7 +36,6 @@ impl Timeline {
         }
     }
 
-    /// Prints a section heading.
     pub(super) fn heading(self, title: &str) -> Result {
         self.print_text(format!("\n{title}"))
     }
@@ -84,7 +83,6 @@ impl Timeline {
         }
     }
 
-    /// Prints the URL of each party's web UI.
     pub(super) fn print_links(self, pages: &[(&str, String)]) -> Result {
         if self.output.is_json() {
             return pages

@@ -42,7 +42,6 @@ pub(super) const BIRCH: Organisation = Organisation {
 };
 
 impl Organisation {
-    /// Generates the organisation's member keys in `directory`.
     pub(super) fn generate_keys(&self, directory: &Path) -> Result<MemberFiles> {
         generate_files(self.login, directory, true, CERTIFICATE_VALIDITY_DAYS)
     }
@@ -78,7 +77,6 @@ impl Organisation {
 pub(super) struct Party {
     pub(super) login: &'static str,
     pub(super) name: &'static str,
-    /// The party's member ID.
     pub(super) id: String,
     service: Service,
     timeline: Timeline,

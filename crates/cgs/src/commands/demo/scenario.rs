@@ -353,8 +353,8 @@ impl<'a> Scenario<'a> {
             "to upgrade to sepsis-trainer 1.5",
         )
         .await?;
-        // The inbox lists the newest request first, and the extension, which has no warnings, should be at the top.
-        // Request times have a resolution of one second.
+        // Wait so that the contract extension, which has no warnings, appears at the top of the inbox. The inbox lists
+        // the newest proposal first, and its times have a resolution of one second.
         tokio::time::sleep(Duration::from_millis(1100)).await;
         ask(
             "extend_contract",

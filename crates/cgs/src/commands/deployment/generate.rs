@@ -68,7 +68,8 @@ pub(crate) struct GenerateArgs {
 }
 
 pub(super) async fn run(args: &GenerateArgs, session: &Session, context: &Context) -> Result {
-    // Resolve the images first, so that the user does not download Azure's release files only to fail here.
+    // Resolve the query engine's images first, so that the user is not asked to download Azure's release files only to
+    // hit an error about the images afterwards.
     let images = args.answers.images()?;
     let release = if args.images.is_given() {
         None
@@ -196,7 +197,7 @@ fn write(directory: &Path, generated: &GeneratedDeployment) -> Result<Vec<PathBu
         files::save(&path, text)?;
         Ok(path)
     };
-    // A small clean room does not generate input files for other tools, so skip empty files.
+    // Skip empty files: a small standalone clean room generates no input files for other tools.
     files
         .into_iter()
         .filter(|(_, text)| !text.is_empty())

@@ -13,7 +13,6 @@ use crate::error::{CliError, Result, argument, bail, usage};
 /// Maximum size of a file to read. Larger files in an OCI image layout are image layers.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
-/// Maximum number of files to read.
 const MAX_FILES: usize = 1000;
 
 /// Options that name a release.

@@ -14,7 +14,6 @@ use serde_json::Value;
 
 use crate::error::{CliError, Result, bail, usage};
 
-/// Maximum number of files in the directory.
 const MAX_FILES: usize = 1000;
 
 /// Options for a clean room whose programs are measured containers.
@@ -54,7 +53,6 @@ impl OwnImages {
     }
 }
 
-/// A clean room's container images, with their layer measurements.
 pub(super) struct MeasuredImages {
     sidecar: standalone::Image,
     evidence: standalone::Image,
@@ -64,7 +62,7 @@ pub(super) struct MeasuredImages {
 impl MeasuredImages {
     /// Finds and measures the images of the contract's workloads, the sidecar and the attestation agent.
     pub(super) fn read(directory: &Path, data: &Value, [sidecar, evidence]: [&str; 2]) -> Result<Self> {
-        // The directory itself may be an OCI image layout.
+        // Search the directory itself as well as its entries, because it may be an OCI image layout.
         let mut files = vec![directory.to_path_buf()];
         for entry in fs::read_dir(directory).map_err(CliError::file(directory))? {
             files.push(entry.map_err(CliError::file(directory))?.path());

@@ -6,7 +6,6 @@ use crypto::Zeroizing;
 
 use crate::error::{Result, argument, bail};
 
-/// Maximum length of an owner name or item name, in characters.
 const MAX_NAME_LEN: usize = 64;
 
 /// A parsed `OWNER/NAME=VALUE` argument.

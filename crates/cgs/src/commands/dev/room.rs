@@ -20,7 +20,6 @@ const DEFAULT_PARTIES: [&str; 2] = ["ada", "birch"];
 const DEFAULT_BUDGET: &str = "privacy of people: 8; only approved analyses";
 const LOG: &str = "answers.log";
 
-/// Text of the contract for the query engine.
 const CONTRACT_TEXT: &str = "\
 Each party describes a table of records about people. A clean room joins the tables and answers questions about them.
 
@@ -32,7 +31,6 @@ The first party reviews each answer before it is released to all parties.
 This contract is for testing on a single machine.
 ";
 
-/// Adds default parties until there are at least two.
 pub(super) fn with_default_parties(mut parties: Vec<String>) -> Vec<String> {
     for usual in DEFAULT_PARTIES {
         if parties.len() < DEFAULT_PARTIES.len() && !parties.iter().any(|party| party == usual) {
@@ -42,7 +40,6 @@ pub(super) fn with_default_parties(mut parties: Vec<String>) -> Vec<String> {
     parties
 }
 
-/// Returns the specified budgets, or the default budget if there are none.
 pub(super) fn with_default_budget(budgets: &[String]) -> Vec<String> {
     if budgets.is_empty() {
         vec![DEFAULT_BUDGET.to_owned()]

@@ -10,7 +10,6 @@ use crate::{
     output::ProgressLine,
 };
 
-/// Maximum number of damaged files to list.
 const MAX_LISTED_FILES: usize = 5;
 
 /// Create or update a backup of the service's ledger and latest snapshot

@@ -41,7 +41,8 @@ pub(crate) async fn run(args: &MemberActivateArgs, context: &Context) -> Result 
     context
         .online(async |session| {
             let digest = accept(session, context).await?;
-            // The member is now active, even if creating the spare key fails.
+            // The membership is already active at this point, so it must be reported even if creating the spare key
+            // fails.
             let spare = if args.spare {
                 create_first_spare_key(session, context).await
             } else {

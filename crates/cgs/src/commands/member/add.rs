@@ -157,7 +157,6 @@ impl MemberEntry {
     }
 }
 
-/// The member to be added.
 struct NewMember<'a> {
     name: &'a str,
     file: &'a Path,
@@ -165,8 +164,8 @@ struct NewMember<'a> {
 }
 
 impl NewMember<'_> {
-    /// Guards against changing an existing member by mistake, since a certificate is a member's identity. Returns an
-    /// error in that case, or a note if the proposal would replace an existing member's record.
+    /// Checks whether `certificate` already identifies a member, to guard against changing that member by mistake.
+    /// Returns an error for an apparent mistake, or a note if the proposal would replace the member's record.
     fn check(&self, certificate: &Certificate, people: &MemberDirectory) -> Result<Option<String>> {
         let id = certificate.member_id();
         let known = people.iter().find(|member| member.id == id);

@@ -225,8 +225,8 @@ async fn explain_removal(member: &Member, people: &MemberDirectory, session: &Se
             .join("\n");
     }
     if !text.is_empty() {
-        // Use `note`, which does not add the caller's profile: the commands in this message are for the departing
-        // member.
+        // Print with `note`, which does not add the caller's profile options to suggested commands, because the
+        // commands in this message are for the departing member.
         context.note(text);
     }
     Ok(())

@@ -81,7 +81,6 @@ pub(crate) struct MemberFiles {
     pub(crate) encryption_certificate: Option<PathBuf>,
 }
 
-/// Options for generating a member's key files.
 #[derive(Debug)]
 struct KeyRequest {
     files: MemberKeyFiles,

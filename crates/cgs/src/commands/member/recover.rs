@@ -140,7 +140,8 @@ async fn submit_recovery_share(recovery: &Recovery<'_>, key: Option<&Path>, cont
     let share = key.open(&encrypted)?;
     match recovery.recovering.submit_share(&share, context.pin()).await {
         Ok(_) => Ok(true),
-        // The node refuses further shares before its state shows that it has enough. The service may even be open by now.
+        // The node refuses further shares even before its reported state shows that it has enough, so check both the
+        // error code and the state. The service may even be open by now.
         Err(ClientError::Refused { code, .. })
             if code == "NodeAlreadyRecovering" || !recovery.state().await?.takes_shares() =>
         {

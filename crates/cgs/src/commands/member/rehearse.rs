@@ -37,7 +37,8 @@ pub(super) async fn run(args: &MemberRehearseArgs, context: &Context) -> Result 
     context
         .online(async |session| {
             let open = |encrypted: &[u8]| -> Result<Share> {
-                // Load the key lazily, because members without a recovery share have no such key.
+                // Load the key that decrypts the recovery share only when there is a share to decrypt, because members
+                // without a share have no such key.
                 let key = ShareKey::find(args.encryption_key.as_deref(), context)?;
                 let share = key.open(encrypted)?;
                 Share::from_bytes(&share).map_err(|why| usage!("the service returned an invalid recovery share: {why}"))

@@ -174,7 +174,8 @@ fn choose_new_files(args: &MemberRenewArgs, profile: &Profile, member: &Member) 
     let name = name.map_or_else(|| file_name(member.name().unwrap_or("member")), str::to_owned);
     let base = without_number(&name).to_owned();
     let mut files = MemberKeyFiles::new(directory, base.clone());
-    // The recovery share's key is in a file even if the signing key is in a hardware token.
+    // Encrypt the new keys if any existing key file has a passphrase. Check the recovery share's key too, which is in a
+    // file even if the signing key is in a hardware token.
     let mut is_encrypted = profile.member_key_file.as_deref().and_then(has_passphrase) == Some(true);
     for number in 2.. {
         is_encrypted |= has_passphrase(&files.file("enc_privk")) == Some(true);
@@ -198,7 +199,6 @@ fn choose_new_files(args: &MemberRenewArgs, profile: &Profile, member: &Member) 
     Ok(files)
 }
 
-/// Generates and writes the new certificate and keys.
 fn write_credentials(
     files: &mut MemberKeyFiles,
     args: &MemberRenewArgs,

@@ -50,9 +50,11 @@ pub(crate) async fn confirm(_: &ConfirmArgs, context: &Context) -> Result {
         .await
 }
 
-/// Reminds a member that its data is still withheld, after a signature that would normally confirm everything.
+/// Reminds a member that accepted a rollback that its data is still withheld. Call this after a command whose signature
+/// would normally make the service release the member's data again.
 pub(crate) async fn remind(service: &Service, context: &Context) {
-    // The signature is already recorded, so a failure to check the inbox must not fail the command.
+    // Ignore a failure to query the service here. The member's signature is already recorded, so the command must not
+    // fail.
     if service.awaits_consent_review().await.unwrap_or_default() {
         context.remark("your data is still being withheld after the rollback. Run `cgs member review`");
     }

@@ -20,7 +20,6 @@ const SIGNING_KEY_SUFFIX: &str = "_privk.pem";
 const CERTIFICATE_SUFFIX: &str = "_cert.pem";
 const SHARE_KEY_SUFFIX: &str = "_enc_privk.pem";
 
-/// A recovery share's private key and the file that it was read from.
 pub(super) struct ShareKey {
     file: PathBuf,
     pem: Zeroizing<String>,

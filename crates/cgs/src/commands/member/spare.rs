@@ -82,7 +82,6 @@ pub(crate) async fn run(args: &MemberSpareArgs, context: &Context) -> Result {
         .await
 }
 
-/// A spare key that has been registered with the service.
 pub(super) struct RegisteredSpareKey {
     pub(super) keys: MemberKeys,
     pub(super) file: PathBuf,
@@ -206,8 +205,8 @@ pub(super) async fn find_change(
     }
 }
 
-/// Returns whether a failed key change definitely had no effect. The request is sent only once, so an unreachable node
-/// cannot have received it.
+/// Returns whether a failed key change definitely had no effect: the service refused it with a 4xx status, or the node
+/// was unreachable. The request is never retried, so no earlier attempt can have arrived.
 fn is_without_effect(why: &ClientError) -> bool {
     matches!(
         why,

@@ -175,7 +175,6 @@ fn only_pending(nodes: &[NodeRecord]) -> Result<&str> {
     }
 }
 
-/// The command that lists all nodes, for use in messages.
 pub(super) const LIST_COMMAND: &str = "cgs node list";
 
 #[cfg(test)]

@@ -18,7 +18,6 @@ const LAG_THRESHOLD: u64 = 100;
 /// Milliseconds without a response after which a node is reported as unresponsive.
 pub(super) const SILENCE_THRESHOLD_MS: u64 = 2000;
 
-/// Returns the published addresses of a node.
 pub(crate) fn addresses(node: &NodeRecord) -> Vec<&str> {
     let interfaces = node.rpc_interfaces.as_object().into_iter().flatten();
     interfaces
@@ -37,8 +36,8 @@ impl ClusterStatus {
     /// Fetches the cluster's status. Waits up to `limit` for a primary, since an election may be in progress.
     pub(crate) async fn read(service: &Service, limit: Duration) -> Result<Self> {
         let consensus = service.consensus_within(limit).await?;
-        // The primary serves this request if one was found. Other nodes may be lagging, or unaware that they have been
-        // removed.
+        // List the nodes after looking for the primary, so that the primary serves the request if one was found. Other
+        // nodes may be lagging, or unaware that they have been removed.
         let nodes = service.nodes().await?;
         let outage = Outage::find(service, &nodes, &consensus).await?;
         Ok(Self {
@@ -164,7 +163,6 @@ impl ClusterStatus {
     }
 }
 
-/// The replication state of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum NodeHealth {
     /// The node is the primary, or a responsive backup that lacks fewer than [`LAG_THRESHOLD`] entries.

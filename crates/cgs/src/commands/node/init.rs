@@ -66,7 +66,6 @@ pub(crate) struct NodeInitArgs {
     service_cert: Option<PathBuf>,
 }
 
-/// The service's founding member.
 struct Founder {
     name: String,
     /// The member's name in a form that is safe for file names.
@@ -216,7 +215,8 @@ fn published_at(address: &str, published: &str) -> Value {
         Ok(ip) => format!("iPAddress:{ip}"),
         Err(_) => format!("dNSName:{host}"),
     };
-    // Omit wildcard addresses such as 0.0.0.0, which clients cannot connect to.
+    // Omit wildcard addresses such as 0.0.0.0 from the node's subject alternative names, because clients cannot connect
+    // to them.
     let hosts = [host(address), host(published)]
         .into_iter()
         .filter(|host| !is_unspecified(host));

@@ -13,7 +13,6 @@ use crate::{
     support::files::extend,
 };
 
-/// Time to wait for the nodes to elect a primary.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// List the service's nodes with their roles and replication status

@@ -62,7 +62,8 @@ pub(super) async fn run(args: &NodeReplaceArgs, context: &Context) -> Result {
     let (old, new) = context
         .online(async |session| Replacement { session, context }.add(args).await)
         .await?;
-    // Reconnect using the profile, which now includes the new node's address, in case the old node was the only one.
+    // Open a new connection before removing the old node. The profile now includes the new node's address, which is
+    // needed if the old node was the only one.
     context
         .online(async |session| Replacement { session, context }.remove(&old, new.as_deref()).await)
         .await
@@ -145,10 +146,11 @@ impl Replacement<'_> {
         })
         .await?;
         self.update_profile_url(old)?;
-        // Do this before deleting the node's record, which holds its evidence, so that the step can be retried.
+        // Update the join policy before deleting the old node's record. The record holds the evidence that identifies
+        // the node's software, which is needed if this step must be retried.
         self.remove_software_from_join_policy(old).await?;
         match self.service().remove_node_record(&old.id).await {
-            // Another member has already deleted the record.
+            // Ignore a 404, which means that another member has already deleted the node's record.
             Err(ClientError::Refused { status: 404, .. }) => {}
             done => done?,
         }
@@ -394,7 +396,8 @@ impl SnpJoinPolicy {
             .iter()
             .filter(|node| node.id != old.id && node.status == "Trusted")
             .map(NodeSoftware::from_node);
-        // Remove nothing if any node's software is unknown, because it may be the same as the old node's.
+        // Remove nothing from the join policy if any node's software is unknown, because a remaining node may run the
+        // same software as the old node.
         let (Some(old), Some(others)) = (NodeSoftware::from_node(old), others.collect::<Option<Vec<_>>>()) else {
             return Vec::new();
         };
@@ -474,8 +477,8 @@ mod tests {
         };
         let both = ["remove_snp_measurement", "remove_snp_host_data"];
         assert_eq!(names(policy.removal_actions(&old, &[node("new", 2, 2), retired])), both);
-        // Nothing to remove: either the members already removed the digests, or they were never listed because
-        // Microsoft's UVM endorsement admits the system.
+        // If the join policy does not list the old node's digests, there is nothing to remove. Either the members
+        // already removed them, or they were never listed because Microsoft's UVM endorsement admits the node's system.
         assert!(
             admitted(&[2], &[2])
                 .removal_actions(&old, &[node("new", 2, 2)])

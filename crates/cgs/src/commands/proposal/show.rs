@@ -95,7 +95,7 @@ pub(super) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
     let mut votes = Vec::new();
     for member in people.iter().filter(|member| member.is_active()) {
         let of_member = |entry: &&LogEntry| entry.kind == "ballot" && entry.by.as_ref() == Some(&member.id);
-        // Only a member's first ballot counts.
+        // Only a member's first ballot counts. The log is ordered newest first, so search from its end.
         let first = log.iter().rfind(of_member);
         votes.push(ShownVote {
             member_id: member.id.clone(),
@@ -121,7 +121,8 @@ pub(super) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
         actions,
     };
     if proposal.is_open() {
-        // Report a refusal as part of the output, so that the proposal itself can still be read.
+        // If the service refuses to preview the proposal's effect, show the refusal in the output instead of failing,
+        // so that the proposal itself can still be read.
         match session.effect(&proposal.id).await {
             Ok(effect) => shown.effect = Some(effect),
             Err(ClientError::Refused { status: 401, .. }) => {
@@ -141,7 +142,8 @@ pub(super) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
         true => check_actions(&shown.actions, session).await,
         false => Ok(Vec::new()),
     };
-    // Show the proposal even if checking its actions failed.
+    // Show the proposal even if checking its actions failed. That error is returned after the proposal has been
+    // printed.
     let warnings = findings.as_deref().unwrap_or_default();
     context.show(&shown, || shown.text(&people, session.me(), warnings, context))?;
     findings?.iter().for_each(|finding| context.note(finding));

@@ -44,7 +44,6 @@ pub(super) enum DefaultSelection {
     Mine,
 }
 
-/// An open proposal with its actions.
 struct Candidate {
     proposal: Proposal,
     actions: Vec<Action>,
@@ -184,7 +183,7 @@ async fn latest_for_contract(contract: &str, session: &Session) -> Result<Option
     let Ok(mut log) = session.log(&LogFilter::of_contract(contract)) else {
         return Ok(None);
     };
-    // Older service versions have no activity log.
+    // Treat a failure to read the activity log as no match, because older service versions have no such log.
     let Ok(Some(entries)) = log.next().await else {
         return Ok(None);
     };

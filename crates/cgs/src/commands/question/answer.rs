@@ -16,7 +16,6 @@ use crate::{
     support::new_file::write_new,
 };
 
-/// Prints an approved answer.
 pub(crate) async fn show(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
     let content = read(contract, result, session).await?;
     let asked = AskedAnalysis::fetch(contract, &result.id, session).await?;
@@ -93,8 +92,8 @@ async fn read(contract: &str, result: &CleanRoomResult, session: &Session) -> Re
     let id = &result.id;
     let encrypted = session.result_content(contract, id).await?;
     let key = session.result_key(contract, result).await?;
-    // A reviewer who is also a recipient may be able to read the description only after obtaining the key, so fetch it
-    // again.
+    // Fetch the result again if its description was withheld. A reviewer who is also a recipient may be able to read
+    // the description only after obtaining the result's key.
     let description = match &result.description {
         Some(description) => Some(description.clone()),
         None => session.result(contract, id).await?.description,

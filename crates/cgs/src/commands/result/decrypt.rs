@@ -44,8 +44,8 @@ pub(super) async fn run_open(args: &OpenArgs, is_review: bool, session: &Session
     let id = &result.id.clone();
     check_state(contract, &result, is_review)?;
     let key = session.result_key(contract, &result).await?;
-    // A reviewer who is also a recipient may be able to read the description only after obtaining the key, so fetch it
-    // again.
+    // Fetch the result again if its description was withheld. A reviewer who is also a recipient may be able to read
+    // the description only after obtaining the result's key.
     let result = if result.description.is_some() {
         result
     } else {

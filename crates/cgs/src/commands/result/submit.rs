@@ -85,7 +85,8 @@ pub(super) async fn run(args: &SubmitArgs, context: &Context) -> Result {
             file.display()
         )))
     })?;
-    // If a response was lost, the announcement may have been sent twice, and only the last key is valid.
+    // Check that the service still holds this announcement. If a response was lost, the result may have been announced
+    // twice, and only the key from the last announcement is valid.
     if post_to_sidecar(&args.sidecar, &format!("/results/{id}"), None)
         .await?
         .text("/commitment")

@@ -208,7 +208,6 @@ impl NodeSetup {
         }))
     }
 
-    /// Creates the default setup for a new node in `directory`.
     fn new(directory: &Path, address: &str) -> Self {
         let mut text = init::configuration(address);
         if let Some(command) = text.get_mut("command").and_then(Value::as_object_mut) {
@@ -267,8 +266,8 @@ fn prepare(args: &ServiceRecoverArgs, directory: &Path, found: Option<NodeSetup>
         .map(key_files::read_service_certificate)
         .transpose()?;
     let expected = args.service_cert.as_deref().zip(expected.as_ref());
-    // Verify the source before copying it, so that a damaged ledger or a different service's ledger is rejected in
-    // place.
+    // Verify the source ledger before copying it, so that a damaged ledger or a different service's ledger never
+    // reaches the node's directory.
     let remains = match LedgerSource::find(args, &prepared, context)? {
         Some(source) => {
             let remains = RecoverableState::read(&source.ledger, &source.snapshots, source.log.as_deref(), expected)?;

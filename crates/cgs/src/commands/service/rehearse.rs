@@ -173,7 +173,6 @@ impl DataLoss {
     }
 }
 
-/// The findings of a recovery drill.
 struct DrillReport {
     remains: RecoverableState,
     living: Option<TxId>,

@@ -81,7 +81,8 @@ pub(super) async fn run(args: &ServiceVerifyArgs, session: &Session, context: &C
     print(&assessment, is_accepted(&assessment, &args.accept), context)?;
     match assessment.verdict() {
         Verdict::NotAsExpected => {
-            // Discard any previous assessment, which the member could otherwise still acknowledge.
+            // Discard any assessment that a previous run saved in the profile. Otherwise, the member could still use it
+            // to activate its membership.
             context.profiles()?.forget(&session.profile, ASSESSMENT_FILE)?;
             Err(CliError::Verdict(Exit::NotAsExpected))
         }

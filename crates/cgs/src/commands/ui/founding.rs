@@ -140,7 +140,7 @@ fn store_certificates(directory: &Path, key: &MemberKey) -> Result<(), String> {
     let configuration: Value = serde_json::from_slice(&configuration).map_err(|why| why.to_string())?;
     let member = configuration.pointer("/command/start/members/0");
     let named = |name: &str| member.and_then(|member| member.get(name)?.as_str());
-    // The recovery share's public key follows the certificate.
+    // Split the PEM text, which holds the member's certificate followed by the public key for its recovery share.
     let end = "-----END CERTIFICATE-----";
     let (certificate, share) = key
         .public
@@ -188,7 +188,8 @@ fn start(directory: &Path, addresses: &[SocketAddr]) -> Result<String, String> {
         }
         thread::sleep(POLL_INTERVAL);
     }
-    // Returning drops and stops the node, which would otherwise keep running unnoticed.
+    // Returning without detaching the node drops it and stops its process, which would otherwise keep running
+    // unnoticed.
     Err(format!(
         "The service is not responding. Check its log in {}.",
         directory.display()
@@ -218,7 +219,6 @@ mod tests {
         }
     }
 
-    /// A host name can resolve to both IPv4 and IPv6 addresses.
     #[test]
     fn node_with_host_name_is_reachable_over_ipv4_and_ipv6() {
         let port = crate::support::local_service::free_port().unwrap();

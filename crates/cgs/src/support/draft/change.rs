@@ -38,7 +38,8 @@ pub(super) async fn write(target: &TextTarget<'_>, source: &Source, base: Option
             .open_proposal_error("nothing was written", &before.proposal, again)
             .await?);
     }
-    // The service rejects the write if the draft is no longer at this version.
+    // Base the write on the version that the caller edited. The service rejects the write if the draft is no longer at
+    // that version.
     let replaced = before.map(|(before, version)| CurrentText {
         version: version.clone(),
         ..before
@@ -75,7 +76,6 @@ pub(super) async fn write(target: &TextTarget<'_>, source: &Source, base: Option
     })
 }
 
-/// A request to create or update a draft.
 struct DraftChange<'a> {
     target: &'a TextTarget<'a>,
     source: &'a Source,
@@ -100,7 +100,7 @@ impl DraftChange<'_> {
         if !self.base.is_some_and(|base| base.merge) {
             return Err(self.explain_conflict(now, base, true));
         }
-        // The merged text will be recorded as reviewed, so show the caller the changes made by others.
+        // The profile will record the merged text as reviewed, so show the caller the changes made by others.
         let file = self.source.file.display().to_string();
         let others = text_diff::documents(&file, "merged draft", self.data, &merged);
         self.target.context.note(format!(
@@ -140,7 +140,8 @@ impl DraftChange<'_> {
         let TextTarget { id, context, .. } = self.target;
         let noun = self.target.kind.name();
         let source = self.source;
-        // A command line that created a new draft has no version to substitute, so build the command from scratch.
+        // Repeat the caller's command line with the new `--version`. A command line that created a draft has no such
+        // option, so build an `update` command from scratch in that case.
         let command = context.follow_up().repeat_with_version(version).unwrap_or_else(|| {
             let form = if source.text { " --text" } else { "" };
             let id = shell_word(id);
@@ -181,7 +182,8 @@ impl TextTarget<'_> {
         let (who, end) = if session.me() == Some(&proposer) {
             ("Withdraw your proposal".to_owned(), withdraw)
         } else {
-            // Users who authenticate with a token may not be allowed to list the members.
+            // Continue without member names on failure, because users who authenticate with a token may not be allowed
+            // to list the members.
             let people = MemberDirectory::new(session.members().await.unwrap_or_default());
             let name = people.name(&proposer);
             let who = format!("Vote against the proposal, or ask {name} to withdraw it (`{withdraw}`)");

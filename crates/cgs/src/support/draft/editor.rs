@@ -179,7 +179,7 @@ impl EditedFile {
 
     /// Prevents the file from being removed, and returns its path.
     pub(super) fn keep(self) -> PathBuf {
-        // The path stays valid: only the removal of the directory is cancelled.
+        // `keep` only cancels the removal of the temporary directory, so the file's path stays valid.
         let _ = self.directory.keep();
         self.path
     }

@@ -54,7 +54,8 @@ impl TextTarget<'_> {
                 self.id
             );
         }
-        // Existing scripts rely on --file to overwrite, for example when they fetch a draft again after a conflict.
+        // Back up local edits instead of refusing, because existing scripts rely on `--file` to overwrite, for example
+        // when they fetch a draft again after a conflict.
         if output.file.is_some() && self.has_local_edits(file, content).await.unwrap_or(true) {
             self.context.note(format!(
                 "warning: {} may contain your edits, so it was copied to {} before being overwritten. Use --to instead of \
@@ -72,7 +73,7 @@ impl TextTarget<'_> {
 
     /// Whether replacing the file with `content` would lose something that the service cannot return.
     async fn has_local_edits(&self, file: &Path, content: &Value) -> Result<bool> {
-        // Scripts often pass an empty file from mktemp.
+        // An empty file holds no edits. Scripts often pass one that `mktemp` created.
         let has_content = file.metadata().is_ok_and(|found| found.is_file() && found.len() > 0);
         if !has_content || STREAMS.iter().any(|stream| file.starts_with(stream)) {
             return Ok(false);
@@ -93,15 +94,15 @@ impl TextTarget<'_> {
                 .map_or(self.kind.draft(None, self.id), CurrentText::draft)
         };
         let versions = match self.session.draft_versions(draft())?.all().await {
-            // Older services do not list versions.
+            // Older services cannot list a draft's versions, so treat the history as empty.
             Err(ClientError::Refused { status: 404 | 405, .. }) => Vec::new(),
             versions => versions?,
         };
         for version in versions.iter().rev() {
             match fetch_version(draft(), &version.version, self.session).await {
                 Ok(previous) if is_same(&previous.data) => return Ok(false),
-                // The service does not keep previous versions of a sealed text. That error rules out only this version,
-                // so keep looking.
+                // Keep looking after a refusal, which rules out only this version: the service does not keep previous
+                // versions of a sealed text. Return any other error.
                 Err(why) if !matches!(why.exit(), Exit::Failed | Exit::Refused) => return Err(why),
                 _ => {}
             }

@@ -18,7 +18,6 @@ use crate::{
     },
 };
 
-/// A row in the list of a draft's versions.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct VersionRow {
@@ -105,7 +104,7 @@ async fn accepted(now: &CurrentText, session: &Session) -> Option<VersionRow> {
         TextKind::Document => ChangeKind::AcceptedDocuments,
         TextKind::UserDocument => ChangeKind::AcceptedUserDocuments,
     };
-    // List the version even if its acceptance time cannot be fetched.
+    // Ignore errors, so that the accepted version is listed even if the time of its acceptance cannot be fetched.
     let changes = session.changes(kind).await.unwrap_or_default();
     let change = changes.into_iter().find(|change| change.id == now.id);
     let time = change.and_then(|change| change.time);
@@ -172,7 +171,6 @@ pub(super) async fn merge_base(target: &TextTarget<'_>, now: &CurrentText, versi
     earlier.ok().map(|draft| draft.data)
 }
 
-/// Whether the service responded that the requested version does not exist.
 pub(crate) fn is_version_not_found(why: &CliError) -> bool {
     matches!(why, CliError::Client(ClientError::Refused { code, .. }) if code == "VersionNotFound")
 }

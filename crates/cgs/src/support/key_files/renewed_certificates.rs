@@ -33,7 +33,8 @@ pub(crate) fn explain_renewed_files(name: &str, profile: &Profile, members: &[Me
     let earlier = profile.member_certificate_file.as_deref()?;
     let base = without_number(earlier.file_name()?.to_str()?.strip_suffix("_cert.pem")?);
     let read = |file: &Path| Certificate::from_pem(&std::fs::read_to_string(file).ok()?).ok();
-    // Match on the member ID, because other members' files can have the same naming pattern.
+    // Find the renewed certificate through the member ID rather than by file name alone, because other members' files
+    // can have the same naming pattern.
     let id = read(earlier)?.member_id();
     let me = members.iter().find(|member| member.id == id)?;
     let present = Certificate::from_pem(&me.certificate).ok()?;

@@ -27,7 +27,8 @@ const MAX_ERROR_CHARS: usize = 500;
 #[derive(Debug, Default)]
 pub(crate) struct AnalysisTestRunner {
     for_trials: Mutex<Option<QueryEngine>>,
-    /// The engine for computing margins of error. It is cached separately because it needs no libraries.
+    /// The query engine used for computing margins of error. It is cached apart from the engine for test runs, because
+    /// it needs no third-party Python libraries.
     for_accuracy: Mutex<Option<QueryEngine>>,
 }
 
@@ -102,7 +103,8 @@ fn run(answers: &QueryEngine, command: &str, request: &Value, timeout: Duration)
         .args(arguments)
         .arg(command)
         .envs(answers.variables())
-        // Python before 3.11 ignores PYTHONSAFEPATH, and would prefer modules in the user's working directory.
+        // Run in the engine's source directory. Python before 3.11 ignores `PYTHONSAFEPATH`, and would otherwise prefer
+        // modules in the user's working directory.
         .current_dir(&answers.sources)
         .env("PYTHONPATH", ".")
         .stdin(Stdio::piped())
@@ -125,7 +127,8 @@ fn run(answers: &QueryEngine, command: &str, request: &Value, timeout: Duration)
         thread::sleep(POLL_INTERVAL);
     }
     let text = |reader: Option<JoinHandle<Vec<u8>>>| reader.and_then(|reader| reader.join().ok()).unwrap_or_default();
-    // A refusal is also a valid JSON response, so only unparseable output counts as a failure.
+    // The engine also reports a refused request as valid JSON, so only output that cannot be parsed counts as a
+    // failure.
     serde_json::from_slice(&text(said)).map_err(|_| {
         let errors = text(errors);
         let errors = String::from_utf8_lossy(&errors);

@@ -116,7 +116,6 @@ impl ExpiryAndLimitArgs {
         Ok(())
     }
 
-    /// Returns an error if the expiry date is in the past.
     pub(crate) fn check_not_expired(&self) -> Result {
         self.until.as_deref().map_or(Ok(()), terms::check_expiry)
     }
@@ -155,7 +154,6 @@ impl ExpiryAndLimitArgs {
 }
 
 impl TermsArgs {
-    /// See [`ExpiryAndLimitArgs::remark`].
     pub(crate) fn remark(&self) -> Option<String> {
         self.ends.remark()
     }
@@ -226,7 +224,7 @@ fn with_ids(mut terms: Value, people: &MemberDirectory) -> Result<Value> {
 pub(crate) fn keys(terms: &Terms, names: &Names) -> Value {
     let Terms {
         parties,
-        // A consortium file cannot contain a sealed contract.
+        // Omit `sealed`, because `consortium.yaml` cannot contain a sealed contract.
         sealed: _,
         valid_until,
         limits,

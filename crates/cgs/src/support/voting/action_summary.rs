@@ -15,7 +15,6 @@ use crate::{
 /// Maximum number of lines of a proposal's actions to show before a vote.
 const MAX_LINES: usize = 60;
 
-/// A proposed contract's terms, formatted as readable text.
 pub(crate) struct FormattedTerms {
     pub(crate) contract: String,
     /// The contract that the proposed contract replaces, and which ends when the proposal is accepted.
@@ -23,7 +22,6 @@ pub(crate) struct FormattedTerms {
     pub(crate) text: String,
 }
 
-/// Formats the terms of every contract that `actions` propose.
 pub(crate) async fn format_all_terms(
     actions: &[Action],
     session: &Session,

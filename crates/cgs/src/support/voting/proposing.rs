@@ -16,9 +16,7 @@ pub(crate) struct ProposalOutcome {
     pub(crate) waiting_for: Vec<String>,
     /// Whether the proposal could not be applied, or the caller's ballot failed.
     has_failed: bool,
-    /// Whether the caller created the proposal.
     is_mine: bool,
-    /// Whether the caller has yet to vote.
     awaits_me: bool,
     /// Descriptions of the pending member removals that all other members have voted for in this proposal.
     removals: Vec<String>,

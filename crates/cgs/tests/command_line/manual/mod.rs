@@ -85,7 +85,6 @@ pages! {
     users: "docs/members/users.md",
 }
 
-/// Returns the repository's root directory.
 fn project() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../..")

@@ -34,7 +34,6 @@ use tempfile::TempDir;
 pub const CGS: &str = env!("CARGO_BIN_EXE_cgs");
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The exit code and captured output of a finished command.
 #[derive(Debug)]
 pub struct CommandOutput {
     pub code: i32,
@@ -70,7 +69,6 @@ impl CommandOutput {
 /// A test user who runs commands in `directory` and has a separate configuration directory.
 pub struct TestUser {
     pub directory: PathBuf,
-    /// The directory that holds this user's profiles.
     pub profiles: PathBuf,
     configuration: PathBuf,
 }
@@ -146,7 +144,8 @@ impl TestUser {
         let file = |kind: &str| self.directory.join(format!("{member}_{kind}.pem"));
         let profile = client::Profile {
             url: format!("https://{url}"),
-            // Any certificate will do, because the service never responds.
+            // Use the member's certificate as the service certificate. Any certificate will do, because the service
+            // never responds.
             service_certificate: fs::read_to_string(file("cert")).unwrap(),
             member_certificate_file: Some(file("cert")),
             member_key_file: Some(file("privk")),
@@ -221,7 +220,6 @@ async fn acknowledge(service: &Service) -> client::Result<()> {
     service.acknowledge(&digest).await
 }
 
-/// Opens the service, like `cgs service open`.
 async fn open(service: &Service) -> client::Result<()> {
     let identity = json!({ "next_service_identity": service.service_info().await?.certificate });
     let opening = Action::new("transition_service_to_open", identity);

@@ -67,7 +67,6 @@ impl Shell {
     }
 }
 
-/// Returns the repository's root directory.
 pub fn project() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../..")

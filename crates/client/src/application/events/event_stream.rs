@@ -24,7 +24,8 @@ const MIN_BACKOFF: Duration = Duration::from_millis(250);
 
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
-/// Maximum size of a server-sent event, in bytes. The recorded data itself fits in a 1 MB request.
+/// Maximum size of a server-sent event, in bytes. This is ample, because the data in an event reached the service in a
+/// request of at most 1 MB.
 const MAX_EVENT_BYTES: usize = 4 << 20;
 
 const ENTRY: &str = "a stream entry";
@@ -148,7 +149,8 @@ impl Service {
     }
 
     async fn follow<T>(&self, source: StreamSource, from: Option<u64>) -> Result<Follow<'_, T>> {
-        // Fix the starting sequence number now, so that no entry is missed if the first connection is lost.
+        // If no start was given, determine the next sequence number before connecting, so that no entry is missed if
+        // the first connection is lost.
         let next = match from {
             Some(from) => from,
             None => self.commit().await?.seqno + 1,
@@ -201,7 +203,8 @@ impl<T: DeserializeOwned> Follow<'_, T> {
 
     async fn reconnect(&self) -> Result<Stream> {
         tokio::time::sleep(MIN_BACKOFF.saturating_mul(1 << self.failures.min(10)).min(MAX_BACKOFF)).await;
-        // The service may have been restored from an older disk in the meantime.
+        // Check for a rollback before resuming the stream, because the service may have been restored from an older
+        // disk while the connection was down.
         self.service.check_stored_pin().await?;
         self.service.check_seen().await?;
         self.check_last_entry().await?;
@@ -342,8 +345,8 @@ impl EventParser {
     }
 }
 
-/// Converts the data of a stream's final event into an error. The data is the body of the equivalent HTTP error
-/// response.
+/// Converts the data of the event with which the service ends a stream into an error. The data is the body of the
+/// equivalent HTTP 403 response.
 fn end_event_error(data: String) -> ClientError {
     Answer {
         status: 403,

@@ -87,7 +87,8 @@ impl SignatureTx {
     /// Checks that the unsigned parts of a ledger's last signature transaction use CCF's exact encoding, since no later
     /// signature covers them.
     ///
-    /// `earlier` lists the previous signatures if this signature may come from CCF 1 or 2.
+    /// If this signature may come from CCF 1 or 2, `earlier` lists the previous signature transactions that it may
+    /// report as committed. Otherwise, `earlier` is `None`.
     pub(super) fn check_encoding(&self, network: &LedgerSigners, earlier: Option<&[TxId]>) -> Result {
         if self.claims_digest != [0; 32] {
             return Err(LedgerError::differs(
@@ -133,10 +134,11 @@ impl SignatureTx {
         Err(LedgerError::differs(field, "zeros", "non-zero"))
     }
 
-    /// Returns whether a CCF 1 or 2 signature could report `committed` as its committed transaction.
+    /// Returns whether this signature, if written by CCF 1 or 2, could report `committed` as the last committed
+    /// transaction.
     ///
-    /// It must be a previous signature or, in later versions, the view's latest transaction, which comes after the
-    /// previous signature.
+    /// `committed` must be one of the `earlier` signature transactions or, as in later releases of those versions, a
+    /// transaction in this signature's view that lies between the previous signature and this one.
     fn can_report_commit(&self, committed: TxId, earlier: &[TxId]) -> bool {
         let after = earlier.last().map_or(0, |last| last.seqno);
         let is_latest = (after..self.tx_id.seqno).contains(&committed.seqno) && committed.view == self.tx_id.view;

@@ -92,10 +92,12 @@ async fn forward_connection(mut client: UnixStream, way: Arc<(Proxy, Target)>, p
     match proxy.connect(&target.host, target.port).await {
         Ok(mut server) => {
             *problem.lock().unwrap_or_else(PoisonError::into_inner) = None;
-            // Ignore errors. When one side closes, the other side sees the close and decides whether it is a failure.
+            // Ignore relay errors. When the client or the server closes the connection, the other side sees the close
+            // and decides whether it is a failure.
             let _ = copy_bidirectional(&mut client, &mut server).await;
         }
-        // Record the error before the client sees its connection close.
+        // Store the proxy connection error before the client's socket is closed, so that the client can retrieve it
+        // with `take_error`.
         Err(why) => *problem.lock().unwrap_or_else(PoisonError::into_inner) = Some(why),
     }
 }

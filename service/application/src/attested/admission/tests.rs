@@ -147,7 +147,8 @@ fn previous_workload_is_refused_after_policy_switch() {
         "VerifySnpAttestationFailed"
     );
     assert_eq!(request_secret(&mut tx, &next, SWITCH_TIME.1), "released");
-    // Delegations made by the previous workload lapse along with its own access.
+    // Delegations made by the previous workload lapse when the scheduled policy takes effect and ends that workload's
+    // own access.
     let data = json!({"type": "add", "claims": {HOST_DATA: "aa"}}).to_string();
     let params = [
         ("contractId", "c"),
@@ -349,7 +350,8 @@ fn scheduled_policy_is_reported_until_in_force() {
     );
 }
 
-/// The constitution checks the request's date, which a party could backdate.
+/// A `keep_clean_room_policy` proposal must be checked against the node's clock. The constitution checks only the
+/// request's date, which a party could backdate to before the policy switch.
 #[test]
 fn keep_policy_proposal_is_rejected_after_switch() {
     let mut tx = with_scheduled_policy(&json!({HOST_DATA: ["aa"]}));

@@ -18,8 +18,8 @@ use crate::{
     uptime::Instant,
 };
 
-/// Claims that are missing only if the evidence has no UVM endorsement. Any other missing claim could have come from a
-/// signed statement sent with the evidence.
+/// The claims that come from a UVM endorsement. If stored evidence lacks one, the evidence had no endorsement. Any
+/// other claim that it lacks could have come from a signed statement sent with the evidence.
 const ENDORSEMENT_CLAIMS: [&str; 3] = ["uvm_endorsements-did", "uvm_endorsements-feed", "uvm_endorsements-svn"];
 
 /// Checks a [`crate::RELEASES`] record against the state on which it was written: consent must have been in place, and
@@ -158,7 +158,8 @@ pub fn unmet_claim(
     record: &Value,
     (kind, claims): (&EvidenceKind, &Claims),
 ) -> Result<Option<String>> {
-    // A policy version mismatch is reported as a separate inconsistency.
+    // If the recorded policy version was not in force, there are no claims to check. That mismatch is reported as an
+    // inconsistency of its own.
     let Some(matched) = recorded_policy_version(tx, contract, record, MatchingRules::from_record(record))? else {
         return Ok(None);
     };
@@ -188,8 +189,9 @@ pub fn is_under_earlier_rules(record: &Value) -> bool {
     MatchingRules::from_record(record) == MatchingRules::AsWritten
 }
 
-/// Describes what the current matching rules require in addition to the rules under which a record was written.
-/// Requirements that the clean room's claims are known to meet are omitted. Returns `None` if nothing remains.
+/// For a record written under the matching rules of older cgs versions, describes the additional claims that the
+/// current rules would require of the clean room. Claims that `proven` is known to meet are omitted. Returns `None` if
+/// nothing remains, or if the record was written under the current rules.
 ///
 /// # Errors
 /// 500 if a policy is invalid.

@@ -181,7 +181,7 @@ fn evidence_verification_is_cached_across_requests() {
     ask(&mut tx, &body, Some(Ok(proven))).unwrap();
     ask(&mut tx, &body, None).unwrap();
 
-    // The other checks still run for cached evidence.
+    // A cached verification result does not skip the key binding check, and is not used for a request with a nonce.
     let mut other_key = body.clone();
     other_key["encrypt"]["publicKey"] = STANDARD.encode("another key").into();
     assert_eq!(

@@ -18,7 +18,7 @@ enum Step {
     Renew,
     /// The service goes through disaster recovery and loses its last `lost` transactions.
     Recovery { lost: usize },
-    /// A party signs the recovered state.
+    /// One of the two parties confirms a disaster recovery by signing the recovered service's state.
     Confirm { party: bool },
     /// Time passes, or the host sets the clock back.
     Clock { minutes: u64 },

@@ -67,7 +67,8 @@ fn only_parties_can_delete_draft_that_lists_parties() {
     delete(&mut tx, "active", "").unwrap();
 }
 
-/// Otherwise a later contract with the same ID and different parties would inherit the secrets and documents.
+/// If such a draft could be deleted, a later contract with the same ID and different parties would inherit its secrets
+/// and documents.
 #[test]
 fn contract_with_secrets_or_documents_cannot_be_deleted() {
     for (table, named) in [

@@ -124,7 +124,7 @@ fn withdrawal_blocks_every_step_until_consent_is_restored() {
         assert_eq!(rejected["state"], "Rejected");
 
         world.set_granted(&birch, item, true);
-        // Four of the five questions were charged, each once.
+        // The remaining budget shows that four of the five questions were charged, each only once.
         assert_eq!(world.begin("begun").unwrap()["left"], json!({"privacy": 800}));
         world.send(answer, "begun", &content("1")).unwrap();
         world.as_reviewer(results::approve, "pending", &approval).unwrap();
@@ -136,7 +136,8 @@ fn withdrawal_blocks_every_step_until_consent_is_restored() {
 fn unrelated_tables_do_not_block_a_question() {
     let mut world = World::new();
     let birch = world.birch.id.clone();
-    // The member `active` has not accepted the analysis.
+    // Withdrawing consent to these tables must not block the question. The table `in` is irrelevant because its owner,
+    // the member `active`, has not accepted the analysis.
     for (name, owner) in [("claims", birch.as_str()), ("people", &birch), ("in", "active")] {
         world.add_table(name, owner);
         world.set_granted(owner, &format!("c.{name}"), false);

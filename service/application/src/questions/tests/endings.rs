@@ -41,7 +41,7 @@ fn analysis_expiry_also_blocks_pending_questions() {
     world.now += 60_000;
     assert_eq!(refused(world.ask("s", 60)), (403, "AnalysisEnded"));
     assert_eq!(refused(world.begin("q")), (403, "AnalysisEnded"));
-    // A question that was charged before the expiry can still be answered.
+    // A question that was charged before its analysis expired can still be answered.
     world.begin("r").unwrap();
     world.send(answer, "r", &content("1")).unwrap();
 }
@@ -103,7 +103,7 @@ fn question_is_not_charged_if_answer_could_not_be_approved() {
     assert_eq!(refused(world.ask("r", 60)), (403, "ResultTermsMissing"));
 }
 
-/// Simulates a node clock that was far ahead and has since been corrected.
+/// A question asked while the node's clock was far ahead must expire once the clock has been corrected.
 #[test]
 fn question_dated_in_future_expires() {
     let mut world = World::new();

@@ -103,8 +103,8 @@ fn terms_with_invalid_approval_threshold_release_nothing() {
     assert_eq!(refused(world.announce_as("weights")), (403, "ResultTermsMissing"));
 }
 
-/// Models a recipient that is one approval short but can read the entire state, as it could with the ledger and all
-/// recovery shares.
+/// Models a recipient whose result still lacks one approval, but who can read the service's entire state, as it could
+/// with a copy of the ledger and all recovery shares.
 #[test]
 fn stored_state_cannot_recover_key_before_last_approval() {
     let mut world = World::new();

@@ -205,7 +205,8 @@ fn audit_reports_forged_approval() {
     assert!(fault(&mut world, &approved).contains("changes that this decision does not explain"));
 }
 
-/// Covers two parties that are each both a reviewer and a recipient.
+/// If two parties are each both a reviewer and a recipient, the terms must specify which of them can read a result
+/// before approving it.
 #[test]
 fn d44_terms_specify_which_reviewer_gets_early_access() {
     let mut world = World::new();
@@ -213,7 +214,8 @@ fn d44_terms_specify_which_reviewer_gets_early_access() {
     let recipients = both.each_ref().map(|id| json!({"id": id, "idType": "member"}));
     let mut results = json!({"reviewers": both, "needs": 2, "recipients": recipients});
     let hospital = member(&world.hospital.id);
-    // Simulates terms that an older version of cgs accepted.
+    // Start with terms that give neither reviewer early access (no `firstReviewers`), as an older version of cgs
+    // accepted them.
     world.agree(&results);
     world.announce();
     let (share, none) = world.share(|world| &world.hospital);

@@ -119,8 +119,8 @@ fn replay_protection_is_separate_for_each_member() {
     );
 }
 
-/// Covers different numbers of future-dated requests, with and without forgotten requests, and the smallest window
-/// size.
+/// A member that has signed requests with future dates must still be able to propose. Covers different numbers of such
+/// requests, with and without requests that have dropped out of the replay window, and the smallest window size.
 #[test]
 fn future_timestamps_do_not_block_later_proposals() {
     for (ahead, window) in [(1, 100), (3, 100), (120, 100), (1, 1), (2, 1), (5, 3)] {
@@ -168,16 +168,17 @@ fn requests_older_than_window_are_rejected() {
                 "{number}: {refused}"
             );
         }
-        // `remember` does not use the clock and must reject the replay too, in case an operator skips the initial
-        // check.
+        // `remember`, which does not use the clock, must reject the replay too, in case a node's operator bypasses the
+        // earlier `check`.
         let first = request(NOW, 1);
         assert_eq!(
             code(remember(&mut tx, &first, &fingerprint(&first), "p")),
             "ProposalCreatedTooLongAgo"
         );
-        // A new request with the same time is accepted.
+        // A new request with the same signing time as the rejected replay is accepted.
         assert_eq!(code(propose(&mut tx, &request(NOW, 99), NOW + 10)), "taken");
-        // A larger window does not restore forgotten requests.
+        // Enlarging the replay window does not bring back the requests that have dropped out of it, so replaying one
+        // must still fail.
         set_window(&mut tx, 100);
         assert_eq!(code(propose(&mut tx, &first, NOW + 10)), "ProposalCreatedTooLongAgo");
     }

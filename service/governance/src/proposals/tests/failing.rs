@@ -226,7 +226,8 @@ fn d41_time_budget_is_shared_fairly_by_ballots_and_resolve() {
     let mut consortium = Consortium::active(4);
     let engine = ClosureEngine::unanimous().with("later", |_, _| value(json!(true)));
     let id = propose(&mut consortium, &engine);
-    // Turn two previously submitted ballots into infinite loops. Their order does not matter.
+    // Store ballots that loop forever for the first two members, as if they had been submitted earlier. Their order
+    // does not matter.
     let mut tx = consortium.tx();
     let mut info = stored_info(&consortium, &id);
     for member in &consortium.by_id()[..2] {

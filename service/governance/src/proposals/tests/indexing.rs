@@ -299,7 +299,8 @@ fn open_proposals_are_found_by_subject() {
     ] {
         tx.put(tables::PROPOSALS, id, text);
         tx.put(tables::PROPOSALS_INFO, id, record(state));
-        // The index may still list proposals that have since been resolved.
+        // Add every proposal to the index of open proposals, whatever its state, because the index may still list
+        // proposals that have since been resolved.
         tx.put(OPEN_PROPOSALS, id, UNIT_KEY.to_vec());
     }
     consortium.commit(tx);
@@ -346,7 +347,8 @@ fn large_open_proposals_are_not_reparsed_for_each_decision() {
         started.elapsed()
     };
     let first = time_search();
-    // Unlike the sum, the median is not affected when the scheduler suspends this thread.
+    // Use the median duration of the later searches. Unlike their sum, it is not affected when the scheduler suspends
+    // this thread.
     let mut durations: Vec<_> = std::iter::repeat_with(time_search).take(10).collect();
     durations.sort_unstable();
     let later = 10 * durations[5];

@@ -39,7 +39,8 @@ fn duplicate_ballot_writes_nothing() {
     assert!(tx.is_read_only(), "{:?}", tx.writes());
 }
 
-/// Without this shortcut, deciding a proposal would run one script per member only to obtain a constant.
+/// The standard accept and reject ballots are recognised by their text. Otherwise, deciding a proposal would run one
+/// script per member only to obtain a constant.
 #[test]
 fn standard_ballots_are_counted_without_running_scripts() {
     for (ballot, state) in [(ballots::ACCEPT, "Accepted"), (ballots::REJECT, "Rejected")] {

@@ -120,7 +120,8 @@ fn vote_to_open_matches_ccf() {
     assert_same(&tx, recorded, tables::SERVICE_INFO);
 }
 
-/// The recorded shares come from CCF 2, which used a different share format, so only the encryption is compared.
+/// The recovery shares in the test ledger come from CCF 2, which used a different share format, so this test checks
+/// only how a submitted share is encrypted.
 #[test]
 fn submitted_shares_are_encrypted_as_in_ccf() {
     let ledger = ledger();

@@ -35,7 +35,8 @@ fn service_can_be_recovered_twice() {
     assert_eq!(endorsement["endorsement_epoch_end"], last.as_str());
     let first_record = consortium.state.get(HISTORICAL, &UNIT_KEY).unwrap().clone();
 
-    // The second recovery depends on the shares and the secret issued by the first.
+    // Recover the service a second time. This uses the recovery shares and the ledger secret that the first recovery
+    // issued.
     sign(&mut consortium, created.view);
     let third = identity("CN=Third");
     let again = recover(&mut consortium, &third);

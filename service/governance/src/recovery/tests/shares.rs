@@ -235,8 +235,8 @@ fn owner_share_alone_is_sufficient() {
         (&answer["fullKeySubmitted"], submitted.ledger_secret.as_ref()),
         (&json!(true), Some(ledger_secret().key()))
     );
-    // A corrupted owner share is detected immediately even without its digest, because it is not combined with other
-    // shares.
+    // A recovery owner's share holds the whole secret and is not combined with other shares, so corruption is detected
+    // immediately even if no share digests are recorded.
     let mut wrong = share;
     wrong[9] ^= 1;
     without_digests(&mut consortium, created);

@@ -26,8 +26,8 @@ pub(super) fn check(headers: &HeaderMap, registry: &mut impl Registry, now: i64)
     let token = verify(token, &mut |table, key| registry.get(table, key.as_bytes()), now)?;
     let with_ids = subject_with_ids(&token.key_issuer, &token.payload);
     let mut caller = Caller::with_token(token);
-    // A GitHub workflow registered under a subject with numeric IDs is identified by that subject, even if its token
-    // carries the IDs in other claims instead of `sub`.
+    // If a GitHub workflow is registered as a user under a subject that includes numeric IDs, identify the caller by
+    // that subject. This applies even if the token carries the IDs in separate claims and not in `sub`.
     if let Some(id) = with_ids
         && !registry.has(USER_IDENTITIES, &caller.id)
         && registry.has(USER_IDENTITIES, &id)
@@ -148,7 +148,7 @@ fn check_times(token: &UnverifiedToken<'_>, now: i64) -> Result<(), String> {
     Ok(())
 }
 
-// Tokens signed with keys that have not been fetched yet.
+// Detection of tokens whose signing key has not been fetched from the issuer yet.
 
 /// Returns the issuers that may have signed the request's token with a new key. These issuers have automatic key
 /// refresh, and none of their fetched keys matches the token's key ID. The token's signature is not verified.
@@ -157,7 +157,8 @@ pub(crate) fn issuers_of_new_key(headers: &HeaderMap, state: &State, now: i64) -
     let Some(token) = token.ok().filter(|token| check_times(token, now).is_ok()) else {
         return Vec::new();
     };
-    // Ignore keys without an issuer constraint: members added them, and they can sign for any issuer.
+    // Keys that are not tied to an issuer do not count as a match. Members added such keys directly, and they can sign
+    // for any issuer.
     let signs = |key: &KeyRecord| {
         let is_constrained = key.constraint.is_some() || key.discovered_issuer.is_some();
         is_constrained && key.check_claims(&token.iss, token.tid.as_deref()).is_ok()
@@ -182,7 +183,8 @@ pub(crate) fn issuers_of_new_key(headers: &HeaderMap, state: &State, now: i64) -
     refreshed.retain(|issuer| {
         let mut own = keys.iter().filter(|key| key.issuer == *issuer).peekable();
         match own.peek() {
-            // The issuer's current keys determine which tokens it is responsible for.
+            // If keys are already stored for this issuer, the token can be the issuer's only if one of those keys
+            // accepts its `iss` and `tid` claims.
             Some(_) => own.any(signs),
             None => is_published_by(issuer, &token.iss),
         }

@@ -60,7 +60,8 @@ fn d12_invalid_credentials_fall_back_to_anonymous_with_reason() {
     assert_eq!((refused.status, refused.code, refused.details.len()), (401, CODE, 3));
     assert!(ask(&open, None).unwrap().refused.is_none());
     assert!(ask(&open, Some(&certificate("m1"))).unwrap().refused.is_none());
-    // Policies that ignore certificates do not report an unknown certificate.
+    // An unknown client certificate is not reported as a failed authentication if none of the route's policies checks
+    // certificates.
     assert!(
         ask(&[AuthnPolicy::Jwt, AuthnPolicy::NoAuth], Some(&certificate("x")))
             .unwrap()

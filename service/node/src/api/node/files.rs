@@ -120,8 +120,10 @@ pub(crate) async fn serve_file(
 /// The result of looking up a snapshot or ledger chunk.
 enum FileLookup<F> {
     /// A redirect to the file. `path` is relative to `/node/`.
-    Name { status: u16, path: String },
-    /// The file content to serve.
+    Name {
+        status: u16,
+        path: String,
+    },
     File(F),
 }
 
@@ -130,7 +132,8 @@ struct Directories {
     ledger: PathBuf,
     snapshots: PathBuf,
     committed: u64,
-    /// The path segment after `/node/` to use in redirects to ledger chunks.
+    /// The path segment after `/node/` to use in redirects to ledger chunks. It repeats the request's spelling, with an
+    /// underscore or a hyphen.
     chunks: &'static str,
 }
 
@@ -257,7 +260,8 @@ fn end_offset(name: ChunkName, file: &File, last: u64) -> Result<Option<u64>, Le
     Ok(None)
 }
 
-/// Returns whether a chunk is complete, committed and not part of an unfinished recovery.
+/// Returns whether a ledger chunk's file name marks the chunk as complete, committed and not part of an unfinished
+/// disaster recovery.
 fn is_complete(name: &ChunkName) -> bool {
     *name == ChunkName::committed(name.start, name.end.unwrap_or_default())
 }

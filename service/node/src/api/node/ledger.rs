@@ -26,12 +26,11 @@ use crate::{
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReceiptFormat {
     Json,
-    /// The receipt as a COSE message.
     Cose,
     /// The raw ledger entry whose digest the receipt contains.
     Entry,
-    /// Proof that the ledger contains a receipt's signature. The proof needs no ledger secret, so it is available
-    /// during disaster recovery.
+    /// Proof that this ledger contains the signature on which a receipt is based. The proof needs no ledger secret, so
+    /// it is available during disaster recovery.
     Continuity,
     /// The COSE receipt for the signed statement that the transaction registered.
     Registration,
@@ -59,7 +58,6 @@ pub(crate) async fn receipt(context: &NodeContext, input: &Input, format: Receip
     })
 }
 
-/// Returns the string that represents a transaction status in responses.
 pub(super) fn status_name(status: Status) -> &'static str {
     match status {
         Status::Committed => "Committed",
@@ -69,7 +67,6 @@ pub(super) fn status_name(status: Status) -> &'static str {
     }
 }
 
-/// Parses a transaction ID from a request parameter.
 pub(super) fn parse_transaction_id(text: Option<&str>) -> Result<TxId> {
     let id = text.and_then(|text| text.parse().ok());
     id.ok_or_else(|| ApiError::not_found("TransactionInvalid", "Could not extract Transaction Id"))
@@ -96,8 +93,9 @@ pub(super) async fn receipt_response(context: &NodeContext, id: TxId, format: Re
     }
 }
 
-/// Rejects requests for receipts from a previous service identity until its ledger secrets have been recovered. The
-/// secrets are needed because receipts contain commit evidence.
+/// While a disaster recovery is in progress, rejects receipt requests for transactions that a previous service identity
+/// signed. A receipt contains commit evidence, which cannot be produced until the previous ledger secrets have been
+/// recovered.
 fn check_recovered(context: &NodeContext, id: TxId) -> Result {
     let state = context.service.state();
     if context.is_open(&state) || context.service.tx_status(id) != Status::Committed {
@@ -186,8 +184,8 @@ fn signed_root(service: &NodeService, id: TxId) -> Result<Digest, QueryError> {
     Ok(NodeSignature::from_json(signature.map_or(&[], |signature| signature.as_ref()))?.root()?)
 }
 
-/// Returns the 403 error for a ledger entry that writes to private tables. Members hold shares of the secret that
-/// encrypts those tables, so only the host may have such entries.
+/// Returns the 403 error for a request to download a ledger entry that writes to private tables. Members hold shares of
+/// the secret that encrypts those tables, so such entries are not served and stay with the host.
 fn private_entry_error(id: TxId) -> ApiError {
     let text = format!(
         "The ledger entry for transaction {id} is not available because the transaction writes to private tables."

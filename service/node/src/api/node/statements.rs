@@ -60,7 +60,7 @@ pub(crate) fn decision(request: WaitingRequest<'_>) -> HandlerFuture<'_> {
 fn see_other(location: String, id: TxId) -> ApiReply {
     let output = Output::new(303, Body::Empty)
         .with_header("location", location)
-        // The transaction ID header is only added automatically to 2xx responses.
+        // Set the transaction ID header explicitly, because it is added automatically only to 2xx responses.
         .with_header("x-ms-ccf-transaction-id", id.to_string());
     reply_for_transaction(output, id)
 }

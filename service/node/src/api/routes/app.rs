@@ -28,10 +28,12 @@ use crate::api::{
 pub(super) const APP: &[Actor] = &[Actor::App];
 /// Admits members, and users who authenticate with a certificate or a token.
 pub(in crate::api) const AUTHENTICATED: &[AuthnPolicy] = &[MemberCert, UserCert, Jwt];
-/// Admits members and users, and also clean rooms, which present evidence in the request body.
+/// Authentication policies that admit members and users, and also anonymous callers so that clean rooms can present
+/// attestation evidence in the request body.
 pub(super) const OPTIONAL_AUTH: &[AuthnPolicy] = &[MemberCert, UserCert, Jwt, NoAuth];
 pub(super) const MEMBERS: &[AuthnPolicy] = &[MemberCert];
-/// Admits clean rooms, which present either evidence or a token.
+/// Authentication policies for clean rooms, which either present a bearer token or call anonymously with attestation
+/// evidence.
 const OPTIONAL_JWT: &[AuthnPolicy] = &[Jwt, NoAuth];
 pub(super) const JWT: &[AuthnPolicy] = &[Jwt];
 const DELEGATE: &str = "/contracts/{contractId}/cleanroompolicy/delegates/{delegateType}/{delegateId}";

@@ -101,7 +101,7 @@ const ALIASES: &[(Endpoint, Endpoint)] = &[
     ((Get, SUBJECT_POLICY), (Post, DELEGATE)),
     ((Post, SUBJECT_POLICY), (Put, DELEGATE)),
     ((Get, DELEGATE), (Post, DELEGATE)),
-    // Reads that now use `POST`.
+    // Deprecated `GET` aliases for read endpoints that use `POST`.
     (
         (Get, "/contracts/{contractId}/cleanroompolicy"),
         (Post, "/contracts/{contractId}/cleanroompolicy"),

@@ -25,7 +25,6 @@ enum Segment {
     Parameter(&'static str, &'static str),
 }
 
-/// The result of looking up a path.
 pub enum RouteMatch<'a> {
     /// The matching route and the values of its path parameters.
     Route(&'static ApiRoute, Vec<(&'static str, String)>),
@@ -61,7 +60,6 @@ impl RouteTable {
         }
     }
 
-    /// Returns all resources served under `actor`.
     pub fn resources(&self, actor: Actor) -> impl Iterator<Item = &Resource> {
         self.index_for(actor).iter().flatten()
     }

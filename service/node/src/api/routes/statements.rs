@@ -158,7 +158,7 @@ mod tests {
         assert!(!form("/entries", "application/json, application/cose"));
         assert!(!form("/contracts", "application/cose"));
         assert!(error_form("/entries", &HeaderMap::new()).is_none());
-        // {-1: "No", -2: "no."}
+        // The expected body is the CBOR encoding of the map `{-1: "No", -2: "no."}`.
         let body = (PROBLEMS.body)(&ApiError::forbidden("No", "no."));
         assert_eq!(&body[..], b"\xa2\x20\x62No\x21\x63no.");
     }

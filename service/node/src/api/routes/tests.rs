@@ -232,7 +232,8 @@ fn d31_only_reads_are_served_before_restart_is_confirmed() {
         "DELETE /network/nodes/{node_id}",
     ];
     assert_eq!(served(&Caller::anonymous()), reads);
-    // Members and users can also read the routes on which clean rooms present evidence.
+    // Before the restart is confirmed, members and users are also served on the read routes that they share with clean
+    // rooms.
     let member = served(&Caller::identified(CallerPolicy::MemberCert, "m"));
     let more: Vec<_> = member.iter().filter(|route| !reads.contains(&route.as_str())).collect();
     assert!(

@@ -21,8 +21,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Time without contact with a primary after which this node asks whether it has been removed.
 const SILENT_AFTER: Duration = Duration::from_secs(3);
 
-/// Delay after a renewal before the next attempt. A primary running an older software version accepts the request but
-/// leaves the record unchanged.
+/// Delay after asking the primary to renew this node's ledger record before asking again. A primary running an older
+/// software version accepts the request but leaves the record unchanged.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(30);
 
 /// Renews this node's record whenever it is out of date. Returns only once the service has removed this node, with the

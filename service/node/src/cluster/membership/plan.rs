@@ -109,7 +109,8 @@ pub(crate) struct MembershipPlan {
 pub(crate) fn voters(own: &str, nodes: &Nodes, members: &Members) -> Option<BTreeSet<String>> {
     let mut next = next_voters(own, nodes, members, &mut Vec::new());
     if !next.contains(own) {
-        // A retired leader stays a voter for now, and hands over once the change is complete.
+        // A retired leader stays a voter for now, and hands over leadership once the unfinished voter change is
+        // complete.
         next.insert(own.to_owned());
     }
     is_majority(count_responding(&next, members), next.len()).then_some(next)

@@ -47,7 +47,6 @@ pub(crate) struct Decider {
     pub(crate) identity_endorsement: Vec<u8>,
 }
 
-/// The result of evaluating a signed request against one state.
 pub(super) struct Outcome {
     pub(super) tx: Tx,
     pub(super) output: Output,
@@ -73,7 +72,6 @@ pub(super) struct ProposalValidation {
 }
 
 impl Decider {
-    /// Runs the constitution's validation of a new proposal.
     pub(super) fn validate(&self, request: &VerifiedGovernanceRequest, state: State) -> Result<ProposalValidation> {
         let mut tx = Tx::new(state);
         let signed = request.authenticate(&mut tx)?;
@@ -240,7 +238,8 @@ impl Decider {
         }
     }
 
-    /// Returns the ledger secrets for a decision on the state at `base`.
+    /// Returns the current and next ledger secrets, for evaluating a governance request against the state at
+    /// transaction `base`.
     fn secrets_after(&self, base: TxId) -> Result<DecisionSecrets> {
         self.secrets.for_decision(base).map_err(|why| {
             tracing::error!(
@@ -331,7 +330,8 @@ pub(super) fn select_queue(request: &VerifiedGovernanceRequest, state: State, no
         Kind::Withdraw => !proposals::is_open(&mut tx, signed)?,
         Kind::StateDigestAck => state_digests::is_known(&mut tx, signed)?,
         Kind::StateDigestUpdate => return Ok((signed.member_id.clone(), ReplayClass::Question)),
-        // These requests contain a recovery share and are not stored in the ledger, so they cannot be replayed from it.
+        // A share submission contains the recovery share and is therefore not stored in the ledger, so nobody can
+        // replay it from there.
         Kind::RecoveryShare => false,
         Kind::Rehearsal => recovery::is_known_rehearsal(&mut tx, signed)?,
         Kind::Witness => resume::is_known(&mut tx, signed)?,

@@ -13,7 +13,6 @@ use super::{
 };
 use crate::execute::executor::{DecisionBase, DecisionResult, StateDecision};
 
-/// The decision that evaluates a member's signed request.
 pub(super) struct RequestDecision {
     pub(super) decider: Arc<Decider>,
     pub(super) request: Arc<VerifiedGovernanceRequest>,

@@ -110,7 +110,8 @@ impl PrivateTablesReader {
         is_adopted: &mut bool,
     ) -> Result<(), String> {
         let replica = self.executor.replica();
-        // A previous attempt may have committed after it timed out.
+        // The service may already be open, if a previous attempt to complete the recovery timed out but its transaction
+        // was still committed.
         if matches!(service::status(&mut Tx::new(replica.state())), Ok(ServiceStatus::Open)) {
             return Ok(());
         }
@@ -118,8 +119,8 @@ impl PrivateTablesReader {
             let private = self.read(ledger_secret.clone(), progress).await?;
             let decider = self.decider.clone();
             let secrets = private.secrets().clone();
-            // Store the secrets first, so that the state never contains tables that the node could not read after a
-            // restart.
+            // Store the recovered ledger secrets before adopting the private tables, so that the state never contains
+            // tables that the node could not decrypt after a restart.
             let stored = blocking(move || decider.secrets.store_recovered(&secrets)).await;
             stored.map_err(|why| why.message)?.map_err(|why| why.to_string())?;
             replica.adopt_private(private).await.map_err(|why| why.to_string())?;
@@ -140,7 +141,7 @@ impl PrivateTablesReader {
         // Use a dedicated thread instead of a runtime task, because runtime shutdown would wait for the task to finish.
         let read = move || {
             let read = replica.read_private(secret, &|seqno| counter.store(seqno, Relaxed));
-            // Sending fails if the node is stopping.
+            // Sending fails only if the receiver was dropped because the node is stopping.
             let _ = sender.send(read);
         };
         std::thread::Builder::new()

@@ -47,7 +47,8 @@ const BUSY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Returns the seqno of the last transaction after `known` that may have changed the voting members or the rules.
 fn last_change(state: &State, known: u64) -> Option<u64> {
-    // Compare seqnos before table names. Each contract has its own tables, but a decision changes only a few of them.
+    // Filter by seqno before the table name check. There can be many tables, because each contract has its own, but a
+    // governance decision changes only a few of them.
     let changes = state
         .maps()
         .map(|(table, map)| (table, map.changed().seqno))
@@ -144,7 +145,8 @@ impl Governance {
         }
     }
 
-    /// Re-evaluates the proposals whose waiting period has ended, in the context of the most recent signed request.
+    /// Re-evaluates the proposals whose waiting period has ended. No request triggers this, so the scripts run as if
+    /// for the most recent signed request.
     async fn resolve_due_again(&self, resolved_again: &ReevaluationProgress) {
         let due = |state: State| {
             proposals::due(state, clock::now()).unwrap_or_else(|error| {
@@ -191,7 +193,6 @@ impl Governance {
     }
 }
 
-/// Maximum number of cached previews.
 const MAX_CACHED_PREVIEWS: usize = 64;
 
 /// Maximum size of a cached preview, in bytes.
@@ -203,7 +204,8 @@ const MAX_CACHED_PREVIEW_BYTES: usize = 256 << 10;
 /// computed at a time, and each member has one slot in the preview queue.
 #[derive(Default)]
 pub(super) struct PreviewCache {
-    /// Held while a preview is computed, so that the other script hosts stay available for decisions.
+    /// Held while a proposal preview is computed, so that previews occupy at most one script host and the others stay
+    /// available for governance requests.
     pub(super) turn: tokio::sync::Mutex<()>,
     known: Mutex<HashMap<String, CachedProposalPreview>>,
 }

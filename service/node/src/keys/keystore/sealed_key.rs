@@ -15,7 +15,6 @@ use super::{IDENTITY, Keystore, KeystoreError};
 
 /// File that holds the encrypted sealing key and, in plaintext, the inputs for deriving the wrapping key.
 pub(super) const SEALED_KEY: &str = "sealing_key.sealed";
-/// Version of the sealed key file format.
 const FORMAT: u32 = 1;
 
 /// A CPU-derived key that encrypts the sealing key.

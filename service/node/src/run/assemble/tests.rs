@@ -243,7 +243,6 @@ impl RunningTestNode {
     }
 }
 
-/// Returns the test member's ID.
 fn id(fixture: &Fixture) -> String {
     Certificate::from_pem(&fs::read_to_string(fixture.path("member0.pem")).unwrap())
         .unwrap()
@@ -308,7 +307,7 @@ async fn service_without_keys_is_recovered_with_shares() {
     let changed = node.write(PRIVATE, "changed").await;
     node.stop().await;
 
-    // Restart without changing the `Recover` configuration.
+    // Restart with `command.type` still set to `Recover`. The service must keep its certificate and data.
     let node = RunningTestNode::start(&fixture).await;
     assert_eq!(
         (node.certificate().await, node.read(PRIVATE).as_deref()),
@@ -378,7 +377,7 @@ async fn recovery_continues_after_damaged_file_is_replaced() {
     tokio::time::timeout(Duration::from_secs(60), reading_started)
         .await
         .unwrap();
-    // The recovery must not finish while the chunk is missing.
+    // The recovery must not finish while a ledger chunk that it needs is missing.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let state = node.get("/node/state").await.1;
     assert_eq!(

@@ -41,7 +41,6 @@ const ACCEPTED: &str = "application/json, application/jwk-set+json";
 /// Maximum number of certificates in a CA bundle.
 const MAX_CERTIFICATES: usize = 512;
 
-/// The reason why a fetch failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Failure {
     pub(super) why: String,
@@ -216,7 +215,8 @@ impl Target {
         let request = Request::get(path)
             .header(header::HOST, host)
             .header(header::ACCEPT, ACCEPTED)
-            // Without this header, the server may choose any content encoding (RFC 9110 section 12.5.3).
+            // Ask for an uncompressed response. Without `Accept-Encoding`, the server may choose any content encoding
+            // (RFC 9110 section 12.5.3).
             .header(header::ACCEPT_ENCODING, "identity")
             .header(header::CONNECTION, "close");
         request.body(Empty::new()).map_err(|why| why.to_string())

@@ -29,7 +29,7 @@ pub(super) struct Activity {
     answered: AtomicU32,
     /// Read deadlines for the large responses that the client has not finished reading.
     unread: Mutex<Vec<tokio::time::Instant>>,
-    /// Whether the session must close without waiting for anything further.
+    /// Whether the session must close immediately, without waiting for anything further from the client.
     pub(super) ending: AtomicBool,
     /// Whether the response in progress is a stream that ends only when the client disconnects. One flag is enough
     /// because an HTTP/1.1 session has one response at a time.

@@ -9,7 +9,6 @@ use limiter::{LimitExceeded, Limiter, Permit};
 /// Timeout for receiving a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The reason why a request body could not be received.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum BodyReadError {
     /// The body exceeds the size limit.
@@ -92,8 +91,8 @@ fn check_size(bytes: usize, limit: u64) -> Result<(), BodyReadError> {
     }
 }
 
-/// Returns the initial buffer capacity: the first frame plus the announced remaining length, with the latter capped at
-/// the size that needs no permit.
+/// Returns the initial capacity of a request body's buffer: the size of the `first` frame plus the announced remaining
+/// length. The latter is capped at `BodyMemory::STEP`, the size that needs no memory permit.
 fn capacity(body: &Pin<&mut Incoming>, first: usize) -> usize {
     first
         + usize::try_from(body.size_hint().lower())
@@ -109,8 +108,8 @@ struct BodyMemory<'a> {
 }
 
 impl BodyMemory<'_> {
-    /// Granularity of the reservation, in bytes. The first step needs no permit, so small bodies are accepted even when
-    /// large bodies have exhausted the memory.
+    /// Granularity with which memory is reserved for a request body, in bytes. A body that fits in one step needs no
+    /// permit, so small bodies are accepted even when large bodies have exhausted the request memory.
     const STEP: usize = 16 << 10;
 
     fn grow_to(&mut self, bytes: usize) -> Result<(), LimitExceeded> {

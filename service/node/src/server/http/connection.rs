@@ -301,8 +301,6 @@ impl<H: HttpHandler> SessionHandler<H> {
     }
 }
 
-// Headers.
-
 /// Checks the number and sizes of a request's headers.
 ///
 /// # Errors

@@ -155,7 +155,8 @@ pub(super) struct SessionStream<S> {
     activity: Arc<Activity>,
     /// Whether the client has closed its side of the connection.
     ended: bool,
-    /// Whether to abort an endless response when the client closes its side of the connection.
+    /// Whether to abort a response that never ends by itself, such as an event stream, when the client closes its side
+    /// of the connection.
     notices_end: bool,
     lingering: Option<LingerState>,
 }

@@ -154,7 +154,6 @@ pub fn error_response(interface: &HttpInterface, error: &ApiError, form: ErrorFo
     }
 }
 
-/// Builds a response without a body.
 #[must_use]
 pub fn empty(status: u16, headers: &[(&'static str, String)]) -> HttpResponse {
     build(status, None, Bytes::new(), headers, None)

@@ -27,7 +27,6 @@ enum ResponseBodyKind {
 }
 
 impl HttpResponseBody {
-    /// Creates a fully buffered body.
     #[must_use]
     pub fn whole(bytes: Bytes) -> Self {
         Self(ResponseBodyKind::Whole(Full::new(bytes)))

@@ -198,7 +198,8 @@ impl Server {
                 let chain = vec![CertificateDer::from(client.certificate.der().to_vec())];
                 let key = PrivateKeyDer::try_from(client.key.to_pkcs8_der().unwrap().to_vec()).unwrap();
                 let key = rustls::crypto::aws_lc_rs::sign::any_ecdsa_type(&key).unwrap();
-                // Unlike `with_client_auth_cert`, this does not check that the certificate matches the key.
+                // Use a certificate resolver, because `with_client_auth_cert` would reject a certificate that does not
+                // match the key.
                 builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key))))
             }
         };
@@ -275,7 +276,7 @@ async fn client_certificate_requires_proof_of_possession() {
         text.ends_with(&format!("GET /a 0 {}", client.certificate.id())),
         "{text}"
     );
-    // Present the same certificate with a different key.
+    // Present the client's certificate with a different private key, as an attacker who copied the certificate would.
     let thief = Client {
         certificate: client.certificate,
         key: SigningKey::generate(Curve::P256).unwrap(),

@@ -169,7 +169,8 @@ async fn tee_node_without_derived_keys_returns_through_recovery() {
     started.replica.stop().await.unwrap();
     drop(started);
     fixture.config["command"]["type"] = json!("Recover");
-    // Every start generates a new sealing key, so every start begins another recovery.
+    // The sealing key exists only in memory, so each start generates a new sealing key and begins another disaster
+    // recovery.
     for _ in 0..2 {
         let started = fixture.start_at(NOW).await.unwrap();
         assert_eq!(

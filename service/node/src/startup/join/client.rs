@@ -43,7 +43,6 @@ pub(super) const BROADCAST_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) type Result<T, E = Failure> = std::result::Result<T, E>;
 
-/// The reason why a request to the service failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Failure {
     /// No node responded, or the service is temporarily unable to. A later attempt may succeed.
@@ -119,12 +118,10 @@ impl Client {
         })
     }
 
-    /// Returns the address of the node that was contacted last.
     pub(super) fn address(&self) -> &str {
         &self.address
     }
 
-    /// Sends subsequent requests to `address`.
     pub(super) fn set_address(&mut self, address: &str) {
         address.clone_into(&mut self.address);
     }
@@ -199,7 +196,8 @@ impl Client {
 
     async fn connect(&self) -> Result<TlsStream<TcpStream>> {
         let stream = net::dial::connect(&self.address).await.map_err(Failure::unavailable)?;
-        // The server name is a placeholder and is not verified. Being issued by the service key is a stronger proof.
+        // The server name is a placeholder and is not verified. The server's certificate must instead be issued by the
+        // service key, which is a stronger proof.
         let name = ServerName::try_from("service").map_err(Failure::refused)?;
         self.tls.connect(name, stream).await.map_err(|why| {
             let cause = why.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());

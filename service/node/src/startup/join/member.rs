@@ -63,7 +63,7 @@ pub(crate) async fn check_still_trusted(config: &Config, identity: &Identity, st
         Err(Failure::Refused { code, why }) if ["NodeRetired", "NodeUnknown"].contains(&code.as_str()) => {
             Some(Err(NodeError::Removed { why }))
         }
-        // Other failures are inconclusive, and the check is repeated later.
+        // Any other failure does not show whether this node has been removed, so the other nodes are asked again later.
         Err(_) => None,
     });
     standing.await.ok().flatten().unwrap_or(Ok(()))
@@ -177,8 +177,8 @@ pub(crate) fn renew_record(
         return Ok(None);
     }
     let subject = &config.node_certificate.subject_name;
-    // Only warn if the statement file cannot be read, because the node already belongs to the service and can start
-    // without it.
+    // If the file with the signed statement about this node's host data cannot be read, only log a warning. The node
+    // already belongs to the service and can start without the statement.
     let statement = files::statement(config).inspect_err(|why| tracing::warn!("{why}"));
     Ok(Some(JoinRequest {
         code_transparent_statement: statement.unwrap_or_default(),
@@ -261,8 +261,9 @@ pub(super) fn previous_node_role(plan: &Plan<'_>, machine: &Machine) -> Result<P
             match member_role(&options, &identity.node_key.public().id()) {
                 Ok(MemberRole::Last) => Err(explain_ledger_error(why, &keystore, plan.config)),
                 Ok(_) => {
-                    // The files may belong to a node that never finished joining, for example. The running service has
-                    // more recent state.
+                    // The previous node's ledger cannot be opened, for example because that node never finished
+                    // joining. It was not the last voter, and the running service has more recent state, so its files
+                    // can be ignored.
                     tracing::warn!(%why, "ignoring the previous node's files and joining as a new node");
                     Ok(PreviousNodeRole::Replaceable)
                 }
@@ -323,7 +324,8 @@ pub(super) fn set_aside(config: &Config) -> Result {
         };
         if let Err(why) = removed {
             for (directory, aside) in renamed {
-                // Ignore rollback errors, so that the original failure is the one reported.
+                // Move the directories that were already renamed back. Errors in doing so are ignored, so that the
+                // original failure is reported.
                 let _ = std::fs::rename(aside, directory);
             }
             return Err(NodeError::SetAside {

@@ -49,7 +49,6 @@ pub(crate) struct JoinRequest {
     pub(crate) nonce: Option<String>,
     /// The PEM-encoded RSA public key to which ledger secrets are encrypted.
     pub(crate) public_encryption_key: String,
-    /// The node's attestation evidence.
     pub(crate) quote_info: QuoteInfo,
 }
 
@@ -57,7 +56,6 @@ fn first_format_level() -> u64 {
     1
 }
 
-/// A node's network addresses.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Addresses {
     /// The interface that other nodes connect to.
@@ -78,7 +76,6 @@ impl Addresses {
     }
 }
 
-/// An interface's bind address and published address.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Interface {
     /// The `host:port` on which the node listens.

@@ -53,7 +53,8 @@ impl StoredKeys {
         let (identity, StoredLedgerSecrets { secrets, next }, keystore) = match read {
             Ok(found) => found,
             Err(KeystoreError::Disk(why)) => return Err(why.into()),
-            // This TEE node's sealing key existed only in the memory of a process that has exited.
+            // On a TEE node, a missing sealing key is expected: the key existed only in the memory of a process that
+            // has exited.
             Err(KeystoreError::NoKey { .. }) if plan.guest.is_some() => return Ok(Self::Lost),
             Err(why) => return Ok(Self::lost(why)),
         };

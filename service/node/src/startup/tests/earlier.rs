@@ -29,7 +29,8 @@ async fn emptied_service_is_not_replaced_without_new_service_flag() {
     ] {
         assert!(why.contains(part), "{part} is not in: {why}");
     }
-    // The start is also refused from a directory other than the one that holds the configuration and the certificate.
+    // The start is also refused if the working directory is not the directory that holds the configuration and the old
+    // service certificate.
     let mut moved = fixture.config.clone();
     moved["command"]["service_certificate_file"] = json!("service_cert.pem");
     let file = Some(fixture.path("node.json"));
@@ -108,7 +109,8 @@ async fn service_next_to_configured_files_is_detected() {
     assert!(why.contains(&next), "{why}");
     check(&config, fixture.root.path()).unwrap();
     check(&config, elsewhere.path()).unwrap();
-    // A different published address indicates another service that has the same initial members.
+    // If the configuration has a different published address, the existing ledger belongs to another service with the
+    // same initial members, so the check passes.
     config["network"]["rpc_interfaces"]["primary_rpc_interface"]["published_address"] = json!("127.0.0.1:9090");
     check(&config, Path::new("/")).unwrap();
 }

@@ -243,7 +243,8 @@ fn startup_detects_every_modified_byte_unless_listed_as_harmless() {
     assert_eq!(listed.len(), 7, "{listed:?}");
 }
 
-/// The last entry is a special case, because no signature covers it and the Raft log has no copy of it.
+/// The last entry of a completed ledger chunk is a special case, because no signature covers it and the Raft log has no
+/// copy of it.
 #[test]
 fn modified_last_entry_of_completed_chunk_is_detected() {
     let disk = SimDisk::new();

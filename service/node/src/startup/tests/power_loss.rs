@@ -23,7 +23,8 @@ const SECOND: [Write; 3] = [
 
 static NODE: LazyLock<Node> = LazyLock::new(Node::new);
 
-/// One run of a node: the disk and clients before the run, its writes, and the number of disk operations that it takes.
+/// A power loss scenario for one run of a node: the disk and the clients before the run, the writes to perform, and the
+/// number of disk operations that the run takes.
 struct Scene {
     disk: SimDisk,
     clients: Clients,
@@ -105,7 +106,8 @@ fn startup_survives_power_loss_at_every_disk_operation() {
 fn every_sync_during_startup_is_necessary() {
     let scenes = scenes();
     let mut all = places(&scenes);
-    // Try the last operations first, because more depends on a sync the later the power fails.
+    // Try the last disk operations of each run first, because the later the power fails, the more likely it is that a
+    // missing sync loses data.
     all.sort_by_key(|(scene, at)| scene.operations - at);
     for what in [
         "content of a replaced file",

@@ -128,7 +128,6 @@ impl DerivedKeys for Guest {
 }
 
 impl Fixture {
-    /// Creates a fixture for a node that runs in `guest`.
     fn in_guest(guest: &Guest) -> Self {
         Self {
             guest: guest.direct_access(),
@@ -300,7 +299,7 @@ async fn corrupt_sealing_key_is_rejected_by_name() {
     assert_eq!(fixture.run().await, service);
 }
 
-/// After a firmware update, the restart rewrites the sealing key file.
+/// After a firmware update, a restart rewrites the sealing key file, so power may be lost during that write.
 #[test]
 fn tee_restart_survives_power_loss_at_every_disk_operation() {
     let guest = Guest::new();

@@ -15,7 +15,8 @@ use replication::Background;
 
 use super::*;
 
-/// The node's ledger directory. The first start creates its parent, which is also the parent of `STATE`.
+/// The node's ledger directory on the simulated disk. The first start must create its parent directory, which also
+/// contains the state directory `STATE`.
 pub(super) const LEDGER: &str = "/srv/cgs/ledger";
 pub(super) const STATE: &str = "/srv/cgs/ledger.state";
 
@@ -37,10 +38,10 @@ pub(super) struct Clients {
     answered: Vec<(String, TxId)>,
 }
 
-/// A test write: its key, and a function that can request a snapshot or the end of a chunk after it.
+/// A test write: the key to write, and a function that can modify the transaction to request a snapshot or the end of a
+/// ledger chunk after it.
 pub(super) type Write = (&'static str, fn(PendingTransaction) -> PendingTransaction);
 
-/// The way in which a simulated node process failed.
 #[derive(Debug)]
 pub(super) enum SimulatedProcessFailure {
     /// Startup was rejected, or the process stopped.
@@ -65,8 +66,8 @@ impl Node {
         fixture.config["ledger"] = json!({ "directory": LEDGER });
         fixture.config["node_state"] = json!({ "directory": STATE });
         fixture.config["snapshots"] = json!({ "directory": "/srv/cgs/snapshots" });
-        // Discard the service certificate, which would otherwise look like a trace of the service on another simulated
-        // disk.
+        // Write the service certificate to `/dev/null`. A certificate file on the real disk would look like a trace of
+        // a previous service when a test uses another simulated disk.
         fixture.config["command"]["service_certificate_file"] = json!("/dev/null");
         let config = Arc::new(Config::parse(&fixture.config.to_string()).unwrap());
         Self {
@@ -173,7 +174,6 @@ impl Clients {
     }
 }
 
-/// Lists all files under a directory, recursively.
 pub(super) fn files(disk: &dyn Disk, directory: &Path) -> Vec<PathBuf> {
     let paths = disk
         .list(directory)

@@ -165,7 +165,8 @@ async fn lose_the_leader() {
         write(&nodes, batch(number)).await;
     }
 
-    // The node restarts with its files and its last snapshot, and receives the rest from the others.
+    // Restart the former leader from its log files and its last snapshot. It receives the missing entries from the
+    // other nodes.
     nodes.insert(lost, start(lost, dir(lost), &network, gone.machine.restored()).await);
     write(&nodes, batch(1000)).await;
     let expected: Vec<Batch> = (0..=1000).map(batch).collect();

@@ -189,7 +189,8 @@ async fn missing_chunk_file_is_reported() {
         missing.contains(&format!("expected ledger_{}…", last.start)),
         "{missing}"
     );
-    // Only the lost node's checkpoint shows that the ledger used to be longer.
+    // If the last complete chunk and the open chunk are both missing, only the lost node's checkpoint shows that the
+    // ledger used to be longer.
     let missing = without(&[last.to_string(), ChunkName::open(last.end.unwrap() + 1).to_string()]);
     assert!(
         missing.contains(&format!("previously reached seqno {}", last.end.unwrap())),

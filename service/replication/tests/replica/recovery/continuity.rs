@@ -21,7 +21,8 @@ async fn recovered(world: &World) -> (Keys, Replica) {
     (next, recovering.replica)
 }
 
-/// The proof needs no ledger secret, so members can check their pinned receipts before submitting a recovery share.
+/// A continuity proof shows that the recovered ledger extends the history in a pinned receipt. It needs no ledger
+/// secret, so members can check their pinned receipts before submitting a recovery share.
 #[tokio::test]
 async fn recovered_ledger_proves_continuity_for_pinned_receipts() {
     let mut world = World::new().await;
@@ -53,7 +54,8 @@ async fn recovered_ledger_proves_continuity_for_pinned_receipts() {
         Err(ContinuityError::Unproven(_))
     ));
 
-    // The last signature is a special case, because no later signature covers it.
+    // Also check continuity for the ledger's latest transaction. Its signature is a special case, because no later
+    // signature covers it.
     let mut tx = kv::Tx::new(replica.committed().state.clone());
     tx.put("public:test", "k", "v");
     let at = replica

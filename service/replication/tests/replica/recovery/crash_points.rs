@@ -34,7 +34,8 @@ async fn run(world: &World, next: &mut Keys, disk: &SimDisk) -> Option<TxId> {
 /// Recovers a disk on which a recovery using the `interrupted` keys was killed, and checks all writes.
 async fn survive(world: &World, interrupted: &Keys, disk: SimDisk, opened: Option<TxId>) -> Result<bool, String> {
     let disk: Arc<dyn Disk> = Arc::new(disk);
-    // The node still has its keys, so a normal startup works if the service was already open.
+    // The interrupted node still has its keys, so a normal startup must work if the recovered service was opened before
+    // the crash.
     let restarted = interrupted.open(disk.clone(), DIRECTORY, CHUNK);
     if let Ok(restarted) = &restarted {
         world.check(restarted.state());

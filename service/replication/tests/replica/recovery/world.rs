@@ -104,7 +104,6 @@ impl World {
         Arc::new(self.disk.clone())
     }
 
-    /// Returns an independent copy of the disk.
     pub(crate) fn disk_copy(&self) -> Arc<SimDisk> {
         Arc::new(self.disk.copy())
     }

@@ -212,7 +212,6 @@ pub fn action(name: &str, args: Value) -> Value {
     json!({"name": name, "args": args})
 }
 
-/// Returns an action list that contains a single action.
 pub fn single_action(name: &str, args: Value) -> Value {
     json!([action(name, args)])
 }

@@ -88,7 +88,8 @@ impl ProposalDescription {
             "This member can maintain nodes and certificates on its own, but cannot vote."
         });
         let Some(certificate) = certificate else { return };
-        // A member keeps its original ID after renewing its certificate, so compare both.
+        // A member keeps its original ID after renewing its certificate, so compare the proposed certificate with both
+        // the member's ID and its current certificate.
         let is_known = |known: &Member| {
             let renewed = Certificate::from_pem(&known.certificate);
             known.id == certificate.id() || renewed.is_ok_and(|renewed| renewed.id() == certificate.id())

@@ -17,7 +17,6 @@ use crate::{
 /// Maximum total size of all referenced files, in bytes.
 const MAX_BYTES: u64 = 64 << 20;
 
-/// The directory that contains `consortium.yaml`.
 #[derive(Debug)]
 pub(super) struct Folder {
     /// The path as the user typed it.

@@ -33,7 +33,8 @@ impl Outage {
             Some(false) => Ok(Some(Self::from_isolated_primary(nodes, group))),
             // A single-node cluster reports no quorum status, because there are no other nodes to respond.
             None if group.is_from_primary() => Ok(None),
-            // This client has not reached a primary, but the nodes may still have one.
+            // This client has not reached a primary, but the nodes may still have one, so check whether the responding
+            // node can reach it.
             None => {
                 let reaches_primary = timeout(TIMEOUT, service.reaches_primary());
                 let (reaches_primary, answering) = tokio::join!(reaches_primary, probe_nodes(service, nodes));
@@ -149,7 +150,6 @@ fn voters<'a>(nodes: &'a [NodeRecord], group: &'a Consensus) -> impl Iterator<It
         .filter(|node| matches!(group.role(&node.id), Some(NodeRole::Primary | NodeRole::Backup)))
 }
 
-/// A trusted node that responds to this client.
 struct RespondingNode {
     id: String,
     address: String,

@@ -49,7 +49,7 @@ async fn writes_beyond_queue_limit_fail_immediately_without_data_loss() {
         tx.put("public:app.other", number.to_string(), "v");
         let replica = replica.clone();
         let mut submitted = Box::pin(async move { replica.submit(PendingTransaction::new(tx, [0; 32])).await });
-        // Polling the submission once puts its transaction in the queue.
+        // Polling the `submit` future once puts its transaction in the commit queue.
         let is_waiting = poll_fn(|context| Poll::Ready(submitted.as_mut().poll(context).is_pending()));
         assert!(is_waiting.await);
         others.spawn(submitted);
@@ -105,7 +105,7 @@ async fn writes_beyond_queue_limit_fail_immediately_without_data_loss() {
         written += 1;
     }
     assert_eq!(written, REQUESTS);
-    // Refused requests succeed on a retry.
+    // The writes that were rejected while the commit queue was full succeed on a retry.
     for path in &turned_away[..20] {
         assert_eq!(world.request_as_member("POST", path, "").await.status, 404, "{path}");
         assert_eq!(

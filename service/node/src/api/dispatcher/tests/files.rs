@@ -62,7 +62,7 @@ async fn members_can_read_committed_prefix_of_open_chunk() {
         read += 1;
     }
     assert_eq!(read, last);
-    // The same path returns the same transactions even after the chunk has grown.
+    // The download path of a committed prefix returns the same transactions even after the ledger chunk has grown.
     world.open().await;
     assert_eq!(world.fetch("GET", &path, None).await.2, whole);
     let later = path.replace(&format!("-{last}."), "-999999.");

@@ -306,8 +306,8 @@ async fn exclusive_slot_lasts_as_long_as_script_budget() {
         Ok(Output::empty())
     };
     world.dispatcher.context.service.write(raise).await.unwrap();
-    // This proposal takes longer to resolve than an exclusive slot lasts under the default script budget. Concurrent
-    // writes force the request into an exclusive slot.
+    // Concurrent writes make this proposal conflict until it is retried in an exclusive slot, which blocks other
+    // writes. The proposal takes longer to resolve than such a slot would last under the default script budget.
     let proposal = world.signed("proposal", r#"{"takes":1700}"#);
     let proposing = world.post(CREATE, proposal);
     tokio::pin!(proposing);
@@ -364,7 +364,8 @@ impl Engine for NeverResolvingEngine {
     }
 }
 
-/// A replayed ballot causes the proposal to be resolved again (D6), even if the sender is not the member who signed it.
+/// A replayed ballot causes the proposal to be resolved again (D6), even if the sender is not the member who signed the
+/// ballot. Such replays must not delay that member's own requests.
 #[tokio::test]
 async fn replayed_requests_do_not_block_signing_member() {
     let world = Arc::new(world_with(Arc::new(NeverResolvingEngine)).await);

@@ -109,7 +109,7 @@ async fn d31_clean_rooms_wait_until_members_confirm_restart() {
         .request_as_member("PUT", "/app/contracts/d", r#"{"data":1}"#)
         .await;
     assert_eq!((put.status, put.code()), (503, "ServiceResuming"));
-    // Only authenticated callers learn that the service is waiting for confirmation.
+    // Only authenticated callers learn that the service is waiting for the members to confirm the restart.
     assert_eq!(world.request("PUT", "/app/contracts/d").await.status, 401);
     // Reads, governance and the `/node` endpoints remain available.
     assert_eq!(world.request_as_member("POST", CONSENT, "").await.status, 200);

@@ -27,8 +27,8 @@ impl Default for DownloadLimiter {
 }
 
 impl DownloadLimiter {
-    /// Acquires a download permit. `caller` is a member ID, or empty for an anonymous caller, to whom only the overall
-    /// limit applies.
+    /// Acquires a permit for one ledger file download. `caller` is a member ID, or empty for an anonymous caller.
+    /// Anonymous callers are subject only to the overall limit on downloads, not to the per-caller limit.
     pub(super) fn admit(&self, caller: &str) -> Result<Permit, LimitExceeded> {
         if caller.is_empty() {
             self.0.admit()
@@ -38,7 +38,6 @@ impl DownloadLimiter {
     }
 }
 
-/// An open file to be served.
 pub(super) struct DownloadSource {
     file: File,
     /// Number of bytes to serve.

@@ -204,7 +204,8 @@ async fn backup_forwards_writes_and_responds_after_applying_them() {
     let nodes = Nodes::start().await;
     let backup = &nodes.backup;
     let member = &nodes.fixtures[0];
-    // Forward signed requests that involve scripts and recovery shares.
+    // Send signed governance requests to the backup, which must forward them although they run scripts and issue
+    // recovery shares.
     backup.activate(member).await;
     backup.open(member, None).await;
     assert_eq!(backup.get("/node/ready/app").await.0, 204);
@@ -309,7 +310,7 @@ async fn primary_requests_are_redirected_when_configured() {
         );
         assert!(body.is_empty(), "{body:?}");
     }
-    // The backup serves requests that do not need the primary itself.
+    // Requests that do not need the primary are served by the backup itself.
     assert_eq!(nodes.backup.get("/node/commit").await.0, 200);
     assert_eq!(
         nodes.backup.get("/gov/service/info?api-version=2024-07-01").await.0,

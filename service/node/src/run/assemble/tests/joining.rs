@@ -414,7 +414,8 @@ async fn joining_node_stops_when_its_request_is_rejected() {
     let refuse = async {
         for _ in 0..100 {
             let id = first.pending().await;
-            // Repeat the removal, because a node that has not yet seen its pending status will ask to join again.
+            // The node's pending record is removed in a loop, because a node that has not yet seen its pending status
+            // asks to join again.
             tokio::time::sleep(Duration::from_millis(300)).await;
             let mut tx = Tx::new(first.replica().state());
             tx.remove(tables::NODES_INFO, id);

@@ -30,7 +30,7 @@ async fn sessions_have_soft_and_hard_limits() {
         (counts.peak, counts.opened, counts.surplus, counts.dropped),
         (2, 1, 1, 1)
     );
-    // New sessions are accepted again.
+    // Once the open sessions have closed, the server accepts new sessions again.
     server.wait_for_counts(|counts| counts.active == 1).await;
     drop(first);
     server.wait_for_counts(|counts| counts.active == 0).await;
@@ -170,7 +170,8 @@ async fn concurrent_requests_are_bounded() {
             .await
             .ends_with("GET / 0 nobody")
     );
-    // The counter includes the rejected request and the failed `admit_request` call that ended the loop above.
+    // The `busy` counter includes both the rejected HTTP request and the failed `admit_request` call with which the
+    // test reached the limit.
     assert_eq!(server.interface.counts().busy, 2);
 }
 
