@@ -13,6 +13,7 @@ pub(crate) fn run(options: &[&str]) -> Result<bool> {
     if !cargo()
         .args([
             "build",
+            "--profile=test",
             "--workspace",
             "--bin",
             "cgs",

@@ -19,7 +19,7 @@ const PICTURES: &str = "docs/pictures";
 pub(crate) fn run() -> Result<bool> {
     for (page, file) in PAGES {
         let output = cargo()
-            .args(["run", "--quiet", "-p", "cgs", "--", "reference", page])
+            .args(["run", "--quiet", "--profile=test", "-p", "cgs", "--", "reference", page])
             .output()?;
         if !output.status.success() {
             eprintln!("{}", String::from_utf8_lossy(&output.stderr));

@@ -121,6 +121,9 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
             settings.push((variable, copy_tested_binary(binary)?));
         }
         run_steps(&options, &settings, &mut availability, &mut report)?;
+        if options.only.is_empty() {
+            demo_without_web(&mut report)?;
+        }
     }
     Ok(report.finish())
 }
@@ -160,6 +163,29 @@ fn run_steps(
     }
     lanes::run(busy, waiting, report)?;
     lanes::run(last, Vec::new(), report)
+}
+
+/// Runs the demo from a binary with the features of `cargo demo`. It is built with the test profile, so that only the
+/// `cgs` crate has to be compiled again.
+fn demo_without_web(report: &mut Report) -> Result<()> {
+    const RERUN_COMMAND: &str = "cargo demo";
+    // Selecting a test target enables the dev-dependencies' features, as in the builds above.
+    let build = || {
+        let mut command = cargo();
+        command.args(["build", "--profile=test", "--workspace", "--bin=cgs", "--test=suites"]);
+        command
+    };
+    let title = "Build: cgs without the web feature";
+    if report.build(title, RERUN_COMMAND, build().arg("--no-default-features"))? {
+        let mut demo = Command::new(target().join("debug/cgs"));
+        report.check(
+            "The demo without the web feature",
+            RERUN_COMMAND,
+            demo.args(["demo", "--fast"]),
+        )?;
+    }
+    report.build("Build: restore the full cgs binary", "cargo build", &mut build())?;
+    Ok(())
 }
 
 fn unit_tests(plan: &TestPlan, report: &mut Report) -> Step {

@@ -11,7 +11,7 @@
 //! let permit = streams.admit_caller("member 1")?;
 //! assert_eq!(streams.in_use(), 1);
 //! drop(permit);
-//! # Ok::<(), limiter::Exceeded>(())
+//! # Ok::<(), limiter::LimitExceeded>(())
 //! ```
 
 use std::{

@@ -2,7 +2,7 @@
 //!
 //! ```
 //! assert!(strict_input::json::from_unique_json(br#"{"a": 1, "a": 2}"#).is_err());
-//! assert!(strict_input::json::from_kept_json(b"9007199254740993").is_err());
+//! assert!(strict_input::json::from_storable_json(b"9007199254740993").is_err());
 //! ```
 //!
 //! Parsers disagree on which of two duplicate keys wins, so a validator could see a different value from the program
