@@ -16,9 +16,10 @@ const TARGET: &str = "x86_64-unknown-linux-gnu";
 
 /// Test-only features, as (crate, feature). They add trust anchors or deliberate faults, so released binaries must not
 /// enable them.
-const TEST_FEATURES: [(&str, &str); 3] = [
+const TEST_FEATURES: [(&str, &str); 4] = [
     ("attestation", "simulated-roots"),
     ("attestation", "simulated-processor"),
+    ("disk", "simulation"),
     ("replication", "failpoints"),
 ];
 
@@ -33,7 +34,7 @@ pub(crate) enum Binary {
 
 impl Binary {
     pub(crate) const ALL: [Self; 3] = [Self::Full, Self::Node, Self::Sidecar];
-    const ATTESTED: [Self; 2] = [Self::Node, Self::Sidecar];
+    pub(crate) const ATTESTED: [Self; 2] = [Self::Node, Self::Sidecar];
 
     /// Returns the name of the executable, which is also the name of its package and its container image.
     pub(crate) fn name(self) -> &'static str {
@@ -120,13 +121,13 @@ pub(crate) fn run() -> Result<bool> {
         if Binary::ATTESTED.contains(&binary) {
             std::fs::write(binary.dependency_file()?, list(binary, &dependencies))?;
         }
-        let own: Vec<&PathBuf> = dependencies
+        let own: Vec<(&PathBuf, &[String])> = dependencies
             .iter()
-            .filter_map(|dependency| dependency.directory.as_ref())
+            .filter_map(|dependency| Some((dependency.directory.as_ref()?, dependency.features.as_slice())))
             .collect();
         let lines = own
             .iter()
-            .map(|directory| counts::lines_with_comments(&repository().join(directory)));
+            .map(|(directory, features)| counts::lines_with_comments(&repository().join(directory), features));
         let lines = lines.sum::<Result<usize>>()?;
         let third_party = dependencies.len() - own.len();
         println!("{:<14}{:>12}{lines:>12}{third_party:>20}", binary.name(), own.len());

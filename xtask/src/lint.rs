@@ -25,7 +25,9 @@ pub(crate) fn run() -> Result<bool> {
     if clippy_builds() {
         // No separate clippy run is needed, because `cargo xtask test` has already compiled the workspace with
         // `clippy-driver`.
-        report.skip("rustdoc", "needs a separate build: run `cargo xtask lint`");
+        for check in ["rustdoc", "clippy of cgs-node and cgs-sidecar with their own features"] {
+            report.skip(check, "needs a separate build: run `cargo xtask lint`");
+        }
     } else {
         compilers(&mut report)?;
     }
@@ -64,6 +66,12 @@ fn compilers(report: &mut Report) -> Result<()> {
     clippy.args(["clippy", "--workspace", "--all-targets"]).args(CLIPPY);
     report.check("clippy", RERUN_COMMAND, &mut clippy)?;
     report.check("clippy of the suites", RERUN_COMMAND, &mut clippy_for_suites())?;
+    // A workspace build enables features that the released binaries lack.
+    for binary in binaries::Binary::ATTESTED {
+        let mut clippy = cargo();
+        clippy.args(["clippy", "--package", binary.name()]).args(CLIPPY);
+        report.check(&format!("clippy of {}", binary.name()), RERUN_COMMAND, &mut clippy)?;
+    }
     let mut doc = cargo();
     // Include the examples, as clippy does, so that Cargo selects the same features and reuses the checked
     // dependencies.

@@ -25,6 +25,7 @@
 //! versions are used instead of revocation.
 
 #![warn(missing_docs)]
+#![cfg_attr(not(feature = "simulated-roots"), allow(dead_code, unused_imports))]
 
 mod binding;
 mod bytes;

@@ -2,11 +2,17 @@
 //! its evidence is rejected unless the process has explicitly accepted that root. This module also simulates software
 //! publishers and transparency ledgers, whose keys are trusted in the same way as real ones.
 
+#[cfg(feature = "simulated-roots")]
 mod authority;
+#[cfg(feature = "simulated-roots")]
 mod gpu;
+#[cfg(feature = "simulated-roots")]
 mod nitro;
+#[cfg(feature = "simulated-roots")]
 mod tdx;
+#[cfg(feature = "simulated-roots")]
 mod transparency;
+#[cfg(feature = "simulated-roots")]
 mod verifier;
 
 #[cfg(feature = "simulated-roots")]
@@ -14,12 +20,17 @@ use std::sync::{PoisonError, RwLock};
 
 use crypto::{Certificate, sha256};
 
+#[cfg(feature = "simulated-roots")]
 pub use gpu::Gpu;
+#[cfg(feature = "simulated-roots")]
 pub use nitro::NitroMachine;
 #[cfg(test)]
 pub(crate) use tdx::TcbAssessment;
+#[cfg(feature = "simulated-roots")]
 pub use tdx::TdxMachine;
+#[cfg(feature = "simulated-roots")]
 pub use transparency::{Ledger, Publisher, Release};
+#[cfg(feature = "simulated-roots")]
 pub use verifier::TokenIssuer;
 
 /// Hex-encoded SHA-256 fingerprints of the simulated root certificates that this process accepts.

@@ -19,6 +19,7 @@
 //! crates receive random values as arguments instead.
 
 #![warn(missing_docs)]
+#![cfg_attr(not(feature = "datasets"), allow(dead_code, unused_imports))]
 
 /// Implements `Debug` to print only the type's name, for types whose contents are secret or large.
 macro_rules! opaque {
@@ -32,11 +33,13 @@ macro_rules! opaque {
 }
 
 mod aes;
+#[cfg(feature = "datasets")]
 pub mod age;
 mod certificate;
 mod containers;
 pub mod cose;
 mod curve;
+#[cfg(feature = "datasets")]
 pub mod dataset;
 mod der;
 mod digest;

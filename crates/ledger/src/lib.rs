@@ -10,6 +10,7 @@
 //! read through `std::io` traits and written through [`disk::Disk`]. Only [`files`] opens files, and only for reading.
 
 #![warn(missing_docs)]
+#![cfg_attr(not(feature = "verify"), allow(dead_code, unused_imports))]
 
 pub mod ballots;
 pub mod chunk;
@@ -27,6 +28,7 @@ pub mod show;
 pub mod signature;
 pub mod snapshot;
 pub mod tables;
+#[cfg(feature = "verify")]
 pub mod verify;
 mod wire;
 
