@@ -66,7 +66,7 @@ impl AuditScope<'_> {
         contracts.is_empty()
             || contracts
                 .iter()
-                .any(|one| one.as_deref().is_none_or(|contract| self.has(contract)))
+                .any(|scope| scope.as_deref().is_none_or(|contract| self.has(contract)))
     }
 
     /// Filters a write set down to the records needed to check later transactions: governance records and the audited

@@ -4,7 +4,10 @@ use askama::{Template, filters::Safe};
 use client::{Names, Service, TermsStatus};
 use protocol::terms::{Budget, Terms, TermsDocument};
 use serde_json::Value;
-use workflows::Phrase;
+use workflows::{
+    Phrase,
+    terms::label::{BUDGETS, END, PARTIES, REPLACES, RESULTS},
+};
 
 use crate::{
     assessment::NO_TEE_WARNING,
@@ -58,21 +61,21 @@ pub(crate) fn facts(
         let text = terms.map(Value::to_string).unwrap_or_default();
         return vec![fact("Terms", format!("<code>{}</code>", escape(&text)))];
     };
-    let shown = |one: workflows::terms::TermDescription| match (one.label.as_str(), &terms.known.replaces) {
-        ("End", _) => fact("End", describe_end(&terms)),
-        ("Replaces", Some(replaced)) => fact(
-            "Replaces",
+    let shown = |term: workflows::terms::TermDescription| match (term.label.as_str(), &terms.known.replaces) {
+        (END, _) => fact(END, describe_end(&terms)),
+        (REPLACES, Some(replaced)) => fact(
+            REPLACES,
             format!(
                 "{}. If that contract is still in force, it ends when this contract is signed. Its secrets and keys \
                  carry over, as does the spending against budgets with the same name.",
                 link_to(replaced)
             ),
         ),
-        (BUDGETS, _) if one.value.is_none() => fact(BUDGETS, budgets(&terms.known, one.phrases, privacy_budgets)),
-        (label, _) => match &one.value {
+        (BUDGETS, _) if term.value.is_none() => fact(BUDGETS, budgets(&terms.known, term.phrases, privacy_budgets)),
+        (label, _) => match &term.value {
             Some(value) => fact(label, format!("<code>{}</code>", escape(value))),
             None => {
-                let sentences: Vec<String> = one.phrases.into_iter().map(sentence).collect();
+                let sentences: Vec<String> = term.phrases.into_iter().map(sentence).collect();
                 fact(label, sentences.join("<br>"))
             }
         },
@@ -92,10 +95,6 @@ pub(crate) fn facts(
     }
     shown
 }
-
-const RESULTS: &str = "Results";
-
-const BUDGETS: &str = "Budgets";
 
 /// Describes each budget. The terms do not specify units, so only the budgets in `privacy_budgets` are known to be
 /// measured in epsilon.
@@ -119,7 +118,7 @@ fn budgets(terms: &Terms, phrases: Vec<Phrase>, privacy_budgets: &[&str]) -> Str
 }
 
 /// Labels of the terms that are listed first.
-const LEADING_LABELS: [&str; 3] = ["Parties", "End", RESULTS];
+const LEADING_LABELS: [&str; 3] = [PARTIES, END, RESULTS];
 
 /// Describes a contract's risks: that any party can stop it, and whether the service runs without a TEE.
 ///

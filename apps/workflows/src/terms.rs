@@ -24,6 +24,15 @@ pub const UNITS: [(&str, u64, &str); 5] = [
     ("week", 604_800, "a"),
 ];
 
+/// Labels that other crates use to recognise a term's description, so that rewording one cannot change their behaviour.
+pub mod label {
+    pub const PARTIES: &str = "Parties";
+    pub const END: &str = "End";
+    pub const BUDGETS: &str = "Budgets";
+    pub const RESULTS: &str = "Results";
+    pub const REPLACES: &str = "Replaces";
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TermDescription {
     /// The term's label, such as `Parties`. For a term that this version does not recognise, its raw name.
@@ -82,8 +91,8 @@ pub fn facts(document: &TermsDocument, status: Option<&TermsStatus>, names: &Nam
         None => Phrase::default().text("all voting members, any of which can stop the contract"),
     };
     let mut facts = vec![
-        TermDescription::new("Parties", vec![decide]),
-        TermDescription::new("End", vec![describe_expiry(document.expiry_text())]),
+        TermDescription::new(label::PARTIES, vec![decide]),
+        TermDescription::new(label::END, vec![describe_expiry(document.expiry_text())]),
     ];
     if !limits.is_empty() {
         let left = |at: usize| status.and_then(|status| status.left.get(at)).copied();
@@ -95,8 +104,8 @@ pub fn facts(document: &TermsDocument, status: Option<&TermsStatus>, names: &Nam
         let left = |name: &str| {
             status.and_then(|status| status.budgets.iter().find(|budget_status| budget_status.name == name))
         };
-        let budgets = budgets.iter().map(|one| budget(one, left(&one.name), names));
-        facts.push(TermDescription::new("Budgets", budgets.collect()));
+        let budgets = budgets.iter().map(|term| budget(term, left(&term.name), names));
+        facts.push(TermDescription::new(label::BUDGETS, budgets.collect()));
     }
     let unknown = document
         .unknown()
@@ -111,13 +120,13 @@ pub fn facts(document: &TermsDocument, status: Option<&TermsStatus>, names: &Nam
     if let Some(result_terms) = result_terms {
         additional.push((
             key::RESULTS,
-            TermDescription::new("Results", vec![results(result_terms, names)]),
+            TermDescription::new(label::RESULTS, vec![results(result_terms, names)]),
         ));
     }
     facts.extend(document.in_original_order(additional));
     if let Some(replaced) = replaces {
         let phrase = Phrase::default().text("the contract ").name(replaced).text(REPLACED);
-        facts.push(TermDescription::new("Replaces", vec![phrase]));
+        facts.push(TermDescription::new(label::REPLACES, vec![phrase]));
     }
     facts
 }
@@ -352,7 +361,7 @@ pub fn results(terms: &ResultTerms, names: &Names) -> Phrase {
         first_reviewers,
     } = terms;
     let reviewers = sorted_names(reviewers, names);
-    let recipients = sorted_names(recipients.iter().map(|one| &one.id), names);
+    let recipients = sorted_names(recipients.iter().map(|recipient| &recipient.id), names);
     let first = sorted_names(first_reviewers.iter().flatten(), names);
     let needs = terms.needed();
     let has = if needs == 1 { " has" } else { " have" };

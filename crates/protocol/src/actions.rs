@@ -54,7 +54,7 @@ pub enum Phrases {
 }
 
 impl Phrases {
-    /// Returns all phrases in order of preference.
+    /// Returns the alternative descriptions of an action, starting with the one that uses the most arguments.
     #[must_use]
     pub fn all(&self) -> &[String] {
         match self {

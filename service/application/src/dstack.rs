@@ -349,8 +349,9 @@ impl BootInfo {
             let Some(accepted) = policy.get(&name).and_then(Value::as_array) else {
                 continue;
             };
-            let is_same = |one: &&Value| {
-                one.as_str()
+            let is_same = |allowed: &&Value| {
+                allowed
+                    .as_str()
                     .is_some_and(|candidate| normalise_hex(candidate) == normalise_hex(value))
             };
             let spelled = accepted.iter().find(is_same).cloned();

@@ -28,8 +28,9 @@ const MESSAGE_NAMES: [&str; 7] = ["detail", "headline", "message", "reason", "se
 /// Methods that can appear between a message's name and the search without changing the text.
 const TRANSPARENT_METHODS: [&str; 6] = ["as_deref", "as_ref", "as_str", "message", "to_string", "trim"];
 
-/// The permitted searches in messages, as (file, pattern or name of the searched value, reason). An entry that matches
-/// nothing is reported, so the list can only shrink.
+/// Exceptions to the rule that code must not search text written for people, because rewording would break it. Each
+/// is (file, the string searched for or the variable searched in, reason). An exception that is no longer needed is
+/// reported, so the list can only shrink.
 const ALLOWED: [(&str, &str, &str); 22] = [
     (
         "apps/audit/src/compare.rs",

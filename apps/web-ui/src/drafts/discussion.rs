@@ -289,7 +289,7 @@ mod tests {
             ],
             &[],
         );
-        let ids = |one: &Discussion| one.comments.iter().map(|entry| entry.id.clone()).collect::<String>();
+        let ids = |thread: &Discussion| thread.comments.iter().map(|entry| entry.id.clone()).collect::<String>();
         let found: Vec<(String, bool)> = found.iter().map(|thread| (ids(thread), thread.is_settled)).collect();
         assert_eq!(found, [("acd".into(), false), ("be".into(), true), ("f".into(), false)]);
     }

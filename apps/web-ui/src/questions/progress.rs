@@ -191,7 +191,7 @@ pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String,
         contract: &contract,
         back: TextKind::Contract.address(&contract),
         title: words.unwrap_or_else(|| question.analysis.clone()),
-        sentence: sentence(&question, analysis.map(|one| &one.analysis)).html(),
+        sentence: sentence(&question, analysis.map(|approved| &approved.analysis)).html(),
         asker: visit.names.of(&question.by),
         time: parse(&question.time),
         progress: polling::part(

@@ -176,7 +176,7 @@ fn stopping(_: impl std::error::Error) -> MessageError {
     MessageError::Stopping
 }
 
-// openraft's network adapter.
+// The following implementations let openraft send its Raft messages over the connections between nodes.
 
 type RpcError<E = openraft::error::Infallible> = RPCError<u64, BasicNode, RaftError<u64, E>>;
 

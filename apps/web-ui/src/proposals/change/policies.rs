@@ -240,8 +240,8 @@ impl RequirementLine {
         };
         Self {
             is_same,
-            sentence: both(|one| &one.words),
-            proof: both(|one| &one.proof),
+            sentence: both(|policy| &policy.words),
+            proof: both(|policy| &policy.proof),
         }
     }
 }

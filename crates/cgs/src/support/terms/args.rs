@@ -235,7 +235,7 @@ pub(crate) fn keys(terms: &Terms, names: &Names) -> Value {
     let all = |ids: &[String]| ids.iter().map(|id| names.of(id).to_owned()).collect::<Vec<_>>();
     let some = |texts: Vec<String>| Some(texts).filter(|texts| !texts.is_empty());
     let limits = limits.iter().map(|limit| limit_option(limit, names));
-    let budgets = budgets.iter().map(|one| budget(one, None, names).to_string());
+    let budgets = budgets.iter().map(|term| budget(term, None, names).to_string());
     let until = valid_until.map(|end| end.to_string());
     let mut entry = json!({
         "party": parties.as_deref().map(all),
