@@ -250,7 +250,7 @@ mod tests {
                     };
                     for act in acts.into_iter().filter(|_| asked.contains("may(")) {
                         assert!(
-                            asked.contains(&format!("Act::{act:?})")),
+                            asked.contains(&format!("FormPermission::{act:?})")),
                             "{name}: {asked}, but {action} is {act:?}"
                         );
                     }

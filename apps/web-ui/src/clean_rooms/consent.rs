@@ -107,9 +107,9 @@ impl ConsentSwitch {
     fn form_action(&self) -> Option<FormAction> {
         let action = |verb: &str| FormAction::new(&self.action, &format!("{verb} consent for {}", self.contract));
         Some(if self.mine? {
-            action("withdraw")
+            action("withdraw").with_button("to", "off")
         } else {
-            action("give").with_digest(&self.seen)
+            action("give").with_button("to", "on").with_digest(&self.seen)
         })
     }
 
@@ -268,24 +268,48 @@ fn not_accepted(contract: &str) -> Refusal {
 mod tests {
     use super::*;
 
+    fn switch(is_on: bool) -> ConsentSwitch {
+        ConsentSwitch {
+            contract: "a".into(),
+            action: "/ui/contracts/a/consent".into(),
+            form_token: "t".into(),
+            seen: "ab".into(),
+            read_at: "2.17".parse().ok(),
+            mine: Some(is_on),
+            others: Vec::new(),
+            obstacle: None,
+            has_policy: true,
+            secrets: 0,
+            secret_names: Safe(String::new()),
+        }
+    }
+
+    #[test]
+    fn second_approver_is_never_shown_the_opposite_of_the_submitted_choice() {
+        let describe = |is_on, choices: &[&str]| {
+            let view = crate::ApprovalView {
+                actions: switch(is_on).form_action().into_iter().collect(),
+                ..Default::default()
+            };
+            let fields: Vec<_> = choices.iter().map(|to| ("to".to_owned(), (*to).to_owned())).collect();
+            view.intent("/ui/contracts/a/consent", &fields)
+                .map(|intent| intent.wants.clone())
+        };
+        assert_eq!(describe(true, &["off"]).unwrap(), "withdraw consent for a");
+        assert_eq!(describe(false, &["on"]).unwrap(), "give consent for a");
+        for (is_on, choices) in [
+            (true, &["on"][..]),
+            (false, &["off"]),
+            (true, &["on", "off"]),
+            (true, &[]),
+        ] {
+            assert_eq!(describe(is_on, choices), None, "{is_on} {choices:?}");
+        }
+    }
+
     #[test]
     fn granting_consent_is_bound_to_shown_state() {
-        let form = |is_on| {
-            let consent = ConsentSwitch {
-                contract: "a".into(),
-                action: "/ui/contracts/a/consent".into(),
-                form_token: "t".into(),
-                seen: "ab".into(),
-                read_at: "2.17".parse().ok(),
-                mine: Some(is_on),
-                others: Vec::new(),
-                obstacle: None,
-                has_policy: true,
-                secrets: 0,
-                secret_names: Safe(String::new()),
-            };
-            render(&consent).unwrap()
-        };
+        let form = |is_on| render(&switch(is_on)).unwrap();
         let given = form(false);
         assert!(given.contains(r#"name="to" value="on""#) && given.contains(r#"name="seen" value="ab""#));
         assert!(given.contains(r#"name="read_at" value="2.17""#));

@@ -109,9 +109,9 @@ impl ApprovalPage for AskPage<'_> {
             actions.push(ask.with_digest(&self.seen));
         }
         if let Some(is_on) = self.mine {
-            let verb = if is_on { "pause" } else { "resume" };
+            let (verb, to) = if is_on { ("pause", "off") } else { ("resume", "on") };
             let wants = format!("{verb} an analysis in {}", self.contract);
-            actions.push(FormAction::new(format!("{}/consent", self.address), &wants));
+            actions.push(FormAction::new(format!("{}/consent", self.address), &wants).with_button("to", to));
         }
         actions
     }

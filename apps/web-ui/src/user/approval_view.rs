@@ -98,7 +98,7 @@ impl FormAction {
         self
     }
 
-    /// Restricts the action to submissions made with the button that has this `name` and `value`.
+    /// Restricts the action to submissions in which the button or hidden field `name` has this `value`.
     pub(crate) fn with_button(mut self, name: &'static str, value: &'static str) -> Self {
         self.button = Some((name, value));
         self
@@ -110,7 +110,11 @@ impl FormAction {
     }
 
     fn matches(&self, form: &str, fields: &[(String, String)]) -> bool {
-        let is_pressed = |(name, value)| fields.iter().any(|field| field.0 == name && field.1 == value);
+        // The field must occur exactly once, or the form's handler could act on a different value.
+        let is_pressed = |(name, value): (&str, &str)| {
+            let submitted = fields.iter().filter(|field| field.0 == name);
+            submitted.map(|field| field.1.as_str()).eq([value])
+        };
         // Compare the URLs after percent-decoding, because browsers and proxies may decode characters that need no
         // escaping, such as `%2E`.
         decode_segments(&self.form).eq(decode_segments(form)) && self.button.is_none_or(is_pressed)
