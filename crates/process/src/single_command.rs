@@ -10,12 +10,21 @@ use crate::{
     report::{exit_with, print_error, with_advice},
 };
 
-/// The global options of `cgs` that do not involve a profile.
+// The global options of `cgs`. Only `--output` affects a node or sidecar. The others are accepted and ignored, as they
+// are by `cgs`, so that an existing command line keeps working with the dedicated binaries.
 #[derive(Debug, clap::Args)]
 pub struct GlobalArgs {
     /// Output format: table or json
     #[arg(long, short, global = true, value_enum, default_value_t = Format::Table, hide_possible_values = true)]
     output: Format,
+    #[arg(long, global = true, hide = true)]
+    profile: Option<OsString>,
+    #[arg(long, global = true, hide = true)]
+    profile_dir: Option<OsString>,
+    #[arg(long, global = true, hide = true)]
+    verbose: bool,
+    #[arg(long, global = true, hide = true)]
+    accept_rollback: bool,
 }
 
 impl GlobalArgs {
@@ -32,8 +41,8 @@ pub fn parse<Cli: Parser>(supported: &str) -> Cli {
     Cli::try_parse_from(&typed).unwrap_or_else(|error| {
         let is_other_command = match error.kind() {
             ErrorKind::InvalidSubcommand => true,
-            // An unknown option can also indicate an unsupported command. In `cgs --profile ada status`, the parser
-            // fails at `--profile` before it reaches the command.
+            // An unknown option can also indicate an unsupported command. In `cgs --unknown status`, the parser
+            // fails at `--unknown` before it reaches the command.
             ErrorKind::UnknownArgument => {
                 let root = Cli::command();
                 !typed.iter().skip(1).any(|word| root.find_subcommand(word).is_some())
