@@ -226,7 +226,11 @@ fn service_keys_are_enabled_generated_and_exported() {
             .expect_exit(2)
             .contains("RS256")
     );
+    check_signing_key_and_certificate_authority(&person);
+    drop(node);
+}
 
+fn check_signing_key_and_certificate_authority(person: &TestUser) {
     assert!(
         person
             .run_line("signing show")
@@ -264,7 +268,6 @@ fn service_keys_are_enabled_generated_and_exported() {
             .expect_exit(4)
             .contains("cgs contract list")
     );
-    drop(node);
 }
 
 #[test]

@@ -22,7 +22,7 @@ pub(super) struct OwnImages {
     /// Generate a minimal clean room from the image archives or OCI layouts in this directory
     #[arg(long, value_name = "DIR", conflicts_with = "sidecars", requires_all = ["sidecar_image", "evidence_image"])]
     images: Option<PathBuf>,
-    /// Image that contains `cgs`, as NAME@sha256:DIGEST
+    /// The `cgs-sidecar` or `cgs` image, as NAME@sha256:DIGEST
     #[arg(long, value_name = "REFERENCE", requires = "images")]
     sidecar_image: Option<String>,
     /// Image of Microsoft's attestation agent (skr), as NAME@sha256:DIGEST
