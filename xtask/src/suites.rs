@@ -11,8 +11,9 @@ pub(crate) struct Suite {
     pub(crate) threads: &'static str,
 }
 
-/// The suite that measures timings, and must therefore run on its own.
-pub(crate) const EXCLUSIVE_SUITE: &str = "load";
+/// Suites that must run on their own. `load` measures timings. `conformance` expects an endless ballot script to use up
+/// its CPU budget, but on a busy machine the node gives up first and responds with 503.
+pub(crate) const EXCLUSIVE: [&str; 2] = ["conformance", "load"];
 
 /// Suites that leave the CPU mostly idle, because they wait for nodes to start, elect a leader or detect a lost node.
 pub(crate) const WAITING: [&str; 5] = ["nodes", "packages", "audit", "drill", "fork"];

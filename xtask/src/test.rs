@@ -8,7 +8,7 @@ use crate::lint::clippy_builds;
 use crate::places::{cargo, low_disk_space_warning, target};
 use crate::prerequisites::Availability;
 use crate::report::Report;
-use crate::suites::{EXCLUSIVE_SUITE, SUITES, Suite, WAITING};
+use crate::suites::{EXCLUSIVE, SUITES, Suite, WAITING};
 use crate::test_plan::TestPlan;
 use crate::tools::{SYSTEM_PROGRAMS, TOOLS};
 use crate::{Result, chromium, python};
@@ -146,7 +146,7 @@ fn run_steps(
         let plan = TestPlan::from_command(tests(&["--test", "suites"]), availability)?;
         for suite in SUITES.iter().filter(|suite| options.includes(suite.name)) {
             let steps = match suite.name {
-                EXCLUSIVE_SUITE => &mut last,
+                name if EXCLUSIVE.contains(&name) => &mut last,
                 name if WAITING.contains(&name) => &mut waiting,
                 _ => &mut busy,
             };
@@ -162,7 +162,8 @@ fn run_steps(
         step.command.envs(settings.iter().cloned());
     }
     lanes::run(busy, waiting, report)?;
-    lanes::run(last, Vec::new(), report)
+    last.into_iter()
+        .try_for_each(|step| lanes::run(vec![step], Vec::new(), report))
 }
 
 /// Runs the demo from a binary with the features of `cargo demo`. It is built with the test profile, so that only the

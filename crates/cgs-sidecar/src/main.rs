@@ -23,7 +23,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    process::main(|| match run(&single_command::parse("`sidecar`")) {
+    process::main(|| match run(&single_command::parse("`sidecar [OPTIONS]`")) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => single_command::fail(&error, error.exit()),
     })

@@ -51,7 +51,7 @@ pub fn parse<Cli: Parser>(supported: &str) -> Cli {
         };
         if is_other_command {
             print_error(&format!(
-                "this binary only supports {supported}. For other commands, use the full `cgs` binary"
+                "the command must be {supported}. For other commands, use the full `cgs` binary"
             ));
             std::process::exit(Exit::Arguments as i32)
         }

@@ -44,7 +44,7 @@ fn main() -> ExitCode {
 }
 
 fn run() -> ExitCode {
-    let cli: Cli = single_command::parse("`node --config FILE` and `node check FILE`");
+    let cli: Cli = single_command::parse("`node --config FILE` or `node check FILE`");
     let Command::Node(node) = &cli.command;
     let result = match &node.command {
         None => cgs_node::run(&node.run),
