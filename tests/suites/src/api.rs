@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use reqwest::{Certificate, Client, Identity, Method, RequestBuilder, Response};
+use reqwest::{Certificate, Client, ClientBuilder, Identity, Method, RequestBuilder, Response};
 use serde_json::Value;
 
 use crate::{Member, Result};
@@ -91,14 +91,8 @@ impl Api {
     /// # Errors
     /// Fails if a file is missing or is not a valid certificate.
     pub fn new(base: &str, service_certificate: &Path, member: Option<&Member>) -> Result<Self> {
-        // Ignore the error, because several tests in a process install the same rustls crypto provider and only the
-        // first call succeeds.
-        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let trusted = Certificate::from_pem(&std::fs::read(service_certificate)?)?;
-        let mut builder = Client::builder()
-            .tls_certs_only([trusted])
-            .timeout(TIMEOUT)
-            .http1_only();
+        let mut builder = http_client().tls_certs_only([trusted]).timeout(TIMEOUT).http1_only();
         if let Some(member) = member {
             builder = builder.identity(Identity::from_pem(&member.tls_identity()?)?);
         }
@@ -211,4 +205,12 @@ impl Api {
     pub async fn post_signed(&self, path: &str, message: Vec<u8>) -> Result<ApiResponse> {
         self.send(Method::POST, path, "application/cose", message).await
     }
+}
+
+/// Starts building an HTTP client. Use this instead of `Client::new`, which panics unless an earlier test in the same
+/// process happens to have installed the rustls crypto provider.
+pub fn http_client() -> ClientBuilder {
+    // Only the first installation in a process succeeds.
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+    Client::builder()
 }

@@ -29,7 +29,7 @@ mod tools;
 mod world;
 
 pub use agent::Agent;
-pub use api::{Api, ApiResponse, Events};
+pub use api::{Api, ApiResponse, Events, http_client};
 pub use clean_room::CleanRoom;
 pub use consortium::{Consortium, action, open_service};
 pub use dice::SeededRng;

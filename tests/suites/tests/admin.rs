@@ -6,8 +6,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crypto::Certificate;
+use reqwest::Method;
 use reqwest::tls::TlsInfo;
-use reqwest::{Client, Method};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use suites::{
@@ -41,7 +41,11 @@ struct MetricsPage {
 
 impl MetricsPage {
     async fn fetch(admin: &str) -> Result<Self> {
-        let answer = Client::new().get(format!("http://{admin}/metrics")).send().await?;
+        let answer = suites::http_client()
+            .build()?
+            .get(format!("http://{admin}/metrics"))
+            .send()
+            .await?;
         assert_eq!(answer.status(), 200);
         let kind = answer
             .headers()
@@ -214,7 +218,7 @@ async fn certificates(node: &Node) -> Result<[(&'static str, Certificate); 2]> {
 #[tokio::test]
 async fn admin_listener_serves_only_metrics_and_health() -> Result<()> {
     let (_node, _, admin) = start("listener").await?;
-    let client = Client::new();
+    let client = suites::http_client().build()?;
     let status = async |method: Method, path: &str| -> Result<u16> {
         Ok(client
             .request(method, format!("http://{admin}{path}"))
@@ -268,7 +272,7 @@ async fn admin_listener_limits_connections() -> Result<()> {
 /// presents.
 async fn presented_certificate(node: &Node, trusted: &Path) -> Result<Certificate> {
     let trusted = reqwest::Certificate::from_pem(&std::fs::read(trusted)?)?;
-    let client = Client::builder().tls_certs_only([trusted]).tls_info(true).build()?;
+    let client = suites::http_client().tls_certs_only([trusted]).tls_info(true).build()?;
     let answer = client.get(format!("{}/node/commit", node.url())).send().await?;
     let info = answer
         .extensions()

@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use reqwest::Client;
 use rustix::process::{Pid, Signal, kill_process};
 use suites::{ChildGuard, Consortium, Group, KeyFolder, Node, Result, Settings, cgs, cgs_binary, node_binary, scratch};
 
@@ -185,11 +184,16 @@ async fn waiting_node_responds_to_probes_and_service_manager() -> Result<()> {
     );
 
     assert_eq!(status(&format!("http://{admin}/livez")).await, Some(200));
-    let ready = Client::new().get(format!("http://{admin}/readyz")).send().await?;
+    let ready = suites::http_client()
+        .build()?
+        .get(format!("http://{admin}/readyz"))
+        .send()
+        .await?;
     assert_eq!(ready.status(), 503);
     let why = ready.text().await?;
     assert!(why.contains("is not responding"), "{why}");
-    let metrics = Client::new()
+    let metrics = suites::http_client()
+        .build()?
         .get(format!("http://{admin}/metrics"))
         .send()
         .await?
@@ -261,5 +265,15 @@ fn start(directory: &Path, manager: &Path) -> Result<Child> {
 }
 
 async fn status(url: &str) -> Option<u16> {
-    Some(Client::new().get(url).send().await.ok()?.status().as_u16())
+    Some(
+        suites::http_client()
+            .build()
+            .ok()?
+            .get(url)
+            .send()
+            .await
+            .ok()?
+            .status()
+            .as_u16(),
+    )
 }

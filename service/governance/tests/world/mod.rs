@@ -68,7 +68,10 @@ impl World {
     /// Creates a service with three Accepted members.
     fn new() -> Self {
         let program = std::env::current_exe().unwrap();
-        let pool = Pool::new(PoolOptions::new(program, [SCRIPT_HOST.into()])).unwrap();
+        let mut options = PoolOptions::new(program, [SCRIPT_HOST.into()]);
+        // Script hosts have a low priority, so concurrent tests can keep them from the CPU for a long time.
+        options.patience = std::time::Duration::from_secs(300);
+        let pool = Pool::new(options).unwrap();
         let (encryption_key, _) = crypto::wrap::generate_rsa_pair().unwrap();
         let (members, given): (Vec<Member>, Vec<GenesisMember>) =
             (0..3).map(|index| member(index, &encryption_key)).unzip();

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use reqwest::{Certificate, Client};
+use reqwest::Certificate;
 use serde_json::{Value, json};
 use suites::{
     API_VERSION, Api, Consortium, Group, Idp, IssuerBehaviour, KeyFolder, Node, Result, Settings, TokenKey, action,
@@ -108,7 +108,7 @@ impl World {
     /// Lists contracts on the given node, authenticating with `token`.
     async fn list_contracts_on(&self, node: &Node, token: &str) -> Result<TokenAuthResponse> {
         let trusted = Certificate::from_pem(&std::fs::read(self.node.service_certificate())?)?;
-        let client = Client::builder().tls_certs_only([trusted]).build()?;
+        let client = suites::http_client().tls_certs_only([trusted]).build()?;
         let request = client.get(format!("{}/app/contracts", node.url())).bearer_auth(token);
         let response = request.send().await?;
         let challenge = response

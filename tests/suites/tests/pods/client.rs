@@ -47,9 +47,8 @@ impl KbsClient {
 
     /// Creates a client that trusts the given PEM CA certificate instead of the service certificate.
     pub fn trusting(node: &Node, certificate: &str) -> Result<Self> {
-        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let trusted = Certificate::from_pem(certificate.as_bytes())?;
-        let client = Client::builder()
+        let client = suites::http_client()
             .tls_certs_only([trusted])
             .timeout(TIMEOUT)
             .http1_only()
