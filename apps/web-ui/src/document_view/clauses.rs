@@ -181,7 +181,7 @@ pub(super) struct ClausePair<'a, 'b> {
     after: Option<&'b Clause<'a>>,
     /// Index of the clause in the new version.
     pub(super) at: Option<usize>,
-    /// Whether the two clauses' [numbers differ](has_another_number).
+    /// Whether the two clauses' [numbers differ](has_significant_number_change).
     is_renumbered: bool,
     pub(super) role: Role,
 }

@@ -77,7 +77,7 @@ impl Service {
     /// Returns the audit events of a contract, oldest first.
     ///
     /// # Errors
-    /// [`ClientError::Name`] if the contract ID is invalid.
+    /// [`ClientError::Name`](crate::ClientError::Name) if the contract ID is invalid.
     pub fn events(&self, contract: &str, which: Events<'_>, range: Range) -> Result<Pages<'_, Event>> {
         let path = events_path(contract, "", which, range.from.or(Some(1)), range.to)?;
         Ok(Pages::new(self, path, "the list of events").with_open_end(range.to.is_none()))

@@ -181,7 +181,7 @@ impl Governance {
     /// Runs the members' policy script on verified statements about a node's host data.
     ///
     /// # Errors
-    /// Returns any error from [`governance::join::judge_statements`].
+    /// Returns any error from [`governance::join::evaluate_statements`].
     pub(crate) async fn evaluate_host_data_policy(&self, statements: Value) -> Result<String> {
         let decider = self.decider.clone();
         let state = self.executor.state();
