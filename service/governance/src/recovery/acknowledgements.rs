@@ -25,7 +25,7 @@ pub(super) fn record_participation(tx: &mut Tx, member_id: &str) {
 /// preceding transactions, so such a ballot shows that the member is using the recovered service.
 ///
 /// # Errors
-/// [`GovernanceError::Stored`]
+/// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
 pub(crate) fn note_ballot(tx: &mut Tx, member_id: &str, proposal_id: &str) -> Result {
     if !tx.has(UNCONFIRMED, member_id.as_bytes()) {
         return Ok(());
@@ -46,7 +46,7 @@ pub(crate) fn note_ballot(tx: &mut Tx, member_id: &str, proposal_id: &str) -> Re
 /// ledger was truncated.
 ///
 /// # Errors
-/// [`GovernanceError::Stored`]
+/// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
 pub(crate) fn confirm(tx: &mut Tx, member_id: &str) -> Result {
     let info = service::record(tx)?;
     let created = info

@@ -31,7 +31,7 @@ impl NodeService {
     /// ID of the transaction that contains the statement.
     ///
     /// # Errors
-    /// Returns any error from [`statements::state_decision`].
+    /// Returns any error from [`statements::register_decision`].
     pub(crate) async fn register_decision_statement(&self, caller: &Caller, proposal: &str) -> Result<TxId> {
         let sign = |state: &State, decision: &Decision| self.sign_statement(state, decision);
         self.commit_registration(|tx| statements::register_decision(tx, caller, proposal, sign))
