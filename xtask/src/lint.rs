@@ -1,5 +1,5 @@
 //! `cargo xtask lint`: runs rustfmt, clippy, rustdoc, the project's own rules and the manual's checks. Also runs ruff
-//! and mypy on the browser and cluster test scripts, and validates the Kubernetes manifests against their schemas.
+//! and mypy on the Python scripts, and validates the Kubernetes manifests against their schemas.
 
 use std::path::Path;
 use std::process::Command;
@@ -88,9 +88,9 @@ fn compilers(report: &mut Report) -> Result<()> {
     report.check("rustdoc", RERUN_COMMAND, &mut doc)
 }
 
-/// Runs format, lint and type checks on the Python scripts in `tests/alarms`, `tests/browser` and `tests/cluster`.
+/// Runs format, lint and type checks on the Python test scripts and the hardware check.
 fn check_scripts(report: &mut Report, python: &Path) -> Result<()> {
-    for folder in ["tests/alarms", "tests/browser", "tests/cluster"] {
+    for folder in ["tests/alarms", "tests/browser", "tests/cluster", "tools/hardware-check"] {
         let tool = |words: &[&str]| python::tool(python, &repository().join(folder), words);
         let format = format!("ruff format {folder}");
         report.check(&format, &format, &mut tool(&["ruff", "format", "--check", "."]))?;
