@@ -4,17 +4,22 @@
 //! | | Measures | Claim |
 //! |---|---|---|
 //! | [`Guest`] | a virtual machine's firmware, kernel, initrd and command line | `x-ms-sevsnpvm-launchmeasurement` |
+//! | [`GuestImage`] | a [`Guest`] that boots one of cgs's own images | `x-ms-sevsnpvm-launchmeasurement` |
 //! | [`Pod`] | the policy in a Kubernetes pod's annotation | `x-ms-sevsnpvm-hostdata` |
 //!
 //! [`PodSpec`] provides the other guest properties that a pod manifest determines, such as the number of vCPUs.
 
 mod firmware;
 mod guest;
+mod guest_image;
 mod pod;
+mod qemu;
 mod spec;
 
 pub use guest::{Guest, Hypervisor};
+pub use guest_image::{GuestImage, GuestRole};
 pub use pod::{Platform, Pod};
+pub use qemu::{PortForward, QemuLaunch};
 pub use spec::PodSpec;
 
 #[derive(Debug, thiserror::Error)]
@@ -29,11 +34,27 @@ pub enum Error {
         file: String,
         why: String,
     },
+    /// A guest image's manifest is invalid, or does not match the image's files.
+    #[error("{file}: {why}")]
+    Manifest {
+        /// Path of the manifest.
+        file: String,
+        why: String,
+    },
     #[error("{0}")]
     Setting(String),
     /// The pod's policy is missing, ambiguous or invalid.
     #[error("{0}")]
     Pod(String),
+}
+
+impl Error {
+    fn unreadable(file: &std::path::Path, source: std::io::Error) -> Self {
+        Self::Read {
+            file: file.display().to_string(),
+            source,
+        }
+    }
 }
 
 pub type Result<T> = std::result::Result<T, Error>;

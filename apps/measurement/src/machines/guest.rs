@@ -90,13 +90,13 @@ impl Guest {
             let why = "an initrd or kernel command line can only be measured together with a kernel";
             return Err(Error::Setting(why.into()));
         }
-        let image = read_firmware(&self.firmware).map_err(|source| unreadable(&self.firmware, source))?;
+        let image = read_firmware(&self.firmware).map_err(|source| Error::unreadable(&self.firmware, source))?;
         firmware::check(&image).map_err(|why| Error::Firmware {
             file: self.firmware.display().to_string(),
             why,
         })?;
         for file in self.kernel.iter().chain(&self.initrd) {
-            if exceeds_size(file, MAX_BOOT_BYTES).map_err(|source| unreadable(file, source))? {
+            if exceeds_size(file, MAX_BOOT_BYTES).map_err(|source| Error::unreadable(file, source))? {
                 let file = file.display();
                 return Err(Error::Setting(format!(
                     "{file} is larger than 2 GiB, which is the most that a guest can load"
@@ -104,13 +104,6 @@ impl Guest {
             }
         }
         Ok(())
-    }
-}
-
-fn unreadable(file: &Path, source: io::Error) -> Error {
-    Error::Read {
-        file: file.display().to_string(),
-        source,
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod answers;
 mod generate;
+mod guest;
 mod layers;
 mod measure;
 mod release_files;
@@ -50,6 +51,7 @@ pub(crate) enum DeploymentCommand {
     Info(DeploymentDocumentCommand),
     Layers(layers::LayersArgs),
     Measure(measure::DeploymentMeasureArgs),
+    Guest(guest::GuestArgs),
 }
 
 /// Subcommands of both.
@@ -105,6 +107,7 @@ pub(crate) async fn run(verb: &DeploymentCommand, context: &Context) -> Result {
     match verb {
         DeploymentCommand::Layers(args) => return layers::run_layers(args, context),
         DeploymentCommand::Measure(args) => return measure::run(args, context),
+        DeploymentCommand::Guest(args) => return guest::run(args, context),
         _ => {}
     }
     context
@@ -118,7 +121,7 @@ pub(crate) async fn run(verb: &DeploymentCommand, context: &Context) -> Result {
             DeploymentCommand::Info(of) => {
                 run_document_command(DeploymentDocumentKind::Info, of, session, context).await
             }
-            DeploymentCommand::Layers(_) | DeploymentCommand::Measure(_) => Ok(()),
+            DeploymentCommand::Layers(_) | DeploymentCommand::Measure(_) | DeploymentCommand::Guest(_) => Ok(()),
         })
         .await
 }

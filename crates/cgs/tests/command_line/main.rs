@@ -12,6 +12,7 @@ mod editing;
 mod flow;
 mod follow_up;
 mod governance;
+mod guest_image;
 mod help;
 mod key_files;
 mod manual;

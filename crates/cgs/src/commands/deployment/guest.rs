@@ -1,0 +1,175 @@
+//! `cgs deployment guest`: prints the QEMU command line and the policy for a guest image.
+
+use std::path::PathBuf;
+
+use client::Action;
+use crypto::{shell_path, shell_word};
+use measurement::machines::{GuestImage, GuestRole, PortForward, QemuLaunch};
+use serde_json::{Value, json};
+
+use crate::{
+    context::Context,
+    error::{CliError, Result, argument},
+    support::{files, key_files},
+};
+
+const QEMU: &str = "qemu-system-x86_64";
+
+/// The port forward of a node that listens on the default port of `cgs node init`.
+const DEFAULT_NODE_FORWARD: &str = "8080:8080";
+
+/// Print the QEMU command line and the policy for a guest image
+///
+/// A guest image boots directly into a node or a clean room on a KVM host with SEV-SNP, so its launch
+/// measurement covers cgs. This command checks the image's files against its manifest and computes
+/// the measurement. It does not contact a service or start a virtual machine.
+///
+/// For a node image, the policy is a proposal that allows nodes with this measurement to join. A new
+/// service allows its first node's measurement automatically, so you need it only for upgrades:
+///
+///   cgs deployment guest node.guest.json --disk node.img --forward 0.0.0.0:8080:8080 > start.sh
+///   cgs deployment guest node.guest.json --policy join.json
+///   cgs proposal create join.json
+///
+/// A clean room is bound to one service and one contract. Its policy is an attestation policy:
+///
+///   cgs deployment guest clean-room.guest.json --service-cert service_cert.pem --contract study \
+///       --disk room.img --policy policy.json > start.sh
+///   cgs policy propose study --file policy.json
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct GuestArgs {
+    /// Manifest of the guest image. The firmware, kernel and initramfs must be in the same directory
+    manifest: PathBuf,
+    /// Raw ext4 data disk of the virtual machine
+    #[arg(long, value_name = "FILE", default_value = "data.img")]
+    disk: PathBuf,
+    /// Number of vCPUs, which is part of the measurement
+    #[arg(long, value_name = "NUMBER", default_value_t = GuestImage::DEFAULT_PROCESSORS)]
+    processors: u32,
+    /// Memory of the virtual machine, in MiB
+    #[arg(long, value_name = "MIB", default_value_t = 4096, value_parser = clap::value_parser!(u32).range(1024..))]
+    memory: u32,
+    /// Forward a TCP port of the host to a node; can be repeated. ADDRESS defaults to 127.0.0.1 [default: 8080:8080]
+    #[arg(long, value_name = "[ADDRESS:]PORT:GUEST_PORT")]
+    forward: Vec<PortForward>,
+    /// Certificate of the service that a clean room is bound to
+    #[arg(long, value_name = "FILE", requires = "contract")]
+    service_cert: Option<PathBuf>,
+    /// Contract that a clean room is bound to
+    #[arg(long, value_name = "ID", requires = "service_cert", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    contract: Option<String>,
+    /// Also write the policy to this file
+    #[arg(long, value_name = "FILE")]
+    policy: Option<PathBuf>,
+}
+
+pub(super) fn run(args: &GuestArgs, context: &Context) -> Result {
+    let failed = |why: measurement::machines::Error| CliError::usage(why.to_string());
+    let image = GuestImage::open(&args.manifest).map_err(failed)?;
+    let launch = args.launch(image.role())?;
+    let options = launch.options(&image).map_err(failed)?;
+    let measurement = image.measurement(args.processors).map_err(failed)?;
+    let host_data = hex::encode(launch.host_data.unwrap_or_default());
+    let policy = policy(image.role(), &measurement, &host_data);
+    if let Some(file) = &args.policy {
+        files::write(file, &policy)?;
+        let file = shell_path(file);
+        let next = match &args.contract {
+            Some(contract) => format!("policy propose {} --file {file}", shell_word(contract)),
+            None => format!("proposal create {file}"),
+        };
+        context.note(format!(
+            "wrote the policy. To propose it, run: {}",
+            context.command(&next)
+        ));
+    }
+    let mut command = vec![QEMU];
+    for (option, value) in &options {
+        command.push(option);
+        command.extend(value.as_deref());
+    }
+    let value = json!({
+        "role": image.role(),
+        "version": image.version(),
+        "command": command,
+        "measurement": measurement,
+        "hostData": host_data,
+        "policy": policy,
+    });
+    context.show(&value, || shell_script(&image, &options, &policy))
+}
+
+impl GuestArgs {
+    fn launch(&self, role: GuestRole) -> Result<QemuLaunch> {
+        let mut forwards = self.forward.clone();
+        let host_data = match (role, self.service_cert.as_ref().zip(self.contract.as_ref())) {
+            (GuestRole::Node, None) => {
+                if forwards.is_empty() {
+                    forwards.extend(DEFAULT_NODE_FORWARD.parse::<PortForward>());
+                }
+                None
+            }
+            (GuestRole::Node, Some(_)) => {
+                return Err(argument!(
+                    "--service-cert and --contract apply only to clean rooms, but this manifest describes a node"
+                ));
+            }
+            (GuestRole::CleanRoom, None) => {
+                return Err(argument!(
+                    "a clean room is bound to one service and one contract. Add --service-cert and --contract"
+                ));
+            }
+            (GuestRole::CleanRoom, Some(_)) if !forwards.is_empty() => {
+                return Err(argument!(
+                    "--forward applies only to nodes, because a clean room accepts no connections"
+                ));
+            }
+            (GuestRole::CleanRoom, Some((file, contract))) => Some(cgs_init::host_data(
+                &key_files::read_service_certificate(file)?,
+                contract,
+            )),
+        };
+        Ok(QemuLaunch {
+            processors: self.processors,
+            memory: self.memory,
+            disk: self.disk.clone(),
+            forwards,
+            host_data,
+        })
+    }
+}
+
+/// Returns the proposal that admits a node, or the attestation policy that admits a clean room.
+fn policy(role: GuestRole, measurement: &str, host_data: &str) -> Value {
+    match role {
+        GuestRole::Node => json!({"actions": [
+            Action::new("add_snp_measurement", json!({"measurement": measurement})),
+            Action::new("add_snp_host_data", json!({"host_data": host_data, "security_policy": ""})),
+        ]}),
+        GuestRole::CleanRoom => json!({
+            "x-ms-sevsnpvm-launchmeasurement": [measurement],
+            "x-ms-sevsnpvm-hostdata": [host_data],
+            "x-ms-sevsnpvm-is-debuggable": [false],
+        }),
+    }
+}
+
+/// Formats the command line as a shell script, with the policy in a comment.
+fn shell_script(image: &GuestImage, options: &[(&str, Option<String>)], policy: &Value) -> String {
+    let mut script = format!(
+        "#!/bin/sh\n# Starts cgs {}, which meets this policy:\n",
+        image.version()
+    );
+    for line in format!("{policy:#}").lines() {
+        script += &format!("# {line}\n");
+    }
+    script += &format!("exec {QEMU}");
+    for (option, value) in options {
+        script += &format!(" \\\n  {option}");
+        if let Some(value) = value {
+            script += &format!(" {}", shell_word(value));
+        }
+    }
+    script + " \"$@\"\n"
+}

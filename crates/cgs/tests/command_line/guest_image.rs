@@ -1,0 +1,117 @@
+//! Tests `cgs deployment guest` with small stand-in boot files. `tests/guest` boots the real images.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a panic is the failure report of a test"
+)]
+
+use std::{fs, os::unix::fs::PermissionsExt};
+
+use base64::prelude::*;
+use serde_json::{Value, json};
+
+use crate::support::{TestUser, open_service, shell::project};
+
+/// Writes `node.guest.json` and `clean-room.guest.json` with their boot files.
+fn write_images(person: &TestUser) {
+    let boot_file = |name: &str, content: &[u8]| {
+        fs::write(person.directory.join(name), content).unwrap();
+        json!({"file": name, "sha256": hex::encode(crypto::sha256(content))})
+    };
+    let firmware = fs::read(project().join("tests/data/deployment/launch/firmware.bin")).unwrap();
+    for (role, program) in [("node", "cgs-node"), ("clean-room", "cgs-sidecar")] {
+        let manifest = json!({
+            "format": 1,
+            "role": role,
+            "version": "0.1.0",
+            "firmware": boot_file("firmware.fd", &firmware),
+            "kernel": boot_file("vmlinuz", b"kernel"),
+            "initrd": boot_file(&format!("{role}.cpio.gz"), role.as_bytes()),
+            "commandLine": "console=ttyS0 note='$(id)'",
+            "programs": {program: "ab".repeat(32)},
+        });
+        fs::write(
+            person.directory.join(format!("{role}.guest.json")),
+            manifest.to_string(),
+        )
+        .unwrap();
+    }
+}
+
+fn arguments(launch: &Value) -> Vec<&str> {
+    let command = launch["command"].as_array().unwrap();
+    command.iter().skip(1).map(|word| word.as_str().unwrap()).collect()
+}
+
+#[test]
+fn printed_script_passes_the_listed_arguments_to_qemu() {
+    let scratch = tempfile::tempdir().unwrap();
+    let person = TestUser::new(scratch.path(), "config");
+    write_images(&person);
+    let qemu = person.directory.join("qemu-system-x86_64");
+    fs::write(&qemu, "#!/bin/sh\nprintf '%s\\n' \"$@\"\n").unwrap();
+    fs::set_permissions(&qemu, fs::Permissions::from_mode(0o755)).unwrap();
+
+    let line = "deployment guest node.guest.json --disk a,b.img --forward 0.0.0.0:443:8080";
+    let launch = person.run_json(line);
+    let passed = person.paste(&format!("cgs {line} > start.sh && PATH=\"$PWD:$PATH\" sh start.sh"));
+    assert_eq!(passed.out.lines().collect::<Vec<_>>(), arguments(&launch), "{passed:?}");
+    assert!(passed.out.contains("/a,,b.img\n"), "{passed:?}");
+    assert!(passed.out.contains("hostfwd=tcp:0.0.0.0:443-:8080\n"), "{passed:?}");
+    assert!(passed.out.contains("kernel-hashes=on\n"), "{passed:?}");
+}
+
+#[test]
+fn policies_are_accepted_and_bind_a_clean_room_to_its_service_and_contract() {
+    let (_scratch, _node, founder) = open_service();
+    write_images(&founder);
+    founder.run_json("deployment guest node.guest.json --policy join.json");
+    founder.decide("proposal create join.json");
+
+    let room = |certificate: &str, contract: &str| {
+        founder.run_json(&format!(
+            "deployment guest clean-room.guest.json --service-cert {certificate} --contract {contract} --policy p.json"
+        ))
+    };
+    let other_contract = room("node/service_cert.pem", "other");
+    let launch = room("node/service_cert.pem", "study");
+    assert_ne!(launch["hostData"], other_contract["hostData"]);
+    assert_eq!(launch["policy"]["x-ms-sevsnpvm-hostdata"][0], launch["hostData"]);
+    assert_eq!(
+        launch["policy"]["x-ms-sevsnpvm-launchmeasurement"][0],
+        launch["measurement"]
+    );
+    let host_data = BASE64_STANDARD.encode(hex::decode(launch["hostData"].as_str().unwrap()).unwrap());
+    assert!(
+        arguments(&launch)
+            .iter()
+            .any(|word| word.ends_with(&format!(",host-data={host_data}")))
+    );
+
+    fs::write(founder.directory.join("study.json"), r#"{"purpose": "testing"}"#).unwrap();
+    founder
+        .run_line("contract create study --file study.json")
+        .expect_exit(0);
+    founder.decide("contract propose study");
+    founder.decide("policy propose study --file p.json");
+}
+
+#[test]
+fn options_for_the_other_role_are_refused_and_no_policy_is_written() {
+    let scratch = tempfile::tempdir().unwrap();
+    let person = TestUser::new(scratch.path(), "config");
+    write_images(&person);
+    for line in [
+        "clean-room.guest.json",
+        "clean-room.guest.json --contract study",
+        "clean-room.guest.json --contract study --service-cert c.pem --forward 1:1",
+        "node.guest.json --contract study --service-cert c.pem",
+        "node.guest.json --processors 0",
+        "vmlinuz",
+    ] {
+        let refused = person.run_line(&format!("deployment guest {line} --policy policy.json"));
+        assert_ne!(refused.code, 0, "{line}");
+        assert!(!person.directory.join("policy.json").exists(), "{line}");
+    }
+}
