@@ -6,6 +6,7 @@
 //! | `network.other_nodes` | Current addresses of the other nodes, for when all machines have moved. |
 //! | `admin.bind_address` | Address of the admin listener, which serves `/metrics` over plain HTTP. Disabled by default. |
 //! | `clean_rooms.releases_per_second` | Rate limit for key releases per contract and piece of evidence. Defaults to 100. |
+//! | `attestation.require_tee` | Whether the node refuses to start without a TEE. Defaults to false. |
 //! | `attestation.snp_agent_url` | URL of an agent that obtains attestation reports. By default, reports come from the kernel. |
 //! | `attestation.tdx_collateral_url` | URL from which the node fetches Intel collateral for pods on Intel TDX. |
 //! | `attestation.insecure_evidence_file` | Recorded evidence with its published key, for tests. |
@@ -154,6 +155,8 @@ impl Default for NodeCertificate {
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub struct Attestation {
+    /// Whether the node refuses to start on the `virtual` platform or with recorded evidence.
+    pub require_tee: bool,
     /// Servers from which to fetch the VCEK certificate chain.
     pub snp_endorsements_servers: Vec<EndorsementsServer>,
     /// File with the security policy, whose digest is the host data.
