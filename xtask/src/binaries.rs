@@ -1,5 +1,5 @@
-//! `cargo xtask binaries`: describes the released binaries, and checks which crates and features the two attested
-//! binaries, `cgs-node` and `cgs-sidecar`, may contain.
+//! `cargo xtask binaries`: describes the released binaries, and checks which crates and features the attested binaries,
+//! `cgs-node`, `cgs-sidecar` and `cgs-init`, may contain.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -30,18 +30,21 @@ pub(crate) enum Binary {
     Full,
     Node,
     Sidecar,
+    /// The init program of the guest images.
+    Init,
 }
 
 impl Binary {
-    pub(crate) const ALL: [Self; 3] = [Self::Full, Self::Node, Self::Sidecar];
-    pub(crate) const ATTESTED: [Self; 2] = [Self::Node, Self::Sidecar];
+    pub(crate) const ALL: [Self; 4] = [Self::Full, Self::Node, Self::Sidecar, Self::Init];
+    pub(crate) const ATTESTED: [Self; 3] = [Self::Node, Self::Sidecar, Self::Init];
 
-    /// Returns the name of the executable, which is also the name of its package and its container image.
+    /// Returns the name of the executable, which is also the name of its package and of any container image.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Full => "cgs",
             Self::Node => "cgs-node",
             Self::Sidecar => "cgs-sidecar",
+            Self::Init => "cgs-init",
         }
     }
 
@@ -50,7 +53,18 @@ impl Binary {
             Self::Full => "Clean Room Governance Service",
             Self::Node => "Clean Room Governance Service node",
             Self::Sidecar => "Clean Room Governance Service sidecar",
+            Self::Init => "Clean Room Governance Service guest init",
         }
+    }
+
+    /// Returns the Cargo arguments that select the package and features of a release build.
+    pub(crate) fn selection(self) -> Vec<&'static str> {
+        let mut arguments = vec!["--package", self.name()];
+        // `cgs-init` allocates little, and uses the system's allocator.
+        if self != Self::Init {
+            arguments.extend(["--features", RELEASE_FEATURE]);
+        }
+        arguments
     }
 
     /// Returns the directories whose crates the binary must not link.
@@ -58,7 +72,7 @@ impl Binary {
         match self {
             Self::Full => &[],
             Self::Node => &["apps", "crates/client", "crates/signer"],
-            Self::Sidecar => &["apps", "service"],
+            Self::Sidecar | Self::Init => &["apps", "service"],
         }
     }
 
@@ -70,7 +84,7 @@ impl Binary {
     }
 
     fn dependencies(self) -> Result<BTreeSet<Dependency>> {
-        resolve(&["--package", self.name(), "--features", RELEASE_FEATURE])
+        resolve(&self.selection())
     }
 }
 
@@ -109,7 +123,7 @@ impl Dependency {
     }
 }
 
-/// Regenerates `dependencies.txt` for `cgs-node` and `cgs-sidecar`, and prints each binary's number of crates and
+/// Regenerates `dependencies.txt` for the attested binaries, and prints each binary's number of crates and
 /// source lines. Returns whether the binaries are free of forbidden dependencies and features.
 pub(crate) fn run() -> Result<bool> {
     println!(

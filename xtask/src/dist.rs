@@ -5,11 +5,14 @@ mod build;
 mod bundled;
 mod debian;
 mod elf;
+mod guest;
 mod image;
 mod json;
 mod libraries;
 mod notices;
+mod pins;
 mod sbom;
+mod system;
 
 use std::{
     fs::Permissions,
@@ -25,6 +28,7 @@ use crate::{
     places::{repository, target},
 };
 use build::toolchain;
+use guest::Role;
 use image::Image;
 use json::Json;
 
@@ -33,25 +37,124 @@ const DIGESTS_FILE: &str = "SHA256SUMS";
 
 const IMAGE_SUFFIX: &str = ".oci.tar";
 
-/// Builds the packages. With `--check`, builds them twice in different directories and compares the results. Returns
-/// `true` if the build succeeds and any comparison matches.
-pub(crate) fn run(options: &[&str]) -> Result<bool> {
-    match options {
-        [] => package_once(&build::build(&repository(), &target().join("dist"))?),
-        ["--binary", binary] => package_once(&std::path::absolute(binary)?),
-        ["--only", "answers"] => build_query_engine_image(),
-        ["--check"] => check_reproducible(&target().join("dist-check")),
-        ["--check", "--in", directory] => check_reproducible(&std::path::absolute(directory)?),
-        _ => Err(crate::USAGE.into()),
+/// What to build.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+enum Selection {
+    #[default]
+    Everything,
+    Guests(&'static [Role]),
+}
+
+impl Selection {
+    fn binaries(self) -> Vec<Binary> {
+        match self {
+            Self::Everything => Binary::ALL.into(),
+            Self::Guests(roles) => roles.iter().map(|role| role.program()).chain([Binary::Init]).collect(),
+        }
+    }
+
+    /// Writes the selected packages and their digests to a directory, using the binaries beside `full`.
+    fn pack(self, full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>> {
+        std::fs::create_dir_all(directory)?;
+        let (mut packages, roles) = match self {
+            Self::Everything if release.is_for_clean_rooms() => (pack(full, directory, release)?, &Role::ALL[..]),
+            Self::Everything => (pack(full, directory, release)?, &[][..]),
+            Self::Guests(roles) => (Vec::new(), roles),
+        };
+        if !roles.is_empty() {
+            packages.extend(guest::write(roles, full.parent().unwrap_or(full), directory, release)?);
+        }
+        let mut sums = String::new();
+        for package in &packages {
+            let name = package.file_name().unwrap_or_default().display();
+            sums += &format!("{}  {name}\n", digest(package)?);
+        }
+        std::fs::write(directory.join(DIGESTS_FILE), sums)?;
+        Ok(packages)
     }
 }
 
-fn package_once(binary: &Path) -> Result<bool> {
-    let directory = target().join("dist/packages");
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Options {
+    selection: Selection,
+    check: bool,
+    check_directory: Option<PathBuf>,
+    binary: Option<PathBuf>,
+    output_directory: Option<PathBuf>,
+}
+
+impl Options {
+    fn parse(words: &[&str]) -> Option<Self> {
+        let mut options = Self::default();
+        let mut words = words.iter().copied();
+        while let Some(word) = words.next() {
+            match word {
+                "--check" => options.check = true,
+                "--in" => options.check_directory = Some(std::path::absolute(words.next()?).ok()?),
+                "--binary" => options.binary = Some(std::path::absolute(words.next()?).ok()?),
+                "--to" => options.output_directory = Some(std::path::absolute(words.next()?).ok()?),
+                "--only" => {
+                    options.selection = Selection::Guests(match words.next()? {
+                        "guests" => &Role::ALL,
+                        "node-guest" => &[Role::Node],
+                        "clean-room-guest" => &[Role::CleanRoom],
+                        _ => return None,
+                    });
+                }
+                _ => return None,
+            }
+        }
+        let is_consistent = if options.check {
+            options.binary.is_none() && options.output_directory.is_none()
+        } else {
+            options.check_directory.is_none()
+        };
+        is_consistent.then_some(options)
+    }
+}
+
+/// Builds the packages. With `--check`, builds them twice in different directories and compares the results. Returns
+/// `true` if the build succeeds and any comparison matches.
+pub(crate) fn run(words: &[&str]) -> Result<bool> {
+    let options = match words {
+        ["--only", "answers"] => return build_query_engine_image(),
+        ["--update-pins"] => return pins::update(),
+        _ => Options::parse(words).ok_or(crate::USAGE)?,
+    };
+    if options.selection != Selection::Everything && std::env::consts::ARCH != "x86_64" {
+        return Err(format!(
+            "guest images are built on x86_64 only, not on {}",
+            std::env::consts::ARCH
+        )
+        .into());
+    }
+    if options.check {
+        let directory = options.check_directory.unwrap_or_else(|| target().join("dist-check"));
+        check_reproducible(options.selection, &directory)
+    } else {
+        package_once(options)
+    }
+}
+
+fn package_once(options: Options) -> Result<bool> {
+    let binary = &match options.binary {
+        Some(binary) => binary,
+        None => build_binaries(options.selection, &repository(), &target().join("dist"))?,
+    };
+    // A directory that the user chose may contain other files, so only the default directories are emptied.
+    let directory = match (options.output_directory, options.selection) {
+        (Some(directory), _) => directory,
+        (None, Selection::Everything) => remove_directory(target().join("dist/packages"))?,
+        (None, Selection::Guests(_)) => remove_directory(target().join("dist/guests"))?,
+    };
     let release = Release::from_working_tree()?;
-    let packages = pack(binary, &directory, &release)?;
+    let packages = options.selection.pack(binary, &directory, &release)?;
     println!("{}:", directory.display());
     print!("{}", std::fs::read_to_string(directory.join(DIGESTS_FILE))?);
+    if options.selection != Selection::Everything {
+        println!("built by {}", toolchain()?);
+        return Ok(true);
+    }
     let is_image = |package: &&PathBuf| package.to_string_lossy().ends_with(IMAGE_SUFFIX);
     if release.is_for_clean_rooms() {
         for image in packages.iter().filter(is_image) {
@@ -62,6 +165,20 @@ fn package_once(binary: &Path) -> Result<bool> {
     let digest = digest(&directory.join(release.file(Binary::Node.name(), "")))?;
     println!("a node that runs cgs-node is known by: cgs service verify --expect-build {digest}");
     Ok(true)
+}
+
+/// Builds the selected binaries, and returns the path of `cgs` in their directory.
+fn build_binaries(selection: Selection, source: &Path, target: &Path) -> Result<PathBuf> {
+    build::build(&selection.binaries(), source, target)?;
+    Ok(target.join(Binary::Full.name()))
+}
+
+/// Removes a directory if it exists, and returns its path.
+fn remove_directory(directory: PathBuf) -> Result<PathBuf> {
+    if directory.exists() {
+        std::fs::remove_dir_all(&directory)?;
+    }
+    Ok(directory)
 }
 
 /// Builds only the query engine image, which contains no binary from this repository.
@@ -80,17 +197,15 @@ fn build_query_engine_image() -> Result<bool> {
 
 /// Builds the packages from the last commit in two directories whose paths differ in length and depth, and compares
 /// their digests.
-fn check_reproducible(directory: &Path) -> Result<bool> {
+fn check_reproducible(selection: Selection, directory: &Path) -> Result<bool> {
     let release = Release::from_last_commit()?;
     let mut results = Vec::new();
     for place in ["first", "second/one-that-lies-deeper"] {
-        let place = directory.join(place);
-        if place.exists() {
-            std::fs::remove_dir_all(&place)?;
-        }
+        let place = remove_directory(directory.join(place))?;
         build::export(&place)?;
         let packages = place.join("packages");
-        pack(&build::build(&place, &place.join("target"))?, &packages, &release)?;
+        let binary = build_binaries(selection, &place, &place.join("target"))?;
+        selection.pack(&binary, &packages, &release)?;
         let digests = std::fs::read_to_string(packages.join(DIGESTS_FILE))?;
         println!("{}:\n{digests}", packages.display());
         results.push(digests);
@@ -107,21 +222,17 @@ fn check_reproducible(directory: &Path) -> Result<bool> {
     Ok(same)
 }
 
-/// Writes all packages to a directory, replacing its contents. `cgs-node` and `cgs-sidecar` must be beside the
-/// `full` binary.
+/// Writes all packages except the guest images to a directory. `cgs-node` and `cgs-sidecar` must be beside the `full`
+/// binary.
 fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>> {
-    if directory.exists() {
-        std::fs::remove_dir_all(directory)?;
-    }
-    std::fs::create_dir_all(directory)?;
     let mut packages = Vec::new();
     let mut images = Vec::new();
-    for binary in Binary::ALL {
+    for binary in [Binary::Full, Binary::Node, Binary::Sidecar] {
         let [plain, notices, materials] =
             ["", ".notices.txt", ".cdx.json"].map(|end| directory.join(release.file(binary.name(), end)));
         let built = match binary {
             Binary::Full => full.to_path_buf(),
-            Binary::Node | Binary::Sidecar => full.with_file_name(binary.name()),
+            _ => full.with_file_name(binary.name()),
         };
         std::fs::copy(&built, &plain).map_err(|error| format!("{}: {error}", built.display()))?;
         set_mode(&plain, 0o755)?;
@@ -157,12 +268,6 @@ fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>
     packages.extend(files);
     packages.extend(measured);
     packages.extend(packages::build(directory, &release.version)?);
-    let mut sums = String::new();
-    for package in &packages {
-        let name = package.file_name().unwrap_or_default().display();
-        sums += &format!("{}  {name}\n", digest(package)?);
-    }
-    std::fs::write(directory.join(DIGESTS_FILE), sums)?;
     Ok(packages)
 }
 
@@ -287,6 +392,30 @@ mod tests {
             "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
         );
         assert!(digest(Path::new("/nowhere/at/all")).is_err());
+    }
+
+    #[test]
+    fn guest_selection_builds_only_the_binaries_in_the_images() {
+        let binaries = |words: &[&str]| Options::parse(words).unwrap().selection.binaries();
+        assert_eq!(binaries(&["--check", "--only", "guests"]), Binary::ATTESTED);
+        assert_eq!(
+            binaries(&["--only", "node-guest", "--to", "out"]),
+            [Binary::Node, Binary::Init]
+        );
+        assert_eq!(binaries(&[]), Binary::ALL);
+        for invalid in [
+            "--only",
+            "--only kernel",
+            "--in here",
+            "--check --binary cgs",
+            "--check --to out",
+        ] {
+            assert_eq!(
+                Options::parse(&invalid.split(' ').collect::<Vec<_>>()),
+                None,
+                "{invalid}"
+            );
+        }
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub(crate) fn run() -> Result<bool> {
     if clippy_builds() {
         // No separate clippy run is needed, because `cargo xtask test` has already compiled the workspace with
         // `clippy-driver`.
-        for check in ["rustdoc", "clippy of cgs-node and cgs-sidecar with their own features"] {
+        for check in ["rustdoc", "clippy of the attested binaries with their own features"] {
             report.skip(check, "needs a separate build: run `cargo xtask lint`");
         }
     } else {
@@ -33,7 +33,7 @@ pub(crate) fn run() -> Result<bool> {
     }
     report.complaints("tidy: the project's own rules", RERUN_COMMAND, tidy::complaints)?;
     report.complaints(
-        "dependencies of cgs-node and cgs-sidecar",
+        "dependencies of the attested binaries",
         RERUN_COMMAND,
         binaries::complaints,
     )?;

@@ -40,7 +40,8 @@ const USAGE: &str = "usage: cargo xtask check [PACKAGE]...
        cargo xtask book
        cargo xtask bench [--quick] [--only STEP,...] [--rounds N] [--seconds S] [--transactions N]
                          [--jemalloc] [--write]
-       cargo xtask dist [--check [--in DIR] | --binary FILE | --only answers]
+       cargo xtask dist [--only guests|node-guest|clean-room-guest] [--check [--in DIR] | [--binary FILE] [--to DIR]]
+       cargo xtask dist --only answers | --update-pins
        cargo xtask install-test
 
 check         Run rustfmt, clippy, unit tests and the project's rules for the given packages, or for those that differ
@@ -54,14 +55,15 @@ cluster       Inject machine and network faults into a cluster under load. --for
 lint          Run rustfmt, clippy, rustdoc, the project's rules and the book's link check. Warnings are errors
 counts        Report each crate's files, lines of code, tokens per line and import cycles, here or in another checkout.
               Tests and a module's use of its own children are ignored
-binaries      Regenerate the dependency lists of cgs-node and cgs-sidecar, and report each binary's lines and crates
+binaries      Regenerate the dependency lists of the attested binaries, and report each binary's lines and crates
 docs          Regenerate the reference pages, the sample audit checklist and the screenshots
 book          Build the manual with mdBook in target/book, and check its links
 bench         Compare a release build with a minimal server on the same stack. --write updates
               docs/internals/performance.md
 dist          Build reproducible binaries and their packages in target/dist/packages. --check builds the last commit
-              twice and compares the results, --binary packages an existing cgs with the cgs-node and cgs-sidecar beside
-              it, and --only answers builds only the query engine's image
+              twice and compares the results, and --binary packages an existing cgs with the cgs-node, cgs-sidecar and
+              cgs-init beside it. --only builds only the guest images (in target/dist/guests) or the query engine's
+              image. --update-pins pins the current versions of the guest images' Debian packages
 install-test  Install the Debian package in a fresh system and run nodes under systemd. Needs root, and downloads
               100 MB once";
 

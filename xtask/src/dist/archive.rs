@@ -1,5 +1,5 @@
-//! Writes reproducible tar archives. Entries are sorted and share one timestamp, so the bytes depend only on the
-//! content.
+//! Writes reproducible tar and cpio archives. Entries are sorted and share one timestamp, so the bytes depend only on
+//! the content.
 
 use std::{
     collections::BTreeMap,
@@ -18,6 +18,9 @@ const MAX_NAME: usize = 100;
 /// Maximum file size in a tar header without extensions.
 const MAX_SIZE: u64 = 0o77_777_777_777;
 
+/// Names and contents in a cpio archive are padded to a multiple of this size.
+const CPIO_ALIGNMENT: u64 = 4;
+
 /// A numeric user ID, which is also used as the group ID.
 pub(super) type Owner = u32;
 
@@ -28,6 +31,23 @@ enum Content {
     Directory,
     Bytes(Vec<u8>),
     Copy(PathBuf),
+    /// A character device with its major and minor number.
+    Device(u32, u32),
+}
+
+impl Content {
+    /// Returns a reader for the content, and the content's size.
+    fn open(&self) -> Result<(Box<dyn Read + '_>, u64)> {
+        Ok(match self {
+            Self::Directory | Self::Device(..) => (Box::new(io::empty()), 0),
+            Self::Bytes(bytes) => (Box::new(bytes.as_slice()), bytes.len() as u64),
+            Self::Copy(from) => {
+                let file = File::open(from).map_err(|why| format!("{}: {why}", from.display()))?;
+                let size = file.metadata()?.len();
+                (Box::new(file), size)
+            }
+        })
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -77,6 +97,26 @@ impl Tree {
         );
     }
 
+    pub(super) fn character_device(&mut self, path: &str, mode: u32, (major, minor): (u32, u32)) {
+        self.add(
+            path,
+            TreeEntry {
+                mode,
+                owner: ROOT,
+                content: Content::Device(major, minor),
+            },
+        );
+    }
+
+    /// Returns the paths of all entries except directories.
+    pub(super) fn file_paths(&self) -> impl Iterator<Item = &str> {
+        let files = self
+            .0
+            .iter()
+            .filter(|(_, entry)| !matches!(entry.content, Content::Directory));
+        files.map(|(path, _)| path.as_str())
+    }
+
     /// Adds an entry along with any missing parent directories.
     fn add(&mut self, path: &str, entry: TreeEntry) {
         for (at, _) in path.match_indices('/') {
@@ -90,36 +130,78 @@ impl Tree {
         self.0.insert(path.to_owned(), entry);
     }
 
-    /// Writes the archive to a new file. `time` is the timestamp of every entry, in seconds since the Unix epoch.
+    /// Writes a tar archive to a new file. `time` is the timestamp of every entry, in seconds since the Unix epoch.
     pub(super) fn write(&self, to: &Path, time: i64) -> Result<()> {
         let mut archive = io::BufWriter::new(File::create(to)?);
-        for (path, entry) in &self.0 {
-            let (mut content, size): (Box<dyn Read>, u64) = match &entry.content {
-                Content::Directory => (Box::new(io::empty()), 0),
-                Content::Bytes(bytes) => (Box::new(bytes.as_slice()), bytes.len() as u64),
-                Content::Copy(from) => {
-                    let file = File::open(from).map_err(|why| format!("{}: {why}", from.display()))?;
-                    let size = file.metadata()?.len();
-                    (Box::new(file), size)
-                }
+        self.write_entries(&mut archive, BLOCK_SIZE, |path, entry, size| {
+            header(path, entry, size, time)
+        })?;
+        io::copy(&mut io::repeat(0).take(2 * BLOCK_SIZE), &mut archive)?;
+        Ok(archive.flush()?)
+    }
+
+    /// Writes a cpio archive to a new file. Every timestamp is zero, so that a guest's launch measurement changes only
+    /// when its files do.
+    pub(super) fn write_cpio(&self, to: &Path) -> Result<()> {
+        let mut archive = io::BufWriter::new(File::create(to)?);
+        let mut inode = 0;
+        self.write_entries(&mut archive, CPIO_ALIGNMENT, |path, entry, size| {
+            inode += 1;
+            let (file_type, device) = match entry.content {
+                Content::Directory => (0o040_000, (0, 0)),
+                Content::Bytes(_) | Content::Copy(_) => (0o100_000, (0, 0)),
+                Content::Device(major, minor) => (0o020_000, (major, minor)),
             };
-            archive.write_all(&header(path, entry, size, time)?)?;
-            if io::copy(&mut content, &mut archive)? != size {
+            cpio_header(path, inode, file_type | entry.mode, entry.owner, size, device)
+        })?;
+        archive.write_all(&cpio_header("TRAILER!!!", 0, 0, ROOT, 0, (0, 0))?)?;
+        Ok(archive.flush()?)
+    }
+
+    /// Writes each entry's header, followed by its content padded to a multiple of `alignment`. Sorting by path puts
+    /// every directory before its contents.
+    fn write_entries(
+        &self,
+        archive: &mut impl Write,
+        alignment: u64,
+        mut header: impl FnMut(&str, &TreeEntry, u64) -> Result<Vec<u8>>,
+    ) -> Result<()> {
+        for (path, entry) in &self.0 {
+            let (mut content, size) = entry.content.open()?;
+            archive.write_all(&header(path, entry, size)?)?;
+            if io::copy(&mut content, archive)? != size {
                 return Err(format!("the content of {path} changed while it was read").into());
             }
             io::copy(
-                &mut io::repeat(0).take(size.next_multiple_of(BLOCK_SIZE) - size),
-                &mut archive,
+                &mut io::repeat(0).take(size.next_multiple_of(alignment) - size),
+                archive,
             )?;
         }
-        io::copy(&mut io::repeat(0).take(2 * BLOCK_SIZE), &mut archive)?;
-        archive.flush()?;
         Ok(())
     }
 }
 
+/// Returns an entry's header and name in cpio's "newc" format, as described in Linux's
+/// `Documentation/driver-api/early-userspace/buffer-format.rst`.
+fn cpio_header(path: &str, inode: u32, mode: u32, owner: Owner, size: u64, device: (u32, u32)) -> Result<Vec<u8>> {
+    let size = u32::try_from(size).map_err(|_| format!("{path} does not fit into a cpio archive: {size} bytes"))?;
+    let name_size = u32::try_from(path.len() + 1)?;
+    let (links, time, checksum) = (1, 0, 0);
+    let (major, minor) = device;
+    let fields = [
+        inode, mode, owner, owner, links, time, size, 0, 0, major, minor, name_size, checksum,
+    ];
+    let fields = fields.map(|field| format!("{field:08x}")).concat();
+    let mut header = format!("070701{fields}{path}\0").into_bytes();
+    header.resize(header.len().next_multiple_of(usize::try_from(CPIO_ALIGNMENT)?), 0);
+    Ok(header)
+}
+
 /// Returns an entry's header in the POSIX ustar format.
 fn header(path: &str, entry: &TreeEntry, size: u64, time: i64) -> Result<Vec<u8>> {
+    if matches!(entry.content, Content::Device(..)) {
+        return Err(format!("{path} is a device, which only a cpio archive can contain").into());
+    }
     let is_directory = matches!(entry.content, Content::Directory);
     let name = if is_directory {
         format!("{path}/")
@@ -158,6 +240,31 @@ mod tests {
 
     use super::*;
     use crate::dist::command_output;
+
+    #[test]
+    fn cpio_archive_has_the_newc_layout() {
+        let mut tree = Tree::default();
+        tree.text("init", "hello");
+        tree.character_device("dev/console", 0o600, (5, 1));
+        tree.directory("data", 0o700, 65532);
+        let file = std::env::temp_dir().join(format!("xtask-cpio-{}", std::process::id()));
+        tree.write_cpio(&file).unwrap();
+        let archive = std::fs::read_to_string(&file).unwrap();
+        assert!(tree.write(&file, 0).is_err(), "tar archives have no devices");
+        std::fs::remove_file(file).unwrap();
+        let entry = |fields: &str, rest: &str| {
+            let fields: Vec<String> = fields.split(' ').map(|field| format!("{field:0>8}")).collect();
+            format!("070701{}{rest}", fields.concat())
+        };
+        let expected = [
+            entry("1 41c0 fffc fffc 1 0 0 0 0 0 0 5 0", "data\0\0"),
+            entry("2 41ed 0 0 1 0 0 0 0 0 0 4 0", "dev\0\0\0"),
+            entry("3 2180 0 0 1 0 0 0 0 5 1 c 0", "dev/console\0\0\0"),
+            entry("4 81a4 0 0 1 0 5 0 0 0 0 5 0", "init\0\0hello\0\0\0"),
+            entry("0 0 0 0 1 0 0 0 0 0 0 b 0", "TRAILER!!!\0\0\0\0"),
+        ];
+        assert_eq!(archive, expected.concat());
+    }
 
     #[test]
     fn archives_are_readable_by_tar() {

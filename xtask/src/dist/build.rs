@@ -11,7 +11,7 @@ use std::{
 use super::{command_output, elf::ElfRequirements};
 use crate::{
     Result,
-    binaries::{self, Binary, RELEASE_FEATURE},
+    binaries::{self, Binary},
     places::{cargo, repository},
 };
 
@@ -40,6 +40,9 @@ const BASELINE: &str = "cgs-baseline.o";
 /// Exit code of `cgs attestation verify` for rejected evidence.
 const NOT_VERIFIED: i32 = 14;
 
+/// The source file that defines the digest by which test builds recognise the simulated CPU's root key.
+const SIMULATED_ROOT_SOURCE: &str = "crates/attestation/src/snp/processor.rs";
+
 /// Exports the files of the last commit to a new directory.
 pub(super) fn export(place: &Path) -> Result<()> {
     std::fs::create_dir_all(place)?;
@@ -58,19 +61,22 @@ pub(super) fn export(place: &Path) -> Result<()> {
     }
 }
 
-/// Builds the binaries from the sources in `source`, and returns the path of the stripped `cgs`. The other stripped
-/// binaries are beside it, and the versions with symbols are in the `dist` subdirectory.
-pub(super) fn build(source: &Path, target: &Path) -> Result<PathBuf> {
+/// Builds `selected` from the sources in `source`. The stripped binaries are written to `target`, and the versions with
+/// symbols to its `dist` subdirectory.
+pub(super) fn build(selected: &[Binary], source: &Path, target: &Path) -> Result<()> {
     let complaints = binaries::complaints()?;
     if !complaints.is_empty() {
         return Err(complaints.join("\n").into());
     }
-    for binary in Binary::ALL {
+    for &binary in selected {
         build_binary(binary, source, target)?;
+        let built = target.join(binary.name());
+        check_omits_simulated_root(&built)?;
+        if binary == Binary::Full {
+            check_rejects_simulated_reports(&built)?;
+        }
     }
-    let full = target.join(Binary::Full.name());
-    check_rejects_simulated_reports(&full)?;
-    Ok(full)
+    Ok(())
 }
 
 fn build_binary(binary: Binary, source: &Path, target: &Path) -> Result<()> {
@@ -92,8 +98,9 @@ fn build_binary(binary: Binary, source: &Path, target: &Path) -> Result<()> {
     }
     command
         .current_dir(source)
-        .args(["rustc", "--profile", "dist", "--features", RELEASE_FEATURE, "--locked"])
-        .args(["-p", binary.name(), "--bin", binary.name()])
+        .args(["rustc", "--profile", "dist", "--locked"])
+        .args(binary.selection())
+        .args(["--bin", binary.name()])
         .arg("--target-dir")
         .arg(target)
         .args(["--", "-C", "link-arg=-Wl,--wrap=hypot", "-C"])
@@ -134,6 +141,28 @@ fn compile_baseline(directory: &Path) -> Result<()> {
         .current_dir(repository().join("xtask/src/dist"))
         .args(["-c", "-O2", "baseline.c", "-o"]);
     command_output(compiler.arg(directory.join(BASELINE))).map(drop)
+}
+
+/// Fails if the binary contains the digest of the simulated CPU's root key, which the compiler keeps only in builds that
+/// trust this key. This check also covers the binaries that have no command to verify a report.
+fn check_omits_simulated_root(binary: &Path) -> Result<()> {
+    let root = simulated_root()?;
+    let mut search = Command::new("grep");
+    search.args(["--quiet", "--fixed-strings", &root]).arg(binary);
+    match search.status()?.code() {
+        Some(1) => Ok(()),
+        Some(0) => Err(format!("{} trusts the simulated processor's root key {root}", binary.display()).into()),
+        _ => Err(format!("cannot search {}", binary.display()).into()),
+    }
+}
+
+fn simulated_root() -> Result<String> {
+    let source = std::fs::read_to_string(repository().join(SIMULATED_ROOT_SOURCE))?;
+    let definition = source.split_once("const SIMULATED_ROOT: &str =");
+    let digest = definition.and_then(|(_, rest)| rest.split('"').nth(1));
+    Ok(digest
+        .ok_or_else(|| format!("{SIMULATED_ROOT_SOURCE} does not define SIMULATED_ROOT"))?
+        .to_owned())
 }
 
 /// Fails if the binary accepts an attestation report from the simulated CPU. Only test builds may accept such reports.
@@ -210,6 +239,15 @@ mod tests {
         assert_eq!(last.unwrap().1, "/target");
         assert!(names.iter().any(|(path, name)| path == "/a/source" && *name == "/cgs"));
         assert!(super::path_remappings(Path::new("/a b"), Path::new("/t")).is_err());
+    }
+
+    #[test]
+    #[ignore = "needs CGS_NODE_BIN"]
+    fn test_build_is_recognised_by_its_simulated_root() {
+        let node = PathBuf::from(std::env::var_os("CGS_NODE_BIN").expect("CGS_NODE_BIN"));
+        let refused = check_omits_simulated_root(&node).unwrap_err().to_string();
+        assert!(refused.contains(&simulated_root().unwrap()), "{refused}");
+        check_omits_simulated_root(Path::new("/bin/true")).unwrap();
     }
 
     #[test]

@@ -19,12 +19,7 @@ pub(super) struct ElfRequirements {
 
 impl ElfRequirements {
     pub(super) fn from_binary(binary: &Path) -> Result<Self> {
-        Self::parse(&command_output(
-            Command::new("objdump")
-                .env("LC_ALL", "C")
-                .arg("--private-headers")
-                .arg(binary),
-        )?)
+        Self::parse(&private_headers(binary)?)
     }
 
     /// Parses the output of `objdump --private-headers`.
@@ -92,6 +87,18 @@ impl ElfRequirements {
             });
         Ok(depends.collect::<Vec<_>>().join(", "))
     }
+}
+
+/// Returns the names of the shared libraries that a binary or library loads directly.
+pub(super) fn needed_libraries(binary: &Path) -> Result<Vec<String>> {
+    let headers = private_headers(binary)?;
+    let names = headers.lines().filter_map(|line| line.trim().strip_prefix("NEEDED "));
+    Ok(names.map(|name| name.trim().to_owned()).collect())
+}
+
+fn private_headers(binary: &Path) -> Result<String> {
+    let mut objdump = Command::new("objdump");
+    command_output(objdump.env("LC_ALL", "C").arg("--private-headers").arg(binary))
 }
 
 fn dotted(version: &[u32]) -> String {

@@ -1,7 +1,8 @@
-//! Builds container images without a container engine. The same binary, packages and sources always produce the same
-//! bytes.
+//! Assembles the file systems of container images and guest images, without a container engine. The same binaries,
+//! packages and sources always produce the same bytes.
 
 pub(super) mod answers;
+mod initramfs;
 mod layout;
 pub(super) mod service;
 
@@ -14,10 +15,11 @@ use std::{
 use super::{
     IMAGE_SUFFIX, Release,
     archive::{ROOT, Tree},
-    command_output,
+    command_output, digest,
     libraries::Package,
+    system::System,
 };
-use crate::{Result, places::repository};
+use crate::{Result, binaries::Binary, places::repository};
 
 /// The user and group ID that container processes run as.
 const USER: u32 = 65532;
@@ -27,14 +29,17 @@ const DATA: &str = "data";
 
 const LICENCES: &str = "/usr/share/common-licenses/";
 
-/// A single-layer container image.
+/// The file system of a single-layer container image, or of a guest.
 pub(super) struct Image {
     /// The image name, without a registry.
     pub(super) name: &'static str,
     pub(super) description: &'static str,
     /// The container's program and its initial arguments.
-    entrypoint: Vec<String>,
+    pub(super) entrypoint: Vec<String>,
     files: Tree,
+    system: System,
+    /// The project's binaries in the image, with their SHA-256 digests.
+    pub(super) programs: Vec<(Binary, String)>,
     /// The Debian packages that the image's files come from.
     pub(super) packages: Vec<Package>,
     /// The Python packages in the image.
@@ -51,7 +56,7 @@ pub(super) struct Wheel {
 
 impl Image {
     /// Creates an image that contains only the directories and the user that all images share.
-    fn new(name: &'static str, description: &'static str, entrypoint: &[&str]) -> Result<Self> {
+    pub(super) fn new(name: &'static str, description: &'static str, system: &System) -> Result<Self> {
         let mut files = Tree::default();
         // The working directory is accessible to all users, because some clusters run the process under a different
         // user ID. Secret files have their own restrictive permissions.
@@ -68,16 +73,42 @@ impl Image {
         );
         files.text("etc/group", format!("root:x:0:\ncgs:x:{USER}:\n"));
         files.text("etc/nsswitch.conf", "hosts: files dns\n");
-        files.copy("etc/os-release", Path::new("/etc/os-release"), 0o644);
+        files.copy("etc/os-release", &system.locate(Path::new("/etc/os-release")), 0o644);
         files.copy("usr/share/doc/cgs/copyright", &repository().join("LICENSE"), 0o644);
         Ok(Self {
             name,
             description,
-            entrypoint: entrypoint.iter().map(|word| (*word).to_owned()).collect(),
+            entrypoint: Vec::new(),
             files,
+            system: system.clone(),
+            programs: Vec::new(),
             packages: Vec::new(),
             wheels: Vec::new(),
         })
+    }
+
+    /// Adds one of the project's binaries at the absolute path `path`, with the shared libraries that it loads.
+    pub(super) fn add_program(&mut self, kind: Binary, binary: &Path, path: &str) -> Result<()> {
+        self.programs.push((kind, digest(binary)?));
+        self.files.copy(path.trim_start_matches('/'), binary, 0o755);
+        self.install(self.system.libraries_of([binary])?)
+    }
+
+    /// Adds a world-readable file at the absolute path `path`.
+    pub(super) fn add_file(&mut self, path: &str, content: impl Into<Vec<u8>>) {
+        self.files.text(path.trim_start_matches('/'), content);
+    }
+
+    /// Adds the certificates from the Debian package, because the build machine's trust store may contain other CAs.
+    pub(super) fn add_ca_certificates(&mut self) -> Result<()> {
+        let authorities = self.system.ca_certificates()?;
+        let mut certificates = String::new();
+        for file in &authorities.files {
+            certificates += std::fs::read_to_string(self.system.locate(file))?.trim_end();
+            certificates.push('\n');
+        }
+        self.files.text("etc/ssl/certs/ca-certificates.crt", certificates);
+        self.record(authorities)
     }
 
     /// Adds the required files from Debian packages at their original paths.
@@ -86,7 +117,7 @@ impl Image {
             for file in &package.files {
                 let is_program = file.starts_with("/usr/bin") || file.to_string_lossy().contains(".so");
                 let mode = if is_program { 0o755 } else { 0o644 };
-                self.files.copy(relative(file)?, file, mode);
+                self.files.copy(relative(file)?, &self.system.locate(file), mode);
             }
             self.record(package)?;
         }
@@ -95,9 +126,15 @@ impl Image {
 
     /// Adds the metadata and licences that vulnerability scanners and licence reviews need for a package whose files
     /// are in the image.
-    fn record(&mut self, package: Package) -> Result<()> {
-        describe_package(&package, &mut self.files)?;
-        if let Some((file, text)) = release_file(&package.distribution) {
+    pub(super) fn record(&mut self, package: Package) -> Result<()> {
+        if self.packages.iter().any(|recorded| recorded.name == package.name) {
+            return Ok(());
+        }
+        describe_package(&package, &self.system, &mut self.files)?;
+        // A guest's packages come from several releases, so the C library's release identifies the distribution.
+        if package.name == "libc6"
+            && let Some((file, text)) = release_file(&package.distribution)
+        {
             self.files.text(file, text);
         }
         self.packages.push(package);
@@ -151,7 +188,7 @@ fn release_file((name, release): &(String, String)) -> Option<(&'static str, Str
 }
 
 /// Adds a package's dpkg status record, from which scanners identify the package, and its licence files.
-fn describe_package(package: &Package, tree: &mut Tree) -> Result<()> {
+fn describe_package(package: &Package, system: &System, tree: &mut Tree) -> Result<()> {
     let Package {
         name,
         version,
@@ -165,7 +202,8 @@ fn describe_package(package: &Package, tree: &mut Tree) -> Result<()> {
     );
     tree.text(&format!("var/lib/dpkg/status.d/{name}"), record);
     let file = format!("/usr/share/doc/{name}/copyright");
-    let text = std::fs::read(&file).map_err(|why| format!("{file}, which has to be in the image: {why}"))?;
+    let text = std::fs::read(system.locate(Path::new(&file)));
+    let text = text.map_err(|why| format!("{file}, which has to be in the image: {why}"))?;
     for mention in String::from_utf8_lossy(&text).split(LICENCES).skip(1) {
         let end = mention.find(|letter: char| !letter.is_ascii_alphanumeric() && !"-.".contains(letter));
         let licence = mention
@@ -173,8 +211,9 @@ fn describe_package(package: &Package, tree: &mut Tree) -> Result<()> {
             .unwrap_or_default()
             .trim_end_matches('.');
         let file = PathBuf::from(format!("{LICENCES}{licence}"));
-        if !licence.is_empty() && file.exists() {
-            tree.copy(relative(&file)?, &file, 0o644);
+        let source = system.locate(&file);
+        if !licence.is_empty() && source.exists() {
+            tree.copy(relative(&file)?, &source, 0o644);
         }
     }
     tree.text(relative(Path::new(&file))?, text);
@@ -187,19 +226,17 @@ fn relative(file: &Path) -> Result<&str> {
     path.ok_or_else(|| format!("{} is no absolute path in UTF-8", file.display()).into())
 }
 
-/// Compresses an archive to a `.tar.gz` file in the same directory, omitting the name and timestamp from the gzip
-/// header.
-fn compress(archive: &Path) -> Result<PathBuf> {
-    let compressed = archive.with_extension("tar.gz");
+/// Compresses an archive, omitting the name and timestamp from the gzip header.
+fn compress(archive: &Path, compressed: &Path) -> Result<()> {
     let mut command = Command::new("gzip");
     command
         .arg("--no-name")
         .env_remove("GZIP")
         .stdin(File::open(archive)?)
-        .stdout(File::create(&compressed)?);
+        .stdout(File::create(compressed)?);
     let status = command.status()?;
     if status.success() {
-        Ok(compressed)
+        Ok(())
     } else {
         Err(format!("gzip ended with {status}").into())
     }

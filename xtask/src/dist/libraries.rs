@@ -56,14 +56,6 @@ fn libraries_of(binary: &Path) -> Result<Vec<String>> {
     Ok(words.map(str::to_owned).collect())
 }
 
-/// Returns the package with the public CA certificates, which are needed to connect to key vaults and AMD's servers.
-pub(super) fn ca_certificates() -> Result<Package> {
-    // Exclude the example certificate in the package's documentation.
-    package_with("ca-certificates", |file| {
-        file.starts_with("/usr/share/ca-certificates/") && file.ends_with(".crt")
-    })
-}
-
 /// Returns the installed package `name` with the files for which `is_needed` returns `true`, sorted by path.
 pub(super) fn package_with(name: &str, is_needed: impl Fn(&str) -> bool) -> Result<Package> {
     let files = command_output(dpkg_query().args(["--listfiles", name]))?;
@@ -147,12 +139,5 @@ mod tests {
         assert_eq!(libc.source.0, "glibc");
         assert!(packages_of([Path::new("/nowhere/at/all")]).is_err());
         assert!(owner("/nowhere/at/all").unwrap_err().to_string().contains("no package"));
-    }
-
-    #[test]
-    fn ca_certificates_exclude_documentation_examples() {
-        let authorities = ca_certificates().unwrap();
-        assert!(authorities.files.len() > 50, "{}", authorities.files.len());
-        assert!(!authorities.files.iter().any(|file| file.starts_with("/usr/share/doc")));
     }
 }

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     Result,
-    binaries::{Binary, RELEASE_FEATURE},
+    binaries::Binary,
     places::{cargo, repository},
 };
 
@@ -85,7 +85,16 @@ pub(super) fn write(kind: Binary, binary: &Path, images: &[Image], to: &Path, re
     for image in images {
         let reference = format!("image of {}", image.name);
         let used = graph.entry(reference.clone()).or_default();
-        used.extend((image.name == kind.name()).then(|| BINARY.to_owned()));
+        for (program, digest) in &image.programs {
+            if *program == kind {
+                used.insert(BINARY.to_owned());
+            } else {
+                // The other binary's crates are listed in its own bill of materials.
+                let url = binary_url(*program, release);
+                in_images.insert(url.clone(), binary_component(*program, &url, digest, release));
+                used.insert(url);
+            }
+        }
         let packages = image
             .packages
             .iter()
@@ -98,28 +107,20 @@ pub(super) fn write(kind: Binary, binary: &Path, images: &[Image], to: &Path, re
             used.insert(url.clone());
             in_images.insert(url, component);
         }
+        let (component_type, label) = match kind {
+            Binary::Init => ("operating-system", "Guest image"),
+            Binary::Full | Binary::Node | Binary::Sidecar => ("container", "Container image"),
+        };
         components.push(Json::object([
-            ("type", "container".into()),
+            ("type", component_type.into()),
             ("bom-ref", reference.into()),
             ("name", image.name.into()),
             ("version", release.version.as_str().into()),
-            ("description", format!("Container image: {}", image.description).into()),
+            ("description", format!("{label}: {}", image.description).into()),
         ]));
     }
     components.extend(in_images.into_values());
-    let subject = Json::object([
-        ("type", "application".into()),
-        ("bom-ref", BINARY.into()),
-        ("name", kind.name().into()),
-        ("version", release.version.as_str().into()),
-        ("description", kind.description().into()),
-        ("hashes", sha256(&digest(binary)?)),
-        ("licenses", licences(env!("CARGO_PKG_LICENSE"))),
-        (
-            "purl",
-            format!("pkg:generic/{}@{}", kind.name(), encoded(&release.version)).into(),
-        ),
-    ]);
+    let subject = binary_component(kind, BINARY, &digest(binary)?, release);
     let content = [
         (
             "metadata",
@@ -145,20 +146,29 @@ pub(super) fn write(kind: Binary, binary: &Path, images: &[Image], to: &Path, re
     Ok(std::fs::write(to, format!("{document}\n"))?)
 }
 
+fn binary_url(binary: Binary, release: &Release) -> String {
+    format!("pkg:generic/{}@{}", binary.name(), encoded(&release.version))
+}
+
+fn binary_component(binary: Binary, reference: &str, digest: &str, release: &Release) -> Json {
+    Json::object([
+        ("type", "application".into()),
+        ("bom-ref", reference.into()),
+        ("name", binary.name().into()),
+        ("version", release.version.as_str().into()),
+        ("description", binary.description().into()),
+        ("hashes", sha256(digest)),
+        ("licenses", licences(env!("CARGO_PKG_LICENSE"))),
+        ("purl", binary_url(binary, release).into()),
+    ])
+}
+
 /// Returns `cargo tree` output for the crates linked into the binary. Each line contains the depth, package, licence
 /// and repository.
 pub(super) fn tree(binary: Binary) -> Result<String> {
     let mut command = cargo();
     command.env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION");
-    command.args([
-        "tree",
-        "--locked",
-        "--offline",
-        "--package",
-        binary.name(),
-        "--features",
-        RELEASE_FEATURE,
-    ]);
+    command.args(["tree", "--locked", "--offline"]).args(binary.selection());
     command.args([
         "--edges",
         "normal,no-proc-macro",
@@ -252,6 +262,7 @@ fn package_component(package: &Package) -> Json {
         "libc6" => Some("LGPL-2.1-or-later"),
         "libgcc-s1" => Some("GPL-3.0-or-later WITH GCC-exception-3.1"),
         "ca-certificates" => Some("MPL-2.0"),
+        name if name.starts_with("linux-image-") => Some("GPL-2.0-only WITH Linux-syscall-note"),
         _ => None,
     };
     members.extend(licence.map(|licence| ("licenses", licences(licence))));

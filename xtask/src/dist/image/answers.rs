@@ -10,10 +10,7 @@ use std::{
 use super::{Image, Wheel};
 use crate::{
     Result,
-    dist::{
-        command_output, digest, git,
-        libraries::{self, Package},
-    },
+    dist::{command_output, digest, git, libraries::Package, system::System},
     places::{install_once, repository, succeed, target},
 };
 
@@ -53,69 +50,109 @@ const EXCLUDED_MODULES: [&str; 14] = [
 /// Name prefixes of the modules that only Python's own tests use.
 const TEST_MODULE_PREFIXES: [&str; 4] = ["_test", "_ctypes_test", "_xx", "xx"];
 
+/// The inputs of the query engine.
+pub(in crate::dist) struct Engine {
+    /// The Python version, such as `3.11`.
+    pub(super) python: String,
+    pub(super) wheels: Vec<PathBuf>,
+    /// The directory into which the wheels are unpacked.
+    pub(super) unpacked: PathBuf,
+    /// Each module's path relative to the package directory, paired with its file.
+    pub(super) sources: Vec<(String, PathBuf)>,
+}
+
 /// Builds the query engine image. If the published dependencies cannot be downloaded, prints a notice and returns
 /// `None`.
 pub(in crate::dist) fn image() -> Result<Option<Image>> {
-    let python = version()?;
-    let requirements = repository().join(REQUIREMENTS);
-    let content = format!("the packages of {REQUIREMENTS}, SHA-256 {}", digest(&requirements)?);
-    let folder = target().join("answers-packages");
-    if let Err(why) = install_once(&folder, &content, || fetch(&python, &requirements, &folder)) {
-        println!("skipped: the image that answers questions, whose packages could not be fetched: {why}");
-        return Ok(None);
-    }
-    let is_wheel = |file: &PathBuf| file.extension().is_some_and(|end| end == "whl");
-    let wheels: Vec<PathBuf> = entries(&folder)?.into_iter().filter(is_wheel).collect();
-    let mut sources = Vec::new();
-    for folder in SOURCES {
-        for file in git(&["ls-files", "--", folder])?.lines() {
-            let name = file.strip_prefix(folder).unwrap_or(file).to_owned();
-            sources.push((name, repository().join(file)));
+    let python = System::Installed.python_version()?;
+    match download_wheels(&python, "answers-packages") {
+        Ok(folder) => Engine::new(python, &folder)?.image().map(Some),
+        Err(why) => {
+            println!("skipped: the image that answers questions, whose packages could not be fetched: {why}");
+            Ok(None)
         }
     }
-    assemble_image(&python, &wheels, &folder.join("unpacked"), &sources).map(Some)
 }
 
-/// Builds the image from `wheels`, which are unpacked into `folder`, and from `sources`. Each source is a module's path
-/// relative to the package directory, paired with its file.
-pub(super) fn assemble_image(
-    python: &str,
-    wheels: &[PathBuf],
-    folder: &Path,
-    sources: &[(String, PathBuf)],
-) -> Result<Image> {
-    let program = format!("/usr/bin/python{python}");
-    // `-I` isolates Python, so neither the host's environment variables nor files in the working directory affect what
-    // is loaded. `-B` prevents writing bytecode.
-    let entrypoint = [program.as_str(), "-I", "-B", "-m", "answers"];
-    let mut image = Image::new("cgs-answers", "Answers questions in a clean room", &entrypoint)?;
-    let interpreter = interpreter(python, &program)?;
-    let files = interpreter.iter().flat_map(|package| package.files.iter().cloned());
-    let mut binaries: Vec<PathBuf> = files
-        .filter(|file| is_library(file) || file == Path::new(&program))
-        .collect();
-    image.install(interpreter)?;
-    if folder.exists() {
-        fs::remove_dir_all(folder)?;
+impl Engine {
+    /// Downloads the published dependencies for a guest, whose Python version can differ from the build machine's.
+    pub(in crate::dist) fn for_guest(system: &System) -> Result<Self> {
+        let python = system.python_version()?;
+        let folder = download_wheels(&python, "guest-packages/wheels")?;
+        Self::new(python, &folder)
     }
-    for wheel in wheels {
-        let about = Wheel::read(wheel)?;
-        let place = folder.join(&about.name);
-        unpack(wheel, &place)?;
-        for file in files_below(&place)? {
-            let name = file.strip_prefix(&place)?.to_string_lossy().into_owned();
-            if is_library(&file) {
-                binaries.push(file.clone());
+
+    fn new(python: String, folder: &Path) -> Result<Self> {
+        let is_wheel = |file: &PathBuf| file.extension().is_some_and(|end| end == "whl");
+        let mut sources = Vec::new();
+        for folder in SOURCES {
+            for file in git(&["ls-files", "--", folder])?.lines() {
+                let name = file.strip_prefix(folder).unwrap_or(file).to_owned();
+                sources.push((name, repository().join(file)));
             }
-            image.files.copy(&format!("{PACKAGES}/{name}"), &file, 0o644);
         }
-        image.wheels.push(about);
+        Ok(Self {
+            python,
+            wheels: entries(folder)?.into_iter().filter(is_wheel).collect(),
+            unpacked: folder.join("unpacked"),
+            sources,
+        })
     }
-    for (name, file) in sources {
-        image.files.copy(&format!("{PACKAGES}/{name}"), file, 0o644);
+
+    pub(super) fn image(&self) -> Result<Image> {
+        let mut image = Image::new("cgs-answers", "Answers questions in a clean room", &System::Installed)?;
+        self.add_to(&mut image)?;
+        Ok(image)
     }
-    image.install(libraries::packages_of(binaries.iter().map(PathBuf::as_path))?)?;
-    Ok(image)
+
+    /// Adds Python and the query engine to an image, and makes the engine its entry point.
+    pub(in crate::dist) fn add_to(&self, image: &mut Image) -> Result<()> {
+        let program = format!("/usr/bin/python{}", self.python);
+        // `-I` isolates Python, so neither the host's environment variables nor files in the working directory affect
+        // what is loaded. `-B` prevents writing bytecode.
+        image.entrypoint = [program.as_str(), "-I", "-B", "-m", "answers"]
+            .map(str::to_owned)
+            .into();
+        let interpreter = interpreter(&image.system, &self.python, &program)?;
+        let files = interpreter.iter().flat_map(|package| &package.files);
+        let mut binaries: Vec<PathBuf> = files
+            .filter(|file| is_library(file) || *file == Path::new(&program))
+            .map(|file| image.system.locate(file))
+            .collect();
+        image.install(interpreter)?;
+        if self.unpacked.exists() {
+            fs::remove_dir_all(&self.unpacked)?;
+        }
+        for wheel in &self.wheels {
+            let about = Wheel::read(wheel)?;
+            let place = self.unpacked.join(&about.name);
+            unpack(wheel, &place)?;
+            for file in files_below(&place)? {
+                let name = file.strip_prefix(&place)?.to_string_lossy().into_owned();
+                if is_library(&file) {
+                    binaries.push(file.clone());
+                }
+                image.files.copy(&format!("{PACKAGES}/{name}"), &file, 0o644);
+            }
+            image.wheels.push(about);
+        }
+        for (name, file) in &self.sources {
+            image.files.copy(&format!("{PACKAGES}/{name}"), file, 0o644);
+        }
+        image.install(image.system.libraries_of(binaries.iter().map(PathBuf::as_path))?)
+    }
+}
+
+/// Returns the directory `name` in the target directory, after downloading the published dependencies into it.
+fn download_wheels(python: &str, name: &str) -> Result<PathBuf> {
+    let requirements = repository().join(REQUIREMENTS);
+    let content = format!(
+        "the packages of {REQUIREMENTS} for Python {python}, SHA-256 {}",
+        digest(&requirements)?
+    );
+    let folder = target().join(name);
+    install_once(&folder, &content, || fetch(python, &requirements, &folder))?;
+    Ok(folder)
 }
 
 impl Wheel {
@@ -132,16 +169,8 @@ impl Wheel {
     }
 }
 
-/// Returns the version of Debian's Python, such as `3.11`.
-pub(super) fn version() -> Result<String> {
-    let missing = || format!("{PYTHON} is not Python of Debian: install the package python3");
-    let target = fs::read_link(PYTHON).map_err(|_| missing())?;
-    let version = target.to_str().and_then(|name| name.strip_prefix("python"));
-    Ok(version.ok_or_else(missing)?.to_owned())
-}
-
 /// Returns Python's Debian packages, limited to the files that the query engine can use.
-fn interpreter(version: &str, program: &str) -> Result<Vec<Package>> {
+fn interpreter(system: &System, version: &str, program: &str) -> Result<Vec<Package>> {
     let library = format!("/usr/lib/python{version}/");
     let is_needed = |file: &str| {
         let module = Path::new(file).file_name().unwrap_or_default().to_string_lossy();
@@ -156,10 +185,7 @@ fn interpreter(version: &str, program: &str) -> Result<Vec<Package>> {
         format!("libpython{version}-stdlib"),
         format!("python{version}-minimal"),
     ];
-    names
-        .iter()
-        .map(|name| libraries::package_with(name, is_needed))
-        .collect()
+    names.iter().map(|name| system.package_with(name, is_needed)).collect()
 }
 
 fn is_library(file: &Path) -> bool {

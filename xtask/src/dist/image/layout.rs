@@ -69,7 +69,9 @@ impl Image {
         };
         let config = self.config(&digest(&archive)?, labels.clone(), release)?;
         let config = add(CONFIG, &write("config.json", &config)?)?;
-        let layer = add(LAYER, &compress(&archive)?)?;
+        let compressed = parts.join("layer.tar.gz");
+        compress(&archive, &compressed)?;
+        let layer = add(LAYER, &compressed)?;
         let manifest = Json::object([
             ("schemaVersion", 2.into()),
             ("mediaType", MANIFEST.into()),

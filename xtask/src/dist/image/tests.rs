@@ -10,12 +10,7 @@ use std::{
 };
 
 use super::*;
-use crate::{
-    binaries::Binary,
-    bubblewrap, debian,
-    dist::{command_output, digest, libraries},
-    tools::UMOCI,
-};
+use crate::{bubblewrap, debian, tools::UMOCI};
 
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -85,11 +80,20 @@ fn wheel(directory: &Path, name: &str, files: &[(&str, &str)]) -> PathBuf {
     wheel
 }
 
+fn engine_image(wheels: &[PathBuf], directory: &Path, sources: &[(String, PathBuf)]) -> Image {
+    let engine = answers::Engine {
+        python: System::Installed.python_version().unwrap(),
+        wheels: wheels.to_vec(),
+        unpacked: directory.join("unpacked"),
+        sources: sources.to_vec(),
+    };
+    engine.image().unwrap()
+}
+
 /// Neither the order of files in a wheel nor compiled bytecode may change the image.
 #[test]
 #[ignore = "needs Debian's Python"]
 fn query_engine_image_depends_only_on_package_contents() {
-    let version = answers::version().unwrap();
     let directory = Temporary::new("answers-image");
     let module = ("library/__init__.py", "answer = 42");
     let other = ("library/a.py", "");
@@ -101,7 +105,7 @@ fn query_engine_image_depends_only_on_package_contents() {
         fs::create_dir_all(&place).unwrap();
         let wheels = [wheel(&place, "library", files)];
         let sources = [("answers/__main__.py".to_owned(), main.clone())];
-        let image = answers::assemble_image(&version, &wheels, &place.join("unpacked"), &sources).unwrap();
+        let image = engine_image(&wheels, &place, &sources);
         assert_eq!(
             (image.wheels[0].name.as_str(), image.wheels[0].version.as_str()),
             ("library", "1.2")
@@ -130,7 +134,7 @@ fn query_engine_image_depends_only_on_package_contents() {
 #[ignore = "needs Debian's Python, bubblewrap, user namespaces"]
 fn query_engine_image_runs_its_entry_point() {
     let bwrap = std::env::var_os(bubblewrap::VARIABLE).expect(bubblewrap::VARIABLE);
-    let version = answers::version().unwrap();
+    let version = System::Installed.python_version().unwrap();
     let directory = Temporary::new("answers-entry-point");
     let main = directory.0.join("main.py");
     fs::write(&main, "import json, library; print(json.dumps(library.answer))").unwrap();
@@ -140,7 +144,7 @@ fn query_engine_image_runs_its_entry_point() {
         &[("library/__init__.py", "answer = 42")],
     )];
     let sources = [("answers/__main__.py".to_owned(), main)];
-    let image = answers::assemble_image(&version, &wheels, &directory.0.join("unpacked"), &sources).unwrap();
+    let image = engine_image(&wheels, &directory.0, &sources);
     let layer = directory.0.join("layer.tar");
     image.files.write(&layer, 0).unwrap();
     let root = directory.0.join("root");
@@ -166,7 +170,7 @@ fn image_identifies_distribution_for_scanners() {
         file("ubuntu", "24.04").unwrap().1,
         "DISTRIB_ID=Ubuntu\nDISTRIB_RELEASE=24.04\n"
     );
-    let system = libraries::ca_certificates().unwrap().distribution;
+    let system = System::Installed.ca_certificates().unwrap().distribution;
     let (path, text) = file(&system.0, &system.1).unwrap();
     let directory = Temporary::new("release-file");
     let layer = directory.0.join("layer.tar");
