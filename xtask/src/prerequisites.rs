@@ -14,7 +14,13 @@ use crate::tools::{SYSTEM_PROGRAMS, TOOLS};
 const SAMPLES: &str = "../shared/testdata/";
 
 /// Environment variables that `cargo xtask test` always sets for the tests.
-const VARIABLES: [&str; 4] = ["CGS_BIN", "CGS_NODE_BIN", "CGS_SIDECAR_BIN", "CGS_PYTHON"];
+const VARIABLES: [&str; 5] = [
+    "CGS_BIN",
+    "CGS_NODE_BIN",
+    "CGS_SIDECAR_BIN",
+    "CGS_SIMULATED_GUEST_BIN",
+    "CGS_PYTHON",
+];
 
 /// A property of the machine that cannot be installed.
 struct HostFeature {
@@ -22,7 +28,7 @@ struct HostFeature {
     is_present: fn() -> bool,
 }
 
-const HOST_FEATURES: [HostFeature; 7] = [
+const HOST_FEATURES: [HostFeature; 8] = [
     HostFeature {
         name: "user namespaces",
         is_present: can_create_namespaces,
@@ -30,6 +36,10 @@ const HOST_FEATURES: [HostFeature; 7] = [
     HostFeature {
         name: "/dev/net/tun",
         is_present: || Path::new("/dev/net/tun").exists(),
+    },
+    HostFeature {
+        name: "/dev/fuse",
+        is_present: can_mount_fuse,
     },
     HostFeature {
         name: "root",
@@ -94,6 +104,13 @@ fn succeeds(command: &mut Command) -> bool {
 fn can_create_namespaces() -> bool {
     let namespaces = ["--user", "--map-root-user", "--net", "--mount", "--pid", "--fork"];
     succeeds(Command::new("unshare").args(namespaces).args(["--mount-proc", "true"]))
+}
+
+/// Tries a mount, because a container can expose the device and still forbid its use.
+fn can_mount_fuse() -> bool {
+    let script = "mount -i -c -t fuse -o fd=3,rootmode=40000,user_id=0,group_id=0 probe /sys/kernel 3<>/dev/fuse";
+    Path::new("/dev/fuse").exists()
+        && succeeds(Command::new("unshare").args(["--map-root-user", "--mount", "sh", "-c", script]))
 }
 
 fn is_target_world_readable() -> bool {

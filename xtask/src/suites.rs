@@ -92,6 +92,11 @@ pub(crate) const SUITES: &[Suite] = &[
         threads: "2",
     },
     Suite {
+        name: "platforms",
+        about: "nodes and sidecars in a simulated guest of each SEV-SNP platform",
+        threads: "2",
+    },
+    Suite {
         name: "cli",
         about: "the command line, as members use it",
         threads: "1",
@@ -167,16 +172,6 @@ pub(crate) const SUITES: &[Suite] = &[
         threads: "2",
     },
     Suite {
-        name: "browser",
-        about: "the web page in Chromium, as its readers use it",
-        threads: "2",
-    },
-    Suite {
-        name: "command_line",
-        about: "each command, and the manual as its readers type it",
-        threads: "4",
-    },
-    Suite {
         name: "rekey",
         about: "rekeys and recovery shares",
         threads: "2",
@@ -185,6 +180,16 @@ pub(crate) const SUITES: &[Suite] = &[
         name: "openapi",
         about: "requests generated from the OpenAPI description",
         threads: "1",
+    },
+    Suite {
+        name: "browser",
+        about: "the web page in Chromium, as its readers use it",
+        threads: "2",
+    },
+    Suite {
+        name: "command_line",
+        about: "each command, and the manual as its readers type it",
+        threads: "4",
     },
     Suite {
         name: "recompute",

@@ -65,6 +65,9 @@ pub struct GuestOptions {
     /// Boot without the sev-guest module, so that neither the device nor configfs-tsm exists
     #[arg(long)]
     pub without_driver: bool,
+    /// Boot a kernel older than Linux 6.7, which has the device but not configfs-tsm
+    #[arg(long)]
+    pub without_configfs: bool,
 }
 
 impl GuestOptions {
@@ -73,7 +76,7 @@ impl GuestOptions {
     }
 
     pub(crate) fn has_configfs(&self) -> bool {
-        self.has_device() && self.profile != Profile::AzureContainer
+        self.has_device() && !self.without_configfs && self.profile != Profile::AzureContainer
     }
 
     pub(crate) fn endorsement_key(&self) -> ChipKey {

@@ -46,9 +46,9 @@ pub use session::{Protocol, Session};
 pub use settings::Settings;
 pub use tokens::TokenKey;
 pub use tools::{
-    ChildGuard, PROGRAM_TIMEOUT, ProgramOutput, audit_report, cgs, cgs_binary, copy_directory, evidence, node_binary,
-    python, read_ledger_with_ccf, recompute, repository, run, run_with_ccf, run_with_statements, scratch,
-    sidecar_binary,
+    ChildGuard, PROGRAM_TIMEOUT, ProgramOutput, audit_report, cgs, cgs_binary, copy_directory, evidence, launched_by,
+    node_binary, python, read_ledger_with_ccf, recompute, repository, run, run_with_ccf, run_with_statements, scratch,
+    sidecar_binary, simulated_guest_binary,
 };
 pub use world::World;
 

@@ -1,5 +1,6 @@
 //! Starts, stops and inspects a `cgs node` process.
 
+use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
@@ -7,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
-use crate::{Api, Member, ProgramOutput, Result, Settings, cgs, cgs_binary, chunks, node_binary, run, wait_for_text};
+use crate::{
+    Api, Member, ProgramOutput, Result, Settings, cgs, cgs_binary, chunks, launched_by, node_binary, run, wait_for_text,
+};
 
 /// Long enough for a node to start or stop even on a heavily loaded machine.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -19,6 +22,7 @@ const LOG_LINES_SHOWN: usize = 40;
 pub struct Node {
     directory: PathBuf,
     settings: Settings,
+    launcher: Vec<OsString>,
     child: Option<Child>,
 }
 
@@ -41,8 +45,14 @@ impl Node {
         Self {
             directory: directory.to_path_buf(),
             settings,
+            launcher: Vec::new(),
             child: None,
         }
+    }
+
+    /// Makes later starts run the node through `launcher`, a command that must replace itself with its arguments.
+    pub fn set_launcher(&mut self, launcher: Vec<OsString>) {
+        self.launcher = launcher;
     }
 
     /// Starts the node process without waiting for it to become ready.
@@ -60,7 +70,7 @@ impl Node {
     /// See [`Self::spawn`].
     pub fn spawn_with(&mut self, output: impl Into<Stdio>, log: impl Into<Stdio>) -> Result<()> {
         let binary = node_binary();
-        let child = Command::new(&binary)
+        let child = launched_by(&self.launcher, &binary)
             .args(["node", "--config", "node.json"])
             .envs(self.settings.log.iter().map(|log| ("CGS_LOG", log)))
             .current_dir(&self.directory)

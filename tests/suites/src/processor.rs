@@ -1,7 +1,6 @@
 //! A simulated SEV-SNP CPU that signs attestation reports for any key. Recorded evidence is bound to a single key, so a
 //! node could not use it to start twice.
 
-mod chip;
 mod guest;
 
 use std::io::{BufRead, BufReader, Read, Write};
@@ -11,9 +10,9 @@ use std::sync::Arc;
 use attestation::report_data_of;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
+use simulated_guest::{Chip, Claims};
 
 use crate::Result;
-use chip::{Chip, Claims};
 pub use guest::guest_evidence;
 
 /// Upper bound on the size of a node's request in bytes, with some headroom.
@@ -110,7 +109,8 @@ fn serve(chip: &Chip, claims: &Claims, mut stream: &TcpStream) -> Result<()> {
             .ok_or("a request without runtime_data")?,
     )?;
     let report = chip.report(claims, &report_data_of(&key, None))?;
-    let answer = json!({"evidence": STANDARD.encode(report), "endorsements": STANDARD.encode(&chip.chain)}).to_string();
+    let answer =
+        json!({"evidence": STANDARD.encode(report), "endorsements": STANDARD.encode(chip.chain())}).to_string();
     let head = format!(
         "HTTP/1.1 200 OK\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",
         answer.len()
@@ -143,7 +143,7 @@ mod tests {
         let proven = verify(
             chip.report(&Claims::default(), &report_data_of(b"a key", None))
                 .unwrap(),
-            chip.chain,
+            chip.chain(),
         );
         assert_eq!(proven.bound.check_key(b"a key"), Ok(()));
         assert_eq!(proven.snp.unwrap().report.host_data(), Claims::default().host_data);

@@ -1,5 +1,6 @@
 //! Locates test files and runs external programs.
 
+use std::ffi::OsString;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -37,6 +38,24 @@ pub fn node_binary() -> PathBuf {
 #[must_use]
 pub fn sidecar_binary() -> PathBuf {
     std::env::var_os("CGS_SIDECAR_BIN").map_or_else(cgs_binary, PathBuf::from)
+}
+
+/// Returns the simulated SEV-SNP guest: `CGS_SIMULATED_GUEST_BIN`, or else the binary next to `cgs`.
+#[must_use]
+pub fn simulated_guest_binary() -> PathBuf {
+    let beside_cgs = || cgs_binary().with_file_name("simulated-guest");
+    std::env::var_os("CGS_SIMULATED_GUEST_BIN").map_or_else(beside_cgs, PathBuf::from)
+}
+
+/// Returns a command that runs `program` with the words of `launcher`, which may be empty, in front of it.
+#[must_use]
+pub fn launched_by(launcher: &[OsString], program: &Path) -> Command {
+    let Some((first, options)) = launcher.split_first() else {
+        return Command::new(program);
+    };
+    let mut command = Command::new(first);
+    command.args(options).arg(program);
+    command
 }
 
 /// Runs a `cgs` command with `profiles` as the profile directory.

@@ -25,6 +25,7 @@ mod membership;
 mod nodes;
 mod openapi;
 mod packages;
+mod platforms;
 mod pods;
 mod recompute;
 mod rekey;

@@ -2,8 +2,8 @@
 //! report split into JSON fields.
 
 use serde_json::{Value, json};
+use simulated_guest::{Chip, Claims};
 
-use super::chip::{Chip, Claims};
 use crate::Result;
 
 /// Returns evidence for a pod on the simulated CPU. The report data is `bound`, padded with zeros. The evidence
@@ -17,8 +17,7 @@ pub fn guest_evidence(bound: &[u8]) -> Result<Value> {
     report_data.resize(64, 0);
     let report = chip.report(&Claims::default(), &report_data)?;
     let names = ["VCEK", "ASK", "ARK"];
-    let chain = crypto::certificates_from_pem(&chip.chain)?;
-    let certificates = names.iter().zip(&chain);
+    let certificates = names.iter().zip(chip.certificates());
     let certificates: Vec<Value> = certificates
         .map(|(name, certificate)| json!({"cert_type": name, "data": certificate.der()}))
         .collect();

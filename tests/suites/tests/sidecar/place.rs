@@ -1,5 +1,6 @@
 //! Runs a `cgs sidecar` process against a service, with curl as its client.
 
+use std::ffi::OsString;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -7,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use suites::{ChildGuard, Node, Result, evidence, run, sidecar_binary, wait_for_text};
+use suites::{ChildGuard, Node, Result, evidence, launched_by, run, sidecar_binary, wait_for_text};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -62,10 +63,21 @@ impl Sidecar {
 
     /// Like [`Self::spawn`], but also sets environment variables.
     pub fn spawn_with(node: &Node, name: &str, more: &[&str], variables: &[(&str, &str)]) -> Result<Self> {
+        Self::spawn_in(&[], node, name, more, variables)
+    }
+
+    /// Like [`Self::spawn_with`], but runs the sidecar through `launcher`, such as a simulated guest.
+    pub fn spawn_in(
+        launcher: &[OsString],
+        node: &Node,
+        name: &str,
+        more: &[&str],
+        variables: &[(&str, &str)],
+    ) -> Result<Self> {
         let port = suites::reserve_port()?;
         let directory = node.directory().to_path_buf();
         let file = |kind: &str| File::create(directory.join(format!("{name}.{kind}")));
-        let mut command = Command::new(sidecar_binary());
+        let mut command = launched_by(launcher, &sidecar_binary());
         command.args(["sidecar", "--port", &port.to_string()]).args(more);
         if !more
             .iter()
