@@ -34,7 +34,7 @@ SCIENCE = (
 RELEASE = "0.1.0+202601020304.abcdef012"
 """A version as `cargo xtask dist` gives it."""
 LIMIT = 120
-COMPILED = {"PYTHONDONTWRITEBYTECODE": "", "PYTHONPYCACHEPREFIX": str(TARGET / "compiled")}
+COMPILED = {"PYTHONDONTWRITEBYTECODE": "", "PYTHONPYCACHEPREFIX": str(TARGET.parent / "pycache")}
 """Has Python compile each module when it is first imported: most modules of the packages never are."""
 
 sys.path.insert(0, str(REPOSITORY / "packages"))
@@ -188,3 +188,8 @@ def trial(words: list[str | Path], directory: Path) -> Iterator[Trial]:
         said, _ = process.communicate(timeout=LIMIT)
     assert process.returncode == 0, said
     assert not list(files.iterdir()), "cgs dev has left files"
+
+
+if __name__ == "__main__":
+    # The query engine reads compiled modules but never writes any, so compile its libraries now.
+    run([installed().python, "-c", "import duckdb, opendp.prelude"], TARGET)

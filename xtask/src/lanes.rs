@@ -19,7 +19,7 @@ pub(crate) struct Step {
 struct Queue {
     /// CPU-heavy steps. One lane takes them from the front, and another from the back.
     busy: VecDeque<Step>,
-    /// Steps that mostly wait. They have their own lane, and the other lanes only take them once `busy` is empty.
+    /// Steps that mostly wait. They have their own lane. A lane whose queue is empty helps with the other queue.
     waiting: VecDeque<Step>,
 }
 
@@ -32,12 +32,13 @@ enum Lane {
 
 impl Queue {
     fn take(&mut self, lane: Lane) -> Option<Step> {
-        let busy = match lane {
+        let own = match lane {
             Lane::Front => self.busy.pop_front(),
             Lane::Back => self.busy.pop_back(),
             Lane::Waiting => None,
         };
-        busy.or_else(|| self.waiting.pop_front())
+        own.or_else(|| self.waiting.pop_front())
+            .or_else(|| self.busy.pop_front())
     }
 }
 
@@ -114,7 +115,17 @@ mod tests {
     }
 
     #[test]
-    fn waiting_lane_takes_only_waiting_steps() {
+    fn waiting_lane_takes_busy_steps_last() {
+        let mut queue = Queue {
+            busy: [step("a")].into(),
+            waiting: [step("b")].into(),
+        };
+        let taken = std::iter::from_fn(|| queue.take(Lane::Waiting)).map(|step| step.title);
+        assert_eq!(taken.collect::<Vec<_>>(), ["b", "a"]);
+    }
+
+    #[test]
+    fn each_lane_prefers_its_own_steps() {
         let steps = |names: [&str; 2]| names.map(step).into();
         let mut queue = Queue {
             busy: steps(["a", "b"]),

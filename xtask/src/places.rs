@@ -1,5 +1,6 @@
 //! Helpers for locating directories and running programs.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -63,8 +64,12 @@ fn free_space(table: &str) -> Option<u64> {
 }
 
 /// Calls `install` unless `folder` already contains exactly these packages. A successful installation is recorded in
-/// the folder's `packages.txt`.
+/// the folder's `packages.txt`. Waits while another task installs into the same folder.
 pub(crate) fn install_once(folder: &Path, packages: &str, install: impl FnOnce() -> Result<()>) -> Result<()> {
+    // The lock file is beside the folder, because installers clear the folder or require it to be absent.
+    std::fs::create_dir_all(folder.parent().unwrap_or(folder))?;
+    let lock = File::create(folder.with_added_extension("lock"))?;
+    lock.lock()?;
     let list = folder.join("packages.txt");
     if std::fs::read_to_string(&list).is_ok_and(|have| have == packages) {
         return Ok(());
@@ -76,7 +81,29 @@ pub(crate) fn install_once(folder: &Path, packages: &str, install: impl FnOnce()
 
 #[cfg(test)]
 mod tests {
-    use super::free_space;
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use super::{free_space, install_once};
+
+    #[test]
+    fn concurrent_tasks_install_only_once() {
+        let parent = std::env::temp_dir().join(format!("xtask-install-once-{}", std::process::id()));
+        let folder = parent.join("tool");
+        let installations = AtomicU32::new(0);
+        let install = || {
+            installations.fetch_add(1, Ordering::Relaxed);
+            // Give the other threads the chance to start an installation too.
+            std::thread::sleep(std::time::Duration::from_millis(50));
+            Ok(std::fs::create_dir_all(&folder)?)
+        };
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(|| install_once(&folder, "tool=1", install).unwrap());
+            }
+        });
+        std::fs::remove_dir_all(parent).unwrap();
+        assert_eq!(installations.into_inner(), 1);
+    }
 
     #[test]
     fn free_space_is_read_from_fourth_column() {

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::Result;
-use crate::places::{install_once, succeed, target};
+use crate::places::{install_once, repository, succeed, target};
 
-const PACKAGES: [&str; 19] = [
+const PACKAGES: [&str; 20] = [
     "ccf==6.0.28",
     // The `ccf` package is incompatible with cbor2 version 6.
     "cbor2<6",
@@ -27,6 +27,8 @@ const PACKAGES: [&str; 19] = [
     "google-auth==2.63.7",
     // An independent verifier for COSE receipts.
     "scitt-cose==0.5.0",
+    // An independent implementation of the SEV-SNP launch measurement.
+    "sev-snp-measure==0.0.13",
     // Playwright drives Chromium, and axe-playwright provides the axe-core accessibility checks.
     "playwright==1.64.1",
     "axe-playwright-python==0.1.8",
@@ -120,13 +122,34 @@ fn install_scitt_packages(python: &Path, folder: &Path) -> Result<()> {
     })
 }
 
+/// Installs the environment of `tests/packages`, which `tests/browser` also uses. Otherwise the first test would install
+/// it while the others wait.
+pub(crate) fn prepare_package_tests(python: &Path) -> Result<()> {
+    let mut command = Command::new(python);
+    succeed(
+        command
+            .arg(repository().join("tests/packages/tools.py"))
+            .envs(bytecode_cache()),
+    )
+}
+
+/// Returns the environment variables that make Python keep compiled modules under `target/`. Packages are installed
+/// without bytecode, so every process would compile them again on a machine that sets `PYTHONDONTWRITEBYTECODE`.
+pub(crate) fn bytecode_cache() -> [(&'static str, PathBuf); 2] {
+    [
+        ("PYTHONDONTWRITEBYTECODE", PathBuf::new()),
+        ("PYTHONPYCACHEPREFIX", target().join("pycache")),
+    ]
+}
+
 /// Returns a command that runs a Python tool in `folder` without writing caches there.
 pub(crate) fn tool(python: &Path, folder: &Path, words: &[&str]) -> Command {
     let mut command = Command::new(python);
     command.current_dir(folder).arg("-m").args(words);
     command
         .env("RUFF_NO_CACHE", "true")
-        .env("MYPY_CACHE_DIR", target().join("mypy"));
+        .env("MYPY_CACHE_DIR", target().join("mypy"))
+        .envs(bytecode_cache());
     command
 }
 

@@ -17,10 +17,11 @@ const UNIT: &str = "unit";
 /// Name of the command-line suite, which is the only suite that has its own test binary.
 const COMMAND_LINE: &str = "command_line";
 /// The binaries under test, each with the variable that gives its path to the tests.
-const BINARIES: [(&str, &str); 3] = [
+const BINARIES: [(&str, &str); 4] = [
     ("CGS_BIN", "cgs"),
     ("CGS_NODE_BIN", "cgs-node"),
     ("CGS_SIDECAR_BIN", "cgs-sidecar"),
+    ("CGS_SIMULATED_GUEST_BIN", "simulated-guest"),
 ];
 const INSTALLER_PANICKED: &str = "a thread that installs a program for the tests panicked";
 
@@ -69,7 +70,8 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
         println!("{lack}");
     }
     // Install the external tools while the compiler runs.
-    let python = std::thread::spawn(|| python::environment().map_err(|why| why.to_string()));
+    let needs_packages = options.includes("packages") || options.includes("browser");
+    let python = std::thread::spawn(move || install_python(needs_packages).map_err(|why| why.to_string()));
     let tools: Vec<_> = TOOLS
         .iter()
         .filter(|tool| tool.variable != chromium::VARIABLE || options.includes("browser"))
@@ -90,20 +92,15 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
         cargo().args(fetch),
     )?;
     let build = "cargo xtask test --only unit";
-    let title = "Build: the binary that all suites run, and the unit tests";
-    let mut is_built = report.build(title, build, &mut tests(&["--no-run"]))?;
-    if SUITES.iter().any(|suite| options.includes(suite.name)) {
-        let mut suites = tests(&["--no-run", "--test", "*"]);
-        if clippy_builds() {
-            // Also build the benchmarks, so that clippy checks them.
-            suites.arg("--benches");
-        }
-        is_built &= report.build("Build: the suites", build, &mut suites)?;
+    if options.only.is_empty() {
+        demo_without_web(&mut report)?;
     }
+    let is_built = build_tests(&options, build, &mut report)?;
     let python = python
         .join()
         .map_err(|_| "the thread that installs Python's packages panicked")??;
     let mut settings = vec![("CGS_PYTHON", python), ("RUST_BACKTRACE", "0".into())];
+    settings.extend(python::bytecode_cache());
     let mut installations = Vec::from(system_programs.join().map_err(|_| INSTALLER_PANICKED)?);
     for (tool, thread) in tools {
         let path = thread.join().map_err(|_| INSTALLER_PANICKED)?;
@@ -121,11 +118,33 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
             settings.push((variable, copy_tested_binary(binary)?));
         }
         run_steps(&options, &settings, &mut availability, &mut report)?;
-        if options.only.is_empty() {
-            demo_without_web(&mut report)?;
-        }
     }
     Ok(report.finish())
+}
+
+/// Installs the Python environments of the tests, and returns the interpreter of the main environment.
+fn install_python(needs_packages: bool) -> Result<PathBuf> {
+    let python = python::environment()?;
+    if needs_packages && let Err(why) = python::prepare_package_tests(&python) {
+        // The tests that need the environment try again, and fail if it still cannot be installed.
+        println!("the environment of tests/packages could not be installed: {why}");
+    }
+    Ok(python)
+}
+
+/// Builds the tests and the binaries under test. Returns `false` if a build failed.
+fn build_tests(options: &Options, again: &str, report: &mut Report) -> Result<bool> {
+    let mut is_built = true;
+    // The suites come first, so that the long compilation of `cgs` overlaps with the other targets.
+    if SUITES.iter().any(|suite| options.includes(suite.name)) {
+        let mut suites = tests(&["--no-run", "--test", "*"]);
+        if clippy_builds() {
+            // Also build the benchmarks, so that clippy checks them. This option includes the unit tests.
+            suites.arg("--benches");
+        }
+        is_built = report.build("Build: the binaries and the suites", again, &mut suites)?;
+    }
+    Ok(report.build("Build: the unit tests", again, &mut tests(&["--no-run"]))? && is_built)
 }
 
 /// Runs the selected tests whose prerequisites are available, and reports the others as skipped.
@@ -166,18 +185,17 @@ fn run_steps(
         .try_for_each(|step| lanes::run(vec![step], Vec::new(), report))
 }
 
-/// Runs the demo from a binary with the features of `cargo demo`. It is built with the test profile, so that only the
-/// `cgs` crate has to be compiled again.
+/// Runs the demo from a binary with the features of `cargo demo`. It is built with the test profile, so the tests reuse
+/// all other crates. Call this before building the tests, which replaces the binary with the full one.
 fn demo_without_web(report: &mut Report) -> Result<()> {
     const RERUN_COMMAND: &str = "cargo demo";
-    // Selecting a test target enables the dev-dependencies' features, as in the builds above.
-    let build = || {
-        let mut command = cargo();
-        command.args(["build", "--profile=test", "--workspace", "--bin=cgs", "--test=suites"]);
-        command
-    };
-    let title = "Build: cgs without the web feature";
-    if report.build(title, RERUN_COMMAND, build().arg("--no-default-features"))? {
+    let mut build = cargo();
+    build.args(["build", "--profile=test", "--workspace", "--no-default-features"]);
+    // Selecting a test target enables the dev-dependencies' features, as in the builds of the tests. The other
+    // libraries and binaries keep the remaining processors busy while `cgs` compiles.
+    build.args(["--test=suites", "--lib", "--bins"]);
+    let title = "Build: the libraries, and cgs without the web feature";
+    if report.build(title, RERUN_COMMAND, &mut build)? {
         let mut demo = Command::new(target().join("debug/cgs"));
         report.check(
             "The demo without the web feature",
@@ -185,7 +203,6 @@ fn demo_without_web(report: &mut Report) -> Result<()> {
             demo.args(["demo", "--fast"]),
         )?;
     }
-    report.build("Build: restore the full cgs binary", "cargo build", &mut build())?;
     Ok(())
 }
 

@@ -161,7 +161,7 @@ with Database(pathlib.Path({str(tmp_path)!r}), memory=1 << 28, threads=1) as dat
 """
     source = Path(database_module.__file__).parent.parent
     ran = subprocess.run(
-        [sys.executable, "-c", program], env={"PYTHONPATH": str(source)}, capture_output=True, check=True
+        [sys.executable, "-B", "-c", program], env={"PYTHONPATH": str(source)}, capture_output=True, check=True
     )
     assert ran.stdout == b"(False,)\n(False,)\n"
 
