@@ -9,38 +9,50 @@ use crate::{Result, debian};
 
 /// Environment variable that passes the path of Chromium to the tests.
 pub(crate) const VARIABLE: &str = "CGS_CHROMIUM";
-/// The Debian package name. `PROGRAM` is the path of its executable relative to the root directory.
-const PACKAGE: &str = "chromium";
-const PROGRAM: &str = "usr/lib/chromium/chromium";
+/// The complete browser. Its Debian package and its program both have this name.
+const FULL: &str = "chromium";
+/// The same engine without the browser's own interface, which takes much CPU time for each window even when headless.
+const HEADLESS_SHELL: &str = "chromium-headless-shell";
 /// The fontconfig name and Debian package of the font used in screenshots.
 const FONT: (&str, &str) = ("Liberation Serif", "fonts-liberation");
-/// A shell script that runs the unpacked Chromium with the libraries that were unpacked alongside it.
+/// A shell script that runs the unpacked program of the same name, with the libraries that were unpacked alongside it.
 const LAUNCHER: &str = r#"#!/bin/sh
 root=$(dirname "$0")
 for libraries in "$root"/usr/lib/*-linux-gnu; do LD_LIBRARY_PATH=$libraries:$LD_LIBRARY_PATH; done
 export LD_LIBRARY_PATH
 [ -e /etc/fonts/fonts.conf ] || export FONTCONFIG_SYSROOT="$root"
-exec "$root/usr/lib/chromium/chromium" "$@"
+exec "$root/usr/lib/chromium/$(basename "$0")" "$@"
 "#;
 
-/// Returns the path of Chromium. If it is missing, installs the Debian package when running as root, and otherwise
-/// unpacks the package under `target/`.
+/// Returns the path of the complete browser, which takes the screenshots.
 pub(crate) fn program() -> Result<PathBuf> {
+    provide(FULL)
+}
+
+/// Returns the path of the headless shell, or of the complete browser on a system that has no package of the shell.
+pub(crate) fn for_tests() -> Result<PathBuf> {
+    provide(HEADLESS_SHELL).or_else(|why| on_path(FULL).ok_or(why))
+}
+
+/// Returns the path of the program `name`. If it is missing, installs the Debian package when running as root, and
+/// otherwise unpacks the package under `target/`.
+fn provide(name: &str) -> Result<PathBuf> {
     if let Some(program) = std::env::var_os(VARIABLE) {
         return Ok(program.into());
     }
-    let directory = target().join("chromium");
-    let launcher = directory.join("chromium");
-    if let Some(program) = on_path().or_else(|| launcher.exists().then(|| launcher.clone())) {
+    let directory = target().join(name);
+    let launcher = directory.join(name);
+    if let Some(program) = on_path(name).or_else(|| launcher.exists().then(|| launcher.clone())) {
         return Ok(program);
     }
     if debian::is_root() {
-        debian::install(&[PACKAGE, FONT.1])?;
-        return on_path().ok_or_else(|| format!("the package {PACKAGE} has no program on the path").into());
+        debian::install(&[name, FONT.1])?;
+        return on_path(name).ok_or_else(|| format!("the package {name} has no program on the path").into());
     }
-    debian::unpack(PACKAGE, &directory)?;
-    if !directory.join(PROGRAM).exists() {
-        return Err(format!("the package has no {PROGRAM}").into());
+    debian::unpack(name, &directory)?;
+    let program = format!("usr/lib/chromium/{name}");
+    if !directory.join(&program).exists() {
+        return Err(format!("the package has no {program}").into());
     }
     std::fs::write(&launcher, LAUNCHER)?;
     std::fs::set_permissions(&launcher, std::fs::Permissions::from_mode(0o755))?;
@@ -64,10 +76,10 @@ pub(crate) fn ensure_font() -> Result<()> {
     }
 }
 
-fn on_path() -> Option<PathBuf> {
+fn on_path(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
     std::env::split_paths(&path)
-        .map(|place| place.join("chromium"))
+        .map(|place| place.join(name))
         .find(|program| program.is_file())
 }
 

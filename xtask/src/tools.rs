@@ -30,7 +30,7 @@ pub(crate) static TOOLS: [Tool; 10] = [
     Tool {
         variable: chromium::VARIABLE,
         name: "Chromium",
-        find: |_| chromium::program(),
+        find: |_| chromium::for_tests(),
     },
     Tool {
         variable: "CGS_PROMTOOL",
