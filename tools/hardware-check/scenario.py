@@ -6,6 +6,7 @@ import http.client
 import json
 import secrets
 import shlex
+import shutil
 import ssl
 from pathlib import Path
 from typing import Any
@@ -43,7 +44,7 @@ class Scenario:
             first = self._start("found")
         with step("verify", "Verify the service"):
             self._log_in(first)
-            self._verify(first)
+            self._verify()
         with step("open", "Open the service and write to it"):
             for command in ("member activate", "service open", "member rehearse"):
                 self._cgs(*command.split())
@@ -58,8 +59,10 @@ class Scenario:
             with step("changed-measurement", "Check that a guest with another measurement cannot unseal the keys"):
                 node.change_measurement()
                 self._expect_refusal("changed-measurement")
-        with step("recover", "Recover the service"):
-            recovered = self._recover(first)
+        # A node that can unseal its keys resumes instead of recovering, so it must lose its disk first.
+        loses_disk = not (first.is_signed_by_vlek or isinstance(node, ImageNode))
+        with step("recover", f"Recover the service from {'the backup' if loses_disk else 'its disk'}"):
+            recovered = self._recover(first, loses_disk=loses_disk)
         if restart_failure:
             with step("moved", "Check that the restart failed because the node moved to another processor"):
                 if recovered.chip_id == first.chip_id:
@@ -84,14 +87,17 @@ class Scenario:
         # A real member gets the certificate over a trusted channel. This service holds nothing worth protecting.
         certificate = self._workspace.directory / "service_cert.pem"
         certificate.write_text(self._get("/node/network")["service_certificate"])
-        service: list[str | Path] = ["--url", self._node.url, "--service-cert", certificate]
-        member: list[str | Path] = ["--member-cert", self._keys / f"{MEMBER}_cert.pem"]
-        member += ["--member-key", self._keys / f"{MEMBER}_privk.pem"]
-        self._cgs("login", MEMBER, *service, *member, *self._node.expectations(evidence))
+        options = ["--url", self._node.url, *self._node.expectations(evidence)]
+        # cgs takes the certificate from the node itself only if the node's program is attested.
+        if self._node.protection != "program-attested":
+            options += ["--service-cert", str(certificate)]
+        member = f"{self._keys}/{MEMBER}"
+        self._cgs(
+            "login", MEMBER, *options, "--member-cert", f"{member}_cert.pem", "--member-key", f"{member}_privk.pem"
+        )
 
-    def _verify(self, evidence: Evidence) -> None:
-        options = self._node.expectations(evidence) if isinstance(self._node, ImageNode) else []
-        protection = self._cgs("service", "verify", *options)["protection"]
+    def _verify(self) -> None:
+        protection = self._cgs("service", "verify")["protection"]
         self._report.facts["protection"] = protection
         expect("the protection level", protection, self._node.protection)
 
@@ -113,12 +119,13 @@ class Scenario:
             if failure:
                 raise CheckError(failure)
             expect("the node ID after the restart", self._evidence().quote["node_id"], first.quote["node_id"])
-        with self._report.step("confirm", "Confirm the restart and write again"):
+        with self._report.step("confirm", "Confirm the restart, write again and update the backup"):
             expect("the number of members who must confirm the restart", self._awaited_members(), 1)
             self._cgs("member", "confirm-restart")
             expect("the number of members who must still confirm", self._awaited_members(), 0)
             self._check_contracts()
             self._write("after-restart")
+            self._cgs("ledger", "backup", "backup")
         return None
 
     def _awaited_members(self) -> int:
@@ -141,11 +148,16 @@ class Scenario:
         after = digest_files(self._node.files())
         expect("the list of files that the node changed", sorted({file for file, _ in before ^ after}), [])
 
-    def _recover(self, first: Evidence) -> Evidence:
+    def _recover(self, first: Evidence, *, loses_disk: bool) -> Evidence:
         node = self._node
         node.stop()
         directory = node.files()
-        prepared = self._cgs("service", "recover", directory, "--service-cert", "service_cert.pem")
+        options = ["--service-cert", "service_cert.pem"]
+        if loses_disk:
+            for name in ("ledger", "ledger.state", "snapshots"):
+                shutil.rmtree(directory / name)
+            options += ["--from", "backup"]
+        prepared = self._cgs("service", "recover", directory, *options)
         expect("the next step of the recovery", prepared["next"], "start")
         node.store(directory)
         evidence = self._start("recover")
@@ -159,7 +171,7 @@ class Scenario:
         if not wait_until(lambda: self._responds("/node/ready/app"), self._workspace.seconds):
             raise CheckError(f"the recovered service did not open within {self._workspace.seconds:g} s")
         expect("the number of recoveries", self._get("/node/network")["recovery_count"], 1)
-        self._verify(evidence)
+        self._verify()
         self._check_contracts()
         self._write("after-recovery")
         return evidence
