@@ -341,6 +341,49 @@ guest_is_built() {
     echo '{"room.img": "sha256 of the file"}' > files.json
 }
 
+ada_has_keys() {
+    as ada
+    keys_of ada
+}
+
+founded_by_ada() {
+    found ada
+}
+
+# Two releases of the guest images, with small stand-ins for the boot files. `tests/guest` boots the real images.
+guest_images_are_built() {
+    as ada
+    local directory role
+    for directory in image new-image; do
+        mkdir "$directory"
+        cp "$project/tests/data/deployment/launch/firmware.bin" "$directory/firmware"
+        echo "$directory" | tee "$directory/kernel" > "$directory/initrd"
+        for role in node:cgs-node clean-room:cgs-sidecar; do
+            (cd "$directory" && sha256sum firmware kernel initrd) | jq --raw-input --null-input --arg role "$role" '
+                [inputs | split("  ") | {(.[1]): {file: .[1], sha256: .[0]}}] | add
+                | ($role | split(":")) as [$role, $program]
+                | . + {format: 1, role: $role, version: "0.1.0", commandLine: "", programs: {($program): .initrd.sha256}}
+            ' > "$directory/${role%:*}-0.1.0-amd64.guest.json"
+        done
+    done
+}
+
+# Ada, Birch and Helio have a contract for private queries.
+study_is_accepted() {
+    as ada
+    echo '{"purpose": "readmissions by ward"}' > study.json
+    cgs contract create study --file study.json --party ada --party birch --party helio
+    cgs contract propose study --vote
+    agree birch helio
+}
+
+table_is_encrypted() {
+    as ada
+    seq 100 > claims.csv
+    cgs data keygen data.key
+    cgs data encrypt claims.csv --key data.key --to claims.age
+}
+
 birch_agrees() {
     agree birch
 }
