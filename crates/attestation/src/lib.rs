@@ -54,7 +54,7 @@ mod verifier_token;
 pub use binding::{BindingError, Bound, quote_nonce_of, report_data_of};
 pub use check::{Check, Rejection, Result, Trail};
 pub use claims::Claims;
-pub use guest_components::{any_from_guest_components, from_guest_components, host_certificate};
+pub use guest_components::{any_from_guest_components, complete_chain, from_guest_components, host_certificate};
 pub use kinds::{
     ClaimForm, Document, EvidenceKind, ParsedEvidence, Platform, Proven,
     container::Caci,

@@ -2,28 +2,18 @@
 
 mod token_files;
 
-use std::{
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{path::PathBuf, time::Duration};
 
-use evidence::{Certificates, Certified, CvmAgent, FirstOf, KataAgent, KernelReports, Online, Server, SkrAgent};
+use evidence::{
+    AzureContainer, Certificates, Certified, CvmAgent, FirstOf, GuestDevice, GuestReports, KataAgent, Online, Server,
+    SkrAgent,
+};
 use sidecar::{Credentials, Result};
 
 pub(crate) use token_files::{TokenFiles, write_first_tokens};
 
-/// The device that SEV-SNP guests without a paravisor have.
-const SEV_GUEST_DEVICE: &str = "/dev/sev-guest";
-
 /// Time limit for each request to an endorsement certificate server.
 const CERTIFICATES_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Number of retries for a server of CPU endorsement certificates, if there is another server to fall back on.
-const CERTIFICATES_RETRIES: u32 = 1;
-
-/// Number of retries for the last certificate server. This takes about two and a half minutes if the server rate-limits
-/// clients, as AMD's does.
-const LAST_CERTIFICATES_RETRIES: u32 = 6;
 
 /// URL path of THIM, Azure's service for a machine's certificates. The endpoint given to pods includes this path.
 const THIM_PATH: &str = "/metadata/THIM/amd/certification";
@@ -62,20 +52,19 @@ pub(super) struct EvidenceSourceArgs {
 }
 
 impl EvidenceSourceArgs {
-    /// Selects the evidence source. A confidential container uses the SKR agent that runs next to it. A virtual machine
-    /// uses the kernel if possible, then the vTPM agent, then the Kata guest agent.
+    /// Selects the evidence source. A confidential container uses the guest device if it can, and otherwise the SKR
+    /// agent that runs next to it. A virtual machine uses the kernel if possible, then the vTPM agent, then the Kata
+    /// guest agent.
     pub(super) fn credentials(&self) -> Result<Credentials> {
         let agent = |port: u16| format!("http://localhost:{port}");
-        if self.uvm_security_context_dir.is_some() {
-            let certificates = self.certificates(&["Azure", "AMD"])?;
+        let certificates = Certificates::new(self.certificates_dir.clone(), self.servers(), CERTIFICATES_TIMEOUT)?
+            .configured_by("--endorsements-server");
+        let container = self.uvm_security_context_dir.as_deref().map(AzureContainer::read);
+        if container.as_ref().is_some_and(|container| !container.can_use_device()) {
             return Credentials::fresh(Certified::new(SkrAgent::at(&agent(self.skr_port))?, certificates));
         }
-        let certificates = self.certificates(&["AMD"])?;
-        if Path::new(SEV_GUEST_DEVICE).exists() {
-            return Credentials::fresh(KernelReports::new(
-                KernelReports::DEFAULT_DIRECTORY,
-                certificates.into(),
-            ));
+        if GuestDevice.exists() {
+            return Credentials::fresh(GuestReports::open(certificates, container)?.with_host_certificates());
         }
         let agents = FirstOf::new(vec![
             Box::new(CvmAgent::at(&agent(self.cvm_agent_port))?),
@@ -84,44 +73,20 @@ impl EvidenceSourceArgs {
         Credentials::fresh(Certified::new(agents, certificates))
     }
 
-    /// Returns the source of the CPU's endorsement certificates. `usual` lists the types of certificate server to use
-    /// if none is configured.
-    fn certificates(&self, usual: &[&str]) -> Result<Certificates> {
-        Ok(Certificates::new(
-            self.certificates_dir.clone(),
-            self.servers(usual),
-            CERTIFICATES_TIMEOUT,
-        )?)
-    }
-
-    /// Returns the configured certificate servers or, by default, servers of the `usual` types. A pod that was given a
-    /// THIM endpoint tries THIM first, because THIM has this machine's certificates and no rate limit.
-    fn servers(&self, usual: &[&str]) -> Vec<Server> {
+    /// Returns the configured certificate servers, or the platform's default servers. A pod that was given a THIM
+    /// endpoint tries THIM first, because THIM has this machine's certificates and no rate limit.
+    fn servers(&self) -> Vec<Server> {
         let thim = self.thim();
         let mut servers = self.endorsements_server.clone();
         if servers.is_empty() {
             servers.extend(thim.clone());
-            servers.extend(usual.iter().filter_map(|name| Online::of_type(name, None)));
+            servers.extend(Online::defaults(self.uvm_security_context_dir.is_some()));
         }
-        let last = servers.len().saturating_sub(1);
-        let retries = |at| {
-            if at == last {
-                LAST_CERTIFICATES_RETRIES
-            } else {
-                CERTIFICATES_RETRIES
-            }
-        };
         let with_address = |online| match (&thim, online) {
             (Some(thim), Online::Thim(url)) if url == Online::THIM => thim.clone(),
             (_, online) => online,
         };
-        let servers = servers.into_iter().map(with_address).enumerate();
-        servers
-            .map(|(at, online)| Server {
-                online,
-                retries: retries(at),
-            })
-            .collect()
+        Server::with_default_retries(servers.into_iter().map(with_address).collect())
     }
 
     /// Returns Azure's THIM service at the endpoint given to this container, if there is one.
@@ -155,12 +120,8 @@ mod tests {
     }
 
     fn servers(line: &str) -> Vec<Online> {
-        let line = Line::try_parse_from(line.split(' ')).unwrap();
-        line.machine
-            .servers(&["Azure", "AMD"])
-            .into_iter()
-            .map(|server| server.online)
-            .collect()
+        let line = Line::try_parse_from(line.split(' ').chain(["--uvm-security-context-dir", "context"])).unwrap();
+        line.machine.servers().into_iter().map(|server| server.online).collect()
     }
 
     #[test]

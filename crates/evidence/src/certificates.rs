@@ -27,8 +27,9 @@ pub use online::{Online, Server};
 /// Maximum number of cached chains, each about 7 KiB.
 const MAX_CACHED_CHAINS: usize = 16;
 
-/// Finds the certificate chain for an attestation report by trying the in-memory cache, the directory and then each
-/// server in order. A chain is returned and cached only if it verifies the report. Otherwise, the next source is tried.
+/// Finds the certificate chain for an attestation report by trying the host's certificates, the in-memory cache, the
+/// directory and then each server in order. A chip's certificate is completed with AMD's built-in CA certificates. A
+/// chain is returned only if it verifies the report. Otherwise, the next source is tried.
 ///
 /// The directory layout follows AMD's Key Distribution Service. `vcek/v1/Genoa/CHIP-TCB.der` holds the VCEK
 /// certificate, with the chip ID and TCB version in hexadecimal (see [`Tcb::to_hex`]). `vcek/v1/Genoa/cert_chain` holds
@@ -40,6 +41,8 @@ pub struct Certificates {
     servers: Vec<Server>,
     http: Http,
     cache: Cache,
+    /// The setting that lists the servers, for error messages.
+    setting: Option<&'static str>,
 }
 
 impl Certificates {
@@ -57,7 +60,28 @@ impl Certificates {
             servers,
             http,
             cache: Cache::new(MAX_CACHED_CHAINS),
+            setting: None,
         })
+    }
+
+    /// Makes errors refer to `setting`, with which the user configures the servers.
+    #[must_use]
+    pub fn configured_by(self, setting: &'static str) -> Self {
+        let setting = Some(setting);
+        Self { setting, ..self }
+    }
+
+    /// Seeds the cache with the PEM chain in `file`. The file is untrusted, so it is ignored if it is missing or
+    /// malformed, and the chain is used only for a report that it verifies.
+    pub fn remember_file(&self, file: &Path) {
+        let bytes = read_bounded(file, MAX_FILE_BYTES).unwrap_or_default();
+        // Encoding the certificates again drops any other text, which would otherwise become part of the evidence.
+        match certificates_from_pem(&String::from_utf8_lossy(&bytes)) {
+            Ok(certificates) if !certificates.is_empty() => {
+                self.cache.insert(attestation::complete_chain(&certificates));
+            }
+            _ => {}
+        }
     }
 
     /// Seeds the cache with a chain in the response format of Azure's THIM service, which is how Azure hosts provide it
@@ -66,9 +90,14 @@ impl Certificates {
     /// # Errors
     /// Returns [`EvidenceError::Malformed`] if the response cannot be parsed.
     pub fn knowing(self, answer: &[u8]) -> Result<Self> {
-        self.cache
-            .insert(online::parse_thim_chain("the host's certificates", answer)?);
+        self.remember_thim_response(answer)?;
         Ok(self)
+    }
+
+    pub(crate) fn remember_thim_response(&self, response: &[u8]) -> Result<()> {
+        self.cache
+            .insert(online::parse_thim_chain("the host's certificates", response)?);
+        Ok(())
     }
 
     /// Returns a PEM chain that verifies `report`. `chip` is the certificate for the report's signing key, if known. A
@@ -76,7 +105,7 @@ impl Certificates {
     ///
     /// # Errors
     /// Returns an [`EvidenceError`] if no source provides a valid chain. If several sources fail, the error is
-    /// [`EvidenceError::Several`].
+    /// [`EvidenceError::Several`]. After [`Self::configured_by`], it is wrapped in [`EvidenceError::NoChain`].
     pub async fn chain_of(&self, report: &[u8], chip: Option<&Certificate>) -> Result<String> {
         self.chain_for(report, None, chip).await
     }
@@ -87,6 +116,17 @@ impl Certificates {
     /// # Errors
     /// Fails in the same cases as [`Self::chain_of`].
     pub async fn chain_for(&self, report: &[u8], given: Option<&str>, chip: Option<&Certificate>) -> Result<String> {
+        let found = self.find_chain(report, given, chip).await;
+        found.map_err(|why| match self.setting {
+            Some(setting) => EvidenceError::NoChain {
+                why: Box::new(why),
+                setting,
+            },
+            None => why,
+        })
+    }
+
+    async fn find_chain(&self, report: &[u8], given: Option<&str>, chip: Option<&Certificate>) -> Result<String> {
         let mut failures = Vec::new();
         if let Some(chain) = given {
             match check(report, chain) {
@@ -96,6 +136,9 @@ impl Certificates {
                     source,
                 }),
             }
+        }
+        if let Some(chain) = chip.and_then(|chip| with_built_in_authorities(report, chip)) {
+            return Ok(chain);
         }
         if let Some(chain) = self.cache.find(|chain| check(report, chain).is_ok()) {
             return Ok(chain);
@@ -159,8 +202,8 @@ impl Certificates {
         None
     }
 
-    /// Builds a chain from a chip's certificate and previously seen CA certificates, which are the same for all CPUs in
-    /// a family. The CA certificates can come from cached chains, the directory or the host's outdated chain.
+    /// Builds a chain from a chip's certificate and known CA certificates, which are the same for all CPUs in a family.
+    /// The CA certificates are built in, or come from cached chains, the directory or the host's outdated chain.
     fn complete_chain(
         &self,
         report: &[u8],
@@ -168,6 +211,9 @@ impl Certificates {
         given: Option<&str>,
         chip: &Certificate,
     ) -> Option<String> {
+        if let Some(chain) = with_built_in_authorities(report, chip) {
+            return Some(chain);
+        }
         let in_directory = self
             .directory
             .as_ref()
@@ -190,6 +236,11 @@ impl Certificates {
             tracing::warn!(directory = %directory.0.display(), %why, "failed to cache the processor certificates");
         }
     }
+}
+
+/// Completes a chip's certificate with AMD's built-in CA certificates, if the resulting chain verifies the report.
+fn with_built_in_authorities(report: &[u8], chip: &Certificate) -> Option<String> {
+    Some(attestation::complete_chain(std::slice::from_ref(chip))).filter(|chain| check(report, chain).is_ok())
 }
 
 /// Checks that a certificate chain verifies an attestation report. Failed checks that concern only the report's
@@ -406,15 +457,20 @@ fn chip_file(wanted: &ChainQuery) -> Option<PathBuf> {
 
 /// Reads a file that must exist. A file over the size limit is truncated, so it later fails to parse.
 fn read(path: &Path) -> Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let read = fs::File::open(path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes));
-    match read {
-        Ok(_) => Ok(bytes),
+    match read_bounded(path, MAX_FILE_BYTES) {
+        Ok(bytes) => Ok(bytes),
         Err(why) if why.kind() == io::ErrorKind::NotFound => {
             Err(EvidenceError::NotFound(format!("{} does not exist", path.display())))
         }
         Err(why) => Err(EvidenceError::file(path)(why)),
     }
+}
+
+/// Reads at most `limit` bytes of a file.
+pub(crate) fn read_bounded(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    fs::File::open(path)?.take(limit).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 /// Replaces a file atomically, so that readers never see partial content. Several processes can safely do this

@@ -6,6 +6,7 @@
 //!
 //! | Source | Environment |
 //! |---|---|
+//! | [`GuestReports`] | An SEV-SNP guest. It uses [`KernelReports`] if possible, and otherwise [`GuestDevice`]. |
 //! | [`KernelReports`] | An SEV-SNP guest whose kernel supports configfs-tsm. Requires real hardware. |
 //! | [`SkrAgent`] | An Azure container with an attestation agent. |
 //! | [`CvmAgent`] | An Azure confidential VM with an agent that reads the virtual TPM. |
@@ -20,6 +21,7 @@
 //! - [`FirstOf`] uses the first reachable source from a list.
 //! - [`Certificates`] finds a CPU's certificate chain in a directory or on AMD's or Azure's servers, and [`Certified`]
 //!   uses it to replace outdated chains.
+//! - [`AzureContainer`] reads the endorsement and certificates that Azure gives to a confidential container.
 //! - [`IntelService`] provides the collateral for TDX quotes.
 //! - [`NvidiaTool`] adds GPU reports, with reference values from [`NvidiaReferences`].
 //!
@@ -29,12 +31,15 @@
 #![warn(missing_docs)]
 
 mod agents;
+mod azure_container;
 mod canned;
 mod certificates;
 mod confidential_space;
 mod derived_key;
+mod device;
 mod documents;
 mod gpu;
+mod guest;
 mod http;
 mod intel;
 mod table;
@@ -46,11 +51,14 @@ use std::{io, path::PathBuf, pin::Pin, time::Duration};
 use attestation::{Document, ParsedEvidence, Rejection};
 
 pub use agents::{CvmAgent, KataAgent, SkrAgent};
+pub use azure_container::AzureContainer;
 pub use canned::{Canned, Certified};
 pub use certificates::{Certificates, Online, Server, chain_url, chip_url};
 pub use confidential_space::ConfidentialSpace;
-pub use derived_key::{DerivedKeys, GuestDevice, KeyInputs};
+pub use derived_key::{DerivedKeys, KeyInputs};
+pub use device::GuestDevice;
 pub use gpu::{NvidiaReferences, NvidiaTool};
+pub use guest::GuestReports;
 pub use http::Http;
 pub use intel::{IntelService, Quotes, TdxKernel};
 pub use table::extended_report;
@@ -189,6 +197,23 @@ pub enum EvidenceError {
         /// Why the source cannot bind a nonce.
         why: &'static str,
     },
+    /// No source provided the CPU's certificate chain.
+    #[error("cannot obtain the processor's certificate chain: {why}. To use another certificate server, set {setting}")]
+    NoChain {
+        /// Why each source failed.
+        why: Box<EvidenceError>,
+        /// The setting or flag that lists the certificate servers.
+        setting: &'static str,
+    },
+    /// The SEV-SNP guest device cannot be opened.
+    #[error("{}", device_problem(.0))]
+    Device(io::Error),
+    /// The CPU failed to produce a report.
+    #[error("failed to obtain an attestation report from the processor (/dev/sev-guest): {why}")]
+    Report {
+        /// The error reported by the device or firmware.
+        why: String,
+    },
     /// The CPU failed to derive a key.
     #[error("failed to derive a key for this guest from the processor (/dev/sev-guest): {why}")]
     DerivedKey {
@@ -250,6 +275,22 @@ impl EvidenceError {
             place: place.into(),
             why: why.to_string(),
         }
+    }
+}
+
+/// Describes a failure to open the SEV-SNP guest device, and how to fix it.
+fn device_problem(why: &io::Error) -> String {
+    match why.kind() {
+        io::ErrorKind::NotFound => {
+            "/dev/sev-guest does not exist. In an SEV-SNP guest, load the driver with `modprobe \
+             sev-guest`. In a container, also make the device available to the container"
+                .into()
+        }
+        io::ErrorKind::PermissionDenied => format!(
+            "cannot open /dev/sev-guest: {why}. Run as root, or give this user read access to the device, for example \
+             with the udev rule `KERNEL==\"sev-guest\", GROUP=\"cgs\", MODE=\"0640\"`"
+        ),
+        _ => format!("cannot open /dev/sev-guest: {why}"),
     }
 }
 

@@ -86,6 +86,15 @@ impl Source for KernelReports {
     }
 }
 
+/// Returns whether this process can request SEV-SNP reports in `directory`, which may be missing, read-only or reserved
+/// for root.
+pub(crate) fn is_usable(directory: &Path) -> bool {
+    let probe = ReportRequestDir::create(directory).and_then(|entry| entry.check_provider(PROVIDER));
+    probe
+        .inspect_err(|why| tracing::debug!(%why, "configfs-tsm is unavailable"))
+        .is_ok()
+}
+
 /// Obtains a report from a provider other than SEV-SNP. Such providers have no privilege levels or certificate table.
 pub(crate) async fn report(directory: &Path, provider: &'static str, report_data: [u8; 64]) -> Result<Vec<u8>> {
     let directory = directory.to_path_buf();
@@ -441,5 +450,6 @@ mod tests {
         let missing = directory.path().join("missing");
         let error = reports(&missing).evidence(b"key", None).await.unwrap_err();
         assert!(error.to_string().contains("missing"), "{error}");
+        assert!(!is_usable(&missing) && !is_usable(directory.path()));
     }
 }

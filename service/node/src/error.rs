@@ -149,6 +149,18 @@ pub enum NodeError {
     /// Attestation evidence is required but is missing or invalid.
     #[error("the node cannot start because attestation failed: {0}")]
     Evidence(String),
+    /// The node's keys are sealed by an SEV-SNP processor that this process cannot reach.
+    #[error(
+        "the node's keys in {state} are sealed by an SEV-SNP processor (sealing_key.sealed), but {why}. Nothing was \
+         changed, and the node can unseal its keys again on the same machine once it can use /dev/sev-guest{next}"
+    )]
+    NoProcessor {
+        state: PathBuf,
+        /// Why the processor cannot be reached, and how to fix that.
+        why: String,
+        /// Further advice for a node that is configured for a recovery. Otherwise empty.
+        next: &'static str,
+    },
     /// The service cannot restart, because its keys were sealed with a key that existed only in the memory of a
     /// previous SEV-SNP node.
     #[error(

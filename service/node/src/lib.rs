@@ -31,7 +31,7 @@ pub use keys::keystore::KeystoreError;
 pub use replication::{CommittedState, QueryError, ReplicationError, Status};
 pub use run::{check, run};
 pub use startup::{
-    check::{StartEffect, returns_to_others},
+    check::{StartEffect, lacks_sealing_device, returns_to_others},
     join::published_addresses,
     recover::dry_run::{RecoveryDryRun, RecoveryFiles, dry_run_recovery},
 };

@@ -312,6 +312,7 @@ impl ReadyNode {
         if participation != Participation::Returns || node.resume != ResumeMode::Recovery {
             group.restart_recorder = Some(GroupRestart::new(&identity, &node, &stored));
         }
+        plan.cache_certificate_chain();
         let replica = self.ledger.start(group, self.secrets, self.signer).await?;
         plan.links.attach(&replica);
         Ok(StartedNode {

@@ -420,6 +420,25 @@ fn node_with_pending_join_request_is_recovered_in_place() {
     me.run_line("contract list").expect_exit(0);
 }
 
+#[test]
+fn recovery_of_sealed_keys_without_device_needs_new_directory() {
+    let (scratch, mut node, me) = open_service();
+    node.kill();
+    let state = node.directory.join("ledger.state");
+    fs::rename(state.join("sealing.key"), state.join("sealing_key.sealed")).unwrap();
+    for line in ["service recover node", "service recover new --from node"] {
+        let output = me.run_line(line).expect_exit(0);
+        assert!(output.contains("`modprobe sev-guest`"), "{output}");
+    }
+    let why = expect_startup_failure(&node.directory);
+    assert!(why.contains("/dev/sev-guest does not exist"), "{why}");
+
+    me.run_line("node init strict --founder ada --require-tee")
+        .expect_exit(0);
+    let why = expect_startup_failure(&scratch.path().join("strict"));
+    assert!(why.contains("attestation.require_tee"), "{why}");
+}
+
 /// After a recovery, the node's configuration still requests one. The node must not recover again automatically, even
 /// when its machine loses its keys a second time.
 #[test]

@@ -10,6 +10,13 @@ use strict_input::json::from_unique_json;
 use super::{ChainQuery, chain_url, chip_url, join_chain};
 use crate::{EvidenceError, Result, http::Http};
 
+/// Default number of retries for a server if there is another server to fall back on.
+const RETRIES: u32 = 1;
+
+/// Default number of retries for the last server. This takes about two and a half minutes if the server rate-limits
+/// clients, as AMD's does.
+const LAST_RETRIES: u32 = 6;
+
 /// An online service that provides certificate chains. Its responses are verified against the report.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Online {
@@ -47,6 +54,14 @@ impl Online {
     /// The URL of Azure's THIM service from inside a VM. Pods on virtual nodes use a different URL.
     pub const THIM: &str = "http://169.254.169.254";
 
+    /// Returns the services that a guest asks for its own certificates if none are configured. Azure's cache is not
+    /// rate-limited, but knows only the chips in Azure.
+    #[must_use]
+    pub fn defaults(is_azure_container: bool) -> Vec<Self> {
+        let azure = is_azure_container.then(|| Self::Azure(Self::AZURE.into()));
+        azure.into_iter().chain([Self::Amd(Self::AMD.into())]).collect()
+    }
+
     /// Returns the service for a type name from CCF's configuration (`AMD`, `Azure` or `THIM`), or `None` for any other
     /// name. `address` is `HOST:PORT` with an optional scheme, and defaults to the service's standard URL.
     #[must_use]
@@ -67,6 +82,17 @@ impl Online {
 }
 
 impl Server {
+    /// Returns a server for each service, with the default retry limit for its position in the list.
+    #[must_use]
+    pub fn with_default_retries(services: Vec<Online>) -> Vec<Self> {
+        let count = services.len();
+        let server = |(at, online)| Self {
+            online,
+            retries: if at + 1 == count { LAST_RETRIES } else { RETRIES },
+        };
+        services.into_iter().enumerate().map(server).collect()
+    }
+
     pub(super) fn url(&self) -> &str {
         let (Online::Amd(url) | Online::Azure(url) | Online::Thim(url)) = &self.online;
         url

@@ -69,7 +69,40 @@ async fn chains_from_amd_are_cached() {
     for _ in 0..3 {
         assert_eq!(certificates.chain_of(&report("genoa"), None).await.unwrap(), whole);
     }
-    assert_eq!(server.requests().len(), 2, "the second time it is remembered");
+    assert_eq!(server.requests().len(), 1, "the second time it is remembered");
+}
+
+/// EC2 provides only the VLEK certificate.
+#[tokio::test]
+async fn host_chip_certificate_is_completed_without_any_server() {
+    for name in ["vlek", "milan-v2", "genoa", "turin"] {
+        let (chip, _, whole) = parts(name);
+        let chain = certificates_with_retries(&[])
+            .chain_of(&report(name), Some(&chip))
+            .await;
+        assert_eq!(chain.unwrap(), whole, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn remembered_file_is_used_only_if_it_verifies_report() {
+    let (chip, _, whole) = parts("genoa");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (content, is_usable) in [
+        (format!("a comment\n{whole}"), true),
+        (chip.to_pem(), true),
+        (parts("turin").2, false),
+        ("x".repeat(100_000) + &whole, false),
+        (String::new(), false),
+    ] {
+        fs::write(file.path(), content).unwrap();
+        let certificates = certificates_with_retries(&[]).configured_by("--servers");
+        certificates.remember_file(file.path());
+        match certificates.chain_of(&report("genoa"), None).await {
+            Ok(chain) => assert!(is_usable && chain == whole, "{chain}"),
+            Err(why) => assert!(!is_usable && why.to_string().ends_with("set --servers"), "{why}"),
+        }
+    }
 }
 
 #[tokio::test]
@@ -156,7 +189,7 @@ async fn servers_are_tried_in_order_until_chain_is_found() {
         whole
     );
     let counts = [&outdated, &missing, &known, &unasked].map(|server| server.requests().len());
-    assert_eq!(counts, [1, 1, 2, 0], "what will not change is not asked again");
+    assert_eq!(counts, [1, 1, 1, 0], "what will not change is not asked again");
     let error = certificates_with_retries(&servers[..2])
         .chain_of(&report("genoa"), None)
         .await
@@ -313,7 +346,7 @@ async fn fetched_chain_is_saved_for_next_process() {
     for _ in 0..3 {
         assert_eq!(start().chain_of(&report("genoa"), None).await.unwrap(), whole);
     }
-    assert_eq!(server.requests().len(), 2, "the first process has asked");
+    assert_eq!(server.requests().len(), 1, "the first process has asked");
     let folder = place.join("vcek/v1/Genoa");
     assert_eq!(
         fs::read(folder.join(format!("{GENOA_CHIP}-541700000000000a.der"))).unwrap(),

@@ -23,6 +23,12 @@ const SEALING_KEY: &str = "sealing.key";
 const IDENTITY: &str = "identity.sealed";
 const SECRETS: &str = "ledger_secrets.sealed";
 const ENCRYPTION_KEY: &str = "encryption_key.sealed";
+/// The files that the sealing key encrypts.
+const SEALED_FILES: [&str; 3] = [IDENTITY, SECRETS, ENCRYPTION_KEY];
+/// Suffix of a file that is encrypted with a new sealing key, and is waiting to replace the file without the suffix.
+const STAGED: &str = ".new";
+/// File that caches the processor's certificate chain. It is neither secret nor trusted.
+pub(crate) const PROCESSOR_CHAIN: &str = "processor_chain.pem";
 /// The entries of a state directory that a node creates only after it has stored its keys in the identity file.
 const AFTER_IDENTITY: [&str; 5] = [SECRETS, ENCRYPTION_KEY, "covered", "index", "log"];
 
@@ -67,6 +73,12 @@ pub enum KeystoreError {
          and restart the node"
     )]
     OtherGuest { file: PathBuf, why: String },
+    /// The CPU unsealed the keys, but then provided no wrapping key for its attested firmware and VMPL.
+    #[error(
+        "{file}: the node cannot confirm that its keys are sealed for the attested firmware, because {why}. Nothing \
+         was changed. Check the warnings above, and restart the guest"
+    )]
+    NotResealed { file: PathBuf, why: &'static str },
     /// The CPU cannot derive a key for this guest.
     #[error(transparent)]
     Processor(#[from] evidence::EvidenceError),
@@ -174,7 +186,10 @@ impl Keystore {
     /// Returns whether `name` is a file name that nodes use in a state directory.
     pub(crate) fn is_node_file(name: &str) -> bool {
         name.ends_with(".tmp")
-            || [SEALING_KEY, SEALED_KEY, IDENTITY, "lock"].contains(&name)
+            || [SEALING_KEY, SEALED_KEY, IDENTITY, PROCESSOR_CHAIN, "lock"].contains(&name)
+            || name
+                .strip_suffix(STAGED)
+                .is_some_and(|name| SEALED_FILES.contains(&name))
             || AFTER_IDENTITY.contains(&name)
     }
 
@@ -183,6 +198,16 @@ impl Keystore {
     pub(crate) fn comes_after_identity(name: &str) -> bool {
         let is_copy = [IDENTITY, SECRETS].iter().any(|sealed| name.contains(sealed)) && name != IDENTITY;
         !name.ends_with(".tmp") && (AFTER_IDENTITY.contains(&name) || is_copy)
+    }
+
+    /// Returns whether `directory` holds keys that only an SEV-SNP processor can unseal. Changes nothing.
+    pub(crate) fn needs_processor(disk: &Arc<dyn Disk>, directory: &Path) -> Result<bool> {
+        if !disk.exists(&directory.join(SEALED_KEY))? || !Self::exists(&**disk, directory)? {
+            return Ok(false);
+        }
+        // Earlier versions left both kinds of sealing key behind when a recovery changed the platform.
+        let plaintext = Self::open(disk.clone(), directory.to_owned());
+        Ok(plaintext.and_then(|keystore| keystore.decrypt(IDENTITY)).is_err())
     }
 
     /// Opens the keystore in `directory`. On the virtual platform, the sealing key is a file in that directory, and is
@@ -215,6 +240,7 @@ impl Keystore {
     /// unreadable.
     pub(crate) fn replace(disk: Arc<dyn Disk>, directory: PathBuf) -> Result<Self> {
         let key = AesKey::generate()?;
+        remove_if_present(&*disk, &directory.join(SEALED_KEY))?;
         disk::write_atomically(&*disk, &directory.join(SEALING_KEY), key.as_bytes())?;
         Self::with_new_key(disk, directory, key, None)
     }
@@ -225,10 +251,7 @@ impl Keystore {
     pub(crate) fn in_memory(disk: Arc<dyn Disk>, directory: PathBuf) -> Result<Self> {
         // Remove the encrypted sealing key that a previous start left on disk, because it would be mistaken for the key
         // to the new files.
-        let earlier = directory.join(SEALED_KEY);
-        if disk.exists(&earlier)? {
-            disk.remove(&earlier)?;
-        }
+        remove_if_present(&*disk, &directory.join(SEALED_KEY))?;
         Self::with_new_key(disk, directory, AesKey::generate()?, None)
     }
 
@@ -241,10 +264,7 @@ impl Keystore {
         key: AesKey,
         derived_from: Option<KeyInputs>,
     ) -> Result<Self> {
-        let earlier = directory.join(ENCRYPTION_KEY);
-        if disk.exists(&earlier)? {
-            disk.remove(&earlier)?;
-        }
+        remove_if_present(&*disk, &directory.join(ENCRYPTION_KEY))?;
         Ok(Self {
             disk,
             directory,
@@ -372,13 +392,30 @@ impl Keystore {
         self.content_error(SECRETS, "the file contains no ledger secret")
     }
 
-    fn read<T: for<'a> Deserialize<'a>>(&self, name: &str) -> Result<T> {
+    /// Decrypts the file `name`, or its staged replacement if a change of the sealing key was interrupted.
+    fn decrypt(&self, name: &str) -> Result<Zeroizing<Vec<u8>>> {
         let file = self.directory.join(name);
-        let blob = self.disk.read(&file)?;
-        let plain = self
-            .key
-            .open_blob(name.as_bytes(), &blob)
-            .map_err(|_| KeystoreError::Sealed { file })?;
+        match self.key.open_blob(name.as_bytes(), &self.disk.read(&file)?) {
+            Ok(plain) => Ok(plain),
+            Err(_) => self.decrypt_staged(name)?.ok_or(KeystoreError::Sealed { file }),
+        }
+    }
+
+    /// Decrypts the staged replacement for `name`. Returns `None` if there is none for the current sealing key.
+    fn decrypt_staged(&self, name: &str) -> Result<Option<Zeroizing<Vec<u8>>>> {
+        let staged = self.staged_path(name);
+        if !self.disk.exists(&staged)? {
+            return Ok(None);
+        }
+        Ok(self.key.open_blob(name.as_bytes(), &self.disk.read(&staged)?).ok())
+    }
+
+    fn staged_path(&self, name: &str) -> PathBuf {
+        self.directory.join(format!("{name}{STAGED}"))
+    }
+
+    fn read<T: for<'a> Deserialize<'a>>(&self, name: &str) -> Result<T> {
+        let plain = self.decrypt(name)?;
         // Discard the JSON error, because its message could quote a secret value.
         serde_json::from_slice(&plain).map_err(|_| self.content_error(name, "invalid JSON"))
     }
@@ -396,6 +433,13 @@ impl Keystore {
             why: why.to_string(),
         }
     }
+}
+
+fn remove_if_present(disk: &dyn Disk, file: &Path) -> Result {
+    if disk.exists(file)? {
+        disk.remove(file)?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -3,41 +3,29 @@
 //! The evidence is obtained and verified before anything is written, and a TEE node does not start without it. The
 //! virtual platform has no evidence.
 
-use std::{
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+mod guest;
+
+use std::{path::Path, sync::Arc};
 
 use attestation::{
     Caci, Document, Proven, Trail, Verifier, simulated,
     snp::{self, ChipKey, Tcb},
 };
-use base64::prelude::*;
-use crypto::{Curve, PublicKey, SigningKey};
+use crypto::{PublicKey, SigningKey};
 use disk::Disk;
-use evidence::{
-    Canned, Certificates, Certified, DerivedKeys, EvidenceError, GuestDevice, IntelService, KernelReports, KeyInputs,
-    Online, Server, SkrAgent, Source,
-};
+use evidence::{EvidenceError, GuestDevice, KeyInputs};
 use governance::join::{Claims, Platform, UvmClaims};
 use ledger::tables;
 use serde_json::{Map, Value, json};
 
-use super::files;
 use crate::{
     NodeError, Result,
-    config::{Attestation, Config, EndorsementsServer},
+    config::{Attestation, CommandKind, Config},
     info::Quote,
     keys::keystore::{Keystore, KeystoreError, WrappingKey},
 };
-
-/// The SEV guest device, which exists in a guest whether or not the kernel provides
-/// [`KernelReports::DEFAULT_DIRECTORY`].
-const DEVICE: &str = "/dev/sev-guest";
-
-/// Timeout for fetching the VCEK certificate chain.
-const CERTIFICATES_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) use guest::{Guest, certificates, collateral};
+use guest::{missing_device, security_policy, uvm_endorsements};
 
 /// An SEV-SNP node's key, together with the evidence that attests it.
 pub(crate) struct AttestedNodeKey {
@@ -61,7 +49,7 @@ impl AttestedNodeKey {
 }
 
 /// Logs a warning if the node lacks TEE protection, because it is a test build or runs on the virtual platform.
-pub(crate) fn warn_if_unprotected(guest: Option<&Guest>) {
+pub(crate) fn warn_if_unprotected(guest: Option<&Guest>, config: &Attestation) {
     if snp::ACCEPTS_SIMULATED_PROCESSOR {
         tracing::warn!(
             "TEST BUILD: this binary accepts simulated attestation reports, which anyone can forge. Use it only for \
@@ -73,7 +61,45 @@ pub(crate) fn warn_if_unprotected(guest: Option<&Guest>) {
             "platform `virtual`: the operator of this machine can read this node's memory and keys, and can roll \
              back its disk. Use it only for development or if all parties trust the host"
         );
+        // Nodes without a TEE also use certificate servers, for the evidence of clean rooms, so this is not an error.
+        if GuestDevice.is_expected() || !config.snp_endorsements_servers.is_empty() {
+            tracing::warn!(
+                "this node does not use SEV-SNP, because {}. Set attestation.require_tee to prevent a start without \
+                 a TEE",
+                missing_device()
+            );
+        }
     }
+}
+
+/// Checks that the processor is available if it has sealed the keys in the state directory. Otherwise, a missing driver
+/// would look like lost keys, and a configured recovery would replace intact keys, possibly without a TEE.
+///
+/// # Errors
+/// Returns [`NodeError::NoProcessor`] if the processor is needed but unavailable.
+pub(crate) fn check_processor_is_reachable(guest: Option<&Guest>, disk: &Arc<dyn Disk>, config: &Config) -> Result {
+    let state = &config.state_directory;
+    if guest.is_some_and(|guest| guest.processor.is_some()) || !Keystore::needs_processor(disk, state)? {
+        return Ok(());
+    }
+    let why = match GuestDevice.check_access() {
+        Err(why) => why.to_string(),
+        Ok(()) => "attestation.snp_agent_url or attestation.insecure_evidence_file replaces the device. Remove that \
+                   setting"
+            .to_owned(),
+    };
+    let next = match config.command.kind {
+        CommandKind::Recover(_) => {
+            ". To recover the service without the device instead, run `cgs service recover NEW_DIRECTORY --from \
+             THIS_NODE_DIRECTORY`"
+        }
+        _ => "",
+    };
+    Err(NodeError::NoProcessor {
+        state: state.clone(),
+        why,
+        next,
+    })
 }
 
 /// Opens the keystore that a previous start left on this machine.
@@ -126,8 +152,9 @@ impl Guest {
                 "the evidence must be an attestation report with its certificate chain",
             ));
         };
-        if evidence.uvm_endorsements.is_none() {
-            evidence.uvm_endorsements = uvm_endorsements(&config.attestation)?;
+        // A configured endorsement replaces the security context's, but not the one that an agent provides.
+        if evidence.uvm_endorsements.is_none() || self.processor.is_some() {
+            evidence.uvm_endorsements = uvm_endorsements(&config.attestation)?.or(evidence.uvm_endorsements);
         }
         let document = Document::Caci(evidence.clone());
         let proven = Verifier::new(0)
@@ -285,191 +312,6 @@ fn tcb_json(tcb: Tcb) -> Value {
     versions.insert("snp".into(), tcb.snp().into());
     versions.insert("tee".into(), tcb.tee().into());
     versions.into()
-}
-
-// The SEV-SNP guest and its settings.
-
-/// The SEV-SNP guest in which this node runs.
-#[derive(Clone)]
-pub(crate) struct Guest {
-    /// The source of the guest's attestation evidence.
-    pub(super) source: Arc<dyn Source>,
-    /// Derives the keys that seal the node's files. `None` if the evidence comes from an agent or a file.
-    pub(super) processor: Option<Arc<dyn DerivedKeys>>,
-    /// When recorded test evidence is used, its published private key, and the PEM encoding whose digest the evidence
-    /// binds.
-    pub(super) given: Option<Arc<(SigningKey, Vec<u8>)>>,
-}
-
-impl Guest {
-    /// Selects the evidence source: the configured source if there is one, and otherwise the SEV-SNP guest kernel.
-    /// Returns `None` on any other machine.
-    pub(crate) fn find(config: &Attestation) -> Result<Option<Self>> {
-        if let Some(file) = &config.insecure_evidence_file {
-            return Self::from_recorded_evidence(file).map(Some);
-        }
-        if let Some(url) = &config.snp_agent_url {
-            let agent = SkrAgent::at(url).map_err(NodeError::evidence)?;
-            let agent = Certified::new(agent, certificates(config)?);
-            return Ok(Some(Self {
-                source: Arc::new(agent),
-                processor: None,
-                given: None,
-            }));
-        }
-        if !Path::new(DEVICE).exists() {
-            return check_unprotected(config).map(|()| None);
-        }
-        let certificates = certificates(config)?;
-        let kernel = KernelReports::new(KernelReports::DEFAULT_DIRECTORY, Arc::new(certificates));
-        Ok(Some(Self {
-            source: Arc::new(kernel),
-            processor: Some(Arc::new(GuestDevice)),
-            given: None,
-        }))
-    }
-
-    fn from_recorded_evidence(file: &Path) -> Result<Self> {
-        tracing::warn!(
-            file = %file.display(),
-            "attestation.insecure_evidence_file: the private key for this node's evidence is public, so the evidence \
-             proves nothing"
-        );
-        let canned = Canned::read(file).map_err(NodeError::evidence)?;
-        let key = SigningKey::from_pem(canned.private_key_pem()).map_err(|why| {
-            NodeError::evidence(format!(
-                "{}: the key cannot be used as a node key: {why}",
-                file.display()
-            ))
-        })?;
-        let bound = canned.public_key_pem().as_bytes().to_vec();
-        Ok(Self {
-            source: Arc::new(canned),
-            processor: None,
-            given: Some(Arc::new((key, bound))),
-        })
-    }
-
-    /// Returns whether this guest uses recorded evidence, whose private key is published.
-    fn is_canned(&self) -> bool {
-        self.given.is_some()
-    }
-
-    /// Returns the node key (`stored`, or a new key) and the bytes whose digest the evidence binds. Except for recorded
-    /// evidence, those bytes are the key's SubjectPublicKeyInfo, whose digest is also the node ID, as in CCF.
-    fn key(&self, stored: Option<&SigningKey>, curve: Curve) -> Result<(SigningKey, Vec<u8>)> {
-        let copy = |key: &SigningKey| SigningKey::from_pkcs8_der(&key.to_pkcs8_der()?);
-        if let Some((key, bound)) = self.given.as_deref() {
-            return Ok((copy(key)?, bound.clone()));
-        }
-        let key = stored.map_or_else(|| SigningKey::generate(curve), copy)?;
-        let bound = key.public().spki_der().to_vec();
-        Ok((key, bound))
-    }
-}
-
-/// Rejects settings that only a TEE node can use, because their presence shows that the operator expects TEE
-/// protection.
-fn check_unprotected(config: &Attestation) -> Result {
-    let files = [
-        ("snp_security_policy_file", &config.snp_security_policy_file),
-        ("snp_uvm_endorsements_file", &config.snp_uvm_endorsements_file),
-        ("snp_endorsements_file", &config.snp_endorsements_file),
-    ];
-    let Some((setting, _)) = files.into_iter().find(|(_, file)| file.is_some()) else {
-        return Ok(());
-    };
-    Err(NodeError::evidence(format!(
-        "attestation.{setting} requires an SEV-SNP guest, but {DEVICE} does not exist. Make the device available to \
-         the container, or set attestation.snp_agent_url. If you remove attestation.{setting}, the node runs without \
-         a TEE"
-    )))
-}
-
-/// Returns the servers from which to fetch the VCEK certificate chain if the chain supplied by the host does not match
-/// the report.
-pub(crate) fn certificates(config: &Attestation) -> Result<Certificates> {
-    let server = |server: &EndorsementsServer| {
-        let address = server.url.as_deref().map(expand_env_prefix).transpose()?;
-        let online = Online::of_type(&server.kind, address.as_deref()).ok_or_else(|| {
-            let kind = &server.kind;
-            NodeError::evidence(format!(
-                "attestation.snp_endorsements_servers contains the unknown server type {kind:?}. Use AMD, Azure or \
-                 THIM"
-            ))
-        })?;
-        Ok(Server {
-            online,
-            retries: server.retries,
-        })
-    };
-    let servers = config
-        .snp_endorsements_servers
-        .iter()
-        .map(server)
-        .collect::<Result<_>>()?;
-    let certificates = Certificates::new(None, servers, CERTIFICATES_TIMEOUT).map_err(NodeError::evidence)?;
-    let given = read_base64_file("snp_endorsements_file", config.snp_endorsements_file.as_deref())?;
-    match given {
-        Some(answer) => certificates.knowing(&answer).map_err(NodeError::evidence),
-        None => Ok(certificates),
-    }
-}
-
-/// Returns the configured Intel collateral service, from which nodes fetch collateral for pods on Intel TDX.
-pub(crate) fn collateral(config: &Attestation) -> Result<Option<IntelService>> {
-    let Some(url) = &config.tdx_collateral_url else {
-        return Ok(None);
-    };
-    let url = expand_env_prefix(url)?;
-    if !["http://", "https://"].iter().any(|scheme| url.starts_with(scheme)) {
-        return Err(NodeError::evidence(format!(
-            "attestation.tdx_collateral_url is {url:?}, but must be a URL such as {}",
-            IntelService::DEFAULT_URL
-        )));
-    }
-    IntelService::at(&url).map(Some).map_err(NodeError::evidence)
-}
-
-/// Reads the configured utility VM (UVM) endorsements.
-fn uvm_endorsements(config: &Attestation) -> Result<Option<Vec<u8>>> {
-    read_base64_file("snp_uvm_endorsements_file", config.snp_uvm_endorsements_file.as_deref())
-}
-
-/// Reads the configured security policy, whose digest is the host data.
-fn security_policy(config: &Attestation) -> Result<Option<String>> {
-    let policy = read_base64_file("snp_security_policy_file", config.snp_security_policy_file.as_deref())?;
-    let text = policy.map(String::from_utf8).transpose();
-    text.map_err(|_| NodeError::evidence("attestation.snp_security_policy_file must contain base64-encoded UTF-8 text"))
-}
-
-/// Reads and decodes a base64 file, which is the format in which Azure provides attestation files to containers.
-fn read_base64_file(setting: &str, file: Option<&Path>) -> Result<Option<Vec<u8>>> {
-    let Some(file) = file else { return Ok(None) };
-    let setting = format!("attestation.{setting}");
-    let file = PathBuf::from(expand_env_prefix(&file.to_string_lossy())?);
-    let text = files::text(&setting, &file)?;
-    let bytes = BASE64_STANDARD.decode(text.trim());
-    bytes.map(Some).map_err(|why| NodeError::File {
-        setting,
-        file,
-        why: format!("is not valid base64: {why}"),
-    })
-}
-
-/// Expands a leading environment variable as CCF does, for example in `$UVM_SECURITY_CONTEXT_DIR/host-amd-cert-base64`.
-fn expand_env_prefix(text: &str) -> Result<String> {
-    let Some(rest) = text.strip_prefix('$') else {
-        return Ok(text.to_owned());
-    };
-    let end = rest
-        .find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
-        .unwrap_or(rest.len());
-    let (name, rest) = rest.split_at(end);
-    let value = std::env::var(name);
-    value
-        .map(|value| value + rest)
-        .map_err(|_| NodeError::evidence(format!("{text}: ${name} is not set")))
 }
 
 #[cfg(test)]

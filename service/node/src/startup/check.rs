@@ -1,13 +1,14 @@
 //! Runs the startup checks on a configuration without changing anything.
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
 use disk::{Disk, RealDisk};
+use evidence::GuestDevice;
 use replication::{MemberRole, Options};
 use sandbox::{Budget, Engine, check_constitution};
 
 use super::{
-    attestation::{Guest, open_keystore},
+    attestation::{Guest, check_processor_is_reachable, open_keystore},
     create,
     directories::{self, has_ledger},
     existing, files,
@@ -62,6 +63,14 @@ pub fn returns_to_others(config: &Config) -> bool {
     role() == Some(MemberRole::OneOfSeveral)
 }
 
+/// Returns whether the keys in `state_directory` are sealed by an SEV-SNP processor, although this machine has no
+/// SEV-SNP guest device.
+#[must_use]
+pub fn lacks_sealing_device(state_directory: &Path) -> bool {
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    !GuestDevice.exists() && Keystore::needs_processor(&disk, state_directory).unwrap_or(false)
+}
+
 /// Checks the configured files and directories. For a new service, the genesis is prepared and then discarded, as in a
 /// rejected start. No SEV-SNP evidence is requested.
 pub(crate) fn check(
@@ -76,6 +85,10 @@ pub(crate) fn check(
         existing::check_working_directory(disk, config, &here)?;
     }
     directories::check(disk, config)?;
+    // Any other configuration can also be checked on a machine other than the one that will run it.
+    if config.attestation.require_tee || Keystore::needs_processor(shared, &config.state_directory)? {
+        check_processor_is_reachable(Guest::find(&config.attestation)?.as_ref(), shared, config)?;
+    }
     if returns_to_others(config) {
         return Ok(StartEffect::Return);
     }

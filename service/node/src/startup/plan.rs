@@ -39,8 +39,8 @@ impl Machine {
     /// # Errors
     /// Returns [`NodeError::Evidence`](crate::NodeError::Evidence) if the configured evidence source cannot be used.
     pub(crate) fn real(config: &Config) -> Result<Self> {
-        let guest = Guest::find(&config.attestation)?;
-        attestation::warn_if_unprotected(guest.as_ref());
+        let guest = Guest::find_for_start(config)?;
+        attestation::warn_if_unprotected(guest.as_ref(), &config.attestation);
         Ok(Self {
             disk: Arc::new(RealDisk),
             segment_bytes: DEFAULT_SEGMENT_BYTES,
@@ -95,6 +95,7 @@ impl<'a> Plan<'a> {
             existing::check_working_directory(disk, config, &here)?;
         }
         directories::check(disk, config)?;
+        attestation::check_processor_is_reachable(machine.guest.as_ref(), &machine.disk, config)?;
         directories::log_strays(disk, config);
         let guest = machine.guest.clone();
         let names = node_record::names(config);
@@ -124,9 +125,14 @@ impl<'a> Plan<'a> {
 
     /// Reseals the keystore from a previous start for the current firmware version.
     pub(crate) fn reseal_keystore(&self, keystore: &mut Keystore) -> Result<(), KeystoreError> {
-        match self.attested.as_ref().map(|attested| &attested.wrapping_key) {
-            Some(Some(wrapping)) => keystore.renew(wrapping),
-            _ => Ok(()),
+        let attested = self.attested.as_ref();
+        keystore.renew(attested.and_then(|attested| attested.wrapping_key.as_ref()))
+    }
+
+    /// Stores the certificate chain of this start's evidence, so that the next start needs no certificate server.
+    pub(crate) fn cache_certificate_chain(&self) {
+        if let (Some(guest), Some(attested)) = (&self.guest, &self.attested) {
+            guest.cache_chain(&attested.quote.endorsements);
         }
     }
 

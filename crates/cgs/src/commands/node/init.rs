@@ -64,6 +64,19 @@ pub(crate) struct NodeInitArgs {
     /// The certificate of the service to join [default: the certificate in your profile]
     #[arg(long, value_name = "FILE", requires = "join")]
     service_cert: Option<PathBuf>,
+    /// Make the node refuse to start outside an SEV-SNP guest
+    #[arg(long)]
+    require_tee: bool,
+}
+
+impl NodeInitArgs {
+    /// Adds the settings that every kind of node shares, and returns the contents of the configuration file.
+    fn render(&self, mut configuration: Value) -> String {
+        if let Some(settings) = configuration.as_object_mut().filter(|_| self.require_tee) {
+            settings.insert("attestation".into(), json!({ "require_tee": true }));
+        }
+        serde_json::to_string_pretty(&configuration).unwrap_or_default() + "\n"
+    }
 }
 
 struct Founder {
@@ -148,7 +161,7 @@ pub(super) fn run(args: &NodeInitArgs, context: &Context) -> Result {
     {
         start.insert("members_only_governance".into(), args.members_only.into());
     }
-    let text = serde_json::to_string_pretty(&configuration).unwrap_or_default() + "\n";
+    let text = args.render(configuration);
     let readme = README.replace("ADDRESS", published).replace("FOUNDER", &founder.file);
     let member = json!({ "identifier": founder.name }).to_string() + "\n";
     let data = data_file(&founder.file);
@@ -323,9 +336,7 @@ fn write_joining(args: &NodeInitArgs, target: &str, context: &Context) -> Result
     let certificate = certificate(args.service_cert.as_deref(), context)?;
     let directory = &args.dir;
     let published = args.published_address.as_ref().unwrap_or(&args.address);
-    let text = serde_json::to_string_pretty(&joining_configuration(&args.address, published, &target))
-        .unwrap_or_default()
-        + "\n";
+    let text = args.render(joining_configuration(&args.address, published, &target));
     let readme = JOINING_README.replace("TARGET", &target);
     let files = [
         (CONFIG_FILE, text.as_str()),

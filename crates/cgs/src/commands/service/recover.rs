@@ -264,6 +264,15 @@ fn prepare(args: &ServiceRecoverArgs, directory: &Path, found: Option<NodeSetup>
              NEW_DIRECTORY --from {word}`"
         );
     }
+    // This is not an error, because operators also prepare the directory of a guest from outside that guest.
+    if node::lacks_sealing_device(&prepared.directories.state) {
+        context.note(format!(
+            "{}. The node in this directory starts only where it can use the device. To recover without the device, \
+             run `cgs service recover NEW_DIRECTORY --from {}`",
+            source::missing_device_warning(&prepared.directories.state),
+            shell_path(directory)
+        ));
+    }
     let remains = check_and_copy(args, &prepared.directories, context)?;
     prepared.set_recover_command();
     let host_names = HostNames::from_state(&remains.state);

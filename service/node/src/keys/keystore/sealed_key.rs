@@ -11,7 +11,7 @@ use disk::Disk;
 use evidence::{DerivedKeys, KeyInputs};
 use serde::{Deserialize, Serialize};
 
-use super::{IDENTITY, Keystore, KeystoreError};
+use super::{IDENTITY, Keystore, KeystoreError, SEALED_FILES, SEALING_KEY, remove_if_present};
 
 /// File that holds the encrypted sealing key and, in plaintext, the inputs for deriving the wrapping key.
 pub(super) const SEALED_KEY: &str = "sealing_key.sealed";
@@ -98,6 +98,7 @@ impl Keystore {
     ) -> Result<Self, KeystoreError> {
         let key = AesKey::generate()?;
         wrapping.store(&*disk, &directory, &key)?;
+        remove_if_present(&*disk, &directory.join(SEALING_KEY))?;
         Self::with_new_key(disk, directory, key, Some(wrapping.inputs))
     }
 
@@ -131,6 +132,14 @@ impl Keystore {
         }
         let stored: SealedKeyFile = serde_json::from_slice(&text).map_err(|_| damaged())?;
         let inputs = stored.inputs().ok_or_else(damaged)?;
+        // Less privileged code in this guest can derive the key for its own VMPL, and could have written the file.
+        let vmpl = processor.vmpl()?;
+        if inputs.vmpl != vmpl {
+            let found = inputs.vmpl;
+            return Err(refused(&format!(
+                "the file is sealed for VMPL {found}, but this guest runs at VMPL {vmpl}"
+            )));
+        }
         let wrapping = WrappingKey::derive(processor, inputs).map_err(|why| refused(&why.to_string()))?;
         let key = stored
             .open(&wrapping)
@@ -143,16 +152,67 @@ impl Keystore {
         })
     }
 
-    /// Re-encrypts the sealing key for the current firmware version if that has changed, so that a CPU with older
-    /// firmware can no longer derive the wrapping key.
-    pub(crate) fn renew(&mut self, wrapping: &WrappingKey) -> Result<(), KeystoreError> {
-        if self.derived_from.is_some_and(|inputs| inputs != wrapping.inputs) {
-            wrapping.store(&*self.disk, &self.directory, &self.key)?;
-            self.derived_from = Some(wrapping.inputs);
+    /// Replaces the sealing key if the firmware version has changed, because an attacker may have obtained the wrapping
+    /// key under the previous firmware. `wrapping` is the key for the attested firmware and VMPL, if the processor
+    /// derived one. Does nothing unless the processor protects this keystore.
+    ///
+    /// # Errors
+    /// Returns [`KeystoreError::NotResealed`] without a suitable wrapping key. Otherwise, the host could keep the old
+    /// sealing key in use by making the derivation fail.
+    pub(crate) fn renew(&mut self, wrapping: Option<&WrappingKey>) -> Result<(), KeystoreError> {
+        let Some(inputs) = self.derived_from else {
+            return Ok(());
+        };
+        let refused = |why| KeystoreError::NotResealed {
+            file: self.directory.join(SEALED_KEY),
+            why,
+        };
+        let wrapping = wrapping.ok_or_else(|| refused("the processor derived no suitable key"))?;
+        if wrapping.inputs.vmpl != inputs.vmpl {
+            return Err(refused("the attestation report has another VMPL than the file"));
+        }
+        self.settle_staged_files()?;
+        if wrapping.inputs != inputs {
+            self.replace_sealing_key(wrapping)?;
             tracing::info!(
                 tcb = format!("{:016x}", wrapping.inputs.tcb),
-                "resealed the node's keys for the new firmware"
+                "resealed the node's keys with a new sealing key for the new firmware"
             );
+        }
+        Ok(())
+    }
+
+    /// Encrypts every sealed file with a new sealing key. The files are staged first, so that replacing the sealing key
+    /// file switches all of them at once: after a crash, either the old files or the staged files match the stored key.
+    fn replace_sealing_key(&mut self, wrapping: &WrappingKey) -> Result<(), KeystoreError> {
+        let key = AesKey::generate()?;
+        let mut resealed = Vec::new();
+        for name in SEALED_FILES {
+            if self.disk.exists(&self.directory.join(name))? {
+                let plain = self.decrypt(name)?;
+                resealed.push((name, key.seal_blob(crypto::random_bytes()?, name.as_bytes(), &plain)?));
+            }
+        }
+        for (name, blob) in resealed {
+            disk::write_atomically(&*self.disk, &self.staged_path(name), &blob)?;
+        }
+        wrapping.store(&*self.disk, &self.directory, &key)?;
+        self.key = key;
+        self.derived_from = Some(wrapping.inputs);
+        self.settle_staged_files()
+    }
+
+    /// Moves the staged files that match the sealing key into place, and removes the others.
+    fn settle_staged_files(&self) -> Result<(), KeystoreError> {
+        for name in SEALED_FILES {
+            let staged = self.staged_path(name);
+            if self.decrypt_staged(name)?.is_some() {
+                // A previous process may have stopped before the new sealing key was durable.
+                self.disk.sync_dir(&self.directory, "name of a new sealing key")?;
+                self.disk.rename(&staged, &self.directory.join(name))?;
+            } else {
+                remove_if_present(&*self.disk, &staged)?;
+            }
         }
         Ok(())
     }

@@ -103,6 +103,11 @@ async fn tee_node_does_not_start_without_valid_evidence() {
     for (evidence, more, expected) in [
         ("caci/signing/nothing.json", json!({}), "nothing.json"),
         (
+            "caci/signing/attestation.json",
+            json!({"require_tee": true}),
+            "attestation.require_tee forbids attestation.insecure_evidence_file",
+        ),
+        (
             "caci/encryption/attestation.json",
             json!({}),
             "the key cannot be used as a node key",

@@ -40,7 +40,7 @@ impl StoredKeys {
     /// Reads the stored keys and tries to open the ledger with them. Changes nothing.
     ///
     /// # Errors
-    /// Fails on a disk error, because the keys may still be intact.
+    /// Fails on a disk error or if the processor cannot be reached, because the keys may still be intact.
     pub(super) fn read(plan: &Plan<'_>, machine: &Machine) -> Result<Self> {
         let disk = &machine.disk;
         let state = &plan.config.state_directory;
@@ -53,6 +53,7 @@ impl StoredKeys {
         let (identity, StoredLedgerSecrets { secrets, next }, keystore) = match read {
             Ok(found) => found,
             Err(KeystoreError::Disk(why)) => return Err(why.into()),
+            Err(why @ KeystoreError::Processor(_)) => return Err(why.into()),
             // On a TEE node, a missing sealing key is expected: the key existed only in the memory of a process that
             // has exited.
             Err(KeystoreError::NoKey { .. }) if plan.guest.is_some() => return Ok(Self::Lost),

@@ -5,7 +5,7 @@ use crate::startup::check::{StartEffect, check};
 
 impl Fixture {
     /// Checks the configuration, and asserts that the check changes no files.
-    fn check_config(&self) -> Result<StartEffect, String> {
+    pub(super) fn check_config(&self) -> Result<StartEffect, String> {
         let before = self.image();
         let refuse = |constitution: &str| match constitution {
             "refused" => Err(NodeError::Constitution { why: "refused".into() }),
@@ -74,4 +74,26 @@ fn check_rejects_what_startup_rejects() {
     fixture.config["command"]["start"]["constitution_files"] = json!([]);
     fixture.config["command"]["start"]["service_configuration"]["recovery_threshold"] = json!(5);
     assert!(fixture.check_config().is_err());
+}
+
+#[tokio::test]
+async fn require_tee_refuses_every_start_without_tee() {
+    let mut fixture = Fixture::new();
+    fixture.config["command"]["join"] = json!({ "target_rpc_address": "127.0.0.1:1" });
+    for has_service in [false, true] {
+        if has_service {
+            fixture.config["attestation"] = json!({ "require_tee": false });
+            fixture.run().await;
+        }
+        fixture.config["attestation"] = json!({ "require_tee": true });
+        for command in ["Join", "Recover", "Start"] {
+            fixture.config["command"]["type"] = json!(command);
+            let why = fixture.start_error().await;
+            assert!(
+                why.contains("attestation.require_tee") && why.contains("`modprobe sev-guest`"),
+                "{why}"
+            );
+            assert_eq!(fixture.check_config(), Err(why));
+        }
+    }
 }

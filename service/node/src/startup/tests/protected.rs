@@ -25,6 +25,8 @@ pub(crate) struct Guest {
     /// The chip secret from which keys are derived.
     secret: [u8; 32],
     policy: u64,
+    /// The VMPL that the guest runs at. Its reports always specify VMPL 0.
+    vmpl: u32,
     claims: Claims,
 }
 
@@ -35,6 +37,7 @@ impl Guest {
             chip,
             secret: crypto::random_bytes().unwrap(),
             policy: 0x3_0000,
+            vmpl: 0,
             claims: Claims::default(),
         }
     }
@@ -59,6 +62,7 @@ impl Guest {
             source: Arc::new(Agent(self.clone())),
             processor: None,
             given: None,
+            chain_file: None,
         })
     }
 
@@ -69,6 +73,7 @@ impl Guest {
             source: guest.clone(),
             processor: Some(guest),
             given: None,
+            chain_file: None,
         })
     }
 }
@@ -124,6 +129,10 @@ impl DerivedKeys for Guest {
         let vmpl = inputs.vmpl.to_le_bytes();
         let mixed = [&self.secret[..], &policy, measurement, host_data, &tcb, &vmpl].concat();
         Ok(Zeroizing::new(crypto::sha256(&mixed)))
+    }
+
+    fn vmpl(&self) -> evidence::Result<u32> {
+        Ok(self.vmpl)
     }
 }
 
@@ -210,6 +219,7 @@ async fn only_same_guest_on_same_cpu_can_unseal_keys() {
         ("host data", guest.changed(|guest| guest.claims.host_data[0] ^= 1)),
         ("policy", guest.changed(|guest| guest.policy ^= 1)),
         ("processor", guest.changed(|guest| guest.secret[0] ^= 1)),
+        ("VMPL", guest.changed(|guest| guest.vmpl = 1)),
         ("older firmware", guest.with_firmware(0x17)),
     ];
     for (change, other) in &others {
@@ -266,6 +276,103 @@ async fn keys_are_resealed_after_firmware_update() {
 }
 
 #[tokio::test]
+async fn sealing_key_from_before_firmware_update_opens_no_later_file() {
+    let guest = Guest::new();
+    let mut fixture = Fixture::in_guest(&guest);
+    let service = fixture.run().await;
+    let open =
+        |guest: &Guest, fixture: &Fixture| Keystore::unseal(Arc::new(RealDisk), fixture.state(""), guest).unwrap();
+    let old_keystore = open(&guest, &fixture);
+    let (public, private) = MEMBER_KEY.clone();
+    let pair = crate::keys::keystore::EncryptionKeyPair { public, private };
+    old_keystore.store_encryption_key(&pair).unwrap();
+    let old_file = fs::read(fixture.state(SEALED_KEY)).unwrap();
+
+    let updated = guest.with_firmware(0x19);
+    fixture.guest = updated.direct_access();
+    assert_eq!(fixture.run().await, service);
+    let is_sealed = |result| matches!(result, Err(KeystoreError::Sealed { .. }));
+    assert!(is_sealed(old_keystore.identity().map(drop)));
+    assert!(is_sealed(old_keystore.ledger_secrets().map(drop)));
+    assert!(is_sealed(old_keystore.encryption_key().map(drop)));
+    let kept = open(&updated, &fixture).encryption_key().unwrap().unwrap();
+    assert_eq!(kept.public, pair.public);
+    assert!(
+        !fixture
+            .image()
+            .keys()
+            .any(|path| path.extension() == Some("new".as_ref()))
+    );
+
+    fs::write(fixture.state(SEALED_KEY), old_file).unwrap();
+    assert!(fixture.start_error().await.contains("cannot decrypt the file"));
+}
+
+/// The host can make a derivation fail, and must not keep the old sealing key in use that way.
+#[tokio::test]
+async fn restart_is_refused_if_no_key_is_derived_for_new_firmware() {
+    let guest = Guest::new();
+    let mut fixture = Fixture::in_guest(&guest);
+    fixture.run().await;
+    fixture.guest.as_mut().unwrap().source = Arc::new(guest.with_firmware(0x19));
+    let why = fixture.start_error().await;
+    assert!(why.contains("the processor derived no suitable key"), "{why}");
+}
+
+#[test]
+fn sealing_key_for_less_privileged_vmpl_is_refused() {
+    let guest = Guest::new();
+    let directory = tempfile::tempdir().unwrap();
+    let wrapping = crate::keys::keystore::WrappingKey::derive(&guest, KeyInputs { tcb: 0, vmpl: 3 }).unwrap();
+    Keystore::sealed(Arc::new(RealDisk), directory.path().into(), &wrapping).unwrap();
+    let unseal = |guest: &Guest| Keystore::unseal(Arc::new(RealDisk), directory.path().into(), guest).map(drop);
+    let why = unseal(&guest).unwrap_err().to_string();
+    assert!(
+        why.contains("sealed for VMPL 3, but this guest runs at VMPL 0"),
+        "{why}"
+    );
+    unseal(&guest.changed(|guest| guest.vmpl = 3)).unwrap();
+}
+
+#[tokio::test]
+async fn missing_device_is_reported_instead_of_lost_keys() {
+    let guest = Guest::new();
+    let mut fixture = Fixture::in_guest(&guest);
+    let service = fixture.run().await;
+    fixture.config["command"]["join"] = json!({ "target_rpc_address": "127.0.0.1:1" });
+    // Earlier versions left this file behind when a service moved to SEV-SNP.
+    fs::write(fixture.state("sealing.key"), [7; 32]).unwrap();
+    for without_device in [None, guest.behind_agent()] {
+        fixture.guest = without_device;
+        for command in ["Start", "Join", "Recover"] {
+            fixture.config["command"]["type"] = json!(command);
+            let why = fixture.start_error().await;
+            assert!(why.contains("`modprobe sev-guest`"), "{why}");
+            assert_eq!(why.contains("recover"), command == "Recover", "{why}");
+            assert_eq!(fixture.check_config(), Err(why));
+        }
+    }
+    fixture.guest = guest.direct_access();
+    assert_eq!(fixture.run().await, service);
+}
+
+#[tokio::test]
+async fn certificate_chain_is_cached_only_by_successful_start() {
+    let guest = Guest::new();
+    let mut fixture = Fixture::in_guest(&guest);
+    let file = fixture.state("processor_chain.pem");
+    fixture.guest.as_mut().unwrap().chain_file = Some(file.clone());
+    // An operator without network access provides the file before the first start.
+    fs::create_dir_all(fixture.state("")).unwrap();
+    fs::write(&file, "outdated").unwrap();
+    fixture.config["node_data_json_file"] = json!(fixture.path("absent"));
+    assert!(fixture.start_error().await.contains("absent"));
+    fixture.config.as_object_mut().unwrap().remove("node_data_json_file");
+    fixture.run().await;
+    assert_eq!(fs::read_to_string(file).unwrap(), guest.chip.chain);
+}
+
+#[tokio::test]
 async fn corrupt_sealing_key_is_rejected_by_name() {
     let fixture = Fixture::in_guest(&Guest::new());
     let service = fixture.run().await;
@@ -299,7 +406,7 @@ async fn corrupt_sealing_key_is_rejected_by_name() {
     assert_eq!(fixture.run().await, service);
 }
 
-/// After a firmware update, a restart rewrites the sealing key file, so power may be lost during that write.
+/// After a firmware update, a restart rewrites every sealed file, so power may be lost between those writes.
 #[test]
 fn tee_restart_survives_power_loss_at_every_disk_operation() {
     let guest = Guest::new();

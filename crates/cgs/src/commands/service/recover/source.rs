@@ -183,7 +183,23 @@ fn lock_stopped_node(node: &node::config::Config, context: &Context) -> Result<O
             state.display()
         ));
     }
+    if node::lacks_sealing_device(state) {
+        context.note(format!(
+            "{}. On this machine, a recovered node would run without a TEE, unless it uses an attestation agent. To \
+             prevent that, set attestation.require_tee in its configuration",
+            missing_device_warning(state)
+        ));
+    }
     Ok(lock)
+}
+
+/// Returns the warning for a state directory whose keys may be intact, and only lack the device that unseals them.
+pub(super) fn missing_device_warning(state: &Path) -> String {
+    format!(
+        "warning: the keys in {} are sealed by an SEV-SNP processor, but /dev/sev-guest does not exist here. If this \
+         is the node's own machine, no recovery is needed: run `modprobe sev-guest` and start the node",
+        state.display()
+    )
 }
 
 /// Reads the manifest of the backup that `ledger` belongs to, if it belongs to one.
