@@ -25,13 +25,15 @@ export class Audit {
   #outside = new Outside();
   #charges = new Charges();
   #evidence;
+  #protection;
   #report = new Report();
   #last;
   #tree;
 
   // `evidence` can be undefined.
-  constructor({ checksIds, evidence }) {
+  constructor({ checksIds, evidence, protection }) {
     this.#evidence = evidence;
+    this.#protection = protection;
     this.#tree = checksIds ? new Tree() : undefined;
   }
 
@@ -41,6 +43,8 @@ export class Audit {
     }
     this.#report.budgets = this.#charges.budgets(this.#state);
     this.#report.evidence = this.#evidence?.summary();
+    this.#report.protection = this.#protection.summary(this.#state, this.#report.agrees());
+    this.#report.caveats = this.#protection.caveats();
     return this.#report;
   }
 
@@ -48,6 +52,7 @@ export class Audit {
     this.#report.transactions += 1;
     const root = this.#tree?.root();
     this.#checkRoot(entry, root);
+    this.#protection.take(entry);
     if (entry.tables.has(PROPOSALS_INFO)) {
       const given = { entry, state: this.#state, report: this.#report, root };
       if (!(await isDecidedAgain(given))) {

@@ -7,8 +7,8 @@
 import { policyAt } from "./charges.mjs";
 import { policyOf } from "./software.mjs";
 
-const AZURE_ISSUER = "did:x509:0:sha256:I__iuL25oXEVFdTP_aBLx_eT1RPHbCQ_ECBQfYZpt9s::eku:1.3.6.1.4.1.311.76.59.1.2";
-const AZURE_FEED = "ContainerPlat-AMD-UVM";
+export const AZURE_ISSUER = "did:x509:0:sha256:I__iuL25oXEVFdTP_aBLx_eT1RPHbCQ_ECBQfYZpt9s::eku:1.3.6.1.4.1.311.76.59.1.2";
+export const AZURE_FEED = "ContainerPlat-AMD-UVM";
 const ISSUER = "uvm_endorsements-did";
 const FEED = "uvm_endorsements-feed";
 const MEASUREMENT = "x-ms-sevsnpvm-launchmeasurement";

@@ -15,34 +15,65 @@
 // script-host.mjs, where scripts.mjs, host.mjs and globals.js run a script; decisions.mjs, resolution.mjs, waits.mjs, effects.mjs
 // and signed-time.mjs have the rules of the service, ungoverned-writes.mjs the writes that need no decision, recoveries.mjs the
 // steps of a recovery, resumes.mjs the members' confirmations of restarts, key-changes.mjs the keys that members replace
-// themselves, evidence.mjs the attestation evidence of clean rooms, messages.mjs equivalent error texts.
+// themselves, evidence.mjs the attestation evidence of clean rooms, protection.mjs the protection levels of nodes,
+// messages.mjs equivalent error texts.
 
 import { statSync } from "node:fs";
 
 import { Audit } from "./audit.mjs";
 import { Evidence } from "./evidence.mjs";
 import { NotReadable } from "./ledger.mjs";
+import { DEFAULT_PROCESSORS, readNodeImage } from "./node-image.mjs";
+import { Protection } from "./protection.mjs";
 import { NotFinished, stop } from "./script-process.mjs";
 
-const { directory, isJson, checksIds, evidence } = parse(process.argv.slice(2));
+const USAGE = `usage: node recompute.mjs LEDGER_DIRECTORY [--json] [--ids] [--evidence DIRECTORY]
+         [--image MANIFEST]... [--processors N]... [--expect-host-data HEX]...`;
+const MAX_PROCESSORS = 1024;
+
+const { directory, isJson, checksIds, evidence, manifests, counts, hostData } = parse(process.argv.slice(2));
 await main();
 
 function parse(given) {
-  const known = ["--json", "--ids"];
-  const [evidence, rest] = optionOf("--evidence", given);
-  const [directory, ...more] = rest.filter((argument) => !known.includes(argument));
-  const fault = evidence === "" ? "the directory after --evidence is missing" : faultOf(directory, more);
+  const values = { "--evidence": [], "--image": [], "--processors": [], "--expect-host-data": [] };
+  const positional = [];
+  for (let at = 0; at < given.length; at += 1) {
+    if (Object.hasOwn(values, given[at])) {
+      values[given[at]].push(given[at + 1] ?? "");
+      at += 1;
+    } else if (!["--json", "--ids"].includes(given[at])) {
+      positional.push(given[at]);
+    }
+  }
+  const [directory, ...more] = positional;
+  const fault = faultOfOptions(values) ?? faultOf(directory, more);
   if (fault !== undefined) {
-    console.error(`${fault}\nusage: node recompute.mjs LEDGER_DIRECTORY [--json] [--ids] [--evidence DIRECTORY]`);
+    console.error(`${fault}\n${USAGE}`);
     process.exit(2);
   }
-  return { directory, isJson: given.includes("--json"), checksIds: given.includes("--ids"), evidence };
+  return {
+    directory,
+    isJson: given.includes("--json"),
+    checksIds: given.includes("--ids"),
+    evidence: values["--evidence"][0],
+    manifests: values["--image"],
+    counts: values["--processors"].length > 0 ? values["--processors"].map(Number) : [DEFAULT_PROCESSORS],
+    hostData: values["--expect-host-data"].map((digits) => digits.toLowerCase()),
+  };
 }
 
-// The value of an option, empty if it is missing, and the other arguments.
-function optionOf(name, given) {
-  const at = given.indexOf(name);
-  return at < 0 ? [undefined, given] : [given[at + 1] ?? "", [...given.slice(0, at), ...given.slice(at + 2)]];
+// What is wrong with the values of the options, if anything.
+function faultOfOptions({ "--evidence": evidence, "--image": manifests, "--processors": counts, "--expect-host-data": hostData }) {
+  const isCount = (text) => /^[1-9]\d*$/.test(text) && Number(text) <= MAX_PROCESSORS;
+  const faults = [
+    [evidence.includes(""), "the directory after --evidence is missing"],
+    [evidence.length > 1, "--evidence can be given only once"],
+    [manifests.includes(""), "the manifest after --image is missing"],
+    [!counts.every(isCount), `--processors must be a number from 1 to ${MAX_PROCESSORS}`],
+    [counts.length > 0 && manifests.length === 0, "--processors requires --image"],
+    [!hostData.every((digits) => /^[0-9a-f]{64}$/i.test(digits)), "--expect-host-data must be 64 hexadecimal digits"],
+  ];
+  return faults.find(([applies]) => applies)?.[1];
 }
 
 // What is wrong with the arguments, if anything.
@@ -60,7 +91,9 @@ function faultOf(directory, more) {
 async function main() {
   try {
     const files = evidence === undefined ? undefined : new Evidence(evidence);
-    const report = await new Audit({ checksIds, evidence: files }).run(directory);
+    const images = manifests.flatMap((manifest) => readNodeImage(manifest, counts));
+    const protection = new Protection({ images, hostData });
+    const report = await new Audit({ checksIds, evidence: files, protection }).run(directory);
     console.log(isJson ? report.asJson() : report.asText());
     process.exitCode = report.agrees() ? 0 : 1;
   } catch (error) {

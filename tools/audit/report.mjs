@@ -1,5 +1,7 @@
 // The report, as text and as JSON.
 
+import { LABELS } from "./protection.mjs";
+
 export class Report {
   transactions = 0;
   proposals = new Set();
@@ -12,6 +14,9 @@ export class Report {
   budgets = [];
   // What the files of `--evidence` have proven, if that was asked for.
   evidence;
+  // The level of the service and of its nodes, and what the level depends on.
+  protection;
+  caveats = [];
   recoveries = [];
   limits = [];
   differences = [];
@@ -66,6 +71,8 @@ export class Report {
       signedByMembers: this.signedByMembers,
       budgets: this.budgets,
       evidence: this.evidence,
+      ...this.protection,
+      protectionCaveats: this.caveats,
       recoveries: this.recoveries,
       limits: this.limits,
       remarks: this.remarks(),
@@ -85,6 +92,7 @@ export class Report {
       `  ballots run: ${this.ballots}`,
       ...Object.entries(this.taken).map(([table, count]) => `  taken from the ledger: ${table} (${count})`),
       `members have signed transactions 1 to ${this.signedByMembers}; only the service vouches for the rest`,
+      ...describeProtection(this.protection, this.caveats),
       ...this.budgets.map(describeBudget),
       ...(this.evidence === undefined ? [] : describeEvidence(this.evidence)),
       ...this.recoveries.map(({ transaction, last }) => `  recovered with a new identity at ${transaction}, after ${last}`),
@@ -98,6 +106,14 @@ export class Report {
 
 function counted(counts) {
   return Object.entries(counts).map(([name, count]) => `${count} ${name}`).join(", ") || "none";
+}
+
+function describeProtection({ protection, nodes, protectionLimits }, caveats) {
+  return [
+    `protection: ${LABELS[protection]}`,
+    ...nodes.map((node) => `  node ${JSON.stringify(node.nodeId.slice(0, 12))}: ${LABELS[node.protection]}, because ${node.reason}`),
+    ...[...protectionLimits.map(({ reason }) => reason), ...caveats].map((text) => `  ${text}`),
+  ];
 }
 
 function describeBudget({ contract, name, agreed, spent, left, charges }) {
