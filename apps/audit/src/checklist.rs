@@ -70,7 +70,7 @@ enum ChecklistFact {
     Whole,
     /// The ledger covers at least this many days.
     Kept(u32),
-    /// Every node has attested to running on SEV-SNP.
+    /// The program of every node is attested, and the join policy admits no other nodes.
     Protected,
     /// The attestation policies restrict the software that clean rooms can run.
     Program,

@@ -256,15 +256,22 @@ impl<'a> FactCollector<'a> {
         self.released.entry(released).or_default().note(at);
     }
 
-    /// Finishes the pass and returns the collected findings. `state` is the state after the last transaction.
-    pub(crate) fn into_evidence(self, state: &State, members: &Members, names: CommandPaths<'_>) -> ChecklistEvidence {
+    /// Finishes the pass and returns the collected findings. `state` is the state after the last transaction, and
+    /// `protected` holds the findings about the nodes.
+    pub(crate) fn into_evidence(
+        self,
+        state: &State,
+        protected: FindingList,
+        members: &Members,
+        names: CommandPaths<'_>,
+    ) -> ChecklistEvidence {
         let released = release_findings(&self.released, members);
         let reported = event_findings(&self.admitted, &self.reported);
         let questions = question_findings(self.answered, self.uncharged);
         let mut found = BTreeMap::new();
         let protection = self.protection;
         for (fact, findings) in [
-            ("protected", protection.protected),
+            ("protected", protected),
             ("program", protection.program),
             ("fresh", protection.fresh),
             ("released", released),

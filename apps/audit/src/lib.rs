@@ -37,6 +37,7 @@ mod first_page;
 mod formatting;
 mod genesis;
 mod narrative;
+mod node_protection;
 mod page;
 mod people;
 mod protection;
@@ -64,6 +65,7 @@ mod walk;
 
 use std::path::Path;
 
+use client::protection::TrustedPrograms;
 use crypto::Certificate;
 use ledger::{
     LedgerError,
@@ -96,6 +98,8 @@ pub struct AuditInput<'a> {
     pub contract: Option<&'a str>,
     /// A directory of clean room attestation evidence, exported by a party.
     pub evidence: Option<&'a Path>,
+    /// The node programs that the auditor trusts.
+    pub programs: Option<&'a TrustedPrograms>,
     /// The compliance checklists to answer in the report.
     pub checklists: &'a [Checklist],
     /// Audit logs from the members' team portals, which identify the user behind each signature.
@@ -115,6 +119,7 @@ impl<'a> AuditInput<'a> {
             service,
             contract: None,
             evidence: None,
+            programs: None,
             checklists: &[],
             desk_records: &[],
             entries: None,

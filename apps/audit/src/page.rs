@@ -208,6 +208,8 @@ impl Page<'_> {
 
 #[cfg(test)]
 mod tests {
+    use client::protection::{NodeProtection, Protection, ProtectionLimit, ServiceProtection};
+
     use super::*;
     use crate::report::{
         Budget, Contradiction, EvidenceCounts, LedgerCoverage, Member, Remark, ReplayCounts, Service, Signature,
@@ -327,6 +329,16 @@ mod tests {
                 }],
             }],
             checklists: vec![checklist()],
+            protection: ServiceProtection::new(
+                vec![NodeProtection::unprotected(
+                    &"09".repeat(32),
+                    "it runs on a machine without a TEE",
+                )],
+                vec![ProtectionLimit::new(
+                    Protection::None,
+                    "the join policy admits <any> node",
+                )],
+            ),
             service: Service {
                 id: "01".repeat(32),
                 name: "CN=CCF Service".into(),

@@ -1,5 +1,6 @@
 //! The audit report's data model, which also defines its JSON form. Times are RFC 3339 in UTC.
 
+use client::protection::ServiceProtection;
 use serde::Serialize;
 
 use crate::checklist_answers::ChecklistAnswers;
@@ -26,6 +27,9 @@ pub struct Report {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub checklists: Vec<ChecklistAnswers>,
     pub service: Service,
+    /// The protection level of the service, and of every node that ever held its keys.
+    #[serde(flatten)]
+    pub protection: ServiceProtection,
     /// The length of the ledger, and how much of it the service's signatures cover.
     pub ledger: LedgerCoverage,
     /// Current and former members, in the order in which they joined.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use application::{ACCEPTED_CONTRACTS, CONTRACTS, terms::CONTRACT_TERMS};
+use client::protection::ServiceProtection;
 use kv::{State, TxId};
 use ledger::verify::VerifyError;
 use serde_json::Value;
@@ -213,6 +214,7 @@ impl ReportBuilder {
             evidence: None,
             checklists: Vec::new(),
             service,
+            protection: ServiceProtection::default(),
             ledger,
             members: members.into_members(),
             recomputed,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use application::{ACCEPTED_CONTRACTS, CHARGES, CONTRACTS, RELEASES};
+use client::protection::{Protection, ProtectionLimit};
 use crypto::{Digest, cose::Sign1};
 use governance::envelope::MessageType;
 use kv::{State, UNIT_KEY};
@@ -29,10 +30,11 @@ use crate::{
     formatting::utc,
     genesis,
     narrative::{self, ActionSummary, Members},
+    node_protection::{self, NodeHistory},
     records::{AuditScope, utf8},
     recovery::{self, RecoveryStep},
     rehearsals,
-    report::{ReplayCounts, Report, Signature},
+    report::{Remark, ReplayCounts, Report, Signature, Verdict},
     resumes::{self, RestartConfirmation},
     spending::BudgetSpending,
     steps::{self, BATCH_ENTRIES, ReplayState, WalkStep},
@@ -68,6 +70,7 @@ impl<'a> AuditWalk<'a> {
             audit: AuditState {
                 evidence: input.evidence.map(EvidenceChecker::new),
                 facts: FactCollector::new(input),
+                nodes: NodeHistory::new(input.programs),
                 ..AuditState::new(scope, engine, ReportBuilder::new(fault, lines))
             },
             bytes: 0,
@@ -140,6 +143,7 @@ struct AuditState<'a> {
     evidence: Option<EvidenceChecker<'a>>,
     earlier_rules: LegacyRuleRemarks,
     facts: FactCollector<'a>,
+    nodes: NodeHistory,
     report: ReportBuilder,
 }
 
@@ -160,6 +164,7 @@ impl<'a> AuditState<'a> {
             evidence: None,
             earlier_rules: LegacyRuleRemarks::default(),
             facts: FactCollector::default(),
+            nodes: NodeHistory::default(),
             report,
         }
     }
@@ -167,6 +172,7 @@ impl<'a> AuditState<'a> {
     fn take(&mut self, step: &WalkStep<'_>, decision: Option<steps::RecomputedDecision>) {
         let entry = step.entry;
         self.members.update(entry.tx_id, &entry.public);
+        self.nodes.record_transaction(entry);
         for table in [CONTRACTS, ACCEPTED_CONTRACTS] {
             let ids = entry.public.map(table).into_iter().flat_map(|writes| writes.keys());
             self.contracts.extend(ids.map(|id| utf8(id)));
@@ -394,14 +400,25 @@ impl<'a> AuditState<'a> {
         if let Some(member) = strangers.find(|id| !members.has(id)) {
             return Err(AuditError::OtherDesk { member: member.clone() });
         }
-        let shown = self.facts.into_evidence(state, &members, input.names);
+        let (mut protection, protected) = self.nodes.finish(state);
+        let shown = self.facts.into_evidence(state, protected, &members, input.names);
         let application = self.application;
         let budgets = self.spending.into_budgets(state, self.scope);
         let evidence = self.evidence.map(EvidenceChecker::into_checked);
-        let report = self
-            .report
-            .into_report(input, state, incomplete_tail, members, self.recomputed, application)?;
+        let mut report =
+            self.report
+                .into_report(input, state, incomplete_tail, members, self.recomputed, application)?;
+        if report.verdict == Verdict::Contradicts {
+            let reason = "the ledger contains inconsistencies, so its node records cannot be relied on";
+            protection = protection.with_limit(ProtectionLimit::new(Protection::None, reason));
+        }
+        let caveats = node_protection::caveats(&protection).into_iter();
+        report.remarks.extend(caveats.map(|text| Remark {
+            transaction: None,
+            text,
+        }));
         let report = Report {
+            protection,
             budgets,
             evidence,
             ..report

@@ -4,9 +4,11 @@
 use client::{
     Member,
     assessment::{
-        ALL_BUT_ONE, ANY_PARTY, Assessment, EACH_MEMBER, EVIDENCE, Finding, HOST_OPERATOR, LAUNCH_MEASUREMENT, Level,
-        PRIVATE_KEYS, Power, RECOVERY_DRILLS, SERVICE_CERTIFICATE, TOKEN_AUDIENCE, Verdict,
+        ACPI, ALL_BUT_ONE, ANY_PARTY, Assessment, EACH_MEMBER, EVIDENCE, Finding, HOST_OPERATOR, IMAGE, IMAGE_BUILD,
+        LAUNCH_MEASUREMENT, Level, NO_PROTECTION, PRIVATE_KEYS, PROGRAM_ATTESTED, PROGRAM_NOT_ATTESTED, Power,
+        RECOVERY_DRILLS, REMOVED_NODES, SERVICE_CERTIFICATE, TOKEN_AUDIENCE, Verdict,
     },
+    protection::Protection,
 };
 use text_diff::sentence;
 
@@ -43,19 +45,28 @@ pub(crate) struct UnilateralPowers {
 }
 
 /// Explains what the host can do to a service that runs without a TEE.
-pub(crate) const NO_TEE_WARNING: &str = "The service is running without hardware protection (a trusted execution \
+const NO_TEE_WARNING: &str = "The service is running without hardware protection (a trusted execution \
      environment, or TEE). Its host can read and change everything in it, including keys. Use it for testing only, \
      not for real data.";
 
-/// Explains the limits of evidence that has no UVM endorsement.
-const BARE_MEASUREMENT_WARNING: &str = "The hardware proves how the virtual machine was started (its launch measurement). \
-     This only verifies the software if the measurement was computed from an image that contains cgs. Otherwise, \
-     the machine's administrator could run other software and read all keys. Ask how the measurement was computed.";
+/// Explains what the host may be able to do if the evidence does not identify the program.
+const NOT_ATTESTED_WARNING: &str = "The hardware encrypts the service’s memory, but you have not verified which \
+     program it is running. The machine’s administrator could be running a program that reveals all keys. Ask your \
+     engineer to verify the node image or container policy.";
+
+/// Explains the risk of a protection level, or returns `None` if the program is attested.
+pub(crate) fn protection_warning(level: Protection) -> Option<&'static str> {
+    match level {
+        Protection::None => Some(NO_TEE_WARNING),
+        Protection::MemoryEncrypted => Some(NOT_ATTESTED_WARNING),
+        Protection::ProgramAttested => None,
+    }
+}
 
 /// Summarises an assessment for an invited party that has not joined yet.
 pub(crate) fn summarize_for_invitee(assessment: &Assessment) -> VerdictSummary {
-    let proven = "The service is running the software specified in your invitation, and its host cannot see inside \
-         it (remote attestation).";
+    let proven = "The service is running a program that you have verified, and its host cannot see inside it \
+         (remote attestation).";
     let refused = "Do not join. The service does not match your invitation.";
     let whom = "Contact the member that invited you. Do not use any address or phone number shown on this page.";
     VerdictSummary::new(
@@ -70,7 +81,9 @@ pub(crate) fn summarize_for_member(assessment: &Assessment) -> VerdictSummary {
     let refused = "Do not sign anything. The service does not match what was agreed.";
     let whom = "Contact the other members. Do not use any address or phone number shown on this page.";
     let begin = match assessment.verdict() {
-        Verdict::Verified if !assessment.has_bare_measurement() => "The service is running as agreed,",
+        Verdict::Verified if assessment.protection() == Protection::ProgramAttested => {
+            "The service is running as agreed,"
+        }
         _ => "The service reports the agreed configuration,",
     };
     VerdictSummary::new(assessment, [begin, proven, refused, whom])
@@ -80,17 +93,12 @@ impl VerdictSummary {
     /// Chooses the wording for the assessment's verdict. `refused` is shown if the service must not be used, and `whom`
     /// says who to contact in that case.
     fn new(assessment: &Assessment, [begin, proven, refused, whom]: [&'static str; 4]) -> Self {
-        let (begin, class, end, lead) = match assessment.verdict() {
-            Verdict::Verified if assessment.has_bare_measurement() => {
-                let end = "but its attestation may not cover the software.";
-                (begin, "unsure", end, BARE_MEASUREMENT_WARNING)
-            }
-            Verdict::Verified => (begin, "good", "and the hardware confirms it.", proven),
-            Verdict::NotVerifiable => {
-                let end = "but its software cannot be verified.";
-                (begin, "unsure", end, why_not_verifiable(assessment))
-            }
-            Verdict::NotAsExpected => ("", "no", refused, whom),
+        let warning = protection_warning(assessment.protection());
+        let (begin, class, end, lead) = match (assessment.verdict(), warning) {
+            (Verdict::NotAsExpected, _) => ("", "no", refused, whom),
+            (Verdict::Verified, None) => (begin, "good", "and the hardware confirms it.", proven),
+            (Verdict::NotVerifiable, None) => (begin, "unsure", "but some checks could not be completed.", proven),
+            (_, Some(warning)) => (begin, "unsure", "but its software cannot be verified.", warning),
         };
         Self {
             begin,
@@ -101,23 +109,14 @@ impl VerdictSummary {
     }
 }
 
-fn why_not_verifiable(assessment: &Assessment) -> &'static str {
-    if assessment.judged.platform == VIRTUAL_PLATFORM {
-        return NO_TEE_WARNING;
-    }
-    if assessment.has_bare_measurement() {
-        return BARE_MEASUREMENT_WARNING;
-    }
-    "The hardware proves that the service is running software that the members approved (remote attestation). To be \
-     sure that it is the right software, ask another member for the expected digest."
-}
-
 /// The evidence format of the virtual platform, which has no TEE.
 pub(crate) const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 
 /// A group of related findings that the web UI shows under one label.
 #[derive(Debug, Clone, Copy)]
 enum Property {
+    Protection,
+    Caveats,
     Software,
     Service,
     Rules,
@@ -137,6 +136,8 @@ enum Property {
 impl Property {
     fn label(self) -> &'static str {
         match self {
+            Self::Protection => "Protection",
+            Self::Caveats => "Limits of attestation",
             Self::Software => "Software",
             Self::Service => "Service",
             Self::Rules => "Rules",
@@ -158,8 +159,16 @@ impl Property {
 /// Returns the results of all checks in a fixed order. Checks against an invitation are grouped with the other checks
 /// of the same property.
 pub(crate) fn checks(assessment: &Assessment) -> Vec<PropertyCheck> {
-    const ORDER: [(Property, &[&str]); 14] = [
-        (Property::Software, &[EVIDENCE, "invitation: build", LAUNCH_MEASUREMENT]),
+    const ORDER: [(Property, &[&str]); 16] = [
+        (
+            Property::Protection,
+            &[NO_PROTECTION, PROGRAM_NOT_ATTESTED, PROGRAM_ATTESTED],
+        ),
+        (
+            Property::Software,
+            &[EVIDENCE, "invitation: build", IMAGE_BUILD, LAUNCH_MEASUREMENT],
+        ),
+        (Property::Caveats, &[IMAGE, ACPI, REMOVED_NODES]),
         (Property::Service, &["service", "invitation: service"]),
         (Property::Rules, &["constitution", "invitation: constitution"]),
         (Property::Version, &["application", "invitation: version"]),
@@ -215,7 +224,9 @@ fn checks_for_property(property: Property, findings: &[&Finding], assessment: &A
     if !failures.is_empty() {
         return failures;
     }
-    let Some(level) = findings.iter().map(|finding| finding.level).max() else {
+    // The virtual platform has no finding about its level, but the level is always shown.
+    let unreported = matches!(property, Property::Protection).then_some(Level::Warning);
+    let Some(level) = findings.iter().map(|finding| finding.level).max().or(unreported) else {
         return Vec::new();
     };
     let is_promised = findings.iter().any(|finding| finding.what.starts_with("invitation: "));
@@ -228,6 +239,11 @@ fn checks_for_property(property: Property, findings: &[&Finding], assessment: &A
         level
     };
     let text = match property {
+        Property::Protection => {
+            let reasons = findings.iter().map(|finding| finding.text.as_str());
+            let parts = [assessment.protection().label()].into_iter().chain(reasons);
+            parts.map(sentence).collect::<Vec<_>>().join(" ")
+        }
         Property::Software => describe_software(level, assessment),
         Property::Service if is_promised => "The service certificate matches your invitation.".into(),
         Property::Service if level == Level::Note => {
@@ -257,7 +273,7 @@ fn checks_for_property(property: Property, findings: &[&Finding], assessment: &A
         Property::PrivateKeys => format!(
             "Some private keys were published and cannot be removed from the ledger. Replace these keys: {subject}."
         ),
-        Property::RecoveryAccess | Property::RecoveryDrills | Property::ReadAccess => findings
+        Property::Caveats | Property::RecoveryAccess | Property::RecoveryDrills | Property::ReadAccess => findings
             .iter()
             .map(|finding| sentence(&finding.text))
             .collect::<Vec<_>>()
@@ -280,12 +296,12 @@ fn describe_software(level: Level, assessment: &Assessment) -> String {
             "{expected} A measurement only verifies the software if it was computed from an image that contains cgs."
         );
     }
-    if level == Level::Good {
-        return "The hardware confirms that the expected software is running.".into();
+    match (level, assessment.protection()) {
+        (Level::Good, Protection::ProgramAttested) => "The hardware confirms that the expected software is running.",
+        (Level::Good, _) => "The node that you are connected to presents evidence with the expected values.",
+        _ => "The node's evidence meets the join policy. You have not been given an expected value to compare it with.",
     }
-    "The hardware confirms that software approved by the members is running. You have not been given an expected \
-     digest to compare it with."
-        .into()
+    .into()
 }
 
 fn describe_restart_mode(mode: &str) -> &'static str {
@@ -429,10 +445,9 @@ mod tests {
             ("unsure", "unsure")
         );
         let checks = checks(&plain);
-        assert_eq!(
-            (checks.len(), checks[0].label, checks[0].class),
-            (1, "Software", "unsure")
-        );
+        let shown: Vec<_> = checks.iter().map(|check| (check.label, check.class)).collect();
+        assert_eq!(shown, [("Protection", "unsure"), ("Software", "unsure")]);
+        assert_eq!(checks[0].text, "No protection.");
         assert!(
             summarize_for_member(&plain)
                 .lead
@@ -441,18 +456,27 @@ mod tests {
     }
 
     #[test]
-    fn bare_launch_measurement_is_not_shown_as_proof() {
-        let findings = [
-            ("evidence", Level::Good, "x"),
-            (LAUNCH_MEASUREMENT, Level::Warning, "y"),
-        ];
-        let bare = assessment("AMD_SEV_SNP_v1", &findings);
-        assert_eq!(bare.verdict(), Verdict::Verified);
-        for judgement in [summarize_for_invitee(&bare), summarize_for_member(&bare)] {
-            assert_eq!((judgement.class, judgement.lead), ("unsure", BARE_MEASUREMENT_WARNING));
+    fn matching_evidence_is_shown_as_proof_only_if_program_is_attested() {
+        for (name, level, class, text) in [
+            (PROGRAM_ATTESTED, Level::Good, "good", "Program attested. Why."),
+            (
+                PROGRAM_NOT_ATTESTED,
+                Level::Warning,
+                "unsure",
+                "Memory encrypted, program not attested. Why.",
+            ),
+            (NO_PROTECTION, Level::Warning, "unsure", "No protection. Why."),
+        ] {
+            let service = assessment(
+                "AMD_SEV_SNP_v1",
+                &[("evidence", Level::Good, "x"), (name, level, "why")],
+            );
+            assert_eq!(service.verdict(), Verdict::Verified);
+            for summary in [summarize_for_invitee(&service), summarize_for_member(&service)] {
+                assert_eq!(summary.class, class, "{name}");
+            }
+            assert_eq!(checks(&service)[0].text, text);
         }
-        let shown: Vec<_> = checks(&bare).iter().map(|check| (check.label, check.class)).collect();
-        assert_eq!(shown, [("Software", "unsure")]);
     }
 
     #[test]
@@ -473,6 +497,7 @@ mod tests {
         assert_eq!(
             shown,
             [
+                ("Protection", "unsure", "No protection.".to_owned()),
                 ("Rules", "no", "Aa, but bb was promised.".to_owned()),
                 ("of tomorrow", "unsure", "Look here.".to_owned()),
             ]
@@ -493,6 +518,7 @@ mod tests {
         assert_eq!(
             texts,
             [
+                "No protection.",
                 "cgs 1.2.0, as specified in the invitation.",
                 "Restoring the service requires 2 of the 3 recovery shares."
             ]
@@ -507,7 +533,7 @@ mod tests {
             &[("token audience", Level::Warning, text)],
         ));
         assert_eq!(
-            shown[0].text,
+            shown[1].text,
             "Users can sign in with tokens of https://a, https://b, even if the tokens were issued for other \
              services."
         );

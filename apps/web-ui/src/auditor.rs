@@ -3,6 +3,7 @@
 
 use std::{fmt::Debug, path::Path};
 
+use client::protection::TrustedPrograms;
 use crypto::Certificate;
 
 pub trait Auditor: Debug + Send + Sync {
@@ -16,6 +17,7 @@ pub trait Auditor: Debug + Send + Sync {
         ledger: &Path,
         service: &Certificate,
         contract: &str,
+        programs: &TrustedPrograms,
         progress: &mut dyn FnMut(u64),
     ) -> Result<AuditReport, String>;
 }

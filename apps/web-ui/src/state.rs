@@ -8,7 +8,7 @@ use std::{
 };
 
 use agent::{Agent, Failure, Session};
-use client::{ClientError, Service, SpareKey};
+use client::{ClientError, Service, SpareKey, assessment::assess_protection, protection::Protection};
 use crypto::{Zeroizing, random_bytes};
 use supervisor::Mutex;
 
@@ -48,9 +48,10 @@ struct SiteState {
     member: Mutex<Option<String>>,
     form_token: String,
     /// Cached check of whether the service uses the default constitution.
-    rules: CachedFlag,
+    rules: CachedValue<bool>,
     /// Cached check of whether the service runs without a TEE.
-    in_the_clear: CachedFlag,
+    in_the_clear: CachedValue<bool>,
+    protection: CachedValue<Protection>,
     confirmed: Mutex<Option<i64>>,
     auditor: Option<Arc<dyn Auditor>>,
     founder: Option<Arc<dyn Founder>>,
@@ -94,8 +95,9 @@ impl Site {
             is_for_several,
             member: Mutex::default(),
             form_token,
-            rules: CachedFlag::default(),
-            in_the_clear: CachedFlag::default(),
+            rules: CachedValue::default(),
+            in_the_clear: CachedValue::default(),
+            protection: CachedValue::default(),
             confirmed: Mutex::default(),
             auditor: tools.auditor,
             founder: tools.founder,
@@ -180,6 +182,12 @@ impl Site {
         self.0.in_the_clear.get_or_fetch(asking).await
     }
 
+    /// Returns how well the service is protected from its hosts.
+    pub(crate) async fn protection(&self, service: &Service) -> client::Result<Protection> {
+        let assessing = async { Ok(assess_protection(service).await?.level) };
+        self.0.protection.get_or_fetch(assessing).await
+    }
+
     /// Records that the member has just acknowledged the current service state.
     pub(crate) fn remember_confirmation(&self) {
         *self.0.confirmed.lock() = Some(client::now());
@@ -247,12 +255,12 @@ impl Site {
     }
 }
 
-/// A cached boolean from the service, which is fetched again after [`SERVICE_CACHE_TTL`].
+/// A cached value from the service, which is fetched again after [`SERVICE_CACHE_TTL`].
 #[derive(Debug, Default)]
-struct CachedFlag(Mutex<Option<(Instant, bool)>>);
+struct CachedValue<T>(Mutex<Option<(Instant, T)>>);
 
-impl CachedFlag {
-    async fn get_or_fetch(&self, asking: impl Future<Output = client::Result<bool>>) -> client::Result<bool> {
+impl<T: Copy> CachedValue<T> {
+    async fn get_or_fetch(&self, asking: impl Future<Output = client::Result<T>>) -> client::Result<T> {
         let kept = *self.0.lock();
         if let Some((_, answer)) = kept.filter(|(at, _)| at.elapsed() < SERVICE_CACHE_TTL) {
             return Ok(answer);

@@ -10,7 +10,7 @@ use workflows::{
 };
 
 use crate::{
-    assessment::NO_TEE_WARNING,
+    assessment::protection_warning,
     state::Site,
     text::{escape, name, phrase, segment},
 };
@@ -120,17 +120,16 @@ fn budgets(terms: &Terms, phrases: Vec<Phrase>, privacy_budgets: &[&str]) -> Str
 /// Labels of the terms that are listed first.
 const LEADING_LABELS: [&str; 3] = [PARTIES, END, RESULTS];
 
-/// Describes a contract's risks: that any party can stop it, and whether the service runs without a TEE.
+/// Describes a contract's risks: that any party can stop it, and whether the host may be able to read its keys.
 ///
 /// # Errors
 /// Fails if a request to the service fails.
 pub(crate) async fn risks(site: &Site, service: &Service) -> client::Result<Safe<String>> {
     const STOP: &str =
         "Any party can stop this contract at any time, which prevents its clean rooms from receiving keys.";
-    Ok(Safe(if site.runs_without_tee(service).await? {
-        format!("{STOP} {NO_TEE_WARNING}")
-    } else {
-        STOP.to_owned()
+    Ok(Safe(match protection_warning(site.protection(service).await?) {
+        Some(warning) => format!("{STOP} {warning}"),
+        None => STOP.to_owned(),
     }))
 }
 

@@ -8,20 +8,12 @@ use std::sync::LazyLock;
 
 use attestation::{ClaimForm, EvidenceKind, policy::Kind};
 use base64::prelude::*;
-use client::Action;
+use client::{Action, protection::ALLOW_ALL_HOST_DATA};
 use serde_json::{Map, Value};
 use text_diff::one_line;
 
 use container_policy::{decode_base64_policy, restore_printed_policies};
 
-/// Host data of well-known allow-all container policies, from Azure and CCF samples.
-const ALLOW_ALL_HOST_DATA: [&str; 5] = [
-    "4f4448c67f3c8dfc8de8a5e37125d807dadcc41f06cf23f615dbd52eec777d10",
-    "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20",
-    "7ec5120f0f497e22b18e59ed702ed82e2732562245c9a944f54cd41db4f491af",
-    "ab6ccfea6e8c9c6233b1a4631cfd6440ecf910694b34d7e92e0236738758831e",
-    "cadd74f71ebb8fbf9782baab649612520f3c416bc5ce9ac768808ddc8d9b031c",
-];
 pub const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
 /// A placeholder host data value that no machine reports.
 ///

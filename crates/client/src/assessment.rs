@@ -6,12 +6,14 @@ mod finding;
 mod findings;
 mod judged;
 mod powers;
+mod protection;
 mod shares;
 mod verifiers;
 
 pub use expiry::expiry;
 pub use finding::{
-    EVIDENCE, Finding, LAUNCH_MEASUREMENT, Level, PRIVATE_KEYS, RECOVERY_DRILLS, SERVICE_CERTIFICATE, TOKEN_AUDIENCE,
+    ACPI, EVIDENCE, Finding, IMAGE, IMAGE_BUILD, LAUNCH_MEASUREMENT, Level, NO_PROTECTION, PRIVATE_KEYS,
+    PROGRAM_ATTESTED, PROGRAM_NOT_ATTESTED, RECOVERY_DRILLS, REMOVED_NODES, SERVICE_CERTIFICATE, TOKEN_AUDIENCE,
 };
 pub use judged::{Judged, JudgedMember};
 pub use powers::{ALL_BUT_ONE, ANY_PARTY, EACH_MEMBER, HOST_OPERATOR, Power, powers};
@@ -19,7 +21,11 @@ pub use verifiers::{TrustedVerifiers, trusted_verifiers};
 
 use crypto::Certificate;
 
-use crate::{Invitation, Member, NodePolicy, NodeState, Quote, Result, Service, ServiceInfo, invitation::join_policy};
+use crate::{
+    Invitation, Member, NodePolicy, NodeState, Quote, Result, Service, ServiceInfo,
+    invitation::join_policy,
+    protection::{Protection, ServiceProtection, TrustedPrograms},
+};
 
 /// Expected properties of the service.
 #[derive(Debug, Clone, Copy)]
@@ -35,8 +41,8 @@ pub struct Expectations<'a> {
 /// The overall outcome of an assessment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// All findings match the expectations, and the attestation evidence contains the expected values. This proves
-    /// which software is running, unless [`Assessment::has_bare_measurement`] is true.
+    /// All findings match the expectations, and the attestation evidence contains the expected values. Whether
+    /// those values prove which software is running depends on [`Assessment::protection`].
     Verified,
     /// No finding contradicts the expectations, but there is no evidence of which software is running.
     NotVerifiable,
@@ -60,8 +66,19 @@ pub struct Assessment {
 }
 
 impl Assessment {
-    /// Returns whether the node's attestation evidence identifies its software by a launch measurement alone. Such a
-    /// measurement covers cgs only if it was computed from an image that contains cgs.
+    /// Returns the service's protection level.
+    #[must_use]
+    pub fn protection(&self) -> Protection {
+        let is_reported = |level: &Protection| {
+            let name = protection::finding_name(*level);
+            self.findings.iter().any(|finding| finding.what == name)
+        };
+        let levels = [Protection::MemoryEncrypted, Protection::ProgramAttested];
+        levels.into_iter().find(is_reported).unwrap_or(Protection::None)
+    }
+
+    /// Returns whether the node's attestation evidence identifies its software by a launch measurement alone, and that
+    /// measurement was not computed from a node image. Such a measurement may not cover cgs.
     #[must_use]
     pub fn has_bare_measurement(&self) -> bool {
         self.findings.iter().any(|finding| finding.what == LAUNCH_MEASUREMENT)
@@ -138,12 +155,37 @@ async fn fetch_facts(service: &Service) -> Result<ServiceFacts> {
 /// # Errors
 /// Fails if a request fails. An unexpected response is reported as a finding, not an error.
 pub async fn assess(service: &Service, expectations: Expectations<'_>) -> Result<Assessment> {
-    let mut assessment = assess_state(service, expectations).await?;
+    Ok(assess_requiring(service, expectations, &TrustedPrograms::default())
+        .await?
+        .0)
+}
+
+/// Like [`assess`], but the connected node must also satisfy the [policy](TrustedPrograms::node_policy) of `required`.
+/// These programs are trusted in addition to the profile's. Also returns the details behind the protection level.
+///
+/// # Errors
+/// See [`assess`].
+pub async fn assess_requiring(
+    service: &Service,
+    expectations: Expectations<'_>,
+    required: &TrustedPrograms,
+) -> Result<(Assessment, ServiceProtection)> {
+    let (mut assessment, protection) = assess_without_verifiers(service, expectations, required).await?;
     assessment.findings.extend(trusted_verifiers(service).await?);
     assessment
         .findings
         .sort_by_key(|finding| std::cmp::Reverse(finding.level));
-    Ok(assessment)
+    Ok((assessment, protection))
+}
+
+/// Determines only the service's protection, from the programs that its profile trusts.
+///
+/// # Errors
+/// Fails if a request fails.
+pub async fn assess_protection(service: &Service) -> Result<ServiceProtection> {
+    let facts = fetch_facts(service).await?;
+    let protection = protection::evaluate(service, &facts, &service.trusted_programs()?).await?;
+    Ok(protection::check_image_build(protection, &service.application().await?).0)
 }
 
 /// Like [`assess`], but skips [`trusted_verifiers`], which needs one request per contract.
@@ -151,13 +193,38 @@ pub async fn assess(service: &Service, expectations: Expectations<'_>) -> Result
 /// # Errors
 /// See [`assess`].
 pub async fn assess_state(service: &Service, expectations: Expectations<'_>) -> Result<Assessment> {
+    Ok(
+        assess_without_verifiers(service, expectations, &TrustedPrograms::default())
+            .await?
+            .0,
+    )
+}
+
+async fn assess_without_verifiers(
+    service: &Service,
+    expectations: Expectations<'_>,
+    required: &TrustedPrograms,
+) -> Result<(Assessment, ServiceProtection)> {
+    let trusted = service.trusted_programs()?.union(required);
     let facts = fetch_facts(service).await?;
     let constitution = service.constitution().await?;
     let members = service.members().await?;
     let application = service.application().await?;
     let judged = Judged::new(service, &facts, &constitution, application, &members).await?;
     let shipped = constitution == expectations.constitution;
-    let mut findings = findings::run_checks(service.connection(), &facts, &judged, expectations, crate::now())?;
+    let mut findings = findings::run_checks(
+        service.connection(),
+        &facts,
+        &judged,
+        expectations,
+        required.node_policy().as_ref(),
+        &trusted,
+        crate::now(),
+    )?;
+    let protection = protection::evaluate(service, &facts, &trusted).await?;
+    let (protection, image_build) = protection::check_image_build(protection, &judged.application);
+    findings.extend(image_build);
+    findings.extend(protection::findings(&protection, &facts, &trusted));
     findings.extend(findings::check_private_keys(service.exposed_records().await)?);
     findings.push(shares::share_holders(
         &members,
@@ -185,10 +252,11 @@ pub async fn assess_state(service: &Service, expectations: Expectations<'_>) -> 
         findings,
         powers,
     };
-    if assessment.has_bare_measurement()
+    if protection.level < Protection::ProgramAttested
+        && !facts.quote.is_virtual()
         && let Some(host) = assessment.powers.iter_mut().find(|power| power.who == HOST_OPERATOR)
     {
-        host.what += "; read all secrets and modify anything, if the launch measurement does not cover cgs";
+        host.what += "; read all secrets and modify anything, if a node runs a program other than cgs";
     }
-    Ok(assessment)
+    Ok((assessment, protection))
 }

@@ -28,7 +28,7 @@
 //! - A recovered service has a new certificate. The profile switches to that certificate only if the members vouch for
 //!   it ([`recovery`]).
 //! - If the profile has a [`NodePolicy`], each node must present attestation evidence that satisfies the policy before
-//!   any request is sent to it.
+//!   any request is sent to it. Whether that evidence identifies the node's program is a matter of [`protection`].
 
 #![warn(missing_docs)]
 
@@ -58,6 +58,7 @@ mod node_attestation;
 pub mod pin;
 mod precondition;
 mod profile;
+pub mod protection;
 pub mod receipts;
 pub mod recovery;
 mod registry;

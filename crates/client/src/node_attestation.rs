@@ -57,6 +57,23 @@ impl AttestedKeys {
 /// # Errors
 /// A description of the check that failed.
 pub(crate) fn verify(quote: &Quote, key: &PublicKey) -> Result<Proven, String> {
+    let proven = verify_report(quote)?;
+    let pem = key.to_pem();
+    let forms = [key.spki_der(), pem.as_bytes(), pem.trim_end().as_bytes()];
+    if forms.into_iter().any(|form| proven.bound.check_key(form).is_ok()) {
+        return Ok(proven);
+    }
+    Err(format!(
+        "the evidence is valid, but does not bind the TLS connection's key {}",
+        key.id()
+    ))
+}
+
+/// Like [`verify`], but leaves it to the caller to check which key the evidence binds.
+///
+/// # Errors
+/// A description of the check that failed.
+pub(crate) fn verify_report(quote: &Quote) -> Result<Proven, String> {
     if quote.format != "AMD_SEV_SNP_v1" {
         return Err(format!(
             "the evidence is in the {} format, which provides no hardware attestation",
@@ -81,18 +98,9 @@ pub(crate) fn verify(quote: &Quote, key: &PublicKey) -> Result<Proven, String> {
         uvm_endorsements,
         endorsed_tcb: None,
     });
-    let proven = Verifier::new(0)
+    Verifier::new(0)
         .verify(&document, &mut Trail::new())
-        .map_err(|why| why.to_string())?;
-    let pem = key.to_pem();
-    let forms = [key.spki_der(), pem.as_bytes(), pem.trim_end().as_bytes()];
-    if forms.into_iter().any(|form| proven.bound.check_key(form).is_ok()) {
-        return Ok(proven);
-    }
-    Err(format!(
-        "the evidence is valid, but does not bind the TLS connection's key {}",
-        key.id()
-    ))
+        .map_err(|why| why.to_string())
 }
 
 /// Describes the attested software and CPU.
@@ -161,13 +169,27 @@ impl NodePolicy {
     /// Azure confidential containers.
     #[must_use]
     pub fn promised(measurement: Option<&str>, host_data: Option<&str>) -> Option<Self> {
+        Self::promised_any(measurement, host_data)
+    }
+
+    /// Like [`Self::promised`], but accepts any of several values for each claim.
+    #[must_use]
+    pub fn promised_any<'a>(
+        measurements: impl IntoIterator<Item = &'a str>,
+        host_data: impl IntoIterator<Item = &'a str>,
+    ) -> Option<Self> {
+        let measurements: Vec<String> = measurements.into_iter().map(str::to_ascii_lowercase).collect();
+        let host_data: Vec<String> = host_data.into_iter().map(str::to_ascii_lowercase).collect();
         let mut claims = Map::new();
-        claims.extend(measurement.map(|hex| (MEASUREMENT.to_owned(), json!([hex.to_ascii_lowercase()]))));
-        claims.extend(host_data.map(|hex| (HOST_DATA.to_owned(), json!([hex.to_ascii_lowercase()]))));
+        for (claim, values) in [(MEASUREMENT, &measurements), (HOST_DATA, &host_data)] {
+            if !values.is_empty() {
+                claims.insert(claim.to_owned(), json!(values));
+            }
+        }
         if claims.is_empty() {
             return None;
         }
-        if measurement.is_none() {
+        if measurements.is_empty() {
             claims.insert(UVM_ISSUER.into(), json!([uvm::AZURE_ISSUER]));
             claims.insert(UVM_FEED.into(), json!([uvm::AZURE_FEED]));
         }

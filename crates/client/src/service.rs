@@ -1,7 +1,11 @@
 mod profile;
 
 use std::{
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    collections::BTreeMap,
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -11,7 +15,7 @@ use ledger::receipt::{self, Components, Receipt, ReceiptError};
 use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::{
-    Answer, Body, ClientError, Connection, Profiles, Result,
+    Action, Answer, Body, ClientError, Connection, Profiles, Result,
     connection::{LagBackoff, MAX_ADDRESSES, MAX_LAG},
     endpoint::{authority, base_url},
     known_service::KnownService,
@@ -55,6 +59,8 @@ pub struct Service {
     /// recovery changes the service certificate.
     is_open: AtomicBool,
     max_lag: Duration,
+    /// The `remove_…` actions of the accepted proposals that have been examined, by proposal ID. They never change.
+    examined_proposals: Mutex<BTreeMap<String, Vec<Action>>>,
 }
 
 /// The on-disk state of the profile from which a service was opened.
@@ -78,7 +84,12 @@ impl Service {
             rollback_file: None,
             is_open: AtomicBool::new(false),
             max_lag: MAX_LAG,
+            examined_proposals: Mutex::default(),
         }
+    }
+
+    pub(crate) fn examined_proposals(&self) -> &Mutex<BTreeMap<String, Vec<Action>>> {
+        &self.examined_proposals
     }
 
     /// Reads a value stored in the profile. Returns `None` if there is no such value or no profile.

@@ -1,6 +1,8 @@
 //! Tests a node that presents SEV-SNP evidence to members that require it. The evidence is real and its private key is
 //! public, so the node can use it without SEV-SNP hardware.
 
+mod protection;
+
 use serde_json::{Value, json};
 use suites::{API_VERSION, Consortium, KeyFolder, Node, ProgramOutput, Result, Settings, cgs, repository, scratch};
 
@@ -43,6 +45,7 @@ async fn members_verify_evidence_before_sending_requests() -> Result<()> {
     log_in(&node, &keys, "promised", &["--expect-host-data", HOST_DATA])?.expect_success("cgs login")?;
     let (code, assessment) = verify(&node, "promised")?;
     assert_eq!((code, &assessment["verdict"]), (0, &json!("verified")), "{assessment}");
+    assert_eq!(assessment["protection"], "none", "the node's private key is public");
 
     // Logging in again without `--expect-*` options keeps the previously expected claims.
     log_in(&node, &keys, "promised", &[])?.expect_success("cgs login")?;

@@ -31,7 +31,12 @@ fn answers(
     let key = json!({"kind": "secret", "item": "ada_data"});
     facts.record_release(base, TxId::new(2, 2), "c", &key);
     then(&mut facts, base);
-    let evidence = facts.into_evidence(&state, &Members::default(), CommandPaths::default());
+    let evidence = facts.into_evidence(
+        &state,
+        FindingList::default(),
+        &Members::default(),
+        CommandPaths::default(),
+    );
     let answer =
         |(fact, found): (&&'static str, &Vec<ChecklistFinding>)| (*fact, ChecklistAnswer::from_findings(found));
     evidence.found.iter().map(answer).collect()

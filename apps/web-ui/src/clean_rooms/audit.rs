@@ -262,12 +262,13 @@ async fn generate_report(
     drop(backup);
     let audits = audits.clone();
     let service = session.service().connection().service().clone();
+    let programs = session.service().trusted_programs().map_err(|why| why.to_string())?;
     let contract = contract.to_owned();
     let auditing = tokio::task::spawn_blocking(move || {
         let ledger = ledger_in(directory.path());
         let total = directory_size(&ledger).max(1);
         let percent = |bytes: u64| (bytes.saturating_mul(100) / total).min(100);
-        auditor.audit(&ledger, &service, &contract, &mut |bytes| {
+        auditor.audit(&ledger, &service, &contract, &programs, &mut |bytes| {
             audits.set(AuditStage::Checking(percent(bytes)));
         })
     });

@@ -2,7 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use client::{API_VERSION, Issuer, IssuerSettings, NodeRecord, Quote, Service, TokenIssuers, assessment::expiry};
+use client::{
+    API_VERSION, Issuer, IssuerSettings, NodeRecord, Quote, Service, TokenIssuers,
+    assessment::expiry,
+    protection::{NodeProtection, Protection, TrustedPrograms},
+};
 use crypto::Certificate;
 use protocol::JsonFields as _;
 use serde::Deserialize;
@@ -19,8 +23,7 @@ pub(super) struct Machine {
     pub(super) state: MachineState,
     /// Whether the web UI is connected to this node.
     pub(super) is_here: bool,
-    /// Name of the CPU type that attests the node's software, or `None` if the node is not attested.
-    pub(super) processor: Option<&'static str>,
+    pub(super) protection: Protection,
     /// Hex-encoded launch measurement.
     pub(super) measurement: Option<String>,
     /// Expiry time of the node certificate, in seconds since the Unix epoch.
@@ -88,6 +91,7 @@ impl Machine {
             .connection()
             .peer()
             .and_then(|peer| Some(peer.public_key().ok()?.id()));
+        let trusted = service.trusted_programs()?;
         let mut machines: Vec<Self> = nodes?
             .into_iter()
             .map(|node| {
@@ -98,7 +102,7 @@ impl Machine {
                 Self {
                     is_here: here.as_ref() == Some(&node.id),
                     measurement,
-                    ..Self::from(node)
+                    ..Self::new(node, &trusted)
                 }
             })
             .collect();
@@ -112,8 +116,16 @@ async fn fetch_quotes(service: &Service) -> client::Result<Quotes> {
     service.connection().get(path).await?.json(path)
 }
 
-impl From<NodeRecord> for Machine {
-    fn from(node: NodeRecord) -> Self {
+impl Machine {
+    /// Returns the CSS class that highlights the node's protection level.
+    pub(super) fn protection_class(&self) -> &'static str {
+        match self.protection {
+            Protection::ProgramAttested => "ok",
+            Protection::MemoryEncrypted | Protection::None => "unsure",
+        }
+    }
+
+    fn new(node: NodeRecord, trusted: &TrustedPrograms) -> Self {
         let mut interfaces = node.rpc_interfaces.as_object().into_iter().flatten();
         let address = interfaces.find_map(|(_, interface)| interface.text("publishedAddress"));
         let certificate = node
@@ -128,11 +140,7 @@ impl From<NodeRecord> for Machine {
                 _ => MachineState::Retired,
             },
             is_here: false,
-            processor: match node.quote_info.text("format") {
-                Some("AMD_SEV_SNP_v1") => Some("AMD SEV-SNP"),
-                Some("OE_SGX_v1") => Some("Intel SGX"),
-                _ => None,
-            },
+            protection: NodeProtection::from_record(&node, trusted).level,
             measurement: None,
             ends: certificate.as_ref().map(Certificate::not_after),
             ending: certificate.and_then(|certificate| expiry(&certificate, client::now())),
@@ -271,20 +279,20 @@ mod tests {
             let node = json!({
                 "nodeId": "ab".repeat(32), "status": "Pending", "quoteInfo": {"format": format}, "rpcInterfaces": interfaces,
             });
-            Machine::from(serde_json::from_value::<NodeRecord>(node).unwrap())
+            Machine::new(serde_json::from_value(node).unwrap(), &TrustedPrograms::default())
         };
         let plain = node(
             json!({"a": {"publishedAddress": "cgs.example:443"}}),
             "Insecure_Virtual",
         );
         assert_eq!(
-            (plain.name.as_str(), plain.state, plain.processor),
-            ("cgs.example:443", MachineState::Pending, None)
+            (plain.name.as_str(), plain.state, plain.protection),
+            ("cgs.example:443", MachineState::Pending, Protection::None)
         );
-        let proven = node(json!({}), "AMD_SEV_SNP_v1");
+        let without_report = node(json!({}), "AMD_SEV_SNP_v1");
         assert_eq!(
-            (proven.name.as_str(), proven.processor),
-            ("abababababab", Some("AMD SEV-SNP"))
+            (without_report.name.as_str(), without_report.protection),
+            ("abababababab", Protection::None)
         );
     }
 

@@ -8,6 +8,7 @@ use axum::{Extension, extract::State};
 use client::{
     Invitation, Service,
     assessment::{Assessment, Expectations, Verdict, assess},
+    protection::Protection,
 };
 use http::StatusCode;
 use serde::Deserialize;
@@ -131,16 +132,14 @@ pub(super) async fn show_assessment(State(site): State<Site>, Extension(cases): 
 /// Returns the statement that a member must confirm before joining. The statement is empty if the service is fully
 /// verified. Returns `None` if the service does not match expectations.
 fn condition(assessment: &Assessment) -> Option<&'static str> {
-    match assessment.verdict() {
-        Verdict::Verified => Some(""),
-        Verdict::NotVerifiable if assessment.judged.platform == assessment::VIRTUAL_PLATFORM => {
-            Some("We will use this service for testing only and will not provide real data.")
-        }
-        Verdict::NotVerifiable => {
-            Some("We want to join even though we have not been told which software the service should be running.")
-        }
-        Verdict::NotAsExpected => None,
+    if assessment.verdict() == Verdict::NotAsExpected {
+        return None;
     }
+    Some(match assessment.protection() {
+        Protection::None => "We will use this service for testing only and will not provide real data.",
+        Protection::ProgramAttested if assessment.verdict() == Verdict::Verified => "",
+        _ => "We want to join even though we have not verified which program the service is running.",
+    })
 }
 
 #[derive(Deserialize)]

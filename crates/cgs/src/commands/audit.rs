@@ -13,6 +13,7 @@ use ::audit::{
     AnsweredRow, AuditError, AuditInput, Budget, Checklist, ChecklistAnswer, ChecklistAnswers, CommandPaths,
     Contradiction, MAX_CHECKLIST_BYTES, Report, TimeZone, Verdict,
 };
+use client::protection::{Protection, ServiceProtection};
 use crypto::shell_path;
 use sandbox::{Pool, PoolOptions};
 use serde_json::json;
@@ -20,9 +21,9 @@ use serde_json::json;
 use crate::{
     context::Context,
     error::{CliError, Exit, Result, bail},
-    output::{ProgressLine, Table, one_line, pluralise, visible, visible_in_json},
+    output::{ProgressLine, Table, one_line, pluralise, short, visible, visible_in_json},
     script_hosts,
-    support::{files, key_files},
+    support::{expected_programs::ProgramArgs, files, key_files},
 };
 
 /// Subcommands.
@@ -53,6 +54,11 @@ pub(crate) enum AuditCommand {
 /// The ledger stores only digests of the clean rooms' attestation evidence. Use --evidence to verify
 /// the evidence itself against the attestation policy that applied at the time.
 ///
+/// The report gives the protection level of every node that ever held the service keys (see
+/// `cgs service verify --help`). To establish that the nodes ran cgs, pass each node image that the
+/// service has used with --image, or each Azure container policy's digest with --expect-host-data. The
+/// level does not affect the exit code.
+///
 /// Use --for to start the report with a compliance checklist. For each requirement, the checklist
 /// states what the ledger shows, what it does not show, and what a person must confirm. The built-in
 /// checklists are `ehds` (secure processing environments for health data), `c5` (cloud services) and
@@ -80,6 +86,8 @@ pub(crate) struct ReportArgs {
     /// Also verify the clean room evidence in this directory, as saved by `cgs contract evidence`
     #[arg(long, value_name = "DIR")]
     evidence: Option<PathBuf>,
+    #[command(flatten)]
+    programs: ProgramArgs,
     /// Start the report with a checklist: ehds, c5, part11, or the path to your own (can be repeated)
     #[arg(long = "for", value_name = "LIST", value_parser = checklist)]
     lists: Vec<Checklist>,
@@ -141,6 +149,7 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
             evidence.display()
         );
     }
+    let programs = args.programs.load()?.trusted;
     let entries = EntriesFile::from_args(args)?;
     #[cfg(feature = "web")]
     let records = args
@@ -164,6 +173,7 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
     let input = AuditInput {
         contract: args.contract.as_deref(),
         evidence: args.evidence.as_deref(),
+        programs: Some(&programs),
         checklists: &args.lists,
         desk_records: &records,
         entries: entries.as_ref().map(|entries| &*entries.unfinished),
@@ -283,7 +293,8 @@ fn summary(report: &Report, args: &ReportArgs) -> serde_json::Value {
         "verdict": report.verdict, "agrees": report.agrees, "contradictions": report.contradictions,
         "recomputed": report.recomputed, "ledger": report.ledger, "budgets": report.budgets,
         "vouched": report.vouched(), "file": args.files.first(), "files": args.files,
-        "checklists": report.checklists,
+        "checklists": report.checklists, "protection": report.protection.level, "nodes": report.protection.nodes,
+        "protectionLimits": report.protection.limits,
     })
 }
 
@@ -307,6 +318,7 @@ fn text(report: &Report, args: &ReportArgs, verbose: bool) -> String {
         "signed by members",
         describe_member_coverage(report.vouched(), report.transactions()),
     );
+    table.pair("protection", describe_protection(&report.protection, verbose));
     for budget in &report.budgets {
         table.pair("budget", describe_budget(budget, report.contract.is_none()));
     }
@@ -348,6 +360,22 @@ fn text(report: &Report, args: &ReportArgs, verbose: bool) -> String {
         table.pair(name, file.display());
     }
     table.to_string()
+}
+
+/// Describes the service's level. Each node's level is listed too if it helps the auditor to reach a higher level.
+fn describe_protection(protection: &ServiceProtection, verbose: bool) -> String {
+    let mut lines = vec![protection.level.to_string()];
+    if verbose
+        || protection.level == Protection::MemoryEncrypted
+        || protection.nodes.iter().any(|node| node.level > protection.level)
+    {
+        for node in &protection.nodes {
+            let id = one_line(short(&node.node_id));
+            lines.push(format!("node {id}: {}, because {}", node.level, node.reason));
+        }
+        lines.extend(protection.limits.iter().map(|limit| limit.reason.clone()));
+    }
+    lines.join("\n")
 }
 
 /// Describes how much of a ledger is covered by members' acknowledgements, votes and restart confirmations.

@@ -3,7 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use cli_support::arguments::hex;
-use client::{ClientError, Connection, Identity, Invitation, Names, NodePolicy, Profile, Service};
+use client::{
+    ClientError, Connection, Identity, Invitation, Names, NodePolicy, Profile, Service,
+    protection::{TrustedPrograms, attested_service_certificate, reported_software},
+};
+use crypto::Certificate;
 use serde_json::json;
 use signer::KeyReference;
 
@@ -11,7 +15,7 @@ use crate::{
     commands::profile::note_default_profile_change,
     context::Context,
     error::{CliError, Result, argument, usage},
-    support::key_files,
+    support::{expected_programs::ProgramArgs, key_files},
 };
 
 /// Save a service's URL and your identity as a profile
@@ -20,12 +24,20 @@ use crate::{
 /// invitation or over a trusted channel. The profile stores the path to your key, not the key itself.
 ///
 /// Nodes on SEV-SNP must present attestation evidence before cgs sends them any data. The evidence must
-/// match the invitation or the --expect-* options. If you provide neither, cgs asks the service on
-/// first use which policy the members voted for, and checks the evidence against that policy.
+/// match --image, the --expect-* options or the invitation. If you provide none of them, cgs asks the service
+/// on first use which policy the members voted for, and checks the evidence against that policy.
 ///
 ///   cgs login ada --url https://10.0.0.5:8080 --service-cert service_cert.pem \
 ///       --member-cert ada_cert.pem --member-key ada_privk.pem
 ///   cgs login ada --invitation invitation.json --member-cert ada_cert.pem --member-key ada_privk.pem
+///
+/// With --image, cgs computes the expected launch measurement from a node image that you trust, and
+/// `cgs service verify` can then confirm that the nodes run that image. On Azure, pass the digest of the
+/// container policy with --expect-host-data instead. In both cases, you can omit --service-cert for a new
+/// profile, and cgs obtains the certificate from the attested node.
+///
+///   cgs login ada --url https://10.0.0.5:8080 --image node-0.1.0-amd64.guest.json \
+///       --member-cert ada_cert.pem --member-key ada_privk.pem
 ///
 /// If the key is protected by a passphrase, each command prompts for it. In scripts, set
 /// CGS_PASSPHRASE_FILE to a file that contains the passphrase, or set CGS_PASSPHRASE.
@@ -41,9 +53,10 @@ use crate::{
 /// When you update an existing profile, any settings that you omit are kept. If the service has moved,
 /// for example after a recovery, pass only the new URL. The service at that URL must be the original
 /// service or one that was recovered from it. You do not need to log in again when the service
-/// certificate is renewed.
+/// certificate is renewed. If the nodes' software has changed, pass the new image or expected value.
 ///
 ///   cgs login ada --url https://10.0.0.6:8080
+///   cgs login ada --url https://10.0.0.6:8080 --image node-0.2.0-amd64.guest.json
 ///
 /// Users with a certificate log in the same way as members. Users with a token pass a file that
 /// contains a valid token. Every command rereads that file.
@@ -70,14 +83,12 @@ pub(crate) struct LoginArgs {
     /// Vault URL (https://…)
     #[arg(long, value_name = "FILE")]
     member_key: Option<PathBuf>,
-    /// Require this SEV-SNP launch measurement from the nodes (96 hex digits). For containers, the measurement does not
-    /// identify the software, so also pass --expect-host-data
-    #[arg(long, value_name = "HEX", value_parser = hex::<96>, conflicts_with = "invitation")]
+    #[command(flatten)]
+    programs: ProgramArgs,
+    /// Require this SEV-SNP launch measurement from the nodes (96 hex digits). Unlike --image, this does not prove that
+    /// the nodes run cgs. For containers, also pass --expect-host-data
+    #[arg(long, value_name = "HEX", value_parser = hex::<96>, conflicts_with_all = ["invitation", "image"])]
     expect_measurement: Option<String>,
-    /// Require this host data from the nodes (64 hex digits). On Azure, host data is the SHA-256 hash of the container
-    /// policy
-    #[arg(long, value_name = "HEX", value_parser = hex::<64>, conflicts_with = "invitation")]
-    expect_host_data: Option<String>,
     /// File containing a user's JSON Web Token
     #[arg(long, value_name = "FILE", conflicts_with_all = ["member_cert", "member_key"])]
     token_file: Option<PathBuf>,
@@ -88,6 +99,24 @@ pub(crate) struct LoginArgs {
 }
 
 impl LoginArgs {
+    /// Returns the node policy that the options specify, if any. `given` holds the programs that they identify.
+    fn node_policy(&self, given: &TrustedPrograms) -> Option<NodePolicy> {
+        match self.expect_measurement.as_deref() {
+            Some(measurement) => NodePolicy::promised_any([measurement], given.host_data.iter().map(String::as_str)),
+            None => given.node_policy(),
+        }
+    }
+
+    /// Returns the programs that the profile trusts after this login. A new image or container policy is added to the
+    /// earlier ones, because the service's history still includes their nodes. An expectation of another kind drops them.
+    fn trusted_programs(&self, given: &TrustedPrograms, mut earlier: TrustedPrograms) -> TrustedPrograms {
+        if self.invitation.is_some() || self.node_policy(given).is_some() {
+            earlier.images.retain(|_| !given.images.is_empty());
+            earlier.host_data.retain(|_| !given.host_data.is_empty());
+        }
+        earlier.union(given)
+    }
+
     /// Returns the member's certificate and key, each as an absolute path or a key reference.
     fn member_credentials(&self) -> Result<(Option<PathBuf>, Option<PathBuf>)> {
         let key = self.member_key.as_deref();
@@ -131,11 +160,43 @@ impl LoginArgs {
 }
 
 pub(crate) async fn run(args: &LoginArgs, context: &Context) -> Result {
-    if let (Some(url), None) = (&args.url, &args.service_cert) {
-        return update_profile(args, url, context).await;
+    let expected = args.programs.load()?;
+    let outcome = log_in(args, &expected.trusted, context).await;
+    if let Err(CliError::Client(ClientError::NotProven { url, .. })) = &outcome
+        && !expected.trusted.images.is_empty()
+        && let Ok(reported) = reported_software(url).await
+        && let Some(measurement) = &reported.measurement
+        && let Some(text) = expected.explain_mismatch(measurement, &reported.application)
+    {
+        context.note(format!("note: {text}"));
     }
-    let mut profile = profile(args, context)?;
+    outcome
+}
+
+async fn log_in(args: &LoginArgs, given: &TrustedPrograms, context: &Context) -> Result {
+    let (Some(url), None) = (&args.url, &args.service_cert) else {
+        return create_profile(args, profile(args, given, None, context)?, given, context).await;
+    };
+    let is_new = matches!(context.profiles()?.load(&args.name), Err(ClientError::NoProfile { .. }));
+    let starts_afresh = (is_new && !given.is_empty()) || (args.replace && !given.images.is_empty());
+    if !starts_afresh {
+        return update_profile(args, url, given, context).await;
+    }
+    let certificate = attested_service_certificate(url, given).await?;
+    create_profile(args, profile(args, given, Some(&certificate), context)?, given, context).await?;
+    context.note(format!(
+        "note: the service certificate {} came from the attested node. Anyone can create a service with the same \
+         program, so compare this fingerprint with the other members",
+        certificate.id()
+    ));
+    Ok(())
+}
+
+/// Saves a profile whose service certificate was given or attested, after checking that the service is usable.
+async fn create_profile(args: &LoginArgs, mut profile: Profile, given: &TrustedPrograms, context: &Context) -> Result {
+    let mut earlier_programs = TrustedPrograms::default();
     if let Some(before) = existing_profile(args, context, &profile)? {
+        earlier_programs = context.profiles()?.trusted_programs(&args.name)?;
         // Keep the profile's existing attestation policy for nodes unless a new one was given. Otherwise, a
         // man-in-the-middle could make the client require less than the member was promised.
         profile.nodes = profile.nodes.or(before.nodes);
@@ -188,6 +249,7 @@ pub(crate) async fn run(args: &LoginArgs, context: &Context) -> Result {
     let profiles = context.profiles()?;
     let selected = profiles.current()?;
     profiles.save(&args.name, &profile)?;
+    profiles.set_trusted_programs(&args.name, &args.trusted_programs(given, earlier_programs))?;
     note_default_profile_change(context, selected.as_deref(), &args.name);
     let members = if answer.is_ok() {
         service.members().await.unwrap_or_default()
@@ -217,25 +279,25 @@ pub(crate) async fn run(args: &LoginArgs, context: &Context) -> Result {
 
 /// Updates an existing profile's URL and any other given settings. The service at the new URL must be a continuation of
 /// the service that the profile already trusts.
-async fn update_profile(args: &LoginArgs, url: &str, context: &Context) -> Result {
+async fn update_profile(args: &LoginArgs, url: &str, given: &TrustedPrograms, context: &Context) -> Result {
     let profiles = context.profiles()?;
     let name = &args.name;
     let before = match profiles.load(name) {
         Err(ClientError::NoProfile { .. }) => {
-            let text = format!("profile {name} does not exist yet. To create it, also pass --service-cert");
+            let text = format!("profile {name} does not exist yet. To create it, also pass --service-cert or --image");
             return Err(CliError::Argument(text));
         }
         before => before?,
     };
     let url = Connection::new(url, before.service()?, None)?.url().to_owned();
-    let promised = NodePolicy::promised(args.expect_measurement.as_deref(), args.expect_host_data.as_deref());
+    let programs = args.trusted_programs(given, profiles.trusted_programs(name)?);
     let (certificate, key) = args.member_credentials()?;
     let profile = Profile {
         url,
         service_certificate: before.service_certificate.clone(),
         member_certificate_file: certificate.or(before.member_certificate_file.clone()),
         member_key_file: key.or(before.member_key_file.clone()),
-        nodes: promised.or(before.nodes.clone()),
+        nodes: args.node_policy(given).or(before.nodes.clone()),
         token_file: absolute(args.token_file.as_deref())?.or(before.token_file.clone()),
     };
     if args.member_key.is_some() || args.token_file.is_some() {
@@ -269,6 +331,7 @@ async fn update_profile(args: &LoginArgs, url: &str, context: &Context) -> Resul
             return Err(error.into());
         }
     };
+    profiles.set_trusted_programs(name, &programs)?;
     note_default_profile_change(context, selected.as_deref(), name);
     let value = json!({ "profile": name, "url": profile.url, "memberId": member, "service": status });
     context.show(&value, || {
@@ -341,19 +404,31 @@ async fn fetch_initial_node_policy(profile: &Profile, context: &Context) -> Resu
     }
 }
 
-fn profile(args: &LoginArgs, context: &Context) -> Result<Profile> {
-    let promised = NodePolicy::promised(args.expect_measurement.as_deref(), args.expect_host_data.as_deref());
-    let (url, service_certificate, nodes) = match (&args.invitation, &args.url, &args.service_cert) {
-        (Some(file), _, _) => {
+/// Builds the profile that the options describe. `attested` is the certificate that the node at `--url` reported.
+fn profile(
+    args: &LoginArgs,
+    given: &TrustedPrograms,
+    attested: Option<&Certificate>,
+    context: &Context,
+) -> Result<Profile> {
+    let promised = args.node_policy(given);
+    let (url, service_certificate, nodes) = match (&args.invitation, &args.url, &args.service_cert, attested) {
+        (Some(file), ..) => {
             let invitation = Invitation::read(file)?;
+            // The member's own expectation replaces the invitation's values, but not its minimum firmware versions.
+            let nodes = match (promised, invitation.nodes) {
+                (Some(own), Some(NodePolicy { minimum_tcb, .. })) => Some(NodePolicy { minimum_tcb, ..own }),
+                (own, invited) => own.or(invited),
+            };
             // Normalise the certificate's PEM encoding, so that profiles of the same service compare equal.
             (
                 invitation.url,
-                crypto::Certificate::from_pem(&invitation.service_certificate)?.to_pem(),
-                invitation.nodes,
+                Certificate::from_pem(&invitation.service_certificate)?.to_pem(),
+                nodes,
             )
         }
-        (None, url, Some(file)) => {
+        (None, Some(url), None, Some(certificate)) => (url.clone(), certificate.to_pem(), promised),
+        (None, url, Some(file), _) => {
             let url = match (url, context.profiles()?.load(&args.name)) {
                 (Some(url), _) => url.clone(),
                 (None, Ok(before)) => before.url,
@@ -375,13 +450,13 @@ fn profile(args: &LoginArgs, context: &Context) -> Result<Profile> {
 }
 
 /// Reads the `--service-cert` file, and rejects it if it is the member's own certificate.
-fn service_certificate(file: &Path, args: &LoginArgs) -> Result<crypto::Certificate> {
+fn service_certificate(file: &Path, args: &LoginArgs) -> Result<Certificate> {
     let certificate = key_files::read_service_certificate(file)?;
     // Compare with the member's certificate only if it is in a plain PEM file. Other formats may need a passphrase, and
     // the path may be a reference to a hardware token or vault.
     let own = args.member_cert.as_deref().filter(|own| own.is_file());
     let own = own.and_then(|own| std::fs::read_to_string(own).ok());
-    if own.is_some_and(|own| crypto::Certificate::from_pem(&own).is_ok_and(|own| own == certificate)) {
+    if own.is_some_and(|own| Certificate::from_pem(&own).is_ok_and(|own| own == certificate)) {
         return Err(argument!(
             "{} is your member certificate, not the service certificate. Pass the service certificate (usually \
              service_cert.pem) to --service-cert",

@@ -32,6 +32,14 @@ pub(crate) enum ServiceCommand {
     #[command(verbatim_doc_comment)]
     Info,
     Verify(verify::ServiceVerifyArgs),
+    /// Print the service certificate that your profile trusts
+    ///
+    /// Auditors, clean rooms and new nodes need this certificate. The command does not contact the service,
+    /// so it also works before a recovery.
+    ///
+    ///   cgs service certificate > service_cert.pem
+    #[command(verbatim_doc_comment)]
+    Certificate,
     /// Propose opening the service, or vote for an existing proposal to open it
     ///
     ///   cgs service open
@@ -74,11 +82,8 @@ pub(crate) enum ServiceCommand {
 pub(crate) async fn run(verb: &ServiceCommand, context: &Context) -> Result {
     match verb {
         ServiceCommand::Info => context.online(async |session| info(session, context).await).await,
-        ServiceCommand::Verify(args) => {
-            context
-                .online(async |session| verify::run(args, session, context).await)
-                .await
-        }
+        ServiceCommand::Verify(args) => verify::run(args, context).await,
+        ServiceCommand::Certificate => print_certificate(context),
         ServiceCommand::Open => context.online(async |session| open(session, context).await).await,
         ServiceCommand::Acknowledge => activate::run(&activate::MemberActivateArgs::default(), context).await,
         ServiceCommand::Recover(args) => recover::run(args, context).await,
@@ -107,6 +112,13 @@ async fn trigger(name: &str, proposing: ProposeOptions, context: &Context) -> Re
         proposing,
     )
     .await
+}
+
+fn print_certificate(context: &Context) -> Result {
+    let certificate = context.profiles()?.load(&context.profile()?)?.service()?;
+    let pem = certificate.to_pem();
+    let value = json!({ "certificate": pem, "fingerprint": certificate.id() });
+    show_file(context.output, &value, Ok(&pem))
 }
 
 /// Prints the certificate of the CA that pods trust. The CA is created the first time that a member requests it.

@@ -5,6 +5,27 @@ use serde::Serialize;
 /// Name of the finding which warns that a node's launch measurement may not cover cgs.
 pub const LAUNCH_MEASUREMENT: &str = "launch measurement";
 
+/// Name of the finding that the service's program is attested.
+pub const PROGRAM_ATTESTED: &str = "program attested";
+
+/// Name of the finding that the service's memory is encrypted, but that its program is not attested.
+pub const PROGRAM_NOT_ATTESTED: &str = "program not attested";
+
+/// Name of the finding that a service has no protection, although the connected node claims to run in a TEE.
+pub const NO_PROTECTION: &str = "no protection";
+
+/// Name of the findings about a node image's manifest.
+pub const IMAGE: &str = "image";
+
+/// Name of the finding that compares a node's reported build with the manifest of its image.
+pub const IMAGE_BUILD: &str = "image: build";
+
+/// Name of the finding about the ACPI tables, which a launch measurement does not cover.
+pub const ACPI: &str = "ACPI";
+
+/// Name of the finding that only an audit can verify the nodes that are no longer recorded.
+pub const REMOVED_NODES: &str = "earlier nodes";
+
 /// Name of the finding about the attestation evidence of a node.
 pub const EVIDENCE: &str = "evidence";
 

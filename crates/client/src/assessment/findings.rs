@@ -16,7 +16,11 @@ use super::{
     },
     shares,
 };
-use crate::{API_VERSION, Body, ClientError, Connection, ExposedRecord, Invitation, Result, Resume, node_attestation};
+use crate::{
+    API_VERSION, Body, ClientError, Connection, ExposedRecord, Invitation, NodePolicy, Result, Resume,
+    node_attestation,
+    protection::{TrustedPrograms, is_microsoft_uvm},
+};
 
 /// Evidence format of the `virtual` platform. This evidence provides no security guarantees.
 pub(super) const VIRTUAL_EVIDENCE_FORMAT: &str = "Insecure_Virtual";
@@ -26,11 +30,13 @@ pub(super) fn run_checks(
     facts: &ServiceFacts,
     judged: &Judged,
     expectations: Expectations<'_>,
+    required: Option<&NodePolicy>,
+    trusted: &TrustedPrograms,
     now: i64,
 ) -> Result<Vec<Finding>> {
     let mut findings = vec![
         check_identity(connection.service(), facts)?,
-        check_evidence(connection, facts, expectations.invitation)?,
+        check_evidence(connection, facts, expectations.invitation, required)?,
         check_constitution(judged, expectations.constitution),
         check_build(judged, expectations.build),
         check_resume_mode(judged, facts.node.resume.as_ref()),
@@ -39,6 +45,8 @@ pub(super) fn run_checks(
     findings.extend(check_node_key(facts)?);
     if let Some(tls) = &facts.tls
         && let Ok(proven) = node_attestation::verify(&facts.quote, &tls.public_key()?)
+        && let Some(snp) = &proven.snp
+        && trusted.image(&hex::encode(snp.report.measurement())).is_none()
     {
         findings.extend(check_bare_measurement(proven.uvm.as_ref()));
     }
@@ -85,13 +93,19 @@ fn check_identity(pinned: &Certificate, facts: &ServiceFacts) -> Result<Finding>
     })
 }
 
-/// Verifies the node's attestation evidence against the policy that the member was promised, for example in its
-/// invitation, or otherwise against the join policy that the members accepted.
-fn check_evidence(connection: &Connection, facts: &ServiceFacts, invitation: Option<&Invitation>) -> Result<Finding> {
+/// Verifies the node's attestation evidence against the `required` policy, and against the policy that the member was
+/// promised, for example in its invitation. Without either, the join policy that the members accepted applies.
+fn check_evidence(
+    connection: &Connection,
+    facts: &ServiceFacts,
+    invitation: Option<&Invitation>,
+    required: Option<&NodePolicy>,
+) -> Result<Finding> {
     let what = EVIDENCE;
     let failure = |why: String| Ok(Finding::new(Level::Failure, what, why));
     let promised = connection.required().filter(|policy| policy.promised);
     let promised = invitation.and_then(|invitation| invitation.nodes.as_ref()).or(promised);
+    let promised = promised.or(required);
     if facts.quote.is_virtual() && promised.is_some() {
         return failure(
             "the node runs on the virtual platform, but the expected policy requires attestation evidence".into(),
@@ -113,31 +127,30 @@ fn check_evidence(connection: &Connection, facts: &ServiceFacts, invitation: Opt
     let Some(policy) = promised.or(facts.voted_policy.as_ref()) else {
         return failure("the join policy does not allow this node".into());
     };
-    if let Err(why) = policy.check(&proven)? {
-        return failure(format!("{found}: {why}"));
+    for policy in required.into_iter().chain([policy]) {
+        if let Err(why) = policy.check(&proven)? {
+            return failure(format!("{found}: {why}"));
+        }
     }
     Ok(if promised.is_some() {
         Finding::new(Level::Good, what, format!("{found}, as expected"))
     } else {
         let text = "the evidence is valid and meets the join policy, but it was not compared with a value that you \
-                    trust. Ask another member for the expected value, and pass it to `cgs login` with \
-                    --expect-host-data or --expect-measurement";
+                    trust. Pass the node image's manifest to `cgs login` with --image, or the expected value \
+                    with --expect-host-data or --expect-measurement";
         Finding::new(Level::NotVerifiable, what, format!("{found}: {text}"))
     })
 }
 
-/// Warns that verified evidence may not identify the running program. Anyone can sign an endorsement, so only
-/// Microsoft's endorsement of its utility VM shows that the guest enforces the container policy in the host data.
+/// Warns that a launch measurement which the member did not compute may not identify the running program.
 fn check_bare_measurement(endorsement: Option<&uvm::Endorsement>) -> Option<Finding> {
-    if endorsement
-        .is_some_and(|endorsement| endorsement.did == uvm::AZURE_ISSUER && endorsement.feed == uvm::AZURE_FEED)
-    {
+    if endorsement.is_some_and(|endorsement| is_microsoft_uvm(&endorsement.did, &endorsement.feed)) {
         return None;
     }
-    let text = "the node has no UVM endorsement from Microsoft. Its launch measurement proves that it runs cgs only if \
-                you computed the expected value from a measured image that contains cgs. On AWS, on Google Cloud and \
-                with QEMU's default firmware, the measurement covers only the firmware. In that case, any program can \
-                present it, and the VM's administrator can read all secrets";
+    let text = "a launch measurement does not prove that the node runs cgs, unless you computed it from a measured \
+                image that contains cgs. On AWS, on Google Cloud and with QEMU's default firmware, the measurement \
+                covers only the firmware. In that case, any program can present it, and the VM's administrator can \
+                read all secrets. If the node boots a cgs image, pass the image's manifest to `cgs login` with --image";
     Some(Finding::new(Level::Warning, LAUNCH_MEASUREMENT, text))
 }
 

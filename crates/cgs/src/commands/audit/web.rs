@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use ::audit::{AuditInput, PortalAuditLog, PortalSigner, Report, TimeZone, Verdict};
+use client::protection::TrustedPrograms;
 use crypto::Certificate;
 use web_desk::signatures_in;
 use web_ui::{AuditReport, AuditVerdict, Auditor};
@@ -20,11 +21,13 @@ impl Auditor for WebUiAuditor {
         ledger: &Path,
         service: &Certificate,
         contract: &str,
+        programs: &TrustedPrograms,
         progress: &mut dyn FnMut(u64),
     ) -> Result<AuditReport, String> {
         let pool = script_pool()?;
         let input = AuditInput {
             contract: Some(contract),
+            programs: Some(programs),
             ..AuditInput::new(ledger, service)
         };
         let report = ::audit::audit(&input, &pool, progress).map_err(|why| why.to_string())?;

@@ -2,7 +2,11 @@ use std::path::PathBuf;
 
 use client::{
     Invitation,
-    assessment::{Assessment, EVIDENCE, Expectations, Finding, Level, Power, RECOVERY_DRILLS, Verdict, assess},
+    assessment::{
+        Assessment, EVIDENCE, Expectations, Finding, IMAGE, Level, PROGRAM_ATTESTED, Power, RECOVERY_DRILLS, Verdict,
+        assess_requiring,
+    },
+    protection::{Protection, ServiceProtection},
 };
 use serde_json::json;
 
@@ -10,7 +14,10 @@ use crate::{
     context::{Context, Session},
     error::{CliError, Exit, Result},
     output::{Table, pluralise, short},
-    support::members::name_in_column,
+    support::{
+        expected_programs::{ExpectedPrograms, ProgramArgs},
+        members::name_in_column,
+    },
 };
 
 /// File in the profile that stores the assessed state.
@@ -27,12 +34,23 @@ const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 /// The verified state is saved to your profile, and `cgs member activate` acknowledges exactly that
 /// state.
 ///
-/// If the node has no utility VM (UVM) endorsement from Microsoft, the command prints a warning, which
-/// does not affect the exit code. Without the endorsement, the launch measurement proves that the node
-/// runs cgs only if the expected measurement was computed from an image that includes cgs in its
-/// measured contents.
+/// The report gives one of three protection levels. It covers every node, and every node that the join
+/// policy would admit:
+///
+///   program attested
+///       The nodes booted an image that you passed with --image, or run on Azure under a container policy
+///       that you passed with --expect-host-data. If you passed these to `cgs login`, your profile remembers
+///       them. A value from an invitation or from --expect-measurement is not enough.
+///   memory encrypted, program not attested
+///       The nodes run on SEV-SNP, but the evidence does not prove that they run cgs.
+///   no protection
+///       A node has no TEE, or its evidence is invalid or was recorded earlier.
+///
+/// The level affects the exit code only if you have supplied an image. Scripts can read it from the
+/// `protection` field of the JSON output.
 ///
 ///   cgs service verify --invitation ada-invitation.json
+///   cgs service verify --image node-0.1.0-amd64.guest.json --processors 4
 ///   cgs service verify --expect-build 5d41402a...
 ///   cgs service verify --accept virtual-platform     # for testing without a TEE
 ///
@@ -49,6 +67,8 @@ pub(crate) struct ServiceVerifyArgs {
     /// Require the service's executable to have this SHA-256 digest (64 hex digits)
     #[arg(long, value_name = "DIGEST", value_parser = digest)]
     expect_build: Option<String>,
+    #[command(flatten)]
+    programs: ProgramArgs,
     /// Exit with code 0 despite this finding (can be repeated)
     #[arg(long, value_enum, value_name = "FINDING")]
     accept: Vec<AcceptedRisk>,
@@ -70,15 +90,38 @@ fn digest(text: &str) -> Result<String, String> {
     }
 }
 
-pub(super) async fn run(args: &ServiceVerifyArgs, session: &Session, context: &Context) -> Result {
+pub(super) async fn run(args: &ServiceVerifyArgs, context: &Context) -> Result {
+    let expected = args.programs.load()?;
+    context
+        .online(async |session| verify(args, &expected, session, context).await)
+        .await
+}
+
+async fn verify(args: &ServiceVerifyArgs, expected: &ExpectedPrograms, session: &Session, context: &Context) -> Result {
     let invitation = args.invitation.as_deref().map(Invitation::read).transpose()?;
     let expectations = Expectations {
         constitution: sandbox::DEFAULT_CONSTITUTION,
         invitation: invitation.as_ref(),
         build: args.expect_build.as_deref(),
     };
-    let assessment = assess(session, expectations).await?;
-    print(&assessment, is_accepted(&assessment, &args.accept), context)?;
+    let (mut assessment, protection) = assess_requiring(session, expectations, &expected.trusted).await?;
+    let judged = &assessment.judged;
+    if judged.platform != VIRTUAL_PLATFORM
+        && let Some(text) = expected.explain_mismatch(&judged.measurement, &judged.application)
+    {
+        let finding = Finding {
+            level: Level::Failure,
+            what: IMAGE,
+            text,
+        };
+        assessment.findings.insert(0, finding);
+    }
+    print(
+        &assessment,
+        &protection,
+        is_accepted(&assessment, &args.accept),
+        context,
+    )?;
     match assessment.verdict() {
         Verdict::NotAsExpected => {
             // Discard any assessment that a previous run saved in the profile. Otherwise, the member could still use it
@@ -110,10 +153,13 @@ fn is_accepted(assessment: &Assessment, accepted: &[AcceptedRisk]) -> bool {
     unverified.all(|finding| finding.what == EVIDENCE && accepts_evidence)
 }
 
-fn print(assessment: &Assessment, is_accepted: bool, context: &Context) -> Result {
+fn print(assessment: &Assessment, protection: &ServiceProtection, is_accepted: bool, context: &Context) -> Result {
     let difference = constitution_difference(assessment);
     let value = json!({
         "verdict": verdict(assessment.verdict()),
+        "protection": protection.level,
+        "nodes": protection.nodes,
+        "protectionLimits": protection.limits,
         "findings": assessment.findings,
         "constitutionDifference": difference,
         "members": assessment.members,
@@ -145,7 +191,7 @@ pub(crate) fn verdict(verdict: Verdict) -> &'static str {
 /// Whether a finding is shown only with `--verbose`. This applies to passed checks that do not identify the service or
 /// its software, and to the recovery drill count.
 fn is_detail(finding: &Finding) -> bool {
-    const IDENTIFYING: [&str; 4] = ["service", EVIDENCE, "constitution", "application"];
+    const IDENTIFYING: [&str; 5] = ["service", EVIDENCE, PROGRAM_ATTESTED, "constitution", "application"];
     match finding.level {
         Level::Good => !IDENTIFYING.contains(&finding.what),
         Level::Note => finding.what == RECOVERY_DRILLS,
@@ -192,6 +238,7 @@ fn text(assessment: &Assessment, is_accepted: bool, difference: &str, verbose: b
         "" => String::new(),
         difference => format!("\nDifferences from the default constitution:\n{difference}"),
     };
+    let protection = assessment.protection();
     let verdict = match assessment.verdict() {
         Verdict::NotVerifiable if is_accepted => {
             "accepted for testing. The node runs without a TEE, so its software cannot be verified"
@@ -199,12 +246,15 @@ fn text(assessment: &Assessment, is_accepted: bool, difference: &str, verbose: b
         Verdict::NotVerifiable if assessment.judged.platform == VIRTUAL_PLATFORM => {
             "NOT verifiable, because the node runs without a TEE. For testing, pass --accept virtual-platform"
         }
-        Verdict::Verified if assessment.has_bare_measurement() => {
-            "verified, but only if the expected launch measurement covers cgs (see the warning below)"
+        Verdict::Verified if protection < Protection::ProgramAttested => {
+            "verified, but the expected values do not prove that the service runs cgs (see the warnings below)"
         }
         other => verdict(other),
     };
-    format!("verdict: {verdict}\n\n{findings}\n{members}\nWhat each party can do alone:\n{alone}\n{rules}")
+    format!(
+        "verdict: {verdict}\nprotection: {protection}\n\n{findings}\n{members}\nWhat each party can do \
+         alone:\n{alone}\n{rules}"
+    )
 }
 
 /// Describes what each party can do alone.

@@ -1,0 +1,116 @@
+//! The options with which a member or auditor identifies the program that nodes must run.
+
+use std::path::{Path, PathBuf};
+
+use cli_support::arguments::hex;
+use client::{
+    AppVersion,
+    protection::{TrustedImage, TrustedPrograms},
+};
+use measurement::machines::{GuestImage, GuestRole};
+
+use crate::{
+    error::{CliError, Result, argument},
+    output::one_line,
+};
+
+/// The vCPU counts that are tried in order to explain a mismatch. Each attempt hashes the whole image.
+const COMMON_PROCESSOR_COUNTS: [u32; 12] = [1, 2, 4, 8, 16, 3, 6, 12, 24, 32, 48, 64];
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ProgramArgs {
+    /// Compute the nodes' expected launch measurement from this node image manifest (can be repeated)
+    #[arg(long, value_name = "MANIFEST")]
+    image: Vec<PathBuf>,
+    /// Number of vCPUs that the image runs with (can be repeated) [default: 2]
+    #[arg(long, value_name = "N", requires = "image")]
+    processors: Vec<u32>,
+    /// The nodes' expected host data (64 hex digits, can be repeated). On Azure, host data is the SHA-256 hash of the
+    /// container policy
+    #[arg(long, value_name = "HEX", value_parser = hex::<64>)]
+    expect_host_data: Vec<String>,
+}
+
+/// The programs that the options identify.
+#[derive(Debug)]
+pub(crate) struct ExpectedPrograms {
+    pub(crate) trusted: TrustedPrograms,
+    images: Vec<GuestImage>,
+}
+
+impl ProgramArgs {
+    /// Checks each image's files, and computes its launch measurement for each vCPU count.
+    pub(crate) fn load(&self) -> Result<ExpectedPrograms> {
+        let images = self.image.iter().map(|manifest| open_node_image(manifest));
+        let images = images.collect::<Result<Vec<_>>>()?;
+        let counts: &[u32] = match self.processors.as_slice() {
+            [] => &[GuestImage::DEFAULT_PROCESSORS],
+            counts => counts,
+        };
+        let mut trusted = TrustedPrograms::default();
+        trusted.host_data.extend(self.expect_host_data.iter().cloned());
+        for image in &images {
+            for &processors in counts {
+                let measurement = image
+                    .measurement(processors)
+                    .map_err(|why| argument!("--image: {why}"))?;
+                trusted.images.insert(TrustedImage {
+                    measurement,
+                    version: image.version().to_owned(),
+                    processors,
+                    build: node_build(image).to_owned(),
+                    manifest_digest: image.manifest_digest().to_owned(),
+                    runs_aml: image.runs_aml(),
+                });
+            }
+        }
+        Ok(ExpectedPrograms { trusted, images })
+    }
+}
+
+impl ExpectedPrograms {
+    /// Suggests why a node's launch measurement matches none of the images. Returns `None` if it matches, or if no
+    /// image was given.
+    pub(crate) fn explain_mismatch(&self, measurement: &str, reported: &AppVersion) -> Option<String> {
+        if self.images.is_empty() || self.trusted.image(measurement).is_some() {
+            return None;
+        }
+        let Some(image) = self.images.iter().find(|image| node_build(image) == reported.build) else {
+            let describe = |image: &GuestImage| format!("cgs {}, build {}", image.version(), node_build(image));
+            let images: Vec<String> = self.images.iter().map(describe).collect();
+            return Some(format!(
+                "the node reports cgs {}, build {}, but the image contains {}. If the members agreed on the node's \
+                 version, pass the manifest of that version",
+                one_line(&reported.version),
+                one_line(&reported.build),
+                images.join(", or ")
+            ));
+        };
+        let matches = |count: &u32| image.measurement(*count).is_ok_and(|computed| computed == measurement);
+        Some(match COMMON_PROCESSOR_COUNTS.into_iter().find(matches) {
+            Some(count) => format!(
+                "the node booted this image with a different number of vCPUs, which changes the launch measurement. \
+                 Pass --processors {count}"
+            ),
+            None => "the node reports the image's cgs-node binary, but its launch measurement differs. It may have \
+                     an unusual number of vCPUs (--processors), or a different firmware, kernel, command line or CPU \
+                     model. Ask the operator to start it with the command that `cgs deployment guest` prints"
+                .to_owned(),
+        })
+    }
+}
+
+fn open_node_image(manifest: &Path) -> Result<GuestImage> {
+    let image = GuestImage::open(manifest).map_err(|why| CliError::Usage(format!("--image: {why}")))?;
+    if image.role() == GuestRole::Node {
+        return Ok(image);
+    }
+    Err(argument!(
+        "--image: {} describes a clean room, not a node. Pass the manifest node-VERSION-amd64.guest.json",
+        manifest.display()
+    ))
+}
+
+fn node_build(image: &GuestImage) -> &str {
+    image.program_digest("cgs-node").unwrap_or_default()
+}

@@ -1,0 +1,314 @@
+//! Tests the protection levels that `cgs service verify` and both audits report for nodes on a simulated processor.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use serde_json::{Value, json};
+use suites::{
+    Consortium, KeyFolder, Node, Processor, ProgramOutput, Result, Settings, action, audit_report, cgs, copy_directory,
+    recompute, repository, run, scratch,
+};
+
+use super::{NOT_AS_EXPECTED, NOT_VERIFIABLE};
+
+const ATTESTED: &str = "program-attested";
+const ENCRYPTED: &str = "memory-encrypted";
+
+/// Digests of the public keys of AMD's root for Milan, and of the simulated processor's root.
+const MILAN_ROOT: &str = "9f056bee44377e29308cb5ffa895bdfb62d18881fa6bed8d6f075b0204089cb9";
+const SIMULATED_ROOT: &str = "3f5140c972bc2fca2ff1be122c8f8df4e28041ef5a623abd0ac700fd536e3082";
+
+/// A node image with a tiny firmware, launched with four vCPUs.
+struct Image {
+    manifest: String,
+    contents: Value,
+    /// The independent audit computes this value, so `cgs` accepts the node only if both implementations agree.
+    measurement: String,
+}
+
+impl Image {
+    fn create(directory: &Path, version: &str) -> Result<Self> {
+        let firmware = fs::read(repository().join("tests/data/deployment/launch/firmware.bin"))?;
+        let part = |name: &str, bytes: &[u8]| -> Result<Value> {
+            let file = format!("{name}-{version}");
+            fs::write(directory.join(&file), bytes)?;
+            Ok(json!({"file": file, "sha256": hex::encode(crypto::sha256(bytes))}))
+        };
+        let contents = json!({
+            "format": 1, "role": "node", "version": version, "commandLine": "console=ttyS0",
+            "firmware": part("firmware", &firmware)?, "kernel": part("kernel", b"kernel")?,
+            "initrd": part("initrd", version.as_bytes())?, "programs": {"cgs-node": "00".repeat(32)},
+        });
+        let manifest = directory
+            .join(format!("node-{version}.guest.json"))
+            .display()
+            .to_string();
+        fs::write(&manifest, contents.to_string())?;
+        let script = "import { readNodeImage } from './node-image.mjs'; \
+                      console.log(readNodeImage(process.argv[1], [4])[0].measurement)";
+        let mut node = Command::new("node");
+        node.args(["--input-type=module", "--eval", script, &manifest]);
+        let printed = run(node.current_dir(repository().join("tools/audit")))?.expect_success("node-image.mjs")?;
+        Ok(Self {
+            manifest,
+            contents,
+            measurement: printed.trim().to_owned(),
+        })
+    }
+
+    /// Returns the `attestation` settings of a node that has booted this image.
+    fn boot(&self) -> Result<Value> {
+        let measurement = hex::decode(&self.measurement)?.as_slice().try_into()?;
+        Ok(Processor::for_guest(measurement, [0; 32])?.settings())
+    }
+
+    /// Lists the binary that `node` runs in the manifest.
+    async fn list_binary_of(&mut self, node: &Node) -> Result<()> {
+        let version = node.api(None)?.get("/app/version").await?.json()?;
+        self.contents["programs"]["cgs-node"] = version["buildDigest"].clone();
+        Ok(fs::write(&self.manifest, self.contents.to_string())?)
+    }
+
+    fn options(&self) -> [&str; 4] {
+        ["--image", &self.manifest, "--processors", "4"]
+    }
+}
+
+struct Fixture {
+    directory: PathBuf,
+    keys: KeyFolder,
+    consortium: Consortium,
+    node: Node,
+}
+
+impl Fixture {
+    fn cgs(&self, arguments: &[&str]) -> Result<ProgramOutput> {
+        cgs(&self.directory.join("profiles"), arguments)
+    }
+
+    /// Logs in without a service certificate.
+    fn log_in(&self, profile: &str, options: &[&str]) -> Result<ProgramOutput> {
+        let member = self.consortium.first();
+        let [certificate, key] = [&member.certificate_file, &member.key_file].map(|file| file.display().to_string());
+        let url = self.node.url();
+        let login = [
+            "login",
+            profile,
+            "--url",
+            &url,
+            "--member-cert",
+            &certificate,
+            "--member-key",
+            &key,
+        ];
+        self.cgs(&[&login, options].concat())
+    }
+
+    /// Checks the exit code and level of `cgs service verify`, and returns its output.
+    fn expect_level(&self, options: &[&str], code: i32, level: &str) -> Result<String> {
+        let said = self.cgs(&[&["service", "verify", "--output", "json"], options].concat())?;
+        let report: Value = serde_json::from_str(&said.stdout).map_err(|why| format!("{why}: {said:?}"))?;
+        assert_eq!(
+            (said.code, &report["protection"]),
+            (code, &json!(level)),
+            "{}",
+            report["findings"]
+        );
+        Ok(report["findings"].to_string())
+    }
+
+    /// Checks that both audits report `level` for the service, and `nodes` for its nodes in the order of admission.
+    fn expect_audits(&self, options: &[&str], level: &str, nodes: &[&str]) -> Result<()> {
+        let ledger = self.node.ledger();
+        let options_for_json = [options, &["--output", "json", "--for", "c5"]].concat();
+        let own = audit_report(&ledger, &self.node.service_certificate(), &options_for_json)?;
+        let own: Value = serde_json::from_str(&own.expect_success("cgs audit report")?)?;
+        let mut independent = Command::new("node");
+        independent.arg(self.directory.join("audit/recompute.mjs")).arg(&ledger);
+        let independent = run(independent.arg("--json").args(options))?.expect_success("recompute.mjs")?;
+        for report in [&own, &serde_json::from_str(&independent)?] {
+            let found = report["nodes"].as_array().ok_or("no nodes")?.iter();
+            let found: Vec<&Value> = found.map(|node| &node["protection"]).collect();
+            assert_eq!(
+                json!([report["protection"], found]),
+                json!([level, nodes]),
+                "{}",
+                report["nodes"]
+            );
+        }
+        let rows = own["checklists"][0]["rows"].as_array().ok_or("no checklist")?;
+        let mut findings = rows.iter().filter_map(|row| row["findings"].as_array()).flatten();
+        let is_doubted = findings.any(|finding| finding["fact"] == "protected" && finding["answer"] != "shown");
+        assert_eq!(is_doubted, level != ATTESTED);
+        Ok(())
+    }
+
+    /// Copies the independent audit, and makes the copy trust the simulated processor.
+    fn copy_independent_audit(&self) -> Result<()> {
+        let copy = self.directory.join("audit");
+        copy_directory(&repository().join("tools/audit"), &copy)?;
+        let roots = copy.join("evidence-report.mjs");
+        Ok(fs::write(
+            &roots,
+            fs::read_to_string(&roots)?.replace(MILAN_ROOT, SIMULATED_ROOT),
+        )?)
+    }
+
+    async fn change_join_policy(&self, name: &str, measurement: &str) -> Result<()> {
+        let change = action(name, &json!({ "measurement": measurement }));
+        self.consortium.pass(&self.node.api(None)?, &[change]).await.map(drop)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn program_is_attested_only_by_images_that_member_supplies() -> Result<()> {
+    let directory = scratch("attested-levels")?;
+    let (mut old, mut new) = (Image::create(&directory, "1.0.0")?, Image::create(&directory, "2.0.0")?);
+    let keys = KeyFolder::with_share_holders(&directory.join("keys"), 1)?;
+    let settings = Settings {
+        attestation: Some(old.boot()?),
+        ..Settings::on_free_port()?
+    };
+    let mut fixture = Fixture {
+        node: Node::prepare(&directory.join("node"), keys.path(), settings)?,
+        consortium: Consortium::from_keys(&keys)?,
+        keys,
+        directory,
+    };
+    fixture.node.start().await?;
+    fixture.consortium.activate_and_open(&fixture.node).await?;
+    fixture.copy_independent_audit()?;
+    old.list_binary_of(&fixture.node).await?;
+
+    wrong_images_are_explained(&fixture, &old, &new)?;
+    level_follows_expectation(&fixture, &old)?;
+    level_follows_join_policy(&fixture, &old, &new).await?;
+    new.list_binary_of(&fixture.node).await?;
+    recovery_with_new_image(&mut fixture, &old, &new).await
+}
+
+fn wrong_images_are_explained(fixture: &Fixture, booted: &Image, other: &Image) -> Result<()> {
+    let mut clean_room = booted.contents.clone();
+    clean_room["role"] = json!("clean-room");
+    clean_room["programs"] = json!({"cgs-sidecar": "00".repeat(32)});
+    let clean_room_manifest = fixture.directory.join("clean-room.guest.json").display().to_string();
+    fs::write(&clean_room_manifest, clean_room.to_string())?;
+    for (options, code, advice) in [
+        (&["--image", &booted.manifest][..], NOT_AS_EXPECTED, "--processors 4"),
+        (&other.options(), NOT_AS_EXPECTED, "contains cgs 2.0.0"),
+        (&["--image", &clean_room_manifest], 2, "clean room"),
+        (&["--expect-measurement", &booted.measurement], 2, "--service-cert"),
+    ] {
+        let refused = fixture.log_in("ada", options)?;
+        assert!(refused.code == code && refused.stderr.contains(advice), "{refused:?}");
+    }
+    assert_eq!(
+        recompute(&fixture.node.ledger(), &["--image", &clean_room_manifest])?.code,
+        2
+    );
+    Ok(())
+}
+
+fn level_follows_expectation(fixture: &Fixture, image: &Image) -> Result<()> {
+    fixture.log_in("ada", &image.options())?.expect_success("cgs login")?;
+    let certificate = fixture
+        .cgs(&["service", "certificate"])?
+        .expect_success("cgs service certificate")?;
+    assert_eq!(certificate.trim(), fixture.node.identity()?.trim());
+    let findings = fixture.expect_level(&[], 0, ATTESTED)?;
+    assert!(findings.contains("runs the AML code") && findings.contains("as trustworthy as its source"));
+
+    let bare = ["--expect-measurement", image.measurement.as_str()];
+    fixture.log_in("ada", &bare)?.expect_success("cgs login")?;
+    fixture.expect_level(&[], 0, ENCRYPTED)?;
+    let findings = fixture.expect_level(&["--image", &image.manifest], NOT_AS_EXPECTED, ENCRYPTED)?;
+    assert!(findings.contains("--processors 4"), "{findings}");
+    fixture.expect_level(&image.options(), 0, ATTESTED)?;
+    fixture
+        .cgs(&["member", "activate"])?
+        .expect_success("cgs member activate")?;
+
+    // An invitation contains the same measurement, but the invited member did not compute it.
+    let invitation = fixture.directory.join("invitation.json").display().to_string();
+    let invite = [
+        "member",
+        "invite",
+        &fixture.consortium.first().id,
+        "--file",
+        &invitation,
+    ];
+    fixture.cgs(&invite)?.expect_success("cgs member invite")?;
+    let login = ["login", "ada", "--invitation", invitation.as_str()];
+    fixture.cgs(&login)?.expect_success("cgs login")?;
+    fixture.expect_level(&["--invitation", &invitation], 0, ENCRYPTED)?;
+    fixture
+        .cgs(&[login, image.options()].concat())?
+        .expect_success("cgs login")?;
+    fixture.expect_level(&["--invitation", &invitation], 0, ATTESTED)?;
+
+    fixture.expect_audits(&[], ENCRYPTED, &[ENCRYPTED])?;
+    let unchanged = recompute(&fixture.node.ledger(), &[&image.options()[..], &["--json"]].concat())?;
+    let unchanged: Value = serde_json::from_str(&unchanged.expect_success("recompute.mjs")?)?;
+    assert_eq!(unchanged["protection"], "none", "the evidence is simulated");
+    Ok(())
+}
+
+async fn level_follows_join_policy(fixture: &Fixture, booted: &Image, other: &Image) -> Result<()> {
+    fixture
+        .change_join_policy("add_snp_measurement", &other.measurement)
+        .await?;
+    let findings = fixture.expect_level(&[], NOT_VERIFIABLE, ENCRYPTED)?;
+    assert!(findings.contains(&other.measurement), "{findings}");
+    fixture.expect_audits(&booted.options(), ENCRYPTED, &[ATTESTED])?;
+    fixture
+        .change_join_policy("remove_snp_measurement", &other.measurement)
+        .await?;
+    fixture.expect_level(&[], 0, ATTESTED).map(drop)
+}
+
+async fn recovery_with_new_image(fixture: &mut Fixture, old: &Image, new: &Image) -> Result<()> {
+    let earlier = fixture.node.identity()?;
+    fixture.node.kill()?;
+    fs::write(fixture.node.directory().join("previous.pem"), &earlier)?;
+    let settings = Settings {
+        attestation: Some(new.boot()?),
+        recover: Some(json!({"previous_service_identity_file": "previous.pem"})),
+        ..fixture.node.settings().clone()
+    };
+    fixture.node = Node::prepare(fixture.node.directory(), fixture.keys.path(), settings)?;
+    fixture.node.start().await?;
+
+    let refused = fixture.cgs(&["member", "recover"])?;
+    assert!(
+        refused.code == NOT_AS_EXPECTED && refused.stderr.contains("--image"),
+        "{refused:?}"
+    );
+    let url = fixture.node.url();
+    let login = ["login", "ada", "--url", url.as_str()];
+    fixture
+        .cgs(&[login, new.options()].concat())?
+        .expect_success("cgs login")?;
+    assert!(fixture.directory.join("profiles/ada/pin.json").is_file());
+    fixture
+        .consortium
+        .recover(&fixture.node, &fixture.keys, &earlier)
+        .await?;
+    fixture.expect_level(&[], 0, ATTESTED)?;
+
+    // The old node is no longer recorded or admitted, but it held the ledger secrets.
+    fixture
+        .change_join_policy("remove_snp_measurement", &old.measurement)
+        .await?;
+    fixture
+        .log_in("newcomer", &new.options())?
+        .expect_success("cgs login")?;
+    let findings = fixture.expect_level(&[], NOT_VERIFIABLE, ENCRYPTED)?;
+    assert!(findings.contains(&old.measurement), "{findings}");
+    let both = [old.options(), new.options()].concat();
+    fixture.expect_level(&both, 0, ATTESTED)?;
+    fixture.expect_audits(&new.options(), ENCRYPTED, &[ENCRYPTED, ATTESTED])?;
+    fixture.expect_audits(&both, ATTESTED, &[ATTESTED, ATTESTED])
+}
