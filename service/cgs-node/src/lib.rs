@@ -1,5 +1,7 @@
 //! The commands that run a node: `node --config`, `node check` and `script-host`. Both `cgs-node` and `cgs` call them.
 
+mod host_directory;
+
 use std::{
     io::ErrorKind,
     path::{Path, PathBuf},
@@ -10,7 +12,7 @@ use node::{
     NodeError, StartEffect,
     config::{Config, ConfigError, LogFormat},
 };
-use process::{logging, output::Printer};
+use process::{environment::variable, logging, output::Printer};
 use rustix::process::{Signal, set_parent_process_death_signal};
 use serde_json::json;
 
@@ -57,6 +59,10 @@ pub struct RunArgs {
     /// Create a new service despite leftovers from a previous one. Fails if the directories still contain a service
     #[arg(long)]
     new_service: bool,
+    /// Treat the configuration as written by an untrusted host: accept only harmless settings, keep all files in its
+    /// directory, and require a TEE
+    #[arg(long)]
+    untrusted_config: bool,
     /// Stop the node when its parent process exits
     #[arg(long, hide = true)]
     stop_with_parent: bool,
@@ -79,6 +85,9 @@ pub struct CheckArgs {
     /// Check whether a new service can be created despite leftovers from a previous one
     #[arg(long)]
     new_service: bool,
+    /// Check the settings as a node with --untrusted-config does. This also works on a machine without a TEE
+    #[arg(long)]
+    untrusted_config: bool,
 }
 
 /// Runs a node until it is stopped or removed from the service.
@@ -86,14 +95,19 @@ pub fn run(args: &RunArgs) -> Result {
     if args.stop_with_parent {
         set_parent_process_death_signal(Some(Signal::TERM)).map_err(std::io::Error::from)?;
     }
-    logging::detach();
     let file = args
         .config
         .as_deref()
         .ok_or_else(|| CommandError::Node("no configuration file was given. Pass --config FILE".into()))?;
+    let confined = args
+        .untrusted_config
+        .then(|| confine_to_directory_of(file))
+        .transpose()?;
+    logging::detach();
+    let loaded = confined.map_or_else(|| Config::load(file), load_from_host);
     let config = Config {
         new_service: args.new_service,
-        ..load(file)?
+        ..loaded.map_err(|error| load_error(file, error))?
     };
     let format = match config.log_format {
         LogFormat::Text => logging::LogFormat::Text,
@@ -110,23 +124,61 @@ pub fn run(args: &RunArgs) -> Result {
     }
 }
 
-fn load(file: &Path) -> Result<Config> {
-    Config::load(file).map_err(|error| match error {
+/// Confines the node to the directory of `file`, and returns the file's name. No other thread may be running yet.
+fn confine_to_directory_of(file: &Path) -> Result<&Path> {
+    let name = enter_directory_of(file)?;
+    host_directory::confine().map_err(|why| {
+        CommandError::Node(format!(
+            "--untrusted-config: failed to disable symbolic links in the directory of {}: {why}. Mount the directory \
+             with nosymfollow,nodev,noexec (Linux 5.10 or later), or give the node CAP_SYS_ADMIN so that it can do so",
+            file.display()
+        ))
+    })?;
+    Ok(name)
+}
+
+/// Loads a configuration that the host wrote, and adds the settings that the host must not choose.
+fn load_from_host(file: &Path) -> std::result::Result<Config, ConfigError> {
+    let mut config = Config::load_untrusted(file)?;
+    config.attestation.require_tee = true;
+    // The evidence source already reads the other files in an Azure container's security context.
+    config.attestation.snp_security_policy_file = variable("UVM_SECURITY_CONTEXT_DIR")
+        .map(|directory| Path::new(&directory).join("security-policy-base64"))
+        .filter(|policy| policy.exists());
+    Ok(config)
+}
+
+/// Makes the directory of `file` the working directory, and returns the file's name.
+fn enter_directory_of(file: &Path) -> Result<&Path> {
+    if let Some(directory) = file.parent().filter(|directory| !directory.as_os_str().is_empty()) {
+        std::env::set_current_dir(directory)
+            .map_err(|why| CommandError::Node(format!("{}: {why}", directory.display())))?;
+    }
+    Ok(file.file_name().map_or(file, Path::new))
+}
+
+fn load_error(file: &Path, error: ConfigError) -> CommandError {
+    match error {
         ConfigError::Read { why, .. } if why.kind() == ErrorKind::NotFound => CommandError::Node(format!(
             "{} does not exist. To create a configuration, run `cgs node init my-service`",
             file.display()
         )),
         ConfigError::Read { .. } => CommandError::Node(error.to_string()),
         other => CommandError::Node(format!("{}: {other}", file.display())),
-    })
+    }
 }
 
 /// Prints what the node would do if it were started with the configuration.
 pub fn check(args: &CheckArgs, output: Printer) -> Result {
     let file = args.config.display();
-    let config = node::config::Config {
+    let loaded = if args.untrusted_config {
+        Config::load_untrusted(enter_directory_of(&args.config)?)
+    } else {
+        Config::load(&args.config)
+    };
+    let config = Config {
         new_service: args.new_service,
-        ..load(&args.config)?
+        ..loaded.map_err(|error| load_error(&args.config, error))?
     };
     let warnings: Vec<String> = config
         .warnings

@@ -22,6 +22,7 @@ mod setting;
 mod snapshots;
 mod units;
 mod unsupported;
+mod untrusted;
 mod values;
 
 #[cfg(test)]
@@ -91,6 +92,8 @@ pub struct Config {
     /// Whether to create a new service even if traces of a previous service exist. Set by the `--new-service` flag, not
     /// by the configuration file.
     pub new_service: bool,
+    /// Whether the host controls the configuration and its directory. Set by the `--untrusted-config` flag.
+    pub is_untrusted: bool,
     pub network: Network,
     /// Whether the node starts, joins or recovers a service.
     pub command: Command,
@@ -420,6 +423,7 @@ impl ConfigFile {
         Ok(Config {
             file: None,
             new_service: false,
+            is_untrusted: false,
             network: self.network.resolve(&mut warnings)?,
             command: self.command.resolve()?,
             node_certificate: self.node_certificate,

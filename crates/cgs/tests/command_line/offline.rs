@@ -205,6 +205,24 @@ fn invalid_node_config_is_explained() {
 }
 
 #[test]
+fn untrusted_config_check_accepts_generated_file_and_names_refused_setting() {
+    let (scratch, person) = person();
+    person.run_line("node init here").expect_exit(0);
+    person.run_line("member keygen member0 --dir here").expect_exit(0);
+    // The member's files are found beside the configuration, not in the working directory.
+    let check = "node check here/node.json --untrusted-config";
+    assert!(person.run_line(check).expect_exit(0).contains("create a new service"));
+    let file = scratch.path().join("here/node.json");
+    let text = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(&file, text.replacen("\"nodecert.pem\"", "\"../nodecert.pem\"", 1)).unwrap();
+    let said = person.run_line(check).expect_exit(1);
+    assert!(
+        said.contains("output_files.node_certificate_file is not allowed"),
+        "{said}"
+    );
+}
+
+#[test]
 fn d03_invalid_constitution_prevents_service_start() {
     let (scratch, person) = person();
     person.run_line("node init . --address 127.0.0.1:0").expect_exit(0);

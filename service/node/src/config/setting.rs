@@ -18,19 +18,21 @@ use crate::config::unsupported;
 /// Deserialises a configuration, and returns it with warnings about fields that have no effect.
 pub(super) fn read<T: DeserializeOwned>(value: &Value) -> Result<(T, Vec<String>), ConfigError> {
     let findings = RefCell::default();
-    let root = SettingDeserializer {
-        path: String::new(),
-        pattern: String::new(),
-        value,
-        findings: &findings,
-    };
-    let read = T::deserialize(root).map_err(|why| why.at(""));
-    let Findings { warnings, unknown } = findings.take();
+    let read = T::deserialize(SettingDeserializer::root(value, &findings)).map_err(|why| why.at(""));
+    let Findings { warnings, unknown, .. } = findings.take();
     match (read, unknown) {
         (Err(why), _) => Err(why.into()),
         (Ok(_), Some(field)) => Err(ConfigError::Unknown { field }),
         (Ok(config), None) => Ok((config, warnings)),
     }
+}
+
+/// Returns the pattern of every setting and section that the sections in `value` can contain.
+#[cfg(test)]
+pub(super) fn known_settings<T: DeserializeOwned>(value: &Value) -> Vec<String> {
+    let findings = RefCell::default();
+    T::deserialize(SettingDeserializer::root(value, &findings)).unwrap();
+    findings.take().known
 }
 
 /// The warnings and unknown fields collected during deserialisation, for configuration fields that match no setting.
@@ -39,6 +41,8 @@ struct Findings {
     warnings: Vec<String>,
     /// The path of the first unknown field.
     unknown: Option<String>,
+    #[cfg(test)]
+    known: Vec<String>,
 }
 
 /// A configuration value together with its path.
@@ -52,6 +56,15 @@ struct SettingDeserializer<'de> {
 }
 
 impl<'de> SettingDeserializer<'de> {
+    fn root(value: &'de Value, findings: &'de RefCell<Findings>) -> Self {
+        Self {
+            path: String::new(),
+            pattern: String::new(),
+            value,
+            findings,
+        }
+    }
+
     fn member(&self, name: &str, pattern: &str, value: &'de Value) -> Self {
         Self {
             path: join(&self.path, name),
@@ -111,7 +124,7 @@ impl<'de> SettingDeserializer<'de> {
     }
 }
 
-fn join(path: &str, name: &str) -> String {
+pub(super) fn join(path: &str, name: &str) -> String {
     if path.is_empty() {
         name.to_owned()
     } else {
@@ -195,6 +208,10 @@ impl<'de> Deserializer<'de> for SettingDeserializer<'de> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, SettingError> {
+        #[cfg(test)]
+        for field in fields {
+            self.findings.borrow_mut().known.push(join(&self.pattern, field));
+        }
         let mut members = Vec::new();
         for (name, value) in self.object()? {
             let member = self.member(name, name, value);

@@ -90,6 +90,11 @@ pub(super) fn why_ignored(pattern: &str) -> Option<&'static str> {
     find_reason(IGNORED, pattern)
 }
 
+/// Returns the pattern of every ignored setting.
+pub(super) fn ignored() -> impl Iterator<Item = &'static str> {
+    IGNORED.iter().map(|(setting, _)| *setting)
+}
+
 /// Returns the reason why a setting is rejected, or `None` if it is not a rejected setting.
 pub(super) fn why_refused(pattern: &str) -> Option<&'static str> {
     find_reason(REFUSED, pattern)

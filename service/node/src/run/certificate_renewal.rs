@@ -250,7 +250,8 @@ impl CertificateRenewer {
             .get_or_insert_with(|| CertificateSet::from_identity(&self.identity));
         if *written != shown {
             files::write_service_certificate(&self.config, &shown.service)?;
-            files::replace(
+            files::replace_output(
+                &self.config,
                 "output_files.node_certificate_file",
                 &self.config.output_files.node_certificate_file,
                 shown.self_signed.to_pem(),

@@ -8,6 +8,7 @@ use std::{
 
 use base64::prelude::*;
 use crypto::{Certificate, ExposedKey, shell_path};
+use disk::RealDisk;
 use handler::StorableJsonError;
 use rustix::process::geteuid;
 use serde_json::Value;
@@ -72,9 +73,21 @@ pub(crate) fn lossless_json(setting: &str, file: &Path) -> Result<Value> {
     })
 }
 
+/// Replaces an output file that `config` specifies.
+pub(crate) fn replace_output(config: &Config, setting: &str, file: &Path, content: impl AsRef<[u8]>) -> Result {
+    if !config.is_untrusted {
+        return replace(setting, file, content);
+    }
+    if read_text(file).is_ok_and(|present| present.as_bytes() == content.as_ref()) {
+        return Ok(());
+    }
+    // `replace` resolves symbolic links in user space, which the `nosymfollow` mount option does not prevent.
+    disk::write_atomically(&RealDisk, file, content.as_ref()).map_err(|why| file_error(setting, file, why))
+}
+
 /// Replaces a file atomically, so that concurrent readers never see partial content, or in place if the directory does
 /// not allow that. A file that already has the content is left alone, so the call succeeds even on a full disk.
-pub(crate) fn replace(setting: &str, file: &Path, content: impl AsRef<[u8]>) -> Result {
+fn replace(setting: &str, file: &Path, content: impl AsRef<[u8]>) -> Result {
     // Replace the target of a symbolic link, not the link itself.
     let target = file.canonicalize().unwrap_or_else(|_| file.to_path_buf());
     if std::fs::metadata(&target).is_ok_and(|found| !found.is_file()) {
@@ -126,16 +139,18 @@ pub(crate) fn write_outputs(config: &Config, identity: &Identity) -> Result {
     let outputs = &config.output_files;
     write_service_certificate(config, &identity.service_certificate)?;
     let self_signed = identity.self_signed.to_pem();
-    replace(
+    replace_output(
+        config,
         "output_files.node_certificate_file",
         &outputs.node_certificate_file,
         self_signed,
     )?;
     if let Some(file) = &outputs.pid_file {
-        replace("output_files.pid_file", file, std::process::id().to_string())?;
+        replace_output(config, "output_files.pid_file", file, std::process::id().to_string())?;
     }
     if let Some(file) = &outputs.node_to_node_address_file {
-        replace(
+        replace_output(
+            config,
             "output_files.node_to_node_address_file",
             file,
             &config.network.node_to_node.published,
@@ -148,7 +163,7 @@ pub(crate) fn write_outputs(config: &Config, identity: &Identity) -> Result {
 /// has already read the certificate that its operator pinned from that file, so the new content has the same key.
 pub(crate) fn write_service_certificate(config: &Config, service: &Certificate) -> Result {
     let file = &config.command.service_certificate_file;
-    let written = replace("command.service_certificate_file", file, service.to_pem());
+    let written = replace_output(config, "command.service_certificate_file", file, service.to_pem());
     match (&config.command.kind, written) {
         // On a joining node, the service certificate file may be mounted read-only. Failing to update it is harmless,
         // because the node needs only the service's public key, which does not change.
