@@ -1,0 +1,16 @@
+//! Binds a clean room's guest image to one service and one contract.
+
+use crypto::Certificate;
+
+/// Distinguishes this digest from other uses of host data, such as the digest of a container policy.
+const DOMAIN: &[u8] = b"cgs clean room 1\0";
+
+/// Returns the host data with which a clean room for `contract` must be launched.
+///
+/// The clean room's attestation policy pins this value, and the init program compares it with its own report. A host
+/// therefore cannot obtain acceptable evidence from a clean room that takes its instructions from another service.
+#[must_use]
+pub fn host_data(service_certificate: &Certificate, contract: &str) -> [u8; 32] {
+    let certificate = crypto::sha256(service_certificate.der());
+    crypto::sha256(&[DOMAIN, &certificate, contract.as_bytes()].concat())
+}

@@ -1,0 +1,26 @@
+//! The init program of the guest images. It prepares the machine, runs a node or a clean room, and then ends the VM.
+//!
+//! The launch measurement covers this program and `/etc/cgs/guest.json`. Everything on the data disk comes from the
+//! host, and is untrusted.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `boot` | The sequence of steps, from mounting `/proc` to ending the VM |
+//! | `system`, `data_disk`, `network` | Kernel settings, drivers, the data disk and the network interface |
+//! | `settings` | Strict parsing of the JSON files |
+//! | `binding`, `clean_room` | A clean room's host data, and the sidecar's command line |
+//! | `programs` | Starts programs without privileges, and waits for them |
+
+mod binding;
+mod boot;
+mod clean_room;
+mod console;
+mod data_disk;
+mod error;
+mod network;
+mod programs;
+mod settings;
+mod system;
+
+pub use binding::host_data;
+pub use boot::run;

@@ -1,0 +1,5 @@
+//! The binary that a guest image's kernel starts as `/init`.
+
+fn main() -> std::process::ExitCode {
+    cgs_init::run()
+}
