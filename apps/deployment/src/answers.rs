@@ -2,7 +2,7 @@
 //! the query engine, `cgs sidecar` and the attestation agent, so the contract does not need to describe its containers.
 //! The template also creates the storage for the encrypted tables.
 
-mod images;
+pub(crate) mod images;
 
 use serde_json::{Value, json};
 

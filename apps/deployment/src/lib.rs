@@ -9,6 +9,8 @@
 //! - [`mistake()`] reports, before the vote, anything that would prevent a contract from being deployed.
 //! - [`generate()`] produces the same files as Azure's tools, so that members can compare them.
 //!
+//! [`node`] generates the deployment of the service's own nodes, which needs no contract.
+//!
 //! The formats follow Azure Container Instances and Azure Clean Room 8.0.0. All functions are pure except [`plans`] and
 //! [`plans_for_proposal`], which query a service.
 
@@ -21,6 +23,7 @@ mod generate;
 mod image_references;
 mod limits;
 mod lint;
+pub mod node;
 mod placeholders;
 mod plan;
 mod release;

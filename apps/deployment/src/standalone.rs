@@ -12,6 +12,7 @@ use serde_json::Value;
 pub(crate) use containers::{
     CleanRoomSettings, Container, EVIDENCE, SIDECAR, containers, evidence, is_small_clean_room, require_digest, sidecar,
 };
+pub(crate) use entry::entry;
 
 use crate::{
     container_policy, limits,
@@ -20,7 +21,6 @@ use crate::{
     specification::{Specification, SpecificationError},
     text::to_base64,
 };
-use entry::entry;
 
 /// A container image with its measured layers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Images whose digests and layers are known without pulling them: the images published with each cgs version, and the
 //! attestation agent from an Azure Clean Room release.
 
-use std::{fs::File, io::Read as _, path::Path, sync::LazyLock};
+use std::{fs::File, io::Read as _, sync::LazyLock};
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -35,7 +35,7 @@ pub struct ReleaseImages {
 /// An image description in the format of `cgs deployment layers --output json`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct MeasuredImage {
+pub(crate) struct MeasuredImage {
     digests: Vec<String>,
     layers: Vec<String>,
     command: Vec<String>,
@@ -45,10 +45,26 @@ pub(super) struct MeasuredImage {
 }
 
 impl MeasuredImage {
+    /// Reads the image called `name` from a parsed `images.json`.
+    pub(crate) fn from_images_file(document: &Value, name: &str) -> Result<Self, String> {
+        let image = document.get("images").and_then(|images| images.get(name));
+        let image = image.ok_or_else(|| format!("the image {name} is missing"))?;
+        let image = Self::deserialize(image).map_err(|why| format!("invalid image {name}: {why}"))?;
+        if image.digests.is_empty() || image.layers.is_empty() {
+            return Err(format!("the image {name} has no digest or no layers"));
+        }
+        Ok(image)
+    }
+
     /// Returns the image with a digest-pinned reference to `name` in `registry`.
     pub(super) fn in_registry(&self, registry: &str, name: &str) -> Image {
+        self.named(&format!("{}/{name}", registry.trim_end_matches('/')))
+    }
+
+    /// Returns the image with a digest-pinned reference to `name`.
+    pub(crate) fn named(&self, name: &str) -> Image {
         let digest = self.digests.first().map(String::as_str).unwrap_or_default();
-        self.with_reference(&format!("{}/{name}@{digest}", registry.trim_end_matches('/')))
+        self.with_reference(&format!("{name}@{digest}"))
     }
 
     fn with_reference(&self, reference: &str) -> Image {
@@ -75,26 +91,16 @@ impl ReleaseImages {
     /// # Errors
     /// Returns a message that says what is missing or invalid.
     pub fn read(text: &str) -> Result<Self, String> {
-        let document: Value = strict_input::json::from_unique_json(text.as_bytes()).map_err(|why| why.to_string())?;
-        let version = document.get("version").and_then(Value::as_str);
-        let image = |name: &str| {
-            let image = document.get("images").and_then(|images| images.get(name));
-            let image = image.ok_or_else(|| format!("the image {name} is missing"))?;
-            let image = MeasuredImage::deserialize(image).map_err(|why| format!("invalid image {name}: {why}"))?;
-            if image.digests.is_empty() || image.layers.is_empty() {
-                return Err(format!("the image {name} has no digest or no layers"));
-            }
-            Ok(image)
-        };
+        let (version, document) = parse_images_file(text)?;
         // Versions of cgs that publish no `cgs-sidecar` image run the sidecar from the full `cgs` image.
         let sidecar_name = match document.pointer("/images/cgs-sidecar") {
             Some(_) => "cgs-sidecar",
             None => "cgs",
         };
         Ok(Self {
-            version: version.ok_or("the version is missing")?.to_owned(),
-            program: image(QUERY_ENGINE)?,
-            sidecar: image(sidecar_name)?,
+            version,
+            program: MeasuredImage::from_images_file(&document, QUERY_ENGINE)?,
+            sidecar: MeasuredImage::from_images_file(&document, sidecar_name)?,
             sidecar_name,
         })
     }
@@ -103,18 +109,9 @@ impl ReleaseImages {
     /// builds do not.
     #[must_use]
     pub fn installed() -> Option<&'static Self> {
-        static IMAGES: LazyLock<Option<ReleaseImages>> = LazyLock::new(|| {
-            let program = std::env::current_exe().ok()?;
-            ReleaseImages::from_file(&program.parent()?.join(INSTALLED_IMAGES_PATH)).ok()
-        });
+        static IMAGES: LazyLock<Option<ReleaseImages>> =
+            LazyLock::new(|| ReleaseImages::read(&installed_images_file()?).ok());
         IMAGES.as_ref()
-    }
-
-    fn from_file(path: &Path) -> Result<Self, String> {
-        let mut text = String::new();
-        let file = File::open(path).and_then(|file| file.take(MAX_BYTES).read_to_string(&mut text));
-        file.map_err(|why| why.to_string())?;
-        Self::read(&text)
     }
 
     /// Returns the query engine and sidecar images under the references that a template uses. Returns `None` if either
@@ -128,6 +125,22 @@ impl ReleaseImages {
             ]
         })
     }
+}
+
+/// Parses the contents of `images.json`, and returns the cgs version together with the document.
+pub(crate) fn parse_images_file(text: &str) -> Result<(String, Value), String> {
+    let document: Value = strict_input::json::from_unique_json(text.as_bytes()).map_err(|why| why.to_string())?;
+    let version = document.get("version").and_then(Value::as_str);
+    Ok((version.ok_or("the version is missing")?.to_owned(), document))
+}
+
+/// Returns the contents of the `images.json` that was installed with this binary, if there is one.
+pub(crate) fn installed_images_file() -> Option<String> {
+    let program = std::env::current_exe().ok()?;
+    let file = File::open(program.parent()?.join(INSTALLED_IMAGES_PATH)).ok()?;
+    let mut text = String::new();
+    file.take(MAX_BYTES).read_to_string(&mut text).ok()?;
+    Some(text)
 }
 
 /// Returns the attestation agent image from an Azure Clean Room release, whose files list the image's layers.

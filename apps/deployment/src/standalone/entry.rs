@@ -49,7 +49,7 @@ const REAL_TIME_SIGNALS: (u8, u8) = (34, 64);
 
 /// Builds a container's policy entry. The entry allows only the environment variables from the template and the image,
 /// so the guest drops any that Azure or the operator adds.
-pub(super) fn entry(container: &Container, image: &Image) -> Result<Value, String> {
+pub(crate) fn entry(container: &Container, image: &Image) -> Result<Value, String> {
     let command = if container.command.is_empty() {
         &image.command
     } else {

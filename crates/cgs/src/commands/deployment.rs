@@ -5,6 +5,7 @@ mod generate;
 mod guest;
 mod layers;
 mod measure;
+mod node;
 mod release_files;
 mod standalone_images;
 mod status;
@@ -52,6 +53,7 @@ pub(crate) enum DeploymentCommand {
     Layers(layers::LayersArgs),
     Measure(measure::DeploymentMeasureArgs),
     Guest(guest::GuestArgs),
+    Node(node::NodeDeploymentArgs),
 }
 
 /// Subcommands of both.
@@ -108,6 +110,7 @@ pub(crate) async fn run(verb: &DeploymentCommand, context: &Context) -> Result {
         DeploymentCommand::Layers(args) => return layers::run_layers(args, context),
         DeploymentCommand::Measure(args) => return measure::run(args, context),
         DeploymentCommand::Guest(args) => return guest::run(args, context),
+        DeploymentCommand::Node(args) => return node::run(args, context),
         _ => {}
     }
     context
@@ -121,7 +124,10 @@ pub(crate) async fn run(verb: &DeploymentCommand, context: &Context) -> Result {
             DeploymentCommand::Info(of) => {
                 run_document_command(DeploymentDocumentKind::Info, of, session, context).await
             }
-            DeploymentCommand::Layers(_) | DeploymentCommand::Measure(_) | DeploymentCommand::Guest(_) => Ok(()),
+            DeploymentCommand::Layers(_)
+            | DeploymentCommand::Measure(_)
+            | DeploymentCommand::Guest(_)
+            | DeploymentCommand::Node(_) => Ok(()),
         })
         .await
 }
