@@ -143,8 +143,8 @@ fn compile_baseline(directory: &Path) -> Result<()> {
     command_output(compiler.arg(directory.join(BASELINE))).map(drop)
 }
 
-/// Fails if the binary contains the digest of the simulated CPU's root key, which the compiler keeps only in builds that
-/// trust this key. This check also covers the binaries that have no command to verify a report.
+/// Fails if the binary contains the digest of the simulated CPU's root key, which the compiler keeps only in builds
+/// that trust this key. This check also covers the binaries that have no command to verify a report.
 fn check_omits_simulated_root(binary: &Path) -> Result<()> {
     let root = simulated_root()?;
     let mut search = Command::new("grep");
