@@ -65,6 +65,7 @@ pages! {
     tutorial: "docs/tutorials/three-organisations.md",
     agent: "docs/members/agent.md",
     auditor: "docs/operate/audit.md",
+    azure_nodes: "docs/operate/azure.md",
     clean_room: "docs/workloads/sidecar.md",
     cloud_vm: "docs/operate/confidential-vm.md",
     consortium: "docs/members/contracts-as-code.md",
