@@ -94,7 +94,7 @@ impl TryFrom<String> for InterfaceAddress {
         // The sidecar's port is protected only by its loopback address, which must stay off the host's network.
         let is_unicast = |ip: Ipv4Addr| !(ip.is_loopback() || ip.is_unspecified() || ip.is_multicast());
         parsed.filter(|address| is_unicast(address.ip)).ok_or_else(|| {
-            format!("expected an IPv4 address on the host's network with its prefix length, such as 10.0.2.15/24, but found {text:?}")
+            format!("expected a unicast IPv4 address with its prefix length, such as 10.0.2.15/24, but found {text:?}")
         })
     }
 }
