@@ -21,6 +21,8 @@ use crate::{
 const HOSTILE: &str = include_str!("hostile.txt");
 /// An arbitrary fixed seed, which makes the random sequences reproducible.
 const SEED: u64 = 0x5ead;
+/// The members with the recovery, CGS and contract operator roles.
+static OTHER_ROLES: [&str; 3] = ["reco", "cgso", "cont"];
 
 /// Returns the proposals to try: every proposal in `powers.tsv`, plus the malicious proposals in `hostile.txt`.
 fn candidates() -> Vec<&'static Value> {
@@ -47,6 +49,16 @@ pub(crate) fn is_complete() -> bool {
 /// Returns how many random sequences to try: `all` in the complete search, and an eighth of that otherwise.
 fn sequences(all: usize) -> usize {
     if is_complete() { all } else { all / 8 }
+}
+
+/// Returns the roles other than the operator to try in the initial state with this number: all of them in the complete
+/// search, and otherwise one in rotation.
+fn other_roles(state_number: usize) -> &'static [&'static str] {
+    if is_complete() {
+        &OTHER_ROLES
+    } else {
+        std::slice::from_ref(&OTHER_ROLES[state_number % OTHER_ROLES.len()])
+    }
 }
 
 /// A named initial state.
@@ -140,11 +152,12 @@ pub(crate) fn d32_all_roles_combined_cannot_extend_rights() {
 
 pub(crate) fn d32_no_rights_gained_after_last_voting_member_leaves() {
     let mut findings = Vec::new();
-    for (name, start) in without_voting_members()
+    for (number, (name, start)) in without_voting_members()
         .into_iter()
         .step_by(if is_complete() { 1 } else { 3 })
+        .enumerate()
     {
-        for actor in ["oper", "reco", "cgso", "cont"] {
+        for actor in ["oper"].iter().chain(other_roles(number)) {
             step_all(
                 name,
                 &start,
@@ -163,8 +176,13 @@ pub(crate) fn d32_no_rights_gained_after_last_voting_member_leaves() {
 /// member with such a role can only do what every member can.
 pub(crate) fn d32_other_roles_have_no_rights_alone() {
     let mut findings = Vec::new();
-    for (name, start) in with_voting_members() {
-        for actor in ["reco", "cgso", "cont"] {
+    for (number, (name, start)) in with_voting_members().into_iter().enumerate() {
+        let actors = if name == "open" {
+            &OTHER_ROLES
+        } else {
+            other_roles(number)
+        };
+        for actor in actors {
             for Step { changed, .. } in step_all(
                 name,
                 &start,

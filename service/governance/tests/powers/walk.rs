@@ -61,7 +61,7 @@ pub(crate) fn d32_voting_rights_match_powers_table() {
 impl RowInPhase<'_> {
     /// Checks this row of `powers.tsv` and returns any deviations from it. `turn` selects the proposers for which the
     /// complete procedure of proposal, ballots and `apply` runs. The operator is selected on every turn in a complete
-    /// run (`is_complete`), and otherwise on every other turn.
+    /// run (`is_complete`), and otherwise on every fourth turn, which is one phase of each row.
     fn check(&self, turn: usize) -> Vec<String> {
         let mut findings = self.deviations(None);
         let is_removal = self.actions.to_string().contains("remove_member");
@@ -79,7 +79,7 @@ impl RowInPhase<'_> {
                         "may propose".into()
                     })
                 }
-                _ if column == 0 && (turn.is_multiple_of(2) || is_complete()) || turn == 4 * column => {
+                _ if column == 0 && (turn.is_multiple_of(4) || is_complete()) || turn == 4 * column => {
                     self.run_procedure(proposer, who)
                 }
                 _ => Ok(()),
