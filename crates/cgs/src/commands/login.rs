@@ -24,17 +24,17 @@ use crate::{
 /// invitation or over a trusted channel. The profile stores the path to your key, not the key itself.
 ///
 /// Nodes on SEV-SNP must present attestation evidence before cgs sends them any data. The evidence must
-/// match --image, the --expect-* options or the invitation. If you provide none of them, cgs asks the service
-/// on first use which policy the members voted for, and checks the evidence against that policy.
+/// match --image, the --expect-* options or the invitation. If you provide none of them, cgs asks the
+/// service on first use which policy the members voted for, and checks the evidence against it.
 ///
 ///   cgs login ada --url https://10.0.0.5:8080 --service-cert service_cert.pem \
 ///       --member-cert ada_cert.pem --member-key ada_privk.pem
 ///   cgs login ada --invitation invitation.json --member-cert ada_cert.pem --member-key ada_privk.pem
 ///
 /// With --image, cgs computes the expected launch measurement from a node image that you trust, and
-/// `cgs service verify` can then confirm that the nodes run that image. On Azure, pass the digest of the
-/// container policy with --expect-host-data instead. In both cases, you can omit --service-cert for a new
-/// profile, and cgs obtains the certificate from the attested node.
+/// `cgs service verify` can then confirm that the nodes run it. On Azure, pass the digest of the
+/// container policy with --expect-host-data instead. In both cases, you can omit --service-cert for a
+/// new profile, and cgs obtains the certificate from the attested node.
 ///
 ///   cgs login ada --url https://10.0.0.5:8080 --image node-0.1.0-amd64.guest.json \
 ///       --member-cert ada_cert.pem --member-key ada_privk.pem

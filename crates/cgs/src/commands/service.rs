@@ -34,8 +34,8 @@ pub(crate) enum ServiceCommand {
     Verify(verify::ServiceVerifyArgs),
     /// Print the service certificate that your profile trusts
     ///
-    /// Auditors, clean rooms and new nodes need this certificate. The command does not contact the service,
-    /// so it also works before a recovery.
+    /// Auditors, clean rooms and new nodes need this certificate. The command does not contact the
+    /// service, so it also works before a recovery.
     ///
     ///   cgs service certificate > service_cert.pem
     #[command(verbatim_doc_comment)]

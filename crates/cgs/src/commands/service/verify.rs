@@ -34,13 +34,13 @@ const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 /// The verified state is saved to your profile, and `cgs member activate` acknowledges exactly that
 /// state.
 ///
-/// The report gives one of three protection levels. It covers every node, and every node that the join
-/// policy would admit:
+/// The report gives one of three protection levels. The level covers every node, and every node that
+/// the join policy would admit:
 ///
 ///   program attested
-///       The nodes booted an image that you passed with --image, or run on Azure under a container policy
-///       that you passed with --expect-host-data. If you passed these to `cgs login`, your profile remembers
-///       them. A value from an invitation or from --expect-measurement is not enough.
+///       The nodes booted an image that you passed with --image, or run on Azure under a container
+///       policy that you passed with --expect-host-data. Your profile remembers these options from
+///       `cgs login`. A value from an invitation or from --expect-measurement is not enough.
 ///   memory encrypted, program not attested
 ///       The nodes run on SEV-SNP, but the evidence does not prove that they run cgs.
 ///   no protection
