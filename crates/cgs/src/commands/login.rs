@@ -108,7 +108,7 @@ impl LoginArgs {
     }
 
     /// Returns the programs that the profile trusts after this login. A new image or container policy is added to the
-    /// earlier ones, because the service's history still includes their nodes. An expectation of another kind drops them.
+    /// earlier ones, because the service's history includes their nodes. An expectation of another kind drops them.
     fn trusted_programs(&self, given: &TrustedPrograms, mut earlier: TrustedPrograms) -> TrustedPrograms {
         if self.invitation.is_some() || self.node_policy(given).is_some() {
             earlier.images.retain(|_| !given.images.is_empty());
