@@ -33,6 +33,9 @@ impl Simulation {
         } else {
             command.args(["--test", self.suite]);
         }
+        if self.suite == "suites" {
+            command.env("CGS_PYTHON", python::environment()?);
+        }
         command.args([self.test, "--", "--nocapture"]);
         Ok(command)
     }
@@ -158,6 +161,12 @@ const SIMULATIONS: &[Simulation] = &[
         suite: "suites",
         test: "recovery_drill_predicts_recovery_and_changes_nothing",
         length: Length::Whole("CGS_REHEARSALS", "100"),
+    },
+    Simulation {
+        package: "suites",
+        suite: "suites",
+        test: "responses_match_openapi_description",
+        length: Length::Whole("EVERY_PLACE", "1"),
     },
     Simulation {
         package: "cgs",

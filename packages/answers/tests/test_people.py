@@ -16,7 +16,7 @@ from answers.language import Plan, parse
 from answers.noise import Sensitivity
 from answers.queries import Group, counts
 
-ROUNDS = int(os.environ.get("SEEDS", "10"))
+ROUNDS = int(os.environ.get("SEEDS", "4"))
 """Rounds, each with tables of its own. `cargo xtask seeds` runs more."""
 QUESTIONS = 25
 FIRST = int(os.environ.get("FROM", "0"))

@@ -1,5 +1,8 @@
 //! Tests the OpenAPI descriptions with schemathesis, which generates valid and invalid requests and checks the
 //! responses against the descriptions.
+//!
+//! Every run sends the systematic requests for all operations. Random requests take much longer to generate, so they are
+//! only added if `EVERY_PLACE` is set, as in `cargo xtask seeds`.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -60,6 +63,9 @@ fn run_schemathesis(config: &Path, directory: &Path, description: &str) -> Resul
         .arg("--config-file")
         .arg(config)
         .args(["run", "--no-color", description]);
+    if std::env::var_os("EVERY_PLACE").is_none() {
+        command.arg("--phases=examples,coverage");
+    }
     let finished = run(&mut command)?;
     Ok((finished.code == 0, format!("{}{}", finished.stdout, finished.stderr)))
 }
