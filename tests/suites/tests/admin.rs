@@ -422,8 +422,7 @@ fn each_outage_fires_only_its_own_alert() -> Result<()> {
         .args(["-m", "pytest", "-q", "--tb=short", "-rs", "-p", "no:cacheprovider"])
         .arg(repository().join("tests/alarms"))
         .env("CGS_BIN", cgs_binary())
-        .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-        .env("PYTHONDONTWRITEBYTECODE", "1");
+        .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1");
     print!("{}", run(&mut command)?.expect_success("tests/alarms")?);
     Ok(())
 }

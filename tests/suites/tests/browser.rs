@@ -20,9 +20,7 @@ fn web_ui_passes_browser_tests() -> Result<()> {
         "--durations=5",
     ]);
     // Do not load other packages' pytest plugins, which would only slow the run down.
-    command
-        .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-        .env("PYTHONDONTWRITEBYTECODE", "1");
+    command.env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1");
     let done = run(command.arg(repository().join("tests/browser")))?;
     print!("{}", done.expect_success("tests/browser")?);
     Ok(())

@@ -51,11 +51,7 @@ async fn responses_match_azure_cgs() -> Result<()> {
 
 fn run_scenario(kit: &Path, target: &Path, out: &Path) -> Result<()> {
     let mut command = Command::new(python());
-    command
-        .env("PYTHONDONTWRITEBYTECODE", "1")
-        .arg(kit.join("run.py"))
-        .arg("--target")
-        .arg(target);
+    command.arg(kit.join("run.py")).arg("--target").arg(target);
     let finished = run(command.arg("--out").arg(out))?;
     // Accept exit code 2 from `run.py`, which means that the scenario stopped early. The later comparison with the
     // recorded responses then lists the missing exchanges.
@@ -67,10 +63,7 @@ fn run_scenario(kit: &Path, target: &Path, out: &Path) -> Result<()> {
 
 fn compare(kit: &Path, exchanges: &Path) -> Result<String> {
     let mut command = Command::new(python());
-    command
-        .env("PYTHONDONTWRITEBYTECODE", "1")
-        .arg(kit.join("compare.py"))
-        .arg(exchanges);
+    command.arg(kit.join("compare.py")).arg(exchanges);
     let finished = run(&mut command)?;
     let complete = finished
         .stdout

@@ -11,8 +11,7 @@ fn test(script: &str) -> Result<()> {
     command
         .env("CGS_BIN", cgs_binary())
         // Do not load other packages' pytest plugins, which would only slow the run down.
-        .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-        .env("PYTHONDONTWRITEBYTECODE", "1");
+        .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1");
     print!(
         "{}",
         run(command.arg(repository().join("tests/packages").join(script)))?.expect_success(script)?

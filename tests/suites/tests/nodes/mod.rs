@@ -10,9 +10,7 @@ fn script(words: &[&str]) -> Result<String> {
     let mut command = Command::new(python());
     command.current_dir(repository().join("tests/cluster")).args(words);
     // Do not load other packages' pytest plugins, which would only slow the run down.
-    command
-        .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-        .env("PYTHONDONTWRITEBYTECODE", "1");
+    command.env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1");
     let said = run(&mut command)?.expect_success(&words.join(" "))?;
     print!("{said}");
     Ok(said)
