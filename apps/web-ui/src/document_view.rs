@@ -139,21 +139,19 @@ mod tests {
 
     #[test]
     fn diffs_on_one_page_share_time_limit() {
-        let text = |step: usize| {
-            let clause = |number: usize| {
-                let words = (0..4000).map(|at| format!("w{} ", (at + number * 4000) * step % 5003));
-                format!("{}\n\n", words.collect::<String>())
-            };
-            Value::from((0..40).map(clause).collect::<String>())
+        let [one, other] = ["The fee is ten euros.", "The fee is two euros."].map(Value::from);
+        let compares_words = |limit| {
+            let Safe(beside) = sides(("", &one), ("", &other), limit);
+            let Safe(inline) = difference(Some(&one), Some(&other), limit).changed;
+            [beside.contains("<mark>two</mark>"), inline.contains("<ins>two</ins>")]
         };
-        let [one, other] = [7, 4861].map(text);
+        let hour = Duration::from_secs(3600);
+        assert_eq!(compares_words(TimeLimit(Instant::now() + hour)), [true; 2]);
+        // No diff starts a time limit of its own after previous diffs have used up the page's limit.
+        assert_eq!(compares_words(TimeLimit(Instant::now())), [false; 2]);
         let limit = TimeLimit::new();
-        let started = Instant::now();
-        for _ in 0..3 {
-            sides(("", &one), ("", &other), limit);
-            difference(Some(&one), Some(&other), limit);
-        }
-        assert!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
+        assert!(limit.0 <= Instant::now() + PAGE_TIMEOUT);
+        assert_eq!(limit.within(hour), limit.0);
         assert_eq!(
             words("a b c", "a b d", TimeLimit(Instant::now())).0,
             "<del>a b c</del> <ins>a b d</ins>"
