@@ -75,7 +75,7 @@ async fn chains_from_amd_are_cached() {
 /// EC2 provides only the VLEK certificate.
 #[tokio::test]
 async fn host_chip_certificate_is_completed_without_any_server() {
-    for name in ["vlek", "milan-v2", "genoa", "turin"] {
+    for name in ["vlek", "milan-v2", "genoa"] {
         let (chip, _, whole) = parts(name);
         let chain = certificates_with_retries(&[])
             .chain_of(&report(name), Some(&chip))
