@@ -1,20 +1,17 @@
 //! Restart tests on a simulated SEV-SNP CPU, whose derived keys seal the node's keys.
 
-#[path = "../../../../../tests/suites/src/processor/chip.rs"]
-mod chip;
-
 use ::attestation::{Caci, Document, Trail, Verifier, report_data_of};
 use base64::prelude::*;
 use disk::SimDisk;
 use evidence::{DerivedKeys, EvidenceError, KeyInputs, Obtaining, Source};
 use governance::genesis::ResumeMode;
 use ledger::tables;
+use simulated_guest::{Chip, Claims, KeyRequest};
 
 use super::{
     simulated::{Clients, Node, SimulatedProcessFailure, for_all, one_in},
     *,
 };
-use chip::{Chip, Claims};
 
 const SEALED_KEY: &str = "sealing_key.sealed";
 
@@ -22,22 +19,13 @@ const SEALED_KEY: &str = "sealing_key.sealed";
 #[derive(Clone)]
 pub(crate) struct Guest {
     chip: Arc<Chip>,
-    /// The chip secret from which keys are derived.
-    secret: [u8; 32],
-    policy: u64,
-    /// The VMPL that the guest runs at. Its reports always specify VMPL 0.
-    vmpl: u32,
     claims: Claims,
 }
 
 impl Guest {
     pub(crate) fn new() -> Self {
-        let chip = Arc::new(Chip::new().unwrap());
         Self {
-            chip,
-            secret: crypto::random_bytes().unwrap(),
-            policy: 0x3_0000,
-            vmpl: 0,
+            chip: Arc::new(Chip::new().unwrap()),
             claims: Claims::default(),
         }
     }
@@ -86,7 +74,7 @@ impl Source for Guest {
             .unwrap();
         let evidence = Caci {
             report,
-            chain: self.chip.chain.clone(),
+            chain: self.chip.chain(),
             uvm_endorsements: None,
             endorsed_tcb: None,
         };
@@ -112,27 +100,21 @@ impl Source for Agent {
 
 impl DerivedKeys for Guest {
     fn derive(&self, inputs: KeyInputs) -> evidence::Result<Zeroizing<[u8; 32]>> {
-        let tcb = inputs.tcb.to_le_bytes();
-        if tcb
-            .iter()
-            .zip(&self.claims.committed)
-            .any(|(wanted, committed)| wanted > committed)
-        {
-            return Err(EvidenceError::DerivedKey {
-                why: "INVALID_PARAM".into(),
-            });
-        }
-        let Claims {
-            measurement, host_data, ..
-        } = &self.claims;
-        let policy = self.policy.to_le_bytes();
-        let vmpl = inputs.vmpl.to_le_bytes();
-        let mixed = [&self.secret[..], &policy, measurement, host_data, &tcb, &vmpl].concat();
-        Ok(Zeroizing::new(crypto::sha256(&mixed)))
+        let request = KeyRequest {
+            root: None,
+            fields: KeyRequest::POLICY | KeyRequest::MEASUREMENT | KeyRequest::TCB,
+            vmpl: inputs.vmpl,
+            guest_svn: 0,
+            tcb: inputs.tcb.to_le_bytes(),
+        };
+        let key = self.chip.derive_key(&self.claims, &request);
+        key.map(Zeroizing::new).map_err(|refusal| EvidenceError::DerivedKey {
+            why: format!("{refusal:?}"),
+        })
     }
 
     fn vmpl(&self) -> evidence::Result<u32> {
-        Ok(self.vmpl)
+        Ok(self.claims.vmpl)
     }
 }
 
@@ -191,7 +173,7 @@ async fn d31_tee_node_restarts_with_same_keys_and_new_evidence() {
     );
     let evidence = Caci {
         report: recorded,
-        chain: guest.chip.chain.clone(),
+        chain: guest.chip.chain(),
         uvm_endorsements: None,
         endorsed_tcb: None,
     };
@@ -217,9 +199,9 @@ async fn only_same_guest_on_same_cpu_can_unseal_keys() {
     let others = [
         ("measurement", guest.changed(|guest| guest.claims.measurement[0] ^= 1)),
         ("host data", guest.changed(|guest| guest.claims.host_data[0] ^= 1)),
-        ("policy", guest.changed(|guest| guest.policy ^= 1)),
-        ("processor", guest.changed(|guest| guest.secret[0] ^= 1)),
-        ("VMPL", guest.changed(|guest| guest.vmpl = 1)),
+        ("policy", guest.changed(|guest| guest.claims.policy ^= 1)),
+        ("processor", Guest::new()),
+        ("VMPL", guest.changed(|guest| guest.claims.vmpl = 1)),
         ("older firmware", guest.with_firmware(0x17)),
     ];
     for (change, other) in &others {
@@ -331,7 +313,7 @@ fn sealing_key_for_less_privileged_vmpl_is_refused() {
         why.contains("sealed for VMPL 3, but this guest runs at VMPL 0"),
         "{why}"
     );
-    unseal(&guest.changed(|guest| guest.vmpl = 3)).unwrap();
+    unseal(&guest.changed(|guest| guest.claims.vmpl = 3)).unwrap();
 }
 
 #[tokio::test]
@@ -369,7 +351,7 @@ async fn certificate_chain_is_cached_only_by_successful_start() {
     assert!(fixture.start_error().await.contains("absent"));
     fixture.config.as_object_mut().unwrap().remove("node_data_json_file");
     fixture.run().await;
-    assert_eq!(fs::read_to_string(file).unwrap(), guest.chip.chain);
+    assert_eq!(fs::read_to_string(file).unwrap(), guest.chip.chain());
 }
 
 #[tokio::test]
