@@ -90,7 +90,13 @@ fn compilers(report: &mut Report) -> Result<()> {
 
 /// Runs format, lint and type checks on the Python test scripts and the hardware check.
 fn check_scripts(report: &mut Report, python: &Path) -> Result<()> {
-    for folder in ["tests/alarms", "tests/browser", "tests/cluster", "tools/hardware-check"] {
+    for folder in [
+        "tests/alarms",
+        "tests/browser",
+        "tests/cluster",
+        "tests/guest",
+        "tools/hardware-check",
+    ] {
         let tool = |words: &[&str]| python::tool(python, &repository().join(folder), words);
         let format = format!("ruff format {folder}");
         report.check(&format, &format, &mut tool(&["ruff", "format", "--check", "."]))?;

@@ -1,4 +1,7 @@
-//! `cargo xtask seeds`: runs the simulations at full length. `cargo xtask test` runs short versions of them.
+//! `cargo xtask seeds`: runs the simulations at full length, and boots the guest images under QEMU. `cargo xtask test`
+//! runs short versions of the simulations.
+
+mod guest;
 
 use std::process::Command;
 
@@ -234,15 +237,14 @@ impl Options {
 }
 
 fn validate_name(name: &str) -> Result<String> {
-    if SIMULATIONS
-        .iter()
-        .any(|simulation| simulation.suite == name || simulation.test == name)
-    {
+    let is_named = |simulation: &Simulation| simulation.suite == name || simulation.test == name;
+    if name == guest::NAME || SIMULATIONS.iter().any(is_named) {
         return Ok(name.to_owned());
     }
     let all: Vec<_> = SIMULATIONS
         .iter()
         .map(|simulation| format!("{} {}", simulation.suite, simulation.test))
+        .chain([guest::NAME.to_owned()])
         .collect();
     Err(format!(
         "there is no simulation `{name}`; there are (suite and test):\n{}",
@@ -289,6 +291,9 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
         } else {
             report.tests(&title, &again, &mut command)?;
         }
+    }
+    if options.only.is_none_or(|only| only == guest::NAME) {
+        guest::run(&mut report)?;
     }
     Ok(report.finish())
 }

@@ -114,6 +114,30 @@ pub(crate) static SYSTEM_PROGRAMS: [SystemProgram; 4] = [
     },
 ];
 
+/// The programs that `tests/guest` needs. Only `cargo xtask seeds` installs them.
+pub(crate) static GUEST_TEST_PROGRAMS: [SystemProgram; 4] = [
+    SystemProgram {
+        name: "QEMU",
+        path: "/usr/bin/qemu-system-x86_64",
+        package: "qemu-system-x86",
+    },
+    SystemProgram {
+        name: "mke2fs",
+        path: "/sbin/mke2fs",
+        package: "e2fsprogs",
+    },
+    SystemProgram {
+        name: "iasl",
+        path: "/usr/bin/iasl",
+        package: "acpica-tools",
+    },
+    SystemProgram {
+        name: "curl",
+        path: "/usr/bin/curl",
+        package: "curl",
+    },
+];
+
 impl SystemProgram {
     /// Installs the Debian package if the program is missing, which requires root.
     pub(crate) fn ensure_installed(&self) -> Result<()> {

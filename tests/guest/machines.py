@@ -1,0 +1,128 @@
+"""Boots the guest images, and operates a service in the node image as its guide describes."""
+
+import json
+import os
+import shutil
+import subprocess
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any
+
+from guest_vm import Launch, build_disk
+from programs import BackgroundProcess, wait_until
+
+BINARIES = Path(os.environ["CGS_BIN"]).parent
+IMAGES = Path(os.environ["CGS_GUEST_IMAGES"])
+EMULATOR = Path(__file__).with_name("emulator.py")
+
+HOST_ADDRESS = "192.0.2.1"
+NODE_URL = f"https://{HOST_ADDRESS}:8080"
+KDS_PORT = 8081
+# QEMU's user network leads from 10.0.2.2 to the host's loopback address.
+KDS_URL = f"http://10.0.2.2:{KDS_PORT}"
+# Debug builds start slowly under emulation.
+SECONDS = 600
+
+
+def manifest(role: str, images: Path = IMAGES) -> Path:
+    (found,) = images.glob(f"{role}-*.guest.json")
+    return found
+
+
+def qemu_command(role: str, disk: Path, options: Sequence[str] = ()) -> list[str]:
+    return Launch.plan(BINARIES / "cgs", manifest(role), disk, options, str(EMULATOR)).command
+
+
+class Guest:
+    """A running guest, with its console in a file."""
+
+    def __init__(self, command: Sequence[str], log: Path) -> None:
+        self._log = log
+        self._log.write_text("")
+        self._process = BackgroundProcess(command, log)
+
+    @classmethod
+    def boot(cls, role: str, disk: Path, options: Sequence[str] = ()) -> "Guest":
+        return cls(qemu_command(role, disk, options), disk.with_suffix(".log"))
+
+    def console(self) -> str:
+        return self._log.read_text(errors="replace")
+
+    def wait_until(self, condition: Callable[[], bool]) -> None:
+        """Waits for a condition, and fails with the console output if the guest stops first."""
+        in_time = wait_until(lambda: self._process.exit_code() is not None or condition(), SECONDS)
+        assert in_time and self._process.exit_code() is None, self.console()
+
+    def final_console(self) -> str:
+        """Waits for the guest to end by itself, and returns its console output."""
+        code = self._process.wait(SECONDS)
+        self.power_off()
+        console = self.console()
+        assert code == 0 and "Kernel panic" not in console, console
+        return console
+
+    def power_off(self) -> None:
+        self._process.stop()
+
+
+class Service:
+    """A service with one member, ada."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self._disk = directory / "node.img"
+        self._guest: Guest | None = None
+
+    def run(self, line: str, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
+        """Runs cgs with the words of `line`, followed by `arguments`."""
+        return subprocess.run(
+            [BINARIES / "cgs", *line.split(), *arguments],
+            cwd=self.directory,
+            env=os.environ | {"CGS_PROFILE_DIR": str(self.directory / "profiles")},
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=SECONDS,
+            check=False,
+        )
+
+    def cgs(self, line: str, *arguments: str | Path) -> str:
+        result = self.run(line, *arguments)
+        assert result.returncode == 0, f"cgs {line}: {result.stdout}{result.stderr}"
+        return result.stdout
+
+    def json(self, line: str, *arguments: str | Path) -> Any:  # noqa: ANN401
+        return json.loads(self.cgs(f"--output json {line}", *arguments))
+
+    def write_node_disk(self, attestation: dict[str, Any]) -> Path:
+        """Builds the data disk of a new service with the given `attestation` settings."""
+        self.cgs(f"node init node --founder ada --address 0.0.0.0:8080 --published-address {HOST_ADDRESS}:8080")
+        self.cgs("member keygen ada --dir keys")
+        for name in ("ada_cert.pem", "ada_enc_pubk.pem"):
+            shutil.copy(self.directory / "keys" / name, self.directory / "node")
+        config = self.directory / "node/node.json"
+        config.write_text(json.dumps(json.loads(config.read_text()) | {"attestation": attestation}))
+        build_disk(config.parent, self._disk)
+        return self._disk
+
+    def found(self) -> None:
+        self.write_node_disk({"snp_endorsements_servers": [{"type": "AMD", "url": KDS_URL}]})
+        login = f"login ada --url {NODE_URL} --member-cert keys/ada_cert.pem --member-key keys/ada_privk.pem --image"
+        self.boot()
+        self.cgs(login, manifest("node"))
+        for command in ("service verify", "member activate", "service open"):
+            self.cgs(command)
+        (self.directory / "service_cert.pem").write_text(self.cgs("service certificate"))
+
+    def boot(self) -> None:
+        self._guest = Guest.boot("node", self._disk, ["--forward", f"{HOST_ADDRESS}:8080:8080"])
+        self._guest.wait_until(is_node_ready)
+
+    def power_off(self) -> None:
+        if self._guest:
+            self._guest.power_off()
+
+
+def is_node_ready() -> bool:
+    curl = ["curl", "--silent", "--insecure", "--fail", "--noproxy", "*", "--max-time", "10"]
+    return subprocess.run([*curl, f"{NODE_URL}/node/ready/gov"], capture_output=True, check=False).returncode == 0
