@@ -1,4 +1,4 @@
-//! Tests `cgs deployment guest` with small stand-in boot files. `tests/guest` boots the real images.
+//! Tests `cgs deployment guest` with small mock boot files. `tests/guest` boots the real images.
 
 #![allow(
     clippy::unwrap_used,
@@ -108,6 +108,7 @@ fn options_for_the_other_role_are_refused_and_no_policy_is_written() {
         "clean-room.guest.json --contract study --service-cert c.pem --forward 1:1",
         "node.guest.json --contract study --service-cert c.pem",
         "node.guest.json --processors 0",
+        "node.guest.json --memory 512",
         "vmlinuz",
     ] {
         let refused = person.run_line(&format!("deployment guest {line} --policy policy.json"));

@@ -18,6 +18,10 @@ const QEMU: &str = "qemu-system-x86_64";
 /// The port forward of a node that listens on the default port of `cgs node init`.
 const DEFAULT_NODE_FORWARD: &str = "8080:8080";
 
+/// Minimum memory in MiB. The kernel unpacks the whole image into memory, and uses at most half of the memory for it.
+const MIN_NODE_MEMORY: u32 = 1024;
+const MIN_CLEAN_ROOM_MEMORY: u32 = 2048;
+
 /// Print the QEMU command line and the policy for a guest image
 ///
 /// A guest image boots directly into a node or a clean room on a KVM host with SEV-SNP, so its launch
@@ -47,8 +51,8 @@ pub(crate) struct GuestArgs {
     /// Number of vCPUs, which is part of the measurement
     #[arg(long, value_name = "NUMBER", default_value_t = GuestImage::DEFAULT_PROCESSORS)]
     processors: u32,
-    /// Memory of the virtual machine, in MiB
-    #[arg(long, value_name = "MIB", default_value_t = 4096, value_parser = clap::value_parser!(u32).range(1024..))]
+    /// Memory of the virtual machine, in MiB. A node needs at least 1024, and a clean room 2048
+    #[arg(long, value_name = "MIB", default_value_t = 4096)]
     memory: u32,
     /// Forward a TCP port of the host to a node; can be repeated. ADDRESS defaults to 127.0.0.1 [default: 8080:8080]
     #[arg(long, value_name = "[ADDRESS:]PORT:GUEST_PORT")]
@@ -102,6 +106,16 @@ pub(super) fn run(args: &GuestArgs, context: &Context) -> Result {
 
 impl GuestArgs {
     fn launch(&self, role: GuestRole) -> Result<QemuLaunch> {
+        let min_memory = match role {
+            GuestRole::Node => MIN_NODE_MEMORY,
+            GuestRole::CleanRoom => MIN_CLEAN_ROOM_MEMORY,
+        };
+        if self.memory < min_memory {
+            return Err(argument!(
+                "--memory is {}, but this image needs at least {min_memory} MiB",
+                self.memory
+            ));
+        }
         let mut forwards = self.forward.clone();
         let host_data = match (role, self.service_cert.as_ref().zip(self.contract.as_ref())) {
             (GuestRole::Node, None) => {
