@@ -125,10 +125,13 @@ pub(crate) fn store(tx: &mut Tx, input: &Input, id: &str, record: &Value) -> Res
     let precondition = Precondition::from_query(input)?;
     let contract = input.param("contractId");
     let mut last_change = None;
-    for contract in &terms::lineage(tx, contract)? {
-        let stored = tx.written(&table(contract), id.as_bytes());
-        let deleted = Grant::Secret { contract, id }.last_withdrawal(tx);
-        last_change = last_change.max(stored).max(deleted);
+    // Reading the secret makes concurrent writes to it conflict, so only conditional writes read it.
+    if precondition.is_given() {
+        for contract in &terms::lineage(tx, contract)? {
+            let stored = tx.written(&table(contract), id.as_bytes());
+            let deleted = Grant::Secret { contract, id }.last_withdrawal(tx);
+            last_change = last_change.max(stored).max(deleted);
+        }
     }
     let table = table(contract);
     let record = to_js_text(record);
@@ -395,6 +398,15 @@ mod tests {
         assert_eq!(tx.get("secrets-c", b"u1_s1").unwrap(), r#"{"value":"overwritten"}"#);
         let maps: Vec<&str> = tx.writes().maps().map(|(map, _)| map).collect();
         assert_eq!(maps, ["secrets-c"]);
+    }
+
+    #[test]
+    fn unconditional_writes_to_one_secret_do_not_conflict() {
+        let [mut first, mut second] = [world(), world()];
+        put(&mut first, &member("active"), "s", r#"{"value":"first"}"#).unwrap();
+        put(&mut second, &member("active"), "s", r#"{"value":"second"}"#).unwrap();
+        let after_first = crate::testing::commit(first);
+        second.into_parts().0.check(after_first.base()).unwrap();
     }
 
     #[test]

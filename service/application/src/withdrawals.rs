@@ -78,6 +78,11 @@ impl Precondition {
         input.query.get(PARAMETER).map(parse).transpose().map(Self)
     }
 
+    /// Returns whether the request has a precondition.
+    pub(crate) fn is_given(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Rejects the request if `change` happened after the caller's read. `what` describes the change, and starts the
     /// error message.
     ///
