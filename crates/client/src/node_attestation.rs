@@ -60,7 +60,11 @@ pub(crate) fn verify(quote: &Quote, key: &PublicKey) -> Result<Proven, String> {
     let proven = verify_report(quote)?;
     let pem = key.to_pem();
     let forms = [key.spki_der(), pem.as_bytes(), pem.trim_end().as_bytes()];
-    if forms.into_iter().any(|form| proven.bound.check_key(form).is_ok()) {
+    // A node that joined the service has the service's nonce after the hash, and the first node has zeros.
+    let report_data = proven.snp.as_ref().map(|snp| snp.report.report_data());
+    let nonce = report_data.as_ref().and_then(|data| data.last_chunk::<32>());
+    let binds = |form: &[u8]| proven.bound.check_key_and_nonce(form, nonce).is_ok();
+    if forms.into_iter().any(binds) {
         return Ok(proven);
     }
     Err(format!(
