@@ -1,7 +1,10 @@
 //! Unmodified nodes and sidecars in the simulated guest (`tests/simulated-guest`), on each SEV-SNP platform.
 
+mod azure_template;
 mod first_start;
+mod hardware_check;
 mod host;
+mod joining;
 mod key_release;
 mod sealing;
 mod untrusted_config;
