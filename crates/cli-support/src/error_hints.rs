@@ -7,8 +7,9 @@ pub fn advice_for_error(error: &ClientError) -> Option<String> {
     let step = match error {
         ClientError::ServiceChanged { .. } => ", then pass it to `cgs login`.",
         ClientError::NotProven { .. } => {
-            " If the members have since admitted different nodes, or the expected measurements were wrong, run `cgs \
-             login` again with --replace."
+            " If the members have agreed to different node software, for example in an upgrade or a recovery, run `cgs \
+             login NAME --url URL` with the new --image, --expect-measurement or --expect-host-data. Your profile \
+             keeps its pinned receipt."
         }
         ClientError::NoIdentity => ": run `cgs login` with --member-key and --member-cert",
         ClientError::ServiceLives { url } => {
@@ -95,6 +96,18 @@ fn advice_for_cause(cause: RefusalCause) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// `--replace` would discard the pinned receipt, and the member could then recover only with `--accept-rollback`.
+    #[test]
+    fn advice_for_changed_measurement_keeps_the_pinned_receipt() {
+        let error = ClientError::NotProven {
+            url: "https://cgs.example".to_owned(),
+            why: String::new(),
+        };
+        let advice = advice_for_error(&error).unwrap();
+        assert!(advice.contains("--expect-measurement"), "{advice}");
+        assert!(!advice.contains("--replace"), "{advice}");
+    }
 
     #[test]
     fn refusal_message_ends_with_suggested_command() {
