@@ -302,12 +302,21 @@ fn leftover(disk: &dyn Disk, config: &Config) -> Result<Option<PathBuf>> {
     Ok(snapshot.map(|name| snapshots.join(name)))
 }
 
-/// Renames the previous node's directories to `….earlier`, replacing any directories that were set aside before.
+/// Renames the previous node's directories to `….earlier`, replacing any directories that were set aside before,
+/// and releases the `lock` on the state directory.
 ///
 /// # Errors
 /// Returns [`NodeError::SetAside`] if a directory cannot be renamed, for example because it is a mount point. In that
 /// case nothing is changed.
-pub(super) fn set_aside(config: &Config) -> Result {
+pub(super) fn set_aside(config: &Config, lock: impl Sized) -> Result {
+    rename_directories(config).or_else(|_| {
+        // SMB shares refuse to rename a directory while a file in it, such as the lock file, is open.
+        drop(lock);
+        rename_directories(config)
+    })
+}
+
+fn rename_directories(config: &Config) -> Result {
     let directories = [
         &config.ledger.directory,
         &config.state_directory,
@@ -337,4 +346,40 @@ pub(super) fn set_aside(config: &Config) -> Result {
         renamed.push((directory, aside));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A lock that prevents a rename while it is held, by occupying the new name with a file.
+    struct BlockingLock(PathBuf);
+
+    impl Drop for BlockingLock {
+        fn drop(&mut self) {
+            std::fs::remove_file(&self.0).unwrap();
+        }
+    }
+
+    #[test]
+    fn directories_are_set_aside_even_if_the_lock_prevents_renaming() {
+        let scratch = tempfile::tempdir().unwrap();
+        let path = |name: &str| scratch.path().join(name);
+        let mut config = Config::parse(&crate::config::example("127.0.0.1:0", &[]).to_string()).unwrap();
+        config.ledger.directory = path("ledger");
+        config.state_directory = path("state");
+        config.snapshots.directory = path("snapshots");
+        for name in ["ledger", "state"] {
+            std::fs::create_dir(path(name)).unwrap();
+        }
+        std::fs::write(path("state.earlier"), "").unwrap();
+
+        set_aside(&config, BlockingLock(path("state.earlier"))).unwrap();
+        for name in ["ledger", "state"] {
+            assert!(
+                !path(name).exists() && path(&format!("{name}.earlier")).is_dir(),
+                "{name}"
+            );
+        }
+    }
 }

@@ -56,8 +56,7 @@ pub(crate) async fn start(
     }
     let Admission { attested, keys } = applicant.join(living).await?;
     if let Some(held) = replaced {
-        member::set_aside(config)?;
-        drop(held);
+        member::set_aside(config, held)?;
     }
     follow(Plan { attested, ..plan }, machine, keys, build_digest).await
 }
