@@ -12,7 +12,16 @@ HARDWARE_CHECK = Path(__file__).parents[2] / "tools/hardware-check/hardware_chec
 
 def test_hardware_check_founds_restarts_and_recovers_a_service(tmp_path: Path) -> None:
     report = tmp_path / "report.json"
-    options = ["--cgs", BINARIES / "cgs", "--image", manifest("node"), "--qemu", EMULATOR, "--report", report]
+    options: list[str | Path] = [
+        "--cgs",
+        BINARIES / "cgs",
+        "--image",
+        manifest("node"),
+        "--qemu",
+        EMULATOR,
+        "--report",
+        report,
+    ]
     options += ["--certificate-server", KDS_URL, "--timeout", str(SECONDS)]
     subprocess.run([sys.executable, HARDWARE_CHECK, *options], check=True)
     facts = json.loads(report.read_text())
