@@ -66,14 +66,14 @@ pub enum NodeError {
     #[error(
         "{certificate} is the certificate of a previous service (command.service_certificate_file), but its ledger \
          is not in {ledger} and its keys are not in {state}. Nothing was changed. If a volume is not mounted, mount \
-         it. If it was wiped, restore both directories. Then restart the node. To create a new service instead, run \
-         `{anew}`"
+         it. If it was wiped, restore both directories. Then restart the node. To create a new service instead, \
+         {anew}"
     )]
     Emptied {
         certificate: PathBuf,
         ledger: PathBuf,
         state: PathBuf,
-        /// The command that creates a new service.
+        /// How to create a new service.
         anew: String,
     },
     /// A previous service's snapshot exists, but its ledger and keys are missing.
@@ -169,6 +169,17 @@ pub enum NodeError {
          set `command.type` to Recover and restart the node. To create a new service, use different directories"
     )]
     ProtectedResume { state: PathBuf },
+    /// An SEV-SNP node has stored keys but no ledger, and never uses such keys for a new service.
+    #[error(
+        "{state} contains sealed keys, but {ledger} contains no transactions. An SEV-SNP node does not create a \
+         service over stored keys. If the service exists, restore both directories from the same backup. If its first \
+         start was interrupted, delete both directories and {certificate}, and start the node again"
+    )]
+    KeysWithoutLedger {
+        state: PathBuf,
+        ledger: PathBuf,
+        certificate: PathBuf,
+    },
     /// The ledger ends partway through a disaster recovery.
     #[error(
         "the node stopped during a recovery, before the service was reopened. Nothing was changed. Set \
@@ -311,7 +322,10 @@ pub enum NodeError {
     #[error(transparent)]
     Consortium(#[from] governance::GovernanceError),
     /// The constitution of a new service is invalid.
-    #[error("command.start.constitution_files: the constitution is invalid: {why}. No service was created")]
+    #[error(
+        "command.start.constitution_files: the constitution is invalid: {}. No service was created",
+        why.trim_end_matches('.')
+    )]
     Constitution { why: String },
     /// The script engine cannot be started.
     #[error("cannot run scripts: {0}")]

@@ -113,9 +113,14 @@ async fn create_or_restart(
         };
         return restart::start(plan, intact, command.cose_signatures.clone(), lock, build_digest).await;
     }
-    if genesis.is_none() {
-        // Attest a fresh key, because a new service must not reuse keys stored by an interrupted start.
-        plan.attest(None).await?;
+    if genesis.is_none() && plan.guest.is_some() {
+        // The host can copy these keys from a running service. A service with the host's own members would then share
+        // that service's sealing key and MAC key, so the host could move sealed files and Raft logs between the two.
+        return Err(NodeError::KeysWithoutLedger {
+            state: plan.config.state_directory.clone(),
+            ledger: plan.config.ledger.directory.clone(),
+            certificate: plan.config.command.service_certificate_file.clone(),
+        });
     }
     let secrets = restart::secrets(&ledger.secrets(), 1)?;
     let build_digest = build_digest.await.unwrap_or_default();

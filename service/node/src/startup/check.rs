@@ -85,8 +85,11 @@ pub(crate) fn check(
         existing::check_working_directory(disk, config, &here)?;
     }
     directories::check(disk, config)?;
+    let is_sealed = Keystore::needs_processor(shared, &config.state_directory)?;
+    // A guest image has no shell, so its directory can only be checked from outside.
+    let is_outside_guest = config.is_untrusted && !GuestDevice.exists();
     // Any other configuration can also be checked on a machine other than the one that will run it.
-    if config.attestation.require_tee || Keystore::needs_processor(shared, &config.state_directory)? {
+    if (config.attestation.require_tee || is_sealed) && !is_outside_guest {
         check_processor_is_reachable(Guest::find(&config.attestation)?.as_ref(), shared, config)?;
     }
     if returns_to_others(config) {
@@ -94,8 +97,12 @@ pub(crate) fn check(
     }
     match &config.command.kind {
         CommandKind::Join(_) if config.new_service => Err(NodeError::NewOrJoined),
+        CommandKind::Join(_) if is_outside_guest && is_sealed => Ok(StartEffect::Return),
         CommandKind::Join(command) => {
-            let guest = Guest::find(&config.attestation)?;
+            let guest = match is_outside_guest {
+                true => None,
+                false => Guest::find(&config.attestation)?,
+            };
             Applicant::read(shared, config, command, guest, now).map(|_| StartEffect::Join)
         }
         CommandKind::Recover(_) if config.new_service => Err(NodeError::NewOrRecovered),

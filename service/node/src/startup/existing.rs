@@ -98,7 +98,11 @@ pub(crate) fn refuse_leftovers(disk: &dyn Disk, config: &Config) -> Result {
             certificate: absolute(&certificate),
             ledger: absolute(ledger),
             state: absolute(state),
-            anew: new_service_command(config),
+            // The operator cannot add an option to a measured command line.
+            anew: match config.is_untrusted {
+                true => "delete that certificate".to_owned(),
+                false => format!("run `{}`", new_service_command(config)),
+            },
         }),
     }
 }

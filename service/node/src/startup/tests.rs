@@ -49,6 +49,8 @@ pub(crate) struct Fixture {
     pub(crate) member: (SigningKey, Zeroizing<String>),
     /// Whether `--new-service` is given.
     new_service: bool,
+    /// Whether `--untrusted-config` is given.
+    is_untrusted: bool,
     /// A simulated guest that overrides the guest selected by the configuration.
     pub(crate) guest: Option<attestation::Guest>,
 }
@@ -81,6 +83,7 @@ impl Fixture {
             config,
             member: (key, decryption),
             new_service: false,
+            is_untrusted: false,
             guest: None,
         }
     }
@@ -139,6 +142,7 @@ impl Fixture {
         let config = Config::parse(&self.config.to_string()).unwrap();
         Arc::new(Config {
             new_service: self.new_service,
+            is_untrusted: self.is_untrusted,
             ..config
         })
     }

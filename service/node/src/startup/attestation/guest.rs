@@ -49,6 +49,13 @@ impl Guest {
     /// Like [`Self::find`], but also loads the host's and the cached certificates. It must be called before the process
     /// holds any key (see [`GuestReports::with_host_certificates`]).
     pub(crate) fn find_for_start(config: &Config) -> Result<Option<Self>> {
+        // The usual advice does not apply, because such a node can neither use an agent nor run without a TEE.
+        if config.is_untrusted && !GuestDevice.exists() {
+            return Err(NodeError::evidence(format!(
+                "--untrusted-config requires an SEV-SNP guest, but {}",
+                missing_device()
+            )));
+        }
         Self::select(&config.attestation, Some(config.state_directory.join(PROCESSOR_CHAIN)))
     }
 

@@ -28,7 +28,7 @@ use crate::{
     cluster::directory,
     config::{CommandKind, Config},
     info::NodeInfo,
-    keys::keystore::{Identity, Keystore, StoredLedgerSecrets},
+    keys::keystore::{Identity, Keystore, KeystoreError, StoredLedgerSecrets},
     startup::{
         attestation::{self, Guest},
         directories::has_ledger,
@@ -203,7 +203,8 @@ pub(crate) fn renew_record(
 /// Returns whether the directories belong to a previous node of this service.
 ///
 /// # Errors
-/// Returns [`NodeError::JoinOver`] if they belong to another service, or if their keys cannot be read.
+/// Returns [`NodeError::JoinOver`] if they belong to another service, or if their keys cannot be read. Returns
+/// [`NodeError::Keystore`] if the processor does not unseal the keys.
 pub(super) fn has_previous_node(
     disk: &Arc<dyn Disk>,
     config: &Config,
@@ -215,16 +216,16 @@ pub(super) fn has_previous_node(
     };
     let state = &config.state_directory;
     let service = service.public_key()?;
-    let is_same = Keystore::exists(&**disk, state)?
-        && attestation::open_keystore(guest, disk, state)
-            .and_then(|keystore| keystore.identity())
-            .inspect_err(|why| tracing::warn!("{why}"))
-            .is_ok_and(|earlier| *earlier.service_key.public() == service);
-    if is_same {
-        Ok(true)
-    } else {
-        Err(NodeError::JoinOver { found })
+    if Keystore::exists(&**disk, state)? {
+        match attestation::open_keystore(guest, disk, state).and_then(|keystore| keystore.identity()) {
+            Ok(earlier) if *earlier.service_key.public() == service => return Ok(true),
+            Ok(_) => {}
+            // These keys may be intact, so the operator must not be told to discard them.
+            Err(why @ (KeystoreError::OtherGuest { .. } | KeystoreError::Processor(_))) => return Err(why.into()),
+            Err(why) => tracing::warn!("{why}"),
+        }
     }
+    Err(NodeError::JoinOver { found })
 }
 
 /// The role that the previous node in these directories had in its service.

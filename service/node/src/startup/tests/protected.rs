@@ -233,6 +233,66 @@ async fn only_same_guest_on_same_cpu_can_unseal_keys() {
     assert_ne!(recovered, service);
 }
 
+/// The second service would share the first service's sealing key, although the host chooses its members.
+#[tokio::test]
+async fn keys_of_one_service_cannot_found_another() {
+    let guest = Guest::new();
+    let [first, second] = [(); 2].map(|()| Fixture::in_guest(&guest));
+    first.run().await;
+    for directory in [second.state(""), second.path("chunks")] {
+        fs::create_dir_all(directory).unwrap();
+    }
+    for name in [SEALED_KEY, "identity.sealed"] {
+        fs::copy(first.state(name), second.state(name)).unwrap();
+    }
+    let why = second.start().await.map(drop).unwrap_err();
+    assert!(matches!(why, NodeError::KeysWithoutLedger { .. }), "{why}");
+    let identity = |fixture: &Fixture| fs::read(fixture.state("identity.sealed")).unwrap();
+    assert_eq!(identity(&second), identity(&first));
+    assert!(!second.state("ledger_secrets.sealed").exists());
+
+    second.remove(&second.state(""));
+    second.run().await;
+}
+
+#[tokio::test]
+async fn joined_node_on_another_processor_reports_that_it_cannot_unseal() {
+    let mut fixture = Fixture::in_guest(&Guest::new());
+    fixture.run().await;
+    fixture.config["command"]["type"] = json!("Join");
+    fixture.config["command"]["join"] = json!({ "target_rpc_address": "127.0.0.1:1" });
+    fixture.guest = Guest::new().direct_access();
+    let why = fixture.start_error().await;
+    assert!(why.contains("this guest cannot unseal its keys"), "{why}");
+}
+
+#[tokio::test]
+async fn untrusted_configuration_can_be_checked_outside_the_guest() {
+    use crate::startup::check::StartEffect;
+
+    let mut fixture = Fixture::in_guest(&Guest::new());
+    fixture.run().await;
+    fixture.is_untrusted = true;
+    fixture.config["attestation"] = json!({ "require_tee": true });
+    fixture.config["command"]["join"] = json!({ "target_rpc_address": "127.0.0.1:1" });
+    assert_eq!(fixture.check_config(), Ok(StartEffect::Resume));
+    let why = fixture.start_error().await;
+    assert!(why.contains("--untrusted-config requires an SEV-SNP guest"), "{why}");
+    assert!(!why.contains("require_tee") && !why.contains("snp_agent_url"), "{why}");
+    fixture.config["command"]["type"] = json!("Join");
+    assert_eq!(fixture.check_config(), Ok(StartEffect::Return));
+
+    for directory in [fixture.state(""), fixture.path("chunks")] {
+        fixture.remove(&directory);
+    }
+    assert_eq!(fixture.check_config(), Ok(StartEffect::Join));
+    fixture.config["command"]["type"] = json!("Start");
+    let why = fixture.check_config().unwrap_err();
+    assert!(why.ends_with("instead, delete that certificate"), "{why}");
+    fixture.remove(&fixture.path("service_cert.pem"));
+    assert_eq!(fixture.check_config(), Ok(StartEffect::Create));
+}
+
 #[tokio::test]
 async fn keys_are_resealed_after_firmware_update() {
     let guest = Guest::new();
