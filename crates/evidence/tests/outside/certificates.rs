@@ -72,6 +72,21 @@ async fn chains_from_amd_are_cached() {
     assert_eq!(server.requests().len(), 1, "the second time it is remembered");
 }
 
+/// AMD may issue a certificate under an authority that is not built in.
+#[tokio::test]
+async fn authorities_are_fetched_if_built_in_ones_do_not_fit() {
+    let (stranger, _, _) = parts("milan-v2");
+    let (_, authorities, _) = parts("genoa");
+    let server = serve_sequence(vec![
+        Reply::Ok(stranger.der().to_vec()),
+        Reply::Ok(authorities.into_bytes()),
+    ]);
+    let certificates = certificates_from(Online::Amd(server.url.clone()));
+    let error = certificates.chain_of(&report("genoa"), None).await.unwrap_err();
+    assert!(matches!(error, EvidenceError::NotProven { .. }), "{error}");
+    assert_eq!(server.requests()[1].line, "GET /vcek/v1/Genoa/cert_chain");
+}
+
 /// EC2 provides only the VLEK certificate.
 #[tokio::test]
 async fn host_chip_certificate_is_completed_without_any_server() {
