@@ -258,6 +258,12 @@ mod tests {
         }
     }
 
+    fn protection() -> ServiceProtection {
+        let node = NodeProtection::unprotected(&"09".repeat(32), "it runs on a machine without a TEE");
+        let limit = ProtectionLimit::new(Protection::None, "the join policy admits <any> node");
+        ServiceProtection::new(vec![node], vec![limit])
+    }
+
     fn report() -> Report {
         let vote = TimelineEntry {
             facts: vec![
@@ -329,16 +335,7 @@ mod tests {
                 }],
             }],
             checklists: vec![checklist()],
-            protection: ServiceProtection::new(
-                vec![NodeProtection::unprotected(
-                    &"09".repeat(32),
-                    "it runs on a machine without a TEE",
-                )],
-                vec![ProtectionLimit::new(
-                    Protection::None,
-                    "the join policy admits <any> node",
-                )],
-            ),
+            protection: protection(),
             service: Service {
                 id: "01".repeat(32),
                 name: "CN=CCF Service".into(),
