@@ -8,7 +8,7 @@ import { verifyReport } from "./evidence-report.mjs";
 import { sha256 } from "./ledger.mjs";
 import { AZURE_FEED, AZURE_ISSUER } from "./policies.mjs";
 import { ONLY, textOf } from "./state.mjs";
-import { NODES_CERTIFICATES, NODES_INFO } from "./tables.mjs";
+import { COSE_SIGNATURES, NODES_CERTIFICATES, NODES_INFO, SIGNATURES } from "./tables.mjs";
 
 const [NONE, ENCRYPTED, ATTESTED] = ["none", "memory-encrypted", "program-attested"];
 // In ascending order.
@@ -38,6 +38,8 @@ export class Protection {
   #nodes = new Map();
   // The images that nodes have booted.
   #booted = new Set();
+  // The first signature transaction that no node signed.
+  #signedWithoutNode;
 
   // `images` come from node-image.mjs, and `hostData` lists the digests of trusted container policies.
   constructor({ images, hostData }) {
@@ -46,14 +48,19 @@ export class Protection {
   }
 
   take(entry) {
+    // Evidence binds node keys, but not the service key, so anyone can sign copies of genuine nodes' records as a service.
+    if (entry.tables.has(COSE_SIGNATURES) && !entry.tables.has(SIGNATURES)) {
+      this.#signedWithoutNode ??= `${entry.view}.${entry.seqno}`;
+    }
     for (const [id, value] of entry.tables.get(NODES_INFO) ?? []) {
       const record = parsed(value);
       // Every node except a pending one can sign the ledger, even if its record was never `Trusted`.
       if (value !== null && record?.status !== "Pending") {
         this.#lower(textOf(id), this.#evaluate(textOf(id), record?.quote_info));
-        if (typeof record?.cert === "string") {
-          this.#checkCertificate(textOf(id), record.cert);
-        }
+      }
+      // A pending node's certificate still verifies signatures after the node's status has changed.
+      if (typeof record?.cert === "string") {
+        this.#checkCertificate(textOf(id), record.cert);
       }
     }
     for (const [id, value] of entry.tables.get(NODES_CERTIFICATES) ?? []) {
@@ -67,6 +74,10 @@ export class Protection {
   summary(state, agrees) {
     const nodes = [...this.#nodes].map(([nodeId, result]) => ({ nodeId, ...result }));
     const protectionLimits = this.#joinPolicyLimits(state);
+    if (this.#signedWithoutNode !== undefined) {
+      const reason = `no node signed transaction ${this.#signedWithoutNode}, so the listed nodes may not have written the ledger`;
+      protectionLimits.push(result(NONE, reason));
+    }
     if (!agrees) {
       protectionLimits.push(result(NONE, "the ledger contains differences, so its node records cannot be relied on"));
     }

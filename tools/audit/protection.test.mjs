@@ -8,7 +8,7 @@ import { launchMeasurement } from "./launch-measurement.mjs";
 import { AZURE_FEED, AZURE_ISSUER } from "./policies.mjs";
 import { Protection } from "./protection.mjs";
 import { ONLY, State } from "./state.mjs";
-import { NODES_CERTIFICATES, NODES_INFO } from "./tables.mjs";
+import { COSE_SIGNATURES, NODES_CERTIFICATES, NODES_INFO, SIGNATURES } from "./tables.mjs";
 
 const data = (name) => readFileSync(new URL(`../../tests/data/${name}`, import.meta.url));
 
@@ -68,6 +68,15 @@ test("recorded, copied, invalid and virtual evidence gives no protection", () =>
   ]) {
     assert.equal(levelOf(service), "none");
   }
+});
+
+test("only signatures by the attested nodes' own keys give protection", () => {
+  const [service, node] = [COSE_SIGNATURES, SIGNATURES].map((table) => [table, ONLY, "{}"]);
+  assert.equal(levelOf({ rows: [service, node] }), "program-attested");
+  assert.equal(levelOf({ rows: [service] }), "none");
+  const pending = (fields) => [NODES_INFO, "ab".repeat(32), JSON.stringify({ status: "Pending", ...fields })];
+  assert.equal(levelOf({ rows: [pending({})] }), "program-attested");
+  assert.equal(levelOf({ rows: [pending({ cert: data("attestation/caci/signing/cert.pem").toString() })] }), "none");
 });
 
 test("a container needs Microsoft's endorsement and a restrictive policy that the auditor supplied", () => {

@@ -69,6 +69,7 @@ export const SIGNED_TIME = "public:cgs.signed_time";
 export const STATEMENTS = "public:cgs.statements";
 export const WAITS = "public:cgs.waiting_decisions";
 export const SIGNATURES = "public:ccf.internal.signatures";
+export const COSE_SIGNATURES = "public:ccf.internal.cose_signatures";
 export const LAST_RECOVERY_TYPE = "public:ccf.internal.last_recovery_type";
 export const PREVIOUS_ROOT = "public:ccf.internal.previous_service_last_signed_root";
 export const SUBMITTED_SHARES = "public:ccf.internal.encrypted_submitted_shares";

@@ -26,6 +26,8 @@ pub(crate) struct NodeHistory {
     trusted: TrustedPrograms,
     /// The nodes that were admitted, by ID.
     nodes: BTreeMap<String, AdmittedNode>,
+    /// The first signature transaction that no node signed.
+    signed_without_node: Option<TxId>,
 }
 
 #[derive(Debug)]
@@ -42,20 +44,25 @@ impl NodeHistory {
     pub(crate) fn new(trusted: Option<&TrustedPrograms>) -> Self {
         Self {
             trusted: trusted.cloned().unwrap_or_default(),
-            nodes: BTreeMap::new(),
+            ..Self::default()
         }
     }
 
     pub(crate) fn record_transaction(&mut self, entry: &Entry<'_>) {
+        // Evidence binds node keys, but not the service key. Anyone can therefore copy the records of genuine nodes
+        // into a ledger of their own, and sign it as the service. A cgs node always adds its own signature.
+        if entry.public.map(tables::COSE_SIGNATURES).is_some() && entry.public.map(tables::SIGNATURES).is_none() {
+            self.signed_without_node.get_or_insert(entry.tx_id);
+        }
         for (id, record) in table_writes(entry, tables::NODES_INFO) {
             let Some(record) = record else { continue };
             let record = json(record);
-            // Every node except a pending one can sign the ledger, even if its record was never `Trusted`.
-            if text(&record, "status") == "Pending" {
-                continue;
-            }
             let id = utf8(id);
-            self.record_evidence(&id, record.get("quote_info").unwrap_or(&Value::Null), entry.tx_id);
+            // Every node except a pending one can sign the ledger, even if its record was never `Trusted`.
+            if text(&record, "status") != "Pending" {
+                self.record_evidence(&id, record.get("quote_info").unwrap_or(&Value::Null), entry.tx_id);
+            }
+            // A pending node's certificate still verifies signatures after the node's status has changed.
             if let Some(certificate) = record.get("cert").and_then(Value::as_str) {
                 self.check_certificate(&id, certificate, entry.tx_id);
             }
@@ -117,7 +124,12 @@ impl NodeHistory {
             findings.add(TableFinding::new(answer, text, NODES_TABLE_ARG, *at));
         }
         // Earlier join policies matter only through the nodes that they admitted, and those are all in the ledger.
-        let limits = join_policy_limits(state, &self.trusted);
+        let mut limits = join_policy_limits(state, &self.trusted);
+        limits.extend(self.signed_without_node.map(|at| {
+            let reason =
+                format!("no node signed transaction {at}, so the listed nodes may not have written the ledger");
+            ProtectionLimit::new(Protection::None, reason)
+        }));
         let protection = ServiceProtection::new(nodes.into_iter().map(|node| node.weakest).collect(), limits);
         if protection.level < Protection::ProgramAttested
             && protection.nodes.iter().all(|node| node.level > protection.level)
@@ -150,6 +162,11 @@ pub(crate) fn caveats(protection: &ServiceProtection) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use attestation::{Bound, EvidenceKind, Trail, Verifier};
+    use kv::WriteSet;
+    use ledger::{
+        entry::{EntryInput, decode, encode},
+        secrets::LedgerSecrets,
+    };
     use serde_json::json;
 
     use super::*;
@@ -196,7 +213,19 @@ mod tests {
 
         let own = std::fs::read_to_string("../../tests/data/attestation/caci/signing/cert.pem").unwrap();
         history.record_evidence(&id, &evidence, TxId::new(2, 1));
-        history.check_certificate(&id, &own, TxId::new(2, 1));
+        assert_eq!(level(&history, &id), Protection::MemoryEncrypted);
+        let mut writes = WriteSet::default();
+        let pending = json!({"status": "Pending", "cert": own});
+        writes.put(tables::NODES_INFO, id.clone(), pending.to_string());
+        let secrets = LedgerSecrets::from_keys([(1, crypto::AesKey::from_bytes([7; 32]).unwrap())]).unwrap();
+        let input = EntryInput {
+            tx_id: TxId::new(2, 2),
+            flags: 0,
+            writes: &writes,
+            claims_digest: [0; 32],
+            secrets: &secrets,
+        };
+        history.record_transaction(&decode(&encode(input).unwrap().bytes).unwrap());
         assert_eq!(level(&history, &id), Protection::None);
     }
 }

@@ -129,9 +129,10 @@ pub(super) fn findings(
         }
     }
     if protection.level == Protection::ProgramAttested {
-        let text = "this check relies on the service's current records, which an earlier node with other software \
-                    could have falsified. An audit of the ledger verifies every node since the service was created";
-        findings.push(Finding::new(Level::Note, REMOVED_NODES, text));
+        let text = "this check cannot detect a founder that created the service on an unprotected node, kept the keys \
+                    and removed that node's records. Before you provide real data, check every node since the service \
+                    was created: run `cgs audit report` with the same --image or --expect-host-data";
+        findings.push(Finding::new(Level::Warning, REMOVED_NODES, text));
     }
     let test_build = protection.test_build_warning();
     findings.extend(test_build.map(|text| Finding::new(Level::Warning, "test build", text)));

@@ -6,10 +6,19 @@ use std::{
     process::Command,
 };
 
+use base64::prelude::*;
+use crypto::{AesKey, Curve, SigningKey, cose::sign_ledger_root, issue};
+use kv::{TxId, UNIT_KEY, WriteSet};
+use ledger::{
+    entry::{EntryInput, decode, encode},
+    merkle::Tree,
+    secrets::LedgerSecrets,
+    tables,
+};
 use serde_json::{Value, json};
 use suites::{
-    Consortium, KeyFolder, Node, Processor, ProgramOutput, Result, Settings, action, audit_report, cgs, copy_directory,
-    recompute, repository, run, scratch,
+    Consortium, KeyFolder, Node, Processor, ProgramOutput, Result, Settings, action, audit_report, cgs, chunks,
+    copy_directory, recompute, repository, run, scratch,
 };
 
 use super::{NOT_AS_EXPECTED, NOT_VERIFIABLE};
@@ -122,12 +131,18 @@ impl Fixture {
 
     /// Checks that both audits report `level` for the service, and `nodes` for its nodes in the order of admission.
     fn expect_audits(&self, options: &[&str], level: &str, nodes: &[&str]) -> Result<()> {
-        let ledger = self.node.ledger();
+        let (ledger, service) = (self.node.ledger(), self.node.service_certificate());
+        self.expect_audits_of([&ledger, &service], options, level, nodes)
+    }
+
+    /// Like [`Self::expect_audits`], for any ledger and its service certificate.
+    fn expect_audits_of(&self, files: [&Path; 2], options: &[&str], level: &str, nodes: &[&str]) -> Result<()> {
+        let [ledger, service] = files;
         let options_for_json = [options, &["--output", "json", "--for", "c5"]].concat();
-        let own = audit_report(&ledger, &self.node.service_certificate(), &options_for_json)?;
+        let own = audit_report(ledger, service, &options_for_json)?;
         let own: Value = serde_json::from_str(&own.expect_success("cgs audit report")?)?;
         let mut independent = Command::new("node");
-        independent.arg(self.directory.join("audit/recompute.mjs")).arg(&ledger);
+        independent.arg(self.directory.join("audit/recompute.mjs")).arg(ledger);
         let independent = run(independent.arg("--json").args(options))?.expect_success("recompute.mjs")?;
         for report in [&own, &serde_json::from_str(&independent)?] {
             let found = report["nodes"].as_array().ok_or("no nodes")?.iter();
@@ -185,6 +200,7 @@ async fn program_is_attested_only_by_images_that_member_supplies() -> Result<()>
 
     wrong_images_are_explained(&fixture, &old, &new)?;
     level_follows_expectation(&fixture, &old)?;
+    copied_node_record_attests_no_other_service(&fixture, &old)?;
     level_follows_join_policy(&fixture, &old, &new).await?;
     new.list_binary_of(&fixture.node).await?;
     recovery_with_new_image(&mut fixture, &old, &new).await
@@ -220,6 +236,7 @@ fn level_follows_expectation(fixture: &Fixture, image: &Image) -> Result<()> {
     assert_eq!(certificate.trim(), fixture.node.identity()?.trim());
     let findings = fixture.expect_level(&[], 0, ATTESTED)?;
     assert!(findings.contains("runs the AML code") && findings.contains("as trustworthy as its source"));
+    assert!(findings.contains("cgs audit report"), "{findings}");
 
     let bare = ["--expect-measurement", image.measurement.as_str()];
     fixture.log_in("ada", &bare)?.expect_success("cgs login")?;
@@ -254,6 +271,46 @@ fn level_follows_expectation(fixture: &Fixture, image: &Image) -> Result<()> {
     let unchanged: Value = serde_json::from_str(&unchanged.expect_success("recompute.mjs")?)?;
     assert_eq!(unchanged["protection"], "none", "the evidence is simulated");
     Ok(())
+}
+
+/// Copies the first transaction into the ledger of a service whose key the test knows, and signs it with only that key.
+fn copied_node_record_attests_no_other_service(fixture: &Fixture, image: &Image) -> Result<()> {
+    const NOW: i64 = 1_796_000_000;
+    let key = SigningKey::generate(Curve::P384)?;
+    let certificate = issue::service_certificate(&key, "CCF Service", issue::Validity { from: NOW, days: 1 })?.to_pem();
+    let original = chunks::read(&fixture.node.ledger())?;
+    let mut genesis = decode(&original.first().ok_or("the ledger is empty")?.bytes)?.public;
+    let info = genesis.get(tables::SERVICE_INFO, &UNIT_KEY).flatten();
+    let info = String::from_utf8(info.ok_or("no service record")?.to_vec())?;
+    let genuine = serde_json::from_str::<Value>(&info)?["cert"].to_string();
+    let info = info.replace(&genuine, &json!(certificate).to_string());
+    genesis.put(tables::SERVICE_INFO, UNIT_KEY.as_slice(), info);
+
+    let secrets = LedgerSecrets::from_keys([(1, AesKey::from_bytes([7; 32])?)])?;
+    let seal = |seqno, writes: &WriteSet| {
+        encode(EntryInput {
+            tx_id: TxId::new(2, seqno),
+            flags: 0,
+            writes,
+            claims_digest: [0; 32],
+            secrets: &secrets,
+        })
+    };
+    let genesis = seal(1, &genesis)?;
+    let mut tree = Tree::new();
+    tree.append(genesis.leaf);
+    let cose = sign_ledger_root(&key, &tree.root(), "2.2", NOW, "service.example", "ledger.signature")?;
+    let cose = json!(BASE64_STANDARD.encode(cose)).to_string();
+    let mut signature = WriteSet::default();
+    signature.put(tables::COSE_SIGNATURES, UNIT_KEY.as_slice(), cose);
+    signature.put(tables::TREE, UNIT_KEY.as_slice(), tree.serialise(0, 2)?);
+
+    let [ledger, service] = ["forged", "forged.pem"].map(|name| fixture.directory.join(name));
+    fs::create_dir(&ledger)?;
+    let chunk = [vec![0; 8], genesis.bytes, seal(2, &signature)?.bytes].concat();
+    fs::write(ledger.join("ledger_1"), chunk)?;
+    fs::write(&service, certificate)?;
+    fixture.expect_audits_of([&ledger, &service], &image.options(), "none", &[ATTESTED])
 }
 
 async fn level_follows_join_policy(fixture: &Fixture, booted: &Image, other: &Image) -> Result<()> {
