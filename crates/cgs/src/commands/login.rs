@@ -85,10 +85,10 @@ pub(crate) struct LoginArgs {
     member_key: Option<PathBuf>,
     #[command(flatten)]
     programs: ProgramArgs,
-    /// Require this SEV-SNP launch measurement from the nodes (96 hex digits). Unlike --image, this does not prove that
-    /// the nodes run cgs. For containers, also pass --expect-host-data
+    /// Require this SEV-SNP launch measurement from the nodes (96 hex digits); can be repeated. Unlike --image, this
+    /// does not prove that the nodes run cgs. For containers, also pass --expect-host-data
     #[arg(long, value_name = "HEX", value_parser = hex::<96>, conflicts_with_all = ["invitation", "image"])]
-    expect_measurement: Option<String>,
+    expect_measurement: Vec<String>,
     /// File containing a user's JSON Web Token
     #[arg(long, value_name = "FILE", conflicts_with_all = ["member_cert", "member_key"])]
     token_file: Option<PathBuf>,
@@ -101,10 +101,11 @@ pub(crate) struct LoginArgs {
 impl LoginArgs {
     /// Returns the node policy that the options specify, if any. `given` holds the programs that they identify.
     fn node_policy(&self, given: &TrustedPrograms) -> Option<NodePolicy> {
-        match self.expect_measurement.as_deref() {
-            Some(measurement) => NodePolicy::promised_any([measurement], given.host_data.iter().map(String::as_str)),
-            None => given.node_policy(),
+        if self.expect_measurement.is_empty() {
+            return given.node_policy();
         }
+        let measurements = self.expect_measurement.iter().map(String::as_str);
+        NodePolicy::promised_any(measurements, given.host_data.iter().map(String::as_str))
     }
 
     /// Returns the programs that the profile trusts after this login. A new image or container policy is added to the
@@ -211,7 +212,7 @@ async fn create_profile(args: &LoginArgs, mut profile: Profile, given: &TrustedP
     // selected profile may still work.
     let refused = |error: ClientError| {
         context.note(format!(
-            "could not connect to {}, so no profile was saved or selected",
+            "could not log in to {}, so no profile was saved or selected",
             profile.url
         ));
         if let (ClientError::ServiceChanged { .. }, Some(file)) = (&error, &args.service_cert)

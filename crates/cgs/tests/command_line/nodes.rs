@@ -7,6 +7,8 @@
 )]
 
 use std::{
+    io::{BufRead as _, BufReader},
+    process::Stdio,
     thread::{scope, sleep},
     time::Duration,
 };
@@ -14,7 +16,7 @@ use std::{
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
-use crate::support::{CGS, Node, open_service};
+use crate::support::{CGS, Node, TestUser, open_service};
 
 #[test]
 fn replacing_only_node_loses_no_data() {
@@ -41,6 +43,22 @@ fn replacing_only_node_loses_no_data() {
         .expect_exit(0);
 }
 
+/// Without `--with`, `cgs node replace` waits for a node to join, even if the intended node is already trusted.
+fn assert_replace_suggests_with(me: &TestUser, old: &str) {
+    let mut command = me.command(&["node", "replace", old]);
+    let mut waiting = command.stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(waiting.stderr.take().unwrap())
+        .lines()
+        .map_while(Result::ok);
+    let message = lines.find(|line| line.starts_with("waiting"));
+    waiting.kill().unwrap();
+    waiting.wait().unwrap();
+    assert!(
+        message.as_ref().is_some_and(|line| line.contains("--with")),
+        "{message:?}"
+    );
+}
+
 /// The primary is removed while the only backup is offline. Neither the command nor the primary may finish before the
 /// backup returns, even after SIGTERM. The primary cannot hand over without the backup, and only the primary can tell
 /// the backup whether it has missed any transactions.
@@ -64,8 +82,9 @@ fn backup_offline_during_primary_removal_takes_over_on_return() {
         "Trusted",
         "the node has joined when the command returns"
     );
-    second.kill();
     let old = role("primary")["nodeId"].as_str().unwrap().to_owned();
+    assert_replace_suggests_with(&me, &old);
+    second.kill();
     scope(|threads| {
         let removing = threads.spawn(|| me.run_line(&format!("node remove {old} --vote")));
         while !removing.is_finished() && role("primary")["status"] != "Retired" {

@@ -7,7 +7,7 @@ use std::{
 
 use attestation::{Trail, snp::Report};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use client::{API_VERSION, Action, Ballot, ClientError, NODES_INTERVAL, NodeRecord, Proposal, Service};
+use client::{API_VERSION, Action, Ballot, ClientError, Connection, NODES_INTERVAL, NodeRecord, Proposal, Service};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -132,7 +132,16 @@ impl Replacement<'_> {
     /// Removes the old node, then deletes its record once it has left the cluster.
     async fn remove(&self, old: &NodeRecord, new: Option<&str>) -> Result {
         if old.status != "Retired" {
-            self.wait_for_client_discovery(&old.id).await?;
+            let mut remaining = self.service().nodes().await?;
+            remaining.retain(|node| node.status == "Trusted" && node.id != old.id);
+            self.check_attestation(&remaining).await.inspect_err(|_| {
+                self.context.note(format!(
+                    "node {} was not removed, because your profile accepts none of the other nodes. Log in with both \
+                     the old and the new image, measurement or host data, and then run this command again",
+                    short(&old.id)
+                ));
+            })?;
+            self.wait_for_client_discovery(&remaining).await;
             self.require_accepted(Action::new("remove_node", json!({ "node_id": old.id })))
                 .await?;
         }
@@ -158,16 +167,35 @@ impl Replacement<'_> {
         })
     }
 
+    /// Fails if the profile refuses the evidence of all `remaining` nodes, because the removal would then leave the
+    /// member without a node to talk to. A node that is merely unreachable from this machine does not count as refused.
+    async fn check_attestation(&self, remaining: &[NodeRecord]) -> Result {
+        let connection = self.service().connection();
+        let Some(policy) = connection.required() else {
+            return Ok(());
+        };
+        let mut refusal = None;
+        for address in remaining.iter().flat_map(addresses) {
+            let direct = Connection::new(&format!("https://{address}"), connection.service().clone(), None)
+                .and_then(|direct| direct.requiring(policy.clone()));
+            let Ok(direct) = direct else {
+                return Ok(());
+            };
+            match direct.get("/node/version").await {
+                Err(why @ ClientError::NotProven { .. }) => refusal = Some(why),
+                _ => return Ok(()),
+            }
+        }
+        refusal.map_or(Ok(()), |why| Err(why.into()))
+    }
+
     /// If the new node will be the only node, waits until running clients have had time to discover its address.
-    async fn wait_for_client_discovery(&self, old: &str) -> Result {
-        let nodes = self.service().nodes().await?;
-        let staying = nodes.iter().filter(|node| node.status == "Trusted" && node.id != old);
-        if staying.count() <= 1 {
+    async fn wait_for_client_discovery(&self, remaining: &[NodeRecord]) {
+        if remaining.len() <= 1 {
             self.context
                 .note("waiting for clients to discover the new node's address …");
             tokio::time::sleep(NODES_INTERVAL + POLL_INTERVAL).await;
         }
-        Ok(())
     }
 
     /// Proposes removing the old node's software from the join policy, if no trusted node still runs it.
@@ -205,8 +233,7 @@ impl Replacement<'_> {
             }
             (None, _) => {}
         }
-        let what = "waiting for the new node. Start it now, with command.type set to Join in its configuration";
-        self.poll_until(what, async || {
+        self.poll_until(&waiting_message(before), async || {
             let nodes = self.service().nodes().await?;
             let is_new = |node: &NodeRecord| before.iter().all(|known| known.id != node.id);
             Ok(nodes.into_iter().find(is_new).map(|node| node.id))
@@ -323,6 +350,16 @@ impl Replacement<'_> {
                 .note(format!("updated this profile's address to {current}"));
         }
         Ok(())
+    }
+}
+
+/// Describes the wait for a new node. If the service has several trusted nodes, the new node may be one of them.
+fn waiting_message(nodes: &[NodeRecord]) -> String {
+    let start = "waiting for the new node. Start it now, with command.type set to Join in its configuration";
+    if nodes.iter().filter(|node| node.status == "Trusted").count() > 1 {
+        format!("{start}. If the new node is already trusted, press Ctrl-C and select it with --with")
+    } else {
+        start.to_owned()
     }
 }
 
