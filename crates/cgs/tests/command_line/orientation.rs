@@ -373,6 +373,7 @@ fn node_check_validates_config_without_starting() {
         .expect_exit(0);
     assert!(written.contains("clients cannot verify 0.0.0.0:8080"), "{written}");
     assert!(written.contains("member keygen ada"), "{written}");
+    assert!(written.contains("only ada_cert.pem and ada_enc_pubk.pem"), "{written}");
     let here = TestUser::new(&scratch.path().join("here"), "config");
     let early = here.run_line("node check node.json").expect_exit(1);
     assert!(

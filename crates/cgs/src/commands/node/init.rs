@@ -176,7 +176,8 @@ pub(super) fn run(args: &NodeInitArgs, context: &Context) -> Result {
     context.show(&value, || {
         format!(
             "created {0}/node.json (see {0}/README.md for details)\nnext: cd {1} && cgs member keygen {2} && cgs \
-             node --config node.json",
+             node --config node.json\nif somebody else will host the node, generate the keys on the founder's own \
+             machine instead, and copy only {2}_cert.pem and {2}_enc_pubk.pem into {0}",
             directory.display(),
             shell_path(directory),
             founder.file,
