@@ -73,6 +73,7 @@ def test_rebooted_node_releases_a_key_to_the_clean_room(study: Service, tmp_path
         room.wait_until(lambda: bool(study.json("result list study")))
     finally:
         room.power_off()
+    assert "\x1b" not in room.console().partition("cgs-init: ")[2]
     assert [release["kind"] for release in study.json("key-release list study")].count("secret") == 1
     groups = study.json("ask study wards --wait")["answer"]["groups"]
     counts = {group["group"][0]: group["people"] for group in groups if "people" in group}

@@ -125,7 +125,8 @@ impl Program {
             .args(&self.arguments)
             .current_dir(self.directory)
             .stdin(Stdio::null());
-        command.env_clear().env("HOME", self.directory);
+        // The console is a terminal to the guest, but the host usually writes it to a log file.
+        command.env_clear().env("HOME", self.directory).env("NO_COLOR", "1");
         if !self.uses_console {
             command.stdout(Stdio::null()).stderr(Stdio::null());
         }

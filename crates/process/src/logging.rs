@@ -68,11 +68,12 @@ pub fn start(format: LogFormat, filter: EnvFilter) {
     detach();
     // `set` fails only if the format is already set, and logging is initialised only once per process.
     let _ = FORMAT.set(format);
+    let has_colours = io::stderr().is_terminal() && crate::environment::variable("NO_COLOR").is_none();
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(|| LogLine);
     let _ = match format {
-        LogFormat::Text => builder.with_ansi(io::stderr().is_terminal()).try_init(),
+        LogFormat::Text => builder.with_ansi(has_colours).try_init(),
         LogFormat::Json => builder.json().try_init(),
     };
     std::panic::set_hook(Box::new(log_panic));
