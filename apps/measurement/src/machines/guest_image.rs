@@ -87,11 +87,22 @@ impl GuestImage {
             file: manifest.display().to_string(),
             why,
         };
+        if manifest.is_dir() {
+            return Err(invalid(
+                "expected a manifest, but this is a directory. Specify the .guest.json file in it".into(),
+            ));
+        }
         let bytes = read_manifest(manifest)?;
         let parsed = Manifest::parse(&bytes).map_err(invalid)?;
         let absolute = std::path::absolute(manifest).map_err(|source| Error::unreadable(manifest, source))?;
         let locate = |boot_file: &BootFile| {
             let path = absolute.with_file_name(&boot_file.file);
+            if !path.exists() {
+                return Err(invalid(format!(
+                    "{} is missing. Keep the image's firmware, kernel and initramfs in the manifest's directory",
+                    boot_file.file
+                )));
+            }
             let found = file_digest(&path)?;
             if found == boot_file.sha256 {
                 return Ok(path);

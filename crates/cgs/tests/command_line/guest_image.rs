@@ -98,7 +98,7 @@ fn policies_are_accepted_and_bind_a_clean_room_to_its_service_and_contract() {
 }
 
 #[test]
-fn options_for_the_other_role_are_refused_and_no_policy_is_written() {
+fn invalid_options_are_refused_and_no_policy_is_written() {
     let scratch = tempfile::tempdir().unwrap();
     let person = TestUser::new(scratch.path(), "config");
     write_images(&person);
@@ -109,6 +109,7 @@ fn options_for_the_other_role_are_refused_and_no_policy_is_written() {
         "node.guest.json --contract study --service-cert c.pem",
         "node.guest.json --processors 0",
         "node.guest.json --memory 512",
+        "node.guest.json --forward 1:1 --forward 1:2",
         "vmlinuz",
     ] {
         let refused = person.run_line(&format!("deployment guest {line} --policy policy.json"));

@@ -51,7 +51,9 @@ fn modified_or_missing_boot_files_are_rejected() {
             "{refusal}"
         );
         fs::remove_file(directory.path().join(name)).unwrap();
-        assert!(matches!(GuestImage::open(&manifest), Err(Error::Read { .. })));
+        for path in [manifest.as_path(), directory.path()] {
+            assert!(matches!(GuestImage::open(path), Err(Error::Manifest { .. })));
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! `cgs deployment guest`: prints the QEMU command line and the policy for a guest image.
 
-use std::path::PathBuf;
+use std::{collections::BTreeSet, path::PathBuf};
 
 use client::Action;
 use crypto::{shell_path, shell_word};
@@ -117,6 +117,10 @@ impl GuestArgs {
             ));
         }
         let mut forwards = self.forward.clone();
+        let mut hosts = BTreeSet::new();
+        if let Some(repeated) = forwards.iter().find(|forward| !hosts.insert(forward.host)) {
+            return Err(argument!("--forward uses the host address {} twice", repeated.host));
+        }
         let host_data = match (role, self.service_cert.as_ref().zip(self.contract.as_ref())) {
             (GuestRole::Node, None) => {
                 if forwards.is_empty() {
