@@ -264,14 +264,23 @@ pub fn write_atomically(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> Result<()
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".tmp");
     let temporary = Path::new(&temporary);
-    if disk.exists(temporary)? {
-        disk.remove(temporary)?; // left by a crash
-    }
+    remove_if_present(disk, temporary)?; // left by a crash
     let mut file = disk.create_new(temporary)?;
     file.append(bytes)?;
     file.sync_all("content of a replaced file")?;
     disk.rename(temporary, path)?;
     disk.sync_dir(parent(path), "name of a replaced file")
+}
+
+/// Removes a file if it exists. The removal is durable only after the directory is synced.
+///
+/// # Errors
+/// Fails if checking for the file or removing it fails.
+pub fn remove_if_present(disk: &dyn Disk, path: &Path) -> Result<()> {
+    if disk.exists(path)? {
+        disk.remove(path)?;
+    }
+    Ok(())
 }
 
 /// Returns a path's parent directory, or the current directory for a bare file name.

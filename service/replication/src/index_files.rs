@@ -251,9 +251,7 @@ impl IndexFiles {
             self.disk.create_dir(&self.directory)?;
         }
         let temporary = self.directory.join(format!("{name}.tmp"));
-        if self.disk.exists(&temporary)? {
-            self.disk.remove(&temporary)?;
-        }
+        disk::remove_if_present(&*self.disk, &temporary)?;
         let written = self.disk.create_new(&temporary).and_then(|mut file| file.append(bytes));
         let renamed = written.and_then(|_| self.disk.rename(&temporary, &self.directory.join(name)));
         if renamed.is_err() {

@@ -240,7 +240,7 @@ impl Keystore {
     /// unreadable.
     pub(crate) fn replace(disk: Arc<dyn Disk>, directory: PathBuf) -> Result<Self> {
         let key = AesKey::generate()?;
-        remove_if_present(&*disk, &directory.join(SEALED_KEY))?;
+        disk::remove_if_present(&*disk, &directory.join(SEALED_KEY))?;
         disk::write_atomically(&*disk, &directory.join(SEALING_KEY), key.as_bytes())?;
         Self::with_new_key(disk, directory, key, None)
     }
@@ -251,7 +251,7 @@ impl Keystore {
     pub(crate) fn in_memory(disk: Arc<dyn Disk>, directory: PathBuf) -> Result<Self> {
         // Remove the encrypted sealing key that a previous start left on disk, because it would be mistaken for the key
         // to the new files.
-        remove_if_present(&*disk, &directory.join(SEALED_KEY))?;
+        disk::remove_if_present(&*disk, &directory.join(SEALED_KEY))?;
         Self::with_new_key(disk, directory, AesKey::generate()?, None)
     }
 
@@ -264,7 +264,7 @@ impl Keystore {
         key: AesKey,
         derived_from: Option<KeyInputs>,
     ) -> Result<Self> {
-        remove_if_present(&*disk, &directory.join(ENCRYPTION_KEY))?;
+        disk::remove_if_present(&*disk, &directory.join(ENCRYPTION_KEY))?;
         Ok(Self {
             disk,
             directory,
@@ -433,13 +433,6 @@ impl Keystore {
             why: why.to_string(),
         }
     }
-}
-
-fn remove_if_present(disk: &dyn Disk, file: &Path) -> Result {
-    if disk.exists(file)? {
-        disk.remove(file)?;
-    }
-    Ok(())
 }
 
 #[cfg(test)]

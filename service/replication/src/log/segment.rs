@@ -73,9 +73,7 @@ impl ActiveSegment {
         let mut file = match ahead.and_then(FileAhead::finish) {
             Some(file) => file,
             None => {
-                if disk.exists(&unfinished)? {
-                    disk.remove(&unfinished)?; // left by a crash
-                }
+                disk::remove_if_present(disk, &unfinished)?; // left by a crash
                 disk.create_new(&unfinished)?
             }
         };

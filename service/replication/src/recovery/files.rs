@@ -54,9 +54,7 @@ pub(super) fn complete_ledger(disk: &dyn Disk, directory: &Path, last: u64, chun
     }
     for open in kept.into_iter().map(|name| ChunkName::open(name.start)) {
         let path = directory.join(open.to_string());
-        if disk.exists(&path)? {
-            disk.remove(&path)?;
-        }
+        disk::remove_if_present(disk, &path)?;
     }
     Ok(disk.sync_dir(directory, "removal of open chunks")?)
 }
@@ -71,9 +69,7 @@ fn write_complete(disk: &dyn Disk, directory: &Path, chunk: &RebuiltChunk, last:
         .iter()
         .for_each(|position| bytes.extend_from_slice(&position.to_le_bytes()));
     let unfinished = directory.join(UNFINISHED_CHUNK_NAME);
-    if disk.exists(&unfinished)? {
-        disk.remove(&unfinished)?;
-    }
+    disk::remove_if_present(disk, &unfinished)?;
     let mut file = disk.create_new(&unfinished)?;
     file.append(&bytes)?;
     file.sync_all("content of a recovered chunk")?;

@@ -267,9 +267,7 @@ impl<'a> UnfinishedFile<'a> {
         queue: &'a SnapshotQueue,
     ) -> Result<Self, DiskError> {
         let path = directory.join(format!("{UNFINISHED_PREFIX}{seqno}"));
-        if disk.exists(&path)? {
-            disk.remove(&path)?;
-        }
+        disk::remove_if_present(disk, &path)?;
         let file = disk.create_new(&path)?;
         Ok(Self {
             disk,

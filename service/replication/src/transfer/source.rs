@@ -285,9 +285,7 @@ impl Fetcher<'_> {
     async fn copy_chunk(&mut self, directory: &Path, start: u64) -> Result<u64> {
         let failed = |why: LedgerError| ReplicationError::ledger(ChunkName::open(start), start, why);
         let unfinished = directory.join(ChunkName::open(start).to_string());
-        if self.disk.exists(&unfinished)? {
-            self.disk.remove(&unfinished)?;
-        }
+        disk::remove_if_present(self.disk, &unfinished)?;
         let mut writer = ChunkWriter::create(self.disk, directory, start).map_err(failed)?;
         let mut position = ChunkPosition::start_of(start);
         let mut entries = EntryBuffer::default();
@@ -318,9 +316,7 @@ impl Fetcher<'_> {
         if self.disk.exists(&path)? {
             return Ok(());
         }
-        if self.disk.exists(&unfinished)? {
-            self.disk.remove(&unfinished)?;
-        }
+        disk::remove_if_present(self.disk, &unfinished)?;
         let mut file = self.disk.create_new(&unfinished)?;
         let mut offset = 0;
         let name = name.to_string();

@@ -11,7 +11,7 @@ use disk::Disk;
 use evidence::{DerivedKeys, KeyInputs};
 use serde::{Deserialize, Serialize};
 
-use super::{IDENTITY, Keystore, KeystoreError, SEALED_FILES, SEALING_KEY, remove_if_present};
+use super::{IDENTITY, Keystore, KeystoreError, SEALED_FILES, SEALING_KEY};
 
 /// File that holds the encrypted sealing key and, in plaintext, the inputs for deriving the wrapping key.
 pub(super) const SEALED_KEY: &str = "sealing_key.sealed";
@@ -98,7 +98,7 @@ impl Keystore {
     ) -> Result<Self, KeystoreError> {
         let key = AesKey::generate()?;
         wrapping.store(&*disk, &directory, &key)?;
-        remove_if_present(&*disk, &directory.join(SEALING_KEY))?;
+        disk::remove_if_present(&*disk, &directory.join(SEALING_KEY))?;
         Self::with_new_key(disk, directory, key, Some(wrapping.inputs))
     }
 
@@ -211,7 +211,7 @@ impl Keystore {
                 self.disk.sync_dir(&self.directory, "name of a new sealing key")?;
                 self.disk.rename(&staged, &self.directory.join(name))?;
             } else {
-                remove_if_present(&*self.disk, &staged)?;
+                disk::remove_if_present(&*self.disk, &staged)?;
             }
         }
         Ok(())
