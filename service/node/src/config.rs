@@ -39,6 +39,7 @@ pub use std::time::Duration;
 
 use crypto::Curve;
 use serde::{Deserialize, Deserializer};
+use serde_json::Value;
 
 pub use command::{Command, CommandKind, CoseSignatures, Join, Member, Recover, Start, example};
 pub use network::{
@@ -272,13 +273,18 @@ impl Config {
     /// # Errors
     /// Returns a [`ConfigError`] that identifies the file or the offending setting.
     pub fn load(file: &Path) -> Result<Self, ConfigError> {
+        Self::load_with(file, Self::parse)
+    }
+
+    fn load_with(file: &Path, parse: fn(&str) -> Result<Self, ConfigError>) -> Result<Self, ConfigError> {
+        // Read the file only once, because the host can change it at any time.
         let text = read_text(file).map_err(|why| ConfigError::Read {
             file: file.to_owned(),
             why,
         })?;
         Ok(Self {
             file: Some(file.to_owned()),
-            ..Self::parse(&text)?
+            ..parse(&text)?
         })
     }
 
@@ -287,8 +293,11 @@ impl Config {
     /// # Errors
     /// Returns a [`ConfigError`] that identifies the offending setting.
     pub fn parse(text: &str) -> Result<Self, ConfigError> {
-        let value = handler::from_unique_json(text.as_bytes())?;
-        let (file, warnings) = setting::read::<ConfigFile>(&value)?;
+        Self::from_json(&handler::from_unique_json(text.as_bytes())?)
+    }
+
+    fn from_json(value: &Value) -> Result<Self, ConfigError> {
+        let (file, warnings) = setting::read::<ConfigFile>(value)?;
         file.resolve(warnings)
     }
 }

@@ -8,7 +8,7 @@ use std::path::{Component, Path};
 
 use serde_json::Value;
 
-use super::{Config, ConfigError, read_text, setting::join, unsupported};
+use super::{Config, ConfigError, setting::join, unsupported};
 
 /// The values that an allowed setting can have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -158,22 +158,17 @@ impl Config {
     /// # Errors
     /// Returns the same errors as [`Self::load`], or [`ConfigError::Field`] for a setting that is not allowed.
     pub fn load_untrusted(file: &Path) -> Result<Self, ConfigError> {
-        // Read the file only once, because the host can change it at any time.
-        let text = read_text(file).map_err(|why| ConfigError::Read {
-            file: file.to_owned(),
-            why,
-        })?;
         Ok(Self {
-            file: Some(file.to_owned()),
             is_untrusted: true,
-            ..parse(&text)?
+            ..Self::load_with(file, parse)?
         })
     }
 }
 
 fn parse(text: &str) -> Result<Config, ConfigError> {
-    let config = Config::parse(text)?;
-    check("", "", &handler::from_unique_json(text.as_bytes())?)?;
+    let value = handler::from_unique_json(text.as_bytes())?;
+    let config = Config::from_json(&value)?;
+    check("", "", &value)?;
     Ok(config)
 }
 
