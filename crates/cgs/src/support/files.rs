@@ -16,6 +16,7 @@ use strict_input::json::StorableJsonError;
 use strict_input::text::Access;
 pub(crate) use text_diff::editable;
 
+use super::new_file::make_directory;
 use crate::error::{CliError, Result, bail, usage};
 
 /// Number of leading bytes of a file that are scanned for a private key.
@@ -137,6 +138,21 @@ pub(crate) fn save(file: &Path, text: &str) -> Result {
 pub(crate) fn save_bytes(file: &Path, content: &[u8]) -> Result {
     refuse_key(file)?;
     strict_input::text::replace(file, content, Access::Kept).map_err(CliError::file(file))
+}
+
+/// Creates `directory` and [`save`]s each (name, text) pair in it. Returns the paths of the files.
+pub(crate) fn save_all<'a>(
+    directory: &Path,
+    files: impl IntoIterator<Item = (&'a str, &'a String)>,
+) -> Result<Vec<PathBuf>> {
+    make_directory(directory)?;
+    let mut paths = Vec::new();
+    for (name, text) in files {
+        let path = directory.join(name);
+        save(&path, text)?;
+        paths.push(path);
+    }
+    Ok(paths)
 }
 
 /// Like [`save`], but makes the file readable only by its owner.

@@ -11,7 +11,6 @@ use crate::{
     error::{Result, argument, usage},
     support::{
         files,
-        new_file::make_directory,
         voting::{self, ProposeOptions},
     },
 };
@@ -185,24 +184,14 @@ fn warn(
 }
 
 fn write(directory: &Path, generated: &GeneratedDeployment) -> Result<Vec<PathBuf>> {
-    make_directory(directory)?;
     let files = [
         ("cleanroom-arm-template.json", &generated.template),
         ("cleanroom-policy.rego", &generated.container_policy),
         ("cleanroom-governance-policy.json", &generated.attestation_policy),
         ("cleanroom-policy-in.json", &generated.policy_input),
     ];
-    let write = |(name, text): (&str, &String)| {
-        let path = directory.join(name);
-        files::save(&path, text)?;
-        Ok(path)
-    };
     // Skip empty files: a small standalone clean room generates no input files for other tools.
-    files
-        .into_iter()
-        .filter(|(_, text)| !text.is_empty())
-        .map(write)
-        .collect()
+    files::save_all(directory, files.into_iter().filter(|(_, text)| !text.is_empty()))
 }
 
 async fn propose(args: &GenerateArgs, generated: &GeneratedDeployment, session: &Session, context: &Context) -> Result {

@@ -9,7 +9,7 @@ use crate::{
     context::Context,
     error::{Result, usage},
     output::{Table, one_line},
-    support::{files, new_file::make_directory},
+    support::files,
 };
 
 /// Compute the host data of nodes in Azure confidential containers, and generate their templates
@@ -78,16 +78,11 @@ pub(super) fn run(args: &NodeDeploymentArgs, context: &Context) -> Result {
 }
 
 fn write(directory: &Path, generated: &NodeDeployment) -> Result<Vec<PathBuf>> {
-    make_directory(directory)?;
     let files = [
         ("storage-template.json", &generated.storage_template),
         ("node-template.json", &generated.node_template),
         ("policy.rego", &generated.container_policy),
         ("proposal.json", &generated.proposal),
     ];
-    let save = |(name, text): (&str, &String)| {
-        let path = directory.join(name);
-        files::save(&path, text).map(|()| path)
-    };
-    files.into_iter().map(save).collect()
+    files::save_all(directory, files)
 }
