@@ -14,18 +14,23 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use crypto::Certificate;
+use crypto::{Certificate, PublicKey};
 use http::{HeaderMap, Method};
 use kv::TxId;
 use net::proxy::Route;
 use reqwest::{RequestBuilder, Response};
+use serde::de::DeserializeOwned;
 use tower::{Layer, Service};
 
 use crate::{
-    Answer, Body, ClientError, Identity, NodePolicy, Result, identity::IdentityKey, node_attestation::AttestedKeys, tls,
+    Answer, Body, ClientError, Identity, NodePolicy, Quote, Result, identity::IdentityKey,
+    node_attestation::AttestedKeys, tls,
 };
 
 pub(crate) use gate::AttestationGate;
+
+/// The route at which a node returns its own evidence.
+pub(crate) const QUOTE_PATH: &str = "/node/quotes/self";
 
 /// Maximum size of a response body, in bytes.
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
@@ -318,9 +323,23 @@ impl Endpoint {
         }
     }
 
+    /// Fetches the node's evidence and the TLS key of the connection that delivered it. Neither is verified.
+    pub(crate) async fn fetch_quote(&self) -> Result<(Quote, PublicKey)> {
+        let (answer, peer) = self.get_unattested(QUOTE_PATH).await?;
+        let quote = answer.success()?.json(QUOTE_PATH)?;
+        let peer = peer.ok_or_else(|| self.attestation_error("the node did not present a TLS certificate"))?;
+        Ok((quote, peer.public_key()?))
+    }
+
+    /// Fetches a JSON document without authenticating or requiring attestation.
+    pub(crate) async fn get_unattested_json<T: DeserializeOwned>(&self, path: &'static str) -> Result<T> {
+        let (answer, _) = self.get_unattested(path).await?;
+        answer.success()?.json(path)
+    }
+
     /// Sends an unauthenticated GET request without requiring attestation. Returns the response and the node's TLS
     /// certificate.
-    pub(crate) async fn get_unattested(&self, path: &str) -> Result<(Answer, Option<Certificate>)> {
+    async fn get_unattested(&self, path: &str) -> Result<(Answer, Option<Certificate>)> {
         let response = self
             .transmit(&NodeRequest::get(path))
             .await

@@ -7,7 +7,7 @@ use crypto::PublicKey;
 
 use super::{ConnectedFlag, Endpoint};
 use crate::{
-    NodePolicy, Quote, Result,
+    NodePolicy, Result,
     node_attestation::{AttestedKeys, verify},
 };
 
@@ -69,12 +69,7 @@ impl AttestationGate {
 /// Fetches and verifies a node's evidence. Returns the evidence and the public key that it binds, which is the key that
 /// terminates the TLS connection.
 async fn fetch_verified_evidence(endpoint: &Endpoint) -> Result<(Proven, PublicKey)> {
-    let path = "/node/quotes/self";
-    let (answer, peer) = endpoint.get_unattested(path).await?;
-    let quote: Quote = answer.success()?.json(path)?;
-    let key = peer
-        .ok_or_else(|| endpoint.attestation_error("the node did not present a TLS certificate"))?
-        .public_key()?;
+    let (quote, key) = endpoint.fetch_quote().await?;
     let proven = verify(&quote, &key).map_err(|why| endpoint.attestation_error(why))?;
     Ok((proven, key))
 }

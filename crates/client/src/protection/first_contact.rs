@@ -5,9 +5,11 @@ use std::sync::Arc;
 use crypto::Certificate;
 
 use super::{level::Protection, node::NodeProtection, programs::TrustedPrograms};
-use crate::{AppVersion, Network, Quote, Result, endpoint::Endpoint, node_attestation::AttestedKeys};
-
-const QUOTE_PATH: &str = "/node/quotes/self";
+use crate::{
+    AppVersion, Network, Quote, Result,
+    endpoint::{Endpoint, QUOTE_PATH},
+    node_attestation::AttestedKeys,
+};
 
 /// Obtains the service certificate from the node at `url`, provided that the node's program is attested.
 ///
@@ -19,19 +21,15 @@ const QUOTE_PATH: &str = "/node/quotes/self";
 /// connection error.
 pub async fn attested_service_certificate(url: &str, trusted: &TrustedPrograms) -> Result<Certificate> {
     let anonymous = Endpoint::for_unknown_service(url, None)?;
-    let (answer, peer) = anonymous.get_unattested(QUOTE_PATH).await?;
-    let quote: Quote = answer.success()?.json(QUOTE_PATH)?;
-    let peer = peer.ok_or_else(|| anonymous.attestation_error("the node did not present a TLS certificate"))?;
-    let key = peer.public_key()?;
+    let (quote, key) = anonymous.fetch_quote().await?;
     let node = NodeProtection::evaluate(&key.id(), &quote, trusted);
     if node.level != Protection::ProgramAttested {
         return Err(anonymous.attestation_error(node.reason));
     }
     let keys = Arc::new(AttestedKeys::default());
     keys.replace(&key);
-    let path = "/node/network";
     let attested = Endpoint::for_unknown_service(url, Some(keys))?;
-    let network: Network = attested.get_unattested(path).await?.0.success()?.json(path)?;
+    let network: Network = attested.get_unattested_json("/node/network").await?;
     Ok(Certificate::from_pem(&network.service_certificate)?)
 }
 
@@ -52,15 +50,9 @@ pub struct ReportedSoftware {
 /// Fails if a request fails.
 pub async fn reported_software(url: &str) -> Result<ReportedSoftware> {
     let anonymous = Endpoint::for_unknown_service(url, None)?;
-    let quote: Quote = anonymous
-        .get_unattested(QUOTE_PATH)
-        .await?
-        .0
-        .success()?
-        .json(QUOTE_PATH)?;
-    let path = "/app/version";
+    let quote: Quote = anonymous.get_unattested_json(QUOTE_PATH).await?;
     Ok(ReportedSoftware {
         measurement: quote.measurement.clone().filter(|_| !quote.is_virtual()),
-        application: anonymous.get_unattested(path).await?.0.success()?.json(path)?,
+        application: anonymous.get_unattested_json("/app/version").await?,
     })
 }

@@ -51,8 +51,7 @@ impl CandidateService {
             gate.attest().await?;
             endpoint = Endpoint::for_unknown_service(url, Some(gate.attested_keys()))?;
         }
-        let path = "/node/network";
-        let network: Network = endpoint.get_unattested(path).await?.0.success()?.json(path)?;
+        let network: Network = endpoint.get_unattested_json("/node/network").await?;
         let url = endpoint.url().to_owned();
         let certificate = Certificate::from_pem(&network.service_certificate).map_err(|why| {
             service_changed_error(
