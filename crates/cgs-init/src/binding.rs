@@ -12,5 +12,5 @@ const DOMAIN: &[u8] = b"cgs clean room 1\0";
 #[must_use]
 pub fn host_data(service_certificate: &Certificate, contract: &str) -> [u8; 32] {
     let certificate = crypto::sha256(service_certificate.der());
-    crypto::sha256(&[DOMAIN, &certificate, contract.as_bytes()].concat())
+    crypto::sha256_parts(&[DOMAIN, &certificate, contract.as_bytes()])
 }

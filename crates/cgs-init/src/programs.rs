@@ -143,7 +143,8 @@ impl Program {
 
     /// Gives the calling thread this program's credentials.
     fn drop_privileges(&self) -> rustix::io::Result<()> {
-        let (user, group) = (Uid::from_raw(self.user), Gid::from_raw(self.user));
+        let user = Uid::from_raw(self.user);
+        let group = Gid::from_raw(self.user);
         set_no_new_privs(true)?;
         set_keep_capabilities(true)?;
         set_thread_groups(&[])?;

@@ -21,8 +21,6 @@ use rustix::{
 
 use crate::error::{During, InitError, Result};
 
-const GUEST_DEVICE: &str = "/dev/sev-guest";
-
 /// Time that a driver has to find its device.
 const DEVICE_TIMEOUT: Duration = Duration::from_secs(30);
 const DEVICE_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -117,7 +115,8 @@ pub(crate) fn launch_host_data() -> Result<[u8; 32]> {
 
 /// Lets `user` request reports and derived keys. The kernel creates the device with access for its owner only.
 pub(crate) fn grant_guest_device(user: u32) -> Result {
-    chown(GUEST_DEVICE, Some(user), Some(user)).during(format!("change the owner of {GUEST_DEVICE}"))
+    let device = GuestDevice::PATH;
+    chown(device, Some(user), Some(user)).during(format!("change the owner of {device}"))
 }
 
 /// Creates a directory that only `user` can enter.
