@@ -25,7 +25,7 @@ use crate::{
     Result,
     binaries::Binary,
     packages,
-    places::{repository, target},
+    places::{remove_directory, repository, target},
 };
 use build::toolchain;
 use guest::Role;
@@ -144,8 +144,8 @@ fn package_once(options: Options) -> Result<bool> {
     // A directory that the user chose may contain other files, so only the default directories are emptied.
     let directory = match (options.output_directory, options.selection) {
         (Some(directory), _) => directory,
-        (None, Selection::Everything) => remove_directory(target().join("dist/packages"))?,
-        (None, Selection::Guests(_)) => remove_directory(target().join("dist/guests"))?,
+        (None, Selection::Everything) => cleared(target().join("dist/packages"))?,
+        (None, Selection::Guests(_)) => cleared(target().join("dist/guests"))?,
     };
     let release = Release::from_working_tree()?;
     let packages = options.selection.pack(binary, &directory, &release)?;
@@ -174,10 +174,8 @@ fn build_binaries(selection: Selection, source: &Path, target: &Path) -> Result<
 }
 
 /// Removes a directory if it exists, and returns its path.
-fn remove_directory(directory: PathBuf) -> Result<PathBuf> {
-    if directory.exists() {
-        std::fs::remove_dir_all(&directory)?;
-    }
+fn cleared(directory: PathBuf) -> Result<PathBuf> {
+    remove_directory(&directory)?;
     Ok(directory)
 }
 
@@ -201,7 +199,7 @@ fn check_reproducible(selection: Selection, directory: &Path) -> Result<bool> {
     let release = Release::from_last_commit()?;
     let mut results = Vec::new();
     for place in ["first", "second/one-that-lies-deeper"] {
-        let place = remove_directory(directory.join(place))?;
+        let place = cleared(directory.join(place))?;
         build::export(&place)?;
         let packages = place.join("packages");
         let binary = build_binaries(selection, &place, &place.join("target"))?;

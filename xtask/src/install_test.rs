@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::places::{repository, target};
+use crate::places::{remove_directory, repository, target};
 use crate::{Result, debian};
 
 /// The oldest Debian release that has the required glibc version.
@@ -98,7 +98,7 @@ fn fresh_system(directory: &Path) -> Result<PathBuf> {
     let system = directory.join("system");
     if !installed.exists() {
         let partial = directory.join("partial");
-        remove(&partial)?;
+        remove_directory(&partial)?;
         fs::create_dir_all(&partial)?;
         println!("installing {SUITE} in {}", installed.display());
         succeed(
@@ -108,21 +108,13 @@ fn fresh_system(directory: &Path) -> Result<PathBuf> {
         )?;
         fs::rename(&partial, &installed)?;
     }
-    remove(&system)?;
+    remove_directory(&system)?;
     succeed(
         Command::new("cp")
             .args(["--archive", "--reflink=auto"])
             .args([&installed, &system]),
     )?;
     Ok(system)
-}
-
-fn remove(directory: &Path) -> Result<()> {
-    if directory.exists() {
-        Ok(fs::remove_dir_all(directory)?)
-    } else {
-        Ok(())
-    }
 }
 
 /// Runs a program, and shows its output if it fails.

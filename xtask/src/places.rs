@@ -43,6 +43,14 @@ pub(crate) fn succeed(command: &mut Command) -> Result<()> {
     }
 }
 
+/// Removes a directory and its contents, if it exists.
+pub(crate) fn remove_directory(directory: &Path) -> Result<()> {
+    if directory.exists() {
+        std::fs::remove_dir_all(directory)?;
+    }
+    Ok(())
+}
+
 /// Free disk space in KiB below which builds or tests fail for lack of space.
 const MIN_FREE_SPACE_KIB: u64 = 2 << 20;
 

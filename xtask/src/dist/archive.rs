@@ -186,7 +186,9 @@ impl Tree {
 fn cpio_header(path: &str, inode: u32, mode: u32, owner: Owner, size: u64, device: (u32, u32)) -> Result<Vec<u8>> {
     let size = u32::try_from(size).map_err(|_| format!("{path} does not fit into a cpio archive: {size} bytes"))?;
     let name_size = u32::try_from(path.len() + 1)?;
-    let (links, time, checksum) = (1, 0, 0);
+    let links = 1;
+    let time = 0;
+    let checksum = 0;
     let (major, minor) = device;
     let fields = [
         inode, mode, owner, owner, links, time, size, 0, 0, major, minor, name_size, checksum,

@@ -3,7 +3,12 @@
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command};
 
 use super::{Release, command_output, elf::ElfRequirements, set_mode};
-use crate::{Result, binaries::Binary, dist::notices, places::repository};
+use crate::{
+    Result,
+    binaries::Binary,
+    dist::notices,
+    places::{remove_directory, repository},
+};
 
 const CONTROL: &str = include_str!("../../../deploy/debian/control");
 /// Files in `deploy/debian` and their installation paths.
@@ -30,9 +35,7 @@ const IMAGES_PATH: &str = "usr/share/cgs/images.json";
 /// Writes a package with the full binary, the `node` binary for the systemd unit, and the release's image digests.
 pub(super) fn write(binary: &Path, node: &Path, images: Option<&Path>, to: &Path, release: &Release) -> Result<()> {
     let tree = to.with_extension("tree");
-    if tree.exists() {
-        fs::remove_dir_all(&tree)?;
-    }
+    remove_directory(&tree)?;
     fill(&tree, binary, node)?;
     if let Some(images) = images {
         let place = tree.join(IMAGES_PATH);

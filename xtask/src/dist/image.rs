@@ -19,7 +19,11 @@ use super::{
     libraries::Package,
     system::System,
 };
-use crate::{Result, binaries::Binary, places::repository};
+use crate::{
+    Result,
+    binaries::Binary,
+    places::{remove_directory, repository},
+};
 
 /// The user and group ID that container processes run as.
 const USER: u32 = 65532;
@@ -154,9 +158,7 @@ impl Image {
 
     pub(super) fn write(&self, to: &Path, release: &Release) -> Result<()> {
         let parts = to.with_extension("parts");
-        if parts.exists() {
-            std::fs::remove_dir_all(&parts)?;
-        }
+        remove_directory(&parts)?;
         std::fs::create_dir_all(&parts)?;
         let layout = self.layout(&parts, release);
         let written = layout.and_then(|layout| layout.write(to, release.epoch));

@@ -13,7 +13,10 @@ use super::{
     libraries::{self, Package},
     pins::{self, Pin},
 };
-use crate::{Result, places::install_once};
+use crate::{
+    Result,
+    places::{install_once, remove_directory},
+};
 
 /// The dynamic loader's path in every x86-64 executable.
 const LOADER: &str = "/lib64/ld-linux-x86-64.so.2";
@@ -98,9 +101,7 @@ impl PinnedSystem {
             .map(|pin| format!("{} {} ({})", pin.name, pin.version, pin.sha256))
             .collect();
         install_once(&root, &content.join("\n"), || {
-            if root.exists() {
-                fs::remove_dir_all(&root)?;
-            }
+            remove_directory(&root)?;
             for pin in &pins {
                 let mut dpkg = Command::new("dpkg-deb");
                 dpkg.env("LC_ALL", "C.UTF-8").arg("--vextract");

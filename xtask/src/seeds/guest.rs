@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::places::{cargo, repository, target};
+use crate::places::{cargo, remove_directory, repository, target};
 use crate::prerequisites::Availability;
 use crate::report::Report;
 use crate::tools::GUEST_TEST_PROGRAMS;
@@ -30,9 +30,7 @@ pub(super) fn run(report: &mut Report) -> Result<()> {
     build.args(BINARIES.map(|binary| format!("--bin={binary}")));
     let binary = target().join("debug/cgs");
     let images = target().join("guest-test-images");
-    if images.exists() {
-        std::fs::remove_dir_all(&images)?;
-    }
+    remove_directory(&images)?;
     let mut pack = Command::new(std::env::current_exe()?);
     pack.args(["dist", "--only", "guests", "--binary"]).arg(&binary);
     pack.arg("--to").arg(&images);

@@ -11,7 +11,7 @@ use super::{Image, Wheel};
 use crate::{
     Result,
     dist::{command_output, digest, git, libraries::Package, system::System},
-    places::{install_once, repository, succeed, target},
+    places::{install_once, remove_directory, repository, succeed, target},
 };
 
 /// Path of the build machine's Python interpreter.
@@ -120,9 +120,7 @@ impl Engine {
             .map(|file| image.system.locate(file))
             .collect();
         image.install(interpreter)?;
-        if self.unpacked.exists() {
-            fs::remove_dir_all(&self.unpacked)?;
-        }
+        remove_directory(&self.unpacked)?;
         for wheel in &self.wheels {
             let about = Wheel::read(wheel)?;
             let place = self.unpacked.join(&about.name);
@@ -194,9 +192,7 @@ fn is_library(file: &Path) -> bool {
 
 /// Downloads the published dependencies into `folder`, replacing its contents.
 fn fetch(python: &str, requirements: &Path, folder: &Path) -> Result<()> {
-    if folder.exists() {
-        fs::remove_dir_all(folder)?;
-    }
+    remove_directory(folder)?;
     let own = format!("cp{}", python.replace('.', ""));
     let mut pip = Command::new("python3");
     pip.args(["-m", "pip", "download", "--quiet", "--disable-pip-version-check"])
