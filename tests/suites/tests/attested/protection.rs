@@ -131,7 +131,8 @@ impl Fixture {
 
     /// Checks that both audits report `level` for the service, and `nodes` for its nodes in the order of admission.
     fn expect_audits(&self, options: &[&str], level: &str, nodes: &[&str]) -> Result<()> {
-        let (ledger, service) = (self.node.ledger(), self.node.service_certificate());
+        let ledger = self.node.ledger();
+        let service = self.node.service_certificate();
         self.expect_audits_of([&ledger, &service], options, level, nodes)
     }
 
@@ -181,7 +182,8 @@ impl Fixture {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn program_is_attested_only_by_images_that_member_supplies() -> Result<()> {
     let directory = scratch("attested-levels")?;
-    let (mut old, mut new) = (Image::create(&directory, "1.0.0")?, Image::create(&directory, "2.0.0")?);
+    let mut old = Image::create(&directory, "1.0.0")?;
+    let mut new = Image::create(&directory, "2.0.0")?;
     let keys = KeyFolder::with_share_holders(&directory.join("keys"), 1)?;
     let settings = Settings {
         attestation: Some(old.boot()?),

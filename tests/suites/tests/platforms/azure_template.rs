@@ -2,14 +2,13 @@
 
 use std::ffi::OsString;
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use serde_json::Value;
 use suites::{ChildGuard, Result, cgs_binary, launched_by, node_binary, repository, run};
 
-use super::host::{Host, isolated};
+use super::host::{Host, isolated, spawn_node};
 
 const INIT: &str = "--founder ada --address 0.0.0.0:8080 --published-address localhost:8080";
 const URL: &str = "https://localhost:8080";
@@ -51,15 +50,7 @@ fn start(host: &Host, share: &str) -> Result<ChildGuard> {
     let variables = rules.filter_map(|rule| rule["pattern"].as_str()?.split_once('='));
     command.env_clear().envs(variables).current_dir(&host.directory);
 
-    let mut node = ChildGuard(command.stderr(Stdio::piped()).spawn()?);
-    let mut log = String::new();
-    for line in BufReader::new(node.0.stderr.as_mut().ok_or("no pipe")?).lines() {
-        log += &line?;
-        if log.contains("serving") {
-            return Ok(node);
-        }
-    }
-    Err(log.into())
+    spawn_node(&mut command)
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! `tools/hardware-check` inside simulated confidential VMs. `tests/guest` runs it with the guest image.
 
 use std::fs;
-use std::process::Command;
+use std::path::Path;
 
 use attestation::snp::ChipKey;
 use serde_json::{Value, json};
 use simulated_guest::{KeyDistributionService, Transport};
-use suites::{Result, cgs_binary, repository, run};
+use suites::{Result, cgs_binary, launched_by, repository, run};
 
 use super::host::{Host, isolated};
 
@@ -14,9 +14,8 @@ use super::host::{Host, isolated};
 fn check(host: &Host, guest: &str, options: &[&str]) -> Result<(i32, Value)> {
     let home = host.directory.join(guest);
     fs::create_dir(&home)?;
-    let launcher = host.launcher(guest);
-    let mut command = Command::new(&launcher[0]);
-    command.args(&launcher[1..]).args(["python3", "-B"]);
+    let mut command = launched_by(&host.launcher(guest), Path::new("python3"));
+    command.arg("-B");
     command.arg(repository().join("tools/hardware-check/hardware_check.py"));
     command.arg("--cgs").arg(cgs_binary()).args(["--report", "report.json"]);
     for variable in ["HOME", "XDG_CONFIG_HOME", "CGS_PROFILE_DIR", "TMPDIR"] {

@@ -2,12 +2,13 @@
 
 use std::ffi::OsString;
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 use simulated_guest::{ChipDirectory, KeyDistributionService, Transport};
-use suites::{Consortium, KeyFolder, Node, Result, Settings, cgs, run, scratch, simulated_guest_binary};
+use suites::{ChildGuard, Consortium, KeyFolder, Node, Result, Settings, cgs, run, scratch, simulated_guest_binary};
 
 /// Set for the process that runs a test inside its namespaces.
 const IS_ISOLATED: &str = "CGS_TEST_IS_ISOLATED";
@@ -54,6 +55,19 @@ pub fn isolated<F: AsyncFnOnce(Host) -> Result<()>>(test: F) -> Result<()> {
     let has_passed = output.code == 0 && output.stdout.contains(" 1 passed");
     assert!(has_passed, "{}\n{}", output.stdout, output.stderr);
     Ok(())
+}
+
+/// Starts a node, and waits until it serves requests. If the node exits instead, returns its log as the error.
+pub fn spawn_node(command: &mut Command) -> Result<ChildGuard> {
+    let mut node = ChildGuard(command.stderr(Stdio::piped()).spawn()?);
+    let mut log = String::new();
+    for line in BufReader::new(node.0.stderr.as_mut().ok_or("no pipe")?).lines() {
+        log += &line?;
+        if log.contains("serving") {
+            return Ok(node);
+        }
+    }
+    Err(log.into())
 }
 
 /// A machine with one simulated chip.

@@ -45,7 +45,8 @@ async fn request_to_join(host: &Host, service: &Service<'_>, guest: &str) -> Res
 #[ignore = "needs user namespaces, /dev/fuse"]
 fn node_is_replaced_only_once_the_profile_accepts_the_new_node() -> Result<()> {
     isolated(async |host| {
-        let (old, new) = ("ab".repeat(48), "cd".repeat(48));
+        let old = "ab".repeat(48);
+        let new = "cd".repeat(48);
         let guest = |measurement: &str| format!("kvm --certificates chain --measurement {measurement}");
         let service = Service::found(&host, &guest(&old)).await?;
         let api = service.node.api(None)?;

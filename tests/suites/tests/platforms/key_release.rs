@@ -49,7 +49,8 @@ fn start_sidecar(host: &Host, service: &Service<'_>, guest: &str) -> Result<Side
 fn kvm_clean_room_receives_a_key_only_with_the_agreed_host_data() -> Result<()> {
     isolated(async |host| {
         let _server = host.start_certificate_server()?;
-        let (measurement, host_data) = ("ab".repeat(48), "cd".repeat(32));
+        let measurement = "ab".repeat(48);
+        let host_data = "cd".repeat(32);
         let claims = json!({"x-ms-sevsnpvm-launchmeasurement": measurement, "x-ms-sevsnpvm-hostdata": host_data});
         let (service, secret) = service_with_secret(&host, "kvm", claims).await?;
         let image = format!("kvm --measurement {measurement}");

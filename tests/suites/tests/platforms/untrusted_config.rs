@@ -2,15 +2,13 @@
 
 use std::ffi::OsString;
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::os::unix::fs::symlink;
 use std::path::Path;
-use std::process::Stdio;
 
 use simulated_guest::DEFAULT_SECURITY_POLICY;
-use suites::{ChildGuard, Result, cgs, launched_by, node_binary};
+use suites::{Result, cgs, launched_by, node_binary};
 
-use super::host::isolated;
+use super::host::{isolated, spawn_node};
 
 /// Runs a node until it serves requests, and kills it. If the node exits instead, returns its log as the error.
 fn start(launcher: &[OsString], directory: &Path) -> Result<()> {
@@ -18,15 +16,7 @@ fn start(launcher: &[OsString], directory: &Path) -> Result<()> {
     command
         .args(["node", "--untrusted-config", "--config"])
         .arg(directory.join("node.json"));
-    let mut node = ChildGuard(command.stderr(Stdio::piped()).spawn()?);
-    let mut log = String::new();
-    for line in BufReader::new(node.0.stderr.take().ok_or("no pipe")?).lines() {
-        log += &line?;
-        if log.contains("serving") {
-            return Ok(());
-        }
-    }
-    Err(log.into())
+    spawn_node(&mut command).map(drop)
 }
 
 #[test]
