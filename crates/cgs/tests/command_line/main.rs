@@ -26,6 +26,7 @@ mod reading;
 mod recovery;
 mod recovery_drill;
 mod recovery_members;
+mod restart;
 mod resume;
 mod service;
 mod sign_in;
