@@ -9,6 +9,7 @@ mod answers;
 mod deciders;
 mod fields;
 mod members;
+pub mod owner_access;
 mod principals;
 mod questions;
 mod rehearsal;

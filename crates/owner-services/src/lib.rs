@@ -1,0 +1,26 @@
+//! A data owner's own key service and storage.
+//!
+//! A [`Grant`] names the [`KeyService`] that holds the owner's key-encryption key (KEK), and the [`Store`] that holds
+//! the encrypted file. A clean room signs in to both with ID tokens from the service. The owner's commands use the same
+//! types with the owner's own credentials, to wrap a data key and to upload files.
+//!
+//! The addresses in a grant are chosen by a party that the other parties distrust, so every connection to them is made
+//! through [`Network`].
+
+#![warn(missing_docs)]
+
+mod endpoint;
+mod error;
+mod grant;
+mod key;
+mod network;
+mod store;
+mod token_source;
+
+pub use endpoint::Endpoint;
+pub use error::{Cause, OwnerError, Result, Step};
+pub use grant::{Grant, StoredFile};
+pub use key::KeyService;
+pub use network::Network;
+pub use store::Store;
+pub use token_source::IdTokenSource;

@@ -1,0 +1,149 @@
+//! Access to a data owner's own key service and storage: the grant lines that name these services, and the subjects and
+//! claims of the ID tokens with which a clean room signs in to them.
+//!
+//! An owner chooses the addresses in its grant, so it can read every token that is sent there. Each token's subject
+//! therefore identifies the owner, which makes the token useless at another owner's services.
+
+use std::fmt::Write as _;
+
+use serde::{Deserialize, Serialize};
+
+/// Prefix of the grant line that describes the owner's key service. The line takes the place of the data keys.
+pub const KEY_LINE: &str = "cgs-key: ";
+
+/// Prefix of the grant line that describes the owner's storage. The line is a comment in an age key file, so older
+/// sidecars ignore it and still enforce the granted version.
+pub const STORE_LINE: &str = "# cgs-store: ";
+
+/// Prefix of the token subjects that only the service can choose.
+pub const RESERVED_PREFIX: &str = "urn:cgs:";
+
+/// Lifetime of an owner token, in seconds.
+pub const TOKEN_SECONDS: u64 = 300;
+
+/// The audience that AWS STS expects. Tokens with this audience also carry their claims as session tags.
+pub const AWS_AUDIENCE: &str = "sts.amazonaws.com";
+
+/// The audience that Microsoft Entra expects of a federated credential.
+pub const AZURE_AUDIENCE: &str = "api://AzureADTokenExchange";
+
+/// The names of the claims that describe the clean room.
+pub mod claim {
+    /// The ID of the contract version under which the token was released.
+    pub const CONTRACT: &str = "cgs_contract";
+    /// The kind of evidence, such as `snp-caci` or `trusted-host`.
+    pub const PLATFORM: &str = "cgs_platform";
+    /// The attested launch measurement, in lower-case hexadecimal.
+    pub const MEASUREMENT: &str = "cgs_measurement";
+    /// The attested host data, in lower-case hexadecimal.
+    pub const HOST_DATA: &str = "cgs_host_data";
+    /// The name of a trusted host's operator.
+    pub const OPERATOR: &str = "cgs_operator";
+    /// The ledger transaction that recorded the token's release.
+    pub const TRANSACTION: &str = "cgs_transaction";
+}
+
+/// The error codes with which the service tells a clean room how to open a grant.
+pub mod code {
+    /// The secret is not a data grant.
+    pub const NOT_DATA_GRANT: &str = "NotDataGrant";
+    /// The grant names neither storage nor a key service.
+    pub const NO_SERVICES: &str = "GrantHasNoServices";
+    /// The grant names a key service but no storage, so the clean room must first find the file on its host.
+    pub const NO_STORE: &str = "GrantHasNoStore";
+    /// The secret was requested directly, but its key is held by the owner's key service.
+    pub const NEEDS_KEY_SERVICE: &str = "GrantNeedsKeyService";
+}
+
+/// Returns the rest of the first line of `grant` that starts with `prefix`.
+#[must_use]
+pub fn grant_line<'a>(grant: &'a str, prefix: &str) -> Option<&'a str> {
+    grant.lines().find_map(|line| line.strip_prefix(prefix))
+}
+
+/// Returns whether only the service can choose this subject. Case is ignored, because some relying parties ignore it.
+#[must_use]
+pub fn is_reserved(subject: &str) -> bool {
+    let start = subject.trim_start().get(..RESERVED_PREFIX.len());
+    start.is_some_and(|start| start.eq_ignore_ascii_case(RESERVED_PREFIX))
+}
+
+/// Returns the subject of the tokens for `owner`'s services. `first_contract` is the ID of the contract's first
+/// version, so that the subject stays the same when the contract is replaced.
+#[must_use]
+pub fn owner_subject(owner: &str, first_contract: &str, is_trusted_host: bool) -> String {
+    let host = if is_trusted_host { "trusted-host:" } else { "" };
+    format!(
+        "{RESERVED_PREFIX}{host}owner:{}:{}",
+        escape(owner),
+        escape(first_contract)
+    )
+}
+
+/// Returns the subject that a trusted host receives when it requests an ordinary token for `subject`.
+#[must_use]
+pub fn trusted_host_subject(subject: &str) -> String {
+    format!("{RESERVED_PREFIX}trusted-host:subject:{}", escape(subject))
+}
+
+/// Percent-encodes everything that could be taken for a separator, or for a wildcard in a relying party's policy.
+fn escape(text: &str) -> String {
+    text.bytes().fold(String::new(), |mut escaped, byte| {
+        if byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
+            escaped.push(char::from(byte));
+        } else {
+            let _ = write!(escaped, "%{byte:02X}");
+        }
+        escaped
+    })
+}
+
+/// The values that a data owner configures in its key service and storage, so that they accept a contract's clean
+/// rooms.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct OwnerIdentity {
+    /// The tokens' issuer URL. Absent until the members have voted for one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issuer: Option<String>,
+    /// The subject of the tokens for the caller's services.
+    pub subject: String,
+    /// The subject that a trusted host's tokens have instead.
+    pub trusted_host_subject: String,
+    /// Whether the service has a key with which to sign tokens.
+    pub has_signing_key: bool,
+    /// Whether all nodes run a cgs version that reserves these subjects. No owner token is issued until they do.
+    pub is_reserved: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn different_pairs_never_share_a_subject() {
+        assert_eq!(owner_subject("ada", "trial", false), "urn:cgs:owner:ada:trial");
+        assert_eq!(
+            owner_subject("ada", "trial", true),
+            "urn:cgs:trusted-host:owner:ada:trial"
+        );
+        assert_ne!(owner_subject("a:b", "c", false), owner_subject("a", "b:c", false));
+        assert_ne!(owner_subject("a", "%3A", false), owner_subject("a", ":", false));
+        assert_eq!(
+            owner_subject("a", "*?${é}", false),
+            "urn:cgs:owner:a:%2A%3F%24%7B%C3%A9%7D"
+        );
+        assert_ne!(trusted_host_subject("owner:a:c"), owner_subject("a", "c", true));
+    }
+
+    #[test]
+    fn the_prefix_is_reserved_in_any_case() {
+        for subject in ["urn:cgs:", "urn:cgs:owner:a:b", "URN:CGS:owner:a:b", " urn:cgs:x"] {
+            assert!(is_reserved(subject), "{subject}");
+        }
+        for subject in ["", "trial", "urn:cgs", "urn:cgsé", "x urn:cgs:"] {
+            assert!(!is_reserved(subject), "{subject}");
+        }
+    }
+}
