@@ -3,6 +3,7 @@
 use std::env::consts::ARCH;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Mutex, PoisonError};
 
 use crate::places::{install_once, succeed, target};
 use crate::{Result, bubblewrap, chromium, debian, python};
@@ -16,6 +17,15 @@ const OIDC_PROVIDER: &str = "oidc-provider@9.16.1";
 /// The conda-forge packages of JavaScript runtimes that read proxy settings from the environment.
 const JAVASCRIPT: [&str; 3] = ["nodejs=24", "bun=1.3", "deno=2"];
 
+/// The conda-forge package of HashiCorp Vault.
+const VAULT: &str = "vault=2.0.1";
+
+/// The conda-forge packages of an S3 server with STS, and of its administration client.
+const MINIO: [&str; 2] = ["minio-server=2025.01.20.14.49.07", "minio-client=2025.08.13.08.35.41"];
+
+/// The npm package of Microsoft's emulator of Azure Blob Storage.
+const AZURITE: &str = "azurite@3.35.0";
+
 /// An external program or library that some tests need.
 pub(crate) struct Tool {
     /// Environment variable that passes the tool's path to the tests.
@@ -26,7 +36,7 @@ pub(crate) struct Tool {
     pub(crate) find: fn(&str) -> Result<PathBuf>,
 }
 
-pub(crate) static TOOLS: [Tool; 10] = [
+pub(crate) static TOOLS: [Tool; 13] = [
     Tool {
         variable: chromium::VARIABLE,
         name: "Chromium",
@@ -68,17 +78,32 @@ pub(crate) static TOOLS: [Tool; 10] = [
     Tool {
         variable: "CGS_OIDC_PROVIDER",
         name: "oidc-provider",
-        find: oidc_provider,
+        find: |variable| provide(variable, || npm_package("oidc-provider", OIDC_PROVIDER)),
     },
     Tool {
         variable: "CGS_JAVASCRIPT_RUNTIMES",
         name: "JavaScript runtimes",
-        find: javascript_runtimes,
+        find: |variable| provide(variable, || conda_packages("javascript", &JAVASCRIPT)),
     },
     Tool {
         variable: UMOCI,
         name: "umoci",
         find: |variable| debian::provide(variable, "umoci", "usr/bin/umoci"),
+    },
+    Tool {
+        variable: "CGS_VAULT",
+        name: "Vault",
+        find: |variable| provide(variable, || Ok(conda_packages("vault", &[VAULT])?.join("bin/vault"))),
+    },
+    Tool {
+        variable: "CGS_MINIO",
+        name: "MinIO",
+        find: |variable| provide(variable, || conda_packages("minio", &MINIO)),
+    },
+    Tool {
+        variable: "CGS_AZURITE",
+        name: "Azurite",
+        find: |variable| provide(variable, || npm_package("azurite", AZURITE)),
     },
 ];
 
@@ -151,14 +176,15 @@ impl SystemProgram {
     }
 }
 
-/// Returns the directory whose `node_modules` contains oidc-provider. Unless the environment variable `variable`
-/// specifies one, the package is installed under `target/`.
-fn oidc_provider(variable: &str) -> Result<PathBuf> {
-    if let Some(directory) = std::env::var_os(variable) {
-        return Ok(directory.into());
-    }
-    let directory = target().join("oidc-provider");
-    install_once(&directory, OIDC_PROVIDER, || {
+/// Returns the path in the environment variable `variable`, or else the path of the tool that `install` installs.
+fn provide(variable: &str, install: impl FnOnce() -> Result<PathBuf>) -> Result<PathBuf> {
+    std::env::var_os(variable).map_or_else(install, |path| Ok(path.into()))
+}
+
+/// Installs an npm package in `target/NAME`, and returns that directory, which contains `node_modules`.
+fn npm_package(name: &str, package: &str) -> Result<PathBuf> {
+    let directory = target().join(name);
+    install_once(&directory, package, || {
         std::fs::create_dir_all(&directory)?;
         std::fs::write(directory.join("package.json"), "{}")?;
         let quiet = ["--ignore-scripts", "--no-audit", "--no-fund", "--no-package-lock"];
@@ -166,7 +192,7 @@ fn oidc_provider(variable: &str) -> Result<PathBuf> {
             .current_dir(&directory)
             .arg("install")
             .args(quiet)
-            .arg(OIDC_PROVIDER)
+            .arg(package)
             .output()
             .map_err(|why| format!("npm: {why}"))?;
         if !output.status.success() {
@@ -177,17 +203,17 @@ fn oidc_provider(variable: &str) -> Result<PathBuf> {
     Ok(directory)
 }
 
-/// Returns the directory whose `bin` contains the `JAVASCRIPT` runtimes. Unless the environment variable `variable`
-/// specifies one, the runtimes are installed under `target/`.
-fn javascript_runtimes(variable: &str) -> Result<PathBuf> {
-    if let Some(directory) = std::env::var_os(variable) {
-        return Ok(directory.into());
-    }
-    let directory = target().join("javascript");
-    install_once(&directory, &JAVASCRIPT.join("\n"), || {
+/// Installs conda-forge packages in `target/NAME`, and returns that directory, which contains `bin`.
+fn conda_packages(name: &str, packages: &[&str]) -> Result<PathBuf> {
+    // Concurrent micromamba processes would each download and parse the channel's index.
+    static MICROMAMBA: Mutex<()> = Mutex::new(());
+
+    let directory = target().join(name);
+    install_once(&directory, &packages.join("\n"), || {
+        let _turn = MICROMAMBA.lock().unwrap_or_else(PoisonError::into_inner);
         let mut create = Command::new("micromamba");
         create.args(["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"]);
-        succeed(create.arg(&directory).args(JAVASCRIPT))
+        succeed(create.arg(&directory).args(packages))
     })?;
     Ok(directory)
 }
