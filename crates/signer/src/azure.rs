@@ -77,6 +77,15 @@ pub async fn azure_token(scope: &str) -> Result<Zeroizing<String>> {
     http::run(async move { token(&scope, None).await }).await
 }
 
+/// Like [`azure_token`], but for a resource in `tenant`, which can differ from the tenant of the current sign-in.
+///
+/// # Errors
+/// See [`azure_token`].
+pub async fn azure_token_in_tenant(scope: &str, tenant: &str) -> Result<Zeroizing<String>> {
+    let (scope, tenant) = (scope.to_owned(), tenant.to_owned());
+    http::run(async move { token(&scope, Some(&tenant)).await }).await
+}
+
 /// Like [`azure_token`], but must run on the `http` module's runtime. If `tenant` is `None`, the token is for the
 /// tenant that the machine is signed in to.
 pub(crate) async fn token(scope: &str, tenant: Option<&str>) -> Result<Zeroizing<String>> {

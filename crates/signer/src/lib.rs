@@ -31,10 +31,10 @@ pub use error::{Result, SignerError};
 
 pub use azure::{
     AccessToken, Application, ApplicationCredential, FederatedApplication, RefreshToken, RenewedSignIn, azure_token,
-    sign_in_server,
+    azure_token_in_tenant, sign_in_server,
 };
 pub use google::ServiceAccount;
-pub use reference::{KeyReference, TokenReference, VaultReference};
+pub use reference::{KeyReference, TokenReference, VaultReference, vault_scope};
 
 /// An ECDSA key that can sign without exposing the private key.
 pub trait ExternalKey: Send + Sync + Debug {

@@ -99,7 +99,7 @@ impl VaultReference {
         let (scheme, rest) = text.split_once("://").ok_or_else(|| refuse(form))?;
         let (host, path) = rest.split_once('/').ok_or_else(|| refuse(form))?;
         let host = host.to_ascii_lowercase();
-        let (base, scope) = match (scheme.to_ascii_lowercase().as_str(), scope(&host)) {
+        let (base, scope) = match (scheme.to_ascii_lowercase().as_str(), vault_scope(&host)) {
             ("https", Some(scope)) => (format!("https://{host}"), Some(scope)),
             ("http", None) if is_loopback_host(&host) => (format!("http://{host}"), None),
             _ => {
@@ -144,7 +144,10 @@ fn is_name(text: &str) -> bool {
     (1..=MAX_NAME_CHARS).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
 }
 
-fn scope(host: &str) -> Option<&'static str> {
+/// Returns the access token scope for an Azure Key Vault or Managed HSM host name in lower case, or `None` for any other
+/// host.
+#[must_use]
+pub fn vault_scope(host: &str) -> Option<&'static str> {
     let (_, scope) = CLOUDS
         .iter()
         .find(|(domain, _)| host.strip_suffix(domain).is_some_and(is_name))?;
