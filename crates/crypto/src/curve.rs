@@ -110,7 +110,7 @@ pub(crate) fn fixed_signature_to_der(signature: &[u8], length: usize) -> Option<
     Some(der::encode(SEQUENCE, &[der_integer(r), der_integer(s)]))
 }
 
-fn der_integer(number: &[u8]) -> Vec<u8> {
+pub(crate) fn der_integer(number: &[u8]) -> Vec<u8> {
     let zeros = number.iter().take_while(|byte| **byte == 0).count();
     let digits = number.get(zeros..).unwrap_or_default();
     // DER integers are signed, so add a zero byte if the high bit is set or the value is zero.

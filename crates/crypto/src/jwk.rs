@@ -68,7 +68,8 @@ pub(crate) fn text<'a>(jwk: &'a Value, name: &str) -> Result<&'a str, String> {
     text.ok_or_else(|| format!("{name} is missing or is not a string"))
 }
 
-fn number(jwk: &Value, name: &str) -> Result<Vec<u8>, String> {
+/// Returns the big-endian integer in the JWK field `name`.
+pub(crate) fn number(jwk: &Value, name: &str) -> Result<Vec<u8>, String> {
     // JWKs must not use base64 padding, but some producers add it. It does not affect the value, so accept it.
     let digits = text(jwk, name)?.trim_end_matches('=');
     BASE64_URL_SAFE_NO_PAD

@@ -10,9 +10,10 @@ use aws_lc_rs::{
         PublicEncryptingKey,
     },
 };
+use serde_json::Value;
 use zeroize::Zeroizing;
 
-use crate::{CryptoError, Result, pem_file};
+use crate::{CryptoError, Result, curve::der_integer, der, jwk, pem_file};
 
 /// Checks that a PEM string contains an RSA public key that is suitable for encrypting recovery shares (2048 to 8192
 /// bits).
@@ -59,11 +60,37 @@ pub fn wrap_for(public_key_pem: &str, key: &[u8; 32], data: &[u8]) -> Result<Vec
 /// # Errors
 /// Returns [`CryptoError::Key`] for an invalid key, or [`CryptoError::Decryption`] if unwrapping fails.
 pub fn unwrap_with(private_key_pem: &str, wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
-    let private = private_key(private_key_pem)?;
+    unwrap(&private_key(private_key_pem)?, wrapped)
+}
+
+/// Like [`unwrap_with`], but for an RSA private key in JWK format (RFC 7518 section 6.3.2), which must include the
+/// prime factors and their CRT values.
+///
+/// # Errors
+/// Returns [`CryptoError::Key`] for an invalid key, or [`CryptoError::Decryption`] if unwrapping fails.
+pub fn unwrap_with_jwk(private_key: &Value, wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
+    let invalid = |why| CryptoError::key("RSA private key", why);
+    // The fields of RSAPrivateKey (RFC 8017 appendix A.1.2), starting with version 0.
+    let mut fields = vec![Zeroizing::new(der_integer(&[]))];
+    for name in ["n", "e", "d", "p", "q", "dp", "dq", "qi"] {
+        // The decoder's own message can quote a character of the key.
+        let number = jwk::number(private_key, name).map(Zeroizing::new).ok();
+        let number = number.filter(|number| number.len() <= MAX_RSA_NUMBER_BYTES);
+        let number = number.ok_or_else(|| invalid(format!("{name} is missing or malformed")))?;
+        fields.push(Zeroizing::new(der_integer(&number)));
+    }
+    let pkcs1 = Zeroizing::new(der::encode(der::SEQUENCE, &fields));
+    unwrap(&private_key_from_pkcs8(&wrap_pkcs1(&pkcs1)?)?, wrapped)
+}
+
+/// Size of an 8192-bit modulus with a leading zero, in bytes.
+const MAX_RSA_NUMBER_BYTES: usize = 1025;
+
+fn unwrap(private: &OaepPrivateDecryptingKey, wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
     let (head, behind) = wrapped
         .split_at_checked(private.min_output_size())
         .ok_or(CryptoError::Decryption)?;
-    let key = decrypt(&private, head)?;
+    let key = decrypt(private, head)?;
     let kek = AesKek::new(&AES_256, &key).map_err(|_| CryptoError::Decryption)?;
     let mut out = Zeroizing::new(vec![0; behind.len() + KEY_WRAP_BLOCK_LEN]);
     let length = kek
@@ -109,7 +136,11 @@ fn private_key(text: &str) -> Result<OaepPrivateDecryptingKey> {
         "RSA PRIVATE KEY" => wrap_pkcs1(block.contents())?,
         _ => Zeroizing::new(block.contents().to_vec()),
     };
-    let key = PrivateDecryptingKey::from_pkcs8(&der).map_err(|why| CryptoError::key("RSA private key", why))?;
+    private_key_from_pkcs8(&der)
+}
+
+fn private_key_from_pkcs8(der: &[u8]) -> Result<OaepPrivateDecryptingKey> {
+    let key = PrivateDecryptingKey::from_pkcs8(der).map_err(|why| CryptoError::key("RSA private key", why))?;
     OaepPrivateDecryptingKey::new(key).map_err(|_| CryptoError::key("RSA private key", "unusable"))
 }
 
@@ -170,6 +201,31 @@ mod tests {
         assert_eq!(&**rsa_oaep_decrypt(&private, &wrapped).unwrap(), b"share");
         assert_eq!(rsa_oaep_decrypt(&other, &wrapped), Err(CryptoError::Decryption));
         assert!(rsa_oaep_encrypt("nonsense", b"share").is_err());
+    }
+
+    #[test]
+    fn jwk_private_key_unwraps_and_invalid_fields_are_reported() {
+        use base64::prelude::*;
+
+        let (public, private) = generate_rsa_pair().unwrap();
+        let pkcs8 = pem_file::parse_first(&private).unwrap();
+        let mut outer = der::Der::only_sequence(pkcs8.contents()).unwrap();
+        outer.number().and(outer.sequence()).unwrap();
+        let mut numbers = der::Der::only_sequence(outer.take(der::OCTET_STRING).unwrap()).unwrap();
+        assert_eq!(numbers.number(), Some(0));
+        let mut key = serde_json::json!({ "kty": "RSA" });
+        for name in ["n", "e", "d", "p", "q", "dp", "dq", "qi"] {
+            let number = crate::public_key::strip_leading_zeros(numbers.take(der::INTEGER).unwrap());
+            key[name] = BASE64_URL_SAFE_NO_PAD.encode(number).into();
+        }
+        let wrapped = wrap_for(&public, &[1; 32], b"data key").unwrap();
+        assert_eq!(*unwrap_with_jwk(&key, &wrapped).unwrap(), b"data key");
+        assert_eq!(unwrap_with_jwk(&key, &wrapped[1..]), Err(CryptoError::Decryption));
+        for value in [Value::Null, "?".into(), "A".repeat(100_000).into()] {
+            key["d"] = value;
+            let why = unwrap_with_jwk(&key, &wrapped).unwrap_err().to_string();
+            assert_eq!(why, "invalid RSA private key: d is missing or malformed");
+        }
     }
 
     #[test]
