@@ -47,12 +47,55 @@ pub mod claim {
 pub mod code {
     /// The secret is not a data grant.
     pub const NOT_DATA_GRANT: &str = "NotDataGrant";
-    /// The grant names neither storage nor a key service.
-    pub const NO_SERVICES: &str = "GrantHasNoServices";
-    /// The grant names a key service but no storage, so the clean room must first find the file on its host.
-    pub const NO_STORE: &str = "GrantHasNoStore";
+    /// The grant does not name the service that the request's purpose needs.
+    pub const NO_SERVICE: &str = "GrantHasNoService";
     /// The secret was requested directly, but its key is held by the owner's key service.
     pub const NEEDS_KEY_SERVICE: &str = "GrantNeedsKeyService";
+}
+
+/// The kind of a release record for new tokens that a clean room obtains for a grant that it has already received. No
+/// limit counts this kind.
+pub const RENEWAL_KIND: &str = "owner-token";
+
+/// The reason that a clean room requests access to an owner's services.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AccessPurpose {
+    /// To open the file in the owner's storage, unwrapping the key too if the grant names a key service.
+    Store,
+    /// To unwrap the key for a file that the clean room already has.
+    Key,
+    /// To continue a read whose storage session has expired.
+    Renew,
+}
+
+impl AccessPurpose {
+    /// Every purpose.
+    pub const ALL: [Self; 3] = [Self::Store, Self::Key, Self::Renew];
+
+    /// Returns the value of the `purpose` query parameter.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Store => "store",
+            Self::Key => "key",
+            Self::Renew => "renew",
+        }
+    }
+}
+
+/// Describes the `access` field of a release record, as a list such as "wrapped key, KEK and data".
+#[must_use]
+pub fn describe_access(access: &str) -> String {
+    let words = access.split(' ').map(|word| match word {
+        "wrapped-key" => "wrapped key",
+        "kek" => "KEK",
+        other => other,
+    });
+    match words.collect::<Vec<_>>().split_last() {
+        Some((last, [])) => (*last).to_owned(),
+        Some((last, others)) => format!("{} and {last}", others.join(", ")),
+        None => String::new(),
+    }
 }
 
 /// Returns the rest of the first line of `grant` that starts with `prefix`.

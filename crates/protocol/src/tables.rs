@@ -23,6 +23,9 @@ pub const DELEGATES: &str = "public:policies.cleanroom-delegates-";
 /// Prefixes of the per-contract tables for unscoped and scoped events, respectively.
 pub const EVENTS: [&str; 2] = ["public:events-", "public:scoped_events-"];
 
+/// The format level in use, as a decimal number. The entry is absent for level 1. Written by the primary.
+pub const FORMAT: &str = "public:cgs.format";
+
 /// Consent to execute a contract, keyed by contract ID.
 pub const EXECUTION_CONSENT: &str = "public:contracts_execution_status";
 
