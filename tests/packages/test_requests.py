@@ -86,6 +86,40 @@ def test_events_that_are_still_loaded_are_awaited(programs: Programs) -> None:
         assert programs.call(played, f'Member("{url}").events("c")', f'await new Member("{url}").events("c")') == "[]"
 
 
+OWNER_ERRORS = {
+    "python": """
+from cgs import CgsError, CleanRoom
+for _ in range(3):
+    try:
+        CleanRoom(wait=0).open("ada/patients")
+    except CgsError as error:
+        print(type(error).__name__, error.step, error, sep=" | ")
+""",
+    "node": """
+import { CleanRoom } from "cgs";
+for (let count = 0; count < 3; count++) {
+  await new CleanRoom(undefined, { wait: 0 })
+    .open("ada/patients")
+    .catch((error) => console.log([error.constructor.name, error.step, error.message].join(" | ")));
+}
+""",
+}
+
+
+def test_a_failure_at_an_owners_service_has_its_step_and_no_other_advice(programs: Programs) -> None:
+    errors = [
+        (403, "OwnerServiceRefused", "Refused"),
+        (404, "DataNotFound", "NotFound"),
+        (503, "OwnerServiceUnavailable", "Unavailable"),
+    ]
+    about = {"message": "Ask ada.", "step": "reading"}
+    script = [(status, json.dumps({"error": {"code": code, **about}}).encode()) for status, code, _ in errors]
+    with sidecar(*script) as played:
+        program = OWNER_ERRORS[programs.language]
+        said = programs.installed.run(program, programs.language, programs.directory, played.settings)
+    assert said.splitlines() == [f"{kind} | reading | {code}: Ask ada." for _, code, kind in errors]
+
+
 OK = b"HTTP/1.1 200 OK\r\n"
 CHUNKED = b"transfer-encoding: chunked\r\n\r\n"
 

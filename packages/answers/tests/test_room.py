@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from cgs import CleanRoom, Consent, ConsentMissing, NotFound, Question
+from cgs import CgsError, CleanRoom, Consent, ConsentMissing, NotFound, Question, Refused, Unavailable
 from cgs.testing import FakeCleanRoom
 
 from answers import room as rooms
@@ -238,6 +238,47 @@ def test_a_question_outlasts_withdrawn_consent(tmp_path: Path, monkeypatch: pyte
         run(tmp_path)
         assert abs(fake.answers[id]["groups"][0]["people"] - 400) < 5
         assert [str(budget.left) for budget in CleanRoom().budgets()] == ["30.000"]
+
+
+@pytest.mark.parametrize(
+    "why",
+    [
+        Unavailable("OwnerServiceUnavailable", "https://vault.example is sealed.", 503, "unwrapping the data key"),
+        Refused("OwnerServiceRefused", "https://vault.example has no role.", 403, "signing in to the key service"),
+        NotFound("DataNotFound", "https://vault.example has no such file.", 404, "reading the encrypted file"),
+    ],
+    ids=lambda why: why.code,
+)
+def test_a_question_waits_for_an_owners_service(
+    why: CgsError, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    def fail(*_: object) -> None:
+        raise why
+
+    def attempt(times: int, owner: type, method: str) -> str:
+        with monkeypatch.context() as patched:
+            patched.setattr(owner, method, fail)
+            for _ in range(times):
+                room.run(wait=0)
+        assert (fake.answers, fake.failures) == ({}, {})
+        return str(CleanRoom().budgets()[0].left)
+
+    with contract() as fake:
+        id = fake.ask("wards")
+        room = Room(CleanRoom(), tmp_path)
+        assert attempt(2, CleanRoom, "open") == "40.000"
+        assert why.message in caplog.text
+        (event,) = (event for event in fake.events if "ready" not in event)
+        assert (event["data"], event["code"], event["step"]) == ("ada/patients", why.code, why.step)
+        assert "ada must" in event["message"]
+        assert "vault.example" not in str(event)
+        # The service fails during the read, which follows the charge, and then stays unavailable.
+        assert attempt(1, Database, "load") == "30.000"
+        assert attempt(rooms.MOST_ATTEMPTS + 1, CleanRoom, "open") == "30.000"
+        room.run(wait=0)
+        room.close()
+        assert abs(fake.answers[id]["groups"][0]["people"] - 400) < 5
+        assert str(CleanRoom().budgets()[0].left) == "30.000"
 
 
 def test_the_release_time_follows_from_the_sizes_of_the_files(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -132,6 +132,10 @@ export class CleanRoom {
    *
    * Interrupted transfers resume automatically. Reading throws `DataIncomplete` if the data ends prematurely, or
    * `Refused` with the code `DataDamaged` if the file is corrupt.
+   *
+   * If the owner's key service or storage fails, the error is `Refused` with the code `OwnerServiceRefused`,
+   * `NotFound` with the code `DataNotFound`, or `Unavailable` with the code `OwnerServiceUnavailable`. The error's
+   * `step` identifies what failed, and its message says how the owner can fix it.
    */
   async open(name: string, file?: string): Promise<OpenData> {
     return await this.#open(name, file);

@@ -19,6 +19,8 @@ const ADVICE: Readonly<Record<string, string>> = {
     "LimitReached": "The key release limit has been reached. The parties can raise it with `cgs contract extend`.",
     "MemberNotFound": "To see the member names, run `cgs member list`.",
     "OidcIssuerNotEnabled": "The members must vote to enable the token issuer. Run `cgs oidc enable`.",
+    "OwnerServiceRefused": "Only the data's owner can fix this, in its key service, its storage or its grant.",
+    "OwnerServiceUnavailable": "Try again later. If the error persists, ask the data's owner to check its service.",
     "PartyMissing": "The contract cannot be used until the party is an active member again.",
     "PreconditionFailed": "The draft has changed since you read it. Fetch it again.",
     "ResultTermsMissing": "The contract's terms must list the reviewers and recipients of results.",
@@ -46,8 +48,10 @@ export class CgsError extends Error {
     readonly reason: string,
     /** The HTTP status code, if a response was received. */
     readonly status?: number,
+    /** The step that failed at a data owner's key service or storage, if the error arose there. */
+    readonly step?: string,
   ) {
-    const advice = reason.includes("`cgs ") ? "" : (ADVICE[code] ?? "");
+    const advice = step || reason.includes("`cgs ") ? "" : (ADVICE[code] ?? "");
     const sentence = /[.!?]$/.test(reason) ? reason : `${reason}.`;
     super(`${code}: ${sentence} ${advice}`.trimEnd());
     this.name = new.target.name;
@@ -86,11 +90,11 @@ const WITHDRAWN: ReadonlySet<string> = new Set([
 ]);
 
 /** Returns the error of a refused request, in the class that programs catch. */
-export function refusal(code: string, reason: string, status?: number): Refused {
+export function refusal(code: string, reason: string, status?: number, step?: string): Refused {
   if (WITHDRAWN.has(code)) {
-    return new ConsentMissing(code, reason, status);
+    return new ConsentMissing(code, reason, status, step);
   }
   // A server without this route says that it has no such resource.
   const isMissing = code.endsWith("NotFound") && code !== "ResourceNotFound";
-  return new (isMissing ? NotFound : Refused)(code, reason, status);
+  return new (isMissing ? NotFound : Refused)(code, reason, status, step);
 }

@@ -269,21 +269,24 @@ export class Endpoint {
     let code = "AnswerInvalid";
     let reason = `${this.url} responded with status ${status}`;
     let isUnsent = false;
+    let step: string | undefined;
     try {
       const error = member(JSON.parse((await this.#read(response)).toString()), "error");
       [code, reason] = [text(error, "code"), text(error, "message")];
       isUnsent = member(error, "isSent") === false;
+      const failed = member(error, "step");
+      step = typeof failed === "string" ? failed : undefined;
     } catch (error) {
       if (!(error instanceof SyntaxError || error instanceof CgsError)) {
         throw error;
       }
     }
     if (status !== 503 && status !== 504 && !TRANSIENT.has(code)) {
-      throw refusal(code, reason, status);
+      throw refusal(code, reason, status, step);
     }
     const seconds = Number(response.headers.get("retry-after") ?? 0);
     return {
-      why: new Unavailable(code, reason, status),
+      why: new Unavailable(code, reason, status, step),
       isSent: !isUnsent && !UNDONE.has(code),
       // Earlier sidecars say neither, and ignore the ids of events.
       knowsIds: isUnsent || code === OUTCOME_UNKNOWN,

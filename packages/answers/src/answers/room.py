@@ -7,7 +7,7 @@ import os
 import shutil
 import time
 import traceback
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -37,6 +37,8 @@ FIRST_PAUSE = 5
 LONGEST_PAUSE = 300
 MOST_ATTEMPTS = 5
 """How often a question is computed if the room is stopped meanwhile, or its data are interrupted."""
+WAITING_EVENT = "answers-waiting"
+"""ID of the event that tells the parties that questions are waiting for an owner's key service or storage."""
 STOPPED = (
     f"The query was abandoned after {MOST_ATTEMPTS} attempts, because the clean room stopped or could not read "
     "all of the data. Give the clean room more memory, or encrypt the data again."
@@ -56,6 +58,8 @@ class Room:
         self._rows = Database(self._folder, memory=memory() // 2, threads=len(os.sched_getaffinity(0)))
         self._loaded: dict[str, tuple[Table, str | None]] = {}
         """What the database has: the description and the version of the data, by the names of tables."""
+        self._reported: dict[str, tuple[str, str | None]] = {}
+        """The code and step of the last event about an owner's service, by the names of data that are unavailable."""
 
     def run(self, *, wait: float | None = None) -> None:
         """Answers questions until the program is told to stop, or until none has come for `wait` seconds."""
@@ -144,7 +148,12 @@ class Room:
             for table, data in zip(tables, opened, strict=True):
                 self._load(table, data)
             return answer.hidden(approved, counts(self._rows, approved.plan))
-        except (RowsError, QueryError, Refused) as why:
+        except Refused as why:
+            # The consent or the owner's storage can return, and the question is paid for. Neither depends on the rows.
+            if why.step or isinstance(why, ConsentMissing):
+                raise
+            return failure(str(why))
+        except (RowsError, QueryError) as why:
             return failure(str(why))
         except (DataIncomplete, Unavailable):
             # The data were interrupted, which is no secret. The question comes again.
@@ -176,13 +185,32 @@ class Room:
         """Opens the data of a table. Their rows are read later."""
         name = described.table.data
         try:
-            return self._room.open(described.data)
-        except NotFound as why:
-            raise RefusalError("DataMissing", f"{name}: {why}") from None
-        except ConsentMissing as why:
-            raise RefusalError("ConsentMissing", f"{name}: {why}") from None
-        except Refused as why:
-            raise RefusalError("KeyDoesNotOpen", f"{name}: {why}") from None
+            data = self._room.open(described.data)
+        except CgsError as why:
+            if why.step:
+                self._report(name, why)
+            # The question stays open, and comes again.
+            if why.step or not isinstance(why, Refused):
+                raise
+            raise RefusalError(failure_code(why), f"{name}: {why}") from None
+        self._reported.pop(name, None)
+        return data
+
+    def _report(self, name: str, why: CgsError) -> None:
+        """Tells the parties once that an owner must act.
+
+        Events are public, so this one omits the error's message, which can contain the addresses of private services.
+        """
+        if self._reported.get(name) == (why.code, why.step):
+            return
+        owner = name.partition("/")[0]
+        message = (
+            f"Questions are waiting for {name}, because {why.step} failed. {owner} must check its key service, its "
+            "storage and its grant. The clean room's log has the details."
+        )
+        with suppress(CgsError):
+            self._room.event({"data": name, "code": why.code, "step": why.step, "message": message}, id=WAITING_EVENT)
+            self._reported[name] = (why.code, why.step)
 
 
 class Attempts:
@@ -201,6 +229,13 @@ class Attempts:
     def forget(self, question: str) -> None:
         """Forgets a question that has its answer."""
         (self._folder / question).unlink(missing_ok=True)
+
+
+def failure_code(why: Refused) -> str:
+    """Returns the code with which a question fails if its data cannot be opened."""
+    if isinstance(why, NotFound):
+        return "DataMissing"
+    return "ConsentMissing" if isinstance(why, ConsentMissing) else "KeyDoesNotOpen"
 
 
 def failure(why: str) -> dict[str, Any]:

@@ -134,6 +134,10 @@ class CleanRoom:
 
         Interrupted transfers resume automatically. Reading raises `DataIncomplete` if the data ends prematurely, or
         `Refused` with the code `DataDamaged` if the file is corrupt.
+
+        If the owner's key service or storage fails, the error is `Refused` with the code `OwnerServiceRefused`,
+        `NotFound` with the code `DataNotFound`, or `Unavailable` with the code `OwnerServiceUnavailable`. The error's
+        `step` identifies what failed, and its message says how the owner can fix it.
         """
         return opened(self._sidecar, address(name, file, secrets.token_hex(16)))
 

@@ -20,6 +20,8 @@ ADVICE = {
     "LimitReached": "The key release limit has been reached. The parties can raise it with `cgs contract extend`.",
     "MemberNotFound": "To see the member names, run `cgs member list`.",
     "OidcIssuerNotEnabled": "The members must vote to enable the token issuer. Run `cgs oidc enable`.",
+    "OwnerServiceRefused": "Only the data's owner can fix this, in its key service, its storage or its grant.",
+    "OwnerServiceUnavailable": "Try again later. If the error persists, ask the data's owner to check its service.",
     "PartyMissing": "The contract cannot be used until the party is an active member again.",
     "PreconditionFailed": "The draft has changed since you read it. Fetch it again.",
     "ResultTermsMissing": "The contract's terms must list the reviewers and recipients of results.",
@@ -40,17 +42,19 @@ class CgsError(Exception):
     The codes are listed under "Errors and troubleshooting" in the manual. Errors never contain secrets.
     """
 
-    def __init__(self, code: str, message: str, status: int | None = None) -> None:
+    def __init__(self, code: str, message: str, status: int | None = None, step: str | None = None) -> None:
         super().__init__(code, message, status)
         self.code = code
         self.message = message
         self.status = status
         """The HTTP status code, if a response was received."""
+        self.step = step
+        """The step that failed at a data owner's key service or storage, if the error arose there."""
 
     @property
     def advice(self) -> str:
         """A suggested fix. Empty if the message already includes one."""
-        return "" if "`cgs " in self.message else ADVICE.get(self.code, "")
+        return "" if self.step or "`cgs " in self.message else ADVICE.get(self.code, "")
 
     def __str__(self) -> str:
         """Returns code, message and advice in one line."""
@@ -91,11 +95,11 @@ class DataIncomplete(CgsError):
 WITHDRAWN = frozenset({"ContractDisabled", "TableKeyDeleted", "UserDocumentRuntimeOptionDisabled"})
 
 
-def refusal(code: str, message: str, status: int | None) -> Refused:
+def refusal(code: str, message: str, status: int | None, step: str | None = None) -> Refused:
     """Returns the error of a refused request, in the class that programs catch."""
     if code in WITHDRAWN:
-        return ConsentMissing(code, message, status)
+        return ConsentMissing(code, message, status, step)
     # A server without this route says that it has no such resource.
     if code.endswith("NotFound") and code != "ResourceNotFound":
-        return NotFound(code, message, status)
-    return Refused(code, message, status)
+        return NotFound(code, message, status, step)
+    return Refused(code, message, status, step)

@@ -259,15 +259,17 @@ class Endpoint:
             code, message = str(error["code"]), str(error["message"])
         except (ValueError, KeyError, TypeError, DataIncomplete):
             code, message = "AnswerInvalid", f"{self.url} responded with status {status}"
+        step = error.get("step") if isinstance(error, dict) else None
+        step = step if isinstance(step, str) else None
         if status not in {503, 504} and code not in TRANSIENT:
-            return refusal(code, message, status)
+            return refusal(code, message, status, step)
         is_unsent = isinstance(error, dict) and error.get("isSent") is False
         attempt.is_sent = not is_unsent and code not in UNDONE
         # Earlier sidecars say neither, and ignore the ids of events.
         attempt.knows_ids = is_unsent or code == OUTCOME_UNKNOWN
         seconds = response.getheader("retry-after") or ""
         attempt.retry_after = float(seconds) if seconds.isdecimal() else 0.0
-        return Unavailable(code, message, status)
+        return Unavailable(code, message, status, step)
 
     def _whole(self, response: http.client.HTTPResponse) -> Answer:
         with response:
