@@ -50,6 +50,8 @@ pub enum Step {
     Read,
     /// Uploading the encrypted file, from the owner's machine.
     Upload,
+    /// Deleting the encrypted file, from the owner's machine.
+    Delete,
 }
 
 /// The kind of a failure.
@@ -114,6 +116,7 @@ impl fmt::Display for Step {
             Self::Wrap => "wrapping the data key",
             Self::StoreSignIn => "signing in to the storage",
             Self::Read => "reading the encrypted file",
+            Self::Delete => "deleting the encrypted file",
             Self::Upload => "uploading the encrypted file",
         })
     }

@@ -10,17 +10,20 @@
 #![warn(missing_docs)]
 
 mod endpoint;
+mod entra;
 mod error;
 mod grant;
 mod key;
 mod network;
+mod request;
 mod store;
 mod token_source;
 
 pub use endpoint::Endpoint;
+pub use entra::EntraApplication;
 pub use error::{Cause, OwnerError, Result, Step};
 pub use grant::{Grant, StoredFile};
 pub use key::KeyService;
 pub use network::Network;
-pub use store::Store;
+pub use store::{BlobStore, FILE_PLACEHOLDER, S3Store, Store, StoreClient, StoreOptions, file_url, whole_length};
 pub use token_source::IdTokenSource;

@@ -41,6 +41,7 @@ const METADATA_SERVICES: [IpAddr; 4] = [
 pub struct Network {
     allows_loopback: bool,
     skr_url: String,
+    read_timeout: Duration,
 }
 
 impl Network {
@@ -51,6 +52,7 @@ impl Network {
         Self {
             allows_loopback,
             skr_url: DEFAULT_SKR_URL.to_owned(),
+            read_timeout: READ_TIMEOUT,
         }
     }
 
@@ -68,6 +70,11 @@ impl Network {
             skr_url: format!("http://localhost:{port}"),
             ..self
         }
+    }
+
+    /// Sets the maximum time to wait for a response's headers, and then for more bytes of its body.
+    pub(crate) fn with_read_timeout(self, read_timeout: Duration) -> Self {
+        Self { read_timeout, ..self }
     }
 
     /// Returns the URL of the `skr` container, which the clean room's configuration sets and a grant cannot change.
@@ -115,7 +122,7 @@ impl Network {
             .proxy(net::proxy::for_any_server())
             .default_headers(headers)
             .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(READ_TIMEOUT)
+            .read_timeout(self.read_timeout)
             .build()
             .map_err(|why| failed(why.to_string()))
     }
@@ -147,7 +154,7 @@ fn not_allowed(endpoint: &Endpoint, why: &RefusedAddress) -> OwnerError {
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-enum RefusedAddress {
+pub(crate) enum RefusedAddress {
     #[error("{0} is a link-local or metadata address")]
     LinkLocal(IpAddr),
     #[error("{0} is a loopback address, which a clean room in a TEE never connects to for a grant")]

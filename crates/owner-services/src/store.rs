@@ -1,16 +1,131 @@
 //! The kinds of storage that can hold an owner's encrypted files.
 
+mod access;
+mod aws_credentials;
+mod blob;
+mod client;
+mod credential;
+mod cryptography;
+mod options;
+mod refusal;
+mod s3;
+mod sts;
+mod transport;
+mod upload;
+mod xml;
+
+use std::fmt;
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use protocol::owner_access::{AWS_AUDIENCE, AZURE_AUDIENCE};
+use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
+use crate::{Endpoint, OwnerError, Result};
+pub use access::whole_length;
+pub use blob::BlobStore;
+pub use client::StoreClient;
+pub use options::StoreOptions;
+pub use s3::S3Store;
+
+/// The placeholder for the file's path in the URL of an HTTP folder.
+pub const FILE_PLACEHOLDER: &str = "{file}";
+
+/// The characters to percent-encode in a file path: all except unreserved characters and `/`.
+const IN_PATH: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~')
+    .remove(b'/');
+
+/// Maximum length of a path in bytes, which is S3's limit for a key.
+const MAX_PATH_BYTES: usize = 1024;
+
 /// An owner's storage.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
-pub enum Store {}
+pub enum Store {
+    /// A bucket in Amazon S3 or a compatible server.
+    S3(S3Store),
+    /// A container in Azure Blob Storage.
+    AzureBlob(BlobStore),
+    /// A folder on a web server that needs no sign-in.
+    Https {
+        /// The folder's URL, which can contain a token in its query string. See [`file_url`].
+        url: Endpoint,
+    },
+}
 
 impl Store {
     /// Returns the audience of the ID token that the storage accepts, or `None` if it needs no sign-in.
     #[must_use]
     pub fn audience(&self) -> Option<String> {
-        match *self {}
+        match self {
+            Self::S3(_) => Some(AWS_AUDIENCE.to_owned()),
+            Self::AzureBlob(_) => Some(AZURE_AUDIENCE.to_owned()),
+            Self::Https { .. } => None,
+        }
+    }
+
+    /// Returns whether [`Self::upload`] and [`Self::delete`] support this kind of storage.
+    #[must_use]
+    pub fn can_upload(&self) -> bool {
+        !matches!(self, Self::Https { .. })
+    }
+
+    /// Checks the settings, and returns the address of the bucket, container or folder.
+    fn endpoint(&self) -> Result<Endpoint> {
+        match self {
+            Self::S3(s3) => s3.bucket_endpoint(),
+            Self::AzureBlob(blob) => blob.check().map(|()| blob.url.clone()),
+            Self::Https { url } => Ok(url.clone()),
+        }
+    }
+
+    /// Returns the URL of the file `name`. `endpoint` is the result of [`Self::endpoint`].
+    fn url_of(&self, endpoint: &Endpoint, name: &str) -> Result<Url> {
+        let path = match self {
+            Self::S3(s3) => s3.key(name),
+            _ => name.to_owned(),
+        };
+        let invalid = || {
+            let fix = "Use a relative path without empty parts, `.` or `..`, such as tables/patients.age.";
+            OwnerError::invalid(format!("{path:?} is not a valid path in {self}"), fix)
+        };
+        let is_part = |part: &str| !matches!(part, "" | "." | "..") && !part.contains(char::is_control);
+        if path.len() > MAX_PATH_BYTES || !path.split('/').all(is_part) {
+            return Err(invalid());
+        }
+        // Parsing has percent-encoded the braces of a placeholder in the URL's path.
+        let folder = endpoint.url().as_str().replace("%7Bfile%7D", FILE_PLACEHOLDER);
+        // A placeholder in the host name would lead to a server whose address has not been checked.
+        let url = Url::parse(&file_url(&folder, &path)).ok();
+        url.filter(|url| url.origin() == endpoint.url().origin())
+            .ok_or_else(invalid)
+    }
+}
+
+impl fmt::Display for Store {
+    /// Writes the storage's address, without any token.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::S3(s3) => s3.fmt(f),
+            Self::AzureBlob(BlobStore { url, .. }) | Self::Https { url } => url.fmt(f),
+        }
+    }
+}
+
+/// Builds the URL of the file at `path` in an HTTP folder. If `folder` contains [`FILE_PLACEHOLDER`], the path replaces
+/// the placeholder. Otherwise, the path is appended before any query string.
+#[must_use]
+pub fn file_url(folder: &str, path: &str) -> String {
+    let path = utf8_percent_encode(path, IN_PATH).to_string();
+    if folder.contains(FILE_PLACEHOLDER) {
+        return folder.replace(FILE_PLACEHOLDER, &path);
+    }
+    match folder.split_once('?') {
+        Some((folder, query)) => format!("{}/{path}?{query}", folder.trim_end_matches('/')),
+        None => format!("{}/{path}", folder.trim_end_matches('/')),
     }
 }

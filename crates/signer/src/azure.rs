@@ -30,7 +30,8 @@ pub use application::{Application, ApplicationCredential};
 
 const SIGN_IN: &str = "Azure sign-in";
 
-const DEFAULT_AUTHORITY: &str = "https://login.microsoftonline.com";
+/// The Microsoft Entra sign-in server of Azure's public cloud.
+pub const DEFAULT_AUTHORITY: &str = "https://login.microsoftonline.com";
 
 /// Characters that are percent-encoded in a tenant name.
 const TENANT_ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.');
@@ -272,7 +273,31 @@ impl From<Token> for AccessToken {
     }
 }
 
+impl AccessToken {
+    /// Parses a token endpoint's response. Returns `None` if it contains no token that can be sent in a header.
+    #[must_use]
+    pub fn from_json(response: &Value) -> Option<Self> {
+        token_from_json(SIGN_IN, response).ok().map(Into::into)
+    }
+
+    /// Returns the time until the token expires.
+    #[must_use]
+    pub fn remaining(&self) -> Duration {
+        Duration::from_secs(self.expires.saturating_sub(now()))
+    }
+}
+
 impl FederatedApplication {
+    /// Creates an application whose tenant signs in at the URL `authority`. The caller must have validated the URL.
+    #[must_use]
+    pub fn new(authority: &str, tenant: &str, client: &str) -> Self {
+        Self {
+            authority: authority.to_owned(),
+            tenant: tenant.to_owned(),
+            client: client.to_owned(),
+        }
+    }
+
     /// Reads `AZURE_TENANT_ID`, `AZURE_CLIENT_ID` and `AZURE_AUTHORITY_HOST`, as the Azure SDKs do. If given, `client`
     /// overrides `AZURE_CLIENT_ID`.
     ///
@@ -307,6 +332,12 @@ impl FederatedApplication {
         Ok(token.into())
     }
 
+    /// Builds the request that [`Self::access_token`] sends, for a caller that must use its own HTTP client. Parse the
+    /// response with [`AccessToken::from_json`].
+    pub fn exchange_request(&self, http: &reqwest::Client, id_token: &str, scope: &str) -> reqwest::RequestBuilder {
+        self.build_request(http, &assertion_parameters(id_token.trim()), scope)
+    }
+
     async fn exchange(&self, id_token: &str, scope: &str) -> Result<Token> {
         self.request(&assertion_parameters(id_token.trim()), scope).await
     }
@@ -314,23 +345,24 @@ impl FederatedApplication {
     /// Requests a token with the client credentials grant. `proof` holds the URL-encoded form parameters that
     /// authenticate the application.
     async fn request(&self, proof: &str, scope: &str) -> Result<Token> {
-        let url = self.token_url();
-        let form = Zeroizing::new(format!(
-            "grant_type=client_credentials&client_id={}&scope={}&{proof}",
-            encode(&self.client),
-            encode(scope),
-        ));
-        let request = |client: &reqwest::Client| {
-            let post = client
-                .post(&url)
-                .header("content-type", "application/x-www-form-urlencoded");
-            post.body(form.to_string())
-        };
-        let answer = http::send(SIGN_IN, url.starts_with("http://"), http::MAX_TOTAL_BACKOFF, request).await?;
+        let request = |client: &reqwest::Client| self.build_request(client, proof, scope);
+        let is_local = self.authority.starts_with("http://");
+        let answer = http::send(SIGN_IN, is_local, http::MAX_TOTAL_BACKOFF, request).await?;
         Ok(Token {
             tenant: Some(self.tenant.clone()),
             ..token_from_response(SIGN_IN, &answer)?
         })
+    }
+
+    fn build_request(&self, http: &reqwest::Client, proof: &str, scope: &str) -> reqwest::RequestBuilder {
+        let form = format!(
+            "grant_type=client_credentials&client_id={}&scope={}&{proof}",
+            encode(&self.client),
+            encode(scope),
+        );
+        http.post(self.token_url())
+            .header("content-type", "application/x-www-form-urlencoded")
+            .body(form)
     }
 
     /// Returns the token endpoint URL. The URL is also the audience of client assertions, so tenant IDs and domains
@@ -417,7 +449,7 @@ fn token_from_json(from: &str, answer: &Value) -> Result<Token> {
             .get(name)
             .and_then(|value| value.as_u64().or_else(|| value.as_str()?.parse().ok()))
     };
-    let expires = number("expires_on").or_else(|| Some(now() + number("expires_in")?));
+    let expires = number("expires_on").or_else(|| Some(now().saturating_add(number("expires_in")?)));
     let expires = expires.unwrap_or_else(|| now() + (REFRESH_MARGIN + UNKNOWN_VALIDITY).as_secs());
     let tenant = answer.get("tenant").and_then(Value::as_str).map(str::to_owned);
     Ok(Token {

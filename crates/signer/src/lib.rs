@@ -30,8 +30,8 @@ use crypto::{Certificate, PublicKey, Zeroizing};
 pub use error::{Result, SignerError};
 
 pub use azure::{
-    AccessToken, Application, ApplicationCredential, FederatedApplication, RefreshToken, RenewedSignIn, azure_token,
-    azure_token_in_tenant, sign_in_server,
+    AccessToken, Application, ApplicationCredential, DEFAULT_AUTHORITY, FederatedApplication, RefreshToken,
+    RenewedSignIn, azure_token, azure_token_in_tenant, sign_in_server,
 };
 pub use google::ServiceAccount;
 pub use reference::{KeyReference, TokenReference, VaultReference, vault_scope};

@@ -1,0 +1,115 @@
+//! The settings and addresses of a bucket in Amazon S3 or a compatible server.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Endpoint, OwnerError, Result};
+
+/// A bucket that a clean room reads by assuming a role.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct S3Store {
+    /// The bucket's name.
+    pub bucket: String,
+    /// The folder within the bucket, without a slash at either end. It can be empty.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub prefix: String,
+    /// The bucket's region, such as `eu-west-1`.
+    pub region: String,
+    /// The ARN of the role that trusts the service's ID tokens.
+    pub role: String,
+    /// The S3 server, or `None` for the region's server at AWS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub endpoint: Option<Endpoint>,
+    /// The STS server. By default, it is the region's server if the bucket is at AWS, and otherwise the S3 server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sts_endpoint: Option<Endpoint>,
+}
+
+impl S3Store {
+    /// Returns the key of the file `name`.
+    #[must_use]
+    pub fn key(&self, name: &str) -> String {
+        match self.prefix.as_str() {
+            "" => name.to_owned(),
+            prefix => format!("{prefix}/{name}"),
+        }
+    }
+
+    /// Checks the settings, and returns the URL to which a key is appended.
+    pub(super) fn bucket_endpoint(&self) -> Result<Endpoint> {
+        self.check()?;
+        let Self { bucket, region, .. } = self;
+        let domain = self.aws_domain();
+        match &self.endpoint {
+            Some(server) => Endpoint::new(&format!("{}/{bucket}", server.base()), server.ca()),
+            // AWS's wildcard certificate covers only a single label in front of the region's host name.
+            None if bucket.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-')) => {
+                Endpoint::new(&format!("https://{bucket}.s3.{region}.{domain}"), None)
+            }
+            None => Endpoint::new(&format!("https://s3.{region}.{domain}/{bucket}"), None),
+        }
+    }
+
+    /// Returns the server at which the role is assumed.
+    pub(super) fn sts_server(&self) -> Result<Endpoint> {
+        let domain = self.aws_domain();
+        let is_aws = |server: &Endpoint| {
+            let host = server.url().host_str().unwrap_or_default();
+            host.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.'))
+        };
+        let compatible = self.endpoint.as_ref().filter(|server| !is_aws(server));
+        match self.sts_endpoint.as_ref().or(compatible) {
+            Some(server) => Ok(server.clone()),
+            None => Endpoint::new(&format!("https://sts.{}.{domain}", self.region), None),
+        }
+    }
+
+    fn aws_domain(&self) -> &'static str {
+        if self.region.starts_with("cn-") {
+            "amazonaws.com.cn"
+        } else {
+            "amazonaws.com"
+        }
+    }
+
+    /// Checks the values that become part of a host name or a header.
+    fn check(&self) -> Result<()> {
+        let is_name = |name: &str, punctuation: &str| {
+            name.starts_with(|c: char| c.is_ascii_alphanumeric())
+                && name.len() <= 255
+                && name
+                    .chars()
+                    .all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
+        };
+        let invalid = |value: &str, what: &str, example: &str| {
+            let fix = format!("Use a value such as {example}.");
+            Err(OwnerError::invalid(format!("{value:?} is not {what}"), fix))
+        };
+        if !is_name(&self.bucket, "-._") {
+            return invalid(&self.bucket, "a bucket name", "s3://ada-data/tables");
+        }
+        if !is_name(&self.region, "-_") {
+            return invalid(&self.region, "a region", "eu-west-1");
+        }
+        if !self.role.starts_with("arn:") || !self.role.chars().all(|c| c.is_ascii_graphic()) {
+            return invalid(&self.role, "a role's ARN", "arn:aws:iam::123456789012:role/clean-room");
+        }
+        let mut servers = self.endpoint.iter().chain(&self.sts_endpoint);
+        match servers.find(|server| server.url().query().or(server.url().fragment()).is_some()) {
+            Some(server) => Err(OwnerError::invalid(
+                format!("the address of {server} has a query string or a fragment"),
+                "Use an address such as https://storage.example:9000.",
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+impl fmt::Display for S3Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let slash = if self.prefix.is_empty() { "" } else { "/" };
+        write!(f, "s3://{}{slash}{}", self.bucket, self.prefix)
+    }
+}

@@ -1,0 +1,81 @@
+//! The HTTP transport through which `object_store` uploads a file, in place of its own client.
+
+use std::{fmt, time::Duration};
+
+use async_trait::async_trait;
+use http_body_util::BodyExt as _;
+use object_store::{
+    ClientOptions,
+    client::{HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService},
+};
+
+use super::{access::StoreAccess, credential::Credential, refusal::Caller};
+use crate::{OwnerError, Step, request};
+
+/// The lowest transfer rate that a request is given time for, in bytes per second.
+const MIN_RATE: u64 = 16 << 10;
+
+/// Sends the requests of one file's upload.
+#[derive(Clone)]
+pub(super) struct UploadTransport {
+    pub(super) access: StoreAccess,
+    pub(super) credential: Credential,
+    pub(super) name: String,
+}
+
+impl UploadTransport {
+    /// Returns the error of a failed upload, which is normally one that this transport has returned.
+    pub(super) fn explain(&self, error: &object_store::Error) -> OwnerError {
+        let error: &(dyn std::error::Error + 'static) = error;
+        let mut causes = std::iter::successors(Some(error), |error| error.source());
+        causes
+            .find_map(|cause| cause.downcast_ref().cloned())
+            .unwrap_or_else(|| {
+                let why = request::redact(&net::proxy::root_cause(error), &self.credential.secrets());
+                let detail = format!("{} did not accept {}: {why}", self.access.store, self.name);
+                let fix = "Check the storage's address, and upload the file again.";
+                OwnerError::new(Step::Upload, crate::Cause::Refused, detail, fix)
+            })
+    }
+}
+
+impl HttpConnector for UploadTransport {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+#[async_trait]
+impl HttpService for UploadTransport {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let StoreAccess { store, endpoint, http } = &self.access;
+        // `object_store` does not retry this kind of error. Its own retries would ignore `Retry-After`.
+        let failed = |why: OwnerError| HttpError::new(HttpErrorKind::Unknown, why);
+        let (head, body) = request.into_parts();
+        let body = body.collect().await?.to_bytes();
+        let timeout = request::TIMEOUT + Duration::from_secs(body.len() as u64 / MIN_RATE);
+        let build = || {
+            let request = http.request(head.method.clone(), head.uri.to_string());
+            Ok(request
+                .headers(head.headers.clone())
+                .body(body.clone())
+                .timeout(timeout))
+        };
+        let response = request::send(Step::Upload, endpoint, build).await.map_err(failed)?;
+        if !response.status().is_success() {
+            let refusal = self.access.refusal(&self.credential, &head.headers, response).await;
+            return Err(failed(refusal.explain(Step::Upload, Caller::Owner, store, &self.name)));
+        }
+        let (status, headers) = (response.status(), response.headers().clone());
+        let body = request::body(Step::Upload, endpoint, response).await.map_err(failed)?;
+        let mut response = HttpResponse::new(body.to_vec().into());
+        (*response.status_mut(), *response.headers_mut()) = (status, headers);
+        Ok(response)
+    }
+}
+
+impl fmt::Debug for UploadTransport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "UploadTransport({})", self.access.store)
+    }
+}
