@@ -8,6 +8,7 @@ import { flagEarlierRules } from "./earlier-rules.mjs";
 import { checkKeyChange, isKeyChange } from "./key-changes.mjs";
 import { readLedger } from "./ledger.mjs";
 import { Tree } from "./merkle.mjs";
+import { checkOwnerAccess } from "./owner-access.mjs";
 import { PROPOSALS_INFO, SERVICE_INFO, SIGNATURES } from "./tables.mjs";
 import { idOf, isRecoveryStep } from "./recoveries.mjs";
 import { Outside } from "./ungoverned-writes.mjs";
@@ -80,7 +81,7 @@ export class Audit {
     const evidence = (...given) => this.#evidence?.check(...given);
     const earlierRules = (...given) => flagEarlierRules(...given, this.#evidence);
     const ofContracts = [charges, checkConsent, checkResults, checkQuestions, checkRemovals, checkSoftware, checkStatements];
-    for (const check of [outside, ...ofContracts, evidence, earlierRules]) {
+    for (const check of [outside, ...ofContracts, checkOwnerAccess, evidence, earlierRules]) {
       try {
         check(entry, this.#state, this.#report);
       } catch (error) {

@@ -22,6 +22,7 @@ export class Report {
   differences = [];
   // The first transaction that each remark applies to, by the text of the remark.
   #remarks = new Map();
+  #ownerAccess = new Map();
 
   decided(kind, { id, state, ballots, taken }) {
     this.decisions[kind] = (this.decisions[kind] ?? 0) + 1;
@@ -50,6 +51,24 @@ export class Report {
     return [...this.#remarks].map(([text, transaction]) => ({ transaction, text }));
   }
 
+  /**
+   * Counts an access to the key service or storage that a grant names.
+   * @param {{ view: number, seqno: number }} entry
+   * @param {string} contract
+   * @param {string} grant
+   * @param {string} access
+   */
+  accessed({ view, seqno }, contract, grant, access) {
+    const key = JSON.stringify([contract, grant, access]);
+    const last = `${view}.${seqno}`;
+    const known = this.#ownerAccess.get(key) ?? { contract, grant, access, count: 0, first: last };
+    this.#ownerAccess.set(key, { ...known, count: known.count + 1, last });
+  }
+
+  ownerAccess() {
+    return [...this.#ownerAccess.values()];
+  }
+
   difference({ view, seqno }, proposal, what, expected, found) {
     this.differences.push({ seqno, transaction: `${view}.${seqno}`, proposal, what, expected, found });
   }
@@ -70,6 +89,7 @@ export class Report {
       takenFromTheLedger: this.taken,
       signedByMembers: this.signedByMembers,
       budgets: this.budgets,
+      ownerAccess: this.ownerAccess(),
       evidence: this.evidence,
       ...this.protection,
       protectionCaveats: this.caveats,
@@ -94,6 +114,7 @@ export class Report {
       `members have signed transactions 1 to ${this.signedByMembers}; only the service vouches for the rest`,
       ...describeProtection(this.protection, this.caveats),
       ...this.budgets.map(describeBudget),
+      ...this.ownerAccess().map(describeAccess),
       ...(this.evidence === undefined ? [] : describeEvidence(this.evidence)),
       ...this.recoveries.map(({ transaction, last }) => `  recovered with a new identity at ${transaction}, after ${last}`),
       ...this.limits.map(({ transaction, proposal, what }) => `  a limit at ${transaction}, ${proposal}: ${what}`),
@@ -118,6 +139,12 @@ function describeProtection({ protection, nodes, protectionLimits }, caveats) {
 
 function describeBudget({ contract, name, agreed, spent, left, charges }) {
   return `  budget ${name} of ${contract}: ${spent} of ${agreed} spent, ${left} left, by ${charges} charges`;
+}
+
+/** @param {{ contract: string, grant: string, access: string, count: number, first: string, last: string }} summary */
+function describeAccess({ contract, grant, access, count, first, last }) {
+  const [of, under, to] = [grant, contract, access].map((text) => JSON.stringify(text));
+  return `  access to ${to} of grant ${of} under contract ${under}: ${count} recorded, from ${first} to ${last}`;
 }
 
 function describeEvidence({ verified, releases, charges, withoutFile, notChecked, claimsNotCompared, filesWithoutRecord }) {
