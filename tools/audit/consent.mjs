@@ -53,7 +53,7 @@ function faultOf(contract, { analysis, item, kind, time }, state) {
   }
   const isParty = (id) => parties?.includes(id) ?? true;
   const approvers = analysis === undefined ? [] : membersWhoApprove(analysis, formerParties, state);
-  const isOwner = (id) => kind === "secret" && item.startsWith(`${id}_`);
+  const isOwner = (id) => ["secret", "owner-token"].includes(kind) && item.startsWith(`${id}_`);
   const hasPart = (id) => isParty(id) || approvers.includes(id) || isOwner(id);
   const leaving = leavingMembers(state).find((id) => hasPart(id) && isAwaited(id, state));
   const awaited = leaving ?? awaitedSinceRecovery(contract, terms ?? {}, state);
