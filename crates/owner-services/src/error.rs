@@ -89,6 +89,12 @@ impl OwnerError {
     pub fn invalid(detail: impl AsRef<str>, fix: impl Into<String>) -> Self {
         Self::new(Step::Settings, Cause::Invalid, detail, fix)
     }
+
+    /// Replaces the fix, for a caller that knows more about the server than the code that detected the failure.
+    pub(crate) fn with_fix(self, fix: impl Into<String>) -> Self {
+        let fix = fix.into();
+        Self { fix, ..self }
+    }
 }
 
 fn without_credentials(text: &str) -> String {

@@ -23,7 +23,7 @@ pub use endpoint::Endpoint;
 pub use entra::EntraApplication;
 pub use error::{Cause, OwnerError, Result, Step};
 pub use grant::{Grant, StoredFile};
-pub use key::KeyService;
+pub use key::{Kek, KeyService, ReleasableKey, TransitKey};
 pub use network::Network;
 pub use store::{BlobStore, FILE_PLACEHOLDER, S3Store, Store, StoreClient, StoreOptions, file_url, whole_length};
 pub use token_source::IdTokenSource;

@@ -83,6 +83,19 @@ impl Network {
         &self.skr_url
     }
 
+    /// Returns an HTTP client for the `skr` container. It uses no proxy, because the response contains a private key.
+    pub(crate) fn skr_client() -> Result<Client> {
+        let failed = |why: String| OwnerError::invalid(why, "Check the machine's TLS settings.");
+        // `skr` does not use TLS, but a client cannot be built without a TLS configuration.
+        let tls = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+            .with_safe_default_protocol_versions()
+            .map_err(|why| failed(why.to_string()))?
+            .with_root_certificates(rustls::RootCertStore::empty())
+            .with_no_client_auth();
+        let builder = net::proxy::client_builder().tls_backend_preconfigured(tls);
+        builder.no_proxy().build().map_err(|why| failed(why.to_string()))
+    }
+
     /// Returns an HTTP client that must be used only for `endpoint`'s server. It follows redirects only within that
     /// origin, and returns any other redirect as the response. It limits the time between bytes, but not a request's
     /// total time.

@@ -1,11 +1,11 @@
 //! Requests to an owner's servers, with bounded retries and bounded responses.
 
-use std::{error::Error, io, time::Duration};
+use std::{error::Error, fmt::Display, io, time::Duration};
 
 use crypto::Zeroizing;
 use reqwest::{RequestBuilder, Response, StatusCode};
 
-use crate::{Cause, Endpoint, OwnerError, Result, Step, network::RefusedAddress};
+use crate::{Cause, OwnerError, Result, Step, network::RefusedAddress};
 
 /// Maximum number of times that a request is repeated.
 const MAX_RETRIES: u32 = 4;
@@ -20,11 +20,14 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 /// Minimum length of a part of a credential that is removed from a server's message.
 const MIN_FRAGMENT_CHARS: usize = 16;
 
+/// A server's address as messages show it, without a query string.
+type ServerName<'a> = &'a (dyn Display + Sync);
+
 /// Sends the request that `build` returns, which must be safe to repeat. Retries while the server is unreachable or
 /// overloaded, and returns the last response whatever its status.
 pub(crate) async fn send(
     step: Step,
-    server: &Endpoint,
+    server: ServerName<'_>,
     build: impl Fn() -> Result<RequestBuilder> + Send + Sync,
 ) -> Result<Response> {
     let mut left = MAX_TOTAL_BACKOFF;
@@ -58,7 +61,7 @@ pub(crate) fn is_transient(status: StatusCode) -> bool {
 }
 
 /// Reads a response that is not a file.
-pub(crate) async fn body(step: Step, server: &Endpoint, mut response: Response) -> Result<Zeroizing<Vec<u8>>> {
+pub(crate) async fn body(step: Step, server: ServerName<'_>, mut response: Response) -> Result<Zeroizing<Vec<u8>>> {
     let unusable = |cause, why: String| {
         let fix = "Check that the address belongs to the right server.";
         OwnerError::new(step, cause, format!("the response from {server} {why}"), fix)
@@ -97,7 +100,7 @@ pub(crate) fn redact(message: &str, credentials: &[&str]) -> String {
 }
 
 /// Describes a failed connection by its root cause only, because the outer errors contain the URL's query string.
-fn connection_error(step: Step, server: &Endpoint, why: &reqwest::Error) -> OwnerError {
+fn connection_error(step: Step, server: ServerName<'_>, why: &reqwest::Error) -> OwnerError {
     let (cause, fix) = permanent_cause(why).unwrap_or((
         Cause::Unavailable,
         "Check that the address is correct, and that the server is running and can be reached from this network.",

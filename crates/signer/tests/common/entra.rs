@@ -29,8 +29,22 @@ const REQUIRED: [&str; 5] = [
 
 /// Creates a mock access token for `audience` that expires after `seconds`.
 pub(crate) fn access_token(tenant: &str, audience: &str, seconds: i64) -> String {
-    let claims = json!({ "aud": audience, "tid": tenant, "exp": now() + seconds });
-    format!("e30.{}.c2ln", URL_SAFE_NO_PAD.encode(claims.to_string()))
+    access_token_of(CLIENT, tenant, audience, seconds)
+}
+
+/// Creates an access token for the application `client`, with the claims of a v1.0 token
+/// (`access-token-claims-reference.md`). Its signature is a placeholder.
+fn access_token_of(client: &str, tenant: &str, audience: &str, seconds: i64) -> String {
+    let claims = json!({
+        "aud": audience, "iss": format!("https://sts.windows.net/{tenant}/"), "tid": tenant, "appid": client,
+        "iat": now() - 1, "nbf": now() - 1, "exp": now() + seconds,
+    });
+    let [header, claims] = [json!({ "typ": "JWT", "alg": "RS256" }), claims].map(|part| part.to_string());
+    format!(
+        "{}.{}.c2ln",
+        URL_SAFE_NO_PAD.encode(header),
+        URL_SAFE_NO_PAD.encode(claims)
+    )
 }
 
 /// Returns the claims of an access token.
@@ -46,10 +60,19 @@ pub(crate) fn now() -> i64 {
 
 /// Starts a mock Microsoft Entra token endpoint.
 pub(crate) fn start() -> Server {
-    Server::start(exchange)
+    Server::start(|request| {
+        exchange(request, |_, client, _| {
+            // Entra also returns this error for a few minutes after an issuer is registered
+            // (`docs/workload-id/workload-identity-federation-considerations.md`).
+            let message = "No matching federated identity record found for presented assertion.";
+            (client != CLIENT).then(|| error_response(401, "invalid_client", 70_021, message))
+        })
+    })
 }
 
-fn exchange(request: &Request) -> Reply {
+/// Responds to a token request. `refusal` receives the tenant, the client ID and the assertion, and returns the error
+/// response if the assertion is not accepted.
+pub(crate) fn exchange(request: &Request, refusal: impl Fn(&str, &str, &str) -> Option<Reply>) -> Reply {
     let path = request.line.strip_prefix("POST /");
     let Some(tenant) = path.and_then(|path| path.strip_suffix("/oauth2/v2.0/token")) else {
         return (404, json!({})).into();
@@ -68,11 +91,8 @@ fn exchange(request: &Request) -> Reply {
     if form["grant_type"] != "client_credentials" || !is_assertion || claims(&form["client_assertion"]).is_none() {
         return error_response(400, "invalid_request", 90_013, "The input from the user isn't valid.");
     }
-    if form["client_id"] != CLIENT {
-        // Entra also returns this error for a few minutes after an issuer is registered
-        // (`docs/workload-id/workload-identity-federation-considerations.md`).
-        let message = "No matching federated identity record found for presented assertion.";
-        return error_response(401, "invalid_client", 70_021, message);
+    if let Some(refusal) = refusal(tenant, &form["client_id"], &form["client_assertion"]) {
+        return refusal;
     }
     // "Including scopes for multiple resources will result in an error", and the `/.default` suffix is required (see
     // "client credentials").
@@ -84,13 +104,13 @@ fn exchange(request: &Request) -> Reply {
     // "A trailing slash on the resource URI means the slash must be present when the token is requested" (see
     // "scopes"). The response reports expiry only as a relative lifetime (see "client credentials", successful
     // response).
-    let token = access_token(tenant, resource, 3599);
+    let token = access_token_of(&form["client_id"], tenant, resource, 3599);
     let answer = json!({ "token_type": "Bearer", "expires_in": 3599, "access_token": token });
     (200, answer).into()
 }
 
 /// Builds an Entra error response with a multi-line description (see "client credentials", error response).
-fn error_response(status: u16, error: &str, code: u32, message: &str) -> Reply {
+pub(crate) fn error_response(status: u16, error: &str, code: u32, message: &str) -> Reply {
     let description = format!("AADSTS{code}: {message}\r\nTrace ID: 255d1aef\r\nTimestamp: 2026-01-09 02:02:12Z");
     let answer = json!({ "error": error, "error_description": description, "error_codes": [code] });
     (status, answer).into()

@@ -7,7 +7,7 @@ pub(crate) mod vault;
 
 use std::{
     collections::BTreeMap,
-    io::{BufRead as _, BufReader, Read as _, Write as _},
+    io::{BufRead as _, BufReader, Read, Write},
     net::{TcpListener, TcpStream},
     sync::{Arc, Mutex},
     thread,
@@ -63,7 +63,7 @@ impl Reply {
 
 /// A mock HTTP server that handles one request at a time and records each request.
 pub(crate) struct Server {
-    /// Base URL, in the form `http://127.0.0.1:PORT`.
+    /// Base URL, in the form `SCHEME://127.0.0.1:PORT`.
     pub(crate) url: String,
     requests: Arc<Mutex<Vec<Request>>>,
 }
@@ -71,14 +71,23 @@ pub(crate) struct Server {
 impl Server {
     /// Starts a server that calls `answer` to produce each response.
     pub(crate) fn start<R: Into<Reply>>(answer: impl Fn(&Request) -> R + Send + 'static) -> Self {
+        Self::start_over("http", |stream| stream, answer)
+    }
+
+    /// Like [`Self::start`], but passes each connection through `transport`, which can add TLS.
+    pub(crate) fn start_over<S: Read + Write, R: Into<Reply>>(
+        scheme: &str,
+        transport: impl Fn(TcpStream) -> S + Send + 'static,
+        answer: impl Fn(&Request) -> R + Send + 'static,
+    ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
+        let url = format!("{scheme}://{}", listener.local_addr().unwrap());
         let requests: Arc<Mutex<Vec<Request>>> = Arc::default();
         let received = requests.clone();
         thread::spawn(move || {
             for stream in listener.incoming() {
-                let mut stream = stream.unwrap();
-                let Some(request) = read(&stream) else { continue };
+                let mut stream = transport(stream.unwrap());
+                let Some(request) = read(&mut stream) else { continue };
                 let Reply { status, headers, body } = answer(&request).into();
                 received.lock().unwrap().push(request);
                 let body = body.to_string();
@@ -86,6 +95,7 @@ impl Server {
                 let head =
                     format!("HTTP/1.1 {status} X\r\ncontent-length: {length}\r\nconnection: close\r\n{headers}\r\n");
                 let _ = stream.write_all(&[head.as_bytes(), body.as_bytes()].concat());
+                let _ = stream.flush();
             }
         });
         Self { url, requests }
@@ -97,7 +107,7 @@ impl Server {
     }
 }
 
-fn read(stream: &TcpStream) -> Option<Request> {
+fn read(stream: impl Read) -> Option<Request> {
     let time = Instant::now();
     let mut reader = BufReader::new(stream);
     let mut line = String::new();

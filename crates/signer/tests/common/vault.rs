@@ -198,27 +198,10 @@ impl VaultState {
         if let Some(refusal) = self.refusals.pop_front() {
             return refusal;
         }
-        if let Some(why) = self.reject_token(request.header("authorization")) {
-            // "When an access token is not supplied, or when the service does not accept a token, an HTTP 401 error is returned to the
-            // client and includes the WWW-Authenticate header" (requests).
-            let tenant = self.tenant.as_deref().unwrap_or("common");
-            let authority = format!("https://login.microsoftonline.com/{tenant}");
-            let challenge = format!("Bearer authorization=\"{authority}\", resource=\"{RESOURCE}\"");
-            return error(401, "Unauthorized", &why, None).with_header("WWW-Authenticate", &challenge);
+        if let Some(refusal) = reject_request(self.tenant.as_deref(), request) {
+            return refusal;
         }
-        let (line, query) = request.line.split_once('?').unwrap_or((&request.line, ""));
-        let parameters: BTreeMap<&str, &str> = query.split('&').filter_map(|pair| pair.split_once('=')).collect();
-        // The API version is mandatory: "There is no default" (see "Requests", supported versions).
-        if parameters.get("api-version") != Some(&"7.4") {
-            let message = "The request URI contains an invalid api-version.";
-            return error(400, "BadParameter", message, None);
-        }
-        let (method, path) = line.split_once(' ').unwrap();
-        // "The request body content type must be application/json", and "the Accept request header must contain" it (requests).
-        let is_json = method == "GET" || request.header("content-type") == "application/json";
-        if !is_json || !request.header("accept").contains("application/json") {
-            return error(400, "BadParameter", "The media type is not supported.", None);
-        }
+        let (method, path, parameters) = parse_line(request);
         match (method, path.split('/').skip(1).collect::<Vec<_>>().as_slice()) {
             ("GET", [kind @ ("keys" | "certificates"), name, "versions"]) => {
                 let start = parameters.get("$skiptoken").map_or(0, |start| start.parse().unwrap());
@@ -267,26 +250,6 @@ impl VaultState {
         found.map_or_else(|| missing("key", name), answer)
     }
 
-    /// Returns the reason for rejecting an access token, if any, such as "The token lacks the correct resource" or "The
-    /// token is expired" (see "error codes", HTTP 401).
-    fn reject_token(&self, authorization: &str) -> Option<String> {
-        let Some(token) = authorization.strip_prefix("Bearer ") else {
-            return Some("AKV10000: Request is missing a Bearer or PoP token.".to_owned());
-        };
-        let tenant = self.tenant.as_deref()?;
-        let claims = entra::claims(token).unwrap_or_default();
-        let audience = claims["aud"].as_str().unwrap_or_default();
-        if audience != RESOURCE {
-            let message = format!("AKV10022: Invalid audience. Expected {RESOURCE}, found: {audience}.");
-            return Some(message);
-        }
-        if claims["tid"] != tenant {
-            return Some("AKV10032: Invalid issuer.".to_owned());
-        }
-        let is_expired = claims["exp"].as_i64().is_none_or(|end| end <= entra::now());
-        is_expired.then(|| "The token is expired.".to_owned())
-    }
-
     /// Returns one page of versions in non-chronological order, with a link to the next page (REST API, Get Key
     /// Versions and Get Certificate Versions).
     fn list(&self, kind: &str, name: &str, start: usize) -> Reply {
@@ -301,6 +264,60 @@ impl VaultState {
         });
         (200, json!({ "value": page.collect::<Vec<_>>(), "nextLink": next })).into()
     }
+}
+
+/// Splits a request line into its method, path and query parameters.
+pub(crate) fn parse_line(request: &Request) -> (&str, &str, BTreeMap<&str, &str>) {
+    let (line, query) = request.line.split_once('?').unwrap_or((&request.line, ""));
+    let (method, path) = line.split_once(' ').unwrap();
+    let parameters = query.split('&').filter_map(|pair| pair.split_once('='));
+    (method, path, parameters.collect())
+}
+
+/// Applies the checks that precede every operation. If `tenant` is `None`, any bearer token is accepted.
+pub(crate) fn reject_request(tenant: Option<&str>, request: &Request) -> Option<Reply> {
+    if let Some(refusal) = reject_authorization(tenant, request.header("authorization")) {
+        return Some(refusal);
+    }
+    let (method, _, parameters) = parse_line(request);
+    // The API version is mandatory: "There is no default" (see "Requests", supported versions).
+    if parameters.get("api-version") != Some(&"7.4") {
+        let message = "The request URI contains an invalid api-version.";
+        return Some(error(400, "BadParameter", message, None));
+    }
+    // "The request body content type must be application/json", and "the Accept request header must contain" it (requests).
+    let is_json = method == "GET" || request.header("content-type") == "application/json";
+    let is_supported = is_json && request.header("accept").contains("application/json");
+    (!is_supported).then(|| error(400, "BadParameter", "The media type is not supported.", None))
+}
+
+/// "When an access token is not supplied, or when the service does not accept a token, an HTTP 401 error is returned to
+/// the client and includes the WWW-Authenticate header" (requests).
+pub(crate) fn reject_authorization(tenant: Option<&str>, authorization: &str) -> Option<Reply> {
+    let why = reject_token(tenant, authorization)?;
+    let authority = format!("https://login.microsoftonline.com/{}", tenant.unwrap_or("common"));
+    let challenge = format!("Bearer authorization=\"{authority}\", resource=\"{RESOURCE}\"");
+    Some(error(401, "Unauthorized", &why, None).with_header("WWW-Authenticate", &challenge))
+}
+
+/// Returns the reason for rejecting an access token, if any, such as "The token lacks the correct resource" or "The
+/// token is expired" (see "error codes", HTTP 401).
+fn reject_token(tenant: Option<&str>, authorization: &str) -> Option<String> {
+    let Some(token) = authorization.strip_prefix("Bearer ") else {
+        return Some("AKV10000: Request is missing a Bearer or PoP token.".to_owned());
+    };
+    let tenant = tenant?;
+    let claims = entra::claims(token).unwrap_or_default();
+    let audience = claims["aud"].as_str().unwrap_or_default();
+    if audience != RESOURCE {
+        let message = format!("AKV10022: Invalid audience. Expected {RESOURCE}, found: {audience}.");
+        return Some(message);
+    }
+    if claims["tid"] != tenant {
+        return Some("AKV10032: Invalid issuer.".to_owned());
+    }
+    let is_expired = claims["exp"].as_i64().is_none_or(|end| end <= entra::now());
+    is_expired.then(|| "The token is expired.".to_owned())
 }
 
 fn missing(kind: &str, name: &str) -> Reply {
