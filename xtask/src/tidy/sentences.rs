@@ -31,7 +31,7 @@ const TRANSPARENT_METHODS: [&str; 6] = ["as_deref", "as_ref", "as_str", "message
 /// Exceptions to the rule that code must not search text written for people, because rewording would break it. Each
 /// is (file, the string searched for or the variable searched in, reason). An exception that is no longer needed is
 /// reported, so the list can only shrink.
-const ALLOWED: [(&str, &str, &str); 22] = [
+const ALLOWED: [(&str, &str, &str); 23] = [
     (
         "apps/audit/src/compare.rs",
         "reason",
@@ -121,6 +121,11 @@ const ALLOWED: [(&str, &str, &str); 22] = [
         "crates/signer/src/vault.rs",
         "message",
         "Azure Key Vault has no code for a missing role",
+    ),
+    (
+        "crates/owner-services/src/key/azure/skr.rs",
+        "message",
+        "Microsoft's skr responds with 403 and no code to every failure",
     ),
     (
         "crates/strict-input/src/json.rs",
