@@ -54,6 +54,15 @@ pub(super) struct Settings {
     /// Read evidence and its key from this file instead of the hardware; for testing only
     #[arg(long, env = "attestationReport", value_name = "FILE")]
     attestation_report: Option<PathBuf>,
+    /// Run on a trusted host without a TEE, and sign evidence with this operator key from `cgs room keygen`. No
+    /// hardware protects the data
+    #[arg(
+        long,
+        env = "ccrgovTrustedHostKey",
+        value_name = "FILE",
+        conflicts_with = "attestation_report"
+    )]
+    trusted_host_key: Option<PathBuf>,
     /// Publisher's signed statement for this clean room's software, including a ledger receipt. Required by policies
     /// that allow software by publisher; can be given up to 4 times
     #[arg(
@@ -230,6 +239,15 @@ impl Settings {
     }
 
     fn authentication(&self) -> Result<Credentials> {
+        if let Some(file) = &self.trusted_host_key {
+            if self.auth_mode != "SnpAttestation" {
+                return Err(argument!(
+                    "--trusted-host-key cannot be used with --auth-mode {}",
+                    self.auth_mode
+                ));
+            }
+            return Ok(Credentials::trusted_host(file)?);
+        }
         let canned = || {
             self.insecure_virtual_dir
                 .as_ref()

@@ -5,7 +5,7 @@
 
 use std::{path::Path, sync::OnceLock};
 
-use attestation::ParsedEvidence;
+use attestation::{ParsedEvidence, Platform};
 use evidence::{
     ConfidentialSpace, EvidenceError, IntelService, KernelReports, NvidiaReferences, NvidiaTool, Source, TdxKernel,
     TrustAuthority,
@@ -27,6 +27,10 @@ pub(crate) async fn obtain(
         },
         obtained => obtained?,
     };
+    // GPU reports prove nothing without a TEE to which they are bound.
+    if machine.platform() == Platform::TrustedHost {
+        return Ok(machine);
+    }
     if let Some(gpus) = machine.to_json().pointer("/gpu/evidences") {
         // Azure's agent has collected the GPU reports. Their number is signed, so they cannot be left out instead of
         // failing.
