@@ -1,9 +1,12 @@
 //! Decrypts data that its owner has encrypted with their own key (`cgs data`) and stored in any location.
 
+mod access;
 mod file;
 mod granted;
 mod open_files;
 mod remote;
+mod stored;
+mod url_folder;
 
 use std::{
     io::{self, Read},
@@ -16,14 +19,17 @@ use crypto::{
     age::{AgeError, Decryptor, Identity, Parts, is_key_file, read_key_file},
     dataset::{DataGrant, ExchangedData, GrantedFiles, VersionedFile},
 };
+use protocol::owner_access::{KEY_LINE, code, grant_line};
 use tokio::task::spawn_blocking;
 
 use crate::{CleanRoom, Result, SidecarError};
+pub(crate) use access::DataKeyRef;
 pub use file::DataPlace;
 use file::ReadSeek;
 pub(crate) use file::{CandidateFiles, DataPlaces, EncryptedFile};
 pub(crate) use open_files::OpenFileCache;
-use remote::StorageUnreachable;
+use remote::FetchError;
+pub(crate) use url_folder::STORAGE_REQUEST_HEADER;
 
 /// Size in bytes of the chunks in which data is read.
 const CHUNK_LEN: usize = 256 << 10;
@@ -50,6 +56,11 @@ fn parse_secret<T>(secret: &str, parse: impl Fn(&str) -> crypto::Result<T>) -> R
         let message = format!("The secret is not a data key created by `cgs data keygen`: {why}.");
         SidecarError::input("DataKeyInvalid", message)
     };
+    if grant_line(secret, KEY_LINE).is_some() {
+        let message = "The grant contains no data key, because the key is in its owner's key service. Read the data \
+                       through the sidecar's /data route, which signs in to that service.";
+        return Err(SidecarError::input(code::NEEDS_KEY_SERVICE, message));
+    }
     if is_key_file(secret) {
         return parse(secret).map_err(|why| invalid(&why));
     }
@@ -71,8 +82,7 @@ impl CleanRoom {
     /// - `DataDamaged` if the file is corrupt or truncated.
     /// - `DataExchanged` if the file is not the version that the owner granted.
     pub async fn open_data(&self, owner: &str, name: &str, file: &Path) -> Result<OpenData> {
-        let key = self.secret_of(owner, name).await?;
-        open_granted(key.value.as_text()?, file).await
+        self.open_local(&self.secret_id(owner, name).await?, file).await
     }
 
     /// Opens an encrypted file with the key stored in the secret whose ID is `secret`.
@@ -80,8 +90,7 @@ impl CleanRoom {
     /// # Errors
     /// See [`Self::open_data`].
     pub async fn open_data_with(&self, secret: &str, file: &Path) -> Result<OpenData> {
-        let key = self.secret(secret).await?;
-        open_granted(key.value.as_text()?, file).await
+        self.open_local(secret, file).await
     }
 }
 
@@ -267,10 +276,8 @@ pub(crate) fn read_error(file: &str, why: &io::Error) -> SidecarError {
         );
         return SidecarError::input("DataExchanged", message);
     }
-    if let Some(why) = cause.and_then(|cause| cause.downcast_ref::<StorageUnreachable>()) {
-        let file = file.to_owned();
-        let why = why.to_string();
-        return SidecarError::Storage { file, why };
+    if let Some(why) = cause.and_then(|cause| cause.downcast_ref::<FetchError>()) {
+        return why.clone().into_sidecar_error(file);
     }
     let code = match cause.and_then(|cause| cause.downcast_ref::<AgeError>()) {
         Some(AgeError::Damaged(_) | AgeError::Truncated) => "DataDamaged",

@@ -20,6 +20,7 @@ use client::{ClientError, TxId};
 use crypto::Zeroizing;
 use evidence::EvidenceError;
 use limiter::{Limit, Limiter};
+use owner_services::{Cause, Step};
 use prometheus_client::{
     encoding::prometheus_text,
     metrics::{counter::Counter, family::Family},
@@ -51,6 +52,10 @@ const REQUESTS: Limit = Limit::slots("requests", 256);
 /// Time limit for a workload's request to the sidecar, including reading its body. It exceeds the time that the sidecar
 /// waits for the governance service.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Seconds that a workload should wait before it retries after an outage of a data owner's service. Each attempt is
+/// recorded in the ledger.
+const OWNER_RETRY_SECONDS: u16 = 10;
 
 const METRICS_TYPE: &str = prometheus_text::CONTENT_TYPE;
 
@@ -164,6 +169,10 @@ async fn guard(State(guard): State<Arc<RequestGuard>>, request: Request, next: N
         .map_or("unknown", MatchedPath::as_str)
         .to_owned();
     let response = match guard.limiter.admit() {
+        _ if request.headers().contains_key(data::STORAGE_REQUEST_HEADER) => {
+            let message = "A data URL leads to the sidecar's own API. Set --data-url to the address of the storage.";
+            refuse(StatusCode::LOOP_DETECTED, "DataUrlInvalid", message)
+        }
         Ok(_permit) => match tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await {
             Ok(response) => response,
             Err(_) => refuse(
@@ -243,6 +252,8 @@ struct SidecarErrorResponse {
     message: String,
     /// Whether the request never reached the service, so that it is always safe to retry.
     is_unsent: bool,
+    /// The step that failed, if the failure was at a data owner's key service or storage.
+    step: Option<Step>,
 }
 
 impl SidecarErrorResponse {
@@ -252,6 +263,7 @@ impl SidecarErrorResponse {
             code: code.into(),
             message: message.into(),
             is_unsent: false,
+            step: None,
         }
     }
 }
@@ -263,7 +275,15 @@ impl IntoResponse for SidecarErrorResponse {
         if let Some(error) = error.as_object_mut().filter(|_| self.is_unsent) {
             error.insert("isSent".into(), false.into());
         }
-        json_text(self.status, json!({ "error": error }).to_string())
+        if let Some((error, step)) = error.as_object_mut().zip(self.step) {
+            error.insert("step".into(), step.to_string().into());
+        }
+        let mut response = json_text(self.status, json!({ "error": error }).to_string());
+        if self.step.is_some() && self.status == StatusCode::SERVICE_UNAVAILABLE {
+            let seconds = HeaderValue::from(OWNER_RETRY_SECONDS);
+            response.headers_mut().insert(header::RETRY_AFTER, seconds);
+        }
+        response
     }
 }
 
@@ -313,6 +333,17 @@ impl From<SidecarError> for SidecarErrorResponse {
             SidecarError::Answer(_) => (StatusCode::BAD_GATEWAY, "AnswerInvalid"),
             SidecarError::Key(_) => (StatusCode::INTERNAL_SERVER_ERROR, "KeyInvalid"),
             SidecarError::Storage { .. } => (StatusCode::SERVICE_UNAVAILABLE, "DataUnreachable"),
+            SidecarError::Owner { source, .. } => {
+                let (status, code) = match source.cause {
+                    Cause::NotFound => (StatusCode::NOT_FOUND, data::NOT_FOUND),
+                    Cause::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "OwnerServiceUnavailable"),
+                    _ => (StatusCode::FORBIDDEN, "OwnerServiceRefused"),
+                };
+                return Self {
+                    step: Some(source.step),
+                    ..Self::new(status, code, why.to_string())
+                };
+            }
         };
         Self::new(status, code, why.to_string())
     }
@@ -448,6 +479,21 @@ mod tests {
         assert!(refused.contains("TooManyRequests"), "{refused}");
         drop(others);
         assert!(get_root(address).await.ends_with("served"));
+    }
+
+    #[tokio::test]
+    async fn data_url_cannot_reach_the_local_api() {
+        let app = Router::new()
+            .route("/oauth/token", get(async || "a token"))
+            .layer(from_fn_with_state(Arc::new(RequestGuard::default()), guard));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/oauth/token?name={{file}}", listener.local_addr().unwrap());
+        tokio::spawn(async move { axum::serve(listener, app).await });
+
+        let places = DataPlaces::new(vec![DataPlace::Url(url)]).unwrap();
+        let found = tokio::task::spawn_blocking(move || places.file("claims.age"));
+        let why = found.await.unwrap().unwrap_err();
+        assert!(why.to_string().contains("508 Loop Detected"), "{why}");
     }
 
     #[test]

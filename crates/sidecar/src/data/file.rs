@@ -11,7 +11,8 @@ use crypto::dataset::is_file_of;
 
 use super::{
     NOT_FOUND,
-    remote::{RemoteFile, RemoteFolder, parse},
+    remote::RemoteFile,
+    url_folder::{RemoteFolder, first_found, parse},
 };
 use crate::{Result, SidecarError};
 
@@ -135,6 +136,10 @@ impl DataPlaces {
         Ok(this)
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.folders.is_empty() && self.remote.is_empty()
+    }
+
     /// Finds the candidate files for the data called `name`.
     pub(crate) fn find(&self, name: &str) -> Result<CandidateFiles> {
         // The name is empty if the workload gave neither OWNER/NAME nor a secret ID.
@@ -149,12 +154,10 @@ impl DataPlaces {
                 return Ok(found);
             }
         }
-        for remote in &self.remote {
-            if let Some(file) = remote.find(name)? {
-                return Ok(EncryptedFile::Remote(file).into());
-            }
-        }
-        Err(self.missing(&format!("{name}.age or {name}.*.age")))
+        let found = first_found(self.remote.iter().map(|remote| remote.find(name)))?;
+        found
+            .map(|file| EncryptedFile::Remote(file).into())
+            .ok_or_else(|| self.missing(&format!("{name}.age or {name}.*.age")))
     }
 
     /// Returns the file at a relative path within one of the data locations.
@@ -171,12 +174,8 @@ impl DataPlaces {
         if let Some(file) = found {
             return Ok(EncryptedFile::Local(file));
         }
-        for remote in &self.remote {
-            if let Some(file) = remote.file(path)? {
-                return Ok(EncryptedFile::Remote(file));
-            }
-        }
-        Err(self.missing(path))
+        let found = first_found(self.remote.iter().map(|remote| remote.file(path)))?;
+        found.map(EncryptedFile::Remote).ok_or_else(|| self.missing(path))
     }
 
     fn missing(&self, what: &str) -> SidecarError {

@@ -1,3 +1,5 @@
+mod stored;
+
 use std::{
     fs::{self, File},
     io::Write as _,
@@ -41,6 +43,7 @@ fn data_key_parses_from_key_file_or_base64() {
         let said = data_keys(other).unwrap_err().to_string();
         assert!(said.contains("cgs data keygen") && !said.contains("unter"), "{said}");
     }
+    assert_eq!(code(data_keys("cgs-key: {}\n")), "GrantNeedsKeyService");
 }
 
 /// A temporary directory of files that are all encrypted to one key.
@@ -162,7 +165,8 @@ async fn key_selects_between_same_named_files_of_two_parties() {
 /// A mock storage server. It supports `Range` requests with 206 and `Content-Range`, ETags, and 412 for a mismatched
 /// `If-Match` (RFC 9110, sections 13.1.1 and 14).
 ///
-/// It can be configured to cut each transfer short, or to ignore ranges, which servers are allowed to do.
+/// Like Azure Blob Storage for anonymous requests, it ignores a range that has no end. It can be configured to cut each
+/// transfer short, or to ignore all ranges, which servers are allowed to do.
 #[derive(Default)]
 struct MockStorage {
     folder: PathBuf,
@@ -185,15 +189,13 @@ async fn serve(State(shop): State<Arc<MockStorage>>, request: Request) -> Respon
     if given(header::IF_MATCH).is_some_and(|wanted| wanted != tag) {
         return StatusCode::PRECONDITION_FAILED.into_response();
     }
-    let asked = given(header::RANGE).filter(|_| !shop.has_no_parts.load(Relaxed));
+    let asked = given(header::RANGE).filter(|range| !range.ends_with('-') && !shop.has_no_parts.load(Relaxed));
     let Some(asked) = asked else {
         return ([(header::ETAG, tag)], file).into_response();
     };
     let (first, last) = asked.trim_start_matches("bytes=").split_once('-').unwrap();
     let first: usize = first.parse().unwrap();
-    let end = last
-        .parse()
-        .map_or(file.len(), |last: usize| (last + 1).min(file.len()));
+    let end = (last.parse::<usize>().unwrap() + 1).min(file.len());
     let part = Bytes::copy_from_slice(&file[first..end]);
     let mut answer = HeaderMap::new();
     answer.insert(header::ETAG, tag.parse().unwrap());
@@ -222,7 +224,9 @@ async fn start_mock_storage(folder: &Path) -> (Arc<MockStorage>, DataPlaces) {
     let url = format!("http://{}/claims?sig=hunter2", listener.local_addr().unwrap());
     let app = Router::new().fallback(serve).with_state(shop.clone());
     tokio::spawn(async move { axum::serve(listener, app).await });
-    (shop, DataPlaces::new(vec![DataPlace::Url(url)]).unwrap())
+    // The first location denies every request, as S3 does for a missing file.
+    let denied = url.replace("hunter2", "other");
+    (shop, DataPlaces::new([denied, url].map(DataPlace::Url).into()).unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -237,7 +241,15 @@ async fn remote_data_is_read_in_ranges() {
         let places = places.clone();
         async move { spawn_blocking(move || places.find(name)).await.unwrap() }
     };
-    assert_eq!(code(find("missing").await), "DataNotFound");
+    let denied = find("missing").await.unwrap_err();
+    assert!(denied.to_string().contains("403 Forbidden"), "{denied}");
+    let by_path = places.clone();
+    assert!(
+        spawn_blocking(move || by_path.file("claims.tar.age"))
+            .await
+            .unwrap()
+            .is_ok()
+    );
     for ends_early in [false, true] {
         shop.ends_early.store(ends_early, Relaxed);
         let mut opened = open(&secret, find("claims").await.unwrap()).await.unwrap();
@@ -252,7 +264,7 @@ async fn remote_data_is_read_in_ranges() {
         });
         assert_eq!(parts.await.unwrap(), data[700_000..700_010]);
     }
-    assert!(shop.requests.load(Relaxed) < 60, "{}", shop.requests.load(Relaxed));
+    assert!(shop.requests.load(Relaxed) < 80, "{}", shop.requests.load(Relaxed));
     // If the file at the URL is replaced, reading must fail rather than continue from the new file.
     shop.ends_early.store(false, Relaxed);
     let opened = open(&secret, find("claims").await.unwrap()).await.unwrap();
@@ -265,6 +277,18 @@ async fn remote_data_is_read_in_ranges() {
             .unwrap_err()
             .to_string()
             .contains("changed while it was being read")
+    );
+}
+
+#[tokio::test]
+async fn file_that_no_url_has_is_not_found() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = DataPlace::Url(format!("http://{}", listener.local_addr().unwrap()));
+    tokio::spawn(async move { axum::serve(listener, Router::new()).await });
+    let places = DataPlaces::new(vec![url]).unwrap();
+    assert_eq!(
+        code(spawn_blocking(move || places.find("missing")).await.unwrap()),
+        "DataNotFound"
     );
 }
 

@@ -17,7 +17,7 @@ use tokio::{sync::mpsc, task::spawn_blocking};
 use super::{Params, Reply, RequestCleanRoom, refuse};
 use crate::{
     CleanRoom, OpenData, SidecarError,
-    data::{self, CandidateFiles, DataPlaces, OpenFileCache},
+    data::{self, DataKeyRef, DataPlaces, OpenFileCache},
 };
 
 /// Limit on concurrent data streams. Each stream uses a thread and up to three chunks of memory.
@@ -31,7 +31,7 @@ const MAX_HANDLE_LEN: usize = 64;
 
 pub(super) fn router(places: DataPlaces) -> Router<CleanRoom> {
     let data = DataRoutesState {
-        places,
+        places: Arc::new(places),
         streams: Limiter::new(STREAMS),
         kept: OpenFileCache::default(),
     };
@@ -43,7 +43,7 @@ pub(super) fn router(places: DataPlaces) -> Router<CleanRoom> {
 
 /// Shared state of the data routes: the storage locations and the files that workloads have opened.
 struct DataRoutesState {
-    places: DataPlaces,
+    places: Arc<DataPlaces>,
     streams: Limiter,
     kept: OpenFileCache,
 }
@@ -54,12 +54,6 @@ struct DataQuery {
     file: Option<String>,
     /// A handle that the workload chooses for the open file. All requests with the same handle share one key release.
     open: Option<String>,
-}
-
-/// Identifies the secret that holds a data key.
-enum DataKeyRef {
-    Member { owner: String, name: String },
-    Secret(String),
 }
 
 async fn get_member_data(
@@ -99,26 +93,6 @@ async fn close_secret(
     Extension(data): Extension<Arc<DataRoutesState>>,
 ) -> Reply {
     data.close(&room, &DataKeyRef::Secret(id), &query)
-}
-
-impl DataKeyRef {
-    /// Returns the name of the secret that holds the data key, without its owner's ID. By default, the encrypted file
-    /// is located by this name.
-    fn name(&self) -> &str {
-        match self {
-            Self::Member { name, .. } => name,
-            // A secret's ID is its owner's ID, an underscore and the secret's name.
-            Self::Secret(id) => id.split_once('_').map_or("", |(_, name)| name),
-        }
-    }
-
-    async fn open(&self, room: &CleanRoom, files: CandidateFiles) -> Result<OpenData, SidecarError> {
-        let key = match self {
-            Self::Member { owner, name } => room.secret_of(owner, name).await?,
-            Self::Secret(id) => room.secret(id).await?,
-        };
-        data::open(key.value.as_text()?, files).await
-    }
 }
 
 impl DataQuery {
@@ -180,25 +154,8 @@ impl DataRoutesState {
         }
     }
 
-    /// Opens an encrypted file for decryption. The file is located before its key is requested, so that a missing file
-    /// does not use up one of the key releases that the contract's terms allow.
-    async fn open(
-        self: &Arc<Self>,
-        room: &CleanRoom,
-        key: &DataKeyRef,
-        query: &DataQuery,
-    ) -> Result<OpenData, SidecarError> {
-        let data = self.clone();
-        let name = key.name().to_owned();
-        let file = query.file.clone();
-        let found = spawn_blocking(move || match file {
-            Some(file) => data.places.file(&file).map(Into::into),
-            None => data.places.find(&name),
-        });
-        let files = found
-            .await
-            .unwrap_or_else(|why| Err(SidecarError::invalid_response(why)))?;
-        key.open(room, files).await
+    async fn open(&self, room: &CleanRoom, key: &DataKeyRef, query: &DataQuery) -> Result<OpenData, SidecarError> {
+        room.open_requested(key, query.file.as_deref(), &self.places).await
     }
 
     fn close(&self, room: &CleanRoom, key: &DataKeyRef, query: &DataQuery) -> Reply {

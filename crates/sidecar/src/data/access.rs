@@ -1,0 +1,217 @@
+//! Opens granted data, wherever its owner keeps the key and the file.
+//!
+//! **Invariant:** an owner's key service or storage is contacted only with a grant from `CleanRoom::grant_access`, so
+//! consent has been checked and the access has been recorded first. Tokens and sessions belong to one opened file, and
+//! are never shared between grants.
+
+use std::{
+    path::Path,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use client::ClientError;
+use crypto::Zeroizing;
+use futures_util::future::BoxFuture;
+use owner_services::{Cause, Grant, IdTokenSource, OwnerError, Step};
+use protocol::owner_access::{AccessPurpose, code};
+use tokio::task::spawn_blocking;
+
+use super::{CandidateFiles, DataPlace, DataPlaces, EncryptedFile, OpenData, stored};
+use crate::{CleanRoom, Result, SidecarError};
+
+/// Identifies the secret that holds a grant, as the workload named it.
+pub(crate) enum DataKeyRef {
+    Member { owner: String, name: String },
+    Secret(String),
+}
+
+impl DataKeyRef {
+    /// Returns the secret's name, without its owner's ID. By default, a file on the host is located by this name.
+    fn name(&self) -> &str {
+        match self {
+            Self::Member { name, .. } => name,
+            // A secret's ID is its owner's ID, an underscore and the secret's name.
+            Self::Secret(id) => id.split_once('_').map_or("", |(_, name)| name),
+        }
+    }
+}
+
+impl CleanRoom {
+    /// Opens the data that the secret `id` grants, as the local API's `/data` route does. The file comes from the
+    /// owner's storage if the grant names one, and otherwise from `places`.
+    ///
+    /// Returns `None`, without a key release, if the secret is not a data grant.
+    ///
+    /// # Errors
+    /// See [`Self::open_data`]. Returns [`SidecarError::Owner`] if the owner's key service or storage fails.
+    pub async fn open_grant(&self, id: &str, places: &[DataPlace]) -> Result<Option<OpenData>> {
+        let places = Arc::new(DataPlaces::new(places.to_vec())?);
+        match self.open_with_services(id, None, None).await {
+            Err(why) if why.has_code(code::NOT_DATA_GRANT) => Ok(None),
+            Err(why) if names_no_store(&why) => {
+                let files = find_on_host(&places, &DataKeyRef::Secret(id.to_owned()), None).await?;
+                self.open_files(id, files).await.map(Some)
+            }
+            opened => opened.map(Some),
+        }
+    }
+
+    /// Opens granted data for a workload. `file` selects another file than the default one.
+    ///
+    /// A file on the host is located before its key is requested, so that a missing file does not use up one of the key
+    /// releases that the contract's terms allow.
+    pub(crate) async fn open_requested(
+        &self,
+        key: &DataKeyRef,
+        file: Option<&str>,
+        places: &Arc<DataPlaces>,
+    ) -> Result<OpenData> {
+        let id = match key {
+            DataKeyRef::Member { owner, name } => self.secret_id(owner, name).await,
+            DataKeyRef::Secret(id) => Ok(id.clone()),
+        };
+        let refusal = match &id {
+            Ok(id) => match self.open_with_services(id, file, None).await {
+                Err(why) if names_no_store(&why) => Some(why),
+                opened => return opened,
+            },
+            Err(_) => None,
+        };
+        let files = find_on_host(places, key, file).await;
+        match (id, files, refusal) {
+            (Ok(id), Ok(files), _) => self.open_files(&id, files).await,
+            // Without a data location, only an owner's storage could have been meant, so report why there is none.
+            (Ok(_), Err(_), Some(why)) if places.is_empty() && why.has_code("SecretNotFound") => Err(why),
+            (Err(why), files, _) if files.is_ok() || places.is_empty() => Err(why),
+            (_, Err(why), _) | (Err(why), ..) => Err(why),
+        }
+    }
+
+    /// Opens a local file with the key that the secret `id` grants.
+    pub(super) async fn open_local(&self, id: &str, file: &Path) -> Result<OpenData> {
+        self.open_files(id, EncryptedFile::Local(file.to_owned()).into()).await
+    }
+
+    /// Opens one of the host's files with the key that the secret `id` grants.
+    async fn open_files(&self, id: &str, files: CandidateFiles) -> Result<OpenData> {
+        match self.secret(id).await {
+            Err(why) if why.has_code(code::NEEDS_KEY_SERVICE) => self.open_with_services(id, None, Some(files)).await,
+            grant => super::open(grant?.value.as_text()?, files).await,
+        }
+    }
+
+    /// Opens data with the services that the grant `id` names. The file is one of `on_host` if given, and otherwise
+    /// `file` or the granted file in the owner's storage.
+    async fn open_with_services(
+        &self,
+        id: &str,
+        file: Option<&str>,
+        on_host: Option<CandidateFiles>,
+    ) -> Result<OpenData> {
+        let purpose = on_host.as_ref().map_or(AccessPurpose::Store, |_| AccessPurpose::Key);
+        let unopened = &self.credentials.unopened_grants;
+        let path = self.path(id)?;
+        let received = unopened.digest_of(&path);
+        let access = self.grant_access(id, purpose, received.as_deref()).await?;
+        let text = access.grant.ok_or_else(|| missing("the grant"))?;
+        let digest = hex::encode(crypto::sha256(text.as_bytes()));
+        unopened.insert(&path, &digest);
+
+        let owner = self.owner_name(id).await;
+        let of_owner = |source| SidecarError::Owner {
+            owner: owner.clone(),
+            source,
+        };
+        let network = &self.credentials.network;
+        let grant = Grant::read(&text).map_err(of_owner)?;
+        // Find the file first, so that the key is not unwrapped for a file that is missing.
+        let files = match (on_host, &grant.stored) {
+            (Some(files), _) => files,
+            (None, Some(granted)) => {
+                let tokens = Arc::new(StoreTokens {
+                    room: self.clone(),
+                    id: id.to_owned(),
+                    digest,
+                    first: Mutex::new(access.store_token),
+                });
+                let client = granted.store.connect(network, tokens).map_err(of_owner)?;
+                stored::find(client, &owner, file.unwrap_or(&granted.file))
+                    .await?
+                    .into()
+            }
+            (None, None) => return Err(missing("the storage location")),
+        };
+        let text = match &grant.key {
+            Some(service) => {
+                let token = access.key_token.ok_or_else(|| missing("the key service's token"))?;
+                Grant::with_key_file(&text, &service.unwrap(network, &token).await.map_err(of_owner)?)
+            }
+            None => text,
+        };
+        let data = super::open(&text, files).await?;
+        unopened.remove(&path);
+        Ok(data)
+    }
+}
+
+/// Returns whether the service refused access because there is no grant that names an owner's storage. A service that
+/// predates such grants responds in the same way, because it lacks the route.
+fn names_no_store(why: &SidecarError) -> bool {
+    matches!(why, SidecarError::Service(ClientError::Refused { status: 404, .. }))
+}
+
+fn missing(what: &str) -> SidecarError {
+    SidecarError::invalid_response(format!("{what} is missing"))
+}
+
+async fn find_on_host(places: &Arc<DataPlaces>, key: &DataKeyRef, file: Option<&str>) -> Result<CandidateFiles> {
+    let places = places.clone();
+    let name = key.name().to_owned();
+    let file = file.map(str::to_owned);
+    let found = spawn_blocking(move || match file {
+        Some(file) => places.file(&file).map(Into::into),
+        None => places.find(&name),
+    });
+    found
+        .await
+        .unwrap_or_else(|why| Err(SidecarError::invalid_response(why)))
+}
+
+/// The ID tokens for one grant's storage: first the token that came with the grant, then renewed tokens.
+struct StoreTokens {
+    room: CleanRoom,
+    id: String,
+    /// The grant's digest, which proves to the service that the grant's release has already been counted.
+    digest: String,
+    first: Mutex<Option<Zeroizing<String>>>,
+}
+
+impl IdTokenSource for StoreTokens {
+    fn id_token(&self) -> BoxFuture<'_, owner_services::Result<Zeroizing<String>>> {
+        let first = self.first.lock().unwrap_or_else(PoisonError::into_inner).take();
+        Box::pin(async move {
+            if let Some(token) = first {
+                return Ok(token);
+            }
+            let access = self
+                .room
+                .grant_access(&self.id, AccessPurpose::Renew, Some(&self.digest))
+                .await;
+            let token = access.and_then(|access| access.store_token.ok_or_else(|| missing("the storage token")));
+            token.map_err(|why| {
+                let (cause, fix) = if why.is_transient() {
+                    (
+                        Cause::Unavailable,
+                        "Read again when the governance service is available.",
+                    )
+                } else {
+                    (
+                        Cause::Refused,
+                        "The read cannot continue until the parties resolve this.",
+                    )
+                };
+                OwnerError::new(Step::Token, cause, why.to_string(), fix)
+            })
+        })
+    }
+}
