@@ -8,6 +8,7 @@
 
 use kv::{State, Tx, UNIT_KEY};
 use ledger::tables;
+pub use protocol::tables::FORMAT;
 use serde::Deserialize;
 
 use crate::{
@@ -20,10 +21,8 @@ use crate::{
 /// | Level | Formats |
 /// |---|---|
 /// | 1 | Version 1 of batches, messages and the Raft log; ledger and snapshots as in CCF |
-pub const FORMAT_LEVEL: u64 = 1;
-
-/// Table that stores the format level in use as a decimal number. The entry is absent for level 1.
-pub const FORMAT: &str = "public:cgs.format";
+/// | 2 | The same formats. Token subjects that start with `urn:cgs:` are reserved for owner tokens and trusted hosts |
+pub const FORMAT_LEVEL: u64 = 2;
 
 /// The fields of a [`tables::NODES_INFO`] record that are needed to choose the format level.
 #[derive(Deserialize)]
@@ -100,13 +99,12 @@ mod tests {
 
     #[test]
     fn format_level_rises_once_all_trusted_nodes_support_it() {
-        let next = r#"{"status":"Trusted","format_level":2}"#;
+        let next = r#"{"status":"Trusted","format_level":3}"#;
         let old = r#"{"status":"Trusted"}"#;
         let retired = r#"{"status":"Retired"}"#;
-        assert!(
-            !raise_format(&mut Tx::new(state(&[("a", next)]))),
-            "this release does not support it"
-        );
+        let mut tx = Tx::new(state(&[("a", next)]));
+        assert!(raise_format(&mut tx));
+        assert_eq!(tx.get(FORMAT, &UNIT_KEY).unwrap(), "2", "this release supports no more");
         failpoints::enable(Failpoint::NextRelease);
         for (other, rises) in [(old, false), ("{", false), (retired, true), (next, true)] {
             let mut tx = Tx::new(state(&[("a", next), ("b", other)]));

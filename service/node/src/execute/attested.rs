@@ -159,7 +159,7 @@ impl AttestedExecutor {
         };
         let ((mut output, release), tx_id) = self.executor.execute(RETRIES, request).await?;
         if let Some(release) = release {
-            output.body = self.step(move || release.finish()).await??;
+            output.body = self.step(move || release.finish(tx_id)).await??;
         }
         Ok(TransactionOutput { output, tx_id })
     }

@@ -3,7 +3,7 @@
 
 use std::sync::LazyLock;
 
-use application::{changes, charges, drafts, history::HistoryEndpoint, results, sealed_text, secrets, software};
+use application::{changes, charges, drafts, history::HistoryEndpoint, oidc, results, sealed_text, secrets, software};
 
 use super::{
     ApiRoute, RouteHandler,
@@ -188,5 +188,16 @@ pub(super) static TEXT_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             secrets::delete_secret,
         )
         .summary("Deletes a secret that the caller has stored."),
+        attested(
+            Post,
+            "/contracts/{contractId}/secrets/{secretName}/access",
+            oidc::access_grant,
+        )
+        .key_release()
+        .query(&["purpose", "received"])
+        .errors(&[405, 409])
+        .summary("Releases a data grant to a clean room, with the ID tokens for its owner's key service and storage."),
+        get("/contracts/{contractId}/ownerIdentity", oidc::get_owner_identity)
+            .summary("Returns the issuer and subjects that the caller's key service and storage must trust."),
     ]
 });
