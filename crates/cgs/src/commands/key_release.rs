@@ -1,6 +1,7 @@
 //! `cgs key-release`: lists the secrets, tokens and certificates that were released to clean rooms.
 
-use client::Release;
+use client::ReleaseDetails;
+use protocol::owner_access::describe_access;
 
 use crate::{
     context::Context,
@@ -14,9 +15,9 @@ use crate::{
 pub(crate) enum ReleaseCommand {
     /// List the key releases to a contract's clean rooms, oldest first
     ///
-    /// Includes secrets, tokens, certificates, signatures and consent checks. The list is complete, because
-    /// each key release is recorded in the ledger before anything is sent. The released values themselves
-    /// are not recorded.
+    /// Includes secrets, tokens, certificates, signatures, consent checks and each access to a data owner's
+    /// own key service or storage. The list is complete, because each key release is recorded in the ledger
+    /// before anything is sent. The released values themselves are not recorded.
     ///
     ///   cgs key-release list trial
     ///   cgs receipt get 2.41 --file receipt.json            # get proof of a key release
@@ -43,20 +44,25 @@ pub(crate) enum ReleaseCommand {
     },
 }
 
-impl Entry for Release {
+impl Entry for ReleaseDetails {
     const HEAD: [&'static str; 4] = ["TRANSACTION", "EVIDENCE", "POLICY", "RELEASED"];
 
     fn row(&self) -> [String; 4] {
-        let subject = self
-            .subject
-            .as_ref()
-            .map(|subject| format!(" for {subject}"))
-            .unwrap_or_default();
-        let released = format!("{} {}{subject}", self.kind, self.item);
+        let release = &self.release;
+        // An owner token's subject would only repeat the owner and the contract.
+        let detail = match (&self.access, &release.subject) {
+            (Some(access), _) => format!(", with access to its owner's {}", describe_access(access)),
+            (None, Some(subject)) => format!(" for {subject}"),
+            (None, None) => String::new(),
+        };
+        let released = format!("{} {}{detail}", release.kind, release.item);
         [
-            self.transaction_id.clone(),
-            short(&self.evidence_digest).to_owned(),
-            self.policy.clone(),
+            release.transaction_id.clone(),
+            short(&release.evidence_digest).to_owned(),
+            match &self.trusted_host {
+                Some(operator) => format!("{} (no TEE; run by {operator})", release.policy),
+                None => release.policy.clone(),
+            },
             released,
         ]
     }
@@ -66,13 +72,13 @@ pub(crate) async fn run(verb: &ReleaseCommand, context: &Context) -> Result {
     context
         .online(async |session| match verb {
             ReleaseCommand::List { contract, range } => {
-                let releases = session.releases(contract, range.range())?;
+                let releases = session.release_details(contract, range.range())?;
                 let none = format!("no key releases have been recorded for {contract}");
                 history::list(releases, contract, &none, session, context).await
             }
             ReleaseCommand::Follow { contract, following } => {
                 history::require_contract(contract, session).await?;
-                let releases = session.follow_releases(contract, following.from).await?;
+                let releases = session.follow_release_details(contract, following.from).await?;
                 history::follow(releases, *following, context).await
             }
         })

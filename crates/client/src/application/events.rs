@@ -64,6 +64,23 @@ pub struct Release {
     pub policy_version: String,
 }
 
+/// A key release, with the fields that [`Release`] lacks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct ReleaseDetails {
+    /// The fields that every key release has.
+    #[serde(flatten)]
+    pub release: Release,
+    /// What the clean room can access at the data owner's own services: any of `wrapped-key`, `kek` and `data`,
+    /// separated by spaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<String>,
+    /// The operator's name, if the clean room ran on a trusted host and so without hardware protection.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trusted_host: Option<String>,
+}
+
 /// Filter for the audit events of a contract.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Events<'a> {
@@ -88,6 +105,18 @@ impl Service {
     /// # Errors
     /// See [`Self::events`].
     pub fn releases(&self, contract: &str, range: Range) -> Result<Pages<'_, Release>> {
+        self.release_pages(contract, range)
+    }
+
+    /// Like [`Self::releases`], but also reports which of a data owner's services each release gave access to.
+    ///
+    /// # Errors
+    /// See [`Self::events`].
+    pub fn release_details(&self, contract: &str, range: Range) -> Result<Pages<'_, ReleaseDetails>> {
+        self.release_pages(contract, range)
+    }
+
+    fn release_pages<T: serde::de::DeserializeOwned>(&self, contract: &str, range: Range) -> Result<Pages<'_, T>> {
         let path = releases_path(contract, "", range.from, range.to)?;
         Ok(Pages::new(self, path, "the list of key releases").with_open_end(range.to.is_none()))
     }
