@@ -1,6 +1,7 @@
 //! Clean room authentication: the clean room's key, its attestation evidence, and the request bodies that carry them.
 
 mod renewal;
+mod unopened_grants;
 
 use std::{
     fmt,
@@ -11,11 +12,13 @@ use std::{
 use ::evidence::{Canned, EvidenceError, Http, Source};
 use base64::prelude::*;
 use crypto::{RsaKey, Zeroizing, wrap};
+use owner_services::Network;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::{Result, Secret, SidecarError};
 use renewal::CachedEvidence;
+use unopened_grants::UnopenedGrants;
 
 /// The fields of a JSON request body.
 pub(crate) type BodyFields = Map<String, Value>;
@@ -26,6 +29,9 @@ pub struct Credentials {
     authentication: Authentication,
     /// Paths of the statements that the software's publisher has signed.
     software_statements: Vec<PathBuf>,
+    /// The rules for connecting to the addresses in grants, which depend on whether hardware supplies the evidence.
+    pub(crate) network: Network,
+    pub(crate) unopened_grants: UnopenedGrants,
 }
 
 /// The way in which a clean room authenticates its requests.
@@ -46,7 +52,33 @@ impl Credentials {
     pub fn canned(file: &Path) -> Result<Self> {
         let canned = Canned::read(file)?;
         let key = CleanRoomKey::new(canned.public_key_pem().to_owned(), canned.private_key_pem().clone())?;
-        Ok(Self::from_key_and_source(key, canned))
+        Ok(Self::from_key_and_source(key, canned).without_hardware())
+    }
+
+    /// Generates a new key, for which the operator of a trusted host vouches with the private key in `key_file`. No
+    /// hardware protects such a clean room.
+    ///
+    /// # Errors
+    /// Returns [`crate::SidecarError::Evidence`] if the file is missing or is not an operator's key.
+    pub fn trusted_host(key_file: &Path) -> Result<Self> {
+        Ok(Self::fresh(::evidence::OperatorKey::read(key_file)?)?.without_hardware())
+    }
+
+    /// Lets grants name loopback addresses. In a TEE, those would expose the clean room's own ports to a data owner.
+    fn without_hardware(self) -> Self {
+        Self {
+            network: Network::for_clean_room(true),
+            ..self
+        }
+    }
+
+    /// Sets the port of the `skr` container, which performs secure key release for grants that name Azure Key Vault.
+    #[must_use]
+    pub fn with_skr_port(self, port: u16) -> Self {
+        Self {
+            network: self.network.with_skr_port(port),
+            ..self
+        }
     }
 
     /// Generates a new key, for which `source` will supply attestation evidence. `source` is not used until the first
@@ -59,10 +91,16 @@ impl Credentials {
     }
 
     fn from_key_and_source(key: CleanRoomKey, source: impl Source + 'static) -> Self {
+        Self::new(key, Authentication::Evidence(CachedEvidence::new(source)))
+    }
+
+    fn new(key: CleanRoomKey, authentication: Authentication) -> Self {
         Self {
             key,
-            authentication: Authentication::Evidence(CachedEvidence::new(source)),
+            authentication,
             software_statements: Vec::new(),
+            network: Network::for_clean_room(false),
+            unopened_grants: UnopenedGrants::default(),
         }
     }
 
@@ -97,11 +135,7 @@ impl Credentials {
     /// # Errors
     /// Returns [`crate::SidecarError::Key`] if key generation fails.
     pub fn with_tokens(issuer: LocalIdp) -> Result<Self> {
-        Ok(Self {
-            key: CleanRoomKey::generate()?,
-            authentication: Authentication::Token(issuer),
-            software_statements: Vec::new(),
-        })
+        Ok(Self::new(CleanRoomKey::generate()?, Authentication::Token(issuer)))
     }
 
     /// Returns the bearer token, if requests are authenticated with tokens.

@@ -1,6 +1,7 @@
 use client::ClientError;
 use crypto::CryptoError;
 use evidence::EvidenceError;
+use owner_services::OwnerError;
 
 /// The service's OData error code while it waits for members to confirm a restart.
 const RESUMING: &str = "ServiceResuming";
@@ -72,6 +73,15 @@ pub enum SidecarError {
         /// The cause of the failure.
         why: String,
     },
+    /// A data owner's own key service or storage failed.
+    #[error("cannot read the data of {owner}: {source}")]
+    #[non_exhaustive]
+    Owner {
+        /// The owner's name, or its ID if it has no name.
+        owner: String,
+        /// The failed step, its cause and the fix.
+        source: OwnerError,
+    },
 }
 
 /// Formats a client error for a clean room. The client's default advice does not apply, because a clean room has no
@@ -122,9 +132,14 @@ impl SidecarError {
         }
     }
 
+    /// Returns whether the service refused the request with the given error code.
+    pub(crate) fn has_code(&self, code: &str) -> bool {
+        matches!(self, Self::Service(why) if why.code() == Some(code))
+    }
+
     /// Returns whether the service rejected the evidence, because it failed verification or satisfied no policy.
     pub(crate) fn rejects_evidence(&self) -> bool {
-        matches!(self, Self::Service(why) if why.code() == Some(EVIDENCE_REFUSED))
+        self.has_code(EVIDENCE_REFUSED)
     }
 
     /// Returns whether a retry could succeed without any configuration change, for example because another component is

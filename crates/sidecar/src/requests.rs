@@ -1,6 +1,7 @@
 //! The requests that a clean room sends to the service.
 
 mod budgets;
+mod grants;
 mod id_tokens;
 mod questions;
 mod results;
@@ -500,16 +501,31 @@ impl CleanRoom {
     /// See [`Self::secret`]. Also returns a [`SidecarError`] with code `MemberNotFound` unless exactly one member
     /// matches `owner`.
     pub async fn secret_of(&self, owner: &str, name: &str) -> Result<Committed<Secret>> {
+        self.secret(&self.secret_id(owner, name).await?).await
+    }
+
+    /// Returns the ID of the secret that the member `owner` stored under `name`.
+    pub(crate) async fn secret_id(&self, owner: &str, name: &str) -> Result<String> {
         let members = self.members().await?.value;
-        self.secret(&format!("{}_{name}", resolve_member_id(owner, &members)?))
-            .await
+        Ok(format!("{}_{name}", resolve_member_id(owner, &members)?))
+    }
+
+    /// Returns the name of a secret's owner for error messages, or its ID if the name is unknown.
+    pub(crate) async fn owner_name(&self, secret: &str) -> String {
+        let id = secret.split_once('_').map_or(secret, |(owner, _)| owner);
+        let members = self.members().await.and_then(|members| parse_members(&members.value));
+        let member = members.iter().flatten().find(|member| member.id == id);
+        strict_input::visible::one_line(member.and_then(Member::name).unwrap_or(id)).into_owned()
     }
 }
 
-fn resolve_member_id(owner: &str, members: &Value) -> Result<String> {
+fn parse_members(members: &Value) -> Result<Vec<Member>> {
     let members = members.get("value").cloned().unwrap_or_default();
-    let members: Vec<Member> = serde_json::from_value(members)
-        .map_err(|_| SidecarError::invalid_response("the list of members is invalid"))?;
+    serde_json::from_value(members).map_err(|_| SidecarError::invalid_response("the list of members is invalid"))
+}
+
+fn resolve_member_id(owner: &str, members: &Value) -> Result<String> {
+    let members = parse_members(members)?;
     if members.iter().any(|member| member.id == owner) {
         return Ok(owner.to_owned());
     }
