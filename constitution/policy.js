@@ -227,6 +227,9 @@ const POLICY_CLAIMS = new Map([
       ...named("verifier", RELEASE_CLAIMS),
     ],
   ],
+  // Machines without a TEE, where no hardware protects the data. Each operator is one value: the SHA-256 hash of its
+  // public key, a space and its name. The service always requires a nonce.
+  ["trusted-host", ["trusted-host-operator", "trusted-host-nonce-bound"]],
   // Pods without protected memory, for trials. Anybody can make such evidence, and a protected service refuses it.
   ["sample", ["sample-svn"]],
   // What dstack gives keys to, as its key management service describes it.
@@ -274,6 +277,9 @@ const setCleanRoomPolicy = {
     const kind = args.policyType === undefined ? "snp-caci" : args.policyType;
     check(POLICY_CLAIMS.has(kind), `Unknown policyType '${kind}'`);
     checkClaims(args.claims, POLICY_CLAIMS.get(kind), `${kind} claim`);
+    if (admitsTrustedHost(args)) {
+      checkTrustedOperators(args.claims["trusted-host-operator"]);
+    }
     if (args.type === "replace") {
       checkReplacement(args);
     }
@@ -293,6 +299,20 @@ const setCleanRoomPolicy = {
     changeClaims(change, policyTable(args.contractId), args.claims, "clean room policy");
   },
 };
+
+function admitsTrustedHost(args) {
+  return args?.policyType === "trusted-host" && args.type !== "remove";
+}
+
+// Votes, tokens and audits show the name, so it must be short and fit on one line.
+function checkTrustedOperators(operators) {
+  const isOperatorValue = (value) => /^[0-9a-f]{64} [^\x00-\x1f\x7f-\x9f]{1,100}$/.test(value) && value === value.trim();
+  check(
+    isGiven(operators) && asList(operators).every(isOperatorValue),
+    "Each value of 'trusted-host-operator' must be the SHA-256 hash of the operator's public key, a space, and the " +
+      "operator's name of 1 to 100 characters on one line",
+  );
+}
 
 function policyTable(contractId) {
   return `policies.cleanroom-${contractId}`;

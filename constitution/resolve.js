@@ -162,11 +162,12 @@ function cgsOperatorActsAlone(matter) {
   return isDelegate && !hasContractWithParties() ? ACCEPTED : undefined;
 }
 
-// A contract operator deploys contracts alone where the members switched that on, except those with parties.
+// A contract operator deploys contracts alone where the members switched that on, except those with parties. Only the
+// members can decide to trust a host without a TEE.
 function contractOperatorActsAlone(matter) {
   const isDelegate = isContractOperator(matter.proposer) && isDelegated(matter, "contractOperator");
-  const isForAll = (action) => partiesOf(action, matter) === undefined;
-  return isDelegate && matter.actions.every(isForAll) ? ACCEPTED : undefined;
+  const mayDoAlone = (action) => partiesOf(action, matter) === undefined && !admitsTrustedHost(action.args);
+  return isDelegate && matter.actions.every(mayDoAlone) ? ACCEPTED : undefined;
 }
 
 // Whether each action names an option for such an operator, and the members have enabled it. After a recovery nobody knows

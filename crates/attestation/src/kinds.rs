@@ -23,6 +23,7 @@ pub(crate) mod software;
 pub(crate) mod tdx;
 pub(crate) mod tdx_machine;
 mod token;
+pub(crate) mod trusted_host;
 pub(crate) mod verifier_token;
 mod workload_claims;
 
@@ -100,6 +101,8 @@ kinds! {
     NvidiaGpu = gpu,
     /// A machine that a third-party verifier vouches for.
     VerifierToken = verifier_token,
+    /// A machine without a TEE whose operator the parties trust.
+    TrustedHost = trusted_host,
 }
 
 impl Platform {
@@ -376,6 +379,15 @@ impl PartialEq for EvidenceKind {
 
 impl Eq for EvidenceKind {}
 
+/// Adds the claims that a policy implies. The service applies these defaults to every clean room policy.
+///
+/// A container policy that does not pin the launch measurement requires a utility VM that [`uvm::AZURE_ISSUER`] has
+/// endorsed under [`uvm::AZURE_FEED`], unless it lists another endorser (D54). A trusted host always needs a nonce.
+#[must_use]
+pub fn with_defaults(policy: Map<String, Value>) -> Map<String, Value> {
+    trusted_host::with_nonce_required(container::with_default_endorser(policy))
+}
+
 // Container, SEV-SNP confidential VM and virtual evidence, as a plain value that can be compared and destructured.
 
 /// Parsed, unverified evidence from an SEV-SNP container, an SEV-SNP confidential VM or a process without a TEE.
@@ -489,6 +501,7 @@ pub struct Proven {
     /// - With GPUs, the machine's own identity followed by the signed bytes of each GPU report.
     /// - With a user data document, the identity of the machine and its GPUs followed by the document.
     /// - Without a TEE there is no signature, so the measurement, host data and report data are used instead.
+    /// - For a trusted host, the operator's key ID and the request key, but not the nonce.
     pub identity: Digest,
 }
 

@@ -11,6 +11,7 @@
 //! | AWS Nitro attestation document | `nitro` | AWS Nitro Enclaves NSM API, `attestation_process.md` |
 //! | Reports from NVIDIA GPUs attached to any of these machines | `gpu` | DMTF DSP0274, "SPDM"; NVIDIA's attestation SDK |
 //! | Token from a third-party verifier that has checked the evidence | `verifier_token` | JWT (RFC 7519), EAT (RFC 9711) |
+//! | Token from the operator of a trusted host, which has no TEE | [`TrustedHost`] | JWT (RFC 7519) |
 //! | HCL report and virtual TPM quote from an Azure confidential VM (SEV-SNP or TDX) | [`cvm`] | TPM 2.0 Library, part 2; OpenHCL |
 //! | Utility VM endorsement for Azure confidential containers | [`uvm`] | COSE (RFC 9052), [`did`] |
 //! | Signed software statement, registered in a transparency ledger | [`statement`] | SCITT architecture, COSE Receipts |
@@ -19,7 +20,7 @@
 //! a plain value. [`Verifier`] verifies evidence and returns [`Proven`]. That result contains the claims to compare
 //! with a [`policy`], the [`Bound`] key, and the evidence's [identity](Proven::identity).
 //!
-//! This crate does not use the clock, the file system or the network, and only [`simulated`] machines need randomness.
+//! This crate does not use the clock, the file system or the network, and only signing evidence needs randomness.
 //! Intel and AWS evidence, and tokens, are evaluated as of the time at which they were issued. The validity periods of
 //! AMD and NVIDIA certificates are not checked (D30), because their devices sign for years and minimum firmware
 //! versions are used instead of revocation.
@@ -64,6 +65,7 @@ pub use kinds::{
     process::Virtual,
     tdx::Tdx,
     tdx_machine::TdxCvm,
+    trusted_host::{TrustedHost, TrustedOperator},
     verifier_token::VerifierToken,
 };
 pub use verifier::{RunsAsVirtual, Verifier};

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-pub use crate::kinds::{container::with_defaults, delegation::DelegationError};
-use crate::{ClaimForm, Claims, EvidenceKind, Platform, kinds::software::is_admitted};
+pub use crate::kinds::{delegation::DelegationError, with_defaults};
+use crate::{ClaimForm, Claims, EvidenceKind, Platform, TrustedOperator, kinds::software::is_admitted};
 
 /// An attestation policy, which maps each claim to its accepted values. Evidence must match every claim. An empty
 /// policy matches no evidence.
@@ -173,6 +173,10 @@ fn is_accepted(name: &str, accepted: &[Value], found: Option<&Value>) -> bool {
     match ClaimForm::of(name) {
         Some(ClaimForm::Version) => !accepted.is_empty() && accepted.iter().all(|least| is_at_least(found, least)),
         Some(ClaimForm::Age(_)) => !accepted.is_empty() && accepted.iter().all(|most| is_at_least(most, found)),
+        _ if name == TrustedOperator::CLAIM => {
+            let mut operators = accepted.iter().filter_map(TrustedOperator::from_policy_value);
+            operators.any(|operator| *found == *operator.key)
+        }
         _ => accepted
             .iter()
             .any(|wanted| is_admitted(name, found, wanted).unwrap_or_else(|| is_identical(found, wanted))),

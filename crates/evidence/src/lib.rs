@@ -14,6 +14,7 @@
 //! | [`TdxKernel`] | An Intel TDX guest whose kernel supports configfs-tsm. Requires real hardware. |
 //! | [`ConfidentialSpace`] | A container in Google Confidential Space, whose launcher provides tokens from Google's verifier. |
 //! | [`TrustAuthority`] | An Intel TDX guest whose quote is appraised by Intel Trust Authority. |
+//! | [`OperatorKey`] | A machine without a TEE, whose operator the parties trust. |
 //! | [`Canned`] | A file with recorded evidence and the key pair that it binds. |
 //!
 //! Other types support these sources:
@@ -44,6 +45,7 @@ mod http;
 mod intel;
 mod table;
 mod trust_authority;
+mod trusted_host;
 mod tsm;
 
 use std::{io, path::PathBuf, pin::Pin, time::Duration};
@@ -63,6 +65,7 @@ pub use http::Http;
 pub use intel::{IntelService, Quotes, TdxKernel};
 pub use table::extended_report;
 pub use trust_authority::TrustAuthority;
+pub use trusted_host::OperatorKey;
 pub use tsm::KernelReports;
 
 /// The result type for this crate's fallible operations.

@@ -263,15 +263,13 @@ pub fn of_snp(verified: &snp::Verified, endorsement: Option<&uvm::Endorsement>) 
     claims
 }
 
-/// Adds the claims that a policy implies by default (D54). The service applies these defaults to every clean room
-/// policy.
+/// Adds the endorser that a container policy implies by default (D54).
 ///
 /// Whoever launches a VM chooses its host data, so host data identifies a workload only on firmware that enforces it. A
 /// container policy that does not pin the launch measurement therefore requires an endorsed utility VM. Anyone can sign
 /// an endorsement, so the endorser defaults to [`uvm::AZURE_ISSUER`], and that endorser's feed defaults to
 /// [`uvm::AZURE_FEED`].
-#[must_use]
-pub fn with_defaults(mut policy: Map<String, Value>) -> Map<String, Value> {
+pub(super) fn with_default_endorser(mut policy: Map<String, Value>) -> Map<String, Value> {
     if !policy.keys().any(|claim| KIND.has(claim)) {
         return policy;
     }

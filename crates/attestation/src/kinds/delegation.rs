@@ -6,7 +6,7 @@
 
 use serde_json::{Map, Value};
 
-use super::{ClaimForm, EvidenceKind, software::LEDGERS_SUFFIX, workload_claims::WorkloadClaims};
+use super::{ClaimForm, EvidenceKind, Platform, software::LEDGERS_SUFFIX, workload_claims::WorkloadClaims};
 use crate::policy::{is_identical, with_defaults};
 
 /// The reason why no evidence of a given kind can be admitted as a delegate, that is, as another workload that a clean
@@ -30,6 +30,9 @@ pub enum DelegationError {
         /// The values that the delegate specifies.
         named: Box<Value>,
     },
+    /// The delegate specifies a trusted host, which only a vote can admit.
+    #[error("a trusted host cannot be a delegate, because only the parties can decide to trust an operator")]
+    TrustedHost,
 }
 
 impl EvidenceKind {
@@ -46,6 +49,9 @@ impl EvidenceKind {
         let mut policy = self.part(delegate);
         if policy.is_empty() {
             return Ok(policy);
+        }
+        if self == Platform::TrustedHost.kind() {
+            return Err(DelegationError::TrustedHost);
         }
         // Add the default claims to the voted policy before merging it with the delegate's claims, so that a delegate
         // cannot disable the defaults by specifying an endorser or a launch measurement.
