@@ -70,6 +70,12 @@ fn advice_for_cause(cause: RefusalCause) -> &'static str {
              review the changes with `cgs constitution diff shipped.js`, and then run `cgs constitution propose \
              shipped.js`."
         }
+        RefusalCause::UnknownEvidenceKind => {
+            "The service's constitution does not define this kind of evidence, and may be older than this cgs \
+             version. The members must first vote for the new constitution: save it with `cgs constitution show \
+             --shipped --to shipped.js`, review the changes with `cgs constitution diff shipped.js`, and then run \
+             `cgs constitution propose shipped.js`."
+        }
         RefusalCause::TokenExpired => {
             "The token has expired. Get a new one from its issuer and save it in the profile's token file."
         }

@@ -74,6 +74,7 @@ mod writes;
 pub use application::CleanRoomEvidence;
 pub use application::DryRunStep;
 pub use application::InactiveDelegate;
+pub use application::SecretOptions;
 pub use application::StatementEntry;
 pub use application::{
     Approver, ApproverKind, Authority, CleanRoomResult, Consent, Delegate, Event, Events, FailedCheck, Follow,
@@ -86,6 +87,7 @@ pub use application::{Author, DraftId, DraftVersion, EarlierDraft};
 pub use application::{Budget, BudgetStatus, Charge};
 pub use application::{ChargedQuestions, ListPage, Question, QuestionState};
 pub use application::{ContractText, SealedText, sealed_commitment};
+pub use application::{OwnerIdentity, ReleaseDetails};
 pub use application::{PersonalValue, PersonalValueState, PrivateActions};
 pub use application::{SoftwareRelease, SoftwareStatus, TrustedLedger, Withdrawal};
 pub use ballot::Ballot;

@@ -22,6 +22,7 @@ use crate::{
     authorisation::{authorise, require_active_member},
     proposals::proposals_for,
     records::{self, JsonFields, invalid},
+    trusted_host::require_hardware,
 };
 
 /// Table of voted CA settings. Maps a contract ID to `{enabled, requestId, compromisedBefore}`, all strings.
@@ -142,7 +143,7 @@ fn read_status(tx: &mut Tx, input: &Input) -> Result<Output<AuthorityStatus>> {
 ///
 /// # Errors
 /// Evidence and signature errors; 400 `EncryptionMissing`; 400 `InvalidInput`, identifying the field (D4); 404
-/// `NoCASigningKey`; 405 `CACertificateExpired` (D25); 403 `ContractDisabled`.
+/// `NoCASigningKey`; 405 `CACertificateExpired` (D25); 403 `ContractDisabled` or `TrustedHostNotAllowed`.
 pub fn endorse(
     tx: &mut Tx,
     caller: &Caller,
@@ -157,6 +158,10 @@ pub fn endorse(
         id: "endorsed-cert",
     };
     let verified = request.verify(tx, context, contract, Some(delegate))?;
+    require_hardware(
+        &verified,
+        "obtain a certificate from the contract's certificate authority",
+    )?;
     let data = request.signed_data()?;
     let Some(mut authority) = Authority::read(tx, contract)? else {
         let message = "Cannot generate endorsed certificate as there is no CA signing key for this contract.";

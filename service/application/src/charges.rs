@@ -30,6 +30,7 @@ use crate::{
         self, Lineage, Moment, RemainingBudget,
         spending::{self, Amounts},
     },
+    trusted_host,
     uptime::{Instant, Uptime},
 };
 
@@ -44,10 +45,11 @@ const MAX_PER_PAGE: usize = 1000;
 /// same request ID are charged only once.
 ///
 /// # Errors
-/// Evidence and signature errors; 400 `InvalidInput`; 404 `BudgetNotFound`; 403 `BudgetExhausted` or `AnalysisNeeded`;
-/// errors from checking consent and the contract's terms.
+/// Evidence and signature errors; 400 `InvalidInput`; 404 `BudgetNotFound`; 403 `BudgetExhausted`, `AnalysisNeeded`
+/// or `TrustedHostNotAllowed`; errors from checking consent and the contract's terms.
 pub fn charge_budgets(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let (request, data) = verify_signed_request(tx, caller, input, context)?;
+    check_may_spend(tx, &request, context)?;
     let wanted = ChargeRequest::read(&data)?;
     let charge = Charge {
         amounts: wanted.amounts,
@@ -65,6 +67,7 @@ pub fn charge_budgets(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut
 /// `NotAnAnalysis`, `OwnerNotAsked` or `ParameterNotApproved`.
 pub fn run_analysis(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let (request, data) = verify_signed_request(tx, caller, input, context)?;
+    check_may_spend(tx, &request, context)?;
     let given = match data.get("parameters") {
         None | Some(Value::Null) => Map::new(),
         Some(Value::Object(given)) => given.clone(),
@@ -73,6 +76,19 @@ pub fn run_analysis(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut A
     let run = AnalysisRun::for_analysis(tx, request.contract(), input.param("documentId"), &given)?;
     let answer = run.response_fields();
     run.charge().apply_and_respond(tx, &request, context, answer)
+}
+
+/// Prevents a trusted host from using up the budgets that attested clean rooms depend on, with charges that no member
+/// has asked for.
+fn check_may_spend(tx: &mut Tx, request: &AdmittedRequest, context: &AttestedContext) -> Result {
+    if !trusted_host::is_beside_hardware(tx, request, context.now())? {
+        return Ok(());
+    }
+    Err(trusted_host::not_allowed(format!(
+        "Contract {} also admits attested clean rooms, so a trusted host can charge its budgets only by answering a \
+         member's question. To lift this restriction, replace the policy with one that admits only trusted hosts.",
+        request.contract()
+    )))
 }
 
 /// Charges the analysis run that answers a question, and returns the same response as [`run_analysis`].

@@ -20,6 +20,7 @@ use crate::{
     option_status::require_consent,
     records::{self, invalid},
     schemas::AcceptedClaims,
+    trusted_host::require_hardware,
 };
 
 /// Maximum number of allowed values for one claim.
@@ -115,7 +116,7 @@ pub fn get_delegate(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
 /// # Errors
 /// Evidence and signature errors; 400 `InvalidInput` if the change is invalid (D4) or the voted policy rules it out
 /// (D55); 403 `ContractDisabled` without consent to execute the contract; 403 `SubjectNotAllowed` for another
-/// contract's token subject (D36).
+/// contract's token subject (D36); 403 `TrustedHostNotAllowed`.
 pub fn put_delegate(
     tx: &mut Tx,
     caller: &Caller,
@@ -126,6 +127,7 @@ pub fn put_delegate(
     let contract = input.param("contractId");
     let delegate = delegate_from_path(&input);
     let verified = request.verify(tx, context, contract, None)?;
+    require_hardware(&verified, "change a delegate's policy")?;
     let data = request.signed_data()?;
     let (change, kind, claims) = parse_change(&data)?;
     require_consent(tx, contract, context.now())?;

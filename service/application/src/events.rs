@@ -24,7 +24,7 @@ use crate::{
     authorisation::authorise,
     history::{HistoryEndpoint, HistoryError, HistoryPage, Write, WriteHistory, encode_url_component, read_page},
     idempotency::{self, Effect},
-    records, terms,
+    records, terms, trusted_host,
 };
 use encrypted::{EventReader, SealingKey, seal, sealing_key};
 
@@ -178,13 +178,18 @@ fn record_event(
     let timestamp = timestamp.ok_or_else(|| missing("TimestampMissing", "Timestamp must be supplied."))?;
     let timestamp = parse_timestamp(timestamp)?;
     let contract = input.param("contractId");
-    if by_token {
+    let (table, key) = if by_token {
         verify_token(tx, caller, contract, context.now())?;
+        location(input)
     } else {
-        request.verify_binding(tx, context, contract, Some(WRITER), KeyBinding::Signing)?;
-    }
+        let verified = request.verify_binding(tx, context, contract, Some(WRITER), KeyBinding::Signing)?;
+        if trusted_host::is_beside_hardware(tx, &verified, context.now())? {
+            location_in_scope(input, &trusted_host_scope(scope(input)))
+        } else {
+            location(input)
+        }
+    };
     let data = request.signed_data()?;
-    let (table, key) = location(input);
     let sealing = sealing_key(tx, context, contract)?;
     if let Some(id) = request.id()? {
         let now = context.instant(terms::moment_from_clock(context.now()));
@@ -218,9 +223,18 @@ fn request_digest(place: [&[u8]; 3], data: &Value, sealing: Option<&SealingKey>)
 /// Returns the table and key under which the requested events are stored. Scoped events use a separate table, so that
 /// keys cannot collide (D9).
 fn location(input: &Input) -> (String, Vec<u8>) {
+    location_in_scope(input, scope(input))
+}
+
+/// Returns the scope that keeps a trusted host's events apart from the events of attested clean rooms.
+fn trusted_host_scope(requested: &str) -> String {
+    let separator = if requested.is_empty() { "" } else { "/" };
+    format!("trusted-host{separator}{requested}")
+}
+
+fn location_in_scope(input: &Input, scope: &str) -> (String, Vec<u8>) {
     let contract = input.param("contractId");
     let id = id(input);
-    let scope = scope(input);
     if scope.is_empty() {
         (format!("public:events-{contract}"), id.into())
     } else {

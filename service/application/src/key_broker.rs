@@ -138,7 +138,7 @@ pub fn get_resource(tx: &mut Tx, _: &Caller, input: &Input, context: &mut Attest
             return Err(ApiError::forbidden("PolicyDeny", reason).into());
         }
     };
-    let found = located.read(tx, contract)?;
+    let found = located.read(tx, &verified)?;
     let item = ReleasedItem {
         kind: found.kind,
         id: &found.id,

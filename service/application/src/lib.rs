@@ -65,6 +65,7 @@ pub mod signing;
 pub mod software;
 pub mod statements;
 pub mod terms;
+mod trusted_host;
 mod unconfirmed_members;
 pub mod uptime;
 pub mod user_proposals;

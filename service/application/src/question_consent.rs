@@ -11,13 +11,14 @@ use serde_json::Value;
 
 use crate::{
     analyses::ApprovedAnalysis,
+    attested::AdmittedRequest,
     authorisation::PrincipalKind,
     drafts::USER_DOCUMENT,
     principal::stored_approvers,
     question_record::QuestionRecord,
     records::{self, JsonFields},
     runtime_options::require_document_consent,
-    secrets,
+    secrets, trusted_host,
 };
 
 /// The analysis language of the built-in query engine.
@@ -34,41 +35,106 @@ pub(crate) fn require_data_consent(tx: &mut Tx, contract: &str, id: &str) -> Res
     let Some(question) = QuestionRecord::find(tx, contract, id)? else {
         return Ok(());
     };
-    let approved = ApprovedAnalysis::read(tx, contract, &question.analysis)?;
-    let (language, text) = approved.analysis.source();
-    let mut names = possible_table_names(language, text);
-    // A question's parameter values can also be table names, so check consent for those too.
-    names.extend(question.parameters.values().filter_map(Value::as_str).flat_map(words));
-    for name in names {
-        require_table_consent(tx, contract, name, &approved)?;
+    for table in tables_of(tx, contract, &question)? {
+        require_table_consent(tx, contract, &table)?;
     }
     Ok(())
 }
 
-/// Checks the consent and the key for the data table `name`, if the contract has such a table.
-fn require_table_consent(tx: &mut Tx, contract: &str, name: &str, analysis: &ApprovedAnalysis) -> Result {
-    let id = format!("{contract}.{name}");
-    let document = records::get(tx, USER_DOCUMENT.accepted, id.as_bytes())?.unwrap_or_default();
-    let data = document.pointer("/data/table/data").and_then(Value::as_str);
-    let Some(data) = data.filter(|_| document.text("contractId") == Some(contract)) else {
-        return Ok(());
-    };
-    // A clean room reads a table only if the table's owner accepted the analysis, so ignore any other owner. Any member
-    // or user can store a table description, and must not be able to block a question by withdrawing consent to it.
-    let mut owners = stored_approvers(&document)?;
-    owners.retain(|owner| owner.kind == PrincipalKind::Member && analysis.is_accepted_by(&owner.id));
-    if owners.is_empty() {
-        return Ok(());
+/// Returns whether a clean room may start and answer a question. A trusted host may do so only if the owners of the
+/// question's tables allow it to receive the keys. It could otherwise spend their budget, and invent an answer about
+/// data that it has never seen. `clock` is the node's clock, in milliseconds since the Unix epoch.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn is_open_to(
+    tx: &mut Tx,
+    request: &AdmittedRequest,
+    question: &QuestionRecord,
+    clock: u64,
+) -> Result<bool> {
+    if request.trusted_host_operator().is_none() {
+        return Ok(true);
     }
-    require_document_consent(tx, contract, &id)?;
-    let key_name = data.split_once('/').map_or(data, |(_, key_name)| key_name);
-    for owner in owners {
-        let secret = format!("{}_{key_name}", owner.id);
-        if secrets::is_deleted(tx, contract, &secret)? {
+    let tables = tables_of(tx, request.contract(), question)?;
+    if tables.is_empty() {
+        // The service cannot tell whose data the analysis reads.
+        return Ok(!trusted_host::is_beside_hardware(tx, request, clock)?);
+    }
+    for table in tables {
+        // A table can have several approvers, of which only one stores the key.
+        let mut choices = Vec::new();
+        for owner in &table.owners {
+            choices.extend(secrets::allows_trusted_host(
+                tx,
+                request.contract(),
+                &table.secret_id(owner),
+            )?);
+        }
+        if choices.is_empty() || choices.contains(&false) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// A data table that a question may read.
+struct QuestionTable {
+    name: String,
+    /// The name of the secret that holds the table's key.
+    key_name: String,
+    /// The IDs of the members who approved the table and accepted the question's analysis.
+    owners: Vec<String>,
+}
+
+impl QuestionTable {
+    /// Reads the data table `name`, if the contract has such a table.
+    fn find(tx: &mut Tx, contract: &str, name: &str, analysis: &ApprovedAnalysis) -> Result<Option<Self>> {
+        let id = format!("{contract}.{name}");
+        let document = records::get(tx, USER_DOCUMENT.accepted, id.as_bytes())?.unwrap_or_default();
+        let data = document.pointer("/data/table/data").and_then(Value::as_str);
+        let Some(data) = data.filter(|_| document.text("contractId") == Some(contract)) else {
+            return Ok(None);
+        };
+        // A clean room reads a table only if the table's owner accepted the analysis, so ignore any other owner. Any
+        // member or user can store a table description, and must not be able to block a question by withdrawing consent
+        // to it.
+        let mut owners = stored_approvers(&document)?;
+        owners.retain(|owner| owner.kind == PrincipalKind::Member && analysis.is_accepted_by(&owner.id));
+        Ok((!owners.is_empty()).then(|| Self {
+            name: name.to_owned(),
+            key_name: data.split_once('/').map_or(data, |(_, key_name)| key_name).to_owned(),
+            owners: owners.into_iter().map(|owner| owner.id).collect(),
+        }))
+    }
+
+    fn secret_id(&self, owner: &str) -> String {
+        format!("{owner}_{}", self.key_name)
+    }
+}
+
+fn tables_of(tx: &mut Tx, contract: &str, question: &QuestionRecord) -> Result<Vec<QuestionTable>> {
+    let approved = ApprovedAnalysis::read(tx, contract, &question.analysis)?;
+    let (language, text) = approved.analysis.source();
+    let mut names = possible_table_names(language, text);
+    // A question's parameter values can also be table names.
+    names.extend(question.parameters.values().filter_map(Value::as_str).flat_map(words));
+    let mut tables = Vec::new();
+    for name in names {
+        tables.extend(QuestionTable::find(tx, contract, name, &approved)?);
+    }
+    Ok(tables)
+}
+
+/// Checks the consent and the key for a data table.
+fn require_table_consent(tx: &mut Tx, contract: &str, table: &QuestionTable) -> Result {
+    let name = &table.name;
+    require_document_consent(tx, contract, &format!("{contract}.{name}"))?;
+    for owner in &table.owners {
+        if secrets::is_deleted(tx, contract, &table.secret_id(owner))? {
             let message = format!(
-                "Member m[{}] has deleted the key for table {name}. Questions about this table and their answers are \
-                 blocked until that member stores the key again.",
-                owner.id
+                "Member m[{owner}] has deleted the key for table {name}. Questions about this table and their answers \
+                 are blocked until that member stores the key again."
             );
             return Err(ApiError::forbidden("TableKeyDeleted", message));
         }

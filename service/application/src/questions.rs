@@ -41,7 +41,7 @@ use crate::{
     authorisation::require_active_member,
     charges,
     option_status::require_consent,
-    question_consent::require_data_consent,
+    question_consent::{is_open_to, require_data_consent},
     question_record::{self, FailureCode, QuestionRecord, QuestionState, QuestionStatus, is_asked},
     records::{self, invalid},
     result_record, results, signed_message,
@@ -50,6 +50,7 @@ use crate::{
         self, Lineage,
         spending::{self, Amounts},
     },
+    trusted_host,
     uptime::Instant,
 };
 pub use answer::answer;
@@ -207,11 +208,47 @@ pub fn list_open(
 ) -> AttestedResult<Questions> {
     let contract = input.param("contractId");
     let request = AttestedRequest::read(caller, &input)?;
-    request.verify_binding(tx, context, contract, None, KeyBinding::None)?;
+    let request = request.verify_binding(tx, context, contract, None, KeyBinding::None)?;
     let now = context.instant(terms::time(tx, contract, context.now())?);
-    let open = QuestionRecord::open(tx, contract, &now)?;
-    let value = open.iter().map(|(id, question)| question.status(id, &now)).collect();
+    let mut value = Vec::new();
+    for (id, question) in QuestionRecord::open(tx, contract, &now)? {
+        if !is_left_to_hardware(tx, &request, &question, context)? {
+            value.push(question.status(&id, &now));
+        }
+    }
     Ok(Output::from_body(&Questions { value })?.into())
+}
+
+/// Returns whether a trusted host must leave a question to the contract's attested clean rooms. If the contract admits
+/// none, the trusted host can fail a question that is not open to it, so that the asker does not wait in vain.
+fn is_left_to_hardware(
+    tx: &mut Tx,
+    request: &AdmittedRequest,
+    question: &QuestionRecord,
+    context: &AttestedContext,
+) -> Result<bool> {
+    let clock = context.now();
+    Ok(trusted_host::is_beside_hardware(tx, request, clock)? && !is_open_to(tx, request, question, clock)?)
+}
+
+/// Prevents a trusted host from starting or answering a question that is not open to it.
+///
+/// # Errors
+/// 403 `TrustedHostNotAllowed`
+fn require_open_to(
+    tx: &mut Tx,
+    request: &AdmittedRequest,
+    question: &QuestionRecord,
+    context: &AttestedContext,
+) -> Result {
+    if is_open_to(tx, request, question, context.now())? {
+        return Ok(());
+    }
+    Err(trusted_host::not_allowed(format!(
+        "A trusted host can answer questions for analysis {} only if it may receive the keys of all its tables. Each \
+         table's owner must grant the key with --allow-trusted-host.",
+        question.analysis
+    )))
 }
 
 /// `POST /app/contracts/{contractId}/questions/{questionId}/begin`: starts a question by charging its budgets, and
@@ -221,7 +258,7 @@ pub fn list_open(
 /// # Errors
 /// Evidence and signature errors; 404 `QuestionNotFound`; 409 `QuestionAnswered`, `QuestionFailed` or
 /// `QuestionExpired`; the errors of [`ask`], whose checks are repeated against the current state; 403
-/// `TableKeyDeleted`.
+/// `TableKeyDeleted` or `TrustedHostNotAllowed`.
 pub fn begin(
     tx: &mut Tx,
     caller: &Caller,
@@ -238,11 +275,13 @@ pub fn begin(
         QuestionState::Asked => {
             check_allowed(tx, &lineage, &question, &now)?;
             require_data_consent(tx, contract, id)?;
+            require_open_to(tx, &request, &question, context)?;
             question.to_begun(now.date).write(tx, contract, id);
             charges::begin_question(tx, &request, context, question.run(id))
         }
         QuestionState::Begun => {
             require_data_consent(tx, contract, id)?;
+            require_open_to(tx, &request, &question, context)?;
             let charged = QuestionRecord::written(tx, contract, id);
             charges::repeat_question(tx, &lineage, question.run(id), charged)
         }
@@ -270,6 +309,9 @@ pub fn fail(
     let now = context.instant(terms::time(tx, contract, context.now())?);
     let question = QuestionRecord::require(tx, contract, id)?;
     match question.state_at(&now) {
+        QuestionState::Asked if is_left_to_hardware(tx, &request, &question, context)? => {
+            require_open_to(tx, &request, &question, context)?;
+        }
         QuestionState::Asked => {}
         QuestionState::Failed if question.failure == Some(failure) => {
             return Ok(Output::from_body(&question.status(id, &now))?.into());

@@ -19,6 +19,7 @@ use crate::{
     proposals::{self, proposed},
     records::{self, CONTRACTS},
     terms,
+    trusted_host::require_hardware,
 };
 
 /// Private table that maps a contract ID to `{document, salt}`.
@@ -83,13 +84,14 @@ pub fn put_text(
 ///
 /// # Errors
 /// Any error from [`authorise`]; 403 `NotParty`; 404 `ContractNotFound` or `ContractNotSealed`. For clean rooms:
-/// evidence errors, 400 `EncryptionMissing`, 403 `ContractNotAccepted` or `ContractDisabled`.
+/// evidence errors, 400 `EncryptionMissing`, 403 `ContractNotAccepted`, `ContractDisabled` or `TrustedHostNotAllowed`.
 pub fn get_text(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let id = input.param("contractId");
     if is_clean_room(caller) {
         let request = AttestedRequest::read(caller, input)?;
         request.require_encryption_key()?;
         let verified = request.verify(tx, context, id, None)?;
+        require_hardware(&verified, "read the contract's sealed text")?;
         let text = Zeroizing::new(to_js_text(&read_sealed_text(tx, id)?).into_bytes());
         let item = ReleasedItem {
             kind: "text",

@@ -4,26 +4,25 @@
 //! A secret's ID is its owner's ID, an underscore and its name. Clients store secrets before they create the contract,
 //! so the contract does not have to exist (D26).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use bytes::Bytes;
 use crypto::Zeroizing;
 use handler::{ApiError, Caller, CallerPolicy, Input, List, Output, Request, Result, is_truthy, to_js_text};
 use kv::Tx;
 use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use crate::{
     attested::{
-        AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, bodies::WithSignedData, is_clean_room,
-        matching::DelegateName, release,
+        AdmittedRequest, AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, bodies::WithSignedData,
+        is_clean_room, matching::DelegateName, release,
     },
     authorisation::{authorise, authorise_write},
-    drafts,
-    records::{self, DELETED_SECRETS, JsonFields},
-    terms, unconfirmed_members,
+    drafts, oidc,
+    records::{self, DELETED_SECRETS, JsonFields, add_some},
+    terms, trusted_host, unconfirmed_members,
     withdrawals::{Grant, Precondition},
 };
 
@@ -31,6 +30,16 @@ use crate::{
 pub(crate) const MAX_UTF16_UNITS: usize = 25_600;
 /// The owner ID of secrets stored by clean rooms.
 pub(crate) const CLEAN_ROOM: &str = "cleanroom";
+/// The owner ID of secrets stored by trusted hosts, which must not replace the secrets of attested clean rooms. No user
+/// can have this ID, because it contains an underscore ([`owner`]).
+const TRUSTED_HOST: &str = "cleanroom_trusted-host";
+
+/// The field with which an owner lets trusted hosts receive a secret, in both records and requests.
+const ALLOW_TRUSTED_HOST: &str = "allowTrustedHost";
+
+/// The format level from which every node knows [`ALLOW_TRUSTED_HOST`]. An older node would acknowledge a request that
+/// withdraws the permission, without withdrawing it.
+const TRUSTED_HOST_LEVEL: u64 = 2;
 
 /// The `encoding` value that marks a binary secret, in both records and requests.
 pub(crate) const BASE64: &str = "base64";
@@ -41,11 +50,21 @@ pub(crate) const BASE64: &str = "base64";
 pub struct SecretId {
     /// The owner's ID and the secret's name, joined by an underscore.
     secret_id: String,
+    /// Present if trusted hosts, which have no TEE, may also receive the secret.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    allow_trusted_host: Option<bool>,
 }
 
 impl SecretId {
     pub(crate) fn new(secret_id: String) -> Self {
-        Self { secret_id }
+        Self::with_permission(secret_id, false)
+    }
+
+    fn with_permission(secret_id: String, allows_trusted_host: bool) -> Self {
+        Self {
+            secret_id,
+            allow_trusted_host: allows_trusted_host.then_some(true),
+        }
     }
 }
 
@@ -62,6 +81,9 @@ pub enum NewSecret {
         /// as stored.
         #[schemars(extend("enum" = [BASE64]))]
         encoding: Option<String>,
+        /// Whether trusted hosts, which have no TEE, may also receive the secret. Defaults to false.
+        #[schemars(rename = "allowTrustedHost")]
+        allow_trusted_host: Option<bool>,
     },
     /// Stores the secret, but fails with 409 `SecretExists` if it already has a different value.
     ValueIfAbsent {
@@ -71,6 +93,9 @@ pub enum NewSecret {
         /// The encoding, with the same meaning as for `value`.
         #[schemars(extend("enum" = [BASE64]))]
         encoding: Option<String>,
+        /// As for `value`. The choice takes effect even if the same value is already stored.
+        #[schemars(rename = "allowTrustedHost")]
+        allow_trusted_host: Option<bool>,
     },
     /// A secret signed by a clean room.
     Signed(WithSignedData),
@@ -79,12 +104,13 @@ pub enum NewSecret {
 /// `PUT
 /// /app/contracts/{contractId}/secrets/{secretName}`: stores a secret. `{value}` replaces any existing secret with the same ID. `{valueIfAbsent}`
 /// never replaces a secret, and succeeds without a change if the stored value is the same. If `encoding` is `base64`,
-/// pods receive the decoded bytes. Other clean rooms always receive the value as it was stored.
+/// pods receive the decoded bytes. Other clean rooms always receive the value as it was stored. Trusted hosts receive
+/// the secret only if the latest request set `allowTrustedHost`, or if a trusted host stored the secret.
 ///
 /// # Errors
 /// Any error from [`authorise_write`]; for a caller without credentials, evidence and signature errors, 401 (D12) or
-/// 400 `AttestationMissing`; 403 `SecretOwnerNotSupported` (D9), 400 `InvalidInput` (D4), `ValueMissing` (D26) or
-/// `ValueTooLarge`; 409 `SecretExists`; 412 `PreconditionFailed` (D56).
+/// 400 `AttestationMissing`; 403 `SecretOwnerNotSupported` (D9), 400 `InvalidInput` (D4), `ValueMissing` (D26),
+/// `ValueTooLarge` or `TrustedHostNotSupported`; 409 `SecretExists`; 412 `PreconditionFailed` (D56).
 pub fn put_secret(
     tx: &mut Tx,
     caller: &Caller,
@@ -94,26 +120,76 @@ pub fn put_secret(
     let contract = input.param("contractId");
     let (owner, body) = if is_clean_room(caller) {
         let request = AttestedRequest::read(caller, &input)?;
-        request.verify(tx, context, contract, None)?;
-        (CLEAN_ROOM, request.signed_data()?)
+        let verified = request.verify(tx, context, contract, None)?;
+        let owner = verified.trusted_host_operator().map_or(CLEAN_ROOM, |_| TRUSTED_HOST);
+        (owner, request.signed_data()?)
     } else {
         authorise_write(tx, caller)?;
         (owner(caller)?, records::read_body(&input)?)
     };
     let if_absent = body.get("valueIfAbsent");
     let value = value(if_absent.or(body.get("value")))?;
-    let is_encoded = body.text("encoding") == Some(BASE64);
+    let requested = Attributes {
+        is_encoded: body.text("encoding") == Some(BASE64),
+        allows_trusted_host: requested_permission(tx, &body)? || owner == TRUSTED_HOST,
+    };
     let id = format!("{owner}_{}", input.param("secretName"));
-    if if_absent.is_none() || !has_value(tx, contract, &id, (value, is_encoded))? {
-        let record = if is_encoded {
-            check_base64(value)?;
-            json!({ "value": value, "encoding": BASE64 })
-        } else {
-            json!({ "value": value })
-        };
-        store(tx, &input, &id, &record)?;
+    let stored = match if_absent {
+        Some(_) => attributes_of_value(tx, contract, &id, value)?,
+        None => None,
+    };
+    // Repeating a value without its encoding must not change the bytes that pods receive.
+    let wanted = Attributes {
+        is_encoded: requested.is_encoded || stored.is_some_and(|stored| stored.is_encoded),
+        ..requested
+    };
+    if stored != Some(wanted) {
+        store(tx, &input, &id, &wanted.record(value)?)?;
     }
-    Ok(Output::from_body(&SecretId::new(id))?.into())
+    Ok(Output::from_body(&SecretId::with_permission(id, wanted.allows_trusted_host))?.into())
+}
+
+/// The fields of a secret's record other than its value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Attributes {
+    is_encoded: bool,
+    allows_trusted_host: bool,
+}
+
+impl Attributes {
+    fn of(record: &Value) -> Self {
+        Self {
+            is_encoded: record.get("encoding").is_some(),
+            allows_trusted_host: record.get(ALLOW_TRUSTED_HOST) == Some(&Value::Bool(true)),
+        }
+    }
+
+    fn record(self, value: &str) -> Result<Value> {
+        if self.is_encoded {
+            check_base64(value)?;
+        }
+        let mut record = Map::from_iter([("value".to_owned(), value.into())]);
+        add_some(&mut record, "encoding", self.is_encoded.then_some(BASE64));
+        add_some(
+            &mut record,
+            ALLOW_TRUSTED_HOST,
+            self.allows_trusted_host.then_some(true),
+        );
+        Ok(record.into())
+    }
+}
+
+fn requested_permission(tx: &mut Tx, body: &Value) -> Result<bool> {
+    match body.get(ALLOW_TRUSTED_HOST) {
+        None | Some(Value::Null) => Ok(false),
+        Some(Value::Bool(true)) if records::format_level(tx) < TRUSTED_HOST_LEVEL => Err(ApiError::bad_request(
+            "TrustedHostNotSupported",
+            "Nothing was stored, because a node still runs a cgs version that does not support trusted hosts. Upgrade \
+             all nodes, then store the secret again.",
+        )),
+        Some(Value::Bool(allows)) => Ok(*allows),
+        Some(_) => Err(records::invalid("allowTrustedHost must be true or false.")),
+    }
 }
 
 /// Writes a secret's record, unless the secret was replaced or deleted after the caller last read the service state
@@ -157,13 +233,12 @@ pub(crate) fn is_deleted(tx: &mut Tx, contract: &str, id: &str) -> Result<bool> 
     Ok(was_deleted && !lineage.iter().any(|contract| tx.has(&table(contract), id.as_bytes())))
 }
 
-/// Returns whether the secret `id` is already stored with `value`, under this contract or a contract that it replaced.
-/// If `value` is base64-encoded, a copy that was stored without its `encoding` field does not count, because pods would
-/// receive different bytes.
+/// Returns the attributes of the secret `id` if it is already stored with `value`, under this contract or a contract
+/// that it replaced.
 ///
 /// # Errors
 /// 409 `SecretExists` if the secret has a different value.
-fn has_value(tx: &mut Tx, contract: &str, id: &str, (value, is_encoded): (&str, bool)) -> Result<bool> {
+fn attributes_of_value(tx: &mut Tx, contract: &str, id: &str, value: &str) -> Result<Option<Attributes>> {
     for contract in terms::lineage(tx, contract)? {
         let Some(record) = records::get(tx, &table(&contract), id.as_bytes())? else {
             continue;
@@ -171,7 +246,7 @@ fn has_value(tx: &mut Tx, contract: &str, id: &str, (value, is_encoded): (&str, 
         // Compare digests, so that timing reveals nothing about the stored value.
         let stored = record.text("value").unwrap_or_default();
         if crypto::sha256(stored.as_bytes()) == crypto::sha256(value.as_bytes()) {
-            return Ok(!is_encoded || record.get("encoding").is_some());
+            return Ok(Some(Attributes::of(&record)));
         }
         let message = format!(
             "The secret '{id}' already has a different value. To overwrite it, the request must explicitly replace \
@@ -179,15 +254,15 @@ fn has_value(tx: &mut Tx, contract: &str, id: &str, (value, is_encoded): (&str, 
         );
         return Err(ApiError::new(409, "SecretExists", message));
     }
-    Ok(false)
+    Ok(None)
 }
 
 /// `POST /app/contracts/{contractId}/secrets/{secretId}`: releases a secret to a clean room that meets the contract's
 /// policy or the policy of the `secrets/{secretId}` delegate.
 ///
 /// # Errors
-/// Evidence errors; 400 `EncryptionMissing`; 404 `SecretNotFound`; 403 `ContractDisabled` or `NotParty`; errors from
-/// checking the contract's terms.
+/// Evidence errors; 400 `EncryptionMissing`; 404 `SecretNotFound`; 403 `ContractDisabled`, `NotParty` or
+/// `TrustedHostNotAllowed`; errors from checking the contract's terms.
 pub fn get_secret(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let request = AttestedRequest::read(caller, input)?;
     request.require_encryption_key()?;
@@ -196,38 +271,73 @@ pub fn get_secret(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut Att
     let contract = input.param("contractId");
     let id = input.param("secretName");
     let verified = request.verify(tx, context, contract, Some(DelegateName { kind: "secrets", id }))?;
-    let (table, record) = find(tx, contract, id)?;
+    let (table, record) = find(tx, &verified, id)?;
     let value = record.text("value");
     let value = value.ok_or_else(|| records::invalid_record(&table, "value is missing"))?;
+    oidc::require_plain_secret(id, value)?;
     let value = Zeroizing::new(value.as_bytes().to_vec());
-    let version = tx.written(&table, id.as_bytes()).unwrap_or_default();
     let item = ReleasedItem {
         kind: "secret",
         id,
         statements: &[],
-        content: &format!("{table} {version} {id}"),
+        content: &version_of(tx, &table, id),
     };
     release(tx, context, &verified, item, move || Ok(value))
 }
 
-/// Returns the table that holds a secret, and the secret's record. A contract inherits the secrets of the contracts
-/// that it replaced, unless it has its own secret with the same ID.
+/// Returns a string that identifies the stored version of a secret without revealing its value.
+pub(crate) fn version_of(tx: &mut Tx, table: &str, id: &str) -> String {
+    let version = tx.written(table, id.as_bytes()).unwrap_or_default();
+    format!("{table} {version} {id}")
+}
+
+/// Returns the table that holds a secret, and the secret's record, if the clean room may receive the secret.
 ///
 /// # Errors
 /// 404 `SecretNotFound`; 403 `NotParty` if the contract's terms withhold the secret from its clean rooms; 503
-/// `ServiceResuming` if the secret's owner is being removed and has not confirmed the last restart.
-pub(crate) fn find(tx: &mut Tx, contract: &str, id: &str) -> Result<(String, Value)> {
+/// `ServiceResuming` if the secret's owner is being removed and has not confirmed the last restart; 403
+/// `TrustedHostNotAllowed` for a trusted host, unless the owner has allowed it.
+pub(crate) fn find(tx: &mut Tx, request: &AdmittedRequest, id: &str) -> Result<(String, Value)> {
+    let (holder, record) = locate(tx, request.contract(), id)?.ok_or_else(|| not_found(id))?;
+    let table = table(&holder);
+    terms::check_owner(tx, &holder, &table, id)?;
+    if let Some(why) = owner_obstacle(tx, id)? {
+        return Err(why);
+    }
+    if request.trusted_host_operator().is_some() && !Attributes::of(&record).allows_trusted_host {
+        return Err(trusted_host::not_allowed(format!(
+            "The owner of secret '{id}' has not allowed its release to a trusted host, where no hardware protects the \
+             data. To allow it, the owner must repeat `cgs data grant` or `cgs secret put` with --allow-trusted-host."
+        )));
+    }
+    Ok((table, record))
+}
+
+/// Returns the contract under which a secret is stored, and the secret's record. A contract inherits the secrets of the
+/// contracts that it replaced, unless it has its own secret with the same ID.
+fn locate(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<(String, Value)>> {
     for contract in terms::lineage(tx, contract)? {
-        let table = table(&contract);
-        if let Some(record) = records::get(tx, &table, id.as_bytes())? {
-            terms::check_owner(tx, &contract, &table, id)?;
-            return match owner_obstacle(tx, id)? {
-                Some(why) => Err(why),
-                None => Ok((table, record)),
-            };
+        if let Some(record) = records::get(tx, &table(&contract), id.as_bytes())? {
+            return Ok(Some((contract, record)));
         }
     }
-    Err(not_found(id))
+    Ok(None)
+}
+
+/// Returns whether a secret exists, but the contract's terms withhold it from all clean rooms.
+pub(crate) fn is_withheld(tx: &mut Tx, contract: &str, id: &str) -> bool {
+    let Ok(Some((holder, _))) = locate(tx, contract, id) else {
+        return false;
+    };
+    terms::check_owner(tx, &holder, &table(&holder), id).is_err_and(|why| why.code == "NotParty")
+}
+
+/// Returns whether a secret's owner allows trusted hosts to receive it, or `None` if the secret does not exist.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn allows_trusted_host(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<bool>> {
+    Ok(locate(tx, contract, id)?.map(|(_, record)| Attributes::of(&record).allows_trusted_host))
 }
 
 /// Returns the error that blocks a secret's release if its owner is being removed and has not confirmed the last
@@ -247,15 +357,16 @@ pub(crate) fn owner_obstacle(tx: &mut Tx, id: &str) -> Result<Option<ApiError>> 
 /// Any error from [`authorise`].
 pub fn list_secrets(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<List<SecretId>>> {
     authorise(tx, caller)?;
-    let mut ids = BTreeSet::new();
-    for contract in terms::lineage(tx, input.param("contractId"))? {
-        ids.extend(tx.entries(&table(&contract)).into_iter().map(|(id, _)| id));
+    let mut records = BTreeMap::new();
+    for contract in terms::lineage(tx, input.param("contractId"))?.iter().rev() {
+        records.extend(tx.entries(&table(contract)));
     }
-    let id = |id: &Bytes| SecretId {
-        secret_id: records::lossy(id),
-    };
+    let listed = records.iter().map(|(id, record)| {
+        let record: Value = serde_json::from_slice(record).unwrap_or_default();
+        SecretId::with_permission(records::lossy(id), Attributes::of(&record).allows_trusted_host)
+    });
     Output::from_body(&List {
-        value: ids.iter().map(id).collect(),
+        value: listed.collect(),
     })
 }
 

@@ -15,6 +15,7 @@ use crate::{
     authorisation::authorise,
     service_key::{GeneratedKey, ServiceKey},
     terms,
+    trusted_host::require_hardware,
 };
 
 const KEY: ServiceKey = ServiceKey {
@@ -76,7 +77,7 @@ pub struct Payload {
 ///
 /// # Errors
 /// Evidence errors; 400 `EncryptionMissing`, `PayloadMissing` or `PayloadInvalid`, 405 `SigningKeyNotAvailable`, 403
-/// `ContractDisabled`.
+/// `ContractDisabled` or `TrustedHostNotAllowed`.
 pub fn sign(
     tx: &mut Tx,
     caller: &Caller,
@@ -91,6 +92,7 @@ pub fn sign(
         id: "admin",
     };
     let verified = request.verify(tx, context, input.param("contractId"), Some(delegate))?;
+    require_hardware(&verified, "have payloads signed with the service's key")?;
     terms::require_unanimous(tx, verified.contract(), "The service's signing key")?;
     let pair = KEY.require_current(tx)?;
     let digest = hex::encode(sha256(&payload));

@@ -2,7 +2,9 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use attestation::{Bound, Document, Platform, Proven, Trail, Verifier};
+use attestation::{
+    Bound, Document, ParsedEvidence, Platform, Proven, Trail, TrustedHost, TrustedOperator, Verifier, report_data_of,
+};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Curve, RsaKey, SigningKey};
 use handler::{Body, Caller, CallerPolicy, Input, Output, Query, Result, Token};
@@ -148,6 +150,34 @@ pub(crate) fn machine() -> CleanRoom {
     genuine("snp-cvm", &recording, recording["report"]["snpCvm"].clone())
 }
 
+/// The nonce that the evidence of a [`trusted_host`] binds.
+const NONCE: [u8; 32] = [9; 32];
+
+/// Adds a new operator called `Elm` to the policy of contract `c`, and returns a clean room on its host.
+pub(crate) fn trusted_host(tx: &mut Tx) -> CleanRoom {
+    let key = SigningKey::generate(Curve::P256).unwrap();
+    let operators = json!([TrustedOperator::new(key.public(), "Elm").to_policy_value()]);
+    tx.put(
+        "public:ccf.gov.policies.cleanroom-c",
+        TrustedOperator::CLAIM,
+        operators.to_string(),
+    );
+    let room = container();
+    let evidence = TrustedHost::sign(&key, &report_data_of(room.public.as_bytes(), Some(&NONCE)), 1).unwrap();
+    CleanRoom {
+        platform: "trusted-host",
+        attestation: evidence.to_json(),
+        ..room
+    }
+}
+
+/// Removes the test container and the test VM from the policy of contract `c`.
+pub(crate) fn remove_hardware_policy(tx: &mut Tx) {
+    for claim in ["x-ms-sevsnpvm-hostdata", "pcr4"] {
+        tx.remove("public:ccf.gov.policies.cleanroom-c", claim);
+    }
+}
+
 impl CleanRoom {
     /// Returns the value of one of the confidential VM's PCRs.
     pub(crate) fn register(&self, number: u8) -> &Value {
@@ -157,7 +187,11 @@ impl CleanRoom {
     /// Builds the body of a request for a wrapped response.
     pub(crate) fn request(&self) -> Value {
         let key = json!({ "publicKey": STANDARD.encode(&self.public) });
-        json!({ "platform": self.platform, "attestation": self.attestation, "encrypt": key })
+        let mut body = json!({ "platform": self.platform, "attestation": self.attestation, "encrypt": key });
+        if self.platform == "trusted-host" {
+            body["nonce"] = STANDARD.encode(NONCE).into();
+        }
+        body
     }
 
     /// Builds the body of a request that carries `data`, signed with the clean room's key.
@@ -181,7 +215,7 @@ impl CleanRoom {
 
     /// Like [`Self::unwrap_response`], but returns the raw bytes.
     pub(crate) fn unwrap_bytes(&self, outcome: AttestedOutput) -> Vec<u8> {
-        let Body::Json(text) = outcome.into_parts().1.unwrap().finish().unwrap() else {
+        let Body::Json(text) = outcome.into_parts().1.unwrap().finish(RELEASED_IN).unwrap() else {
             panic!("no JSON")
         };
         let body: Value = serde_json::from_str(&text).unwrap();
@@ -203,6 +237,9 @@ pub(crate) fn bound_to(nonce: [u8; 32]) -> Proven {
 
 /// The fixed current time in tests, in milliseconds since the Unix epoch.
 pub(crate) const NOW: u64 = 1_796_000_000_000;
+
+/// The transaction that the tests pretend has recorded each key release.
+pub(crate) const RELEASED_IN: kv::TxId = kv::TxId::new(2, 77);
 
 /// Runs a handler as a node does, rerunning it after each dependency is resolved.
 pub(crate) fn run_attested<T>(

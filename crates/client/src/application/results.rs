@@ -80,6 +80,9 @@ pub struct ResultDescription {
     /// Location of the encrypted file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub location: Option<String>,
+    /// Name of the operator, if a trusted host without a TEE produced the result. The service sets this field.
+    #[serde(default, rename = "trustedHost", skip_serializing_if = "Option::is_none")]
+    pub trusted_host: Option<String>,
 }
 
 /// An entry in a result's history.

@@ -9,7 +9,7 @@ use std::path::Path;
 use crypto::{Certificate, ExposedKey, KeyFile, PeerPublicKey};
 use http::Method;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Map;
 
 use super::path;
 use crate::{Body, ClientError, Member, Result, Service};
@@ -18,6 +18,40 @@ use crate::{Body, ClientError, Member, Result, Service};
 #[serde(rename_all = "camelCase")]
 struct SecretIdResponse {
     secret_id: String,
+    #[serde(default)]
+    allow_trusted_host: bool,
+}
+
+/// Options for [`Service::put_secret_with`]. All of them are off by default.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct SecretOptions {
+    is_replacing: bool,
+    is_base64: bool,
+    allows_trusted_host: bool,
+}
+
+impl SecretOptions {
+    /// Overwrites a different value that the caller has stored under the same name.
+    #[must_use]
+    pub fn replace(self, is_replacing: bool) -> Self {
+        Self { is_replacing, ..self }
+    }
+
+    /// Marks the value as base64, as [`Service::put_encoded_secret`] does.
+    #[must_use]
+    pub fn base64(self, is_base64: bool) -> Self {
+        Self { is_base64, ..self }
+    }
+
+    /// Also releases the secret to the trusted hosts that the contract's policy admits, now or later. No hardware
+    /// protects a trusted host, so its operator can read the secret.
+    #[must_use]
+    pub fn allow_trusted_host(self, allows_trusted_host: bool) -> Self {
+        Self {
+            allows_trusted_host,
+            ..self
+        }
+    }
 }
 
 impl Service {
@@ -27,8 +61,8 @@ impl Service {
     /// See [`Self::application`] and [`Self::check_secret`]. Includes 400 `ValueTooLarge` above 25600 characters, and
     /// 412 if the secret was replaced or deleted since the [precondition](Self::precondition) was read.
     pub async fn put_secret(&self, contract: &str, name: &str, value: &str) -> Result<String> {
-        self.check_secret(value).await?;
-        self.store(contract, name, json!({ "value": value })).await
+        let options = SecretOptions::default().replace(true);
+        self.put_secret_with(contract, name, value, options).await
     }
 
     /// Stores a secret without overwriting a different value that the caller stored under this name, and returns the
@@ -37,8 +71,7 @@ impl Service {
     /// # Errors
     /// See [`Self::put_secret`]. Includes 409 `SecretExists` if a different value is stored.
     pub async fn put_new_secret(&self, contract: &str, name: &str, value: &str) -> Result<String> {
-        self.check_secret(value).await?;
-        self.put_new(contract, name, value, json!({ "valueIfAbsent": value }))
+        self.put_secret_with(contract, name, value, SecretOptions::default())
             .await
     }
 
@@ -54,13 +87,29 @@ impl Service {
         value: &str,
         is_replacing: bool,
     ) -> Result<String> {
+        let options = SecretOptions::default().base64(true).replace(is_replacing);
+        self.put_secret_with(contract, name, value, options).await
+    }
+
+    /// Stores a secret and returns its ID. Every call decides anew whether trusted hosts may receive the secret, so
+    /// storing the same value without [`SecretOptions::allow_trusted_host`] withdraws that permission.
+    ///
+    /// # Errors
+    /// See [`Self::put_secret`] and [`Self::put_new_secret`]. Includes `TrustedHostNotSupported` if trusted hosts are
+    /// to be allowed, but the service runs an older cgs version.
+    pub async fn put_secret_with(
+        &self,
+        contract: &str,
+        name: &str,
+        value: &str,
+        options: SecretOptions,
+    ) -> Result<String> {
         self.check_secret(value).await?;
-        if is_replacing {
-            let body = json!({ "value": value, "encoding": "base64" });
-            return self.store(contract, name, body).await;
+        if options.is_replacing {
+            self.store(contract, name, value, options).await
+        } else {
+            self.put_new(contract, name, value, options).await
         }
-        let body = json!({ "valueIfAbsent": value, "encoding": "base64" });
-        self.put_new(contract, name, value, body).await
     }
 
     /// Rejects a secret that is a member's private signing key or the key that decrypts its recovery share. Other
@@ -110,8 +159,8 @@ impl Service {
         }
     }
 
-    async fn put_new(&self, contract: &str, name: &str, value: &str, body: Value) -> Result<String> {
-        match self.store(contract, name, body).await {
+    async fn put_new(&self, contract: &str, name: &str, value: &str, options: SecretOptions) -> Result<String> {
+        match self.store(contract, name, value, options).await {
             // Older nodes do not support the `valueIfAbsent` field, and reject the request without storing anything.
             // Fall back to checking on the client whether the secret exists.
             Err(ClientError::Refused { code, .. }) if code == "ValueMissing" && !value.is_empty() => {
@@ -133,13 +182,21 @@ impl Service {
                         message,
                     });
                 }
-                self.put_secret(contract, name, value).await
+                self.store(contract, name, value, options.replace(true)).await
             }
             stored => stored,
         }
     }
 
-    async fn store(&self, contract: &str, name: &str, body: Value) -> Result<String> {
+    async fn store(&self, contract: &str, name: &str, value: &str, options: SecretOptions) -> Result<String> {
+        let field = if options.is_replacing { "value" } else { "valueIfAbsent" };
+        let mut body = Map::from_iter([(field.to_owned(), value.into())]);
+        if options.is_base64 {
+            body.insert("encoding".into(), "base64".into());
+        }
+        if options.allows_trusted_host {
+            body.insert("allowTrustedHost".into(), true.into());
+        }
         let path = format!(
             "{}/secrets/{}",
             path::contract(contract)?,
@@ -148,12 +205,22 @@ impl Service {
         let path = self.precondition(contract).await?.add_to(&path);
         let answer = self
             .connection()
-            .send_repeatable(Method::PUT, &path, Body::Json(body))
+            .send_repeatable(Method::PUT, &path, Body::Json(body.into()))
             .await?;
-        Ok(answer
-            .success()?
-            .json::<SecretIdResponse>("the response to the secret request")?
-            .secret_id)
+        let stored: SecretIdResponse = answer.success()?.json("the response to the secret request")?;
+        // Older nodes ignore the field, and therefore do not confirm it.
+        if options.allows_trusted_host && !stored.allow_trusted_host {
+            return Err(ClientError::Refused {
+                status: 400,
+                code: "TrustedHostNotSupported".into(),
+                message: format!(
+                    "The secret '{}' was stored, but trusted hosts cannot receive it, because the node runs a cgs \
+                     version that does not support them. Upgrade the nodes, then store the secret again.",
+                    stored.secret_id
+                ),
+            });
+        }
+        Ok(stored.secret_id)
     }
 
     /// Deletes the caller's secret with this name and returns its ID. Clean rooms can no longer receive the secret.
@@ -178,8 +245,21 @@ impl Service {
     /// # Errors
     /// See [`Self::application`].
     pub async fn secrets(&self, contract: &str) -> Result<Vec<String>> {
+        self.secret_ids(contract, |_| true).await
+    }
+
+    /// Returns the IDs of the secrets that their owners allow trusted hosts to receive, in sorted order.
+    ///
+    /// # Errors
+    /// See [`Self::application`].
+    pub async fn trusted_host_secrets(&self, contract: &str) -> Result<Vec<String>> {
+        self.secret_ids(contract, |secret| secret.allow_trusted_host).await
+    }
+
+    async fn secret_ids(&self, contract: &str, is_wanted: fn(&SecretIdResponse) -> bool) -> Result<Vec<String>> {
         let path = path::contract(contract)? + "/secrets";
-        let secrets: Vec<SecretIdResponse> = self.connection().get(&path).await?.list("the list of secrets")?;
+        let mut secrets: Vec<SecretIdResponse> = self.connection().get(&path).await?.list("the list of secrets")?;
+        secrets.retain(is_wanted);
         let mut ids: Vec<String> = secrets.into_iter().map(|secret| secret.secret_id).collect();
         ids.sort();
         Ok(ids)

@@ -39,6 +39,8 @@ pub enum RefusalCause {
     NobodyReviews,
     /// The signer's clock is wrong. The error message has the details.
     ClockAhead,
+    /// The proposed policy is for a kind of evidence that the constitution does not define.
+    UnknownEvidenceKind,
 }
 
 use RefusalCause as Cause;
@@ -47,9 +49,15 @@ use RefusalCause as Cause;
 const INVALID_CREDENTIALS: &str = "InvalidAuthenticationInfo";
 
 /// Maps an error code and a message fragment to a cause. The first match wins.
-const CAUSE_PATTERNS: [(&str, &str, Cause); 17] = [
+const CAUSE_PATTERNS: [(&str, &str, Cause); 18] = [
     // From `validate.js` in CCF's default constitution.
     ("ProposalFailedToValidate", "no such action", Cause::UnknownAction),
+    // From `policy.js` in the default constitution of cgs.
+    (
+        "ProposalFailedToValidate",
+        "Unknown policyType",
+        Cause::UnknownEvidenceKind,
+    ),
     // From `verifyAttestation` in Azure CGS.
     (
         "VerifySnpAttestationFailed",

@@ -3,7 +3,7 @@
 //! software.
 
 use attestation::{
-    Claims, EvidenceKind,
+    Claims, EvidenceKind, TrustedOperator,
     policy::{explain, with_defaults},
 };
 use handler::{Result, to_js_text};
@@ -27,6 +27,8 @@ pub(crate) struct MatchedPolicy {
     pub(crate) dated: Option<EvidenceAgeCheck>,
     /// The attested software version, if auditors need it to verify the key release.
     pub(crate) software: Option<ProvenSoftware>,
+    /// The operator's voted name, if the clean room runs on a trusted host.
+    pub(crate) operator: Option<String>,
 }
 
 /// A policy paired with its name, in the format of [`MatchedPolicy::name`].
@@ -70,6 +72,9 @@ pub(crate) fn find_match(
     };
     Ok(Ok(MatchedPolicy {
         dated: EvidenceAgeCheck::new(tx, (contract, &policy), (kind, claims), clock)?,
+        operator: TrustedOperator::signer_of(&policy, claims)
+            .filter(|_| kind.has(TrustedOperator::CLAIM))
+            .map(|operator| operator.name),
         version,
         name,
         software,

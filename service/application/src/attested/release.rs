@@ -62,7 +62,7 @@ pub struct ReleaseRecord {
 /// Describes a released item for the key release record.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ReleasedItem<'a> {
-    /// `secret`, `token`, `certificate`, `signature`, `consent`, `document-consent`, `document` or `boot`.
+    /// `secret`, `token`, `owner-token`, `certificate`, `signature`, `consent`, `document-consent`, `document` or `boot`.
     pub(crate) kind: &'a str,
     /// The item's ID within its kind.
     pub(crate) id: &'a str,
@@ -75,8 +75,8 @@ pub(crate) struct ReleasedItem<'a> {
     pub(crate) content: &'a str,
 }
 
-/// A deferred function that produces the bytes to release.
-type PayloadFn = Box<dyn FnOnce() -> Result<Zeroizing<Vec<u8>>> + Send>;
+/// A deferred function that produces the bytes to release, given the transaction that recorded the release.
+type PayloadFn = Box<dyn FnOnce(TxId) -> Result<Zeroizing<Vec<u8>>> + Send>;
 
 /// Data to be wrapped for a clean room once the transaction containing its key release record is committed.
 pub struct PendingRelease {
@@ -194,6 +194,7 @@ fn with_attestation_fields(mut record: Map<String, Value>, request: &AdmittedReq
     record.insert("policyVersion".into(), request.policy().version.as_str().into());
     let (field, rules) = MatchingRules::FIELD;
     record.insert(field.into(), rules.into());
+    add_some(&mut record, "trustedHost", request.trusted_host_operator());
     let software = request.policy().software.as_ref();
     add_some(&mut record, "software", software.map(ProvenSoftware::to_json));
     add_some(
@@ -215,12 +216,13 @@ impl PendingRelease {
     }
 
     /// Produces the data and wraps it, either for the clean room's key (as `{value}`) or for a pod's session key. This
-    /// takes about as long as an RSA private-key operation. Only the node calls this method, after the commit.
+    /// takes about as long as an RSA private-key operation. Only the node calls this method, after it has committed
+    /// `transaction`.
     ///
     /// # Errors
     /// 500 if producing or wrapping the data fails. Client errors are detected before the record is committed.
-    pub fn finish(self) -> Result<Body> {
-        let bytes = (self.make)()?;
+    pub fn finish(self, transaction: TxId) -> Result<Body> {
+        let bytes = (self.make)(transaction)?;
         let failed = |why: crypto::CryptoError| ApiError::internal(format!("failed to wrap the response: {why}"));
         match &self.recipient {
             ResponseKey::CleanRoom(key) => {
@@ -250,6 +252,20 @@ pub(crate) fn release(
     request: &AdmittedRequest,
     item: ReleasedItem<'_>,
     make: impl FnOnce() -> Result<Zeroizing<Vec<u8>>> + Send + 'static,
+) -> AttestedResult {
+    release_with_transaction(tx, context, request, item, |_| make())
+}
+
+/// Like [`release`], but passes `make` the ID of the transaction that recorded the release.
+///
+/// # Errors
+/// See [`release`].
+pub(crate) fn release_with_transaction(
+    tx: &mut Tx,
+    context: &AttestedContext,
+    request: &AdmittedRequest,
+    item: ReleasedItem<'_>,
+    make: impl FnOnce(TxId) -> Result<Zeroizing<Vec<u8>>> + Send + 'static,
 ) -> AttestedResult {
     let lineage = require_consent(tx, request.contract(), context.now())?;
     let release = PendingRelease::new(context, request, Box::new(make))?;
@@ -315,7 +331,7 @@ pub(crate) fn release_result(
         output,
         record: None,
         release: Some(PendingRelease {
-            make: Box::new(make),
+            make: Box::new(|_| make()),
             recipient: ResponseKey::CleanRoom(recipient_key),
             content_key,
         }),
@@ -338,7 +354,7 @@ pub(crate) fn release_public(
         let message = format!("a response without a key release record must not depend on the private table {private}");
         return Err(ApiError::internal(message).into());
     }
-    let make = Box::new(move || Ok(Zeroizing::new(document.into_bytes())));
+    let make = Box::new(move |_| Ok(Zeroizing::new(document.into_bytes())));
     let release = PendingRelease::new(context, request, make)?;
     Ok(AttestedOutput {
         output: Output::empty(),

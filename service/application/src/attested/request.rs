@@ -277,6 +277,11 @@ impl AdmittedRequest {
         &self.claims
     }
 
+    /// Returns the operator's voted name if the clean room runs on a trusted host, which no hardware protects.
+    pub(crate) fn trusted_host_operator(&self) -> Option<&str> {
+        self.policy.operator.as_deref()
+    }
+
     /// Returns the digest that identifies the evidence.
     pub(super) fn evidence(&self) -> &Digest {
         &self.evidence

@@ -19,8 +19,9 @@ use kv::{Tx, TxId};
 use serde_json::{Value, json};
 
 use crate::{
-    attested::matching::DelegateName,
+    attested::{AdmittedRequest, matching::DelegateName},
     drafts::MEMBER_DOCUMENT,
+    oidc,
     records::{self, JsonFields},
     secrets,
     terms::{self, Owners},
@@ -142,7 +143,7 @@ impl ResourceLocation {
         if found.len() > 1 {
             // If several secrets match, drop those that the contract's terms withhold from clean rooms, so that they do
             // not make the URI ambiguous.
-            found.retain(|id| !matches!(secrets::find(tx, contract, id), Err(why) if why.code == "NotParty"));
+            found.retain(|id| !secrets::is_withheld(tx, contract, id));
         }
         Ok(match found.len() {
             0 => Self::Nowhere { name, others },
@@ -163,10 +164,11 @@ impl ResourceLocation {
     ///
     /// # Errors
     /// 404 `ResourceNotFound`; 409 `ResourceAmbiguous`; any error from reading the secret.
-    pub(super) fn read(&self, tx: &mut Tx, contract: &str) -> Result<LoadedResource> {
+    pub(super) fn read(&self, tx: &mut Tx, request: &AdmittedRequest) -> Result<LoadedResource> {
+        let contract = request.contract();
         match self {
             Self::Document(id) => read_document(tx, id),
-            Self::Secret(id) => read_secret(tx, contract, id),
+            Self::Secret(id) => read_secret(tx, request, id),
             Self::Nowhere { name, others } => {
                 let mut message = format!(
                     "Contract '{contract}' has no accepted document named '{contract}.{name}', and none of its \
@@ -232,10 +234,11 @@ fn read_document(tx: &mut Tx, id: &str) -> Result<LoadedResource> {
     })
 }
 
-fn read_secret(tx: &mut Tx, contract: &str, id: &str) -> Result<LoadedResource> {
-    let (table, record) = secrets::find(tx, contract, id)?;
+fn read_secret(tx: &mut Tx, request: &AdmittedRequest, id: &str) -> Result<LoadedResource> {
+    let (table, record) = secrets::find(tx, request, id)?;
     let value = record.text("value");
     let value = value.ok_or_else(|| records::invalid_record(&table, "value is missing"))?;
+    oidc::require_plain_secret(id, value)?;
     let is_encoded = record.text("encoding") == Some(secrets::BASE64);
     let bytes = if is_encoded {
         STANDARD
@@ -244,11 +247,10 @@ fn read_secret(tx: &mut Tx, contract: &str, id: &str) -> Result<LoadedResource> 
     } else {
         value.as_bytes().to_vec()
     };
-    let version = tx.written(&table, id.as_bytes()).unwrap_or_default();
     Ok(LoadedResource {
         kind: "secret",
         id: id.to_owned(),
-        content: format!("{table} {version} {id}"),
+        content: secrets::version_of(tx, &table, id),
         bytes: Zeroizing::new(bytes),
     })
 }

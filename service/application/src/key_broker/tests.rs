@@ -188,7 +188,13 @@ fn resource_is_released_to_session_key_and_recorded() {
         (&record["kind"], &record["item"]),
         (&json!("secret"), &json!("active_key.1"))
     );
-    let Body::Json(jwe) = outcome.into_parts().1.unwrap().finish().unwrap() else {
+    let Body::Json(jwe) = outcome
+        .into_parts()
+        .1
+        .unwrap()
+        .finish(crate::testing::RELEASED_IN)
+        .unwrap()
+    else {
         panic!("no JSON")
     };
     let jwe: Value = serde_json::from_str(&jwe).unwrap();
@@ -478,7 +484,7 @@ fn secret_cannot_shadow_voted_document_or_other_owners_secret() {
     pod.attest(&mut tx).unwrap();
     let owner = "ab".repeat(32);
     let item = |tx: &mut Tx, kind: &str, tag: &str| {
-        let found = ResourceLocation::find(tx, "c", kind, tag).unwrap().read(tx, "c")?;
+        let found = read_resource(tx, kind, tag)?;
         Ok((found.id.clone(), String::from_utf8(found.bytes.to_vec()).unwrap()))
     };
     tx.put("secrets-c", "cleanroom_policy.test", r#"{"value":"of a clean room"}"#);
@@ -521,9 +527,22 @@ fn with_secret(mut tx: Tx, owner: &str, value: &str) -> Tx {
     commit(tx)
 }
 
+/// Reads a resource for a machine that meets the policy of contract `c`.
+fn read_resource(tx: &mut Tx, kind: &str, tag: &str) -> Result<resource::LoadedResource> {
+    let proof = crate::attested::SessionProof {
+        kind: attestation::Platform::SnpCvm.kind(),
+        claims: [("pcr4".to_owned(), crate::testing::machine().register(4).clone())].into(),
+        evidence: [0; 32],
+        key: None,
+        id: None,
+    };
+    let request = AdmittedRequest::from_session(tx, "c", None, proof, NOW)?.unwrap();
+    ResourceLocation::find(tx, "c", kind, tag)?.read(tx, &request)
+}
+
 /// Returns the value of the resource `key/1`, or the error code.
 fn read_key_resource(tx: &mut Tx) -> String {
-    let found = ResourceLocation::find(tx, "c", "key", "1").and_then(|found| found.read(tx, "c"));
+    let found = read_resource(tx, "key", "1");
     match found {
         Ok(found) => String::from_utf8(found.bytes.to_vec()).unwrap(),
         Err(why) => why.code.to_owned(),
@@ -547,11 +566,7 @@ fn uri_without_owner_resolves_only_party_secrets() {
     tx.put("public:ccf.gov.members.info", "operator", operator.to_string());
     let tx = set_terms(tx, &json!({ "terms": { "parties": ["active"] }, "unanimous": false }));
     let mut tx = with_secret(with_secret(tx, "birch", "of no party"), "user", "of a user");
-    let why = ResourceLocation::find(&mut tx, "c", "key", "1")
-        .unwrap()
-        .read(&mut tx, "c")
-        .err()
-        .unwrap();
+    let why = read_resource(&mut tx, "key", "1").err().unwrap();
     assert_eq!((why.status, why.code), (404, "ResourceNotFound"));
     assert!(
         why.message.contains("birch, user. Ask a party to store the secret"),

@@ -4,6 +4,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use crypto::{RsaKey, Zeroizing};
 use handler::{ApiError, Caller, Input, Query, Result, to_js_text};
 use kv::Tx;
+use protocol::owner_access::{RESERVED_PREFIX, is_reserved, trusted_host_subject};
 use serde_json::{Map, Value, json};
 
 use super::{KEY, MEMBER_ISSUERS, USER_ISSUERS, now_seconds, rotation};
@@ -12,7 +13,7 @@ use crate::{
         AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, delegation, matching::DelegateName, release,
     },
     records::{self, ACCEPTED_CONTRACTS, add_some, invalid},
-    terms,
+    terms, trusted_host,
 };
 
 /// Default maximum lifetime of a token, in seconds (D24).
@@ -45,7 +46,8 @@ struct TokenRequest {
 /// `POST /app/contracts/{contractId}/oauth/token?exp=&iat=&jti=&sub=&tid=&aud=[&nbf=][&iss=][&alg=]`: issues an ID
 /// token to a clean room that meets the contract's policy or the policy of the `oauth-federation-subjects/{sub}`
 /// delegate. Delegating a subject does not take it away from the contract's own clean rooms (D55). `alg` (`PS256` or
-/// `RS256`) overrides the voted algorithm (D45).
+/// `RS256`) overrides the voted algorithm (D45). A trusted host receives a different subject, so that no relying party
+/// mistakes it for an attested clean room.
 ///
 /// # Errors
 /// Evidence errors; 400 `EncryptionMissing`; 400 `InvalidInput`, identifying the parameter; 403 `SubjectNotAllowed`
@@ -63,15 +65,18 @@ pub fn issue_token(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut At
         id: required_parameter(&input.query, "sub")?,
     };
     let verified = request.verify(tx, context, contract, Some(delegate))?;
-    let token = TokenRequest::parse(&input.query)?;
+    let mut token = TokenRequest::parse(&input.query)?;
     check_subject(tx, contract, &token.sub, context.now())?;
+    if verified.trusted_host_operator().is_some() {
+        token.sub = trusted_host_subject(&token.sub);
+    }
     let pair = rotation::signing_key(tx, context)?;
     let algorithm = token.algorithm.map_or_else(|| Algorithm::voted(tx), Ok)?;
     let issuer = issuer(tx, &input.query, &token.tid)?;
     token.check_times(max_lifetime(tx)?, now_seconds(context))?;
     rotation::record_expiry(tx, &pair.kid, token.exp)?;
     let kid = pair.kid.clone();
-    let claims = token.claims(&issuer);
+    let claims = token.claims(&issuer, trusted_host::token_claims(&verified));
     let statements = [("subject", &*token.sub), ("issuer", &issuer), ("audience", &token.aud)];
     let content = format!("{} {}", algorithm.name(), to_js_text(&claims));
     let item = ReleasedItem {
@@ -142,7 +147,7 @@ impl TokenRequest {
     }
 
     /// Returns the token's claims in the same order as Azure CGS. Times are JSON numbers (D23).
-    fn claims(&self, issuer: &str) -> Value {
+    fn claims(&self, issuer: &str, further: Map<String, Value>) -> Value {
         let mut claims = Map::from_iter([
             ("aud".to_owned(), Value::from(self.aud.as_str())),
             ("exp".to_owned(), self.exp.into()),
@@ -152,6 +157,7 @@ impl TokenRequest {
         add_some(&mut claims, "nbf", self.nbf);
         claims.insert("sub".into(), self.sub.as_str().into());
         claims.insert("iat".into(), self.iat.into());
+        claims.extend(further);
         claims.into()
     }
 }
@@ -167,7 +173,7 @@ fn invalid_parameter(query: &Query, name: &str) -> ApiError {
 }
 
 /// Returns the voted maximum token lifetime, in seconds.
-fn max_lifetime(tx: &mut Tx) -> Result<u64> {
+pub(super) fn max_lifetime(tx: &mut Tx) -> Result<u64> {
     let Some(text) = KEY.setting(tx, b"maximumTokenLifetime") else {
         return Ok(DEFAULT_LIFETIME);
     };
@@ -193,7 +199,7 @@ fn issuer(tx: &mut Tx, query: &Query, tenant: &str) -> Result<String> {
 }
 
 /// Signs the claims and returns a compact JWS (RFC 7515).
-fn sign(algorithm: Algorithm, key: &RsaKey, kid: &str, claims: &Value) -> Result<Zeroizing<Vec<u8>>> {
+pub(super) fn sign(algorithm: Algorithm, key: &RsaKey, kid: &str, claims: &Value) -> Result<Zeroizing<Vec<u8>>> {
     let part = |value: &Value| URL_SAFE_NO_PAD.encode(to_js_text(value));
     let header = json!({ "alg": algorithm.name(), "typ": "JWT", "kid": kid });
     let signed = format!("{}.{}", part(&header), part(claims));
@@ -289,13 +295,20 @@ pub(crate) fn update_subject_index(tx: &mut Tx, contract: &str, delegate: Delega
     Ok(())
 }
 
-/// Rejects a token subject that is another accepted contract's ID, or for which only another contract has a federation
-/// policy. A contract can always use its own ID and the IDs of the contracts that it replaced. `clock` is the node's
+/// Rejects a token subject that is reserved, is another accepted contract's ID, or has a federation policy only under
+/// another contract. A contract can use its own ID and the IDs of the contracts that it replaced. `clock` is the node's
 /// clock, in milliseconds since the Unix epoch.
 ///
 /// # Errors
 /// 403 `SubjectNotAllowed` or `NotParty`
-fn check_subject(tx: &mut Tx, contract: &str, subject: &str, clock: u64) -> Result {
+pub(super) fn check_subject(tx: &mut Tx, contract: &str, subject: &str, clock: u64) -> Result {
+    // This comes first, because a contract's ID or a delegate could also start with the reserved prefix.
+    if is_reserved(subject) {
+        return Err(not_allowed(format!(
+            "The subject '{subject}' cannot be requested, because only the service chooses subjects that start with \
+             '{RESERVED_PREFIX}'."
+        )));
+    }
     let own = terms::lineage(tx, contract)?;
     if own.iter().any(|own| own == subject) {
         return Ok(());

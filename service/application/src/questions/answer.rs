@@ -8,7 +8,7 @@ use kv::Tx;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use super::{question_closed_error, settle};
+use super::{question_closed_error, require_open_to, settle};
 use crate::{
     attested::{AttestedContext, AttestedResult, bodies::WithSignedData},
     charges::verify_signed_request,
@@ -43,7 +43,10 @@ pub fn answer(
     let now = context.instant(terms::time(tx, contract, context.now())?);
     let question = QuestionRecord::require(tx, contract, id)?;
     match question.state_at(&now) {
-        QuestionState::Begun => require_data_consent(tx, contract, id)?,
+        QuestionState::Begun => {
+            require_data_consent(tx, contract, id)?;
+            require_open_to(tx, &request, &question, context)?;
+        }
         // The clean room is retrying the same answer after a lost response.
         QuestionState::Answered if results::is_answer(tx, contract, id, &content)? => {
             return Ok(Output::from_body(&question.status(id, &now))?.into());
@@ -54,7 +57,7 @@ pub fn answer(
         }
         over => return Err(question_closed_error(id, over).into()),
     }
-    results::announce_answer(tx, context, (contract, id), &content)?;
+    results::announce_answer(tx, context, (&request, id), &content)?;
     let answered = QuestionRecord {
         state: QuestionState::Answered,
         ..question

@@ -14,7 +14,10 @@ use serde_json::{Map, Value, json};
 
 use super::access::{require_result_terms, reviewer_missing};
 use crate::{
-    attested::{AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, bodies::WithSignedData, release},
+    attested::{
+        AdmittedRequest, AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, bodies::WithSignedData,
+        release,
+    },
     authorisation::Principal,
     option_status::require_consent,
     question_record,
@@ -58,7 +61,7 @@ pub fn announce(
     let id = input.param("resultId");
     let verified = request.verify(tx, context, contract, None)?;
     check_id(id)?;
-    let description = Description::read(&request.signed_data()?, contract, id)?;
+    let description = Description::read(&request.signed_data()?, &verified, id)?;
     require_consent(tx, contract, context.now())?;
     let terms = require_result_terms(tx, contract)?;
     check_new(tx, contract, id, &description)?;
@@ -336,11 +339,12 @@ impl SplitKey {
 pub(super) struct Description(pub(super) String);
 
 impl Description {
-    /// Parses `{name, digest, size, summary, location?}` and adds the contract and result IDs.
+    /// Parses `{name, digest, size, summary, location?}` and adds the contract and result IDs. For a trusted host, it
+    /// also adds the operator's name, so that reviewers and recipients know that no attested software made the result.
     ///
     /// # Errors
     /// 400 `InvalidInput`, identifying the field.
-    pub(super) fn read(data: &Value, contract: &str, id: &str) -> Result<Self> {
+    pub(super) fn read(data: &Value, request: &AdmittedRequest, id: &str) -> Result<Self> {
         let data = data.as_object().ok_or_else(|| invalid("data must be a JSON object."))?;
         let known = ["name", "digest", "size", "summary", "location"];
         if let Some(unknown) = data.keys().find(|name| !known.contains(&name.as_str())) {
@@ -350,7 +354,7 @@ impl Description {
             )));
         }
         let mut all = Map::new();
-        all.insert("contractId".into(), contract.into());
+        all.insert("contractId".into(), request.contract().into());
         all.insert("resultId".into(), id.into());
         for (name, longest) in STRING_FIELD_LIMITS {
             let Some(value) = data.get(name).filter(|value| !value.is_null()) else {
@@ -378,6 +382,7 @@ impl Description {
         let size = data.number("size").filter(|size| *size <= MAX_SIZE);
         let size = size.ok_or_else(|| invalid("size must be an integer that gives the file size in bytes."))?;
         all.insert("size".into(), size.into());
+        records::add_some(&mut all, "trustedHost", request.trusted_host_operator());
         Ok(Self(to_js_text(&all.into())))
     }
 

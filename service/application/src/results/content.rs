@@ -16,7 +16,7 @@ use super::{
     announcement::{Description, NewResult, PrivateRecord},
 };
 use crate::{
-    attested::AttestedContext,
+    attested::{AdmittedRequest, AttestedContext},
     authorisation::authorise,
     question_consent::require_data_consent,
     records::{JsonFields, MEMBERS_CERTS},
@@ -64,9 +64,10 @@ pub(crate) fn is_announced(tx: &mut Tx, contract: &str, id: &str) -> bool {
 pub(crate) fn announce_answer(
     tx: &mut Tx,
     context: &AttestedContext,
-    (contract, id): (&str, &str),
+    (request, id): (&AdmittedRequest, &str),
     content: &[u8],
 ) -> Result {
+    let contract = request.contract();
     let terms = require_result_terms(tx, contract)?;
     let about = json!({
         "name": format!("{id}.json"),
@@ -74,7 +75,7 @@ pub(crate) fn announce_answer(
         "size": content.len(),
         "summary": SUMMARY,
     });
-    let description = Description::read(&about, contract, id)?;
+    let description = Description::read(&about, request, id)?;
     let new = NewResult::record(tx, context, &terms, (contract, id), description)?;
     let salt = context.random("salt of the content of a result");
     let failed = |why: io::Error| ApiError::internal(format!("failed to encrypt the result: {why}"));

@@ -1,9 +1,10 @@
 //! Auditing of key release records: checks that the service was allowed to write a record, given the state before the
 //! record's transaction.
 
-use attestation::{Claims, EvidenceKind, policy::explain};
+use attestation::{Claims, EvidenceKind, TrustedOperator, policy::explain};
 use handler::Result;
 use kv::Tx;
+use protocol::owner_access::{RENEWAL_KIND, RESERVED_PREFIX, owner_subject};
 use serde_json::{Map, Value};
 
 use crate::{
@@ -52,10 +53,13 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
     {
         return Ok(Some(format!("the contract's {option} option did not have consent")));
     }
-    if text("kind") == "secret"
+    if ["secret", RENEWAL_KIND].contains(&text("kind"))
         && let Some(why) = secrets::owner_obstacle(tx, text("item"))?
     {
         return Ok(Some(why.message));
+    }
+    if let Some(why) = wrong_subject(&lineage, record) {
+        return Ok(Some(why));
     }
     let request = record.text("request");
     let uptime = Instant::from_record(time.unwrap_or_default(), record).uptime;
@@ -74,6 +78,22 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
     policy_difference(tx, contract, record, clock)
 }
 
+/// Checks that a token for a data owner's services has that owner's subject, and that no other token has such a subject.
+fn wrong_subject(lineage: &Lineage, record: &Value) -> Option<String> {
+    let subject = record.text("subject")?;
+    if record.get("access").is_none() {
+        let lowered = subject.trim_start().to_ascii_lowercase();
+        let rest = lowered.strip_prefix(RESERVED_PREFIX)?;
+        let is_owners = rest.strip_prefix("trusted-host:").unwrap_or(rest).starts_with("owner:");
+        let is_taken = record.text("kind") == Some("token") && is_owners;
+        return is_taken.then(|| format!("the token's subject {subject:?} is reserved for a data owner's services"));
+    }
+    let owner = record.text("item").unwrap_or_default().split('_').next()?;
+    let (first, _) = lineage.all().next_back()?;
+    let expected = owner_subject(owner, first, record.get("trustedHost").is_some());
+    (subject != expected).then(|| format!("the tokens' subject is {subject:?}, but the grant requires {expected:?}"))
+}
+
 /// Checks the policy specified in a record against the policies in force, and returns a description of any mismatch.
 ///
 /// # Errors
@@ -90,6 +110,9 @@ pub(crate) fn policy_difference(tx: &mut Tx, contract: &str, record: &Value, clo
             current.join(" or ")
         )));
     };
+    if let Some(difference) = operator_difference(matched, record) {
+        return Ok(Some(difference));
+    }
     if let Some(difference) = software::difference(tx, contract, matched.parts(), record)? {
         return Ok(Some(difference));
     }
@@ -112,6 +135,29 @@ pub(crate) fn policy_difference(tx: &mut Tx, contract: &str, record: &Value, clo
             "the policy limits the age of evidence, but the record has no evidence date or no valid timestamp".into(),
         ),
     })
+}
+
+/// Checks that a record names an operator exactly if its policy is for trusted hosts, and that a trusted host received
+/// nothing that is reserved for attested clean rooms.
+fn operator_difference(policy: &PolicyVersion, record: &Value) -> Option<String> {
+    let (kind, claims) = policy.parts();
+    let recorded = record.get("trustedHost");
+    if !kind.has(TrustedOperator::CLAIM) {
+        return recorded.map(|name| {
+            format!(
+                "the record names the operator {name}, but the policy is for {}",
+                kind.name
+            )
+        });
+    }
+    let is_recorded = |operator: &TrustedOperator| recorded.is_some_and(|name| *name == *operator.name);
+    if !TrustedOperator::listed_in(claims).iter().any(is_recorded) {
+        return Some("the policy is for trusted hosts, but the record names none of its operators".into());
+    }
+    let reserved = record
+        .text("kind")
+        .filter(|item| ["certificate", "signature", "text"].contains(item));
+    reserved.map(|item| format!("a trusted host received a {item}, which is reserved for attested clean rooms"))
 }
 
 /// Returns the kind of evidence and the claims of the policy version that a record specifies, or `None` if that version

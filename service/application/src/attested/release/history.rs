@@ -48,6 +48,8 @@ pub struct ListedRelease {
     pub policy_rules: Option<u64>,
     /// The date from which the age of the evidence is measured, such as 20270131. Present if the policy limits the age.
     pub evidence_date: Option<u64>,
+    /// The operator's name, if the clean room ran on a trusted host, where no hardware protects the data.
+    pub trusted_host: Option<String>,
     /// The software that the clean room ran, if the evidence identifies it.
     pub software: Option<Map<String, Value>>,
     /// The time at which the contract terms were evaluated.
@@ -68,6 +70,9 @@ pub struct ListedRelease {
     pub issuer: Option<String>,
     /// The audience of a token.
     pub audience: Option<String>,
+    /// What the clean room can access at the data owner's own services: any of `wrapped-key`, `kek` and `data`,
+    /// separated by spaces.
+    pub access: Option<String>,
     /// The commitment to a result's description.
     #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
     pub commitment: Option<String>,

@@ -6,6 +6,7 @@ use super::*;
 use crate::{
     runtime_options::{disable_document, enable_document},
     secrets::{self, delete_secret},
+    testing::{CleanRoom, remove_hardware_policy, trusted_host},
 };
 
 const DISABLED: &str = "UserDocumentRuntimeOptionDisabled";
@@ -160,4 +161,75 @@ fn table_named_in_parameter_requires_consent() {
     world.set_granted(&birch, "c.claims", false);
     assert_eq!(refused(world.begin("claims")), (403, DISABLED));
     world.begin("patients").unwrap();
+}
+
+impl World {
+    fn admit_trusted_host(&mut self) -> CleanRoom {
+        let host = trusted_host(&mut self.tx);
+        self.tx = commit(self.tx.clone());
+        host
+    }
+
+    fn send_from<B, T>(&mut self, room: &CleanRoom, handler: Handler<B, T>, data: &Value) -> Result<Value> {
+        let output = self.call(
+            handler,
+            &Caller::anonymous(),
+            "q",
+            &room.signed_request(&data.to_string()),
+        )?;
+        Ok(body(output.output()))
+    }
+
+    fn open_questions(&mut self, room: &CleanRoom) -> usize {
+        let listed = self.send_from(room, list_open, &json!({})).unwrap();
+        listed["value"].as_array().unwrap().len()
+    }
+}
+
+const NOT_ALLOWED: (u16, &str) = (403, "TrustedHostNotAllowed");
+
+#[test]
+fn trusted_host_answers_only_questions_about_tables_allowed_for_it() {
+    let mut world = World::new();
+    let ada = world.ada.id.clone();
+    let host = world.admit_trusted_host();
+    world.ask("q", 60).unwrap();
+    let failure = json!({"code": "DataMissing"});
+    assert_eq!(
+        refused(world.send_from(&host, begin, &json!({}))),
+        NOT_ALLOWED,
+        "no table is known"
+    );
+    world.add_table("patients", &ada);
+    assert_eq!(
+        (world.open_questions(&host), world.open_questions(&container())),
+        (0, 1)
+    );
+    assert_eq!(refused(world.send_from(&host, begin, &json!({}))), NOT_ALLOWED);
+    assert_eq!(refused(world.send_from(&host, fail, &failure)), NOT_ALLOWED);
+    world.begin("q").unwrap();
+    assert_eq!(refused(world.send_from(&host, answer, &content("1"))), NOT_ALLOWED);
+
+    let allowed = r#"{"value":"key","allowTrustedHost":true}"#;
+    world.tx.put("secrets-c", format!("{ada}_patients"), allowed);
+    world.tx = commit(world.tx.clone());
+    assert_eq!(world.open_questions(&host), 1);
+    world.send_from(&host, begin, &json!({})).unwrap();
+    world.send_from(&host, answer, &content("1")).unwrap();
+    let result = world.as_reviewer(results::get_result, "q", &json!({})).unwrap();
+    let description: Value = serde_json::from_str(result["description"].as_str().unwrap()).unwrap();
+    assert_eq!(description["trustedHost"], "Elm");
+}
+
+#[test]
+fn trusted_host_can_fail_question_that_no_attested_clean_room_could_answer() {
+    let mut world = World::new();
+    world.add_table("patients", &world.ada.id.clone());
+    remove_hardware_policy(&mut world.tx);
+    let host = world.admit_trusted_host();
+    world.ask("q", 60).unwrap();
+    assert_eq!(world.open_questions(&host), 1);
+    assert_eq!(refused(world.send_from(&host, begin, &json!({}))), NOT_ALLOWED);
+    world.send_from(&host, fail, &json!({"code": "DataMissing"})).unwrap();
+    assert_eq!(world.states(), ["Failed"]);
 }
