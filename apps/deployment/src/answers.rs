@@ -119,5 +119,33 @@ pub(crate) fn template(containers: &[Container], contract: &str, policy: &str) -
     )
 }
 
+/// Converts a generated template to the form that earlier cgs versions generated, whose storage tokens do not expire.
+/// Templates of that form remain in force in existing contracts.
+pub(crate) fn with_permanent_tokens(mut template: Value) -> Value {
+    const NEVER: &str = "3000-01-01T00:00:00Z";
+    const UPLOAD_URL: &str = "[concat(reference(variables('store'), '2023-05-01').primaryEndpoints.blob, 'tables?', \
+                              listServiceSas(variables('store'), '2023-05-01', variables('write')).serviceSasToken)]";
+    for (pointer, value) in [
+        ("/parameters/processors/defaultValue", json!(4)),
+        ("/parameters/memoryInGB/defaultValue", json!(16)),
+        ("/variables/read/signedExpiry", json!(NEVER)),
+        ("/variables/write/signedExpiry", json!(NEVER)),
+        ("/outputs/tables/value", json!(UPLOAD_URL)),
+    ] {
+        if let Some(place) = template.pointer_mut(pointer) {
+            *place = value;
+        }
+    }
+    if let Some(parameters) = template.get_mut("parameters").and_then(Value::as_object_mut) {
+        parameters.retain(|name, _| !matches!(name.as_str(), "readExpiry" | "uploadExpiry"));
+    }
+    let variables = template.pointer_mut("/resources/0/properties/containers/1/properties/environmentVariables");
+    let (name, expression) = DATA_URL;
+    if let Some(data_url) = variables.and_then(|variables| variables.as_array_mut()?.last_mut()) {
+        *data_url = json!({"name": name, "value": expression});
+    }
+    template
+}
+
 #[cfg(test)]
 mod tests;

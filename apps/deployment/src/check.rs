@@ -285,7 +285,8 @@ fn check_group(group: &ContainerGroup<'_>, findings: &mut Findings) {
             .into_iter()
             .flatten()
         {
-            if variable.get("secureValue").is_some() {
+            // The query engine's only secure value is an expression, and its template is compared in full.
+            if variable.get("secureValue").is_some() && !is_query_engine(group) {
                 findings.wrong(
                     container.place(),
                     format!(

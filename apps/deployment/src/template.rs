@@ -111,8 +111,9 @@ impl<'a> Container<'a> {
     pub(crate) fn variables(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
         let variables = self.properties.get("environmentVariables").and_then(Value::as_array);
         variables.into_iter().flatten().map(|variable| {
-            let text = |name: &str| variable.get(name).and_then(Value::as_str).unwrap_or_default();
-            (text("name"), text("value"))
+            let text = |name: &str| variable.get(name).and_then(Value::as_str);
+            let value = text("value").or_else(|| text("secureValue"));
+            (text("name").unwrap_or_default(), value.unwrap_or_default())
         })
     }
 

@@ -148,6 +148,50 @@ fn maximum_template_parameters_stay_within_azure_limits() {
 }
 
 #[test]
+fn default_template_fits_small_regions_and_limits_its_tokens() {
+    let text = generated(&json!("Ada and Birch count people."), &images("1.0"))
+        .unwrap()
+        .template;
+    let template: Value = serde_json::from_str(&text).unwrap();
+    let containers = template["resources"][0]["properties"]["containers"].as_array().unwrap();
+    for (parameter, resource, limit) in [("processors", "cpu", 4.0), ("memoryInGB", "memoryInGB", 16.0)] {
+        let default = template["parameters"][parameter]["defaultValue"].as_f64().unwrap();
+        let requested = |container: &Value| container["properties"]["resources"]["requests"][resource].as_f64();
+        let total: f64 = containers
+            .iter()
+            .map(|container| requested(container).unwrap_or(default))
+            .sum();
+        assert!(total <= limit, "{total} {resource}");
+    }
+    assert!(!text.contains("3000-01-01"));
+    let data_url = containers[1]["properties"]["environmentVariables"]
+        .as_array()
+        .unwrap()
+        .last()
+        .unwrap();
+    assert_eq!(data_url, &json!({"name": DATA_URL.0, "secureValue": DATA_URL.1}));
+    // Without this parameter, the token's version 2015-04-05 limits an upload to 64 MiB.
+    let upload_url = template["outputs"]["tables"]["value"].as_str().unwrap();
+    assert!(upload_url.ends_with("'&api-version=2021-08-06')]"), "{upload_url}");
+}
+
+#[test]
+fn check_accepts_template_of_earlier_versions() {
+    let images = images("1.0");
+    let generated = generated(&json!("Ada and Birch count people."), &images).unwrap();
+    let earlier = include_str!("../../../../tests/data/deployment/answers/permanent-tokens.json");
+    let errors = |template: &str| {
+        let findings = check_template(template, &images, &generated.host_data, Some(&with_agent()));
+        let errors = messages_at_level(&findings, Level::Wrong).into_iter();
+        errors
+            .filter(|text| text.starts_with(crate::finding::TEMPLATE_PLACE))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(errors(earlier), [""; 0]);
+    assert_ne!(errors(&earlier.replace("\"None\"", "\"Container\"")), [""; 0]);
+}
+
+#[test]
 fn custom_clean_room_and_invalid_image_files_are_rejected() {
     let own = json!({"identities": [], "datasources": [], "datasinks": [], "applications": []});
     let why = generated(&own, &images("1.0")).unwrap_err();

@@ -37,18 +37,17 @@ pub(super) fn check_query_engine(
             return false;
         }
     };
-    let different = differences(
-        TEMPLATE_PLACE,
-        &without_policy(&wanted),
-        &without_policy(input.template),
-    );
-    if different.is_empty() {
+    let found = without_policy(input.template);
+    let compare_with = |wanted: &Value| differences(TEMPLATE_PLACE, &without_policy(wanted), &found);
+    let different = compare_with(&wanted);
+    if different.is_empty() || compare_with(&answers::with_permanent_tokens(wanted)).is_empty() {
         findings.fits(
             TEMPLATE_PLACE,
             "the template deploys the query engine, with storage for encrypted tables",
         );
+    } else {
+        report_differences(TEMPLATE_PLACE, different, findings);
     }
-    report_differences(TEMPLATE_PLACE, different, findings);
     let [policy] = policies else { return false };
     check_images(input, &containers, policy, release, findings)
 }

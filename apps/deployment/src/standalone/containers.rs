@@ -271,7 +271,8 @@ impl Container {
         if !self.command.is_empty() {
             properties.insert("command".into(), self.command.iter().map(|word| escape(word)).collect());
         }
-        let chosen = |(name, expression): &(String, String)| json!({"name": name, "value": expression});
+        // These values can contain tokens. Azure shows a plain `value` to every reader of the resource group.
+        let chosen = |(name, expression): &(String, String)| json!({"name": name, "secureValue": expression});
         let variables = self.variables.iter().map(variable);
         properties.insert(
             "environmentVariables".into(),
