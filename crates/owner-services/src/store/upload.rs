@@ -16,7 +16,7 @@ use object_store::{
     path::Path as ObjectPath,
 };
 use reqwest::{
-    Method, StatusCode,
+    Method, Response, StatusCode,
     header::{HeaderMap, HeaderValue, RANGE},
 };
 use signer::SignerError;
@@ -61,7 +61,31 @@ impl Store {
     /// Fails if the owner has no credentials or the store refuses the request. S3 also refuses the request for a missing
     /// file, unless the owner can list the bucket.
     pub async fn size_of(&self, name: &str) -> Result<Option<u64>> {
-        OwnerSession::start(self).await?.size_of(name).await
+        Ok(self.read_start(name, 1).await?.map(|(size, _)| size))
+    }
+
+    /// Returns the size and up to `max_bytes` leading bytes of the file `name`, or `None` if the store has no such file.
+    ///
+    /// # Errors
+    /// See [`Self::size_of`].
+    pub async fn read_start(&self, name: &str, max_bytes: usize) -> Result<Option<(u64, Vec<u8>)>> {
+        let Some((size, mut response)) = OwnerSession::start(self).await?.request_start(name, max_bytes).await? else {
+            return Ok(None);
+        };
+        let interrupted = |why: reqwest::Error| {
+            let detail = format!("the response from {self} ended early: {}", why.without_url());
+            OwnerError::new(Step::Read, Cause::Unavailable, detail, "Try again.")
+        };
+        // The limit also applies if the server ignores the range.
+        let wanted = usize::try_from(size).map_or(max_bytes, |size| size.min(max_bytes));
+        let mut start = Vec::new();
+        while start.len() < wanted
+            && let Some(chunk) = response.chunk().await.map_err(interrupted)?
+        {
+            start.extend_from_slice(&chunk);
+        }
+        start.truncate(wanted);
+        Ok(Some((size, start)))
     }
 
     /// Deletes the file `name`, if it exists.
@@ -114,13 +138,13 @@ impl OwnerSession {
         Ok(Self { access, credential })
     }
 
-    /// Requests the file's first byte, because an error response to `HEAD` has no body that could explain it.
-    async fn size_of(&self, name: &str) -> Result<Option<u64>> {
+    /// Requests the file's first bytes, and returns its size with the response. `HEAD` is not used even for the size
+    /// alone, because an error response to it has no body that could explain it.
+    async fn request_start(&self, name: &str, bytes: usize) -> Result<Option<(u64, Response)>> {
         let store = &self.access.store;
-        let first_byte = HeaderMap::from_iter([(RANGE, HeaderValue::from_static("bytes=0-0"))]);
-        let sent = self
-            .access
-            .send(Step::Read, &self.credential, Method::GET, name, first_byte);
+        let range = HeaderValue::try_from(format!("bytes=0-{}", bytes.saturating_sub(1)));
+        let range = range.into_iter().map(|range| (RANGE, range)).collect();
+        let sent = self.access.send(Step::Read, &self.credential, Method::GET, name, range);
         let response = match sent.await? {
             Ok(response) => response,
             Err(refusal) if refusal.is_missing_file() => return Ok(None),
@@ -131,7 +155,7 @@ impl OwnerSession {
             StatusCode::RANGE_NOT_SATISFIABLE => Some(0),
             _ => whole_length(response.headers()),
         };
-        size.map(Some).ok_or_else(|| {
+        size.map(|size| Some((size, response))).ok_or_else(|| {
             let detail = format!("{store} does not report the size of {name}");
             OwnerError::new(
                 Step::Read,
@@ -162,7 +186,7 @@ impl OwnerSession {
                 return Err(why);
             }
         }
-        let found = match self.size_of(name).await? {
+        let found = match self.request_start(name, 1).await?.map(|(size, _)| size) {
             Some(size) if size == file.size => return Ok(size),
             Some(size) => format!("reports {size} bytes"),
             None => "has no such file".to_owned(),
