@@ -6,6 +6,7 @@
 //! | `results` | Reviewer decisions on clean room results |
 //! | `answers` | Clean room answers to questions |
 //! | `tables` | Signing and withdrawing table descriptions |
+//! | `owner_store` | The storage that a profile uploads encrypted files to |
 //! | `terms` | Contract terms in plain language |
 //! | `actions`, `phrase` | Describes a proposal's actions as a [`Phrase`] |
 //! | `changes`, `remarks` | The records that a proposal would change, and the consequences |
@@ -33,6 +34,7 @@ pub mod check;
 mod consequences;
 pub mod consortium;
 pub mod log;
+pub mod owner_store;
 mod phrase;
 pub mod pods;
 pub mod policy_change;
