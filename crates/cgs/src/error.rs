@@ -55,6 +55,9 @@ pub(crate) enum CliError {
     /// A clean room's request failed.
     #[error(transparent)]
     CleanRoom(#[from] SidecarError),
+    /// A request to the member's own key service or storage failed.
+    #[error(transparent)]
+    OwnerService(#[from] owner_services::OwnerError),
     /// A key or certificate is invalid.
     #[error(transparent)]
     Crypto(#[from] crypto::CryptoError),

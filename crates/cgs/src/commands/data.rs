@@ -7,8 +7,12 @@ mod decrypt;
 mod encrypt;
 mod folder;
 mod grant;
+mod kek_options;
 mod record;
+mod services;
+mod setup;
 mod signed_table;
+mod store;
 mod table;
 
 use std::{
@@ -82,6 +86,40 @@ pub(crate) enum DataCommand {
     ///   cgs data decrypt patients.csv.age --key data.key --to -
     #[command(verbatim_doc_comment)]
     Decrypt(decrypt::DecryptArgs),
+    /// Set or show the storage that you upload encrypted files to
+    ///
+    /// The store is saved in your profile, without any credentials. Your grants then name it, and clean
+    /// rooms read your files there with a token from the service. A directory is only an upload target,
+    /// and is not named in grants.
+    ///
+    ///   cgs data store s3://ada-data/cgs --region eu-west-1 --role arn:aws:iam::111122223333:role/cgs
+    ///   cgs data store s3://ada-data --endpoint https://minio.example:9000 --minio
+    ///   cgs data store https://ada.blob.core.windows.net/data --tenant TENANT --client-id APPLICATION
+    ///   cgs data store /mnt/share
+    #[command(verbatim_doc_comment)]
+    #[allow(rustdoc::bare_urls, reason = "the help shows examples as they are typed")]
+    Store(Box<store::StoreArgs>),
+    /// Upload an encrypted file to your profile's store
+    ///
+    /// Replaces any object with the same name, and checks that the whole file arrived. A file that is not
+    /// encrypted in the age format is refused. The command uses your own credentials: AWS_ACCESS_KEY_ID and
+    /// AWS_SECRET_ACCESS_KEY or ~/.aws/credentials for S3, and your Azure sign-in for Azure Blob Storage.
+    ///
+    ///   cgs data upload patients.tar.age
+    #[command(verbatim_doc_comment)]
+    #[allow(clippy::doc_markdown, reason = "the help shows variables as they are typed")]
+    Upload(store::UploadArgs),
+    /// Print the configuration that lets a contract's clean rooms use your key service and storage
+    ///
+    /// Prints a shell script for your profile's store, and for the key service that you select with the
+    /// same options as for `cgs data grant`. The command changes nothing. Review the script, and run it as
+    /// an administrator of those services. With --output json, the policies are also given as fields.
+    ///
+    ///   cgs data setup trial > setup.sh
+    ///   cgs data setup trial --vault https://vault.example:8200 --transit-key trial --pin-software
+    #[command(verbatim_doc_comment)]
+    #[allow(rustdoc::bare_urls, reason = "the help shows examples as they are typed")]
+    Setup(Box<setup::SetupArgs>),
     /// Grant a contract's clean rooms access to your data key
     ///
     /// Stores a copy of the key as a secret, which is released only to clean rooms that meet the contract's
@@ -94,18 +132,25 @@ pub(crate) enum DataCommand {
     /// versions are accepted only if they were encrypted with --contract. If several contracts use the
     /// table, encrypt each new file with --contract, or select the file with --since.
     ///
+    /// With --vault or --key-vault, your own key service wraps the key, and the service never receives the
+    /// key itself. If your profile has a store, the grant names the uploaded file. Run `cgs data setup`
+    /// first in both cases. Later grants of the same data keep these choices until you change them.
+    ///
     ///   cgs data grant trial patients --key data.key
     ///   cgs data grant trial patients --key data.key --only patients.tar.age
+    ///   cgs data grant trial patients --vault https://vault.example:8200 --transit-key trial
     #[command(verbatim_doc_comment, visible_alias = "share")]
-    Grant(grant::GrantArgs),
+    #[allow(rustdoc::bare_urls, reason = "the help shows examples as they are typed")]
+    Grant(Box<grant::GrantArgs>),
     /// Alias for `cgs table publish`
     #[command(hide = true)]
-    Sign(table::SignArgs),
+    Sign(Box<table::SignArgs>),
     /// Decrypt data inside a clean room, using a key from the sidecar
     ///
     /// Specify the data as OWNER/NAME, where OWNER is the member that granted access and NAME is the name
     /// passed to `cgs data grant`. The key is never written to disk. To keep the data off the disk as well,
-    /// write it to a tmpfs or to standard output.
+    /// write it to a tmpfs or to standard output. If the owner's key service holds the key, read the
+    /// sidecar's /data route instead.
     ///
     ///   cgs data open hospital/patients patients.tar.age --to /run/patients
     ///   curl -s "$URL" | cgs data open hospital/patients - --to - | /app/train
@@ -143,7 +188,7 @@ pub(crate) enum TableCommand {
     ///
     ///   cgs table publish study claims.json --key data.key
     #[command(verbatim_doc_comment)]
-    Publish(table::SignArgs),
+    Publish(Box<table::SignArgs>),
 }
 
 pub(crate) async fn run_table(verb: TableCommand, context: &Context) -> Result {
@@ -151,7 +196,7 @@ pub(crate) async fn run_table(verb: TableCommand, context: &Context) -> Result {
         TableCommand::Describe(args) => table::describe(args, context).await,
         TableCommand::Publish(args) => {
             context
-                .online(async |session| table::sign(args, session, context).await)
+                .online(async |session| table::sign(*args, session, context).await)
                 .await
         }
     }
@@ -163,6 +208,13 @@ pub(crate) async fn run(verb: DataCommand, context: &Context) -> Result {
         DataCommand::Encrypt(args) => encrypt::run(args, context).await,
         DataCommand::Describe(args) => run_table(TableCommand::Describe(args), context).await,
         DataCommand::Decrypt(args) => decrypt::decrypt(args, context).await,
+        DataCommand::Store(args) => store::run(&args, context),
+        DataCommand::Upload(args) => store::upload(&args, context).await,
+        DataCommand::Setup(args) => {
+            context
+                .online(async |session| setup::run(&args, session, context).await)
+                .await
+        }
         DataCommand::Grant(args) => {
             context
                 .online(async |session| grant::run(&args, session, context).await)

@@ -9,6 +9,7 @@
 mod documents;
 mod policies;
 mod secrets;
+mod storage;
 
 use std::{
     fs,

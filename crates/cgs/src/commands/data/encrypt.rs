@@ -19,7 +19,7 @@ use super::{
     IoLocation, KeyOption, Progress,
     folder::{self, Folder},
     record::{KeyRecord, file_time},
-    signed_table,
+    signed_table, store,
     table::{self, Conversion},
 };
 use crate::{
@@ -137,8 +137,13 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
     let mut value = value;
     files::extend(&mut value, "", json!({ "file": file }));
     context.show(&value, || {
+        // Encrypting needs no profile, so a missing or unreadable profile is not an error.
+        let upload = match store::current(context) {
+            Ok(Some(store)) => format!("\nto upload it to {store}, run: cgs data upload {}", shell_path(&file)),
+            _ => ". Store it where the clean room can fetch it".to_owned(),
+        };
         context.complete(&format!(
-            "encrypted {shown} ({size}). Store it where the clean room can fetch it\n{}",
+            "encrypted {shown} ({size}){upload}\n{}",
             next_step(&args, &file, &label, &record)
         ))
     })

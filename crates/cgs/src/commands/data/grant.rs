@@ -2,7 +2,7 @@
 
 use std::{fs::File, path::PathBuf, sync::Arc};
 
-use client::ContractState;
+use client::{ContractState, SecretOptions};
 use crypto::{
     Zeroizing,
     age::{Decryptor, Identity},
@@ -14,13 +14,14 @@ use tabular::Table;
 use super::{
     IoLocation, KeyOption,
     record::{DefaultFile, KeyRecord, file_time},
+    services::{ChosenServices, GrantedData, ServiceOptions},
     signed_table,
 };
 use crate::{
     commands::secret,
     context::{Context, Session},
     error::{CliError, Result, usage},
-    support::new_file::InterruptibleWork,
+    support::{files, local_api, new_file::InterruptibleWork},
 };
 
 /// Arguments of `cgs data grant`.
@@ -38,6 +39,8 @@ pub(crate) struct GrantArgs {
     /// key
     #[arg(long)]
     replace: bool,
+    #[command(flatten)]
+    services: ServiceOptions,
     /// Whether the grant is part of `cgs table publish`.
     #[arg(skip)]
     is_signing: bool,
@@ -62,6 +65,7 @@ struct FilesOption {
 
 pub(super) struct PreparedGrant {
     key_file: Zeroizing<String>,
+    keys: Arc<[Identity]>,
     files: GrantedFiles,
     record: KeyRecord,
 }
@@ -84,7 +88,13 @@ impl PreparedGrant {
 impl GrantArgs {
     /// Returns the grant arguments for signing a table. The grant applies to the file `since` or, by default, to the
     /// most recently encrypted file.
-    pub(super) fn for_signing(contract: &str, name: &str, key: KeyOption, since: Option<PathBuf>) -> Self {
+    pub(super) fn for_signing(
+        contract: &str,
+        name: &str,
+        key: KeyOption,
+        since: Option<PathBuf>,
+        services: ServiceOptions,
+    ) -> Self {
         Self {
             contract: contract.to_owned(),
             name: name.to_owned(),
@@ -94,6 +104,7 @@ impl GrantArgs {
                 ..FilesOption::default()
             },
             replace: false,
+            services,
             is_signing: true,
         }
     }
@@ -102,6 +113,7 @@ impl GrantArgs {
     /// data is a table.
     pub(super) async fn prepare(&self, table: Option<&Table>, context: &Context) -> Result<PreparedGrant> {
         let (keys, key_file) = self.key.read_with_text(context)?;
+        let keys: Arc<[Identity]> = keys.into();
         let record = KeyRecord::load(&self.key.key);
         let table = table.map(|table| TableGrant {
             name: self.name.clone(),
@@ -109,28 +121,51 @@ impl GrantArgs {
             contract: self.contract.clone(),
             description: signed_table::digest(table),
         });
-        let files = self.files.read(keys, self, table, &record).await?;
+        let files = self.files.read(keys.clone(), self, table, &record).await?;
         Ok(PreparedGrant {
             key_file,
+            keys,
             files,
             record,
         })
     }
 
-    /// Stores the data key as a secret for the contract's clean rooms, and returns the secret's ID.
-    pub(super) async fn store(&self, grant: &PreparedGrant, session: &Session) -> Result<String> {
-        let Self { contract, name, .. } = self;
-        let PreparedGrant {
-            key_file,
-            files,
-            record,
-        } = grant;
-        session.contract(contract).await?;
-        let id = store(self, key_file, files, record, session).await?;
-        // Noting the grant in the record next to the key file is best-effort. If it fails, the next grant needs
-        // `--since` or `--replace`.
-        let _ = KeyRecord::update(&self.key.key, |record| record.set_granted(contract, name, files));
+    /// Decides where the key and the file are. The service is not changed.
+    pub(super) async fn choose_services(
+        &self,
+        grant: &PreparedGrant,
+        session: &Session,
+        context: &Context,
+    ) -> Result<ChosenServices> {
+        self.services.choose(&self.data(grant), session, context).await
+    }
+
+    /// Stores the grant as a secret for the contract's clean rooms, and returns the secret's ID.
+    pub(super) async fn store(
+        &self,
+        grant: &PreparedGrant,
+        services: &ChosenServices,
+        session: &Session,
+        context: &Context,
+    ) -> Result<String> {
+        let data = self.data(grant);
+        let id = store(&data, services, session).await?;
+        services.remember(&data, &id, session, context).await;
         Ok(id)
+    }
+
+    fn data<'a>(&'a self, grant: &'a PreparedGrant) -> GrantedData<'a> {
+        GrantedData {
+            contract: &self.contract,
+            name: &self.name,
+            key_path: &self.key.key,
+            key_file: &grant.key_file,
+            keys: &grant.keys,
+            files: &grant.files,
+            selected_file: self.files.only.as_deref().or(self.files.since.as_deref()),
+            record: &grant.record,
+            is_replacing: self.replace,
+        }
     }
 }
 
@@ -145,7 +180,8 @@ pub(super) async fn run(args: &GrantArgs, session: &Session, context: &Context) 
         ));
     }
     let missing = missing_steps(contract, session).await?;
-    let id = args.store(&grant, session).await?;
+    let services = args.choose_services(&grant, session, context).await?;
+    let id = args.store(&grant, &services, session, context).await?;
     let record = &grant.record;
     if matches!(grant.files, GrantedFiles::Any) && !args.files.any {
         context.note(unknown_name_warning(name, record));
@@ -169,19 +205,30 @@ pub(super) async fn run(args: &GrantArgs, session: &Session, context: &Context) 
     }
     let file = args.key.key.display();
     let described = describe_files(&grant.files);
-    let value = json!({ "secretId": id, "contractId": contract, "name": name, "files": described.0 });
+    let mut value = json!({ "secretId": id, "contractId": contract, "name": name, "files": described.0 });
+    files::extend(&mut value, "", services.to_json());
     context.show(&value, || {
         let result = if missing.is_empty() {
             format!("clean rooms that meet the attestation policy of {contract} can now decrypt data with {file}")
         } else {
             format!("stored {file} for {contract}, but clean rooms cannot use it yet:{missing}")
         };
+        let exposure = if services.grant.key.is_some() {
+            ""
+        } else {
+            ". The host of a node without a TEE can read it (check the nodes with `cgs service verify`)"
+        };
+        let read = if services.grant.key.is_some() || services.grant.stored.is_some() {
+            format!("read: http://{}/data/{id}", local_api::address())
+        } else {
+            format!("run: cgs data open {id} ENCRYPTED_FILE --to FOLDER")
+        };
         context.complete(&format!(
-            "{result}\nallowed files: {}\n\
-             Keep {file}, because the service never returns it to any member, including you. The host of a node \
-             without a TEE can read it (check the nodes with `cgs service verify`)\n\
-             in the clean room, run: cgs data open {id} ENCRYPTED_FILE --to FOLDER",
-            described.1
+            "{result}\nallowed files: {}{}\n\
+             Keep {file}, because the service never returns it to any member, including you{exposure}\n\
+             in the clean room, {read}",
+            described.1,
+            services.describe()
         ))
     })
 }
@@ -267,7 +314,7 @@ fn describe_files(files: &GrantedFiles) -> (Value, String) {
 impl FilesOption {
     async fn read(
         &self,
-        keys: Vec<Identity>,
+        keys: Arc<[Identity]>,
         args: &GrantArgs,
         table: Option<TableGrant>,
         record: &KeyRecord,
@@ -380,27 +427,35 @@ fn read_file(
 
 /// Stores the data key together with the files it is granted for. An existing grant of the same key is replaced,
 /// whereas a grant of a different key is replaced only with `--replace`.
-async fn store(
-    args: &GrantArgs,
-    key_file: &Zeroizing<String>,
-    files: &GrantedFiles,
-    record: &KeyRecord,
-    session: &Session,
-) -> Result<String> {
-    let GrantArgs { contract, name, .. } = args;
-    let text = DataGrant::write(key_file, files);
-    let refused = match secret::store(contract, name, &text, args.replace, session).await {
-        Err(why @ CliError::Conflict(_)) => why,
+async fn store(data: &GrantedData<'_>, services: &ChosenServices, session: &Session) -> Result<String> {
+    let GrantedData {
+        contract,
+        name,
+        key_file,
+        ..
+    } = data;
+    let text = services.grant.write(key_file, data.files)?;
+    let options = SecretOptions::default().allow_trusted_host(services.allows_trusted_host);
+    let put = async |value: &str, is_replacing| {
+        secret::store_with(contract, name, value, options.replace(is_replacing), session).await
+    };
+    let refused = match put(&text, data.is_replacing || services.replaces_own_grant).await {
+        // The comparison below sends the key to the service, which must never see a key that a key service holds.
+        Err(why @ CliError::Conflict(_)) if services.grant.key.is_none() => why,
         settled => return settled,
     };
     // The service never reveals a secret, but it does report whether a value equals the stored value. Use that to
     // detect a grant of this key for other files.
-    for earlier in record.granted(contract, name).into_iter().chain([GrantedFiles::Any]) {
-        let earlier = DataGrant::write(key_file, &earlier);
-        match secret::store(contract, name, &earlier, false, session).await {
+    for earlier in data
+        .record
+        .granted(contract, name)
+        .into_iter()
+        .chain([GrantedFiles::Any])
+    {
+        match put(&DataGrant::write(key_file, &earlier), false).await {
             Err(CliError::Conflict(_)) => {}
             Err(why) => return Err(why),
-            Ok(_) => return secret::store(contract, name, &text, true, session).await,
+            Ok(_) => return put(&text, true).await,
         }
     }
     Err(refused)

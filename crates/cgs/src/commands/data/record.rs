@@ -5,13 +5,17 @@
 //! file, and a grant for other data is not restricted to a version.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::File,
     path::{Path, PathBuf},
 };
 
-use crypto::dataset::{DataLabel, GrantedFiles, TableGrant};
+use crypto::{
+    age::Identity,
+    dataset::{DataLabel, GrantedFiles, TableGrant},
+};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use crate::{
@@ -34,6 +38,16 @@ pub(super) struct KeyRecord {
     /// The newest file for each combination of table name, description and contract, ordered oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     tables: Vec<TableFile>,
+    /// The fingerprints of the keys that were stored in the service. A key file can be replaced while its record stays.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    in_service: BTreeSet<String>,
+    /// The fingerprints of the keys that were granted through a key service.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    in_key_service: BTreeSet<String>,
+    /// The key service and storage of the most recent grant for each contract and data name. The values stay unparsed
+    /// here, so that a kind of service from a later cgs version does not make the whole record unreadable.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    services: BTreeMap<String, Value>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -230,6 +244,37 @@ impl KeyRecord {
         })
     }
 
+    /// Returns whether one of `keys` has been stored in the service.
+    pub(super) fn was_in_service(&self, keys: &[Identity]) -> bool {
+        // Older cgs versions record no fingerprints, and always store the key in the service.
+        let is_legacy = self.in_service.is_empty() && self.in_key_service.is_empty();
+        (is_legacy && !self.granted.is_empty()) || !self.in_service.is_disjoint(&fingerprints(keys))
+    }
+
+    /// Returns whether one of `keys` has been granted through a key service.
+    pub(super) fn was_in_key_service(&self, keys: &[Identity]) -> bool {
+        !self.in_key_service.is_disjoint(&fingerprints(keys))
+    }
+
+    /// Records that `keys` were granted, either wrapped by a key service or stored in the service.
+    pub(super) fn set_custody(&mut self, keys: &[Identity], is_wrapped: bool) {
+        let holders = if is_wrapped {
+            &mut self.in_key_service
+        } else {
+            &mut self.in_service
+        };
+        holders.extend(fingerprints(keys));
+    }
+
+    /// Returns the key service and storage of the most recent grant to `contract` under `name`.
+    pub(super) fn services(&self, contract: &str, name: &str) -> Option<&Value> {
+        self.services.get(&grant_id(contract, name))
+    }
+
+    pub(super) fn set_services(&mut self, contract: &str, name: &str, services: Value) {
+        self.services.insert(grant_id(contract, name), services);
+    }
+
     /// Records a grant, replacing any previous grant for the same contract and name.
     pub(super) fn set_granted(&mut self, contract: &str, name: &str, files: &GrantedFiles) {
         let id = grant_id(contract, name);
@@ -266,7 +311,13 @@ pub(super) fn file_time(number: u64) -> String {
         .unwrap_or_else(|| number.to_string())
 }
 
-fn grant_id(contract: &str, name: &str) -> String {
+/// Identifies keys by the digests of their public keys.
+pub(super) fn fingerprints(keys: &[Identity]) -> BTreeSet<String> {
+    let fingerprint = |key: &Identity| hex::encode(crypto::sha256(key.recipient().to_string().as_bytes()));
+    keys.iter().map(fingerprint).collect()
+}
+
+pub(super) fn grant_id(contract: &str, name: &str) -> String {
     format!("{contract}/{name}")
 }
 
@@ -360,6 +411,7 @@ mod tests {
     fn legacy_record_provides_default_file() {
         let text = r#"{"encrypted": {"patients": 7}, "granted": {"study/patients": {"name": "patients", "since": 7, "is_asked": false}}}"#;
         let record: KeyRecord = serde_json::from_str(text).unwrap();
+        assert!(record.was_in_service(&[Identity::generate().unwrap()]));
         assert_eq!(
             record.default_file("study", "patients", "d1", false),
             DefaultFile::Number(7)

@@ -15,7 +15,10 @@ use tabular::{
 };
 use workflows::tables::{NewTable, Progress as TableProgress};
 
-use super::{IoLocation, KeyOption, Progress, grant::GrantArgs, record::file_time, signed_table::data_name};
+use super::{
+    IoLocation, KeyOption, Progress, grant::GrantArgs, record::file_time, services::ServiceOptions,
+    signed_table::data_name,
+};
 use crate::{
     context::{Context, Session},
     error::{CliError, Result, usage},
@@ -149,6 +152,8 @@ pub(crate) struct SignArgs {
     /// description]
     #[arg(long, value_name = "FILE")]
     since: Option<PathBuf>,
+    #[command(flatten)]
+    services: ServiceOptions,
 }
 
 /// Signs a table as its owner: proposes the table description, stores the data key and accepts the proposal.
@@ -158,6 +163,7 @@ pub(super) async fn sign(args: SignArgs, session: &Session, context: &Context) -
         table: file,
         key,
         since,
+        services,
     } = args;
     let table = read(&file)?;
     let name = data_name(&table);
@@ -170,11 +176,12 @@ pub(super) async fn sign(args: SignArgs, session: &Session, context: &Context) -
     if let TableProgress::Taken(why) = &progress {
         return Err(usage!("{why} Choose a different table name in {}", file.display()));
     }
-    let granting = GrantArgs::for_signing(&contract, name, key, since);
+    let granting = GrantArgs::for_signing(&contract, name, key, since, services);
     let grant = granting.prepare(Some(&table), context).await?;
+    let services = granting.choose_services(&grant, session, context).await?;
     context.note(PUBLICATION_NOTICE);
     let proposal = new.propose(progress, session).await?;
-    let id = granting.store(&grant, session).await?;
+    let id = granting.store(&grant, &services, session, context).await?;
     if let Some(proposal) = proposal {
         new.accept(&proposal, session).await?;
     }
@@ -191,10 +198,13 @@ pub(super) async fn sign(args: SignArgs, session: &Session, context: &Context) -
         .table_file()
         .map(|file| format!(" for the file encrypted at {}", file_time(file)));
     let granted = granted.unwrap_or_default();
-    context.show(&json!({ "document": document, "secretId": id, "table": name }), || {
+    let mut value = json!({ "document": document, "secretId": id, "table": name });
+    files::extend(&mut value, "", services.to_json());
+    context.show(&value, || {
         context.complete(&format!(
-            "published the table {name} in {contract}, and granted its clean rooms the key{granted}\nto see the \
-             description you signed, run: cgs user-document show {document}"
+            "published the table {name} in {contract}, and granted its clean rooms the key{granted}{}\nto see the \
+             description you signed, run: cgs user-document show {document}",
+            services.describe()
         ))
     })
 }

@@ -1,0 +1,73 @@
+//! The choices that the owner made for the previous grant of the same data.
+//!
+//! They are saved twice. The copy in the profile survives a change of key file, and the copy next to the key file
+//! survives a change of profile. Neither contains a key that can be used without the key service, or a signed URL.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use owner_services::{KeyService, StoredFile};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::GrantedData;
+use crate::{
+    commands::data::record::grant_id,
+    context::Context,
+    error::{Result, usage},
+};
+
+const PROFILE_FILE: &str = "grants.json";
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct PreviousGrant {
+    pub(super) secret_id: String,
+    /// The transaction that stored the grant, or `None` if replacing the grant requires `--replace`.
+    pub(super) transaction: Option<String>,
+    /// The fingerprints of the data keys.
+    pub(super) keys: BTreeSet<String>,
+    pub(super) key_service: Option<KeyService>,
+    pub(super) location: Location,
+}
+
+/// What a grant says about the location of its file.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) enum Location {
+    /// Nothing, because the profile had no store.
+    Unspecified,
+    /// Nothing, because the owner passed `--no-store`.
+    Declined,
+    Stored(Box<StoredFile>),
+    /// A URL that is not saved, because its query string may be a credential.
+    SignedUrl,
+}
+
+impl PreviousGrant {
+    pub(super) fn load(data: &GrantedData<'_>, context: &Context) -> Result<Option<Self>> {
+        let GrantedData { contract, name, .. } = data;
+        let saved = grants_in_profile(context)?.remove(&grant_id(contract, name));
+        let saved = saved.or_else(|| data.record.services(contract, name).cloned());
+        saved.map(serde_json::from_value).transpose().map_err(|why| {
+            usage!(
+                "this cgs version cannot read the options of the previous grant of {name} in {contract}: {why}. Use \
+                 the version that made the grant, or a later one"
+            )
+        })
+    }
+
+    pub(super) fn save_in_profile(&self, data: &GrantedData<'_>, context: &Context) -> Result {
+        let (profiles, profile) = (context.profiles()?, context.profile()?);
+        // Concurrent grants would otherwise overwrite each other's entries. Some file systems do not support locks.
+        let directory = std::fs::File::open(profiles.directory().join(&profile));
+        let _ = directory.as_ref().map(std::fs::File::lock);
+        let mut grants = grants_in_profile(context)?;
+        grants.insert(grant_id(data.contract, data.name), json!(self));
+        Ok(profiles.remember(&profile, PROFILE_FILE, &grants)?)
+    }
+}
+
+fn grants_in_profile(context: &Context) -> Result<BTreeMap<String, Value>> {
+    let grants = context.profiles()?.recall(&context.profile()?, PROFILE_FILE)?;
+    Ok(grants.unwrap_or_default())
+}

@@ -1,0 +1,157 @@
+//! `cgs data setup`, which prints what an owner must configure so that a contract's clean rooms can sign in to its key
+//! service and storage.
+
+mod azure;
+mod pins;
+mod s3;
+mod script;
+mod vault;
+
+use owner_services::{Kek, Store};
+use protocol::owner_access::OwnerIdentity;
+use serde_json::{Map, json};
+use workflows::owner_store::{OwnerTokenError, ProfileStore, owner_tokens};
+
+use super::{
+    kek_options::{KekOptions, name_for},
+    services::token_error,
+};
+use crate::{
+    context::{Context, Session},
+    error::{Result, argument, usage},
+};
+use pins::{PinOptions, Pins};
+pub(super) use s3::minio_role;
+use script::Section;
+
+/// Arguments of `cgs data setup`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct SetupArgs {
+    /// Contract ID
+    contract: String,
+    #[command(flatten)]
+    pins: PinOptions,
+    /// Also accept the contract's trusted hosts. No hardware protects your data from the operator of such a host
+    #[arg(long, conflicts_with_all = ["pin_software", "pin_measurement", "pin_host_data", "key_vault"])]
+    allow_trusted_host: bool,
+    /// Omit the configuration of your profile's store
+    #[arg(long)]
+    no_store: bool,
+    /// The name under which `mc` knows your MinIO server
+    #[arg(long, value_name = "ALIAS", default_value = "minio")]
+    minio_alias: String,
+    /// Make Vault fetch the token signing keys from the issuer URL. Use this if Vault cannot reach the service
+    #[arg(long, requires = "vault")]
+    keys_from_issuer: bool,
+    #[command(flatten)]
+    kek: KekOptions,
+}
+
+/// The tokens that the owner's services must accept.
+struct AcceptedTokens {
+    issuer: String,
+    /// The subject of attested clean rooms, followed by that of trusted hosts if they are allowed.
+    subjects: Vec<String>,
+    pins: Pins,
+    /// A name for the roles and policies that belong to this owner and contract.
+    name: String,
+}
+
+pub(super) async fn run(args: &SetupArgs, session: &Session, context: &Context) -> Result {
+    let contract = &args.contract;
+    session.require_accepted(contract).await?;
+    let found = owner_tokens(session, contract).await;
+    let (identity, missing) = found.map_err(|why| token_error(why, context))?;
+    let kek = args.kek.read(identity.as_ref())?;
+    let store = match ProfileStore::load(context.profiles()?, &session.profile)? {
+        Some(ProfileStore::Remote(store)) if !args.no_store => Some(store),
+        _ => None,
+    };
+    if kek.is_none() && store.is_none() {
+        return Err(argument!(
+            "there is nothing to set up. Select a key service with --vault or --key-vault, or set an S3 or Azure Blob \
+             store with `cgs data store`"
+        ));
+    }
+    let Some((identity, issuer)) = identity
+        .as_ref()
+        .and_then(|identity| Some((identity, identity.issuer.as_ref()?)))
+    else {
+        return Err(token_error(OwnerTokenError::NotReady(missing), context));
+    };
+    let policy = session.policy(contract).await?.claims;
+    let tokens = AcceptedTokens::new(issuer, identity, args.pins.read(&policy)?, args.allow_trusted_host)?;
+
+    let mut sections = Vec::new();
+    let mut azure = azure::AzureSetup::new(&tokens);
+    match &kek {
+        Some(Kek::Vault(key)) => {
+            let profile = context.profiles()?.load(&session.profile)?;
+            let service = vault::KeySource {
+                url: profile.url,
+                certificate: profile.service_certificate,
+                prefers_issuer: args.keys_from_issuer,
+            };
+            sections.push(vault::section(key, &service, &tokens));
+        }
+        Some(Kek::Azure(key)) => azure.add_key(key, &tokens.pins.for_release_policy(&policy)?)?,
+        None => {}
+    }
+    match &store {
+        Some(Store::S3(bucket)) => sections.push(s3::section(bucket, &args.minio_alias, &tokens)?),
+        Some(Store::AzureBlob(container)) => azure.add_store(container),
+        _ => {}
+    }
+    sections.extend(azure.finish());
+
+    for section in sections.iter().filter(|_| !tokens.pins.is_empty()) {
+        if let Some(service) = section.ignores_pins {
+            context.note(format!(
+                "warning: {service} cannot pin software, so every clean room of {contract} can read your encrypted files"
+            ));
+        }
+    }
+    if !missing.is_empty() {
+        context.remark(&format!("warning: {}", OwnerTokenError::NotReady(missing.clone())));
+    }
+    let script = script::join(&sections);
+    let mut value = Map::from_iter(sections.iter().map(Section::to_json));
+    value.extend([
+        ("issuer".to_owned(), json!(tokens.issuer)),
+        ("subjects".to_owned(), json!(tokens.subjects)),
+        ("missing".to_owned(), json!(missing)),
+        ("script".to_owned(), json!(script)),
+    ]);
+    context.show(&value, || script.clone())
+}
+
+impl AcceptedTokens {
+    fn new(issuer: &str, identity: &OwnerIdentity, pins: Pins, allows_trusted_host: bool) -> Result<Self> {
+        let mut subjects = vec![identity.subject.clone()];
+        subjects.extend(allows_trusted_host.then(|| identity.trusted_host_subject.clone()));
+        // Other members choose these values. Shell quoting alone is not enough, because IAM expands `${…}` in a policy
+        // and MinIO looks for `name=` inside the value of a setting.
+        let is_plain = |text: &str| {
+            text.chars()
+                .all(|c| c.is_ascii_alphanumeric() || "-._~/:%[]".contains(c))
+        };
+        if !issuer.starts_with("https://") || issuer.ends_with('/') || !is_plain(issuer) {
+            return Err(usage!(
+                "the issuer URL {issuer:?} cannot be used safely in a configuration. Propose an HTTPS URL without \
+                 special characters or a final slash: cgs oidc issuer set URL --vote"
+            ));
+        }
+        if let Some(subject) = subjects.iter().find(|subject| !is_plain(subject)) {
+            return Err(usage!(
+                "the service reported the subject {subject:?}, which cgs never issues. Check the service with `cgs \
+                 service verify`"
+            ));
+        }
+        Ok(Self {
+            issuer: issuer.to_owned(),
+            subjects,
+            pins,
+            name: name_for(&identity.subject),
+        })
+    }
+}

@@ -1,0 +1,87 @@
+//! Builds the shell script that `cgs data setup` prints.
+
+use crypto::shell_word;
+use serde_json::{Map, Value};
+
+const HEADER: &str = "# Review this script, then run it with sh -e as an administrator of the services below.\n";
+
+/// The configuration of one of the owner's services, as commands and as the values in them.
+pub(super) struct Section {
+    /// The section's field in the JSON output.
+    name: &'static str,
+    fields: Map<String, Value>,
+    commands: Vec<String>,
+    text: String,
+    /// The name of a storage service that accepts any software with the right subject.
+    pub(super) ignores_pins: Option<&'static str>,
+}
+
+impl Section {
+    pub(super) fn new(name: &'static str) -> Self {
+        Self {
+            name,
+            fields: Map::new(),
+            commands: Vec::new(),
+            text: String::new(),
+            ignores_pins: None,
+        }
+    }
+
+    /// Adds a comment. An interactive zsh runs pasted comments as commands, so the text is a constant without any
+    /// characters that are special to a shell.
+    pub(super) fn comment(&mut self, text: &'static str) {
+        self.text.push('\n');
+        self.text.extend(text.lines().flat_map(|line| ["# ", line, "\n"]));
+    }
+
+    /// Adds a command, in which the caller has quoted every value with [`words`] or [`with_input`].
+    pub(super) fn command(&mut self, command: String) {
+        self.text.extend([command.as_str(), "\n"]);
+        self.commands.push(command);
+    }
+
+    pub(super) fn field(&mut self, name: &str, value: impl Into<Value>) {
+        self.fields.insert(name.to_owned(), value.into());
+    }
+
+    pub(super) fn to_json(&self) -> (String, Value) {
+        let mut fields = self.fields.clone();
+        fields.insert("commands".into(), self.commands.clone().into());
+        (self.name.to_owned(), fields.into())
+    }
+}
+
+pub(super) fn join(sections: &[Section]) -> String {
+    let texts = sections.iter().map(|section| section.text.as_str());
+    [HEADER].into_iter().chain(texts).collect()
+}
+
+/// Quotes each word, and joins them with spaces.
+pub(super) fn words(words: &[&str]) -> String {
+    let quoted: Vec<String> = words.iter().map(|word| shell_word(word)).collect();
+    quoted.join(" ")
+}
+
+/// Gives a command a JSON document as its standard input. The shell expands nothing in it, and no line of JSON can
+/// equal the delimiter.
+pub(super) fn with_input(command: &str, input: &Value) -> String {
+    format!("{command} <<'EOF'\n{input:#}\nEOF")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn shell_receives_values_unchanged() {
+        let text = "a' \"$(echo b)\" `echo c` ${d}\\\nEOF\necho e";
+        let input = json!({ "value": text });
+        let script = format!("{}\n{}", words(&["printf", "%s", text]), with_input("cat", &input));
+        let output = Command::new("sh").args(["-ec", &script]).output().unwrap();
+        assert_eq!(String::from_utf8(output.stdout).unwrap(), format!("{text}{input:#}\n"));
+    }
+}

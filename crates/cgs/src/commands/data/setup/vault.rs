@@ -1,0 +1,124 @@
+//! The configuration of Vault or OpenBao: a transit key, a JWT auth method, a policy and a role.
+
+use owner_services::{Kek, TransitKey};
+use protocol::owner_access::TOKEN_SECONDS;
+use serde_json::{Map, Value, json};
+
+use super::{
+    AcceptedTokens,
+    script::{Section, with_input, words},
+};
+
+/// The service from which Vault can fetch the token signing keys.
+pub(super) struct KeySource {
+    pub(super) url: String,
+    /// The service certificate, in PEM.
+    pub(super) certificate: String,
+    /// Whether Vault uses the issuer's discovery document instead of the service's key set.
+    pub(super) prefers_issuer: bool,
+}
+
+pub(super) fn section(key: &TransitKey, service: &KeySource, tokens: &AcceptedTokens) -> Section {
+    let TransitKey {
+        auth_mount,
+        role,
+        transit_mount,
+        ..
+    } = key;
+    let mut section = Section::new("vault");
+    section.comment("Vault: select the server. Set VAULT_TOKEN first, and VAULT_CACERT if it has a private CA.");
+    section.command(format!("export VAULT_ADDR={}", words(&[key.vault.base()])));
+    if let Some(namespace) = &key.namespace {
+        section.command(format!("export VAULT_NAMESPACE={}", words(&[namespace])));
+    }
+
+    section.comment("Create the key-encryption key. An existing key is kept.");
+    section.command(enable("secrets", transit_mount, "transit"));
+    section.command(words(&[
+        "vault",
+        "write",
+        "-f",
+        &format!("{transit_mount}/keys/{}", key.key),
+    ]));
+
+    section.comment("Trust the tokens of the service. Each service needs its own auth method.");
+    section.command(enable("auth", auth_mount, "jwt"));
+    let config = auth_config(service, &tokens.issuer);
+    section.command(write(&format!("auth/{auth_mount}/config"), &config));
+
+    section.comment("Let the clean rooms of this contract unwrap data keys, with a token that lasts five minutes.");
+    let policy = json!({ "path": {
+        format!("{transit_mount}/decrypt/{}", key.key): { "capabilities": ["update"] },
+        "auth/token/revoke-self": { "capabilities": ["update"] },
+    }});
+    section.command(with_input(
+        &words(&["vault", "policy", "write", &tokens.name, "-"]),
+        &policy,
+    ));
+    let settings = role_settings(key, tokens);
+    section.command(write(&format!("auth/{auth_mount}/role/{role}"), &settings));
+
+    section.field("address", key.vault.base());
+    section.field("namespace", key.namespace.clone());
+    section.field("transitMount", transit_mount.as_str());
+    section.field("transitKey", key.key.as_str());
+    section.field("authMount", auth_mount.as_str());
+    section.field("authConfig", config);
+    section.field("policyName", tokens.name.as_str());
+    section.field("policy", format!("{policy:#}"));
+    section.field("roleName", role.as_str());
+    section.field("role", settings);
+    section
+}
+
+/// Returns a command that enables an engine or auth method unless its path is already in use.
+fn enable(what: &str, mount: &str, kind: &str) -> String {
+    let listed = words(&[&format!("\"{mount}/\"")]);
+    let path = words(&[&format!("-path={mount}")]);
+    format!("vault {what} list -format=json | grep -qF {listed} || vault {what} enable {path} {kind}")
+}
+
+fn write(path: &str, body: &Value) -> String {
+    with_input(&words(&["vault", "write", path, "-"]), body)
+}
+
+/// By default, the keys come from the service itself, so that the owner need not trust whoever hosts the issuer URL.
+fn auth_config(service: &KeySource, issuer: &str) -> Value {
+    let served = format!("{}/app/oidc", service.url.trim_end_matches('/'));
+    let mut config = Map::from_iter([
+        ("bound_issuer".to_owned(), json!(issuer)),
+        ("jwt_supported_algs".to_owned(), json!(["RS256"])),
+    ]);
+    if service.prefers_issuer {
+        config.insert("oidc_discovery_url".into(), json!(issuer));
+        if issuer == served {
+            config.insert("oidc_discovery_ca_pem".into(), json!(service.certificate));
+        }
+    } else {
+        config.insert("jwks_url".into(), json!(format!("{served}/keys")));
+        config.insert("jwks_ca_pem".into(), json!(service.certificate));
+    }
+    config.into()
+}
+
+/// The subjects are in `bound_claims`, because `bound_subject` takes only one.
+fn role_settings(key: &TransitKey, tokens: &AcceptedTokens) -> Value {
+    let mut claims = Map::from_iter([("sub".to_owned(), json!(tokens.subjects))]);
+    claims.extend(
+        tokens
+            .pins
+            .claims()
+            .map(|(claim, values)| (claim.to_owned(), json!(values))),
+    );
+    json!({
+        "role_type": "jwt",
+        "user_claim": "sub",
+        "bound_audiences": [Kek::Vault(key.clone()).audience()],
+        "bound_claims_type": "string",
+        "bound_claims": claims,
+        "token_policies": [tokens.name],
+        "token_no_default_policy": true,
+        "token_ttl": TOKEN_SECONDS,
+        "token_max_ttl": TOKEN_SECONDS,
+    })
+}
