@@ -1,32 +1,32 @@
 //! `cgs sidecar`: the local API for applications in a clean room.
 
+mod credentials;
+mod local_api;
 mod machine;
 mod settings;
 
 use std::{
     io::ErrorKind,
     net::{IpAddr, SocketAddr},
-    path::PathBuf,
     thread,
     time::Duration,
 };
 
+use clap::Arg;
 use cli_support::{
-    argument,
     error::{CommandError, Result},
     usage,
 };
-use client::ClientError;
+use client::{ClientError, pin::Pin};
 use process::{logging, output::Printer, signals::stop_requested};
 use rustix::process::{Signal, set_parent_process_death_signal};
 use serde_json::{Value, json};
-use sidecar::{CleanRoom, DataPlace, TokenFile, keep_fresh};
+use sidecar::CleanRoom;
 use strict_input::visible::one_line;
-use tokio::{
-    net::{TcpListener, TcpSocket},
-    sync::oneshot,
-};
+use tokio::sync::oneshot;
 
+pub use credentials::EvidenceArgs;
+pub use local_api::{LocalApi, LocalApiArgs};
 use settings::PinHandover;
 
 pub const PORT: u16 = 8300;
@@ -68,7 +68,7 @@ const PRINT_TIMEOUT: Duration = Duration::from_secs(2);
 /// receipt to the next clean room with --pin pin.json, so that its sidecar rejects a service that has
 /// been rolled back.
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment, mut_args(settings::unless_empty))]
+#[command(verbatim_doc_comment, mut_args(unless_empty))]
 pub struct SidecarArgs {
     /// Port for the local API to listen on
     #[arg(long, env = "GOVERNANCE_PORT", default_value_t = PORT)]
@@ -79,18 +79,21 @@ pub struct SidecarArgs {
     #[command(flatten)]
     settings: settings::Settings,
     #[command(flatten)]
-    token_files: machine::TokenFiles,
-    /// Directory of files encrypted with `cgs data encrypt`, which workloads can read in decrypted form at
-    /// /data/OWNER/NAME
-    #[arg(long, env = "ccrgovDataDir", value_name = "DIR")]
-    data_dir: Option<PathBuf>,
-    /// URL from which to stream encrypted files; can be repeated. The file name replaces `{file}` in the URL, or is
-    /// appended to the path if there is no placeholder
-    #[arg(long, env = "ccrgovDataUrl", value_name = "URL", hide_env_values = true)]
-    data_url: Vec<String>,
+    api: LocalApiArgs,
     /// Exit when the parent process exits
     #[arg(long, hide = true)]
     stop_with_parent: bool,
+}
+
+/// Treats an argument's environment variable as unset if it is empty, because container templates set unused variables
+/// to the empty string.
+fn unless_empty(argument: Arg) -> Arg {
+    let value = argument.get_env().and_then(std::env::var_os);
+    if value.is_some_and(|value| value.is_empty()) {
+        argument.env(None::<&str>)
+    } else {
+        argument
+    }
 }
 
 /// Serves the local API until a signal arrives, then prints the pinned receipt.
@@ -107,28 +110,20 @@ pub async fn run(args: &SidecarArgs, output: Printer) -> Result {
     let room = settings
         .prefix()?
         .map_or_else(|| Ok(room.clone()), |prefix| room.at(&prefix))?;
-    if let Some(folder) = args.data_dir.as_ref().filter(|folder| !folder.is_dir()) {
-        return Err(argument!("--data-dir: {} is not a directory", folder.display()));
-    }
-    let mut places: Vec<DataPlace> = args.data_dir.iter().cloned().map(DataPlace::Folder).collect();
-    for url in &args.data_url {
-        places.push(DataPlace::at(url)?);
-    }
-    let mut files = args.token_files.prepare(&room)?;
-    let port = ReservedPort::reserve(SocketAddr::new(args.address, args.port))?;
+    let mut api = LocalApi::reserve(&args.api, &room, SocketAddr::new(args.address, args.port))?;
     // Start listening only when ready, because the open port is the readiness signal.
     let ready = async {
         room.until_answering().await;
         if let Some(contract) = settings.contract() {
             require_policy(contract, &room).await?;
         }
-        machine::write_first_tokens(&mut files, &room).await;
+        api.write_first_tokens().await;
         Ok::<(), CommandError>(())
     };
     tokio::select! {
         ready = ready => {
             ready?;
-            serve(port.open()?, &room, files, places).await?;
+            serve(api).await?;
         }
         asked = stop_requested() => asked?,
     }
@@ -150,7 +145,7 @@ async fn require_policy(contract: &str, room: &CleanRoom) -> Result {
 }
 
 /// Serves requests until a signal arrives, then drains in-flight responses unless a second signal arrives.
-async fn serve(listener: TcpListener, room: &CleanRoom, files: Vec<TokenFile>, places: Vec<DataPlace>) -> Result {
+async fn serve(api: LocalApi) -> Result {
     let (stopping, stops) = oneshot::channel();
     let stop = async {
         // If the signal handlers cannot be installed, the process can only be killed, which is safe.
@@ -162,58 +157,15 @@ async fn serve(listener: TcpListener, room: &CleanRoom, files: Vec<TokenFile>, p
         stop_requested().await
     };
     tokio::select! {
-        served = sidecar::serve_data_from(listener, room.clone(), places, stop) => served?,
+        served = api.listen(stop)? => served?,
         asked = asked_again => asked?,
-        never = keep_fresh(files, room) => match never {},
     }
     Ok(())
 }
 
-/// A port that is bound, but does not accept connections yet.
-struct ReservedPort {
-    socket: TcpSocket,
-    address: SocketAddr,
-}
-
-const BACKLOG: u32 = 1024;
-
-impl ReservedPort {
-    fn reserve(address: SocketAddr) -> Result<Self> {
-        let socket = if address.is_ipv4() {
-            TcpSocket::new_v4()
-        } else {
-            TcpSocket::new_v6()
-        }?;
-        // Set `SO_REUSEADDR`, as listeners normally do, so that a previous process's closed connections do not block
-        // the port.
-        socket.set_reuseaddr(true)?;
-        socket.bind(address).map_err(|why| cannot_listen(address, &why))?;
-        Ok(Self { socket, address })
-    }
-
-    fn open(self) -> Result<TcpListener> {
-        let listener = self
-            .socket
-            .listen(BACKLOG)
-            .map_err(|why| cannot_listen(self.address, &why))?;
-        if !self.address.ip().is_loopback() {
-            tracing::warn!(address = %self.address, "anyone who can reach this address can obtain the clean room's \
-                secrets");
-        }
-        tracing::info!("the local API is at http://{}", listener.local_addr()?);
-        Ok(listener)
-    }
-}
-
-fn cannot_listen(address: SocketAddr, why: &std::io::Error) -> CommandError {
-    CommandError::Usage(format!(
-        "cannot listen on {address}: {why}. Check whether another sidecar is running, or choose a different --port"
-    ))
-}
-
-/// Pins the latest transaction at shutdown, and prints the pinned receipt. If the service does not respond in time,
-/// prints the previously pinned receipt instead.
-async fn print_final_pin(room: &CleanRoom, output: Printer) -> Result {
+/// Pins the latest transaction at shutdown. If that fails, for example because the service does not respond in time,
+/// returns the previously pinned receipt together with the error.
+pub async fn final_pin(room: &CleanRoom) -> (Option<Pin>, Option<CommandError>) {
     let silent = || {
         let why = format!("the latest transactions could not be pinned within {PIN_TIMEOUT:?}");
         ClientError::Unreachable {
@@ -226,10 +178,15 @@ async fn print_final_pin(room: &CleanRoom, output: Printer) -> Result {
         () = tokio::time::sleep(PIN_TIMEOUT) => Err(silent().into()),
         _ = stop_requested() => Err(CommandError::Interrupted),
     };
-    let (pin, failure) = match pinned {
+    match pinned {
         Ok(pin) => (pin, None),
         Err(why) => (room.last_pin(), Some(why)),
-    };
+    }
+}
+
+/// Prints the receipt from [`final_pin`], for the next clean room.
+async fn print_final_pin(room: &CleanRoom, output: Printer) -> Result {
+    let (pin, failure) = final_pin(room).await;
     if let Some(pin) = pin {
         print(
             output,

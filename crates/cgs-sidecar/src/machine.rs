@@ -24,9 +24,9 @@ pub(super) struct EvidenceSourceArgs {
     /// Set by Azure in confidential containers
     #[arg(long, env = "UVM_SECURITY_CONTEXT_DIR", hide = true)]
     uvm_security_context_dir: Option<PathBuf>,
-    /// Port of the attestation agent in a confidential container group
+    /// Port of the attestation agent in a confidential container group, which also performs secure key release
     #[arg(long, env = "SKR_PORT", default_value_t = 8284, value_name = "PORT")]
-    skr_port: u16,
+    pub(super) skr_port: u16,
     /// Port of the attestation agent in a confidential virtual machine
     #[arg(
         long,

@@ -1,12 +1,11 @@
 use std::path::{Path, PathBuf};
 
-use attestation::statement::{MAX_STATEMENTS, Statement};
-use clap::{Arg, builder::BoolishValueParser};
+use clap::builder::BoolishValueParser;
 use cli_support::{
     argument,
     arguments::hex,
     error::{CommandError, Result},
-    files, key_files, statement, usage,
+    files, key_files, usage,
 };
 use client::{NodePolicy, SignedWitnesses, pin::Pin};
 use crypto::{Certificate, KeyFile};
@@ -14,7 +13,7 @@ use process::environment::variable;
 use serde::{Deserialize, Serialize};
 use sidecar::{Credentials, Digests, Discovery, Link, LocalIdp, Trust};
 
-use super::machine::EvidenceSourceArgs;
+use super::EvidenceArgs;
 
 /// Settings of the sidecar. The variables are those of ccr-governance.
 #[derive(Debug, clap::Args)]
@@ -51,30 +50,6 @@ pub(super) struct Settings {
     /// How the clean room authenticates: SnpAttestation or LocalIdp
     #[arg(long, env = "ccrgovAuthMode", default_value = "SnpAttestation", value_name = "MODE")]
     auth_mode: String,
-    /// Read evidence and its key from this file instead of the hardware; for testing only
-    #[arg(long, env = "attestationReport", value_name = "FILE")]
-    attestation_report: Option<PathBuf>,
-    /// Run on a trusted host without a TEE, and sign evidence with this operator key from `cgs room keygen`. No
-    /// hardware protects the data
-    #[arg(
-        long,
-        env = "ccrgovTrustedHostKey",
-        value_name = "FILE",
-        conflicts_with = "attestation_report"
-    )]
-    trusted_host_key: Option<PathBuf>,
-    /// Publisher's signed statement for this clean room's software, including a ledger receipt. Required by policies
-    /// that allow software by publisher; can be given up to 4 times
-    #[arg(
-        long = "software-statement",
-        env = "ccrgovSoftwareStatements",
-        value_name = "FILE",
-        value_delimiter = ','
-    )]
-    software_statements: Vec<PathBuf>,
-    /// Directory that contains test evidence at encryption/attestation.json, as in ccr-governance images
-    #[arg(long, env = "INSECURE_VIRTUAL_DIR", hide = true)]
-    insecure_virtual_dir: Option<PathBuf>,
     /// URL of the token issuer for LocalIdp authentication
     #[arg(long, env = "LOCAL_IDP_ENDPOINT", value_name = "URL")]
     local_idp: Option<String>,
@@ -85,7 +60,7 @@ pub(super) struct Settings {
     #[arg(long, env = "ccrgovPin", value_name = "JSON", hide_env_values = true)]
     pin_json: Option<String>,
     #[command(flatten)]
-    machine: EvidenceSourceArgs,
+    evidence: EvidenceArgs,
 }
 
 /// The pinned receipt and related state that a sidecar prints on exit, for the next clean room to load.
@@ -119,17 +94,6 @@ struct DiscoverySettings {
     /// Accept any constitution and application, even if digests are specified
     #[arg(long, env = "serviceCertDiscoverySkipDigestCheck", value_parser = BoolishValueParser::new())]
     discovery_skip_digests: bool,
-}
-
-/// Treats an argument's environment variable as unset if it is empty, because container templates set unused variables
-/// to the empty string.
-pub(super) fn unless_empty(argument: Arg) -> Arg {
-    let value = argument.get_env().and_then(std::env::var_os);
-    if value.is_some_and(|value| value.is_empty()) {
-        argument.env(None::<&str>)
-    } else {
-        argument
-    }
 }
 
 impl Settings {
@@ -225,43 +189,13 @@ impl Settings {
     }
 
     pub(super) fn credentials(&self) -> Result<Credentials> {
-        if self.software_statements.len() > MAX_STATEMENTS {
-            return Err(argument!(
-                "--software-statement was given {} times, but the service accepts at most {MAX_STATEMENTS}",
-                self.software_statements.len()
-            ));
-        }
-        for file in &self.software_statements {
-            Statement::from_bytes(&statement::read(file)?).map_err(|why| usage!("{}: {why}", file.display()))?;
-        }
-        let credentials = self.authentication()?;
-        Ok(credentials.with_software_statements(self.software_statements.clone()))
-    }
-
-    fn authentication(&self) -> Result<Credentials> {
-        if let Some(file) = &self.trusted_host_key {
-            if self.auth_mode != "SnpAttestation" {
-                return Err(argument!(
-                    "--trusted-host-key cannot be used with --auth-mode {}",
-                    self.auth_mode
-                ));
+        match (self.auth_mode.as_str(), &self.local_idp) {
+            ("SnpAttestation", _) => self.evidence.credentials(),
+            (mode, _) if self.evidence.trusted_host_key.is_some() => {
+                Err(argument!("--trusted-host-key cannot be used with --auth-mode {mode}"))
             }
-            return Ok(Credentials::trusted_host(file)?);
-        }
-        let canned = || {
-            self.insecure_virtual_dir
-                .as_ref()
-                .map(|directory| directory.join("encryption/attestation.json"))
-        };
-        match (
-            self.auth_mode.as_str(),
-            self.attestation_report.clone().or_else(canned),
-            &self.local_idp,
-        ) {
-            ("SnpAttestation", Some(file), _) => Ok(Credentials::canned(&file)?),
-            ("SnpAttestation", None, _) => Ok(self.machine.credentials()?),
-            ("LocalIdp", _, Some(url)) => Ok(Credentials::with_tokens(LocalIdp::at(url)?)?),
-            ("LocalIdp", _, None) => Err(missing_setting_error(
+            ("LocalIdp", Some(url)) => self.evidence.complete(|| Credentials::with_tokens(LocalIdp::at(url)?)),
+            ("LocalIdp", None) => Err(missing_setting_error(
                 "the token issuer",
                 "--local-idp (LOCAL_IDP_ENDPOINT)",
             )),

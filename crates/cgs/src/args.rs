@@ -6,7 +6,7 @@ use crate::{
     commands::{
         attestation, audit, ca, ca_bundle, completions, consent, consortium, constitution, contract, data, demo,
         deployment, document, event, inbox, invitation, jwt_issuer, key_release, ledger, log, login, member, node,
-        oidc, option, policy, profile, proposal, question, receipt, reference, result, secret, service, signing,
+        oidc, option, policy, profile, proposal, question, receipt, reference, result, room, secret, service, signing,
         software, statement, status, user, user_document,
     },
     context::Global,
@@ -143,6 +143,9 @@ pub(crate) enum Command {
     #[command(subcommand)]
     #[cfg(feature = "web")]
     Agent(Noun<agent::AgentCommand>),
+    /// Run a clean room for an accepted contract
+    #[command(subcommand)]
+    Room(Noun<room::RoomCommand>),
     Sidecar(Box<cgs_sidecar::SidecarArgs>),
     Completions(completions::CompletionsArgs),
     Man(reference::ManArgs),

@@ -36,6 +36,7 @@ pub(crate) mod question;
 pub(crate) mod receipt;
 pub(crate) mod reference;
 pub(crate) mod result;
+pub(crate) mod room;
 pub(crate) mod secret;
 pub(crate) mod service;
 pub(crate) mod signing;

@@ -35,7 +35,7 @@ use context::Context;
 use output::Printer;
 use process::{logging, signals};
 
-use crate::error::Result;
+use crate::{error::Result, support::program};
 
 fn main() -> ExitCode {
     process::main(dispatch)
@@ -45,15 +45,9 @@ fn dispatch() -> ExitCode {
     if let Some(exit) = cgs_node::run_if_script_host() {
         return exit;
     }
-    #[cfg(feature = "web")]
-    {
-        let mut arguments = std::env::args_os().skip(1);
-        if arguments
-            .next()
-            .is_some_and(|first| first == commands::dev::WITH_PARENT)
-        {
-            return commands::dev::run_with_parent(arguments);
-        }
+    let mut arguments = std::env::args_os().skip(1);
+    if arguments.next().is_some_and(|first| first == program::WITH_PARENT) {
+        return program::run_with_parent(arguments);
     }
     let cli = command_line::parse();
     let follow_up = cli.global.follow_up();
@@ -155,6 +149,7 @@ async fn run_online(command: Command, context: &Context) -> Result {
         Command::JwtIssuer(verb) => commands::jwt_issuer::run(&verb, context).await,
         Command::CaBundle(verb) => commands::ca_bundle::run(&verb, context).await,
         Command::Constitution(verb) => commands::constitution::run(&verb, context).await,
+        Command::Room(verb) => commands::room::run(&verb, context).await,
         Command::Demo(args) => commands::demo::run(&args, context).await,
         #[cfg(feature = "web")]
         Command::Dev(args) => commands::dev::run(&args, context).await,

@@ -15,7 +15,7 @@ pub(crate) mod local_service;
 pub(crate) mod members;
 pub(crate) mod new_file;
 pub(crate) mod personal_data;
-#[cfg(feature = "web")]
+pub(crate) mod program;
 pub(crate) mod query_engine;
 pub(crate) mod recovery;
 pub(crate) mod recovery_drills;

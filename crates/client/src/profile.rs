@@ -8,11 +8,17 @@ pub use earlier::EarlierService;
 use std::path::{Path, PathBuf};
 
 use crypto::Certificate;
+use ledger::receipt;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    ClientError, Connection, Identity, NodePolicy, Result, Token, endpoint::base_url, files,
-    known_service::KnownService, pin::PinFile, rollback_file::RollbackFile, witnesses::key_id,
+    ClientError, Connection, Identity, NodePolicy, Result, Token,
+    endpoint::base_url,
+    files,
+    known_service::KnownService,
+    pin::{Pin, PinFile},
+    rollback_file::RollbackFile,
+    witnesses::key_id,
 };
 pub use display_names::Names;
 pub(crate) use display_names::abbreviate_id;
@@ -318,6 +324,26 @@ impl Profiles {
     /// Stores the cached information about a profile's service.
     pub(crate) fn save_known_service(&self, name: &str, known: &KnownService) -> Result<()> {
         self.remember(name, SERVICE_FILE, known)
+    }
+
+    /// Returns a profile's pinned receipt, if it has one.
+    ///
+    /// # Errors
+    /// [`ClientError::Name`], [`ClientError::File`] or [`ClientError::Content`].
+    pub fn pin(&self, name: &str) -> Result<Option<Pin>> {
+        self.pin_file(name)?.read()
+    }
+
+    /// Stores a receipt that another connection to the profile's service has pinned, unless the profile has a later
+    /// one.
+    ///
+    /// # Errors
+    /// [`ClientError::Receipt`] if the profile's service did not issue the receipt, or any error from [`Self::load`].
+    pub fn advance_pin(&self, name: &str, pin: &Pin) -> Result<()> {
+        let tx_id = pin.tx_id().unwrap_or_default();
+        receipt::verify(&pin.receipt, &self.load(name)?.service()?)
+            .map_err(|source| ClientError::Receipt { tx_id, source })?;
+        self.pin_file(name)?.advance(pin)
     }
 
     pub(crate) fn pin_file(&self, name: &str) -> Result<PinFile> {

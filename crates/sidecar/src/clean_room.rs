@@ -78,6 +78,14 @@ impl CleanRoom {
         Ok(())
     }
 
+    /// Returns the evidence that this clean room presents, in the form that [`client::Service::explain_policy`] takes.
+    ///
+    /// # Errors
+    /// Returns [`SidecarError::Evidence`] if the evidence cannot be obtained.
+    pub async fn evidence(&self) -> Result<serde_json::Value> {
+        Ok(self.credentials.proof().await?.into())
+    }
+
     /// Retries [`Self::prepare`] until it succeeds or fails permanently. After a permanent failure, later requests
     /// report the error.
     pub async fn until_answering(&self) {

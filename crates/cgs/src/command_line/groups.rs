@@ -39,7 +39,16 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ),
     (
         "Clean rooms",
-        &["policy", "deployment", "software", "sidecar", "oidc", "ca", "signing"],
+        &[
+            "room",
+            "policy",
+            "deployment",
+            "software",
+            "sidecar",
+            "oidc",
+            "ca",
+            "signing",
+        ],
     ),
     (
         "Membership",

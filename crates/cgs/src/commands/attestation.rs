@@ -21,7 +21,7 @@ use crate::{
 };
 use files::{NamedPolicy, policies};
 pub(crate) use files::{SupportingFiles, read};
-pub(crate) use text::policy;
+pub(crate) use text::{format_claim, policy};
 use verdict::Verdict;
 
 /// Subcommands.

@@ -1,7 +1,6 @@
 //! `cgs dev`: runs everything that a clean room workload needs on a single machine.
 
 mod options;
-mod program;
 mod room;
 
 use std::{
@@ -21,8 +20,6 @@ use tokio::{
 };
 
 use options::OwnedArgument;
-use program::Program;
-pub(crate) use program::{WITH_PARENT, run_with_parent};
 
 use crate::{
     commands::{
@@ -37,6 +34,7 @@ use crate::{
         local_service::{self, Founder, ISSUER, LocalNode, Process, Sidecar, SidecarSetup, WorkingDirectory},
         members::MemberDirectory,
         new_file::make_directory,
+        program::Program,
         query_engine::{AnalysisTestRunner, QueryEngine},
         terms,
     },

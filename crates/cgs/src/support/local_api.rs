@@ -6,10 +6,15 @@ use hyper::{Method, Request, body::Bytes, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 
-/// Address of the sidecar in the same clean room.
-pub(crate) const ADDRESS: &str = "localhost:8300";
+use super::environment::variable;
 
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
+
+/// Returns the address of the sidecar in the same clean room. Like the SDKs, it takes the port from `GOVERNANCE_PORT`.
+pub(crate) fn address() -> String {
+    let port = variable("GOVERNANCE_PORT").map_or(PORT.to_string(), |port| port.display().to_string());
+    format!("localhost:{port}")
+}
 
 #[derive(Debug)]
 pub(crate) struct SidecarResponse {

@@ -3,6 +3,7 @@
 //! The engine's sources are embedded in this binary. Its libraries come either from the `python3` on the `PATH`, or
 //! from a virtual environment that is created once in the user's data directory from hash-pinned requirements.
 
+#[cfg(feature = "web")]
 mod dry_run;
 
 use std::{
@@ -13,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+#[cfg(feature = "web")]
 pub(crate) use dry_run::AnalysisTestRunner;
 
 use crate::{
@@ -21,6 +23,7 @@ use crate::{
     support::{
         environment::variable,
         new_file::{InterruptibleWork, directory, make_directory},
+        program,
     },
 };
 
@@ -92,6 +95,13 @@ impl QueryEngine {
         SOURCES.iter().all(|(path, _)| self.sources.join(path).is_file())
     }
 
+    /// Returns the command that runs the engine in a clean room.
+    pub(crate) fn command(&self) -> Command {
+        let mut command = program::command(&self.command_line());
+        command.envs(self.variables());
+        command
+    }
+
     /// Returns the arguments of the command `python3 -m answers`.
     pub(crate) fn command_line(&self) -> [&std::ffi::OsStr; 3] {
         [self.python.as_os_str(), "-m".as_ref(), "answers".as_ref()]
@@ -140,7 +150,7 @@ fn has_libraries(python: &Path) -> bool {
 }
 
 /// Returns a folder for files that this program can regenerate. The folder name includes a digest of `content`.
-fn data_folder(name: &str, content: &str) -> Result<PathBuf> {
+pub(crate) fn data_folder(name: &str, content: &str) -> Result<PathBuf> {
     let own = variable("XDG_DATA_HOME").map(PathBuf::from);
     let base = own.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".local/share")));
     let base = base.ok_or_else(|| CliError::usage("cannot locate the data directory. Set XDG_DATA_HOME or HOME"))?;

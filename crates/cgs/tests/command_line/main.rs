@@ -28,6 +28,7 @@ mod recovery_drill;
 mod recovery_members;
 mod restart;
 mod resume;
+mod room;
 mod service;
 mod sign_in;
 mod start;

@@ -152,7 +152,8 @@ fn alternative_suffix(alternative: &Alternative, is_closest: bool) -> &'static s
     }
 }
 
-fn format_claim(claim: &Explained) -> String {
+/// Formats the comparison of one claim with the values that a policy accepts.
+pub(crate) fn format_claim(claim: &Explained) -> String {
     let found = claim
         .found
         .as_ref()

@@ -51,8 +51,8 @@ pub(crate) struct OpenArgs {
     /// Output file or directory, which must not already exist; use `-` for standard output
     #[arg(long, value_name = "PATH")]
     pub(super) to: PathBuf,
-    /// Address of the sidecar's local API
-    #[arg(long, value_name = "HOST:PORT", default_value = local_api::ADDRESS)]
+    /// Address of the sidecar's local API [default: localhost, with the port in GOVERNANCE_PORT or 8300]
+    #[arg(long, value_name = "HOST:PORT", default_value_t = local_api::address(), hide_default_value = true)]
     sidecar: String,
 }
 

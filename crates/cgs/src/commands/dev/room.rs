@@ -4,11 +4,10 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::program::WITH_PARENT;
 use crate::{
     error::{CliError, Result},
     support::{
-        local_service::{Process, log_tail, this_program},
+        local_service::{Process, log_tail},
         new_file::make_directory,
         query_engine::QueryEngine,
     },
@@ -58,11 +57,7 @@ pub(super) fn contract(recipients: &[Value], reviewer: Option<&&str>) -> (Value,
 /// Starts the query engine in its own directory, connected to the sidecar on `port`.
 pub(super) fn start(answers: &QueryEngine, directory: &Path, port: u16) -> Result<Process> {
     make_directory(directory)?;
-    let mut command = this_program();
-    command
-        .arg(WITH_PARENT)
-        .args(answers.command_line())
-        .envs(answers.variables());
+    let mut command = answers.command();
     command.env("GOVERNANCE_PORT", port.to_string());
     Process::start(command, &directory.join(LOG), None)
 }

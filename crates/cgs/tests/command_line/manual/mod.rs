@@ -86,6 +86,7 @@ pages! {
     pods: "docs/workloads/confidential-containers.md",
     recovery: "docs/operate/recovery.md",
     releases: "docs/workloads/signed-builds.md",
+    room: "docs/workloads/room.md",
     users: "docs/members/users.md",
 }
 

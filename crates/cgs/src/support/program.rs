@@ -1,4 +1,4 @@
-//! The workload process that `cgs dev` runs, attached to the same terminal.
+//! The workload process that `cgs dev` and `cgs room run` start.
 
 use std::{
     env,
@@ -13,8 +13,8 @@ use std::{
 };
 
 use rustix::process::{Signal, set_parent_process_death_signal};
+use tokio::signal::unix::{SignalKind, signal};
 
-use super::POLL_INTERVAL;
 use crate::{
     error::{CliError, Result, bail, usage},
     support::local_service::this_program,
@@ -55,32 +55,56 @@ fn why_not_runnable(program: &OsStr) -> Option<&'static str> {
     }
 }
 
-/// The user's workload process, which shares this process's terminal.
-pub(super) struct Program {
+/// Returns the name of the program in a command line, or an error if the program cannot be started.
+pub(crate) fn require_runnable(words: &[OsString]) -> Result<String> {
+    let program = words.first().ok_or_else(|| CliError::usage("no command was given"))?;
+    let name = program.display().to_string();
+    if let Some(why) = why_not_runnable(program) {
+        bail!("failed to start {name}: {why}");
+    }
+    Ok(name)
+}
+
+/// Returns a command that runs `words`, and that receives SIGTERM when this process exits for any reason.
+pub(crate) fn command(words: &[impl AsRef<OsStr>]) -> Command {
+    let mut command = this_program();
+    command.arg(WITH_PARENT).args(words);
+    command
+}
+
+/// A workload process, which shares this process's standard output and standard error.
+pub(crate) struct Program {
     name: String,
-    pub(super) child: Child,
+    pub(crate) child: Child,
 }
 
 impl Program {
-    pub(super) fn start(words: &[OsString], settings: &[(&str, String)]) -> Result<Self> {
-        let (program, arguments) = words
-            .split_first()
-            .ok_or_else(|| CliError::usage("no command was given"))?;
-        let name = program.display().to_string();
-        if let Some(why) = why_not_runnable(program) {
-            bail!("failed to start {name}: {why}");
-        }
-        let child = this_program()
-            .arg(WITH_PARENT)
-            .arg(program)
-            .args(arguments)
-            .envs(settings.iter().map(|(name, value)| (name, value)))
-            .spawn()
-            .map_err(|why| usage!("failed to start {name}: {why}"))?;
+    /// Starts a command line, with `settings` added to this process's environment.
+    pub(crate) fn start(words: &[OsString], settings: &[(&str, String)]) -> Result<Self> {
+        let name = require_runnable(words)?;
+        let mut command = command(words);
+        command.envs(settings.iter().map(|(name, value)| (name, value)));
+        Self::spawn(name, command)
+    }
+
+    /// Starts a command from [`command`]. Messages call the workload `name`.
+    pub(crate) fn spawn(name: String, mut command: Command) -> Result<Self> {
+        let child = command.spawn().map_err(|why| usage!("failed to start {name}: {why}"))?;
         Ok(Self { name, child })
     }
 
-    pub(super) fn outcome(&self, status: ExitStatus) -> Result {
+    /// Waits for the workload to exit.
+    pub(crate) async fn wait(&mut self) -> Result<ExitStatus> {
+        let mut exits = signal(SignalKind::child())?;
+        loop {
+            if let Some(status) = self.child.try_wait()? {
+                return Ok(status);
+            }
+            exits.recv().await;
+        }
+    }
+
+    pub(crate) fn outcome(&self, status: ExitStatus) -> Result {
         if status.success() {
             return Ok(());
         }
@@ -95,13 +119,8 @@ impl Program {
 
     /// Waits for the workload to exit on the signal that it also received from the terminal, and kills it after a grace
     /// period.
-    pub(super) async fn stop(mut self) {
-        let ending = async {
-            while matches!(self.child.try_wait(), Ok(None)) {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-        };
-        if tokio::time::timeout(EXIT_GRACE_PERIOD, ending).await.is_err() {
+    pub(crate) async fn stop(mut self) {
+        if tokio::time::timeout(EXIT_GRACE_PERIOD, self.wait()).await.is_err() {
             let _ = self.child.kill();
             let _ = self.child.wait();
         }

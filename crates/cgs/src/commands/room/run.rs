@@ -1,0 +1,202 @@
+//! `cgs room run`: runs the sidecar and a workload for an accepted contract.
+//!
+//! The sidecar runs in this process, so that the checks and the workload use the same clean room key. The service
+//! recognises a repeated request for a secret by that key, and counts the request only once.
+
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    pin::pin,
+    time::Duration,
+};
+
+use cgs_sidecar::{EvidenceArgs, LocalApi, LocalApiArgs};
+use client::{Profiles, pin::Pin};
+use process::logging::{self, LogFormat};
+use sidecar::{CleanRoom, Link, Trust};
+use tokio::sync::oneshot;
+
+use super::{
+    checks::Checks,
+    signals::Signals,
+    workload::{Workload, WorkloadArgs},
+};
+use crate::{
+    context::{Context, Session},
+    error::{CliError, Exit, Result},
+    support::environment::unless_empty,
+};
+
+/// Interval at which the pinned receipt is saved while the workload runs, in case this process is killed.
+const SAVE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The sidecar shares the terminal with the workload, so by default it logs only what needs attention.
+const LOG_FILTER: &str = "warn";
+
+/// Run a clean room for an accepted contract on this machine
+///
+/// Starts the sidecar, and then either the built-in query engine or your own command. The command
+/// finds the sidecar's port in GOVERNANCE_PORT, and cgs returns the command's exit code. The profile
+/// specifies the service and keeps the pinned receipt between runs.
+///
+/// Before it starts the workload, cgs checks that this machine's evidence meets the attestation policy,
+/// that all parties consent, and that every granted data set can be opened. It lists everything that is
+/// missing, together with who can fix it, and exits with code 13.
+///
+///   cgs room run trial -- python3 train.py
+///   cgs room run study --answers --data-dir tables
+///
+/// On a machine without a TEE, the parties must first vote to trust its operator:
+///
+///   cgs room run study --answers --trusted-host-key operator.key
+///
+/// The sidecar listens on 127.0.0.1 without authentication. Every user and program on this machine can
+/// obtain the clean room's data and secrets while it runs, so do not use a shared machine.
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct RunArgs {
+    /// ID of an accepted contract
+    contract: String,
+    #[command(flatten)]
+    workload: WorkloadArgs,
+    /// Start without checking this data set, for example because it is unavailable or not needed; can be repeated
+    #[arg(long, value_name = "OWNER/NAME")]
+    skip_check: Vec<String>,
+    /// Port for the sidecar API [default: a free port]
+    #[arg(long, env = unless_empty("GOVERNANCE_PORT"), value_name = "PORT")]
+    port: Option<u16>,
+    #[command(flatten, next_help_heading = "Data and token files")]
+    api: LocalApiArgs,
+    #[command(flatten, next_help_heading = "Evidence")]
+    evidence: EvidenceArgs,
+}
+
+pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
+    let format = match context.output.is_json() {
+        true => LogFormat::Json,
+        false => LogFormat::Text,
+    };
+    logging::start(format, logging::from_environment_or(LOG_FILTER));
+    let credentials = args.evidence.credentials()?;
+    let workload = Workload::prepare(&args.workload, &args.contract, args.api.data_dir.as_deref(), context).await?;
+    let mut room = None;
+    let checked = context.online(async |session| {
+        // Handle signals only from here on, so that Ctrl-C still ends the prompt for the member's passphrase.
+        let mut signals = Signals::install()?;
+        let room = room.insert(CleanRoom::new(link(session, context)?, credentials).of_contract(&args.contract)?);
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, args.port.unwrap_or_default()));
+        let mut api = LocalApi::reserve(&args.api, room, address)?;
+        let ready = async {
+            let checks = Checks {
+                contract: &args.contract,
+                skipped: &args.skip_check,
+                places: api.places(),
+                room,
+                session,
+            };
+            checks.run(context).await?;
+            api.write_first_tokens().await;
+            Ok(())
+        };
+        tokio::select! {
+            ready = ready => ready,
+            _ = signals.next() => Err(CliError::Interrupted),
+        }?;
+        Ok((api, signals))
+    });
+    let checked = checked.await;
+    let Some(room) = room else {
+        return checked.map(drop);
+    };
+    let mut pin = PinStore {
+        profiles: context.profiles()?,
+        profile: context.profile()?,
+        saved: room.last_pin(),
+        context,
+    };
+    let outcome = match checked {
+        Ok((api, signals)) => serve(api, &workload, signals, (&room, &mut pin), context).await,
+        Err(why) => Err(why),
+    };
+    // A failed check can also have recorded key releases.
+    let (latest, failure) = cgs_sidecar::final_pin(&room).await;
+    pin.save(latest);
+    if let Some(why) = failure {
+        let why = CliError::from(why);
+        if outcome.is_ok() && why.exit() == Exit::Forked {
+            return Err(why);
+        }
+        context.note(format!("warning: could not update the pinned receipt: {why}"));
+    }
+    outcome
+}
+
+/// Returns the clean room's connection to the profile's service. The connection carries no member or user credentials.
+fn link(session: &Session, context: &Context) -> Result<Link> {
+    let connection = session.connection();
+    let others: Vec<String> = connection.urls().map(str::to_owned).collect();
+    let trust = Trust::Certificate(connection.service().clone());
+    let pin = context.profiles()?.pin(&session.profile)?;
+    let link = Link::new(connection.url(), trust, pin)?.also_at(&others)?;
+    Ok(match connection.required() {
+        Some(policy) => link.requiring(policy.clone()),
+        None => link,
+    })
+}
+
+/// Serves the local API for as long as the workload runs, including the time that the workload needs to stop.
+async fn serve(
+    api: LocalApi,
+    workload: &Workload,
+    signals: Signals,
+    (room, pin): (&CleanRoom, &mut PinStore<'_>),
+    context: &Context,
+) -> Result {
+    let address = api.address();
+    let (stop, stopped) = oneshot::channel::<()>();
+    let mut serving = pin!(api.listen(async { stopped.await.unwrap_or_default() })?);
+    context.note(format!(
+        "warning: the sidecar at {address} has no authentication. While it runs, every user of this machine can \
+         obtain the clean room's data and secrets"
+    ));
+    let saving = async {
+        loop {
+            tokio::time::sleep(SAVE_INTERVAL).await;
+            pin.save(room.last_pin());
+        }
+    };
+    let outcome = tokio::select! {
+        outcome = workload.run(address.port(), signals, context) => outcome,
+        // The workload receives SIGTERM when this process exits.
+        failed = &mut serving => return Ok(failed?),
+        () = saving => Ok(()),
+    };
+    drop(stop);
+    let served = serving.await;
+    outcome.and(served.map_err(Into::into))
+}
+
+/// Saves the clean room's pinned receipt in the profile, where the next run and all other commands check it.
+struct PinStore<'a> {
+    profiles: &'a Profiles,
+    profile: String,
+    /// The receipt that was last saved or loaded. It is not saved again, because the member may have accepted a
+    /// rollback in the meantime.
+    saved: Option<Pin>,
+    context: &'a Context,
+}
+
+impl PinStore<'_> {
+    fn save(&mut self, latest: Option<Pin>) {
+        let Some(latest) = latest.filter(|latest| self.saved.as_ref() != Some(latest)) else {
+            return;
+        };
+        match self.profiles.advance_pin(&self.profile, &latest) {
+            Ok(()) => self.saved = Some(latest),
+            Err(why) => self.context.note(format!(
+                "warning: could not save the pinned receipt in the profile {}, so the next run cannot detect a \
+                 rollback of this run's transactions: {why}",
+                self.profile
+            )),
+        }
+    }
+}

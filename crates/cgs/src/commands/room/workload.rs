@@ -1,0 +1,224 @@
+//! The workload of `cgs room run`: its command, its environment, and how it is stopped.
+
+use std::{
+    env,
+    ffi::{OsStr, OsString},
+    fs::{self, DirBuilder, File},
+    io::{self, IsTerminal as _},
+    os::unix::{fs::DirBuilderExt as _, process::CommandExt as _},
+    path::{self, Path, PathBuf},
+    process::{Command, Stdio},
+    time::Duration,
+};
+
+use cli_support::files::is_in_memory;
+use crypto::shell_path;
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+
+use super::signals::Signals;
+use crate::{
+    context::Context,
+    error::{CliError, Result, usage},
+    support::{
+        program::{self, Program},
+        query_engine::{QueryEngine, data_folder},
+    },
+};
+
+/// Time allowed for the workload to exit after a signal, which is also the default in Kubernetes.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Prefixes of the environment variables that a workload does not inherit. They select the operator's profile and keys,
+/// configure the sidecar, or sign in to a cloud or a vault with the identity of the operator or the machine.
+const WITHHELD_PREFIXES: [&str; 20] = [
+    "CGS_",
+    "ccrgov",
+    "attestationReport",
+    "TRUSTAUTHORITY_",
+    "AWS_",
+    "MINIO_",
+    "MC_HOST_",
+    "AZURE_",
+    "AZCOPY_",
+    "ARM_",
+    "IDENTITY_",
+    "IMDS_",
+    "MSI_",
+    "GOOGLE_",
+    "CLOUDSDK_",
+    "VAULT_",
+    "BAO_",
+    "RCLONE_",
+    "KUBECONFIG",
+    "SSH_AUTH_SOCK",
+];
+
+/// The query engine's subdirectory for loaded rows.
+const ROWS: &str = "answers-room/rows";
+
+/// Options that select the workload.
+#[derive(Debug, clap::Args)]
+pub(super) struct WorkloadArgs {
+    /// Run the built-in query engine instead of your own command
+    #[arg(long, required_unless_present = "program", conflicts_with = "program")]
+    answers: bool,
+    /// Directory for the query engine's files, which can include unencrypted rows [default: a directory in
+    /// $XDG_DATA_HOME/cgs or ~/.local/share/cgs]
+    #[arg(long, value_name = "DIR", conflicts_with = "program")]
+    work_dir: Option<PathBuf>,
+    /// Pass this environment variable to the workload although it can hold a credential; can be repeated
+    #[arg(long, value_name = "NAME")]
+    keep_env: Vec<OsString>,
+    /// Workload command to run, followed by its arguments
+    #[arg(last = true, value_name = "PROGRAM")]
+    program: Vec<OsString>,
+}
+
+/// A workload that is ready to start.
+pub(super) struct Workload {
+    kind: WorkloadKind,
+    /// Variables that the workload inherits despite [`WITHHELD_PREFIXES`].
+    kept: Vec<OsString>,
+    data_dir: Option<PathBuf>,
+}
+
+enum WorkloadKind {
+    Command(Vec<OsString>),
+    QueryEngine {
+        engine: QueryEngine,
+        directory: PathBuf,
+        /// A second engine in the same directory would delete this engine's rows.
+        _lock: File,
+    },
+}
+
+impl Workload {
+    /// Finds the command or installs the query engine. This precedes the checks, which can use up key releases.
+    pub(super) async fn prepare(
+        args: &WorkloadArgs,
+        contract: &str,
+        data_dir: Option<&Path>,
+        context: &Context,
+    ) -> Result<Self> {
+        let kind = if args.answers {
+            WorkloadKind::query_engine(args, contract, context).await?
+        } else {
+            program::require_runnable(&args.program)?;
+            WorkloadKind::Command(args.program.clone())
+        };
+        Ok(Self {
+            kind,
+            kept: args.keep_env.clone(),
+            data_dir: data_dir.map(path::absolute).transpose()?,
+        })
+    }
+
+    /// Runs the workload until it exits. The first signal asks it to stop, and the second signal kills it.
+    pub(super) async fn run(&self, port: u16, mut signals: Signals, context: &Context) -> Result {
+        let is_engine = matches!(self.kind, WorkloadKind::QueryEngine { .. });
+        // Only the foreground process group can read from a terminal. Any other workload gets its own group, so that
+        // signals also reach the processes that it starts.
+        let shares_terminal = !is_engine && io::stdin().is_terminal();
+        let (name, mut command) = self.command(port, context)?;
+        if !shares_terminal {
+            command.process_group(0);
+        }
+        let mut program = Program::spawn(name, command)?;
+        let id = Pid::from_child(&program.child);
+        // An error means that the workload has already exited.
+        let send = |signal| match shares_terminal {
+            true => kill_process(id, signal).unwrap_or_default(),
+            false => kill_process_group(id, signal).unwrap_or_default(),
+        };
+        let mut is_stopping = false;
+        let stop = async {
+            let signal = signals.next().await;
+            is_stopping = true;
+            match signal {
+                // The engine finishes its current question only after SIGTERM.
+                _ if is_engine => send(Signal::TERM),
+                // The terminal has delivered Ctrl-C to the workload too.
+                Signal::INT if shares_terminal => {}
+                signal => send(signal),
+            }
+            context.note(format!(
+                "waiting up to {} seconds for the workload to stop. Press Ctrl-C to kill it",
+                STOP_TIMEOUT.as_secs()
+            ));
+            let _ = tokio::time::timeout(STOP_TIMEOUT, signals.next()).await;
+            send(Signal::KILL);
+            std::future::pending().await
+        };
+        let status = tokio::select! {
+            status = program.wait() => status?,
+            never = stop => never,
+        };
+        if let WorkloadKind::QueryEngine { directory, .. } = &self.kind {
+            // An engine that was killed has left its unencrypted rows behind.
+            let _ = fs::remove_dir_all(directory.join(ROWS));
+            if is_stopping {
+                return Ok(());
+            }
+        }
+        program.outcome(status)
+    }
+
+    /// Returns the workload's name for messages, and its command.
+    fn command(&self, port: u16, context: &Context) -> Result<(String, Command)> {
+        let (name, mut command) = match &self.kind {
+            WorkloadKind::Command(words) => (program::require_runnable(words)?, program::command(words)),
+            WorkloadKind::QueryEngine { engine, directory, .. } => {
+                if !is_in_memory(directory) {
+                    context.note(format!(
+                        "warning: the query engine can write unencrypted rows to {}. Unless that disk is encrypted, \
+                         choose a tmpfs with --work-dir",
+                        shell_path(directory)
+                    ));
+                }
+                let mut command = engine.command();
+                command.current_dir(directory).stdin(Stdio::null());
+                ("the query engine".to_owned(), command)
+            }
+        };
+        for (name, _) in env::vars_os().filter(|(name, _)| is_withheld(name) && !self.kept.contains(name)) {
+            command.env_remove(name);
+        }
+        command.env("GOVERNANCE_PORT", port.to_string());
+        command.envs(self.data_dir.iter().map(|directory| ("CGS_DATA_DIR", directory)));
+        Ok((name, command))
+    }
+}
+
+impl WorkloadKind {
+    async fn query_engine(args: &WorkloadArgs, contract: &str, context: &Context) -> Result<Self> {
+        // The directory outlasts the run, because the engine counts its attempts at each question there.
+        let directory = match &args.work_dir {
+            Some(directory) => path::absolute(directory)?,
+            None => {
+                let profile = context.profiles()?.load(&context.profile()?)?;
+                data_folder("room", &format!("{} {contract}", profile.url))?
+            }
+        };
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
+        created.map_err(CliError::file(&directory))?;
+        let file = directory.join("answers-room.lock");
+        let lock = File::create(&file).map_err(CliError::file(&file))?;
+        lock.try_lock().map_err(|why| {
+            usage!(
+                "cannot lock {}: {why}. Stop the query engine that uses this directory, or choose a different \
+                 --work-dir",
+                directory.display()
+            )
+        })?;
+        Ok(Self::QueryEngine {
+            engine: QueryEngine::install(&directory.join("answers-engine"), context).await?,
+            directory,
+            _lock: lock,
+        })
+    }
+}
+
+fn is_withheld(name: &OsStr) -> bool {
+    let has_prefix = |prefix: &&str| name.as_encoded_bytes().starts_with(prefix.as_bytes());
+    WITHHELD_PREFIXES.iter().any(has_prefix)
+}
