@@ -11,19 +11,30 @@ use crate::{
     support::members::MemberDirectory,
 };
 
-const WITHDRAWAL_LIMITS: &str = "note: clean rooms keep the keys and data they have already received. Tokens and \
-    cloud sessions that were \
-     already issued remain valid until they expire; to end that access sooner, revoke it with the cloud provider";
+/// What continues after consent to a contract is withdrawn.
+const WITHDRAWAL_LIMITS: &str = "\
+note: no new key or token is released, but clean rooms keep the keys and data they have already received. Open reads \
+and cloud sessions last until they end:
+  S3 sessions for granted data   15 minutes
+  Microsoft Entra tokens         60 to 90 minutes
+  tokens from --token-file       5 minutes by default, or up to the voted maximum (an hour by default), plus any \
+session opened with them
+To end that access sooner, revoke it with the cloud provider.";
+
+/// The contract's keys and tokens are still released after consent to one of its documents is withdrawn.
+const DOCUMENT_WITHDRAWAL_LIMITS: &str = "note: clean rooms keep the keys and data they have already received. Tokens \
+    and cloud sessions that were already issued remain valid until they expire; to end that access sooner, revoke it \
+    with the cloud provider";
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ConsentCommand {
     /// Withdraw your consent and stop all key releases for a contract
     ///
-    /// Key releases stop immediately, without a vote, until you give consent again. Clean rooms keep
-    /// the keys and data they have already received. Tokens and cloud sessions that were already
-    /// issued remain valid until they expire; to end that access sooner, revoke it with the cloud
-    /// provider.
+    /// The service immediately stops releasing keys and tokens, without a vote, until you give consent
+    /// again. Clean rooms keep the keys and data they have already received. Open reads and cloud
+    /// sessions last until they end, and the command prints how long that can take. To end that access
+    /// sooner, revoke it with the cloud provider.
     ///
     ///   cgs consent withdraw trial
     #[command(verbatim_doc_comment)]
@@ -83,7 +94,10 @@ async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Contex
     }
     show(one, to == Switch::Disabled, session, context).await?;
     if to == Switch::Disabled {
-        context.note(WITHDRAWAL_LIMITS);
+        context.note(match one.document {
+            Some(_) => DOCUMENT_WITHDRAWAL_LIMITS,
+            None => WITHDRAWAL_LIMITS,
+        });
     }
     Ok(())
 }
