@@ -158,6 +158,24 @@ pub struct OwnerIdentity {
     pub has_signing_key: bool,
     /// Whether all nodes run a cgs version that reserves these subjects. No owner token is issued until they do.
     pub is_reserved: bool,
+    /// The caller's own grants under the contract that name a key service or storage, sorted by name.
+    #[serde(default)]
+    pub grants: Vec<OwnGrant>,
+}
+
+/// What an owner can find out about one of its grants. It contains no key and no address, since a URL can be a
+/// credential.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct OwnGrant {
+    /// The name under which the grant is stored.
+    pub name: String,
+    /// Whether the owner's key service holds the key.
+    pub has_key_service: bool,
+    /// The encrypted file's path within the owner's storage. Absent if the grant names no storage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
 }
 
 #[cfg(test)]

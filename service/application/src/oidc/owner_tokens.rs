@@ -4,12 +4,14 @@
 //! The clean room chooses none of a token's claims. The subject comes from the contract and the grant's owner, and the
 //! audience comes from the grant. See [`protocol::owner_access`] for why the subject must identify the owner.
 
+use std::collections::BTreeMap;
+
 use crypto::{Zeroizing, sha256};
 use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
 use kv::{Tx, TxId};
 use protocol::owner_access::{
-    AWS_AUDIENCE, AccessPurpose, KEY_LINE, OwnerIdentity, RENEWAL_KIND, STORE_LINE, TOKEN_SECONDS, claim, code,
-    grant_line, owner_subject,
+    AWS_AUDIENCE, AccessPurpose, KEY_LINE, OwnGrant, OwnerIdentity, RENEWAL_KIND, STORE_LINE, TOKEN_SECONDS, claim,
+    code, grant_line, owner_subject,
 };
 use serde_json::{Map, Value, json};
 
@@ -100,7 +102,7 @@ pub fn access_grant(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut A
 }
 
 /// `GET /app/contracts/{contractId}/ownerIdentity`: returns the issuer and subjects of the tokens with which the
-/// contract's clean rooms sign in to the caller's services.
+/// contract's clean rooms sign in to the caller's services, and the caller's grants that name such services.
 ///
 /// # Errors
 /// Any error from [`authorise`]; 403 `SecretOwnerNotSupported`; 404 `ContractNotFound`.
@@ -120,7 +122,32 @@ pub fn get_owner_identity(tx: &mut Tx, caller: &Caller, input: &Input) -> Result
         trusted_host_subject: owner_subject(owner, &first, true),
         has_signing_key: KEY.current(tx)?.is_some(),
         is_reserved: is_prefix_reserved(tx),
+        grants: own_grants(tx, contract, owner)?,
     })
+}
+
+/// Describes an owner's grants that name a key service or storage, including the grants that the contract inherits.
+fn own_grants(tx: &mut Tx, contract: &str, owner: &str) -> Result<Vec<OwnGrant>> {
+    let prefix = format!("{owner}_");
+    let mut own = BTreeMap::new();
+    for contract in terms::lineage(tx, contract)?.iter().rev() {
+        let entries = tx.entries(&secrets::table(contract)).into_iter();
+        own.extend(entries.filter(|(id, _)| id.starts_with(prefix.as_bytes())));
+    }
+    let grants = own.iter().filter_map(|(id, record)| {
+        let id = records::lossy(id);
+        let record: Value = serde_json::from_slice(record).ok()?;
+        let grant = record.text("value")?;
+        let stored = grant_line(grant, STORE_LINE).and_then(|line| serde_json::from_str::<Value>(line).ok());
+        Some(OwnGrant {
+            name: id.strip_prefix(&prefix)?.to_owned(),
+            has_key_service: key_service(&id, grant).is_some(),
+            file: stored.and_then(|stored| stored.text("file").map(str::to_owned)),
+        })
+    });
+    Ok(grants
+        .filter(|grant| grant.has_key_service || grant.file.is_some())
+        .collect())
 }
 
 /// Refuses to release a grant as a plain secret if its key is held by the owner's key service. The clean room could not
